@@ -18,6 +18,12 @@ use crate::{
 )]
 pub struct NoRoom(pub Vec<NodeId>);
 
+/// Whether a leader refuses appends while `full` of its group's voters have full disks.
+#[must_use]
+pub fn refuses(leader_is_full: bool, full: usize, voters: usize) -> bool {
+    leader_is_full || full > (voters - 1) / 2
+}
+
 /// See the module. One per node.
 pub struct RoomForAppends {
     /// This node's disk.
@@ -43,7 +49,7 @@ impl RoomForAppends {
         let (me, voters) = (group.node_id(), group.vitals().voters);
         let is_full = |node: &NodeId| if *node == me { here } else { self.builds.is_full(*node) };
         let full: Vec<NodeId> = voters.iter().copied().filter(|node| is_full(node)).collect();
-        match here || full.len() > (voters.len() - 1) / 2 {
+        match refuses(here, full.len(), voters.len()) {
             true => Err(NoRoom(full)),
             false => Ok(()),
         }

@@ -12,7 +12,12 @@ async fn overview(cluster: &Cluster, n: usize) -> Value {
 }
 
 /// Asks until the page shows what is wanted.
-async fn until(cluster: &Cluster, n: usize, what: &str, wanted: impl Fn(&Value) -> bool) -> Value {
+pub async fn until(
+    cluster: &Cluster,
+    n: usize,
+    what: &str,
+    wanted: impl Fn(&Value) -> bool,
+) -> Value {
     for _ in 0..300 {
         let page = overview(cluster, n).await;
         if wanted(&page) {

@@ -7,10 +7,10 @@ use std::{
     time::Duration,
 };
 
-use quorate_proto::v1::{Effect, ErrorKind, Level, TrimLogRequest};
+use quorate_proto::v1::{DeleteLogRequest, Effect, ErrorKind, Level, TrimLogRequest};
 use quorate_raft_node::runtime;
 
-use super::{all, append, cluster::Cluster, create, read, refused};
+use super::{all, append, cluster::Cluster, condition, create, read, refused};
 use crate::append_if;
 
 /// Small files, so that a small disk holds them.
@@ -103,6 +103,15 @@ async fn append_until_full(cluster: &Cluster) -> usize {
     panic!("appends are still taken");
 }
 
+/// Waits until the status page has the alarm of a full disk, and a verdict that begins like this.
+async fn page_says(cluster: &Cluster, verdict: &str) {
+    condition::until(cluster, 0, verdict, |page| {
+        page["alarms"][0]["name"] == "disk_full"
+            && page["verdict"]["text"].as_str().is_some_and(|text| text.starts_with(verdict))
+    })
+    .await;
+}
+
 async fn everything_is_there(cluster: &Cluster, records: usize) {
     for n in 0..3 {
         let (values, _) = read(&mut cluster.logs(n), all("a", Level::Linearizable))
@@ -121,6 +130,7 @@ async fn the_leaders_disk_is_full() {
     append(&mut cluster.logs(leader), "a", &["first"]).await;
     disks[leader].fill();
     let taken = append_until_full(&cluster).await;
+    page_says(&cluster, &format!("No appends: the disk of node {} is full.", leader + 1)).await;
     // Reads and trims go on.
     everything_is_there(&cluster, taken + 1).await;
     let trim =
@@ -140,7 +150,7 @@ async fn one_follower_is_full_and_catches_up_later() {
     create(&mut cluster.logs(leader), "a").await;
     let full = (leader + 1) % 3;
     disks[full].fill();
-    runtime::sleep(Duration::from_secs(2)).await;
+    page_says(&cluster, "Appends work.").await;
     for n in 0..50 {
         append(&mut cluster.logs(leader), "a", &[&n.to_string()]).await;
     }
@@ -158,7 +168,41 @@ async fn a_majority_is_full() {
     let full = [(leader + 1) % 3, (leader + 2) % 3];
     full.iter().for_each(|n| disks[*n].fill());
     let taken = append_until_full(&cluster).await;
+    page_says(&cluster, "No appends: the disks of nodes ").await;
     full.iter().for_each(|n| disks[*n].make_room());
     append_until_taken(&cluster, "last").await;
     everything_is_there(&cluster, taken + 1).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn elections_and_deletes_go_on_while_all_disks_are_full() {
+    let Some((mut cluster, disks)) = cluster().await else { return };
+    let old = cluster.leader().await;
+    for log in ["a", "unwanted"] {
+        create(&mut cluster.logs(old), log).await;
+        append(&mut cluster.logs(old), log, &["first"]).await;
+    }
+    for (n, disk) in disks.iter().enumerate() {
+        // Otherwise the filler could take the reserve too, as soon as the node releases it.
+        cluster.pause(n);
+        disk.fill();
+        cluster.resume(n);
+    }
+    page_says(&cluster, "No appends: the disks of nodes 1, 2, 3 are full.").await;
+    let old = cluster.leader().await;
+    cluster.kill(old);
+    let logs = &mut cluster.logs(cluster.leader().await);
+    let delete = DeleteLogRequest { name: "unwanted".to_owned(), incarnation: None };
+    logs.delete_log(delete).await.expect("a delete needs no room");
+    for n in (0..3).filter(|n| *n != old) {
+        let gone = read(&mut cluster.logs(n), all("unwanted", Level::Linearizable)).await;
+        refused(gone, ErrorKind::LogNotFound);
+    }
+    assert_eq!(append_until_full(&cluster).await, 0);
+
+    disks.iter().for_each(SmallDisk::make_room);
+    cluster.run(old);
+    cluster.wait_for(old, "is back", |group| group.leader.is_some() && group.logs == 1).await;
+    append_until_taken(&cluster, "last").await;
+    everything_is_there(&cluster, 2).await;
 }

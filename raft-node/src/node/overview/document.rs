@@ -145,7 +145,8 @@ fn node(answer: &Answer, committed: impl Fn(u32) -> u64) -> Node {
 }
 
 /// The groups as far as their members answer, by the newest list of members that anybody knows.
-fn groups(answers: &[Answer]) -> Vec<verdict::Group> {
+fn groups(answers: &[Answer], alarms: &[ShownAlarm]) -> Vec<verdict::Group> {
+    let full = verdict::full_nodes(alarms);
     let of = |id| {
         let seen = move |(node, status): (NodeId, &'_ StatusResponse)| {
             let group = status.groups.iter().find(|group| group.group == id)?.clone();
@@ -160,8 +161,14 @@ fn groups(answers: &[Answer]) -> Vec<verdict::Group> {
         let index = |group: &GroupStatus| group.members.as_ref().map_or(0, |list| list.log_index);
         let (_, newest) = seen.iter().max_by_key(|(_, group)| index(group))?;
         let up = seen.iter().filter(|(node, _)| newest.voters.contains(node)).count();
-        let has_leader = seen.iter().any(|(_, group)| group.role() == Role::Leader);
-        Some(verdict::Group { voters: newest.voters.len(), up, has_leader })
+        let leader = seen.iter().find(|(_, group)| group.role() == Role::Leader);
+        Some(verdict::Group {
+            voters: newest.voters.len(),
+            up,
+            has_leader: leader.is_some(),
+            full: newest.voters.iter().filter(|node| full.contains(node)).count(),
+            leader_is_full: leader.is_some_and(|(node, _)| full.contains(node)),
+        })
     });
     groups.filter(|group| group.voters > 0).collect()
 }
@@ -190,7 +197,7 @@ impl Document {
             now_ms,
             cluster: Uuid::from_bytes(cluster),
             node: node_id,
-            verdict: verdict::judge(now_ms, &groups(answers), &missing, &alarms),
+            verdict: verdict::judge(now_ms, &groups(answers, &alarms), &missing, &alarms),
             nodes: answers.iter().map(|answer| node(answer, committed)).collect(),
             leader_changes: changes(recent.clone().flat_map(|recent| &recent.leader_changes)),
             history: History::of(recent),

@@ -1,8 +1,12 @@
 //! Is it all right? The answer in one or two sentences.
 
+use std::collections::BTreeSet;
+
 use serde::Serialize;
 
-use crate::{member::NodeId, observe::health::ShownAlarm};
+use crate::{
+    condition::alarm::AlarmKind, member::NodeId, observe::health::ShownAlarm, write::room,
+};
 
 /// The answer.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -19,9 +23,16 @@ pub(super) struct Group {
     /// Voters that answer.
     pub up: usize,
     pub has_leader: bool,
+    /// Voters that answer, and whose disks are full.
+    pub full: usize,
+    pub leader_is_full: bool,
 }
 
 impl Group {
+    fn lacks_room(self) -> bool {
+        room::refuses(self.leader_is_full, self.full, self.voters)
+    }
+
     /// Voters that may still fail; `None`: too many are missing already.
     fn spare(self) -> Option<usize> {
         self.up.checked_sub(self.voters / 2 + 1)
@@ -49,6 +60,20 @@ fn down(now_ms: u64, missing: &[Missing]) -> String {
     each.collect::<Vec<_>>().join(", ")
 }
 
+/// The nodes whose disks are full, in order.
+pub(super) fn full_nodes(alarms: &[ShownAlarm]) -> BTreeSet<NodeId> {
+    let full = alarms.iter().filter(|alarm| alarm.name == AlarmKind::DiskFull.name());
+    full.filter_map(|alarm| alarm.node).collect()
+}
+
+fn full_disks(alarms: &[ShownAlarm]) -> String {
+    let nodes: Vec<String> = full_nodes(alarms).iter().map(NodeId::to_string).collect();
+    match nodes.as_slice() {
+        [node] => format!("the disk of node {node} is full"),
+        nodes => format!("the disks of nodes {} are full", nodes.join(", ")),
+    }
+}
+
 fn may_fail(spare: usize) -> String {
     match spare {
         1 => "one more node may fail".to_owned(),
@@ -68,7 +93,8 @@ pub(super) fn judge(
         let text = "This node is in no cluster yet. It waits until the first nodes all run.";
         return say("warning", text.to_owned());
     };
-    let failed = groups.iter().filter(|g| g.spare().is_none() || !g.has_leader).count();
+    let failed =
+        groups.iter().filter(|g| g.spare().is_none() || !g.has_leader || g.lacks_room()).count();
     let some = match (failed, groups.len()) {
         (failed, all) if failed < all => format!("No appends to {failed} of {all} groups"),
         _ => "No appends".to_owned(),
@@ -77,8 +103,16 @@ pub(super) fn judge(
         let gone = worst.voters - worst.up;
         return say("critical", format!("{some}: {gone} of {} nodes are missing.", worst.voters));
     };
+    if groups.iter().any(|group| group.lacks_room()) {
+        return say("critical", format!("{some}: {}.", full_disks(alarms)));
+    }
     if failed > 0 {
         return say("critical", format!("{some}: there is no leader. An election takes a moment."));
+    }
+    // The majority needs a full follower, which stores entries only until its reserve is used up.
+    if groups.iter().any(|group| group.spare() < Some(group.full)) && !missing.is_empty() {
+        let (full, down) = (full_disks(alarms), down(now_ms, missing));
+        return say("critical", format!("Appends may stall: {full}, and {down}."));
     }
     if !missing.is_empty() {
         let (down, left) = (down(now_ms, missing), may_fail(spare));
@@ -114,7 +148,7 @@ mod tests {
     use super::*;
 
     fn group(voters: usize, up: usize) -> Group {
-        Group { voters, up, has_leader: true }
+        Group { voters, up, has_leader: true, full: 0, leader_is_full: false }
     }
 
     fn alarm(text: &str) -> ShownAlarm {
@@ -135,9 +169,26 @@ mod tests {
         let led = |group| Group { has_leader: false, ..group };
         let minutes = |n: u64| Some(NOW - n * 60_000);
         let filling = [alarm("The disk fills."), alarm("Another.")];
+        let full = [ShownAlarm { name: "disk_full".into(), level: "critical", ..alarm("Full.") }];
+        let one_full = |group| Group { full: 1, ..group };
         type Case<'a> = (&'a [Group], &'a [Missing], &'a [ShownAlarm], &'a str, &'a str);
         let table: &[Case<'_>] = &[
             (&[group(3, 3)], &[], &[], "well", "All is well. One more node may fail."),
+            (&[one_full(group(3, 3))], &[], &full, "critical", "Appends work. Full."),
+            (
+                &[one_full(group(3, 3)), Group { leader_is_full: true, ..one_full(group(3, 3)) }],
+                &[],
+                &full,
+                "critical",
+                "No appends to 1 of 2 groups: the disk of node 1 is full.",
+            ),
+            (
+                &[one_full(group(3, 2))],
+                &[(3, None)],
+                &full,
+                "critical",
+                "Appends may stall: the disk of node 1 is full, and node 3 does not answer.",
+            ),
             (&[group(5, 5)], &[], &[], "well", "All is well. 2 more nodes may fail."),
             (
                 &[group(1, 1)],
