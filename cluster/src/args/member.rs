@@ -39,7 +39,7 @@ pub enum MemberCommand {
     The node hands over what it leads and leads nothing until the time is over. Its /readyz and\n\
     /replica answer 503, so that load balancers send nobody to it. The command returns when no append\n\
     is under way there: then the node can be stopped without a pause for anybody. It goes on to store\n\
-    and to vote, and is in use again after a restart."
+    and to vote, and is in use again after a restart. It does lead a group that no other node can lead."
 )]
 pub struct DrainArgs {
     /// The node's id
@@ -51,7 +51,7 @@ pub struct DrainArgs {
     /// Take it back into use now
     #[arg(long, conflicts_with_all = ["time", "force"])]
     pub end: bool,
-    /// Also while another voter does not answer
+    /// Also while another voter is drained or does not answer
     #[arg(long)]
     pub force: bool,
 }
@@ -92,7 +92,7 @@ pub struct AddArgs {
     #[command(flatten)]
     pub node: NewNode,
     /// Keep it a learner, which serves reads and has no vote
-    #[arg(long)]
+    #[arg(long, visible_alias = "read-replica")]
     pub learner: bool,
 }
 

@@ -149,6 +149,35 @@ fn a_node_with_an_empty_disk_gets_the_place_of_the_lost_one() {
 }
 
 #[test]
+fn a_read_replica_gets_no_vote() {
+    let mut cluster = Cluster::of(1);
+    cluster.prepare_node(2);
+    cluster.start_node(2);
+    let at = place(&cluster, 2);
+    cluster.wait("it can be added", |c| {
+        let output = c.quorate(&with_place(&["member", "add", "2", "--read-replica"], &at));
+        assert_ne!(output.status.code(), Some(2), "{}", text(&output.stderr));
+        output.status.success()
+    });
+    assert_eq!(members(&cluster), (vec![1], vec![2]));
+}
+
+#[test]
+fn one_node_is_drained_at_a_time() {
+    let cluster = Cluster::start();
+    cluster.ok(&["member", "lead", "1"]);
+    assert!(cluster.ok(&["node", "drain", "1", "--for", "10m"]).contains("it can be stopped"));
+    assert_ne!(cluster.leader_of_all(), 1);
+    let message = cluster.fails(&["node", "drain", "2"], 1);
+    assert!(message.contains("node 1 is drained"), "{message}");
+    assert_eq!(cluster.ok(&["node", "drain", "1", "--end"]), "node 1 is in use again\n");
+    assert_eq!(cluster.json(&["node", "drain", "2"])["drained"], true);
+    cluster.ok(&["node", "drain", "3", "--force"]);
+    assert_eq!(cluster.leader_of_all(), 1);
+    assert!(cluster.fails(&["node", "drain", "7"], 1).contains("no node with the id 7"));
+}
+
+#[test]
 fn invalid_changes_are_refused() {
     let cluster = Cluster::start();
     let free = place(&cluster, 4);

@@ -1,6 +1,9 @@
 //! Takes a node out of use for a while: it leads nothing, and load balancers send nobody to it.
+//!
+//! Appends matter more than that: a drained node does lead a group that no other node can lead.
 
 use std::{
+    collections::BTreeSet,
     sync::{Arc, Mutex, PoisonError},
     time::Duration,
 };
@@ -9,6 +12,7 @@ use quorate_proto::{
     admin::v1::{DrainRequest, DrainResponse},
     v1::{Effect, ErrorKind},
 };
+use quorate_state_machine::types::LogIndex;
 
 use super::{
     admin::Admin,
@@ -16,13 +20,20 @@ use super::{
     errors::ApiError,
 };
 use crate::{
+    condition::Condition,
     member::NodeId,
-    raft::group::Role,
+    raft::group::{Group, Role},
     runtime::{self, Instant},
 };
 
-/// Between two looks whether the node leads again, or whether anything is still under way.
+/// Between two looks whether the node still leads, or whether anything is still under way.
 const LOOK_EVERY: Duration = Duration::from_millis(50);
+
+/// Between two looks at who leads a group, while the node is drained.
+const WATCH_EVERY: Duration = Duration::from_millis(250);
+
+/// Election timeouts that the other voters get to elect a leader among themselves.
+const HEAD_START: u32 = 3;
 
 /// Without a time in the request.
 const HOUR_MS: u64 = 3_600_000;
@@ -64,32 +75,72 @@ fn set(context: &Context, until: Option<Until>) {
     context.room.builds.set_drained(until.is_some());
 }
 
-/// Keeps leaderships away until the time is over or somebody ends it.
-async fn keep_away(context: Arc<Context>, mine: Until) {
+fn groups(context: &Context) -> Vec<&Group> {
+    context.groups.iter().map(|sides| sides.reader.group()).collect()
+}
+
+/// The voter that should lead instead of this node: it answers, is in use, and has the log up to `index`. A
+/// leader that begins a hand-over proposes nothing more, so it must not try any other.
+async fn successor(context: &Context, group: &Group, index: LogIndex) -> Option<NodeId> {
+    context.levels.ask(&[group]).await;
+    let (vitals, builds) = (group.vitals(), &context.room.builds);
+    let able = vitals.matched.into_iter().filter(|(node, matched)| {
+        *node != context.node_id
+            && vitals.voters.contains(node)
+            && *matched >= index
+            && builds.of(*node).is_some_and(|build| !build.drained)
+    });
+    able.max_by_key(|(node, matched)| (!builds.is_full(*node), *matched)).map(|(node, _)| node)
+}
+
+/// Leaves the leadership of a group to the others, as far as they can take it, while this drain lasts.
+async fn stand_back(context: &Context, condition: Option<&Condition>, group: &Group, mine: Until) {
+    let mut last_led = runtime::now();
+    // Of the previous look: under load, a healthy follower may never have the very latest entry.
+    let mut committed = group.standing().commit_index;
     while context.drained.until() == Some(mine) && runtime::now() < mine.at {
-        for sides in &context.groups {
-            sides.reader.group().hand_over().await;
+        if !condition.is_some_and(|condition| condition.is_leaderless(group)) {
+            last_led = runtime::now();
         }
-        runtime::sleep(LOOK_EVERY).await;
+        group.stand_for_election(last_led.elapsed() > group.leader_lease() * HEAD_START);
+        if group.role() == Role::Leader
+            && let Some(to) = successor(context, group, committed).await
+        {
+            group.hand_over_to(to).await;
+        }
+        committed = group.standing().commit_index;
+        runtime::sleep(WATCH_EVERY).await;
     }
+}
+
+/// Keeps leaderships away until the time is over or somebody ends it.
+async fn keep_away(context: Arc<Context>, condition: Option<Arc<Condition>>, mine: Until) {
+    let groups = groups(&context);
+    let each = groups.iter().map(|group| stand_back(&context, condition.as_deref(), group, mine));
+    futures::future::join_all(each).await;
     // A later request has a task of its own.
     if context.drained.until().is_none_or(|until| until == mine) {
         set(&context, None);
-        context.groups.iter().for_each(|s| s.reader.group().stand_for_election(true));
+        groups.iter().for_each(|group| group.stand_for_election(true));
         tracing::info!("this node is in use again");
     }
 }
 
-impl Admin {
-    /// Voters of any group that don't answer, apart from this node.
-    fn missing_voters(&self) -> Vec<NodeId> {
-        let silent = self.condition.as_ref().map(|condition| condition.silent.nodes());
-        let silent = silent.unwrap_or_default();
-        let groups = self.context.groups.iter().map(|sides| sides.reader.group().vitals());
-        let voters: Vec<NodeId> = groups.flat_map(|vitals| vitals.voters).collect();
-        silent.into_iter().filter(|node| voters.contains(node)).collect()
-    }
+/// The other voters of any group that are silent or drained, in words. They are asked, because the last Hello may
+/// be seconds old.
+async fn missing_voters(context: &Context) -> Vec<String> {
+    let groups = groups(context);
+    context.levels.ask(&groups).await;
+    let mut voters: BTreeSet<_> = groups.iter().flat_map(|group| group.vitals().voters).collect();
+    voters.remove(&context.node_id);
+    let missing = voters.into_iter().filter_map(|node| match context.levels.build(node) {
+        None => Some(format!("node {node} does not answer")),
+        Some(build) => build.drained.then(|| format!("node {node} is drained")),
+    });
+    missing.collect()
+}
 
+impl Admin {
     pub(super) async fn drain(
         &self,
         request: DrainRequest,
@@ -104,11 +155,11 @@ impl Admin {
         if for_ms > LONGEST_MS {
             return Err(ApiError::invalid(format!("for_ms is {for_ms}, and at most {LONGEST_MS}")));
         }
-        let missing = self.missing_voters();
-        if !missing.is_empty() && !request.force {
+        let missing = if request.force { Vec::new() } else { missing_voters(context).await };
+        if !missing.is_empty() {
             let message = format!(
-                "node {} does not answer, so this node is needed. Start that one first",
-                missing.iter().map(NodeId::to_string).collect::<Vec<_>>().join(", ")
+                "{}, so this node is needed. Bring the other voters back into use first",
+                missing.join(" and ")
             );
             return Err(ApiError::of(ErrorKind::Conflict, message));
         }
@@ -119,7 +170,7 @@ impl Admin {
         set(context, Some(until));
         context.groups.iter().for_each(|s| s.reader.group().stand_for_election(false));
         tracing::info!(for_ms, "this node is drained");
-        runtime::spawn(keep_away(context.clone(), until));
+        runtime::spawn(keep_away(context.clone(), self.condition.clone(), until));
         let done = async {
             let leads = || {
                 let mut groups = context.groups.iter().map(|sides| sides.reader.group());

@@ -6,7 +6,7 @@
 //! members immediately before, and a member that does not answer counts as one that does not
 //! support it.
 
-use std::{fmt, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, fmt, sync::Arc, time::Duration};
 
 use futures::future::join_all;
 use quorate_state_machine::{command::Command, level::Level, planted, types::LogIndex};
@@ -138,11 +138,14 @@ impl Levels {
         join_all(asked).await.into_iter().flatten().collect()
     }
 
-    /// Asks all members what they run now.
-    async fn ask(&self, group: &Group) {
-        let me = group.node_id();
-        let others = group.members().nodes.into_iter().filter(|(node, _)| *node != me);
-        let asked = others.map(|(node_id, member)| async move {
+    /// Exchanges a Hello with each member of these groups, so that [`Self::build`] is current on both sides.
+    pub async fn ask(&self, groups: &[&Group]) {
+        let mut others = BTreeMap::new();
+        for group in groups {
+            others.extend(group.members().nodes);
+            others.remove(&group.node_id());
+        }
+        let asked = others.into_iter().map(|(node_id, member)| async move {
             let to = PeerAddress { node_id, address: member.address.peer };
             if let Err(error) = self.client.hello(&to, ANSWER_WITHIN).await {
                 tracing::debug!(peer = node_id, %error, "a member did not state its release");
@@ -155,7 +158,7 @@ impl Levels {
     /// On the leader: the levels that the group may be raised to now. `None`: not now.
     async fn goal(&self, group: &Group, by_hand: bool) -> Option<GroupLevel> {
         let before = group.members();
-        self.ask(group).await;
+        self.ask(&[group]).await;
         let after = group.members();
         // A member that was not asked may have joined meanwhile.
         let same = before.log_index == after.log_index && !before.changing && !after.changing;
@@ -280,15 +283,15 @@ mod tests {
     fn a_group_rises_no_higher_than_every_member_supports() {
         type Case<'a> = (u32, &'a [Option<(u32, u32)>], (u32, u32), &'a str);
         let table: [Case<'_>; 7] = [
-            (1, &[Some((5, 5)), Some((5, 5))], (5, 5), ""),
-            (1, &[Some((5, 5)), Some((1, 1))], (1, 1), "node 2 runs 0.1.0"),
-            (1, &[Some((5, 5)), None], (1, 1), "node 2 does not answer"),
-            (1, &[Some((5, 1)), Some((5, 5))], (5, 1), "node 1 runs 0.5.0 with upgrade.hold"),
+            (1, &[Some((6, 6)), Some((6, 6))], (6, 6), ""),
+            (1, &[Some((6, 6)), Some((1, 1))], (1, 1), "node 2 runs 0.1.0"),
+            (1, &[Some((6, 6)), None], (1, 1), "node 2 does not answer"),
+            (1, &[Some((6, 1)), Some((6, 6))], (6, 1), "node 1 runs 0.6.0 with upgrade.hold"),
             // A node of a later release waits for this one.
-            (1, &[Some((9, 9)), Some((5, 5))], (5, 5), ""),
+            (1, &[Some((9, 9)), Some((6, 6))], (6, 6), ""),
             // At the highest level of this build nothing is held back, and no level falls.
-            (5, &[Some((5, 5)), None], (5, 5), ""),
-            (5, &[Some((5, 5)), Some((1, 1))], (5, 5), ""),
+            (6, &[Some((6, 6)), None], (6, 6), ""),
+            (6, &[Some((6, 6)), Some((1, 1))], (6, 6), ""),
         ];
         for (level, members, (possible, accepted), by) in table {
             let members = (1..).zip(members).map(|(node, levels)| member(node, *levels)).collect();

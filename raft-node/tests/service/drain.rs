@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use quorate_proto::{
     admin::v1::{DrainRequest, DrainResponse},
-    v1::ErrorKind,
+    v1::{ErrorKind, Role},
 };
 use quorate_raft_node::runtime;
 use tonic::Status;
@@ -64,23 +64,29 @@ async fn a_node_that_is_needed_is_not_drained() {
     let leader = cluster.leader().await;
     let lost = (leader + 1) % 3;
     cluster.kill(lost);
-    let mut last = None;
-    for _ in 0..200 {
-        // Until the leader has noticed.
-        match drain(&cluster, leader, minutes(10)).await {
-            Err(status) => {
-                last = Some(status);
-                break;
-            }
-            Ok(_) => {
-                let end = DrainRequest { end: true, ..DrainRequest::default() };
-                drain(&cluster, leader, end).await.expect("it is taken back");
-                runtime::sleep(Duration::from_millis(100)).await;
-            }
-        }
-    }
-    let detail = refused(Err::<(), _>(last.expect("a refusal")), ErrorKind::Conflict);
+    let detail = refused(drain(&cluster, leader, minutes(10)).await, ErrorKind::Conflict);
     assert!(detail.message.contains(&format!("node {} does not answer", lost + 1)), "{detail:?}");
     let too_long = refused(drain(&cluster, leader, minutes(11_000)).await, ErrorKind::Invalid);
     assert!(too_long.message.contains("at most"), "{}", too_long.message);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn drained_nodes_lead_while_no_other_can() {
+    let mut cluster = Cluster::start(3, "").await;
+    let lost = cluster.leader().await;
+    create(&mut cluster.logs(lost), "a").await;
+    for n in (0..3).filter(|n| *n != lost) {
+        drain(&cluster, n, DrainRequest { force: true, ..minutes(10) }).await.expect("forced");
+    }
+    cluster.kill(lost);
+    let leader = cluster.leader().await;
+    let term = cluster.status(leader).await.expect("it runs").term;
+    // It hands over neither to the lost node nor to the other drained one.
+    for _ in 0..20 {
+        append(&mut cluster.logs(leader), "a", &["x"]).await;
+        runtime::sleep(Duration::from_millis(100)).await;
+    }
+    assert_eq!(cluster.status(leader).await.expect("it runs").term, term);
+    cluster.run(lost);
+    cluster.wait_for(lost, "takes over", |group| group.role() == Role::Leader).await;
 }
