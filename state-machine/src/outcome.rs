@@ -37,6 +37,17 @@ pub enum Accepted {
     Deleted(Incarnation),
     /// The log's first readable offset.
     Trimmed(Incarnation, Offset),
+    /// A log's retention was enforced.
+    Retained {
+        /// The log.
+        incarnation: Incarnation,
+        /// Its first readable offset.
+        start: Offset,
+        /// Records that this command removed.
+        records: u64,
+        /// Bytes of their batches.
+        bytes: u64,
+    },
     /// The new epoch.
     Fenced(Incarnation, WriterEpoch),
     /// The log after the change.

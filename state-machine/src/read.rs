@@ -2,10 +2,14 @@
 //! an error, never a wrong or a shorter answer.
 
 mod batches;
+mod lag;
 
 use std::ops::ControlFlow;
 
-pub use self::batches::{BatchChecksum, StoredBatch};
+pub use self::{
+    batches::{BatchChecksum, StoredBatch},
+    lag::CursorLag,
+};
 use crate::{
     access::{AccessMeta, Principal, PrincipalName},
     cursor::{Cursor, CursorName},

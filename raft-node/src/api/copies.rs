@@ -15,6 +15,7 @@ use super::{
 };
 use crate::{
     member::NodeId,
+    observe::metrics::Name,
     raft::group::{GroupVitals, Role},
     runtime,
 };
@@ -86,16 +87,25 @@ pub(super) async fn wait(
     if matches!(ack, Ack::Unspecified | Ack::Quorum) || planted::is("all_is_a_quorum") {
         return Ok(());
     }
+    let (level, started) = (if ack == Ack::All { "all" } else { "all_applied" }, runtime::now());
+    let count = |outcome| {
+        context.metrics.observe_duration(Name::AckWait, [level, outcome], started.elapsed())
+    };
     let mut pause = PAUSE[0];
     loop {
         let (kind, why) = match missing(context, group, index, ack).await {
-            Some(missing) if missing.is_empty() => return Ok(()),
+            Some(missing) if missing.is_empty() => {
+                count("reached");
+                return Ok(());
+            }
             Some(missing) if deadline.left() <= pause => {
+                count("deadline");
                 let nodes: Vec<String> = missing.iter().map(ToString::to_string).collect();
                 let what = if ack == Ack::All { "on disk" } else { "applied" };
                 (ErrorKind::Deadline, format!("not {what} in time on node {}", nodes.join(", ")))
             }
             None => {
+                count("not_leader");
                 (ErrorKind::Unavailable, "another node leads now, and counts the copies".to_owned())
             }
             Some(_) => {

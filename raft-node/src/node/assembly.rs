@@ -233,7 +233,8 @@ pub async fn assemble<L: RaftLog + LogSize>(
         let levels = context.levels.clone();
         let admission = context.admission.clone();
         let (of_group, propose) = (group.clone(), proposer.clone());
-        runtime::spawn(retention::run(of_group, propose, admission, retention_clock.clone()));
+        let (clock, metrics) = (retention_clock.clone(), context.metrics.clone());
+        runtime::spawn(retention::run(of_group, propose, admission, clock, metrics));
         runtime::spawn(levels.run(group, proposer, context.admission.clone()));
     }
     for id in 0..me.groups {

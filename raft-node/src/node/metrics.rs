@@ -9,6 +9,7 @@ use quorate_state_machine::types::GroupId;
 
 use super::vitals::NodeVitals;
 use crate::{
+    api::context::Context,
     condition::alarm::AlarmKind,
     log_store::{LogStore, SYNC_BUCKETS_US},
     observe::metrics::{Collect, HistogramSample, Name, Scrape},
@@ -45,6 +46,7 @@ impl Collect for NodeVitals {
         scrape.set(Name::ReadForwardInFlight, &[], forward.in_flight() as u64);
         scrape.set(Name::ReadForwardLimit, &[], MAX_FORWARDED as u64);
         scrape.set(Name::ReadForwardOpen, &[], u64::from(forward.is_open()));
+        cursors(&self.context, scrape);
         log_store(&self.log_store, scrape);
         peers(&self.peer_stats, scrape);
         self.security.collect(scrape);
@@ -112,6 +114,34 @@ fn raft(id: GroupId, vitals: &GroupVitals, scrape: &mut Scrape) {
     }
     for (node, index) in &vitals.matched {
         scrape.set(Name::RaftMatchedIndex, &[&id, node], index.0);
+    }
+}
+
+/// Cursors that one scrape reads at most. Each takes a few lookups in the state.
+const MAX_CURSORS: usize = 10_000;
+
+/// By group and not by name: that bounds the series, and this port must not reveal the logs of a closed cluster.
+fn cursors(context: &Context, scrape: &mut Scrape) {
+    let groups = context.groups.iter().map(|sides| sides.reader.group());
+    let led: Vec<_> = groups.filter(|group| group.role() == Role::Leader).collect();
+    for group in &led {
+        let lag = match group.view().and_then(|view| view.cursor_lag(MAX_CURSORS / led.len())) {
+            Ok(lag) => lag,
+            Err(error) => {
+                tracing::error!(group = group.id.0, %error, "can't measure the cursors");
+                continue;
+            }
+        };
+        for (name, value) in [
+            (Name::CursorsMeasured, lag.cursors),
+            (Name::CursorLagRecords, lag.records),
+            (Name::CursorLagBytes, lag.bytes),
+            (Name::CursorMissed, lag.missed_records),
+        ] {
+            scrape.set(name, &[&group.id], value);
+        }
+        let age_ms = lag.oldest.map_or(0, |at| context.access.wall_ms().saturating_sub(at.0));
+        scrape.set(Name::CursorLagAge, &[&group.id], Duration::from_millis(age_ms));
     }
 }
 

@@ -156,6 +156,7 @@ impl TailCache {
                         }
                     }
                     Accepted::Trimmed(log, _) => inner.changed(*log),
+                    Accepted::Retained { incarnation, .. } => inner.changed(*incarnation),
                     Accepted::Deleted(_) if planted::is("delete_forgets_recent") => {}
                     Accepted::Deleted(log) => {
                         inner.changed(*log);

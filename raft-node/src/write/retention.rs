@@ -9,14 +9,16 @@ use quorate_state_machine::{
     clock::GRANT_MS,
     command::Command,
     level::Level,
+    outcome::Accepted,
     planted,
-    types::{Incarnation, LogName, Term, TimestampMs},
+    types::{GroupId, Incarnation, LogName, Term, TimestampMs},
     view::ViewError,
 };
 
 use super::{admission::Admission, proposer::Proposer};
 use crate::{
     clock::{BootInstant, Clock},
+    observe::{Metrics, metrics::Name},
     raft::group::{Group, Role},
     runtime,
 };
@@ -70,7 +72,13 @@ impl Pace {
 }
 
 /// Looks after the group until its core stops.
-pub async fn run(group: Group, proposer: Proposer, admission: Admission, clock: Arc<dyn Clock>) {
+pub async fn run(
+    group: Group,
+    proposer: Proposer,
+    admission: Admission,
+    clock: Arc<dyn Clock>,
+    metrics: Arc<Metrics>,
+) {
     let mut pace = Pace::new(group.term(), TimestampMs(0), clock.boot());
     while group.vitals().stopped.is_none() {
         let leads = group.role() == Role::Leader && group.state().level() >= Level::RETENTION;
@@ -85,7 +93,7 @@ pub async fn run(group: Group, proposer: Proposer, admission: Admission, clock: 
         let more = due.len() == ROUND;
         let mut done = !due.is_empty();
         for some in due.chunks(AT_A_TIME) {
-            done = done && carry_out(some, &proposer, &admission).await;
+            done = done && carry_out(group.id, some, &proposer, &admission, &metrics).await;
         }
         if !(more && done) {
             runtime::sleep(EVERY).await;
@@ -95,9 +103,11 @@ pub async fn run(group: Group, proposer: Proposer, admission: Admission, clock: 
 
 /// Has the group look at these logs. Returns whether it has looked at all of them.
 async fn carry_out(
+    group: GroupId,
     logs: &[(LogName, Incarnation)],
     proposer: &Proposer,
     admission: &Admission,
+    metrics: &Metrics,
 ) -> bool {
     let mut answers = Vec::with_capacity(logs.len());
     for (name, incarnation) in logs {
@@ -109,7 +119,12 @@ async fn carry_out(
     let mut done = answers.len() == logs.len();
     for answer in answers {
         // A lost leadership: the next leader finds the same logs.
-        done &= matches!(answer.await, Ok(Ok(outcome)) if outcome.result.is_ok());
+        let accepted = answer.await.ok().and_then(|answer| answer.ok()?.result.ok());
+        done &= accepted.is_some();
+        if let Some(Accepted::Retained { records, bytes, .. }) = accepted {
+            metrics.add(Name::RetentionRecords, group, records);
+            metrics.add(Name::RetentionBytes, group, bytes);
+        }
     }
     done
 }

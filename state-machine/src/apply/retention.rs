@@ -140,6 +140,7 @@ pub(super) fn enforce<V: View>(
         let held = cursors::held(session, &log, first, find)?;
         (held.unwrap_or(first), held.is_some())
     };
+    let (old_start, old_bytes) = (log.start_offset, log.stored_bytes());
     if first > log.start_offset {
         logs::trim_to(session, name, &mut log, first)?;
     } else if first == log.next_offset
@@ -157,5 +158,7 @@ pub(super) fn enforce<V: View>(
         log.retained = Some(Retained { due: Some(due), ..retained });
     }
     session.set_log(name, Some(log.clone()));
-    Ok(Done::accepted(Some(&log), Accepted::Trimmed(incarnation, log.start_offset)))
+    let start = log.start_offset;
+    let (records, bytes) = (start.0 - old_start.0, old_bytes.saturating_sub(log.stored_bytes()));
+    Ok(Done::accepted(Some(&log), Accepted::Retained { incarnation, start, records, bytes }))
 }

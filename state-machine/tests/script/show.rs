@@ -36,7 +36,9 @@ pub fn outcome(outcome: &Outcome) -> String {
             format!("{} {}", if *new { "Created" } else { "Created before:" }, description(log))
         }
         Ok(Accepted::Deleted(i)) => format!("Deleted {}", incarnation(*i)),
-        Ok(Accepted::Trimmed(i, start)) => format!("Trimmed {} to {start}", incarnation(*i)),
+        Ok(Accepted::Trimmed(i, start) | Accepted::Retained { incarnation: i, start, .. }) => {
+            format!("Trimmed {} to {start}", incarnation(*i))
+        }
         Ok(Accepted::Fenced(i, epoch)) => format!("Fenced {} at {epoch}", incarnation(*i)),
         Ok(Accepted::ReadLevelSet(log)) => format!("ReadLevelSet {}", description(log)),
         Ok(Accepted::RetentionSet(log)) => format!("RetentionSet {}", description(log)),

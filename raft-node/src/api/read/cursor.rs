@@ -10,7 +10,9 @@ use quorate_state_machine::{
 
 use super::MAX_ANSWER_BYTES;
 use crate::{
-    api::errors::ApiError, observe::Metrics, raft::tail_cache::TailCache,
+    api::errors::ApiError,
+    observe::{Metrics, metrics::Name},
+    raft::tail_cache::TailCache,
     read::consistency::ConsistentView,
 };
 
@@ -30,6 +32,13 @@ const _: () = assert!(
     MESSAGE_BYTES + MESSAGE_RECORDS as usize * AROUND_A_BATCH < MAX_ANSWER_BYTES,
     "clients must be able to accept an answer"
 );
+
+/// Counts the records that a refused read came too late for.
+pub(super) fn count_missed(metrics: &Metrics, log: &LogDescription, from: Option<ReadFrom>) {
+    if let Some(From::Offset(offset)) = from.and_then(|from| from.from) {
+        metrics.add(Name::ReadMissed, (), log.start_offset.0.saturating_sub(offset));
+    }
+}
 
 /// The first offset of a read. An offset that was trimmed and one beyond the end are different
 /// errors. `seek` finds the first record of a time or later.

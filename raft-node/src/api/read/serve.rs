@@ -12,7 +12,7 @@ use tonic::Status;
 
 use super::{
     AHEAD, Answers, Found, LogQuery,
-    cursor::{Cursor, or_unlimited, seek_in, start_of},
+    cursor::{Cursor, count_missed, or_unlimited, seek_in, start_of},
     find, header, stream_of,
 };
 use crate::{
@@ -109,6 +109,7 @@ async fn begin(
     let refused =
         |error: ApiError| error.decided_by(header(context, group, &view.provenance, Some(&log)));
     let from = start_of(&log, request.from, log.start_offset, seek_in(&view.state, &log))
+        .inspect_err(|_| count_missed(&context.metrics, &log, request.from))
         .map_err(refused)?;
     let mut cursor = cursor_of(request, &log, from)?;
     let recent = context.sides(group).reader.group().recent();

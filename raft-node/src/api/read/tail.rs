@@ -14,7 +14,7 @@ use tonic::Status;
 
 use super::{
     AHEAD, Answers, LogQuery,
-    cursor::{Cursor, seek_in, start_of},
+    cursor::{Cursor, count_missed, seek_in, start_of},
     header, stream_of, view_of_log,
 };
 use crate::{
@@ -24,6 +24,7 @@ use crate::{
         errors::ApiError,
         forward,
     },
+    observe::metrics::Name,
     raft::tail_cache::{Following, TailCache},
     read::consistency::ConsistentView,
     runtime,
@@ -61,6 +62,7 @@ pub(in crate::api) async fn tail(
     let (view, log) = view_of_log(&context, query, deadline).await?;
     let seek = seek_in(&view.state, &log);
     let from = start_of(&log, request.from, log.next_offset, seek)
+        .inspect_err(|_| count_missed(&context.metrics, &log, request.from))
         .map_err(|error| error.decided_by(header(&context, group, &view.provenance, Some(&log))))?;
     // If the time is in the future, the view has no record of it, and older ones may still come.
     let not_before_ms = match request.from.as_ref().and_then(|from| from.from) {
@@ -145,6 +147,7 @@ impl Tail {
             if cursor.next < log.start_offset {
                 // The tail was too slow: the next records were trimmed, and are not skipped
                 // silently.
+                self.context.metrics.add(Name::ReadMissed, (), log.start_offset.0 - cursor.next.0);
                 let header = header(&self.context, self.group, &view.provenance, Some(&log));
                 return Err(ApiError::trimmed(
                     self.name.as_str(),

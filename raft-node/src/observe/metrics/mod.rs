@@ -48,8 +48,13 @@ impl Metrics {
     #[must_use]
     pub fn new() -> Self {
         let metrics = Self::default();
-        for name in [Name::AdmissionRefused, Name::TailStarted, Name::TailSubscribers] {
+        for name in
+            [Name::AdmissionRefused, Name::ReadMissed, Name::TailStarted, Name::TailSubscribers]
+        {
             metrics.add(name, (), 0);
+        }
+        for ack in ["all", "all_applied"] {
+            metrics.series.get(Name::AckWait, [ack, "deadline"].into());
         }
         metrics
     }
@@ -62,6 +67,8 @@ impl Metrics {
             Name::ApplyDuration,
             Name::ApplyBatchEntries,
             Name::ReadRounds,
+            Name::RetentionRecords,
+            Name::RetentionBytes,
         ] {
             self.series.get(name, group.into());
         }

@@ -114,6 +114,8 @@ table! {
         "Records in answered appends, by outcome";
     AppendBytes: Counter "quorate_append" Bytes ["outcome"]
         "Bytes of records in answered appends, as the clients sent them, by outcome";
+    AckWait: Histogram "quorate_ack_wait_duration" Seconds ["ack" "outcome"]
+        "Time that committed appends waited for more copies than a quorum; ack is all or all_applied; outcome is reached, deadline or not_leader";
     AdmissionInFlight: Gauge "quorate_admission_in_flight" Bytes []
         "Bytes of commands that were admitted and have no answer yet";
     AdmissionLimit: Gauge "quorate_admission_limit" Bytes []
@@ -126,6 +128,20 @@ table! {
         "Claims of workers; outcome is handed, nothing (there was no record for them) or refused";
     CursorAcknowledgements: Counter "quorate_cursor_acknowledgements" None ["outcome"]
         "Acknowledgements of workers, without those that came with an append; outcome is done, lost (somebody else had taken over) or refused";
+    CursorsMeasured: Gauge "quorate_cursors_measured" None ["group"]
+        "Cursors that the metrics of lag and missed records cover: all, up to 10,000 divided by the number of groups that this node leads; only on the leader";
+    CursorLagRecords: Gauge "quorate_cursor_lag_records" None ["group"]
+        "Most records that any cursor has yet to acknowledge; only on the leader";
+    CursorLagBytes: Gauge "quorate_cursor_lag" Bytes ["group"]
+        "Most bytes between any cursor and the end of its log; only on the leader";
+    CursorLagAge: Gauge "quorate_cursor_lag" Seconds ["group"]
+        "Age of the oldest record that any cursor has yet to acknowledge; only on the leader";
+    CursorMissed: Gauge "quorate_cursor_missed_records" None ["group"]
+        "Records that retention or a trim removed before they were acknowledged, summed over the existing cursors; only on the leader";
+    RetentionRecords: Counter "quorate_retention_removed_records" None ["group"]
+        "Records that retention removed while this node led; trims are not counted";
+    RetentionBytes: Counter "quorate_retention_removed" Bytes ["group"]
+        "Bytes of these records";
     TlsValid: Gauge "quorate_tls_certificate_valid" Seconds []
         "Time until this node's certificate ends; absent without one";
     TlsFailed: Counter "quorate_tls_handshakes_failed" None ["port"]
@@ -146,6 +162,8 @@ table! {
         "Time to answer a read, including the wait for its consistency level; outcome is ok, marked (served although older than requested), or the reason for refusing it: too_stale, not_leader, deadline, bad_position, unavailable, failed";
     ReadBatches: Counter "quorate_read_batches" None ["source"]
         "Batches sent to readers and tails; source is memory (recently applied batches) or disk";
+    ReadMissed: Counter "quorate_read_missed_records" None []
+        "Records between the offset that a read or tail wanted and the start of the log, summed over the TRIMMED answers";
     RecentBytes: Gauge "quorate_read_recent" Bytes ["group"]
         "Recently applied batches kept in memory for tails and for reads near the end of a log";
     ReadForwarded: Counter "quorate_read_forwarded" None ["outcome"]
