@@ -45,6 +45,19 @@ fn data_of_release_0_4_opens_and_goes_on() {
     has_its_principals(&opens_and_goes_on("0.4.0"));
 }
 
+/// Of the fifth one, with cursors. The shared one got record 1 back, and has finished those around it.
+#[test]
+fn data_of_release_0_5_opens_and_goes_on() {
+    let cluster = opens_and_goes_on("0.5.0");
+    has_its_principals(&cluster);
+    let then = document(&cluster.path("expected/cursors.json"));
+    let now = cluster.json(&["cursor", "list", "jobs"]);
+    assert!(includes(&now, &then), "{now} lacks something of {then}");
+    let consume = ["consume", "jobs", "--limit", "2", "--cursor"];
+    assert_eq!(cluster.ok(&[&consume[..], &["billing"]].concat()), "7\n8\n");
+    assert_eq!(cluster.ok(&[&consume[..], &["queue", "--shared"]].concat()), "1\n4\n");
+}
+
 fn has_its_principals(cluster: &Cluster) {
     let then = document(&cluster.path("expected/access.json"));
     let now = cluster.json(&["access", "list"]);
