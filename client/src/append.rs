@@ -140,6 +140,14 @@ impl Appended {
     }
 }
 
+/// Where an append was stored; from [`Client::append_with_receipt`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Receipt {
+    /// The ids of the voters that had the records on disk when the leader answered, in ascending order.
+    pub durable_on: Vec<u64>,
+}
+
 /// What [`Client::append_multi`] appends to one of the logs.
 #[derive(Clone, Debug)]
 pub struct AppendPart {
@@ -175,20 +183,42 @@ impl Client {
         batch: impl IntoBatch,
         options: &AppendOptions,
     ) -> Result<Appended> {
-        self.append_counted(log, batch.into_batch()?, options, &AtomicU32::new(0)).await
+        Ok(self
+            .append_counted(log, batch.into_batch()?, options, false, &AtomicU32::new(0))
+            .await?
+            .0)
     }
 
-    /// [`Self::append_with`], counting the attempts.
+    /// Appends one batch exactly once if the conditions hold, and reports which nodes have it on disk.
+    /// If `options` has no producer, the client chooses one for this call.
+    ///
+    /// # Errors
+    /// The same as [`Self::append_with`].
+    pub async fn append_with_receipt(
+        &self,
+        log: &str,
+        batch: impl IntoBatch,
+        options: &AppendOptions,
+    ) -> Result<(Appended, Receipt)> {
+        let batch = batch.into_batch()?;
+        match options.producer {
+            Some(_) => self.append_counted(log, batch, options, true, &AtomicU32::new(0)).await,
+            None => self.append_as_new_producer(log, batch, options, true).await,
+        }
+    }
+
+    /// [`Self::append_with`], counting the attempts. The receipt is empty unless it is requested.
     pub(crate) async fn append_counted(
         &self,
         log: &str,
         batch: Batch,
         options: &AppendOptions,
+        receipt: bool,
         copies: &AtomicU32,
-    ) -> Result<Appended> {
+    ) -> Result<(Appended, Receipt)> {
         let part = batch.into_part(log, options.to_wire());
         let ack = self.acknowledgement().to_wire();
-        let request = wire::AppendRequest { part: Some(part), ack, receipt: false };
+        let request = wire::AppendRequest { part: Some(part), ack, receipt, timeout_ms: 0 };
         let call = append_call("Append", log, options.producer.is_some());
         let (answer, endpoint) = self
             .call(call, |transport, to, timeout| {
@@ -198,7 +228,8 @@ impl Client {
             })
             .await?;
         self.confirm(log, &endpoint, answer.stamp.as_ref());
-        Appended::from_wire(answer)
+        let receipt = Receipt { durable_on: answer.durable_on.clone() };
+        Ok((Appended::from_wire(answer)?, receipt))
     }
 
     /// Appends to several logs in one atomic step: to all of them, or to none. Returns one result
@@ -212,14 +243,26 @@ impl Client {
     /// The same as [`Self::append_with`], and [`CrossGroup`](crate::ErrorKind::CrossGroup) if the
     /// logs are not in one group.
     pub async fn append_multi(&self, parts: Vec<AppendPart>) -> Result<Vec<Appended>> {
-        self.append_step(parts, Vec::new()).await
+        Ok(self.append_step(parts, Vec::new(), false).await?.0)
+    }
+
+    /// Appends like [`Self::append_multi`], and reports which nodes have the records on disk.
+    ///
+    /// # Errors
+    /// The same as [`Self::append_multi`].
+    pub async fn append_multi_with_receipt(
+        &self,
+        parts: Vec<AppendPart>,
+    ) -> Result<(Vec<Appended>, Receipt)> {
+        self.append_step(parts, Vec::new(), true).await
     }
 
     pub(crate) async fn append_step(
         &self,
         parts: Vec<AppendPart>,
         acknowledgements: Vec<wire::Acknowledgement>,
-    ) -> Result<Vec<Appended>> {
+        receipt: bool,
+    ) -> Result<(Vec<Appended>, Receipt)> {
         let Some(log) = parts.first().map(|part| part.log.clone()) else {
             return Err(crate::Error::invalid("an atomic append needs at least one part"));
         };
@@ -232,7 +275,7 @@ impl Client {
                 .collect(),
             ack: self.acknowledgement().to_wire(),
             acknowledgements,
-            receipt: false,
+            receipt,
         };
         let (answer, endpoint) = self
             .call(append_call("AppendMulti", &log, repeatable), |transport, to, timeout| {
@@ -251,7 +294,8 @@ impl Client {
                 durable_on: Vec::new(),
             })
         };
-        answer.parts.into_iter().map(each).collect()
+        let appended = answer.parts.into_iter().map(each).collect::<Result<_>>()?;
+        Ok((appended, Receipt { durable_on: answer.durable_on }))
     }
 }
 

@@ -279,6 +279,17 @@ impl Client {
         }
     }
 
+    /// Where a tail can continue instead of at a drained node, if anywhere.
+    pub(crate) fn instead_of(
+        &self,
+        drained: &Endpoint,
+        log: &str,
+        requested: &Consistency,
+    ) -> Option<Endpoint> {
+        let other = self.reader(log, requested, Some(drained));
+        (other != *drained && self.shared.routing.is_in_use(&other)).then_some(other)
+    }
+
     fn route_of(&self, log: &str, requested: &Consistency) -> Route {
         // The leader answers linearizable reads fastest. A log whose own level is not known may be
         // linearizable, too; but if the leader is not known either, any replica is as good a guess.
@@ -390,6 +401,7 @@ async fn send(shared: Arc<Shared>, log: String, probe: Probe) {
     };
     if answered {
         shared.routing.located(&endpoint, header.as_ref().map(|header| &*header.zone));
+        shared.routing.set_drained(&endpoint, header.is_some_and(|header| header.drained));
     }
     tracing::debug!(%endpoint, answered, "a replica was probed");
     shared.routing.probed(&endpoint, answered.then(|| began.elapsed()));

@@ -128,6 +128,16 @@ pub struct Missed {
     pub records: u64,
 }
 
+impl Missed {
+    /// Combines two reports into one.
+    #[must_use]
+    pub fn and(self, other: Self) -> Self {
+        let from = self.offsets.start.min(other.offsets.start);
+        let to = self.offsets.end.max(other.offsets.end);
+        Self { offsets: from..to, records: (self.records + other.records).min(to - from) }
+    }
+}
+
 /// The answer to [`Client::claim`].
 #[derive(Clone, Debug)]
 pub struct Claimed {
@@ -201,6 +211,7 @@ impl Acknowledgement {
             delay_ms: ms(self.delay),
             lease_ms: self.lease.map(ms),
             state: self.state.clone(),
+            untried_from: None,
         }
     }
 }
@@ -213,6 +224,17 @@ impl Client {
     ///   [`ClaimOptions::create`] is not set
     /// - [`Unsupported`](crate::ErrorKind::Unsupported) while a node of the cluster runs an older release
     pub async fn claim(&self, log: &str, cursor: &str, options: &ClaimOptions) -> Result<Claimed> {
+        self.claim_limited(log, cursor, options, 0).await
+    }
+
+    /// For a worker that gives up on a record after `max_deliveries`. 0: it never does.
+    pub(crate) async fn claim_limited(
+        &self,
+        log: &str,
+        cursor: &str,
+        options: &ClaimOptions,
+        max_deliveries: u32,
+    ) -> Result<Claimed> {
         let create = options.create.map(|(mode, start)| wire::NewCursor {
             mode: mode.to_wire(),
             start: Some(start.to_wire()),
@@ -226,6 +248,7 @@ impl Client {
             lease_ms: ms(options.lease).max(1),
             max_records: options.max_records.max(1),
             create,
+            max_deliveries,
         };
         let (answer, endpoint) = self
             .call(Call::write("Claim", log, Safety::Repeatable), |transport, to, timeout| {
@@ -261,8 +284,19 @@ impl Client {
     /// # Errors
     /// [`ClaimLost`](crate::ErrorKind::ClaimLost) if somebody else has taken over.
     pub async fn acknowledge(&self, acknowledgement: &Acknowledgement) -> Result<u64> {
+        self.acknowledge_untried(acknowledgement, None).await
+    }
+
+    /// The same. A release does not count as a delivery of the records from `untried_from` on.
+    pub(crate) async fn acknowledge_untried(
+        &self,
+        acknowledgement: &Acknowledgement,
+        untried_from: Option<u64>,
+    ) -> Result<u64> {
         let log = &acknowledgement.log;
-        let request = wire::AcknowledgeRequest { acknowledgement: Some(acknowledgement.to_wire()) };
+        let acknowledgement =
+            Some(wire::Acknowledgement { untried_from, ..acknowledgement.to_wire() });
+        let request = wire::AcknowledgeRequest { acknowledgement };
         let (answer, endpoint) = self
             .call(Call::write("Acknowledge", log, Safety::Repeatable), |transport, to, timeout| {
                 let request = request.clone();
@@ -290,7 +324,7 @@ impl Client {
         acknowledgements: &[Acknowledgement],
     ) -> Result<Vec<Appended>> {
         let acks = acknowledgements.iter().map(Acknowledgement::to_wire).collect();
-        self.append_step(parts, acks).await
+        Ok(self.append_step(parts, acks, false).await?.0)
     }
 
     /// Returns the cursors of a log, sorted by name, with how far they are behind and who works on them.

@@ -113,7 +113,7 @@ impl Feed {
             attempt: 0,
             hints: Hints::default(),
         };
-        feed.client.learn(log, &header);
+        feed.client.learn(log, &feed.endpoint, &header);
         feed.client.learn_level(log, requested, &header);
         Ok((feed, header, first))
     }
@@ -148,8 +148,11 @@ impl Feed {
                     // A later header shows that the stream works, as a record does. The first
                     // message of a reopened stream (see `reopen`) does not show that much.
                     if let Some(header) = &message.header {
-                        self.client.learn(&self.log, header);
+                        self.client.learn(&self.log, &self.endpoint, header);
                         self.progressed();
+                        if header.drained {
+                            self.move_away();
+                        }
                     }
                     return Ok(Some(message));
                 }
@@ -165,6 +168,14 @@ impl Feed {
                     self.broke(error.at(self.endpoint.as_str()))?;
                 }
             }
+        }
+    }
+
+    /// Leaves a drained node if there is another one. Only tails have later headers, so a read is
+    /// finished where it began.
+    fn move_away(&mut self) {
+        if let Some(other) = self.client.instead_of(&self.endpoint, &self.log, &self.requested) {
+            (self.stream, self.load, self.endpoint) = (None, None, other);
         }
     }
 
@@ -221,7 +232,7 @@ impl Feed {
         let Began { stream, header, first, requested_at } = began;
         (self.arrival, self.came_after) = (Arrival::new(requested_at), requested_at);
         tracing::debug!(log = self.log, endpoint = %self.endpoint, "a read stream is resumed");
-        self.client.learn(&self.log, &header);
+        self.client.learn(&self.log, &self.endpoint, &header);
         self.stream = Some(Owned::new(stream));
         self.load = Some(Load::at(&self.client, &self.endpoint));
         Ok(first)

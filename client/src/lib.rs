@@ -128,7 +128,7 @@ pub use admin::{
     Admin, BatchDigest, DigestAtResponse, DiskStatus, GroupStatus, LogDigest, MarkDigestResponse,
     Member, Members, ReplicaProgress, StatusResponse,
 };
-pub use append::{AckLevel, AppendOptions, AppendPart, Appended, IntoBatch};
+pub use append::{AckLevel, AppendOptions, AppendPart, Appended, IntoBatch, Receipt};
 pub use batch::{
     Batch, BatchBuilder, MAX_BATCH_BYTES, MAX_BATCH_RECORDS, MAX_HEADER_BYTES, MAX_HEADERS,
     MAX_KEY_BYTES, MAX_RECORD_BYTES, Record,

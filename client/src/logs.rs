@@ -195,14 +195,14 @@ impl Client {
             name: name.to_owned(),
             consistency: Some(consistency.to_wire()),
         };
-        let (answer, _) = self
+        let (answer, endpoint) = self
             .call(Call::read("DescribeLog", name, consistency), |transport, to, timeout| {
                 let request = request.clone();
                 async move { transport.describe_log(&to, request, timeout).await }
             })
             .await?;
         let header = present(answer.header, "header")?;
-        self.learn(name, &header);
+        self.learn(name, &endpoint, &header);
         self.learn_level(name, consistency, &header);
         Ok((present(answer.log, "log")?, header))
     }
@@ -346,8 +346,12 @@ impl Client {
         }
     }
 
-    /// Remembers the leader that a read header names.
-    pub(crate) fn learn(&self, log: &str, header: &ReadHeader) {
+    /// Remembers the leader that a read header names, and whether its sender is drained.
+    pub(crate) fn learn(&self, log: &str, from: &crate::Endpoint, header: &ReadHeader) {
+        // Only a probe ends that: the header of a forwarded read is the leader's.
+        if header.drained {
+            self.shared.routing.set_drained(from, true);
+        }
         if let Some(hint) = header.leader.clone().and_then(Leader::from_wire) {
             self.shared.routing.learn(log, &hint);
         }

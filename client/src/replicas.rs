@@ -7,6 +7,8 @@
 //! others gets no reads either while there are others. Probes are sent only while there are reads.
 //! If all replicas are ejected, the read goes to the one whose probe is due first, because an error
 //! from a node is more useful than one from the client.
+//!
+//! A *drained* replica gets reads only if no other one works, until a probe finds it back in use.
 
 use std::time::Duration;
 
@@ -54,6 +56,9 @@ const MEASURE_EVERY: Duration = Duration::from_secs(10);
 
 /// A slow replica is measured again after this long.
 const SLOW_EVERY: Duration = Duration::from_secs(1);
+
+/// A drained replica is probed this often.
+const DRAINED_EVERY: Duration = Duration::from_secs(2);
 
 /// A replica is slow if its round trip is this many times that of the best replica...
 const SLOW_FACTOR: u32 = 4;
@@ -126,6 +131,8 @@ struct Replica {
     failures: u32,
     ejection: Option<Ejection>,
     probing: bool,
+    /// When it last reported that it is drained.
+    drained: Option<Instant>,
     /// Whether it is in the client's zone; `None`: it has not answered a probe yet.
     is_here: Option<bool>,
 }
@@ -160,6 +167,7 @@ impl Replicas {
             failures: 0,
             ejection: None,
             probing: false,
+            drained: None,
             is_here: None,
         });
     }
@@ -221,7 +229,11 @@ impl Replicas {
     fn usable(&self, bound: Option<Duration>, failed: Option<&Endpoint>) -> Vec<usize> {
         let others = |at: &usize| failed != Some(&self.all[*at].endpoint);
         let out = |at: usize| self.all[at].ejection.as_ref().is_some_and(|e| e.why.concerns(bound));
-        let well: Vec<_> = (0..self.all.len()).filter(|at| others(at) && !out(*at)).collect();
+        let mut well: Vec<_> = (0..self.all.len()).filter(|at| others(at) && !out(*at)).collect();
+        let in_use = |at: &usize| self.all[*at].drained.is_none();
+        if well.iter().any(in_use) {
+            well.retain(in_use);
+        }
         let quick: Vec<_> = well.iter().copied().filter(|at| !self.is_slow(*at)).collect();
         if !quick.is_empty() {
             return quick;
@@ -254,6 +266,9 @@ impl Replicas {
             let required = match &replica.ejection {
                 _ if replica.probing => continue,
                 Some(ejection) if ejection.until <= now => ejection.requested.clone(),
+                None if replica.drained.is_some_and(|since| since + DRAINED_EVERY <= now) => {
+                    Consistency::eventual()
+                }
                 None if self.is_slow(at) && older(SLOW_EVERY) => Consistency::eventual(),
                 None if route == Route::Nearest && (to_locate || older(MEASURE_EVERY)) => {
                     Consistency::eventual()
@@ -331,6 +346,19 @@ impl Replicas {
         let doubled = EJECTED.saturating_mul(1 << (replica.failures - 1).min(16)).min(EJECTED_MAX);
         let until = now + doubled.mul_f64(0.5 + random.clamp(0.0, 1.0) / 2.0);
         replica.ejection = Some(Ejection { why, until, requested: requested.clone() });
+    }
+
+    /// Records whether a replica is drained.
+    pub(crate) fn set_drained(&mut self, endpoint: &Endpoint, drained: bool, now: Instant) {
+        if let Some(replica) = self.get(endpoint) {
+            replica.drained = drained.then_some(now);
+        }
+    }
+
+    /// Whether a replica is neither drained nor ejected.
+    pub(crate) fn is_in_use(&self, endpoint: &Endpoint) -> bool {
+        let replica = self.all.iter().find(|replica| replica.endpoint == *endpoint);
+        replica.is_some_and(|replica| replica.drained.is_none() && replica.ejection.is_none())
     }
 
     /// Records the zone in the answer to a probe; `None`: the answer names none.

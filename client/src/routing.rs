@@ -154,6 +154,16 @@ impl Routing {
         self.state().replicas.failed(endpoint, why, requested, now, random);
     }
 
+    /// Records whether `endpoint` is drained.
+    pub(crate) fn set_drained(&self, endpoint: &Endpoint, drained: bool) {
+        self.state().replicas.set_drained(endpoint, drained, runtime::now());
+    }
+
+    /// Whether `endpoint` is neither drained nor ejected.
+    pub(crate) fn is_in_use(&self, endpoint: &Endpoint) -> bool {
+        self.state().replicas.is_in_use(endpoint)
+    }
+
     /// Records the zone in the answer to a probe.
     pub(crate) fn located(&self, endpoint: &Endpoint, zone: Option<&str>) {
         self.state().replicas.located(endpoint, zone);

@@ -136,6 +136,13 @@ pub enum CursorCommand {
     Claim(Ask),
     /// Say what was done with them.
     Ack(Ack),
+    /// Give back what is left of a claim, and end it.
+    Release {
+        /// Its number.
+        claim: u64,
+        /// It does not count as a delivery of the records from here on.
+        untried_from: Offset,
+    },
     /// Make it, move it, or change what it keeps.
     Set {
         /// The mode of a new one. An existing one keeps its own.

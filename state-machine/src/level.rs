@@ -34,8 +34,10 @@ impl Level {
     pub const RETENTION: Self = Self(4);
     /// Cursors, and limits on what principals store.
     pub const CURSORS: Self = Self(5);
+    /// Records that no worker has tried don't count as delivered, and a last delivery is made alone.
+    pub const DELIVERIES: Self = Self(6);
     /// The highest that this build can apply.
-    pub const HIGHEST: Self = Self::CURSORS;
+    pub const HIGHEST: Self = Self::DELIVERIES;
 
     /// The first version that can apply it; `None` if this build does not know the level.
     #[must_use]
@@ -46,6 +48,7 @@ impl Level {
             Self::ACCESS => Some("0.3.0"),
             Self::RETENTION => Some("0.4.0"),
             Self::CURSORS => Some("0.5.0"),
+            Self::DELIVERIES => Some("0.6.0"),
             _ => None,
         }
     }
@@ -108,18 +111,20 @@ pub const SINCE: &[(Form, u8, Level)] = &[
     (Form::Command, 7, Level::FIRST), // read level
     // Raise the level. Groups of the first level apply it too: it is how they leave that level.
     (Form::Command, 8, Level::PRODUCERS),
-    (Form::Command, 9, Level::PRODUCERS),  // end a producer
-    (Form::Command, 10, Level::ACCESS),    // another one, on behalf of a principal
-    (Form::Command, 11, Level::ACCESS),    // change principals
-    (Form::Command, 12, Level::RETENTION), // create, with retention
-    (Form::Command, 13, Level::RETENTION), // set retention
-    (Form::Command, 14, Level::RETENTION), // carry it out
-    (Form::Command, 15, Level::CURSORS),   // change principals, with what they may store
-    (Form::Command, 16, Level::CURSORS),   // claim records
-    (Form::Command, 17, Level::CURSORS),   // acknowledge them
-    (Form::Command, 18, Level::CURSORS),   // set a cursor
-    (Form::Command, 19, Level::CURSORS),   // delete it
-    (Form::Command, 20, Level::CURSORS),   // append, and acknowledge in the same step
+    (Form::Command, 9, Level::PRODUCERS),   // end a producer
+    (Form::Command, 10, Level::ACCESS),     // another one, on behalf of a principal
+    (Form::Command, 11, Level::ACCESS),     // change principals
+    (Form::Command, 12, Level::RETENTION),  // create, with retention
+    (Form::Command, 13, Level::RETENTION),  // set retention
+    (Form::Command, 14, Level::RETENTION),  // carry it out
+    (Form::Command, 15, Level::CURSORS),    // change principals, with what they may store
+    (Form::Command, 16, Level::CURSORS),    // claim records
+    (Form::Command, 17, Level::CURSORS),    // acknowledge them
+    (Form::Command, 18, Level::CURSORS),    // set a cursor
+    (Form::Command, 19, Level::CURSORS),    // delete it
+    (Form::Command, 20, Level::CURSORS),    // append, and acknowledge in the same step
+    (Form::Command, 21, Level::DELIVERIES), // claim records, with a limit on deliveries
+    (Form::Command, 22, Level::DELIVERIES), // release a claim with untried records
     (Form::Group, 1, Level::FIRST),
     // Begins with the level and the version that it needs, like the rows of all later levels.
     (Form::Group, 2, Level::PRODUCERS),

@@ -30,6 +30,8 @@ struct Open {
     incarnation: u64,
     /// Records that are still to be acknowledged or given back. `None`: without end.
     left: Option<u64>,
+    /// The program has not tried the records from here on.
+    untried_from: u64,
     done: Vec<Range<u64>>,
     back: Vec<(Range<u64>, Duration)>,
     /// To be stored with the next acknowledgement.
@@ -44,6 +46,19 @@ impl Open {
     /// record that was given back: all that follows comes again.
     fn is_after_what_is_back(&self, span: &Range<u64>) -> bool {
         self.left.is_none() && self.back.iter().any(|(back, _)| span.end > back.start)
+    }
+
+    /// Takes what the cluster has confirmed out of `done`.
+    fn confirm(&mut self, sent: &[Range<u64>]) {
+        if self.left.is_none() {
+            // `done` may have shrunk meanwhile, because a record was given back.
+            let end = sent.iter().map(|span| span.end).max().unwrap_or(0);
+            self.done.iter_mut().for_each(|span| span.start = span.start.max(end));
+        } else {
+            // The last one may have grown meanwhile.
+            self.done.iter_mut().zip(sent).for_each(|(span, sent)| span.start = sent.end);
+        }
+        self.done.retain(|span| !span.is_empty());
     }
 }
 
@@ -98,6 +113,7 @@ impl Keeper {
         let open = Open {
             incarnation,
             left,
+            untried_from: 0,
             done: Vec::new(),
             back: Vec::new(),
             next_state: None,
@@ -105,6 +121,15 @@ impl Keeper {
             renewed: runtime::now(),
         };
         self.with(|all| all.insert(claim, open));
+    }
+
+    /// Sets the first record of a claim that the program has not tried.
+    pub(super) fn untried_from(&self, claim: u64, offset: u64) {
+        self.with(|all| {
+            if let Some(open) = all.get_mut(&claim) {
+                open.untried_from = offset;
+            }
+        });
     }
 
     pub(super) fn done(&self, claim: u64, span: Range<u64>) {
@@ -121,10 +146,11 @@ impl Keeper {
     pub(super) fn back(&self, claim: u64, span: Range<u64>, delay: Duration) {
         self.with(|all| {
             if let Some(open) = all.get_mut(&claim) {
+                if open.left.is_none() {
+                    open.done.iter_mut().for_each(|done| done.end = done.end.min(span.start));
+                    open.done.retain(|done| !done.is_empty());
+                }
                 open.back.push((span, delay));
-                let done = std::mem::take(&mut open.done);
-                open.done =
-                    done.into_iter().filter(|span| !open.is_after_what_is_back(span)).collect();
                 open.state = open.next_state.take().or(open.state.take());
             }
         });
@@ -216,14 +242,7 @@ impl Keeper {
     fn said(&self, said: &Acknowledgement) {
         self.with(|all| {
             let Some(open) = all.get_mut(&said.claim) else { return };
-            for (at, span) in said.done.iter().enumerate().rev() {
-                // The last one may have grown meanwhile.
-                if open.done[at].end == span.end {
-                    open.done.remove(at);
-                } else {
-                    open.done[at].start = span.end;
-                }
-            }
+            open.confirm(&said.done);
             open.back.drain(..said.back.len());
             if open.state == said.state {
                 open.state = None;
@@ -271,7 +290,7 @@ impl Keeper {
                 release: true,
                 ..Acknowledgement::default()
             };
-            match self.client.acknowledge(&ack).await {
+            match self.client.acknowledge_untried(&ack, Some(open.untried_from)).await {
                 Err(error) if !error.is_lost_claim() => return Err(error),
                 _ => {}
             }

@@ -12,8 +12,8 @@ use super::{
     window::{self, Verdict},
 };
 use crate::{
-    append::Appended,
-    errors::{Effect, Error, Result},
+    append::{AckLevel, Appended},
+    errors::{Effect, Error, ErrorKind, Result},
     retry::{self, Hints},
     runtime::{self, Instant, Moment},
     transport::Endpoint,
@@ -28,9 +28,11 @@ pub(super) struct Connection {
     endpoint: Endpoint,
     /// Failures since the last answer.
     attempt: u32,
-    /// Streams that were given up since the last answer because the node was silent.
+    /// Streams that were given up since the last answer because the node was silent or out of time.
     silences: u32,
     hints: Hints,
+    /// The oldest batch is appended, and this names the nodes that lack it.
+    copies_missing: Option<Error>,
     /// The last answer, or the last request while no answer was due.
     alive: Instant,
     /// The last answer of the log.
@@ -45,6 +47,7 @@ impl Connection {
             attempt: 0,
             silences: 0,
             hints: Hints::default(),
+            copies_missing: None,
             alive: runtime::now(),
             answered: Moment::now(),
         }
@@ -52,6 +55,21 @@ impl Connection {
 }
 
 impl Driver {
+    /// How long the node may be silent.
+    fn answer_timeout(&self, connection: &Connection) -> Duration {
+        let waits_for_copies = self.client.acknowledgement() != AckLevel::Quorum;
+        window::answer_timeout(connection.silences + u32::from(waits_for_copies))
+    }
+
+    /// How long the node may wait for copies: its report of missing ones has to arrive before the
+    /// producer gives up. 0: the node's default.
+    fn node_timeout_ms(&self, connection: &Connection) -> u64 {
+        if self.client.acknowledgement() == AckLevel::Quorum {
+            return 0;
+        }
+        (self.answer_timeout(connection).min(self.delivery_timeout).as_millis() as u64).div_ceil(2)
+    }
+
     pub(super) fn send(&mut self, connection: &mut Connection) -> Result<()> {
         if self.window.is_idle() {
             return Ok(());
@@ -70,8 +88,10 @@ impl Driver {
             return Ok(());
         };
         let ack = self.client.acknowledgement();
+        let timeout_ms = self.node_timeout_ms(connection);
         let first = self.window.send(now, |sequence, batch| {
-            let request = request(&self.log, self.id, sequence, batch, &self.options, ack);
+            let request =
+                request(&self.log, self.id, sequence, batch, &self.options, ack, timeout_ms);
             // If the stream has ended, its next event says why, and everything is sent again.
             let _ = requests.send(request);
         });
@@ -146,12 +166,20 @@ impl Driver {
             }
             Some(Answer::Error(detail)) => {
                 let error = Error::from_detail(detail).at(at.as_str());
+                connection.silences += u32::from(error.kind() == ErrorKind::Deadline);
                 match self.window.refuse(answer.tag, error) {
                     Verdict::Answered => {
                         self.progressed(connection);
                         Ok(())
                     }
                     Verdict::Resend(error) => self.broke(connection, error),
+                    Verdict::CopiesMissing(error) => {
+                        self.window.disconnected(true);
+                        self.pause(connection, false, &error);
+                        connection.attempt += 1;
+                        connection.copies_missing = Some(error);
+                        Ok(())
+                    }
                     Verdict::Forgotten(_) if self.renewable => {
                         self.renew();
                         self.progressed(connection);
@@ -175,6 +203,7 @@ impl Driver {
             self.failed_attempts().clear();
         }
         (connection.attempt, connection.silences) = (0, 0);
+        connection.copies_missing = None;
         connection.alive = runtime::now();
         connection.answered = Moment::now();
         self.acknowledged.store(self.window.acknowledged(), Ordering::Release);
@@ -197,12 +226,7 @@ impl Driver {
         if self.window.is_idle() {
             connection.link = Link::Idle;
         } else {
-            self.failed_attempts().note(&error, self.client.shared.routing.nodes());
-            let since = self.window.oldest().map(|at| at.elapsed()).unwrap_or_default();
-            let call = ("AppendStream", self.log.as_str());
-            self.client.notify_waiting(call, &connection.endpoint, since, Some(&error));
-            let pause = self.client.pause(connection.attempt, new_leader, &error);
-            connection.link = Link::Pausing(runtime::now() + pause);
+            self.pause(connection, new_leader, &error);
         }
         connection.attempt += 1;
         if self.client.pinned().is_none() {
@@ -212,16 +236,25 @@ impl Driver {
         Ok(())
     }
 
+    /// Reports a failed attempt, and sets the time of the next one.
+    fn pause(&self, connection: &mut Connection, new_leader: bool, error: &Error) {
+        self.failed_attempts().note(error, self.client.shared.routing.nodes());
+        let since = self.window.oldest().map(|at| at.elapsed()).unwrap_or_default();
+        let call = ("AppendStream", self.log.as_str());
+        self.client.notify_waiting(call, &connection.endpoint, since, Some(error));
+        let pause = self.client.pause(connection.attempt, new_leader, error);
+        connection.link = Link::Pausing(runtime::now() + pause);
+    }
+
     pub(super) fn next_timer(&self, connection: &Connection) -> (Instant, Timer) {
         let delivery = self.window.oldest().map(|at| (at + self.delivery_timeout, Timer::Delivery));
         let quiet = match (&connection.link, self.window.is_idle()) {
             (Link::Open(..) | Link::Opening(..), true) => {
                 Some((connection.alive + IDLE, Timer::Idle))
             }
-            (Link::Open(..) | Link::Opening(..), false) => Some((
-                connection.alive + window::answer_timeout(connection.silences),
-                Timer::Silence,
-            )),
+            (Link::Open(..) | Link::Opening(..), false) => {
+                Some((connection.alive + self.answer_timeout(connection), Timer::Silence))
+            }
             (Link::Idle | Link::Pausing(_), _) => None,
         };
         let far = (runtime::now() + MAX_AGE, Timer::Nothing);
@@ -236,13 +269,16 @@ impl Driver {
                 Ok(())
             }
             Timer::Silence => {
-                let silence = window::answer_timeout(connection.silences);
+                let silence = self.answer_timeout(connection);
                 connection.silences += 1;
                 let message = format!("no answer for {} ms", silence.as_millis());
                 let error = Error::broken(Effect::Unknown, message);
                 self.broke(connection, error.at(connection.endpoint.as_str()))
             }
             Timer::Delivery => {
+                if let Some(error) = connection.copies_missing.take() {
+                    return Err(self.window.give_up_on_copies(error));
+                }
                 let message = format!(
                     "an append was not acknowledged within {} s; the producer stops, because \
                      continuing could change the order",

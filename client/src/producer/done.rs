@@ -13,7 +13,8 @@ use quorate_proto::v1 as wire;
 use tokio::sync::oneshot;
 
 use crate::{
-    append::{AppendOptions, Appended, IntoBatch},
+    append::{AppendOptions, Appended, IntoBatch, Receipt},
+    batch::Batch,
     call::Call,
     client::Client,
     errors::{Error, Result},
@@ -107,14 +108,25 @@ impl Client {
                 "append_once chooses the producer id itself; to use your own, call append_with";
             return Err(Error::invalid(message));
         }
+        Ok(self.append_as_new_producer(log, batch.into_batch()?, options, false).await?.0)
+    }
+
+    pub(crate) async fn append_as_new_producer(
+        &self,
+        log: &str,
+        batch: Batch,
+        options: &AppendOptions,
+        receipt: bool,
+    ) -> Result<(Appended, Receipt)> {
         let id = ProducerId::random();
         let options = AppendOptions { producer: Some((id, 0)), ..options.clone() };
         let copies = AtomicU32::new(0);
-        let appended = self.append_counted(log, batch.into_batch()?, &options, &copies).await?;
+        let (appended, receipt) =
+            self.append_counted(log, batch, &options, receipt, &copies).await?;
         if copies.load(Ordering::Relaxed) == 1 {
             drop(self.end_in_background(log, id, Some(appended.incarnation)));
         }
-        Ok(Appended { deduplicated: false, ..appended })
+        Ok((Appended { deduplicated: false, ..appended }, receipt))
     }
 
     /// Delivers everything that was passed to [`Client::append`], and ends the producers that it

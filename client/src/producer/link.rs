@@ -57,6 +57,7 @@ pub(super) fn request(
     batch: &Batch,
     options: &AppendOptions,
     ack: AckLevel,
+    timeout_ms: u64,
 ) -> wire::AppendStreamRequest {
     let options = AppendOptions { producer: Some((id, sequence)), ..options.clone() };
     wire::AppendStreamRequest {
@@ -65,6 +66,7 @@ pub(super) fn request(
             part: Some(batch.clone().into_part(log, options.to_wire())),
             ack: ack.to_wire(),
             receipt: false,
+            timeout_ms,
         }),
     }
 }

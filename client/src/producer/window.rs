@@ -74,6 +74,8 @@ pub(super) enum Verdict {
     Answered,
     /// Connect again and send everything again.
     Resend(Error),
+    /// The batch is appended, but copies of it are missing. A repetition waits for them again.
+    CopiesMissing(Error),
     /// The log forgot this producer and has appended none of the unanswered batches: the producer
     /// can continue under another id.
     Forgotten(Error),
@@ -317,11 +319,27 @@ impl Window {
         if unknown && (!front.doubtful || not_grown) {
             return Verdict::Forgotten(error);
         }
+        if error.effect() == Effect::Applied
+            && matches!(error.kind(), ErrorKind::Deadline | ErrorKind::Unavailable)
+        {
+            front.doubtful = true;
+            return Verdict::CopiesMissing(error);
+        }
         if error.is_retryable() {
             front.doubtful |= error.effect() == Effect::Unknown;
             return Verdict::Resend(error);
         }
         Verdict::Fatal(error)
+    }
+
+    /// Answers the callers of the oldest batch with `error`, which has the effect APPLIED. Returns the
+    /// error with which the producer has to fail: it must not make that claim for other appends.
+    pub(super) fn give_up_on_copies(&mut self, error: Error) -> Error {
+        let done = self.in_flight.pop_front().expect("the error is about a batch in flight");
+        for (_, caller) in done.callers {
+            let _ = caller.answer.send(Err(error.clone()));
+        }
+        if self.is_empty() { error } else { secondary(&error, Effect::Unknown) }
     }
 
     /// Answers all callers, because the producer can't continue after `error`, which concerns the

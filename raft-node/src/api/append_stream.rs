@@ -5,7 +5,7 @@
 //! flow control makes the client wait. The limit of the whole node refuses instead
 //! (RESOURCE_EXHAUSTED, effect NONE).
 
-use std::{future::poll_fn, pin::Pin, sync::Arc};
+use std::{future::poll_fn, pin::Pin, sync::Arc, time::Duration};
 
 use futures::Stream;
 use quorate_proto::v1::{
@@ -138,7 +138,11 @@ async fn submit(
     let (group, part) = append::part(context, wire).await?;
     let (bytes, started) = (part.batch.bytes.len(), runtime::now());
     let receiver = context.submit(group, caller.asks(Command::Append(vec![part])))?;
-    let deadline = Deadline::default_for_streams();
+    let longest = Deadline::default_for_streams();
+    let deadline = match append.timeout_ms {
+        0 => longest,
+        ms => Deadline::within(Duration::from_millis(ms).min(longest.left())),
+    };
     Ok(Pending::Submitted(Submitted { group, receiver, deadline, bytes, started, acknowledge }))
 }
 

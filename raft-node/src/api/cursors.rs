@@ -47,6 +47,11 @@ async fn needs_level(context: &Context, group: GroupId) -> Result<(), ApiError> 
     levels::needs(context, group, Level::CURSORS, "a cursor").await
 }
 
+/// Whether the group counts deliveries precisely. Until then, workers go on without that.
+fn counts_precisely(context: &Context, group: GroupId) -> bool {
+    context.sides(group).reader.group().state().level() >= Level::DELIVERIES
+}
+
 fn mode(mode: i32) -> Result<Mode, ApiError> {
     match CursorMode::try_from(mode) {
         Ok(CursorMode::Unspecified | CursorMode::Ordered) => Ok(Mode::Ordered),
@@ -117,6 +122,9 @@ pub(super) async fn acks(
         needs_level(context, group).await?;
     }
     let acks = wire.into_iter().map(|wire| {
+        if wire.untried_from.is_some() {
+            return Err(ApiError::invalid("`untried_from` can't be combined with an append"));
+        }
         let (of, id, ack) = ack(context, wire)?;
         match of == group {
             true => Ok((id, ack)),
@@ -149,6 +157,8 @@ pub(super) async fn claim(
         worker: request.worker.into(),
         lease_ms: if request.lease_ms == 0 { LEASE_MS } else { request.lease_ms },
         max_records: if request.max_records == 0 { MAX_RECORDS } else { request.max_records },
+        max_deliveries: Some(request.max_deliveries)
+            .filter(|most| *most > 0 && counts_precisely(context, group)),
         create,
     };
     let command = Command::Cursor(id, CursorCommand::Claim(ask));
@@ -197,9 +207,20 @@ pub(super) async fn acknowledge(
     let wire = request.acknowledgement;
     let wire =
         wire.ok_or_else(|| ApiError::invalid("there is no acknowledgement in the request"))?;
+    let untried_from = wire.untried_from.map(Offset);
     let (group, id, ack) = ack(context, wire)?;
+    let Ack { claim, lease_ms, .. } = ack;
+    if untried_from.is_some() && ack != (Ack { claim, lease_ms, release: true, ..Ack::default() }) {
+        return Err(ApiError::invalid(
+            "`untried_from` needs `release`, without `done`, `back`, `delay_ms` and `state`",
+        ));
+    }
     needs_level(context, group).await?;
-    let command = Command::Cursor(id, CursorCommand::Ack(ack));
+    let command = match untried_from.filter(|_| counts_precisely(context, group)) {
+        Some(untried_from) => CursorCommand::Release { claim, untried_from },
+        None => CursorCommand::Ack(ack),
+    };
+    let command = Command::Cursor(id, command);
     let done = context.execute(group, caller.asks(command), deadline).await;
     let counted = match &done {
         Ok(_) => "done",

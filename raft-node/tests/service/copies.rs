@@ -14,7 +14,7 @@ fn client(cluster: &Cluster) -> Client {
 
 fn request(value: &str, ack: Ack) -> AppendRequest {
     let part = part("l", &[value], Default::default());
-    AppendRequest { part: Some(part), ack: ack.into(), receipt: true }
+    AppendRequest { part: Some(part), ack: ack.into(), receipt: true, ..Default::default() }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -84,4 +84,28 @@ async fn a_level_that_is_not_reached_says_so_and_names_who_is_missing() {
         read(&mut cluster.logs(silent), all("l", WireLevel::Eventual)).await.expect("a read").0;
     assert_eq!(there, ["a", "b", "c", "d", "e"], "what was late is there, once");
     append_if(logs, "l", &["f"], Default::default()).await.expect("an append");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_producer_names_the_missing_node_and_waits_for_one_that_returns() {
+    let mut cluster = Cluster::start(3, "").await;
+    let leader = cluster.leader().await;
+    create(&mut cluster.logs(leader), "l").await;
+    let missing = (leader + 1) % 3;
+    cluster.kill(missing);
+    let client = client(&cluster).with_acknowledgement(AckLevel::All);
+    let patient = client.producer("l").open().await.expect("a producer");
+    let waiting = patient.append(["a"]).await.expect("a ticket");
+
+    let hasty = client.producer("l").delivery_timeout(Some(Duration::from_secs(4)));
+    let hasty = hasty.open().await.expect("a producer");
+    let error = hasty.append(["b"]).await.expect("a ticket").await.expect_err("one is missing");
+    let expected = (quorate_client::ErrorKind::Deadline, quorate_client::Effect::Applied);
+    assert_eq!((error.kind(), error.effect()), expected, "{error}");
+    assert!(error.message().contains(&format!("on node {}", missing + 1)), "{error}");
+
+    cluster.run(missing);
+    waiting.await.expect("all are there again");
+    let (log, _) = client.describe_log("l", &Consistency::linearizable()).await.expect("a log");
+    assert_eq!(log.next_offset, 2);
 }

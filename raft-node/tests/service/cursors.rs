@@ -1,5 +1,8 @@
 //! Workers that stop, are late, or fail lose no record, and results are appended exactly once.
 
+mod consumers;
+mod dead_letters;
+
 use std::{
     collections::BTreeMap,
     time::{Duration, Instant},
@@ -7,7 +10,7 @@ use std::{
 
 use quorate_client::{
     AppendOptions, AppendPart, Batch, Client, Consumer, CursorHold, CursorMode, CursorPlace,
-    Effect, ErrorKind, Retention,
+    Delivery, Effect, ErrorKind, Retention,
 };
 use quorate_raft_node::runtime;
 
@@ -30,6 +33,22 @@ async fn client(cluster: &Cluster) -> Client {
         runtime::sleep(Duration::from_millis(50)).await;
     }
     client
+}
+
+/// One node, with the logs `{t}in` and `{t}out`.
+async fn alone() -> (Cluster, Client) {
+    let cluster = Cluster::start(1, "").await;
+    let highest = quorate_state_machine::level::Level::HIGHEST.0;
+    cluster.wait_for(0, "has the highest level", |group| group.level == highest).await;
+    let client = Client::builder().endpoints([cluster.addresses(0).1]).build().expect("a client");
+    for log in ["{t}in", "{t}out"] {
+        client.create_log(log, true).await.expect("a log");
+    }
+    (cluster, client)
+}
+
+async fn next(consumer: &mut Consumer) -> Delivery {
+    runtime::timeout(PATIENCE / 4, consumer.next()).await.expect("in time").expect("records")
 }
 
 async fn append(client: &Client, values: std::ops::Range<u32>) {

@@ -90,7 +90,8 @@ fn seeds() -> Vec<Bytes> {
         }),
         ..Default::default()
     };
-    let append = wire::AppendRequest { part: Some(part.clone()), ack: 1, receipt: true };
+    let append =
+        wire::AppendRequest { part: Some(part.clone()), ack: 1, receipt: true, timeout_ms: 1000 };
     let identity = peer::Identity {
         cluster_id: vec![1; 16].into(),
         from_uuid: vec![2; 16].into(),

@@ -126,3 +126,49 @@ async fn a_minority_claims_nothing() {
     let request = ReadRequest { consistency: Some(mine), ..all("a", Level::Eventual) };
     assert_eq!(read(logs, request).await.unwrap().0.len(), 1);
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn reads_and_tails_leave_a_drained_node_until_it_is_back() {
+    use quorate_client::{Client, Consistency, Route, TailEvent};
+    use quorate_proto::admin::v1::DrainRequest;
+
+    let cluster = Cluster::start(3, "").await;
+    let drained = cluster.leader().await;
+    let id = drained as u64 + 1;
+    let endpoints = (0..3).map(|n| cluster.addresses(n).1);
+    let client = Client::builder().endpoints(endpoints).build().expect("a client");
+    client.create_log("l", true).await.expect("a log");
+    let spread = client.with_route(Route::Spread);
+    let mut tailers = Vec::new();
+    for client in [&client, &spread, &spread, &spread] {
+        tailers.push(client.tail("l").open().await.expect("a tail"));
+    }
+    let node = client.node_at(&cluster.addresses(drained).1).expect("an address");
+    let mut pinned = client.tail("l").at(&node).open().await.expect("a tail");
+    cluster.admin(drained).drain(DrainRequest::default()).await.expect("all nodes are there");
+
+    let began = std::time::Instant::now();
+    for tailer in &mut tailers {
+        while tailer.header().served_by == id {
+            assert!(began.elapsed().as_secs() < 20, "a tail stays");
+            tailer.next().await.expect("a header");
+        }
+    }
+    client.append("l", ["a"]).await.expect("an append");
+    for tailer in tailers.iter_mut().chain([&mut pinned]) {
+        while !matches!(tailer.next().await.expect("an event"), TailEvent::Batch(_)) {}
+        assert_eq!(tailer.next_offset(), Some(1));
+    }
+    assert_eq!(pinned.endpoint(), &node);
+    let served_by = async || {
+        spread.describe_log("l", &Consistency::eventual()).await.expect("a log").1.served_by
+    };
+    for _ in 0..9 {
+        assert_ne!(served_by().await, id);
+    }
+    let end = DrainRequest { end: true, ..DrainRequest::default() };
+    cluster.admin(drained).drain(end).await.expect("it is taken back");
+    while served_by().await != id {
+        assert!(began.elapsed().as_secs() < 60, "no read returns");
+    }
+}

@@ -36,7 +36,9 @@ fn needs<'a>(command: &'a CommandView<'_>) -> Vec<Need<'a>> {
         CommandView::Cursor(cursor) => {
             let (id, command) = &**cursor;
             let action = match command {
-                CursorCommand::Claim(_) | CursorCommand::Ack(_) => Action::Read,
+                CursorCommand::Claim(_) | CursorCommand::Ack(_) | CursorCommand::Release { .. } => {
+                    Action::Read
+                }
                 CursorCommand::Set { .. } | CursorCommand::Delete => Action::Configure,
             };
             vec![(action, Some(id.log.as_str()))]

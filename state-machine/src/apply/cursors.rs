@@ -9,6 +9,7 @@ use crate::{
     command::{CursorCommand, CursorId},
     cursor::{Ack, AckRefused, Cursor, Hold, Mode, Start, Summary},
     keys::{self, CURSOR, HOLD},
+    level::Level,
     limits::{MAX_CURSOR_PIECES, MAX_CURSORS_PER_LOG, MAX_HOLDING_CURSORS},
     outcome::{Accepted, Refused},
     planted,
@@ -94,6 +95,16 @@ pub(super) fn acknowledge<'a, V: View>(
     ack: &Ack,
     strict: bool,
 ) -> Result<Result<Acknowledged<'a>, Done>, ViewError> {
+    settle(session, id, ack.claim, |cursor, end, now| cursor.ack(ack, end, now, strict))
+}
+
+/// Judges what the worker of `claim` reports. `change` gets the end of the log and the time of leases.
+fn settle<'a, V: View>(
+    session: &mut Session<'_, V>,
+    id: &'a CursorId,
+    claim: u64,
+    change: impl FnOnce(&mut Cursor, Offset, u64) -> Result<(), AckRefused>,
+) -> Result<Result<Acknowledged<'a>, Done>, ViewError> {
     let log = match logs::find(session, id.log.as_str(), id.incarnation)? {
         Ok(log) => log,
         Err(done) => return Ok(Err(done)),
@@ -104,11 +115,11 @@ pub(super) fn acknowledge<'a, V: View>(
         return refuse(Refused::CursorNotFound { log, cursor });
     };
     let cursor_name = id.name.clone();
-    match cursor.ack(ack, log.next_offset, session.lease_time(), strict) {
+    match change(&mut cursor, log.next_offset, session.lease_time()) {
         Ok(()) => Ok(Ok((id, log.incarnation, cursor))),
         Err(AckRefused::Lost(holder)) => refuse(Refused::ClaimLost {
             cursor: cursor_name,
-            claim: ack.claim,
+            claim,
             holder: holder.map(String::from),
         }),
         Err(AckRefused::Repeated) => refuse(Refused::AckRepeated(cursor_name)),
@@ -131,8 +142,17 @@ pub(super) fn run<V: View>(
     id: &CursorId,
     command: &CursorCommand,
 ) -> Result<Done, ViewError> {
-    if let CursorCommand::Ack(ack) = command {
-        return Ok(match acknowledge(session, id, ack, false)? {
+    let settled = match *command {
+        CursorCommand::Ack(ref ack) => Some(acknowledge(session, id, ack, false)?),
+        CursorCommand::Release { claim, untried_from } => {
+            Some(settle(session, id, claim, |cursor, end, now| {
+                cursor.release_untried(claim, untried_from, end, now)
+            })?)
+        }
+        _ => None,
+    };
+    if let Some(settled) = settled {
+        return Ok(match settled {
             Ok((_, incarnation, cursor)) => {
                 store(session, incarnation, id.name.as_str(), Some(&cursor));
                 let log = session.log(id.log.as_str())?;
@@ -173,7 +193,10 @@ pub(super) fn run<V: View>(
                 return refuse(refused);
             }
             let bounds = (log.start_offset, log.next_offset);
-            let claimed = cursor.claim(ask, bounds, session.lease_time());
+            let mut claimed = cursor.claim(ask, bounds, session.lease_time());
+            if session.has(Level::DELIVERIES) {
+                cursor.discount_idle_claims(&mut claimed, log.next_offset);
+            }
             store(session, of, name, Some(&cursor));
             Accepted::Claimed(of, Box::new(claimed))
         }
@@ -215,7 +238,9 @@ pub(super) fn run<V: View>(
             }
             Accepted::CursorDeleted(of, exists)
         }
-        CursorCommand::Ack(_) => unreachable!("it was answered above"),
+        CursorCommand::Ack(_) | CursorCommand::Release { .. } => {
+            unreachable!("it was answered above")
+        }
     };
     Ok(Done::accepted(Some(&log), accepted))
 }
@@ -241,7 +266,7 @@ pub(super) fn held<V: View>(
     first: Offset,
     batch: impl Fn(Offset) -> Result<keys::BatchKey, ViewError>,
 ) -> Result<Option<Offset>, ViewError> {
-    if !session.has(crate::level::Level::CURSORS) || planted::is("hold_ignored") {
+    if !session.has(Level::CURSORS) || planted::is("hold_ignored") {
         return Ok(None);
     }
     let of = log.incarnation;

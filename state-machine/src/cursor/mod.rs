@@ -8,8 +8,10 @@
 //! expired claim that nobody took over is still good. Leases run on the time that the group was led
 //! ([`crate::values::GroupMeta::led_ms`]), so an election ends none.
 //!
+//! - `deliveries`: which claims don't count as deliveries.
 //! - `pieces`: which records of a shared cursor are with whom.
 //! - `row`: the stored form.
+mod deliveries;
 mod pieces;
 mod row;
 
@@ -174,6 +176,8 @@ pub struct Ask {
     pub lease_ms: u64,
     /// Shared: most records.
     pub max_records: u32,
+    /// Shared: the worker gives up on a record after this many deliveries.
+    pub max_deliveries: Option<u32>,
     /// The cursor is made with this if there is none.
     pub create: Option<(Mode, Start)>,
 }
@@ -330,7 +334,7 @@ impl Cursor {
                 let number = self.next_claim;
                 let handed = match self.mode {
                     Mode::Ordered => self.take_all(now),
-                    Mode::Shared => self.take_some(number, ask.max_records, end, now),
+                    Mode::Shared => self.take_some(number, ask, end, now),
                 };
                 handed.then(|| {
                     self.next_claim += 1;

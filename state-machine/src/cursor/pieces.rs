@@ -1,7 +1,7 @@
 //! The records between the position of a shared cursor and the first one that nobody has claimed yet:
 //! spans without gaps, each with the same place.
 
-use super::{AckRefused, CLAIMS, Cursor, Handed, Offset, SPANS, Span};
+use super::{AckRefused, Ask, CLAIMS, Cursor, Handed, Offset, SPANS, Span};
 use crate::limits::MAX_CURSOR_PIECES;
 
 /// Where records are.
@@ -33,7 +33,7 @@ impl Piece {
 impl Cursor {
     /// Makes a piece begin at `at`, if that is inside of one. Returns the number of the first piece that
     /// begins there or after it.
-    fn split(&mut self, at: Offset) -> usize {
+    pub(super) fn split(&mut self, at: Offset) -> usize {
         let after = self.pieces.partition_point(|piece| piece.span.to <= at);
         match self.pieces.get_mut(after) {
             Some(piece) if piece.span.from < at => {
@@ -82,11 +82,11 @@ impl Cursor {
 
     /// Hands records to a new claim: first those that come back, then new ones. Whoever had them with an
     /// expired lease loses its claim. False if there are none.
-    pub(super) fn take_some(&mut self, number: u64, most: u32, end: Offset, now: u64) -> bool {
+    pub(super) fn take_some(&mut self, number: u64, ask: &Ask, end: Offset, now: u64) -> bool {
         if self.claims.len() >= CLAIMS {
             return false;
         }
-        let mut left = u64::from(most);
+        let mut left = u64::from(ask.max_records);
         let (mut taken, mut losers) = (Vec::new(), Vec::new());
         for piece in &self.pieces {
             let loser = match piece.place {
@@ -96,6 +96,16 @@ impl Cursor {
             };
             if left == 0 || taken.len() == SPANS {
                 break;
+            }
+            // A crash counts against all records of a claim, so a record is alone in its last one.
+            if piece.deliveries > 0
+                && ask.max_deliveries == Some(piece.deliveries.saturating_add(1))
+            {
+                if !taken.is_empty() {
+                    left = 0;
+                    break;
+                }
+                left = 1;
             }
             let records = piece.span.records().min(left);
             left -= records;

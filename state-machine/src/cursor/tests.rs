@@ -119,6 +119,7 @@ fn ask(attempt: u8, most: u32) -> Ask {
         worker: format!("w{attempt}").into(),
         lease_ms: LEASE,
         max_records: most,
+        max_deliveries: None,
         create: None,
     }
 }

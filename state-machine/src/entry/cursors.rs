@@ -38,9 +38,10 @@ pub(super) fn command_len(id: &CursorId, command: &CursorCommand) -> usize {
         + match command {
             CursorCommand::Claim(ask) => {
                 let create = ask.create.map_or(0, |(_, start)| 1 + start_len(start));
-                16 + 1 + ask.worker.len() + 8 + 4 + 1 + create
+                16 + 1 + ask.worker.len() + 8 + 4 + 1 + create + ask.max_deliveries.map_or(0, |_| 4)
             }
             CursorCommand::Ack(ack) => ack_len(ack),
+            CursorCommand::Release { .. } => 8 + 8,
             CursorCommand::Set { to, hold, .. } => {
                 let hold = hold.map_or(0, |hold| option_len(hold.bytes) + option_len(hold.age_ms));
                 1 + 1 + to.map_or(0, start_len) + 1 + hold
@@ -96,8 +97,10 @@ fn put_start(out: &mut Vec<u8>, start: Start) {
 
 pub(super) fn put_command(out: &mut Vec<u8>, id: &CursorId, command: &CursorCommand) {
     out.push(match command {
+        CursorCommand::Claim(ask) if ask.max_deliveries.is_some() => kind::CLAIM_LIMITED,
         CursorCommand::Claim(_) => kind::CLAIM,
         CursorCommand::Ack(_) => kind::ACK,
+        CursorCommand::Release { .. } => kind::RELEASE,
         CursorCommand::Set { .. } => kind::SET_CURSOR,
         CursorCommand::Delete => kind::DELETE_CURSOR,
     });
@@ -113,8 +116,15 @@ pub(super) fn put_command(out: &mut Vec<u8>, id: &CursorId, command: &CursorComm
                 out.push(u8::from(mode == Mode::Shared));
                 put_start(out, start);
             }
+            if let Some(most) = ask.max_deliveries {
+                out.extend_from_slice(&most.to_le_bytes());
+            }
         }
         CursorCommand::Ack(ack) => put_ack(out, ack),
+        CursorCommand::Release { claim, untried_from } => {
+            out.extend_from_slice(&claim.to_le_bytes());
+            out.extend_from_slice(&untried_from.0.to_le_bytes());
+        }
         CursorCommand::Set { mode, to, hold } => {
             out.push(u8::from(*mode == Mode::Shared));
             out.push(u8::from(to.is_some()));
@@ -201,7 +211,7 @@ pub(super) fn command(
 ) -> Result<(CursorId, CursorCommand), Malformed> {
     let id = id(input)?;
     let command = match kind {
-        kind::CLAIM => {
+        kind::CLAIM | kind::CLAIM_LIMITED => {
             let (attempt, worker) = (input.array()?, input.text()?);
             if worker.len() > MAX_WORKER_BYTES {
                 return Err(Malformed("a worker's name that is too long"));
@@ -212,9 +222,13 @@ pub(super) fn command(
                 lease_ms: input.u64()?,
                 max_records: input.u32()?,
                 create: if flag(input)? { Some((mode(input)?, start(input)?)) } else { None },
+                max_deliveries: (kind == kind::CLAIM_LIMITED).then(|| input.u32()).transpose()?,
             })
         }
         kind::ACK => CursorCommand::Ack(ack(input)?),
+        kind::RELEASE => {
+            CursorCommand::Release { claim: input.u64()?, untried_from: Offset(input.u64()?) }
+        }
         kind::SET_CURSOR => CursorCommand::Set {
             mode: mode(input)?,
             to: if flag(input)? { Some(start(input)?) } else { None },

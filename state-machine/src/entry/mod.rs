@@ -82,4 +82,7 @@ mod kind {
     pub const SET_CURSOR: u8 = 18;
     pub const DELETE_CURSOR: u8 = 19;
     pub const STEP: u8 = 20;
+    /// [`CLAIM`], and a limit on deliveries after it.
+    pub const CLAIM_LIMITED: u8 = 21;
+    pub const RELEASE: u8 = 22;
 }

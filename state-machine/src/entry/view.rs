@@ -387,9 +387,12 @@ fn command<'a>(entry: &'a Bytes, content: &'a [u8]) -> Result<CommandView<'a>, M
             let acks = cursors::acks(&mut input)?;
             CommandView::Step { acks, parts: parts(entry, &mut input)? }
         }
-        kind::CLAIM | kind::ACK | kind::SET_CURSOR | kind::DELETE_CURSOR => {
-            CommandView::Cursor(Box::new(cursors::command(kind, &mut input)?))
-        }
+        kind::CLAIM
+        | kind::CLAIM_LIMITED
+        | kind::ACK
+        | kind::RELEASE
+        | kind::SET_CURSOR
+        | kind::DELETE_CURSOR => CommandView::Cursor(Box::new(cursors::command(kind, &mut input)?)),
         kind::CREATE | kind::CREATE_RETAINED => {
             let name = name(&mut input)?;
             let options = input.u8()?;

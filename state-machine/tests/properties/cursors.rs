@@ -13,6 +13,7 @@ use quorate_state_machine::{
     cursor::{Ack, Ask, CursorName, Hold, Mode, Span, Start},
     entry::EntryBuilder,
     level::Level,
+    limits::MAX_CURSORS_PER_LOG,
     outcome::{Outcome, Refused},
     retention::Retention,
     types::{AccessRevision, Batch, LogIndex, LogName, LogPoint, Offset, Term, TimestampMs},
@@ -67,6 +68,11 @@ enum Step {
         claim: u64,
         to: u64,
     },
+    Release {
+        cursor: u8,
+        claim: u64,
+        from: u64,
+    },
     Hold {
         cursor: u8,
         bytes: Option<u64>,
@@ -89,13 +95,15 @@ fn step() -> impl Strategy<Value = Step> {
         1 => (0_u8..3, prop::option::of(1_u64..300))
             .prop_map(|(cursor, bytes)| Step::Hold { cursor, bytes }),
         1 => prop_oneof![Just(0_u8), Just(2)].prop_map(|cursor| Step::Delete { cursor }),
+        2 => (0_u8..3, 1_u64..9, 0_u64..20)
+            .prop_map(|(cursor, claim, from)| Step::Release { cursor, claim, from }),
         1 => (0_u64..40).prop_map(Step::Trim),
     ]
 }
 
 /// Before anything else: the level, an owner with a limit, and its logs.
 fn beginning() -> Vec<Command> {
-    let raise = Command::RaiseLevel { level: Level::CURSORS, version: "0.5.0".to_owned() };
+    let raise = Command::RaiseLevel { level: Level::DELIVERIES, version: "0.6.0".to_owned() };
     let admin = Rule { actions: [Action::Admin].into_iter().collect(), logs: Logs::All };
     let quotas = Quotas { stored_bytes: Some(MOST_STORED), ..Quotas::default() };
     let principal = Principal { rules: vec![admin], quotas, ..Principal::default() };
@@ -165,6 +173,7 @@ fn items(steps: &[Step]) -> (Vec<ApplyItem>, Vec<Option<(u8, u64)>>) {
                     worker: format!("w{worker}").into(),
                     lease_ms: 30_000,
                     max_records: 4,
+                    max_deliveries: (*worker > 0).then_some(2),
                     create: Some((mode(*cursor), Start::Oldest)),
                 })
             }),
@@ -179,6 +188,10 @@ fn items(steps: &[Step]) -> (Vec<ApplyItem>, Vec<Option<(u8, u64)>>) {
                     },
                 )],
             },
+            Step::Release { cursor, claim, from } => Command::Cursor(
+                id(*cursor),
+                CursorCommand::Release { claim: *claim, untried_from: Offset(*from) },
+            ),
             Step::Hold { cursor, bytes } => Command::Cursor(
                 id(*cursor),
                 CursorCommand::Set {
@@ -239,4 +252,31 @@ proptest! {
         let undecodable = |outcome: &Outcome| matches!(outcome.result, Err(Refused::Undecodable(_)));
         prop_assert!(!outcomes.iter().flatten().any(undecodable));
     }
+}
+
+#[test]
+fn a_log_refuses_one_cursor_too_many_until_another_is_deleted() {
+    let command = |n: u64, command| {
+        let name = CursorName::new(&format!("c{n}")).expect("a valid name");
+        Command::Cursor(CursorId { name, ..id(0) }, command)
+    };
+    let set = |n| command(n, CursorCommand::Set { mode: Mode::Ordered, to: None, hold: None });
+    let most = MAX_CURSORS_PER_LOG;
+    let more = [set(0), command(0, CursorCommand::Delete), set(most)];
+    let (mut items, _) = items(&[]);
+    let before = items.len();
+    for command in (0..=most).map(set).chain(more) {
+        let mut entry = EntryBuilder::new();
+        entry.push(&command);
+        let at = LogPoint { term: Term(1), index: LogIndex(items.len() as u64 + 1) };
+        let payload = Some(entry.finish(TimestampMs(START)));
+        items.push(ApplyItem { at, payload, membership: None });
+    }
+    let (_, outcomes) = apply(&items, |_| false);
+    let results = (1..).zip(&outcomes[before..]).map(|(n, outcome)| (n, &outcome[0].result));
+    let refused: Vec<_> = results.filter(|(_, result)| result.is_err()).collect();
+    assert!(
+        matches!(refused[..], [(10_001, Err(Refused::TooManyCursors { limit: 10_000, .. }))]),
+        "{refused:?}"
+    );
 }

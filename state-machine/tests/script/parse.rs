@@ -105,10 +105,16 @@ fn command(text: &str) -> Command {
                 worker: worker.into(),
                 lease_ms: option("lease").map_or(1000, number),
                 max_records: option("n").map_or(2, |n| number(n) as u32),
+                max_deliveries: option("tries").map(|n| number(n) as u32),
                 create: (!words.contains(&"existing")).then_some((mode, Start::Oldest)),
             }))
         }
         "ack" => cursor(CursorCommand::Ack(ack(&words[3..]))),
+        // release LOG CURSOR CLAIM UNTRIED_FROM
+        "release" => cursor(CursorCommand::Release {
+            claim: number(words[3]),
+            untried_from: Offset(number(words[4])),
+        }),
         "cursor" => cursor(CursorCommand::Set {
             mode,
             to: option("to").map(|to| Start::At(Offset(number(to)))),

@@ -1126,7 +1126,10 @@ type AppendRequest struct {
 	Part  *AppendPart            `protobuf:"bytes,1,opt,name=part,proto3" json:"part,omitempty"`
 	Ack   Ack                    `protobuf:"varint,2,opt,name=ack,proto3,enum=quorate.v1.Ack" json:"ack,omitempty"`
 	// Also tell which nodes have the records on disk.
-	Receipt       bool `protobuf:"varint,3,opt,name=receipt,proto3" json:"receipt,omitempty"`
+	Receipt bool `protobuf:"varint,3,opt,name=receipt,proto3" json:"receipt,omitempty"`
+	// In an AppendStream: time limit for this append, like the deadline of a call. 0: 30 s, which is also the
+	// maximum. Append ignores it.
+	TimeoutMs     uint64 `protobuf:"varint,4,opt,name=timeout_ms,json=timeoutMs,proto3" json:"timeout_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1180,6 +1183,13 @@ func (x *AppendRequest) GetReceipt() bool {
 		return x.Receipt
 	}
 	return false
+}
+
+func (x *AppendRequest) GetTimeoutMs() uint64 {
+	if x != nil {
+		return x.TimeoutMs
+	}
+	return 0
 }
 
 type AppendResponse struct {
@@ -3292,7 +3302,11 @@ type ClaimRequest struct {
 	// CURSOR_MODE_SHARED: most records. 0: 1000.
 	MaxRecords uint32 `protobuf:"varint,7,opt,name=max_records,json=maxRecords,proto3" json:"max_records,omitempty"`
 	// Create the cursor if there is none. Otherwise CURSOR_NOT_FOUND.
-	Create        *NewCursor `protobuf:"bytes,8,opt,name=create,proto3" json:"create,omitempty"`
+	Create *NewCursor `protobuf:"bytes,8,opt,name=create,proto3" json:"create,omitempty"`
+	// CURSOR_MODE_SHARED: the worker gives up on a record after this many deliveries. A record that comes back
+	// for the last of them gets a claim of its own, so that it can't fail because of another one. 0: no
+	// limit. Ignored below format level 6.
+	MaxDeliveries uint32 `protobuf:"varint,9,opt,name=max_deliveries,json=maxDeliveries,proto3" json:"max_deliveries,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3381,6 +3395,13 @@ func (x *ClaimRequest) GetCreate() *NewCursor {
 		return x.Create
 	}
 	return nil
+}
+
+func (x *ClaimRequest) GetMaxDeliveries() uint32 {
+	if x != nil {
+		return x.MaxDeliveries
+	}
+	return 0
 }
 
 type ClaimResponse struct {
@@ -3702,7 +3723,11 @@ type Acknowledgement struct {
 	LeaseMs *uint64 `protobuf:"varint,9,opt,name=lease_ms,json=leaseMs,proto3,oneof" json:"lease_ms,omitempty"`
 	// Kept with the cursor and returned with each claim: for example the place in another source, such as a
 	// file or a database. At most 4 KiB. Absent: it stays as it is.
-	State         []byte `protobuf:"bytes,10,opt,name=state,proto3,oneof" json:"state,omitempty"`
+	State []byte `protobuf:"bytes,10,opt,name=state,proto3,oneof" json:"state,omitempty"`
+	// The worker has not tried the records from this offset on, so this claim does not count as a delivery of
+	// them. Only in Acknowledge, with `release` and without `done`, `back`, `delay_ms` and `state`. Ignored
+	// below format level 6.
+	UntriedFrom   *uint64 `protobuf:"varint,11,opt,name=untried_from,json=untriedFrom,proto3,oneof" json:"untried_from,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3805,6 +3830,13 @@ func (x *Acknowledgement) GetState() []byte {
 		return x.State
 	}
 	return nil
+}
+
+func (x *Acknowledgement) GetUntriedFrom() uint64 {
+	if x != nil && x.UntriedFrom != nil {
+		return *x.UntriedFrom
+	}
+	return 0
 }
 
 type AcknowledgeRequest struct {
@@ -4745,7 +4777,9 @@ type ReadHeader struct {
 	// not an age of 0.
 	AgeKnown bool `protobuf:"varint,17,opt,name=age_known,json=ageKnown,proto3" json:"age_known,omitempty"`
 	// Zone of the node that answered: its setting `zone`. Empty: none.
-	Zone          string `protobuf:"bytes,18,opt,name=zone,proto3" json:"zone,omitempty"`
+	Zone string `protobuf:"bytes,18,opt,name=zone,proto3" json:"zone,omitempty"`
+	// The node that answered is drained, and may stop soon. Read from another one if you have the choice.
+	Drained       bool `protobuf:"varint,19,opt,name=drained,proto3" json:"drained,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4904,6 +4938,13 @@ func (x *ReadHeader) GetZone() string {
 		return x.Zone
 	}
 	return ""
+}
+
+func (x *ReadHeader) GetDrained() bool {
+	if x != nil {
+		return x.Drained
+	}
+	return false
 }
 
 // Where to start reading.
@@ -5837,11 +5878,13 @@ const file_quorate_v1_log_proto_rawDesc = "" +
 	"\n" +
 	"conditions\x18\x05 \x01(\v2\x1c.quorate.v1.AppendConditionsR\n" +
 	"conditionsB\x0f\n" +
-	"\r_batch_crc32c\"x\n" +
+	"\r_batch_crc32c\"\x97\x01\n" +
 	"\rAppendRequest\x12*\n" +
 	"\x04part\x18\x01 \x01(\v2\x16.quorate.v1.AppendPartR\x04part\x12!\n" +
 	"\x03ack\x18\x02 \x01(\x0e2\x0f.quorate.v1.AckR\x03ack\x12\x18\n" +
-	"\areceipt\x18\x03 \x01(\bR\areceipt\"\xa2\x01\n" +
+	"\areceipt\x18\x03 \x01(\bR\areceipt\x12\x1d\n" +
+	"\n" +
+	"timeout_ms\x18\x04 \x01(\x04R\ttimeoutMs\"\xa2\x01\n" +
 	"\x0eAppendResponse\x12,\n" +
 	"\x04part\x18\x01 \x01(\v2\x18.quorate.v1.AppendedPartR\x04part\x12\x1a\n" +
 	"\bposition\x18\x02 \x01(\fR\bposition\x12'\n" +
@@ -6011,7 +6054,7 @@ const file_quorate_v1_log_proto_rawDesc = "" +
 	"\x05place\"f\n" +
 	"\tNewCursor\x12*\n" +
 	"\x04mode\x18\x01 \x01(\x0e2\x16.quorate.v1.CursorModeR\x04mode\x12-\n" +
-	"\x05start\x18\x02 \x01(\v2\x17.quorate.v1.CursorPlaceR\x05start\"\x8c\x02\n" +
+	"\x05start\x18\x02 \x01(\v2\x17.quorate.v1.CursorPlaceR\x05start\"\xb3\x02\n" +
 	"\fClaimRequest\x12\x10\n" +
 	"\x03log\x18\x01 \x01(\tR\x03log\x12\x16\n" +
 	"\x06cursor\x18\x02 \x01(\tR\x06cursor\x12%\n" +
@@ -6021,7 +6064,8 @@ const file_quorate_v1_log_proto_rawDesc = "" +
 	"\blease_ms\x18\x06 \x01(\x04R\aleaseMs\x12\x1f\n" +
 	"\vmax_records\x18\a \x01(\rR\n" +
 	"maxRecords\x12-\n" +
-	"\x06create\x18\b \x01(\v2\x15.quorate.v1.NewCursorR\x06createB\x0e\n" +
+	"\x06create\x18\b \x01(\v2\x15.quorate.v1.NewCursorR\x06create\x12%\n" +
+	"\x0emax_deliveries\x18\t \x01(\rR\rmaxDeliveriesB\x0e\n" +
 	"\f_incarnation\"\x88\x03\n" +
 	"\rClaimResponse\x12\x19\n" +
 	"\x05claim\x18\x01 \x01(\x04H\x00R\x05claim\x88\x01\x01\x12.\n" +
@@ -6058,7 +6102,7 @@ const file_quorate_v1_log_proto_rawDesc = "" +
 	"OffsetSpan\x12\x1f\n" +
 	"\vfrom_offset\x18\x01 \x01(\x04R\n" +
 	"fromOffset\x12\x1b\n" +
-	"\tto_offset\x18\x02 \x01(\x04R\btoOffset\"\xe7\x02\n" +
+	"\tto_offset\x18\x02 \x01(\x04R\btoOffset\"\xa0\x03\n" +
 	"\x0fAcknowledgement\x12\x10\n" +
 	"\x03log\x18\x01 \x01(\tR\x03log\x12\x16\n" +
 	"\x06cursor\x18\x02 \x01(\tR\x06cursor\x12%\n" +
@@ -6070,10 +6114,12 @@ const file_quorate_v1_log_proto_rawDesc = "" +
 	"\bdelay_ms\x18\b \x01(\x04R\adelayMs\x12\x1e\n" +
 	"\blease_ms\x18\t \x01(\x04H\x01R\aleaseMs\x88\x01\x01\x12\x19\n" +
 	"\x05state\x18\n" +
-	" \x01(\fH\x02R\x05state\x88\x01\x01B\x0e\n" +
+	" \x01(\fH\x02R\x05state\x88\x01\x01\x12&\n" +
+	"\funtried_from\x18\v \x01(\x04H\x03R\vuntriedFrom\x88\x01\x01B\x0e\n" +
 	"\f_incarnationB\v\n" +
 	"\t_lease_msB\b\n" +
-	"\x06_state\"[\n" +
+	"\x06_stateB\x0f\n" +
+	"\r_untried_from\"[\n" +
 	"\x12AcknowledgeRequest\x12E\n" +
 	"\x0facknowledgement\x18\x01 \x01(\v2\x1b.quorate.v1.AcknowledgementR\x0facknowledgement\"\x7f\n" +
 	"\x13AcknowledgeResponse\x12#\n" +
@@ -6150,7 +6196,7 @@ const file_quorate_v1_log_proto_rawDesc = "" +
 	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12\x18\n" +
 	"\aaddress\x18\x02 \x01(\tR\aaddress\x12\x12\n" +
 	"\x04term\x18\x03 \x01(\x04R\x04term\x12\x1b\n" +
-	"\thost_port\x18\x04 \x01(\tR\bhostPort\"\x8e\x05\n" +
+	"\thost_port\x18\x04 \x01(\tR\bhostPort\"\xa8\x05\n" +
 	"\n" +
 	"ReadHeader\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\rR\x05group\x12\x1a\n" +
@@ -6172,7 +6218,8 @@ const file_quorate_v1_log_proto_rawDesc = "" +
 	"\x0eposition_unmet\x18\x0f \x01(\bR\rpositionUnmet\x129\n" +
 	"\x19positions_of_other_groups\x18\x10 \x01(\rR\x16positionsOfOtherGroups\x12\x1b\n" +
 	"\tage_known\x18\x11 \x01(\bR\bageKnown\x12\x12\n" +
-	"\x04zone\x18\x12 \x01(\tR\x04zoneB\t\n" +
+	"\x04zone\x18\x12 \x01(\tR\x04zone\x12\x18\n" +
+	"\adrained\x18\x13 \x01(\bR\adrainedB\t\n" +
 	"\a_age_ms\"g\n" +
 	"\bReadFrom\x12\x18\n" +
 	"\x06offset\x18\x01 \x01(\x04H\x00R\x06offset\x12#\n" +

@@ -183,6 +183,7 @@ pub(in crate::api) fn header(
         position_unmet: grant.position_unmet,
         positions_of_other_groups: grant.positions_elsewhere,
         zone: context.zone.clone(),
+        drained: context.drained.until_ms().is_some(),
     }
 }
 

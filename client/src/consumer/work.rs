@@ -1,0 +1,215 @@
+//! Claiming records, and reading those that were claimed.
+
+use std::{collections::VecDeque, time::Duration};
+
+use super::{Consume, Consumer, Delivery};
+use crate::{
+    consistency::Consistency,
+    cursors::{Claimed, CursorMode, Handed},
+    errors::{Effect, Error, ErrorKind, Result},
+    reader::Reader,
+    runtime,
+    stored::ReadBatch,
+    tailer::{OnTrimmed, TailEvent, Tailer},
+};
+
+/// Records of an ordered cursor that are delivered one by one, starting with a record's last delivery. A
+/// crash counts against the first unacknowledged record, but a later one may have caused it.
+const SUSPECTS: u64 = 1000;
+
+/// Longest pause before another attempt to get records. New records end it.
+const LOOK_AGAIN: Duration = Duration::from_secs(5);
+
+/// How long to wait for something to do. `retry`: when there may be something at the earliest.
+fn patience(retry: Option<Duration>) -> Duration {
+    retry.unwrap_or(LOOK_AGAIN).clamp(Duration::from_millis(5), LOOK_AGAIN)
+}
+
+/// Where the next records come from.
+pub(super) enum Work {
+    /// Something has to be claimed first.
+    None,
+    /// Everything, in order.
+    Ordered {
+        claim: u64,
+        tailer: Box<Tailer>,
+        first: u64,
+        deliveries: u32,
+        /// Records below this offset are delivered one by one.
+        suspects_end: u64,
+        /// Read, and not delivered yet.
+        unread: Option<ReadBatch>,
+    },
+    /// What was handed to this worker.
+    Shared {
+        claim: u64,
+        position: crate::Position,
+        handed: VecDeque<Handed>,
+        /// With what it still has to return.
+        reader: Option<(Box<Reader>, Handed)>,
+    },
+}
+
+impl Consumer {
+    pub(super) async fn claim(&mut self) -> Result<Claimed> {
+        let Consume { client, log, cursor, claim, .. } = &self.settings;
+        self.claiming = true;
+        let claimed =
+            client.claim_limited(log, cursor, claim, self.settings.max_deliveries()).await;
+        self.claiming = claimed.as_ref().is_err_and(|error| error.effect() != Effect::None);
+        let claimed = claimed?;
+        if let Some(claim) = claimed.claim {
+            let records = |handed: &Handed| handed.to_offset.map(|to| to - handed.from_offset);
+            self.keeper.begin(claim, claimed.incarnation, claimed.handed.iter().map(records).sum());
+        }
+        self.state = claimed.state.clone();
+        self.missed.claimed(claimed.missed.clone());
+        Ok(claimed)
+    }
+
+    /// Begins with what was claimed. False: there is nothing yet.
+    pub(super) async fn begin(&mut self, claimed: Claimed) -> Result<bool> {
+        let (Some(claim), Some(first)) = (claimed.claim, claimed.handed.first()) else {
+            return Ok(false);
+        };
+        self.incarnation = claimed.incarnation;
+        let Consume { client, log, .. } = &self.settings;
+        self.work = match first.to_offset {
+            None => {
+                let consistency = Consistency::eventual().at_least(claimed.position.clone());
+                let tail = client.tail(log).from_offset(first.from_offset).consistency(consistency);
+                let tail = tail.incarnation(claimed.incarnation).on_trimmed(OnTrimmed::Skip);
+                let is_last =
+                    first.deliveries > 1 && first.deliveries == self.settings.max_deliveries();
+                Work::Ordered {
+                    claim,
+                    tailer: Box::new(tail.patience(None).open().await?),
+                    first: first.from_offset,
+                    deliveries: first.deliveries,
+                    suspects_end: if is_last { first.from_offset + SUSPECTS } else { 0 },
+                    unread: None,
+                }
+            }
+            Some(_) => Work::Shared {
+                claim,
+                position: claimed.position,
+                handed: claimed.handed.into(),
+                reader: None,
+            },
+        };
+        // The next claim is another one.
+        self.settings.claim.attempt = *uuid::Uuid::new_v4().as_bytes();
+        Ok(true)
+    }
+
+    /// Goes on with another claim.
+    pub(super) fn stop(&mut self, lost: u64) {
+        if matches!(&self.work, Work::Ordered { claim, .. } | Work::Shared { claim, .. } if *claim == lost)
+        {
+            self.work = Work::None;
+        }
+    }
+
+    pub(super) async fn step(&mut self) -> Result<Option<Delivery>> {
+        match &mut self.work {
+            Work::None => {
+                // What is done must not be handed out again.
+                self.keeper.flush().await?;
+                let claimed = self.claim().await?;
+                let (next, retry) = (claimed.next_offset, claimed.retry_after);
+                if !self.begin(claimed).await? {
+                    match self.settings.mode {
+                        // Somebody else has the cursor, or it rests: new records change nothing.
+                        CursorMode::Ordered => runtime::sleep(patience(retry)).await,
+                        CursorMode::Shared => self.wait_for(next, patience(retry)).await,
+                    }
+                }
+            }
+            Work::Ordered { claim, tailer, first, deliveries, suspects_end, unread } => {
+                let Some(rest) = unread else {
+                    match tailer.next().await? {
+                        TailEvent::Batch(batch) => *unread = Some(batch),
+                        TailEvent::Gap(offsets) => self.missed.skipped(offsets),
+                        TailEvent::Header(_) => {}
+                    }
+                    return Ok(None);
+                };
+                let (mut batch, start) = (rest.clone(), rest.offsets().start);
+                if start < *suspects_end {
+                    self.keeper.flush().await?;
+                    batch.hide_from(start + 1);
+                }
+                rest.hide_before(batch.offsets().end);
+                unread.take_if(|rest| rest.offsets().is_empty());
+                let deliveries = if start == *first { *deliveries } else { 1 };
+                return Ok(Some(Delivery { batch, deliveries, claim: *claim }));
+            }
+            Work::Shared { claim, position, handed, reader } => {
+                let Some((open, rest)) = reader else {
+                    let Some(next) = handed.front_mut() else {
+                        self.work = Work::None;
+                        return Ok(None);
+                    };
+                    let end = next.to_offset.unwrap_or(u64::MAX);
+                    let at_least = Consistency::eventual().at_least(position.clone());
+                    let read = self.settings.client.read(&self.settings.log);
+                    let read = read.from_offset(next.from_offset).to_offset(end);
+                    match read.consistency(at_least).incarnation(self.incarnation).open().await {
+                        Ok(open) => {
+                            *reader = Some((Box::new(open), *next));
+                            handed.pop_front();
+                        }
+                        Err(error) => {
+                            let first = error.start_offset().map(|first| first.min(end));
+                            match first.filter(|_| error.kind() == ErrorKind::Trimmed) {
+                                Some(first) if first > next.from_offset => {
+                                    let offsets = next.from_offset..first;
+                                    self.keeper.done(*claim, offsets.clone());
+                                    self.missed.acknowledged(offsets);
+                                    next.from_offset = first;
+                                }
+                                _ => return Err(error),
+                            }
+                            if next.from_offset == end {
+                                handed.pop_front();
+                            }
+                        }
+                    }
+                    return Ok(None);
+                };
+                let claim = *claim;
+                match open.next_batch().await {
+                    Ok(Some(batch)) => {
+                        let deliveries = rest.deliveries;
+                        rest.from_offset = batch.offsets().end;
+                        return Ok(Some(Delivery { batch, deliveries, claim }));
+                    }
+                    Ok(None) => *reader = None,
+                    // The rest is read again from where the log begins now.
+                    Err(error) if error.kind() == ErrorKind::Trimmed => {
+                        handed.push_front(*rest);
+                        *reader = None;
+                    }
+                    Err(error) => return Err(error),
+                }
+            }
+        }
+        Ok(None)
+    }
+
+    /// Waits for a new record from `next` on, but not longer than `patience`.
+    async fn wait_for(&self, next: u64, patience: Duration) {
+        let tail = self.settings.client.tail(&self.settings.log).from_offset(next);
+        let record = async {
+            let mut tailer = tail.consistency(Consistency::eventual()).open().await?;
+            while !matches!(tailer.next().await?, TailEvent::Batch(_)) {}
+            Ok::<_, Error>(())
+        };
+        let began = runtime::now();
+        if let Some(Err(_)) = runtime::timeout(patience, record).await {
+            // The replica does not have the end of the log yet, or is gone.
+            let left = patience.saturating_sub(began.elapsed());
+            runtime::sleep(left.min(Duration::from_millis(100))).await;
+        }
+    }
+}

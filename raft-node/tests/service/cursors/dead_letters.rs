@@ -1,0 +1,73 @@
+//! Records that keep failing become dead letters, and no others do.
+
+use std::time::Duration;
+
+use quorate_client::{Client, Consume};
+
+use super::{alone, append, next, values};
+
+fn consume(client: &Client, shared: bool) -> Consume {
+    let consume = client.consume("{t}in", &format!("shared-{shared}")).dead_letter(2, "{t}out");
+    if shared { consume.shared() } else { consume }
+}
+
+#[tokio::test]
+async fn restarts_do_not_count_for_records_that_nobody_saw() {
+    let (_cluster, client) = alone().await;
+    let restart = async |shared| {
+        for _ in 0..3 {
+            let consumer = consume(&client, shared).open().await.expect("a consumer");
+            consumer.close().await.expect("it closes");
+        }
+    };
+    restart(false).await;
+    client.append("{t}in", ["0", "1"]).await.expect("an append");
+    for shared in [false, true] {
+        restart(shared).await;
+        let mut consumer = consume(&client, shared).open().await.expect("a consumer");
+        let delivery = next(&mut consumer).await;
+        assert_eq!((delivery.batch.offsets(), delivery.deliveries), (0..2, 1), "shared: {shared}");
+    }
+}
+
+/// As when an exception leaves a `with` block in Python.
+#[tokio::test]
+async fn a_record_counts_if_its_worker_closes_without_finishing_it() {
+    let (_cluster, client) = alone().await;
+    append(&client, 0..2).await;
+    for shared in [false, true] {
+        for expected in [(0..1, 1), (0..1, 2), (1..2, 1)] {
+            let mut consumer = consume(&client, shared).open().await.expect("a consumer");
+            let delivery = next(&mut consumer).await;
+            assert_eq!((delivery.batch.offsets(), delivery.deliveries), expected);
+            consumer.close().await.expect("it closes");
+        }
+    }
+    assert_eq!(values(&client, "{t}out").await, [0, 0]);
+}
+
+#[tokio::test]
+async fn only_the_record_that_crashes_its_worker_becomes_a_dead_letter() {
+    let (_cluster, client) = alone().await;
+    client.append("{t}in", ["0", "1", "2", "3"]).await.expect("an append");
+    append(&client, 4..6).await;
+    client.append("{t}in", ["6", "7"]).await.expect("an append");
+    for shared in [false, true] {
+        'workers: loop {
+            let worker = consume(&client, shared).lease(Duration::from_millis(300));
+            let mut consumer = worker.open().await.expect("a consumer");
+            loop {
+                let delivery = next(&mut consumer).await;
+                for offset in delivery.batch.offsets() {
+                    match offset {
+                        // Its last acknowledgements are lost with it.
+                        2 => continue 'workers,
+                        7 => break 'workers,
+                        _ => consumer.done_with(&delivery, offset..offset + 1),
+                    }
+                }
+            }
+        }
+    }
+    assert_eq!(values(&client, "{t}out").await, [2, 2]);
+}
