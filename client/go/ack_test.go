@@ -3,6 +3,7 @@ package quorate_test
 import (
 	"context"
 	"os"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -46,8 +47,11 @@ func checkAcks(t *testing.T, cluster *realCluster, client *quorate.Client) {
 	_, err := client.CreateLog(ctx, "copies", quorate.CreateOptions{})
 	check(t, err)
 	applied := quorate.AppendOptions{Ack: quorate.AckAllApplied}
-	_, err = client.AppendWith(ctx, "copies", records("a"), applied)
+	_, receipt, err := client.AppendWithReceipt(ctx, "copies", records("a"), applied)
 	check(t, err)
+	if !slices.Equal(receipt.DurableOn, []uint64{1, 2, 3}) {
+		t.Errorf("%+v", receipt)
+	}
 	// Now any read anywhere finds it.
 	for at := range cluster.endpoints {
 		alone, err := quorate.New(quorate.Options{Endpoints: cluster.endpoints[at : at+1], Route: quorate.RouteAny})
@@ -76,7 +80,19 @@ func checkAcks(t *testing.T, cluster *realCluster, client *quorate.Client) {
 	if took := time.Since(began); took < 3500*time.Millisecond {
 		t.Errorf("it waited only %v", took)
 	}
-	if found := valuesOf(ctx, t, client, "copies"); strings.Join(found, "") != "ab" {
+	options := quorate.ProducerOptions{Ack: quorate.AckAll, DeliveryTimeout: 4 * time.Second}
+	producer, err := client.NewProducer(ctx, "copies", options)
+	check(t, err)
+	_, err = submit(t, producer, "c").Wait(ctx)
+	if late := expectFailure(t, err, quorate.ErrDeadline, quorate.EffectApplied); late.Message != failure.Message {
+		t.Errorf("a producer names no node: %v", err)
+	}
+	_, receipt, err = client.AppendMultiWithReceipt(ctx, quorate.AppendPart{Log: "copies", Records: records("d")})
+	check(t, err)
+	if len(receipt.DurableOn) != 2 || slices.Contains(receipt.DurableOn, uint64(gone+1)) {
+		t.Errorf("node %d is gone: %+v", gone+1, receipt)
+	}
+	if found := valuesOf(ctx, t, client, "copies"); strings.Join(found, "") != "abcd" {
 		t.Errorf("%q", found)
 	}
 }

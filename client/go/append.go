@@ -26,6 +26,12 @@ type Appended struct {
 	Stamp Stamp
 }
 
+// Receipt says where an append was stored.
+type Receipt struct {
+	// DurableOn are the ids of the voters that had the records on disk when the leader answered, in ascending order.
+	DurableOn []uint64
+}
+
 // Ack says how many copies an append waits for. Every acknowledged append is on the disks of a quorum.
 type Ack int
 
@@ -102,6 +108,22 @@ func (b batch) toPart(log string, conditions *pb.AppendConditions) *pb.AppendPar
 func (c *Client) AppendWith(
 	ctx context.Context, log string, records []Record, options AppendOptions,
 ) (Appended, error) {
+	return c.appendWith(ctx, log, records, options, nil)
+}
+
+// AppendWithReceipt appends like [Client.AppendWith], and reports which nodes have the records on disk.
+func (c *Client) AppendWithReceipt(
+	ctx context.Context, log string, records []Record, options AppendOptions,
+) (Appended, Receipt, error) {
+	var receipt Receipt
+	appended, err := c.appendWith(ctx, log, records, options, &receipt)
+	return appended, receipt, err
+}
+
+// Asks for a receipt unless that is nil.
+func (c *Client) appendWith(
+	ctx context.Context, log string, records []Record, options AppendOptions, receipt *Receipt,
+) (Appended, error) {
 	batch, err := encode(records)
 	if err != nil {
 		return Appended{}, err
@@ -113,7 +135,9 @@ func (c *Client) AppendWith(
 		}
 		options.Producer = NewProducerID()
 	}
-	request := &pb.AppendRequest{Part: batch.toPart(log, options.toWire()), Ack: options.Ack.toWire()}
+	request := &pb.AppendRequest{
+		Part: batch.toPart(log, options.toWire()), Ack: options.Ack.toWire(), Receipt: receipt != nil,
+	}
 	copies := 0
 	call := writeCall(log, true)
 	call.producer, call.ack = true, options.Ack
@@ -129,6 +153,9 @@ func (c *Client) AppendWith(
 	appended, err := appendedFromWire(answer.Part, answer.Position, answer.Stamp, at)
 	if err != nil {
 		return Appended{}, err
+	}
+	if receipt != nil {
+		receipt.DurableOn = answer.DurableOn
 	}
 	if own {
 		appended.Deduplicated = false
@@ -158,6 +185,16 @@ func (c *Client) AppendMulti(ctx context.Context, parts ...AppendPart) ([]Append
 	return c.AppendAndAcknowledge(ctx, nil, parts...)
 }
 
+// AppendMultiWithReceipt appends like [Client.AppendMulti], and reports which nodes have the records on disk.
+func (c *Client) AppendMultiWithReceipt(ctx context.Context, parts ...AppendPart) ([]Appended, Receipt, error) {
+	var receipt Receipt
+	appended, err := c.appendStep(ctx, nil, parts, &receipt)
+	if err != nil {
+		return nil, Receipt{}, err
+	}
+	return appended, receipt, nil
+}
+
 // AppendAndAcknowledge appends like [Client.AppendMulti] and acknowledges records in the same atomic step, so a worker
 // that has lost its claim appends nothing. The logs with the cursors must be in the same group, too. Give every part a
 // producer: the call is then repeated after a lost answer, and a repetition has no effect. [Delivery.Append] does all
@@ -168,20 +205,21 @@ func (c *Client) AppendMulti(ctx context.Context, parts ...AppendPart) ([]Append
 func (c *Client) AppendAndAcknowledge(
 	ctx context.Context, acknowledgements []Acknowledgement, parts ...AppendPart,
 ) ([]Appended, error) {
-	appended, err := c.appendStep(ctx, acknowledgements, parts)
+	appended, err := c.appendStep(ctx, acknowledgements, parts, nil)
 	if err != nil {
 		return nil, err
 	}
 	return appended, nil
 }
 
+// Asks for a receipt unless that is nil.
 func (c *Client) appendStep(
-	ctx context.Context, acknowledgements []Acknowledgement, parts []AppendPart,
+	ctx context.Context, acknowledgements []Acknowledgement, parts []AppendPart, receipt *Receipt,
 ) ([]Appended, *Error) {
 	if len(parts) == 0 {
 		return nil, newError(ErrInvalid, "an atomic append needs at least one part")
 	}
-	request := &pb.AppendMultiRequest{}
+	request := &pb.AppendMultiRequest{Receipt: receipt != nil}
 	for _, acknowledgement := range acknowledgements {
 		request.Acknowledgements = append(request.Acknowledgements, acknowledgement.toWire())
 	}
@@ -214,6 +252,9 @@ func (c *Client) appendStep(
 		if all[n], err = appendedFromWire(part, answer.Position, answer.Stamp, at); err != nil {
 			return nil, err
 		}
+	}
+	if receipt != nil {
+		receipt.DurableOn = answer.DurableOn
 	}
 	return all, nil
 }

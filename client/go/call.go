@@ -261,6 +261,9 @@ func (c *Client) probe(log string, probe probe) {
 			roundTrip = 0
 		}
 	}
+	if roundTrip > 0 {
+		c.routing.setDrained(probe.endpoint, answer.GetHeader().GetDrained())
+	}
 	c.routing.probed(probe.endpoint, roundTrip, answer.GetHeader().GetZone())
 }
 
@@ -290,8 +293,12 @@ func (c *Client) next(log string, failed endpoint, err *Error) endpoint {
 	return c.routing.after(failed)
 }
 
-// Remembers what a read header shows: the leader, and the log's own level if the read used it.
-func (c *Client) learn(log string, requested Consistency, header *pb.ReadHeader) {
+// Remembers what a read header shows: the leader, a drained node, and the log's own level if the read used it.
+func (c *Client) learn(log string, from endpoint, requested Consistency, header *pb.ReadHeader) {
+	if header.Drained {
+		// Only a probe ends that: the header of a forwarded read is the leader's.
+		c.routing.setDrained(from, true)
+	}
 	c.routing.learn(log, leaderFromWire(header.Leader))
 	if requested.Level == OfLog && header.Given != nil {
 		c.routing.learnLevel(log, readLevelFromWire(header.Given))

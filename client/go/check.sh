@@ -15,6 +15,10 @@ unformatted=$(gofmt -l .)
 title 'go vet'
 go vet -race ./...
 
+# Another system and 32 bits in one build, because each target compiles the standard library and gRPC again.
+title 'cross-compilation without cgo'
+CGO_ENABLED=0 GOOS=windows GOARCH=386 go build ./...
+
 title 'go test'
 [[ -n ${QUORATE_BIN_DIR:-} ]] || echo 'NOT TESTED with real nodes: QUORATE_BIN_DIR is not set'
 command -v protoc >/dev/null ||

@@ -70,24 +70,28 @@ type Claimed struct {
 // Claim gives a worker records to work on. They don't come with the answer: read them from any replica. Most programs
 // use [Client.Consume] instead.
 func (c *Client) Claim(ctx context.Context, log, cursor string, options ClaimOptions) (Claimed, error) {
-	claimed, err := c.claim(ctx, log, cursor, options)
+	claimed, err := c.claim(ctx, log, cursor, options, 0)
 	if err != nil {
 		return Claimed{}, err
 	}
 	return claimed, nil
 }
 
-func (c *Client) claim(ctx context.Context, log, cursor string, options ClaimOptions) (Claimed, *Error) {
+// The worker gives up on a record after maxDeliveries. 0: it never does.
+func (c *Client) claim(
+	ctx context.Context, log, cursor string, options ClaimOptions, maxDeliveries int,
+) (Claimed, *Error) {
 	if options.Attempt == [16]byte{} {
 		options.Attempt = NewProducerID()
 	}
 	request := &pb.ClaimRequest{
-		Log:         log,
-		Cursor:      cursor,
-		Incarnation: optional(options.Incarnation),
-		Attempt:     options.Attempt[:],
-		Worker:      options.Worker,
-		MaxRecords:  uint32(max(options.MaxRecords, 0)),
+		Log:           log,
+		Cursor:        cursor,
+		Incarnation:   optional(options.Incarnation),
+		Attempt:       options.Attempt[:],
+		Worker:        options.Worker,
+		MaxRecords:    uint32(max(options.MaxRecords, 0)),
+		MaxDeliveries: uint32(maxDeliveries),
 	}
 	if options.Lease > 0 {
 		request.LeaseMs = wholeMilliseconds(options.Lease)
@@ -175,15 +179,15 @@ func (a Acknowledgement) toWire() *pb.Acknowledgement {
 // offset below which everything is acknowledged. Doing it twice does no harm. It fails with [ErrClaimLost] if somebody
 // else has taken over.
 func (c *Client) Acknowledge(ctx context.Context, acknowledgement Acknowledgement) (uint64, error) {
-	offset, err := c.acknowledge(ctx, acknowledgement)
+	offset, err := c.acknowledge(ctx, acknowledgement.toWire())
 	if err != nil {
 		return 0, err
 	}
 	return offset, nil
 }
 
-func (c *Client) acknowledge(ctx context.Context, acknowledgement Acknowledgement) (uint64, *Error) {
-	request := &pb.AcknowledgeRequest{Acknowledgement: acknowledgement.toWire()}
+func (c *Client) acknowledge(ctx context.Context, acknowledgement *pb.Acknowledgement) (uint64, *Error) {
+	request := &pb.AcknowledgeRequest{Acknowledgement: acknowledgement}
 	answer, at, err := perform(ctx, c, writeCall(acknowledgement.Log, true), unary(c, true,
 		func(ctx context.Context, stub pb.LogServiceClient) (*pb.AcknowledgeResponse, error) {
 			return stub.Acknowledge(ctx, request)

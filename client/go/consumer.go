@@ -14,6 +14,9 @@ const (
 	askAgain = 5 * time.Second
 	// The same while somebody else has an ordered cursor. New records are no reason to ask then.
 	askHolderAgain = time.Second
+	// Records of an ordered cursor that are delivered one by one, starting with a record's last delivery. A crash
+	// counts against the first unacknowledged record, but a later one may have caused it.
+	suspects = 1000
 )
 
 // ConsumeOptions say how to work on a log. The zero value is an ordered cursor: one worker at a time gets everything in
@@ -31,6 +34,7 @@ type ConsumeOptions struct {
 	MaxRecords int
 	// DeadLetterLog gets each record that was delivered MaxDeliveries times and never acknowledged. The record is
 	// acknowledged in the same step, so both logs must be in one group: see [Client.AppendMulti].
+	// If MaxDeliveries is at least 2, a record is alone in its last delivery, so it can't fail because of another one.
 	DeadLetterLog string
 	MaxDeliveries int
 	// OnMissed is called from [Client.Consume] and [Consumer.Next] with records that went before anybody acknowledged
@@ -82,6 +86,10 @@ type work struct {
 	position    Position
 	// Reads the first of handed. nil: it is not open.
 	source batches
+	// Read, and not delivered yet.
+	unread []ReadRecord
+	// Records below this offset are delivered one by one.
+	suspectsEnd uint64
 }
 
 // A [Reader] or a [Tailer].
@@ -180,7 +188,7 @@ func (c *Consumer) run() {
 func (c *Consumer) beginToClose() { c.stop() }
 
 // Close acknowledges what is done and gives back the rest, so that others can go on at once. If the context ends before
-// that, it goes on in the background.
+// that, it goes on in the background. Records that [Consumer.Next] has not returned don't count as delivered.
 //
 // If it fails, the last acknowledgements did not arrive, and the records are delivered again.
 func (c *Consumer) Close(ctx context.Context) error {
@@ -235,6 +243,7 @@ func (c *Consumer) Next(ctx context.Context) (*Delivery, error) {
 		delivery, err := c.next(ctx)
 		switch {
 		case delivery != nil:
+			c.keeper.untriedFrom(delivery.claim, delivery.offsets().To)
 			return delivery, nil
 		case err != nil && c.root.Err() == nil:
 			return nil, err
@@ -287,6 +296,11 @@ func (c *Consumer) step(ctx context.Context) (*Delivery, *Error) {
 		c.work = nil
 		return nil, nil
 	}
+	if c.work.handed[0].From < c.work.suspectsEnd {
+		if flushed, err := c.flush(ctx); !flushed {
+			return nil, err
+		}
+	}
 	records, failure := c.read(ctx)
 	err := (*Error)(nil)
 	if failure != nil && !errors.Is(failure, io.EOF) && !errors.As(failure, &err) {
@@ -311,6 +325,9 @@ func (c *Consumer) step(ctx context.Context) (*Delivery, *Error) {
 		c.work.handed = c.work.handed[1:]
 		return nil, nil
 	}
+	if handed.From < c.work.suspectsEnd {
+		records, c.work.unread = records[:1:1], records[1:]
+	}
 	delivery := &Delivery{Records: records, Deliveries: handed.Deliveries, consumer: c, claim: c.work.claim}
 	handed.From = records[len(records)-1].Offset + 1
 	if handed.To == 0 {
@@ -324,15 +341,19 @@ func (c *Consumer) step(ctx context.Context) (*Delivery, *Error) {
 	return delivery, nil
 }
 
+// Reports whether everything is acknowledged. A lost claim is no error here, because the next step reports it.
+func (c *Consumer) flush(ctx context.Context) (bool, *Error) {
+	err := c.keeper.flush(ctx)
+	if err != nil && (err.Retryable || err.cause != nil) {
+		return false, err
+	}
+	return err == nil, nil
+}
+
 func (c *Consumer) claimOrWait(ctx context.Context) *Error {
 	// What is done must not be handed out again.
-	switch err := c.keeper.flush(ctx); {
-	case err == nil:
-	case err.Retryable || err.cause != nil:
+	if flushed, err := c.flush(ctx); !flushed {
 		return err
-	default:
-		// A claim is lost, which the next step reports.
-		return nil
 	}
 	claimed, err := c.claim(ctx)
 	if err == nil && c.work == nil {
@@ -359,7 +380,7 @@ func (c *Consumer) claim(ctx context.Context) (Claimed, *Error) {
 		Create:     true,
 		Shared:     c.options.Shared,
 		Start:      c.options.Start,
-	})
+	}, c.options.MaxDeliveries)
 	c.asked = err != nil && err.Effect == EffectUnknown
 	if err != nil {
 		return claimed, err
@@ -367,6 +388,8 @@ func (c *Consumer) claim(ctx context.Context) (Claimed, *Error) {
 	c.setState(claimed.State)
 	if claimed.Missed != nil {
 		c.report(*claimed.Missed)
+	} else {
+		c.missed = Missed{}
 	}
 	if claimed.Claim != 0 {
 		c.attempt = NewProducerID()
@@ -374,16 +397,26 @@ func (c *Consumer) claim(ctx context.Context) (Claimed, *Error) {
 			claim: c.keeper.begin(claimed), handed: claimed.Handed, incarnation: claimed.Incarnation,
 			position: claimed.Position,
 		}
+		for _, handed := range claimed.Handed {
+			if handed.To == 0 && handed.Deliveries > 1 && handed.Deliveries == c.options.MaxDeliveries {
+				c.work.suspectsEnd = handed.From + suspects
+			}
+		}
 	}
 	return claimed, nil
 }
 
-// The cluster repeats this until something is acknowledged.
+// The cluster repeats this, with whatever goes later, until something is acknowledged.
 func (c *Consumer) report(missed Missed) {
-	if missed != c.missed && c.options.OnMissed != nil {
+	known := c.missed
+	c.missed = missed
+	if known.From == missed.From && known.To <= missed.To {
+		missed.From = known.To
+		missed.Records -= min(known.Records, missed.Records)
+	}
+	if missed.Records > 0 && c.options.OnMissed != nil {
 		c.options.OnMissed(missed)
 	}
-	c.missed = missed
 }
 
 // Passes over records that were trimmed after they were claimed.
@@ -392,7 +425,7 @@ func (c *Consumer) skip(handed *Handed, start uint64) {
 	if handed.To == 0 {
 		// Nobody else will tell, because the next acknowledgement includes them.
 		c.report(Missed{gone, start - handed.From})
-		handed.From = start
+		handed.From, handed.Deliveries = start, 1
 		return
 	}
 	gone.To = min(start, handed.To)
@@ -405,6 +438,10 @@ func (c *Consumer) skip(handed *Handed, start uint64) {
 // The next records of the first span that was handed out. The error io.EOF means that there are no more.
 func (c *Consumer) read(ctx context.Context) ([]ReadRecord, error) {
 	work := c.work
+	if records := work.unread; len(records) > 0 {
+		work.unread = nil
+		return records, nil
+	}
 	if work.source == nil {
 		handed := work.handed[0]
 		consistency := Consistency{Level: Eventual, AtLeast: []Position{work.position}}

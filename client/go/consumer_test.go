@@ -169,12 +169,93 @@ func checkConsumers(t *testing.T, client *quorate.Client) {
 	_, err = client.Append(ctx, "{w}/ordered", records("bad", "good")...)
 	check(t, err)
 	expectNext(t, third, "6,7 x1").GiveBack(0)
-	expectNext(t, third, "6,7 x2").GiveBack(0)
+	expectNext(t, third, "6 x2").GiveBack(0)
 	expectNext(t, third, "7 x1").Done()
 	check(t, third.Close(ctx))
 	if found := valuesOf(ctx, t, client, "{w}/dead"); !slices.Equal(found, []string{"bad"}) {
 		t.Errorf("%q", found)
 	}
+}
+
+// Only a record that keeps failing becomes a dead letter.
+func checkDeadLetters(t *testing.T, client *quorate.Client) {
+	ctx := t.Context()
+	for _, shared := range []bool{false, true} {
+		log := fmt.Sprint("{d}/", shared)
+		options := quorate.ConsumeOptions{Shared: shared, DeadLetterLog: log + "-dead", MaxDeliveries: 2}
+		prepareCursors(ctx, t, client, log, options.DeadLetterLog)
+		_, err := client.Append(ctx, log, records("good", "bad", "last")...)
+		check(t, err)
+		for range 3 {
+			check(t, consume(t, client, log, options).Close(ctx))
+		}
+		// A worker panics at the bad record, before it has acknowledged the delivery. Close is deferred.
+		for finished := false; !finished; {
+			consumer := consume(t, client, log, options)
+			for !finished {
+				delivery, _ := next(t, consumer)
+				if slices.ContainsFunc(delivery.Records, func(r quorate.ReadRecord) bool { return r.Offset == 1 }) {
+					break
+				}
+				delivery.Done()
+				finished = delivery.Records[0].Offset == 2
+			}
+			check(t, consumer.Close(ctx))
+		}
+		if found := valuesOf(ctx, t, client, options.DeadLetterLog); !slices.Equal(found, []string{"bad"}) {
+			t.Errorf("%s: %q", log, found)
+		}
+	}
+}
+
+func TestResultsAreAppendedAfterTheLogForgotTheProducer(t *testing.T) {
+	withCluster(t, func(t *testing.T, cluster *fakeCluster) {
+		cluster.fill(2, 1)
+		consumer := consume(t, cluster.client(), "l", quorate.ConsumeOptions{})
+		for range 2 {
+			delivery, _ := next(t, consumer)
+			_, err := delivery.Append(t.Context(), quorate.AppendPart{Log: "l", Records: records("result")})
+			check(t, err)
+			cluster.forgetProducers()
+		}
+	})
+}
+
+func TestRecordCanBeGivenBackWhileALaterOneIsBeingAcknowledged(t *testing.T) {
+	withCluster(t, func(t *testing.T, cluster *fakeCluster) {
+		cluster.fill(2, 1)
+		cluster.delay = [3]time.Duration{200 * time.Millisecond, 200 * time.Millisecond, 200 * time.Millisecond}
+		consumer := consume(t, cluster.client(), "l", quorate.ConsumeOptions{})
+		first := expectNext(t, consumer, "0 x1")
+		expectNext(t, consumer, "1 x1").Done()
+		time.Sleep(100 * time.Millisecond)
+		first.GiveBack(0)
+		check(t, consumer.Close(t.Context()))
+	})
+}
+
+func TestMissedRecordsAreReportedOnceAndPassOnNoDeliveries(t *testing.T) {
+	withCluster(t, func(t *testing.T, cluster *fakeCluster) {
+		cluster.fill(6, 1)
+		client := cluster.client()
+		trim := func(before uint64) {
+			_, err := client.TrimLog(t.Context(), "l", before, quorate.ChangeOptions{})
+			check(t, err)
+		}
+		first := consume(t, client, "l", quorate.ConsumeOptions{})
+		next(t, first)
+		check(t, first.Close(t.Context()))
+		missed := uint64(0)
+		second := consume(t, client, "l", quorate.ConsumeOptions{OnMissed: func(m quorate.Missed) { missed += m.Records }})
+		trim(2)
+		delivery, found := next(t, second)
+		trim(4)
+		delivery.GiveBack(0)
+		next(t, second)
+		if found != "2 x1" || missed != 4 {
+			t.Errorf("got %s, and missed %d", found, missed)
+		}
+	})
 }
 
 func TestLostClaimEndsWhatItsWorkerDoes(t *testing.T) {

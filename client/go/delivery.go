@@ -58,6 +58,14 @@ func (d *Delivery) GiveBack(delay time.Duration) {
 	}
 }
 
+// Untried declares that the worker has not tried what is left of its newest delivery, so that [Consumer.Close] does not
+// count it as delivered.
+func (d *Delivery) Untried() {
+	if len(d.Records) > 0 {
+		d.consumer.keeper.untriedFrom(d.claim, d.offsets().From)
+	}
+}
+
 // SetState leaves something with the cursor for whoever works on it next ([Consumer.State]), for example the place in
 // another source. It is stored in the same step as the acknowledgement of this delivery, by [Delivery.Done] or
 // [Delivery.Append]. It fails with [ErrInvalid] if it is longer than [MaxCursorStateBytes].
@@ -95,6 +103,24 @@ func (d *Delivery) Append(ctx context.Context, parts ...AppendPart) ([]Appended,
 }
 
 func (d *Delivery) append(ctx context.Context, parts []AppendPart) ([]Appended, *Error) {
+	appended, err := d.tryAppend(ctx, parts)
+	if err == nil || err.Kind != ErrProducerUnknown {
+		return appended, err
+	}
+	// A log with too many producers forgets them early.
+	d.consumer.mu.Lock()
+	for _, part := range parts {
+		delete(d.consumer.idle, part.Log)
+	}
+	d.consumer.mu.Unlock()
+	// If an earlier copy was appended, the acknowledgement is refused, and the results with it.
+	if appended, err = d.tryAppend(ctx, parts); err != nil {
+		return nil, err.afterUnknown(true, false)
+	}
+	return appended, nil
+}
+
+func (d *Delivery) tryAppend(ctx context.Context, parts []AppendPart) ([]Appended, *Error) {
 	c := d.consumer
 	if len(d.Records) == 0 {
 		return nil, newError(ErrInvalid, "there are no records to acknowledge")
@@ -116,7 +142,7 @@ func (d *Delivery) append(ctx context.Context, parts []AppendPart) ([]Appended, 
 	appended, err := c.client.appendStep(ctx, []Acknowledgement{{
 		Log: c.log, Cursor: c.cursor, Claim: d.claim.number, Incarnation: d.claim.incarnation,
 		Done: []Offsets{d.offsets()}, Lease: c.options.Lease, State: d.state,
-	}}, parts)
+	}}, parts, nil)
 	for at, producer := range producers {
 		switch {
 		case err == nil:

@@ -52,6 +52,8 @@ type driver struct {
 	// Streams that were given up since the last answer because the node was silent.
 	silences int
 	hints    hints
+	// The oldest batch is appended, and this names the nodes that lack it.
+	copiesMissing *Error
 	// The last answer, or the last request while no answer was due.
 	alive time.Time
 	// The last answer of the log.
@@ -250,10 +252,12 @@ func (d *driver) request(sequence uint64, batch batch) *pb.AppendStreamRequest {
 	conditions := AppendOptions{
 		WriterEpoch: d.writerEpoch, Incarnation: d.producer.Incarnation(), Producer: d.id, Sequence: sequence,
 	}
-	return &pb.AppendStreamRequest{
-		Tag:    sequence,
-		Append: &pb.AppendRequest{Part: batch.toPart(d.log, conditions.toWire()), Ack: d.ack.toWire()},
+	request := &pb.AppendRequest{Part: batch.toPart(d.log, conditions.toWire()), Ack: d.ack.toWire()}
+	if d.ack != AckQuorum {
+		// The node's report of missing copies has to arrive before the producer gives up.
+		request.TimeoutMs = wholeMilliseconds(min(d.answerTimeout(), d.deliveryTimeout) / 2)
 	}
+	return &pb.AppendStreamRequest{Tag: sequence, Append: request}
 }
 
 func (d *driver) onEvent(event streamEvent) *Error {
@@ -294,6 +298,14 @@ func (d *driver) onRefusal(tag uint64, refusal *Error) *Error {
 	case verdict == verdictResend:
 		// The other batches on the stream may have reached the log.
 		return d.lost(err, true)
+	case verdict == verdictCopiesMissing:
+		d.window.disconnected(true)
+		d.dropStream()
+		d.copiesMissing = err
+		d.producer.reason.Store(err)
+		d.resumeAt = time.Now().Add(pauseAfter(d.attempt, false, err, rand.Float64()))
+		d.attempt++
+		return nil
 	case verdict == verdictForgotten && d.renewable:
 		d.renew()
 		d.progressed()
@@ -306,7 +318,7 @@ func (d *driver) onRefusal(tag uint64, refusal *Error) *Error {
 }
 
 func (d *driver) progressed() {
-	d.attempt, d.silences = 0, 0
+	d.attempt, d.silences, d.copiesMissing = 0, 0, nil
 	d.alive = time.Now()
 	d.answered = d.alive
 	d.producer.reason.Store(nil)
@@ -379,6 +391,9 @@ func (d *driver) onSilence() *Error {
 }
 
 func (d *driver) onDeliveryTimeout() *Error {
+	if d.copiesMissing != nil {
+		return d.copiesMissing
+	}
 	message := "an append was not acknowledged within %v; the producer stops, because continuing could change the order"
 	err := newError(ErrDeadline, message, d.deliveryTimeout)
 	if reason := d.producer.reason.Load(); reason != nil {
@@ -390,7 +405,12 @@ func (d *driver) onDeliveryTimeout() *Error {
 
 // Answers all callers with the error, including those that are still in the queue.
 func (d *driver) giveUp(err *Error) {
-	d.producer.failure.Store(err)
+	failure := err
+	if err.Effect == EffectApplied && len(d.window.inFlight)+len(d.window.pending) > 1 {
+		// That is known only of the oldest batch.
+		failure = err.toSecondary(EffectUnknown)
+	}
+	d.producer.failure.Store(failure)
 	d.window.fail(err)
 	d.producer.mu.Lock()
 	d.producer.closing = true

@@ -103,6 +103,8 @@ type fakeCluster struct {
 	delay, age [3]time.Duration
 	// Where each node is.
 	zone [3]string
+	// Which nodes are out of use.
+	drained [3]bool
 	// The positions that the last read required.
 	lastAtLeast [][]byte
 	// Number of acknowledgements that arrived.

@@ -79,9 +79,11 @@ func (s *fakeState) claim(request *pb.ClaimRequest) (*pb.ClaimResponse, *pb.Erro
 		return nil, refusal(pb.ErrorKind_ERROR_KIND_INVALID)
 	}
 	if log.start > cursor.position {
-		cursor.missed = &pb.MissedSpan{
-			FromOffset: cursor.position, ToOffset: log.start, Records: log.start - cursor.position,
+		from := cursor.position
+		if cursor.missed != nil {
+			from = cursor.missed.FromOffset
 		}
+		cursor.missed = &pb.MissedSpan{FromOffset: from, ToOffset: log.start, Records: log.start - from}
 		cursor.position = log.start
 	}
 	answer := &pb.ClaimResponse{
@@ -99,7 +101,7 @@ func (s *fakeState) claim(request *pb.ClaimRequest) (*pb.ClaimResponse, *pb.Erro
 	if most == 0 {
 		most = 1000
 	}
-	if number == 0 && cursor.take(log, cursor.lastClaim+1, most, now) {
+	if number == 0 && cursor.take(log, cursor.lastClaim+1, most, request.MaxDeliveries, now) {
 		cursor.lastClaim++
 		number = cursor.lastClaim
 		cursor.claims[number] = &fakeClaim{worker: request.Worker, attempt: string(request.Attempt)}
@@ -139,7 +141,7 @@ func (s *fakeState) claim(request *pb.ClaimRequest) (*pb.ClaimResponse, *pb.Erro
 }
 
 // Gives records to a new claim, if there are any.
-func (c *fakeCursor) take(log *fakeLog, number uint64, most int, now time.Time) bool {
+func (c *fakeCursor) take(log *fakeLog, number uint64, most int, last uint32, now time.Time) bool {
 	if !c.shared {
 		for _, claim := range c.claims {
 			if claim.expires.After(now) {
@@ -151,6 +153,9 @@ func (c *fakeCursor) take(log *fakeLog, number uint64, most int, now time.Time) 
 		}
 		clear(c.claims)
 		c.deliveries++
+		if c.position == log.next {
+			c.deliveries = 1
+		}
 		return true
 	}
 	for offset := c.position; offset < log.next && most > 0; offset++ {
@@ -162,6 +167,12 @@ func (c *fakeCursor) take(log *fakeLog, number uint64, most int, now time.Time) 
 		holder := c.claims[handed.claim]
 		if handed.done || handed.rests.After(now) || holder != nil && holder.expires.After(now) {
 			continue
+		}
+		if handed.deliveries > 0 && handed.deliveries+1 == last {
+			if len(c.of(number)) > 0 {
+				break
+			}
+			most = 1
 		}
 		handed.claim = number
 		handed.deliveries++
@@ -221,6 +232,16 @@ func (s *fakeState) acknowledge(request *pb.Acknowledgement, strict bool) (uint6
 		cursor.state = request.State
 	}
 	cursor.missed = nil
+	if from := request.UntriedFrom; from != nil {
+		if !cursor.shared && *from <= cursor.position {
+			cursor.deliveries--
+		}
+		for _, offset := range cursor.of(request.Claim) {
+			if offset >= *from {
+				cursor.handed[offset].deliveries--
+			}
+		}
+	}
 	if !cursor.shared {
 		for _, span := range request.Done {
 			if span.ToOffset > cursor.position {
@@ -266,6 +287,10 @@ func (s *fakeState) appendStep(request *pb.AppendMultiRequest) ([]*pb.AppendedPa
 	for _, part := range request.Parts {
 		if s.logs[part.Log] == nil {
 			return nil, refusal(pb.ErrorKind_ERROR_KIND_LOG_NOT_FOUND)
+		}
+		producer := part.GetConditions().GetProducer()
+		if producer.GetSequence() > 0 && s.logs[part.Log].producers[string(producer.Id)] == nil {
+			return nil, refusal(pb.ErrorKind_ERROR_KIND_PRODUCER_UNKNOWN)
 		}
 		repeated = repeated && s.has(part)
 	}

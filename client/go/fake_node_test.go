@@ -393,7 +393,7 @@ func (n *fakeNode) describe(name string) (*pb.LogInfo, *pb.ReadHeader) {
 	c := n.cluster
 	header := &pb.ReadHeader{
 		Position: c.state.position(), Term: c.state.term, AppliedIndex: c.state.index, ServedBy: uint64(n.at + 1),
-		Leader: c.hint(), Zone: c.zone[n.at],
+		Leader: c.hint(), Zone: c.zone[n.at], Drained: c.drained[n.at],
 	}
 	log := c.state.logs[name]
 	if log == nil {

@@ -120,7 +120,7 @@ func (c *Client) openFeed(
 	if err != nil {
 		return nil, nil, err
 	}
-	c.learn(log, requested, began.first.Header)
+	c.learn(log, at, requested, began.first.Header)
 	return &feed{
 		client:    c,
 		log:       log,
@@ -188,8 +188,11 @@ func (f *feed) next(ctx context.Context, request func() streamRequest) (*pb.Read
 				if message.response != nil && message.response.Header != nil {
 					// A later header shows that the stream works, as a record does. The first message of a reopened
 					// stream does not show that much.
-					f.client.learn(f.log, f.requested, message.response.Header)
+					f.client.learn(f.log, f.endpoint, f.requested, message.response.Header)
 					f.progressed()
+					if message.response.Header.Drained {
+						f.moveAway()
+					}
 				}
 				return message.response, nil
 			}
@@ -203,6 +206,14 @@ func (f *feed) next(ctx context.Context, request func() streamRequest) (*pb.Read
 		case <-ctx.Done():
 		case <-f.client.root.Done():
 		}
+	}
+}
+
+// Leaves a drained node if there is another one. Only tails have later headers, so a read is finished where it began.
+func (f *feed) moveAway() {
+	if other := f.client.reader(f.log, f.requested, &f.endpoint); other != f.endpoint && f.client.routing.isInUse(other) {
+		f.close()
+		f.endpoint = other
 	}
 }
 
@@ -248,7 +259,7 @@ func (f *feed) reopen(ctx context.Context, request streamRequest) (*pb.ReadRespo
 	if err != nil {
 		return nil, err
 	}
-	f.client.learn(f.log, f.requested, first.Header)
+	f.client.learn(f.log, f.endpoint, f.requested, first.Header)
 	f.stream = stream
 	return first, nil
 }

@@ -21,6 +21,8 @@ type claim struct {
 	ordered     bool
 	// What is neither acknowledged nor given back, in order.
 	held []Offsets
+	// The caller has not tried the records from here on.
+	untriedFrom uint64
 	// What the caller has said and the cluster does not know yet.
 	done  []Offsets
 	back  []givenBack
@@ -133,6 +135,15 @@ func (k *keeper) begin(claimed Claimed) *claim {
 	defer k.mu.Unlock()
 	k.claims = append(k.claims, claim)
 	return claim
+}
+
+// Sets the first record of a claim that the caller has not tried.
+func (k *keeper) untriedFrom(claim *claim, offset uint64) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if !claim.over {
+		claim.untriedFrom = offset
+	}
 }
 
 func (k *keeper) done(claim *claim, span Offsets, state []byte) {
@@ -264,7 +275,7 @@ func (k *keeper) flush(ctx context.Context) *Error {
 		if claim == nil {
 			return nil
 		}
-		_, err := k.client.acknowledge(ctx, next)
+		_, err := k.client.acknowledge(ctx, next.toWire())
 		switch {
 		case err == nil:
 			k.sent(claim)
@@ -326,9 +337,11 @@ func (k *keeper) release(ctx context.Context) *Error {
 	}
 	k.mu.Unlock()
 	for _, claim := range left {
-		_, err := k.client.acknowledge(ctx, Acknowledgement{
+		release := Acknowledgement{
 			Log: k.log, Cursor: k.cursor, Claim: claim.number, Incarnation: claim.incarnation, Release: true,
-		})
+		}.toWire()
+		release.UntriedFrom = &claim.untriedFrom
+		_, err := k.client.acknowledge(ctx, release)
 		if failure == nil && err != nil && err.Kind != ErrClaimLost {
 			failure = err
 		}

@@ -176,7 +176,7 @@ func (c *Client) describe(
 	if answer.Log == nil || answer.Header == nil {
 		return nil, nil, incomplete("log", at)
 	}
-	c.learn(name, consistency, answer.Header)
+	c.learn(name, at, consistency, answer.Header)
 	return answer.Log, answer.Header, nil
 }
 

@@ -39,7 +39,8 @@ type ProducerOptions struct {
 	// skipping a batch would change the order. Default: 2 minutes. Maximum: 12 hours, which is half of the time after
 	// which a log forgets a producer.
 	DeliveryTimeout time.Duration
-	// Ack says how many copies each append waits for. If they are not there in time, the producer fails.
+	// Ack says how many copies each append waits for. If they are not there within DeliveryTimeout, the producer fails:
+	// the oldest append with [ErrDeadline], EffectApplied and the nodes that are missing.
 	Ack Ack
 }
 

@@ -374,3 +374,37 @@ func TestSessionRequiresWhatItHasSeen(t *testing.T) {
 		}
 	})
 }
+
+func TestReadsAndTailsLeaveADrainedNodeUntilItIsBack(t *testing.T) {
+	withCluster(t, func(t *testing.T, cluster *fakeCluster) {
+		client := cluster.client()
+		eventual := quorate.Consistency{Level: quorate.Eventual}
+		tailer, err := client.Tail(t.Context(), "l", quorate.TailOptions{Consistency: eventual})
+		check(t, err)
+		defer tailer.Close()
+		follow := func() uint64 {
+			time.AfterFunc(5*time.Second, func() { cluster.fill(1, 1) })
+			_, err := tailer.Next(t.Context())
+			check(t, err)
+			return tailer.Header().ServedBy
+		}
+		node := tailer.Header().ServedBy
+		cluster.locked(func() { cluster.drained[node-1] = true })
+		if follow() == node {
+			t.Error("the tail stays")
+		}
+		if served := servedBy(t, client, eventual, 9); served[node] != 0 {
+			t.Errorf("node %d is drained: %v", node, served)
+		}
+		// A drained node is better than none.
+		cluster.locked(func() { cluster.drained = [3]bool{true, true, true} })
+		follow()
+		cluster.locked(func() { cluster.drained = [3]bool{} })
+		time.Sleep(3 * time.Second)
+		servedBy(t, client, eventual, 1)
+		time.Sleep(time.Second)
+		if served := servedBy(t, client, eventual, 9); served[node] != 3 {
+			t.Errorf("node %d is back: %v", node, served)
+		}
+	})
+}

@@ -11,9 +11,10 @@ import (
 
 // Scripted nodes are held to the same as real ones.
 var sameOnAllNodes = map[string]func(*testing.T, *quorate.Client){
-	"refusals":  checkRefusals,
-	"cursors":   checkCursors,
-	"consumers": checkConsumers,
+	"refusals":     checkRefusals,
+	"cursors":      checkCursors,
+	"consumers":    checkConsumers,
+	"dead letters": checkDeadLetters,
 }
 
 func TestScriptedNodes(t *testing.T) {

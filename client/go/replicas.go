@@ -28,6 +28,8 @@ const (
 	measureEvery = 10 * time.Second
 	// A slow replica is measured again after this long.
 	slowEvery = time.Second
+	// A drained replica is probed this often.
+	drainedEvery = 2 * time.Second
 	// A replica is slow if its round trip is this many times that of the best replica...
 	slowFactor = 4
 	// ...and longer by this much. Smaller differences are no reason to send it no reads.
@@ -73,6 +75,8 @@ type replica struct {
 	failures int
 	ejection *ejection
 	probing  bool
+	// When it last reported that it is drained. Zero: it is in use.
+	drained time.Time
 	// Whether it is in the client's zone, and whether it was asked.
 	here, located bool
 }
@@ -91,6 +95,8 @@ type probe struct {
 // much freshness. A replica that is much slower than the others gets no reads either while there are others.
 // Probes are sent only while there are reads. If all replicas are ejected, the read goes to the one whose probe is
 // due first, because an error from a node is more useful than one from the client.
+//
+// A drained replica gets reads only if no other one works, until a probe finds it back in use.
 type replicas struct {
 	// Only grows.
 	all  []replica
@@ -137,6 +143,9 @@ func (r *replicas) better(a, b *replica, route Route, requested Consistency) boo
 	if outA {
 		return a.ejection.until.Before(b.ejection.until)
 	}
+	if a.drained.IsZero() != b.drained.IsZero() {
+		return a.drained.IsZero()
+	}
 	if slowA, slowB := r.isSlow(a), r.isSlow(b); slowA != slowB {
 		return slowB
 	}
@@ -178,6 +187,7 @@ func (r *replicas) due(route Route, now time.Time) []probe {
 				continue
 			}
 			required = one.ejection.requested
+		case !one.drained.IsZero() && now.Sub(one.drained) >= drainedEvery:
 		case r.isSlow(one) && older(slowEvery):
 		case route == RouteNearest && (older(measureEvery) || r.zone != "" && !one.located):
 		default:

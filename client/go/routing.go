@@ -127,6 +127,26 @@ func (r *routing) probed(at endpoint, roundTrip time.Duration, zone string) {
 	r.replicas.probed(at, roundTrip, time.Now(), rand.Float64())
 }
 
+// Records whether a node is drained.
+func (r *routing) setDrained(at endpoint, drained bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if one := r.replicas.find(at); one != nil {
+		one.drained = time.Time{}
+		if drained {
+			one.drained = time.Now()
+		}
+	}
+}
+
+// Whether a node is neither drained nor ejected.
+func (r *routing) isInUse(at endpoint) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	one := r.replicas.find(at)
+	return one != nil && one.drained.IsZero() && one.ejection == nil
+}
+
 // The node after the one that failed; after the last one, the first.
 func (r *routing) after(failed endpoint) endpoint {
 	r.mu.Lock()

@@ -80,6 +80,8 @@ const (
 	verdictAnswered verdict = iota
 	// Connect again and send everything again.
 	verdictResend
+	// The batch is appended, but copies of it are missing. A repetition waits for them again.
+	verdictCopiesMissing
 	// The log forgot this producer and has appended none of the unanswered batches: the producer can continue under
 	// another id.
 	verdictForgotten
@@ -274,6 +276,10 @@ func (w *window) refuse(tag uint64, err *Error) (verdict, *Error) {
 	notGrown := w.reached != nil && err.NextOffset != nil && *err.NextOffset == *w.reached
 	if unknown && (!front.doubtful || notGrown) {
 		return verdictForgotten, err
+	}
+	if err.Effect == EffectApplied && (err.Kind == ErrDeadline || err.Kind == ErrUnavailable) {
+		front.doubtful = true
+		return verdictCopiesMissing, err
 	}
 	if err.Retryable {
 		front.doubtful = front.doubtful || err.Effect == EffectUnknown
