@@ -235,6 +235,7 @@ impl Client {
         writer_epoch: Option<Number>,
         incarnation: Option<Number>,
         producer: Option<(Id, Number)>,
+        receipt: bool,
     ) -> PyResult<Pending> {
         let options = conditions(expected_offset, writer_epoch, incarnation, producer);
         let session = session.map(|session| session.get().sdk().cloned()).transpose()?;
@@ -245,7 +246,14 @@ impl Client {
         let append = Append::begin(self.work.get()?);
         Ok(Pending::spawn(records.py(), async move {
             // What is rare is on the heap: a task is copied when it starts.
-            let appended = if together {
+            let mut received = None;
+            let appended = if receipt {
+                let answer = Box::pin(client.append_with_receipt(&log, batch, &options)).await;
+                answer.map(|(appended, receipt)| {
+                    received = Some(receipt);
+                    appended
+                })
+            } else if together {
                 client.append(&log, batch).await
             } else if options.producer.is_none() {
                 Box::pin(client.append_once(&log, batch, &options)).await
@@ -256,12 +264,17 @@ impl Client {
             if let (Some(session), Ok(appended)) = (session, &appended) {
                 session.observe(&log, appended);
             }
-            appended
+            appended.map(|appended| (appended, received))
         }))
     }
 
     /// `parts` are instances of `quorate.Part`.
-    fn append_multi(&self, py: Python<'_>, parts: Vec<Bound<'_, PyAny>>) -> PyResult<Pending> {
+    fn append_multi(
+        &self,
+        py: Python<'_>,
+        parts: Vec<Bound<'_, PyAny>>,
+        receipt: bool,
+    ) -> PyResult<Pending> {
         let each = |part: &Bound<'_, PyAny>| -> PyResult<AppendPart> {
             let number = |name: &str| part.getattr(name)?.extract::<Option<Number>>();
             Ok(AppendPart {
@@ -278,7 +291,12 @@ impl Client {
         let parts = parts.iter().map(each).collect::<PyResult<Vec<_>>>()?;
         let append = Append::begin(self.work.get()?);
         self.call(py, |client| async move {
-            let appended = client.append_multi(parts).await;
+            let appended = if receipt {
+                let answer = client.append_multi_with_receipt(parts).await;
+                answer.map(|(appended, receipt)| (appended, Some(receipt)))
+            } else {
+                client.append_multi(parts).await.map(|appended| (appended, None))
+            };
             drop(append);
             appended
         })

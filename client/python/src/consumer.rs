@@ -100,20 +100,15 @@ impl Work {
 struct Arrived {
     work: Work,
     records: Decoded,
-    missed: Option<Missed>,
 }
 
 impl Arrived {
-    fn new(
-        delivery: quorate_client::Delivery,
-        missed: Option<Missed>,
-    ) -> quorate_client::Result<Self> {
+    fn new(delivery: quorate_client::Delivery) -> quorate_client::Result<Self> {
         let records = Decoded::of(&delivery.batch)?;
         let open = Mutex::new(vec![delivery.batch.offsets()]);
         Ok(Self {
             work: Work { delivery, open, appended: AtomicBool::new(false), round: 0 },
             records,
-            missed,
         })
     }
 }
@@ -122,6 +117,8 @@ impl Arrived {
 struct State {
     /// The next delivery, or why there is none, until Python takes it.
     next: Option<Result<Box<Arrived>, Failure>>,
+    /// For the next delivery that Python takes, which may not be the one in `next`.
+    missed: Option<Missed>,
     /// Waiting for `next` or the end. While there are any, a task is getting it.
     waiting: Vec<Promise>,
     /// What the SDK's consumer has not heard yet.
@@ -226,9 +223,13 @@ impl Shared {
                 () = async { drop(needed.wait_for(|calls| *calls > 0).await) } => continue,
                 delivery = consumer.next() => delivery,
             };
-            self.state().left = consumer.state().clone();
-            let missed = consumer.missed();
-            let next = delivery.and_then(|delivery| Arrived::new(delivery, missed));
+            {
+                let mut state = self.state();
+                state.left = consumer.state().clone();
+                state.missed =
+                    state.missed.take().into_iter().chain(consumer.missed()).reduce(Missed::and);
+            }
+            let next = delivery.and_then(Arrived::new);
             // While `stage` is locked: the consumer must not hear of a return in between.
             return self.arrive(next.map(Box::new).map_err(Failure::Sdk));
         }
@@ -243,7 +244,7 @@ impl Shared {
             if let Ok(arrived) = &mut next {
                 arrived.work.round = state.round;
             }
-            if !state.closed && !again {
+            if !again {
                 state.next = Some(next);
             }
             mem::take(&mut state.waiting)
@@ -273,14 +274,20 @@ impl Shared {
     pub async fn close(&self) -> Result<(), Failure> {
         let waiting = {
             let mut state = self.state();
-            (state.closed, state.next) = (true, None);
+            state.closed = true;
             mem::take(&mut state.waiting)
         };
         waiting.into_iter().for_each(look);
         // Locked until the end, so that whoever closes it too waits as long.
         let mut stage = self.enter().await;
+        let unseen = self.state().next.take();
         match mem::replace(&mut *stage, Stage::Closed) {
-            Stage::Open(consumer) => Ok(consumer.close().await?),
+            Stage::Open(consumer) => {
+                if let Some(Ok(unseen)) = unseen {
+                    consumer.untried(&unseen.work.delivery);
+                }
+                Ok(consumer.close().await?)
+            }
             Stage::Planned(_) | Stage::Closed => Ok(()),
         }
     }
@@ -360,9 +367,13 @@ impl Consumer {
 
     /// Takes the next delivery, or raises why there is none. `None` if it has not come yet.
     fn take(slf: &Bound<'_, Self>) -> PyResult<Option<Delivery>> {
-        let next = slf.get().0.get()?.state().next.take();
+        let next = {
+            let mut state = slf.get().0.get()?.state();
+            if state.closed { None } else { state.next.take() }
+        };
         let Some(next) = next else { return Ok(None) };
-        let Arrived { work, records, missed } = *next?;
+        let Arrived { work, records } = *next?;
+        let missed = slf.get().0.get()?.state().missed.take();
         Ok(Some(Delivery {
             consumer: slf.clone().unbind(),
             deliveries: work.delivery.deliveries,

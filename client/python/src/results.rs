@@ -7,7 +7,7 @@ use pyo3::{
 };
 use quorate_client::{
     CreatedLog, CursorInfo, CursorMode, Fenced, LogInfo, LogsPage, Missed, OnFull, ReadHeader,
-    Retained, Retention, Trimmed,
+    Receipt, Retained, Retention, Trimmed,
 };
 use quorate_proto::v1 as wire;
 
@@ -62,11 +62,24 @@ impl Position {
 
 /// Where appended records are.
 #[pyclass(frozen, module = "quorate")]
-pub struct Appended(pub quorate_client::Appended);
+pub struct Appended(pub quorate_client::Appended, Option<Receipt>);
 
 impl ToPython for quorate_client::Appended {
     fn to_python(&self, py: Python<'_>) -> PyResult<Py<PyAny>> {
-        Appended(self.clone()).into_py_any(py)
+        Appended(self.clone(), None).into_py_any(py)
+    }
+}
+
+impl ToPython for (quorate_client::Appended, Option<Receipt>) {
+    fn to_python(&self, py: Python<'_>) -> PyResult<Py<PyAny>> {
+        Appended(self.0.clone(), self.1.clone()).into_py_any(py)
+    }
+}
+
+impl ToPython for (Vec<quorate_client::Appended>, Option<Receipt>) {
+    fn to_python(&self, py: Python<'_>) -> PyResult<Py<PyAny>> {
+        let each = self.0.iter().map(|appended| Appended(appended.clone(), self.1.clone()));
+        PyList::new(py, each)?.into_py_any(py)
     }
 }
 
@@ -100,6 +113,11 @@ impl Appended {
     #[getter]
     fn position(&self) -> Position {
         Position(self.0.position.clone())
+    }
+
+    #[getter]
+    fn durable_on(&self) -> Option<Vec<u64>> {
+        self.1.as_ref().map(|receipt| receipt.durable_on.clone())
     }
 
     fn __repr__(&self) -> String {

@@ -124,3 +124,10 @@ def test_an_append_waits_for_every_copy_if_told_so(mortal: Cluster) -> None:
         assert "not on disk in time on node" in str(late.value)
         client.with_ack("quorum").append("l", "on two disks, too")
         assert len(client.read("l").collect()) == 3
+
+
+def test_a_receipt_names_the_voters_that_have_the_records(client: quorate.sync.Client, log: str) -> None:
+    everywhere = client.with_ack("all")
+    assert everywhere.append(log, "a").durable_on is None
+    assert everywhere.append(log, "b", producer=("ab" * 16, 0), receipt=True).durable_on == [1, 2, 3]
+    assert everywhere.append_multi([quorate.Part(log, "c")], receipt=True)[0].durable_on == [1, 2, 3]

@@ -10,6 +10,7 @@ import threading
 import time
 from collections import Counter
 from collections.abc import Iterator
+from contextlib import suppress
 
 import pytest
 
@@ -282,3 +283,17 @@ def test_cursors(client: Client, log: str) -> None:
         assert 0 < a.claims[0].lease_left <= 30
     assert client.delete_cursor(log, "a")
     assert not client.delete_cursor(log, "a")
+
+
+def test_an_exception_counts_against_a_record_and_a_restart_does_not(client: Client, pair: tuple[str, str]) -> None:
+    client.append(pair[0], ["bad", "good"])
+    for _ in range(3):
+        with shared(client, pair):
+            pass
+    for expected in [b"bad", b"good"], [b"bad"]:
+        with suppress(ValueError), shared(client, pair) as deliveries:
+            assert next(deliveries).batch.values() == expected
+            raise ValueError
+    with shared(client, pair) as deliveries:
+        assert next(deliveries).batch.values() == [b"good"]
+    assert [record.value for record in client.read(pair[1])] == [b"bad"]

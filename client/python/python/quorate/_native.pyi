@@ -145,6 +145,9 @@ class Appended:
     @property
     def position(self) -> Position:
         """For reads that must include the append."""
+    @property
+    def durable_on(self) -> list[int] | None:
+        """With `receipt=True`: the ids of the voters that had the records on disk."""
 
 @final
 class Pending(Generic[_T]):
@@ -251,8 +254,9 @@ class Client:
         writer_epoch: int | None,
         incarnation: int | None,
         producer: tuple[str, int] | None,
+        receipt: bool,
     ) -> Pending[Appended]: ...
-    def append_multi(self, parts: list[Part]) -> Pending[list[Appended]]: ...
+    def append_multi(self, parts: list[Part], receipt: bool) -> Pending[list[Appended]]: ...
     def producer(
         self,
         log: str,

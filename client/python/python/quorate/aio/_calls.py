@@ -42,6 +42,7 @@ class Calls:
         writer_epoch: int | None = None,
         incarnation: int | None = None,
         producer: tuple[str, int] | None = None,
+        receipt: bool = False,
     ) -> Appended:
         """Appends one record or several, exactly once, and returns where they are.
 
@@ -63,16 +64,24 @@ class Calls:
 
         `producer` is an id of your own and the sequence of this batch, so that the log recognises a repetition by
         another run of your program. `Client.producer` does that for many batches.
+
+        With `receipt`, the result names the voters that have the records on disk.
+
+        >>> appended = await client.with_ack("all").append("orders", "fourth", receipt=True)
+        >>> appended.durable_on
+        [1, 2, 3]
         """
         return await wait(
-            self._client.append(log, records, self._session, expected_offset, writer_epoch, incarnation, producer)
+            self._client.append(
+                log, records, self._session, expected_offset, writer_epoch, incarnation, producer, receipt
+            )
         )
 
-    async def append_multi(self, parts: Iterable[Part]) -> list[Appended]:
+    async def append_multi(self, parts: Iterable[Part], *, receipt: bool = False) -> list[Appended]:
         """Appends to several logs: to all of them, or to none. Returns a result for each part.
 
         The logs must be in one group, as those are that have the same `{tag}` in their names. An error with the effect
-        `"UNKNOWN"` is possible, unless every part has a `producer`.
+        `"UNKNOWN"` is possible, unless every part has a `producer`. `receipt` is as in `append`.
 
         >>> for log in "{7}/orders", "{7}/payments":
         ...     created = await client.create_log(log)
@@ -81,7 +90,7 @@ class Calls:
         [Appended(first_offset=0, next_offset=1), Appended(first_offset=0, next_offset=2)]
         """
         parts = list(parts)
-        appended = await wait(self._client.append_multi(parts))
+        appended = await wait(self._client.append_multi(parts, receipt))
         if self._session is not None:
             for part, result in zip(parts, appended, strict=True):
                 self._session.observe(part.log, result)
