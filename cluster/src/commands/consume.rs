@@ -1,6 +1,6 @@
 //! `quorate consume`: prints records, or runs a command for each.
 
-use std::process::Stdio;
+use std::{io::ErrorKind, process::Stdio};
 
 use quorate_client::{Consumer, Delivery, ReadRecord};
 use tokio::{io::AsyncWriteExt, process::Command};
@@ -54,6 +54,8 @@ async fn work(args: &ConsumeArgs, consumer: &mut Consumer, output: Output) -> Re
     let mut left = args.limit.unwrap_or(u64::MAX);
     while left > 0 {
         let delivery = consumer.next().await?;
+        // A record that fails is given back. Whatever else ends this program is not the records' fault.
+        consumer.untried(&delivery);
         if let Some(missed) = consumer.missed() {
             output.remark(&format!(
                 "{} records with offsets from {} to {} went before anybody acknowledged them",
@@ -129,7 +131,15 @@ async fn execute(command: &[String], record: &ReadRecord) -> Result<Result<(), S
         process.env("QUORATE_KEY", key);
     }
     let failed = |error| Failure::refused(format!("can't run {program}: {error}"));
-    let mut child = process.kill_on_drop(true).spawn().map_err(failed)?;
+    let mut child = match process.kill_on_drop(true).spawn() {
+        Err(error) if takes_value && error.kind() == ErrorKind::ArgumentListTooLong => {
+            let size = units::bytes(value.len() as u64);
+            return Ok(Err(format!(
+                "can't get {size} as an argument (without {VALUE}, the value is its standard input)"
+            )));
+        }
+        child => child.map_err(failed)?,
+    };
     if let Some(mut stdin) = child.stdin.take() {
         // A command that does not read its input may still succeed.
         let _ = stdin.write_all(value).await;

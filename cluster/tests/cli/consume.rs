@@ -24,3 +24,35 @@ fn a_record_counts_as_done_when_it_is_printed_or_its_command_succeeds() {
 
     assert_eq!(cluster.ok(&[&consume[..], &["1"]].concat()), "d\n");
 }
+
+#[test]
+fn records_beyond_the_limit_do_not_become_dead_letters() {
+    let cluster = Cluster::of(1);
+    cluster.ok(&["log", "create", "failed"]);
+    cluster.quorate_with(&["append", "jobs", "--create"], b"a\nb\nc\nd\ne\nf\n");
+    for cursor in ["ordered", "queue --shared"] {
+        let line =
+            format!("consume jobs --limit 1 --dead-letter failed --attempts 1 --cursor {cursor}");
+        let consume: Vec<_> = line.split(' ').collect();
+        for value in ["a\n", "b\n", "c\n"] {
+            assert_eq!(cluster.ok(&consume), value, "{cursor}");
+            // A mistyped command is not the record's fault.
+            cluster.fails(&[&consume[..], &["--", "./no-such-program"]].concat(), 1);
+        }
+    }
+    assert_eq!(cluster.next_offset("failed"), 0);
+}
+
+#[test]
+fn a_value_that_is_too_long_for_an_argument_fails_like_any_other_record() {
+    let cluster = Cluster::of(1);
+    cluster.ok(&["log", "create", "failed"]);
+    let lines = "x".repeat(200_000) + "\nshort\n";
+    cluster.quorate_with(&["append", "jobs", "--create"], lines.as_bytes());
+    let line =
+        "consume jobs --cursor c --limit 1 --dead-letter failed --retry-after 1ms -- echo {}";
+    let worked = cluster.quorate(&line.split(' ').collect::<Vec<_>>());
+    assert_eq!(text(&worked.stdout), "short\n", "{worked:?}");
+    assert!(text(&worked.stderr).contains("standard input"), "{worked:?}");
+    assert_eq!(cluster.next_offset("failed"), 1);
+}

@@ -3,7 +3,7 @@
 use std::str::FromStr as _;
 
 use axum::{http::HeaderMap, response::Response};
-use quorate_client::{AppendOptions, Client, ProducerId};
+use quorate_client::{AckLevel, AppendOptions, Client, ProducerId};
 use serde_json::json;
 use sha2::{Digest as _, Sha256};
 
@@ -25,6 +25,15 @@ fn format(text: &str) -> Result<bool, &'static str> {
     }
 }
 
+fn ack(text: &str) -> Result<AckLevel, &'static str> {
+    match text {
+        "quorum" => Ok(AckLevel::Quorum),
+        "all" => Ok(AckLevel::All),
+        "all-applied" => Ok(AckLevel::AllApplied),
+        _ => Err("it must be quorum, all or all-applied"),
+    }
+}
+
 /// Appends the records in the body.
 ///
 /// # Errors
@@ -39,6 +48,12 @@ pub async fn append(
     if call.query("format", format)?.unwrap_or_default() {
         content = content.of_documents()?;
     }
+    let client = match call.query("ack", ack)?.unwrap_or_default() {
+        // Another client would not share this one's producers.
+        AckLevel::Quorum => client,
+        level => &client.with_acknowledgement(level),
+    };
+    let wants_receipt = call.query("receipt", bool::from_str)?.unwrap_or_default();
     let options = AppendOptions {
         expected_offset: call.header(EXPECTED_OFFSET, number)?,
         writer_epoch: call.header(WRITER_EPOCH, number)?,
@@ -47,7 +62,13 @@ pub async fn append(
     };
     let batch = content.batch(upload.read(content.limit()).await?)?;
     let repeatable = options.producer.is_some();
-    let appended = if repeatable {
+    let mut durable_on = None;
+    let appended = if wants_receipt {
+        client.append_with_receipt(&call.log, batch, &options).await.map(|(appended, receipt)| {
+            durable_on = Some(receipt.durable_on);
+            appended
+        })
+    } else if repeatable {
         client.append_with(&call.log, batch, &options).await
     } else if options == AppendOptions::default() {
         // Appends of several callers travel together.
@@ -60,12 +81,15 @@ pub async fn append(
         true => problem,
         false => problem.of_unrepeatable(),
     })?;
-    let document = json!({
+    let mut document = json!({
         "first_offset": appended.first_offset,
         "next_offset": appended.next_offset,
         "timestamp_ms": appended.timestamp_ms,
         "deduplicated": appended.deduplicated,
     });
+    if let Some(nodes) = durable_on {
+        document["durable_on"] = nodes.into();
+    }
     let mut answer = answers::json(&document);
     answers::position(&mut answer, &appended.position, appended.incarnation);
     Ok(answer)

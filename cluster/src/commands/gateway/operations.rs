@@ -59,7 +59,7 @@ pub const OPERATIONS: [Operation; 8] = [
         "POST",
         RECORDS,
         Action::Append,
-        &["format"],
+        &["format", "ack", "receipt"],
         &[EXPECTED_OFFSET, WRITER_EPOCH, INCARNATION, PRODUCER, SEQUENCE, IDEMPOTENCY_KEY],
     ),
     operation(

@@ -91,13 +91,17 @@ impl Problem {
     }
 
     /// For a request that may not be sent twice. Programs send a request again by themselves after 429
-    /// and most statuses from 500 on, so none of these may say that the effect is unknown.
+    /// and most statuses from 500 on, so none of these may answer one that had an effect, or may have.
     #[must_use]
     pub fn of_unrepeatable(self) -> Self {
         let repeated =
             self.status.is_server_error() || self.status == StatusCode::TOO_MANY_REQUESTS;
-        if self.error.effect() != Effect::Unknown || !repeated {
+        if self.error.effect() == Effect::None || !repeated {
             return self;
+        }
+        if self.error.effect() == Effect::Applied {
+            let advice = "the records are in the log: don't send them again";
+            return self.with_status(StatusCode::CONFLICT).advise(advice);
         }
         self.with_status(StatusCode::CONFLICT).advise(
             "it may have taken effect, or may still: look at the log before you repeat it; with an \

@@ -250,3 +250,30 @@ fn a_read_can_wait_for_a_record() {
     assert!(began.elapsed() < Duration::from_secs(50), "it does not wait longer than necessary");
     assert_eq!(gateway.get("/v1/logs/l/records?wait=1h").status, 400);
 }
+
+#[test]
+fn an_append_waits_for_copies_and_names_them() {
+    let mut cluster = Cluster::start();
+    cluster.ok(&["log", "create", "l"]);
+    let gateway = Gateway::start(&cluster, &["--timeout", "4s"]);
+    let post = |query: &str| {
+        gateway.send(
+            "POST",
+            &format!("/v1/logs/l/records?{query}"),
+            &[("Content-Type", TEXT)],
+            b"x",
+        )
+    };
+    assert_eq!(post("ack=all-applied&receipt=true").with(200)["durable_on"], json!([1, 2, 3]));
+    assert_eq!(post("ack=all").with(200).get("durable_on"), None);
+    post("ack=most").with(400);
+
+    let missing = cluster.leader() % 3 + 1;
+    cluster.kill_node(missing);
+    let others: Vec<_> = (1..=3).filter(|node| *node != missing).collect();
+    assert_eq!(post("receipt=true").with(200)["durable_on"], json!(others));
+    // After a 504, programs would send it again.
+    let late = post("ack=all").with(409);
+    assert_eq!((&late["kind"], &late["effect"]), (&json!("DEADLINE"), &json!("APPLIED")));
+    assert_eq!(cluster.next_offset("l"), 4);
+}
