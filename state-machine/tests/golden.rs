@@ -52,11 +52,12 @@ fn scripts_print_what_they_did() {
     assert!(unknown.is_empty(), "{unknown:?} should be in EVERY_OUTCOME");
 }
 
-const EVERY_OUTCOME: [&str; 41] = [
+const EVERY_OUTCOME: [&str; 42] = [
     "Appended",
     "Created",
     "Deleted",
     "Trimmed",
+    "Retained",
     "Fenced",
     "Marked",
     "ReadLevelSet",
