@@ -13,12 +13,13 @@ use crate::{
 
 impl Consumer {
     /// Appends results and acknowledges the delivery in one atomic step: exactly once. If others have taken
-    /// over, nothing is appended. All logs must be in one group; see [`Client::append_multi`].
+    /// over, nothing is appended. All logs must be in one group; see
+    /// [`Client::append_multi`](crate::Client::append_multi).
     ///
     /// The options of the parts must have no producer: the consumer has its own.
     ///
     /// # Errors
-    /// The same as [`Client::append_and_acknowledge`].
+    /// The same as [`Client::append_and_acknowledge`](crate::Client::append_and_acknowledge).
     pub async fn append(
         &mut self,
         delivery: &Delivery,
