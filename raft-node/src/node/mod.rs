@@ -17,6 +17,7 @@
 //! - `room`: ends the node when its disk is full.
 //! - `serve`: the listeners.
 //! - `stop`: the shutdown: refuse, drain, hand leaderships over, stop the cores, flush, close.
+//! - `systemd`: reports the start and the stop, and feeds the watchdog.
 //! - `vitals`, `readiness`, `metrics`: the state of the node, for probes and scrapes.
 mod arrival;
 pub mod assembly;
@@ -37,11 +38,12 @@ mod room;
 mod running_node;
 mod serve;
 mod stop;
+mod systemd;
 mod vitals;
 
 use quorate_proto::raft::v1::IdentityReason;
 
-use self::{listen::Places, running_node::RunningNode};
+use self::{listen::Places, running_node::RunningNode, systemd::Systemd};
 use crate::{
     api::access,
     config::Config,
@@ -100,6 +102,7 @@ async fn live(config: Config, edge: Edge) -> Result<(), Fatal> {
         Fatal::new(ExitCode::Software, format!("can't install the signal handlers: {e}"))
     };
     let mut signals = Signals::listen().map_err(no_signals)?;
+    let systemd = Systemd::starting(&edge).await;
     let start = async {
         if config.membership.auto_replace {
             rebuild::automatic::run(&config).await?;
@@ -129,6 +132,9 @@ async fn live(config: Config, edge: Edge) -> Result<(), Fatal> {
         durability = parts.log_store.durability(),
         "serving"
     );
+    if let Some(systemd) = &systemd {
+        systemd.running(&parts).await;
+    }
     runtime::spawn(access::report_open_ports(parts.context.clone(), config.listen.is_local()));
     let dialer = parts.peer_options.dialer.clone();
     runtime::spawn(access::grant::fulfil(parts.context.clone(), config.data_dir.clone(), dialer));
@@ -155,6 +161,9 @@ async fn live(config: Config, edge: Edge) -> Result<(), Fatal> {
     });
     // After an error nothing is drained: what is durable stays so, and nothing else can be trusted.
     tracing::info!(signal = ended?, "stopping");
+    if let Some(systemd) = systemd {
+        systemd.stopping().await;
+    }
     stop::in_order(parts, servers).await;
     Ok(())
 }

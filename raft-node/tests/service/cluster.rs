@@ -155,6 +155,11 @@ impl Cluster {
     }
 
     pub fn run(&mut self, n: usize) {
+        self.run_with(n, &[]);
+    }
+
+    /// Starts a node with these environment variables.
+    pub fn run_with(&mut self, n: usize, variables: &[(&str, &str)]) {
         let node = env!("CARGO_BIN_EXE_quorate-node");
         let mut command = match self.open_files {
             None => command(node),
@@ -164,7 +169,7 @@ impl Cluster {
                 shell
             }
         };
-        command.arg("--config").arg(self.config(n));
+        command.arg("--config").arg(self.config(n)).envs(variables.iter().copied());
         self.nodes[n].start(command).expect("the node's binary was built for this test");
     }
 

@@ -33,6 +33,7 @@ mod rebuild;
 mod retention;
 mod small_frames;
 mod stopping;
+mod systemd;
 mod tails;
 mod tls;
 mod truth;
