@@ -3,6 +3,7 @@
 //!
 //! The SDK retries by itself, which would hide what a single answer was worth.
 
+mod copies;
 mod failure;
 mod read;
 mod work;
@@ -17,8 +18,9 @@ use quorate_jepsen_core::{
     payload,
 };
 use quorate_proto::v1::{
-    AppendConditions, AppendPart, AppendRequest, CreateLogRequest, DeleteLogRequest, ErrorKind,
-    FenceRequest, Producer, Record, TrimLogRequest, log_service_client::LogServiceClient,
+    Ack, AppendConditions, AppendPart, AppendRequest, CreateLogRequest, DeleteLogRequest,
+    ErrorKind, FenceRequest, Producer, Record, TrimLogRequest,
+    log_service_client::LogServiceClient,
 };
 use tonic::{
     Request, Status,
@@ -41,6 +43,8 @@ pub struct Direct {
     incarnation: Option<Incarnation>,
     /// The number of reads so far.
     reads: u64,
+    /// The level of appends.
+    ack: Ack,
 }
 
 /// Clients wait longer than the deadline that the node gets, so that its refusal arrives.
@@ -68,6 +72,7 @@ impl Direct {
             position: Bytes::new(),
             incarnation: None,
             reads: 0,
+            ack: Ack::Unspecified,
         })
     }
 
@@ -193,7 +198,8 @@ impl Direct {
         only: Option<Incarnation>,
     ) -> Result<Answer, Failure> {
         let part = part_of(append, producer, record_bytes, only);
-        let message = AppendRequest { part: Some(part), ..AppendRequest::default() };
+        let message =
+            AppendRequest { part: Some(part), ack: self.ack.into(), ..AppendRequest::default() };
         match self.client().append(self.request(message)).await {
             Ok(answer) => {
                 let answer = answer.into_inner();

@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     ids::{Moment, OpId, Process},
-    op::{Answer, Asked, Call, Claim, Identity, Op, ReplicaDigest, ReplicaLog},
+    op::{Answer, Asked, Call, Claim, Identity, Op, ReplicaDigest, ReplicaLog, VoterLog},
     work::Limits,
 };
 
@@ -53,6 +53,8 @@ pub enum Event {
     Identity(Identity),
     /// What a read promised.
     Claim(Claim),
+    /// What a voter had after an append that waited for all of them.
+    VoterLog(VoterLog),
     /// Within what a log may give up records. Without such a line, only trims remove any.
     Limits(Limits),
     /// How far the nodes' clocks may run wrong; not at all if there is no such line.
@@ -93,6 +95,8 @@ pub struct History {
     pub identities: Vec<Identity>,
     /// What reads promised.
     pub claims: Vec<Claim>,
+    /// What voters had after appends that waited for all of them.
+    pub voter_logs: Vec<VoterLog>,
     /// Within what logs may give up records.
     pub limits: Vec<Limits>,
     /// How far the nodes' clocks may have run wrong, in millionths.
@@ -153,6 +157,7 @@ impl History {
                 Event::Asked(asked) => history.asked.push(asked),
                 Event::Identity(identity) => history.identities.push(identity),
                 Event::Claim(claim) => history.claims.push(claim),
+                Event::VoterLog(log) => history.voter_logs.push(log),
                 Event::Limits(limits) => history.limits.push(limits),
                 Event::Clocks { error_ppm } => history.clock_error_ppm = error_ppm,
                 Event::Fault { at, what } => history.faults.push((at, what)),
@@ -207,6 +212,7 @@ impl History {
         events.extend(self.asked.iter().cloned().map(Event::Asked));
         events.extend(self.identities.iter().cloned().map(Event::Identity));
         events.extend(self.claims.iter().cloned().map(Event::Claim));
+        events.extend(self.voter_logs.iter().cloned().map(Event::VoterLog));
         events.extend(self.limits.iter().cloned().map(Event::Limits));
         if self.clock_error_ppm > 0 {
             events.push(Event::Clocks { error_ppm: self.clock_error_ppm });

@@ -310,6 +310,17 @@ pub struct Claim {
     pub at_least: Option<Offset>,
 }
 
+/// How far a voter's Raft log reached, by its own account, after an append was acknowledged as stored by all voters.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct VoterLog {
+    /// The append.
+    pub op: OpId,
+    /// The voter.
+    pub node: Node,
+    /// Its last log index in the append's group.
+    pub last_log_index: u64,
+}
+
 /// Everything one replica serves of one log after the run, read back record by record.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReplicaLog {

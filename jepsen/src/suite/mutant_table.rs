@@ -278,6 +278,18 @@ pub const ALL: &[Mutant] = &[
         time_limit: 14,
         caught_as: &[Anomaly::LeaseCutShort],
     },
+    Mutant {
+        name: "all_is_a_quorum",
+        what: "an append that asks for all voters is acknowledged by a quorum",
+        breaks: "P20",
+        workload: Workload::Copies,
+        concurrency: 12,
+        rate: 500,
+        // The others elect a leader, and the old one is a voter that gets nothing.
+        windows: &[window(2_500, 6_000, LEADER_ALONE)],
+        time_limit: 12,
+        caught_as: &[Anomaly::CopyMissing],
+    },
 ];
 
 #[cfg(test)]

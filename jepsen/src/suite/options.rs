@@ -42,6 +42,8 @@ pub enum Workload {
     Pipe,
     /// All of the above together.
     Mixed,
+    /// Plain appends, and appends that wait for all voters, which are then asked what they have.
+    Copies,
 }
 
 impl Workload {
@@ -70,6 +72,10 @@ impl Workload {
             Self::FollowerRead => {
                 let followers = writers.div_ceil(2);
                 Mix { plain: writers - followers + 1, expect_one_in: 0, followers, ..none }
+            }
+            Self::Copies => {
+                let wary = writers.div_ceil(3);
+                Mix { plain: writers - wary, expect_one_in: 0, wary, ..none }
             }
             Self::Trim => Mix { trimmers: writers, ..none },
             Self::CreateDelete => Mix { recreators: writers, ..none },

@@ -16,6 +16,8 @@ pub struct Mix {
     pub plain: usize,
     /// One in this many appends of plain writers expects an offset; with 0, none does.
     pub expect_one_in: u64,
+    /// Wary writers.
+    pub wary: usize,
     /// Fenced writers.
     pub fenced: usize,
     /// Readers.
@@ -58,6 +60,7 @@ impl Default for Mix {
             producers: 4,
             plain: 4,
             expect_one_in: 2,
+            wary: 0,
             fenced: 2,
             readers: 2,
             followers: 1,

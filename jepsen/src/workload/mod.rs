@@ -3,6 +3,7 @@
 //! These are the kinds:
 //! - *producers* retry a batch with its sequence until it is acknowledged;
 //! - *plain* writers make one attempt, some with an expected offset;
+//! - *wary* writers wait for all voters, and then ask each of them what it has;
 //! - *fenced* writers take over a log from each other by raising its epoch;
 //! - *readers* read the end of a log from any node, linearizable;
 //! - *followers* do so with a staleness bound;
@@ -32,11 +33,12 @@ use std::{
 
 use anyhow::{Context as _, Result};
 use quorate_jepsen_core::{
+    history::Event,
     ids::{Offset, OpId},
-    op::{Answer, Append, Call},
+    op::{Answer, Append, Call, VoterLog},
     seed::Seed,
 };
-use quorate_proto::v1::{Effect, ErrorKind};
+use quorate_proto::v1::{Ack, Effect, ErrorKind};
 use tokio::task::JoinSet;
 
 use crate::{
@@ -152,6 +154,9 @@ impl Workload {
         for number in 0..mix.plain {
             clients.spawn(client("plain", number).write_plainly());
         }
+        for number in 0..mix.wary {
+            clients.spawn(client("wary", number).write_warily());
+        }
         for number in 0..mix.fenced {
             clients.spawn(client("fenced", number).write_fenced());
         }
@@ -263,6 +268,24 @@ impl Client {
                     known_end = detail.next_offset.map_or(known_end, Offset);
                 }
                 _ => {}
+            }
+            self.pause().await;
+        }
+    }
+
+    /// Appends with an acknowledgement by all voters, and records what each has afterwards.
+    async fn write_warily(mut self) {
+        let process = self.recorder.process();
+        while !self.stopped() {
+            self.direct.acknowledge_at(*self.seed.pick(&[Ack::All, Ack::AllApplied]));
+            let append = self.new_append(SHARED);
+            let op = self.recorder.invoke(process, Call::Append(append.clone()));
+            let result = self.direct.append(&append, None, self.mix.record_bytes).await;
+            self.note(op, &result);
+            if let Ok(Answer::Appended { stamp: Some(stamp), .. }) = result {
+                for (node, last_log_index) in self.direct.voter_logs(stamp).await {
+                    self.recorder.add(Event::VoterLog(VoterLog { op, node, last_log_index }));
+                }
             }
             self.pause().await;
         }

@@ -26,6 +26,7 @@ pub const FAULTS: &[(&str, &str)] = &[
     ("hold_ignored", "a log gives up records that a cursor keeps"),
     ("ack_by_cursor", "whoever acknowledges is taken for the worker that has the claim"),
     ("lease_lost_at_election", "all leases end when a leader is elected"),
+    ("all_is_a_quorum", "an append that asks for all voters is acknowledged by a quorum"),
 ];
 
 static FAULT: OnceLock<&'static str> = OnceLock::new();

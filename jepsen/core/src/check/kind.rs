@@ -114,6 +114,8 @@ named! {
         ResultDoubled = "result-doubled",
         /// The results of an ordered cursor are in another order than their records.
         ResultReordered = "result-reordered",
+        /// A voter lacks an append that was acknowledged as stored by all voters.
+        CopyMissing = "copy-missing",
     }
 }
 
@@ -163,6 +165,7 @@ impl Kind {
             | Self::LostClaimAcknowledged
             | Self::LeaseCutShort => "P18",
             Self::ResultMissing | Self::ResultDoubled | Self::ResultReordered => "P19",
+            Self::CopyMissing => "P20",
         }
     }
 }

@@ -5,6 +5,7 @@
 
 mod appends;
 mod claims;
+mod copies;
 mod cursors;
 mod expected;
 mod fencing;
@@ -210,6 +211,7 @@ pub fn check(history: &History) -> Report {
     lives.check(history, &logs, &mut found);
     stamps::check(history, &lives, &mut found);
     claims::check(history, &lives, &mut found);
+    copies::check(history, &mut found);
     Report { anomalies: found.0, missing, counts: counts(history, &logs) }
 }
 

@@ -62,6 +62,7 @@ pub const PROPERTIES: &[(&str, &str)] = &[
         "Results that are appended together with the acknowledgement of their records are there once, and \
          in the order of an ordered cursor",
     ),
+    ("P20", "An append that waits for all voters is acknowledged only when each of them has it"),
 ];
 
 /// The words of a property, by its number as in [`super::Kind::property`]; `None` if there is none.

@@ -15,7 +15,7 @@ use quorate_jepsen_core::{
     check::{Kind, Verdict, check},
     history::History,
     ids::{Epoch, Moment, Offset, OpId, Process, RecordId},
-    op::{Answer, Append, Batch, Call, Op, ReplicaLog},
+    op::{Answer, Append, Batch, Call, Op, ReplicaLog, VoterLog},
     seed::Seed,
 };
 

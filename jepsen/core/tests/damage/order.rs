@@ -1,4 +1,4 @@
-//! Damages the order of times and positions, bounds of reads, and trims (P6, P10 to P13).
+//! Damages the order of times and positions, bounds of reads, and trims (P6, P10 to P13, P20).
 
 use super::*;
 
@@ -59,6 +59,14 @@ pub fn damage(kind: Kind, history: &mut History, seed: &mut Seed) -> bool {
             let id = history.ops[at].id;
             let claim = history.claims.iter_mut().find(|claim| claim.op == id).unwrap();
             claim.at_least = Some(Offset(1 << 40));
+        }
+        Kind::CopyMissing => {
+            let op = &history.ops[some_op(history, seed, acknowledged)];
+            let (node, last_log_index) =
+                (history.replicas[0].node, op.answer.stamp().unwrap().log_index);
+            history.voter_logs.push(VoterLog { op: op.id, node, last_log_index });
+            assert_eq!(check(history).verdict(), Verdict::Valid, "the voter has just enough");
+            history.voter_logs[0].last_log_index -= 1;
         }
         Kind::TrimUndone => {
             let start = history.replicas[0].next_offset;
