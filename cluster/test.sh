@@ -118,14 +118,12 @@ other_clients() {
   ) || failed=yes
 }
 
-# This boots a system and runs containers. Not every machine that can build can do that, and why it can't is
-# hard to tell from a fault of a package. So it is reported, and fails nothing else.
+# This boots a system and runs containers, which not every machine can do: then it ends with 77.
 packages() {
-  if ((EUID != 0)) || ! command -v apt-get >/dev/null; then
-    warn "this is no root on Debian: the packages were NOT tested"
-  elif ! QUORATE_BIN_DIR=$BIN_DIR timeout -k 10 900 "$ROOT/cluster/packages/check.sh"; then
-    packages=failed
-  fi
+  QUORATE_BIN_DIR=$BIN_DIR timeout -k 10 900 "$ROOT/cluster/packages/check.sh" || case $? in
+    77) warn "the packages were not tested in full: see above" ;;
+    *) packages=failed failed=yes ;;
+  esac
 }
 
 # cargo's line for each program of tests, with the result that program closed with.

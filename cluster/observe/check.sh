@@ -9,7 +9,7 @@ usage() {
 Usage: cluster/observe/check.sh [--optional]
 
 Checks the alert rules in this folder and runs their tests. That needs promtool, which comes with
-Prometheus (on Debian and Ubuntu: the package prometheus).
+Prometheus. On Debian and Ubuntu, a missing one is unpacked from its package into a temporary folder.
 
   --optional  without promtool, say so and succeed
 TEXT
@@ -22,6 +22,16 @@ case ${1:-} in
   -h | --help) usage; exit 0 ;;
   *) usage >&2; exit 2 ;;
 esac
+
+# Unpacked and not installed, because the package would start a server.
+if ! command -v promtool >/dev/null && command -v apt-get >/dev/null; then
+  work=$(mktemp -d)
+  trap 'rm -rf "$work"' EXIT
+  PATH=$PATH:$work/usr/bin
+  # From Debian 13 on it has a package of its own.
+  (cd "$work" && { apt-get download promtool || apt-get download prometheus; } &&
+    dpkg-deb --fsys-tarfile ./*.deb | tar -x ./usr/bin/promtool) >/dev/null 2>&1 || true
+fi
 
 if ! command -v promtool >/dev/null; then
   [[ $optional == yes ]] || die "promtool is missing, so the alert rules can't be checked" \

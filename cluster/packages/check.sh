@@ -7,7 +7,7 @@ HERE=$ROOT/cluster/packages
 
 usage() {
   cat <<'TEXT'
-Usage: cluster/packages/check.sh
+Usage: cluster/packages/check.sh [--full]
 
 Packs quorate and quorate-node from target/release, or from QUORATE_BIN_DIR; target/dist has those of a release.
 Boots a bare Debian in a folder, installs the Debian packages there, runs a node, upgrades, purges and installs
@@ -16,22 +16,34 @@ what the programs need of a system.
 
 Needs root on Debian. Installs the tools that are missing, changes nothing else on this machine, and says what could
 not be tested.
+
+  --full  two minutes more: grows the Debian node to a cluster, watches it with its status page and a real Prometheus
+          while a node is killed, and tries the watchdog
+
+Exit codes: 0 passed, 77 this machine can't run some checks and the others passed, anything else failed.
 TEXT
 }
 
+full=''
 case ${1:-} in
   '') ;;
+  --full) full=--full ;;
   -h | --help) usage; exit 0 ;;
   *) usage >&2; exit 2 ;;
 esac
-((EUID == 0)) || die "this needs root, to boot a system in a folder"
-command -v apt-get >/dev/null || die "this needs Debian"
+
+# Only a probe that involves nothing of Quorate may excuse a check.
+code=0
+untested() { warn "$1: NOT tested, because $2"; code=77; }
+
+if ((EUID != 0)) || ! command -v apt-get >/dev/null; then
+  untested "Packages" "this needs root on Debian"
+  exit "$code"
+fi
 
 work=$(mktemp -d) tree=''
 trap '[[ -z $tree ]] || { kill "$tree" 2>/dev/null && wait "$tree"; } || true; rm -rf --one-file-system "$work"' EXIT
 out=$work/packages
-
-untested() { warn "$1: NOT tested, because $2"; }
 
 # quietly COMMAND...: shows its output only if it fails.
 quietly() { "$@" >"$work/log" 2>&1 || { tail -n 40 "$work/log" >&2; die "failed: $*"; }; }
@@ -42,9 +54,9 @@ install_tools() {
     command -v "${tool#*:}" >/dev/null || missing+=("${tool%:*}")
   done
   python3 -c 'import ensurepip' 2>/dev/null || missing+=(python3-venv)
-  quietly apt-get -o Acquire::Retries=3 update
+  apt-get -o Acquire::Retries=3 update || return
   ((${#missing[@]} == 0)) ||
-    quietly env DEBIAN_FRONTEND=noninteractive apt-get install -y --no-install-recommends "${missing[@]}"
+    DEBIAN_FRONTEND=noninteractive apt-get install -y --no-install-recommends "${missing[@]}"
 }
 
 # ---- Debian packages ----------------------------------------------------------------------------
@@ -53,7 +65,7 @@ install_tools() {
 make_tree() {
   local sources=(/etc/apt/sources.list /etc/apt/sources.list.d/{debian,ubuntu}.sources) file found=()
   for file in "${sources[@]}"; do [[ ! -s $file ]] || found+=("$file"); done
-  mmdebstrap --quiet --variant=essential --include=adduser,libstdc++6,systemd-sysv,dbus \
+  mmdebstrap --quiet --variant=essential --include="adduser,libstdc++6,systemd-sysv,dbus${full:+,curl,prometheus}" \
     --dpkgopt=force-unsafe-io "$(. /etc/os-release && echo "$VERSION_CODENAME")" "$work/tree" "${found[@]}"
 }
 
@@ -61,12 +73,12 @@ make_tree() {
 boot_tree() {
   local extracted=$work/systemd package options=()
   mkdir -p "$extracted"
-  (cd "$extracted" && quietly apt-get download systemd-container libsystemd-shared)
+  (cd "$extracted" && apt-get download systemd-container libsystemd-shared) >"$work/boot.log" 2>&1 || return 0
   for package in "$extracted"/*.deb; do dpkg-deb --extract "$package" "$extracted"; done
   # Where systemd runs, it wants to know about the machine.
   [[ -d /run/systemd/system ]] || options=(--register=no --keep-unit)
   LD_LIBRARY_PATH=$(dirname "$(find "$extracted" -name 'libsystemd-shared-*.so')") \
-    timeout -k 5 90 "$extracted/usr/bin/systemd-nspawn" --directory "$work/tree" --boot --private-network \
+    timeout -k 5 400 "$extracted/usr/bin/systemd-nspawn" --directory "$work/tree" --boot --private-network \
     --machine "quorate-check-$$" "${options[@]}" </dev/null >"$work/boot.log" 2>&1 || true
   # It leaves empty folders where systemd does not run.
   rmdir /run/systemd/nspawn/{locks,propagate} /run/systemd/nspawn 2>/dev/null || true
@@ -88,13 +100,13 @@ check_debian() {
     cp "$package" "$tree/packages"
     newer "$package" "$tree/packages/newer/${package##*/}"
   done
-  cp "$HERE/check/debian.sh" "$tree/packages"
-  cat >"$tree/etc/systemd/system/check.service" <<'UNIT'
+  cp "$HERE"/check/{debian,debian-cluster}.sh "$tree/packages"
+  cat >"$tree/etc/systemd/system/check.service" <<UNIT
 [Unit]
 After=dbus.service
 [Service]
 Type=oneshot
-ExecStart=/packages/debian.sh
+ExecStart=/packages/debian.sh $full
 StandardOutput=append:/packages/log
 ExecStopPost=systemctl --no-block poweroff
 UNIT
@@ -102,6 +114,9 @@ UNIT
   boot_tree
   if [[ ! -e $tree/packages/log ]]; then
     untested "Debian packages" "a system in a folder can't be booted here: $(tail -n 1 "$work/boot.log")"
+    return
+  elif [[ -e $tree/packages/unable ]]; then
+    untested "Debian packages" "systemd can't confine a service here"
     return
   fi
   sed '/^passed$/,$d' "$tree/packages/log"
@@ -121,7 +136,7 @@ check_tarball() {
   needed=$(readelf -V "$work"/tarball/bin/* | grep -oP 'Name: \K\w+_[0-9.]+' | sort -Vu)
   newest=$(grep -oP '^GLIBC_\K.*' <<<"$needed" | tail -n 1)
   if grep -q '^GLIBCXX_' <<<"$needed"; then
-    untested "that a release brings its C++ library" "these programs were built for tests"
+    info "these programs were built for tests, so they don't bring their C++ library"
   elif [[ $(printf '%s\n' "$newest" "$OLDEST_GLIBC" | sort -V | tail -n 1) != "$OLDEST_GLIBC" ]]; then
     die "the programs need glibc $newest, and should run with $OLDEST_GLIBC" "build them on an older system"
   fi
@@ -141,6 +156,19 @@ get_helm() {
   chmod +x "$helm"
 }
 
+# isolated COMMAND...: in a network, mounts and processes of its own.
+isolated() { unshare --net --mount --pid --fork --kill-child --mount-proc "$@"; }
+
+# Runs this machine's `true` in a container, and makes the kinds of devices that pods need.
+can_run_containers() (
+  mkdir "$work/probe" && cd "$work/probe" && umoci init --layout layout && umoci new --image layout:probe &&
+    umoci config --image layout:probe --config.cmd /bin/true && umoci unpack --image layout:probe bundle || exit
+  { echo /bin/true; ldd /bin/true | grep -o '/[^ ]*'; } | xargs cp --dereference --parents -t bundle/rootfs
+  sed -i 's/"terminal": *true/"terminal": false/' bundle/config.json
+  isolated sh -ec "mount -t tmpfs tmpfs /run; ip netns add probe; ip link add type bridge; ip link add type veth
+    runc run --bundle bundle quorate-probe-$$" </dev/null
+)
+
 check_chart() {
   local helm manifest=$work/chart.yaml variant
   python3 -m venv "$work/python"
@@ -156,25 +184,38 @@ check_chart() {
   done
   good "Helm chart: valid for Kubernetes"
 
+  if ! can_run_containers >"$work/log" 2>&1; then
+    untested "container image" "containers can't run here: $(tail -n 1 "$work/log")"
+    return
+  fi
+  # A pod that has lost its volume would wait for ten minutes.
+  "$helm" template quorate --set 'settings.membership\.replace_after_s=2' "$out"/quorate-chart-*.tgz >"$manifest"
   mkdir "$work/image"
   gzip -dc "$out"/quorate-image-*.tar.gz >"$work/image/archive"
   skopeo --insecure-policy copy --quiet "docker-archive:$work/image/archive" "oci:$work/image/layout:check"
   umoci unpack --image "$work/image/layout:check" "$work/image/bundle"
-  unshare --net --mount --pid --fork --kill-child --mount-proc \
-    "$work/python/bin/python" "$HERE/check/pods.py" "$manifest" "$work/image/bundle"
+  isolated "$work/python/bin/python" "$HERE/check/pods.py" "$manifest" "$work/image/bundle"
   good "container image, as the chart runs it"
 }
 
 # ---- all of it ----------------------------------------------------------------------------------
 
 title "Packages"
-install_tools
+if ! install_tools >"$work/log" 2>&1; then
+  untested "Packages" "the tools can't be installed: $(tail -n 1 "$work/log")"
+  exit "$code"
+fi
 make_tree >"$work/tree.log" 2>&1 &
 tree=$!
 "$ROOT/cluster/package.sh" --bin-dir "$BIN_DIR" --out "$out" --fast
 title "Using them"
 check_tarball
 check_chart
-wait "$tree" || { cat "$work/tree.log" >&2; die "a bare Debian can't be made"; }
+wait "$tree" && made=yes || made=no
 tree=''
-check_debian
+if [[ $made == yes ]]; then
+  check_debian
+else
+  untested "Debian packages" "a bare Debian can't be made here: $(tail -n 3 "$work/tree.log")"
+fi
+exit "$code"

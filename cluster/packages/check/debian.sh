@@ -1,18 +1,18 @@
 #!/bin/bash
 # What an operator does with the Debian packages. check.sh starts it in a bare system that was booted for this,
 # without a network, with the packages in /packages and newer ones in /packages/newer. It prints "passed" if all is
-# well.
+# well. With --full, it goes on with debian-cluster.sh.
 set -euo pipefail
 export HOME=/root PAGER=cat
 
 step() { echo "  - $*"; }
 fail() {
   echo "failed: $*"
-  journalctl --no-pager --quiet --lines 20 --output cat --unit quorate-node@node
+  journalctl --no-pager --quiet --lines 40 --output cat --unit 'quorate-node@*'
   exit 1
 }
 apply() { "$@" >/tmp/dpkg.log 2>&1 || { cat /tmp/dpkg.log; fail "$*"; }; }
-pid() { systemctl show --property MainPID --value quorate-node@node; }
+pid() { systemctl show --property MainPID --value "quorate-node@${1:-node}"; }
 answers() {
   for _ in {1..100}; do
     ! quorate --timeout 2s status >/dev/null 2>&1 || return 0
@@ -23,6 +23,12 @@ answers() {
 has_both_records() {
   [[ $(quorate read orders) == $'first order\nsecond order' ]] || fail "the records are not there"
 }
+
+if ! systemd-run --quiet --wait -p User=nobody -p PrivateUsers=yes -p PrivateDevices=yes -p ProtectSystem=strict \
+  -p ProtectProc=invisible -p SystemCallFilter=@system-service true; then
+  touch /packages/unable
+  exit
+fi
 
 step "install"
 apply dpkg --install /packages/*.deb
@@ -38,8 +44,9 @@ systemd-analyze security --offline=true --threshold=20 /usr/lib/systemd/system/q
 step "first node, first record"
 quorate-node init --address 127.0.0.1 --no-start >/tmp/init.log
 chown -R quorate: /etc/quorate /var/lib/quorate
-systemctl enable --now quorate-node@node 2>/dev/null
+apply systemctl enable --now quorate-node@node
 answers
+[[ $(systemctl show --property StatusText --value quorate-node@node) == running ]] || fail "systemd gets no reports"
 quorate log create orders >/dev/null
 echo 'first order' | quorate append orders >/dev/null
 systemctl reload quorate-node@node || fail "reload"
@@ -60,7 +67,9 @@ apply dpkg --purge quorate-server quorate
 [[ ! -e /proc/$(pid) || $(pid) == 0 ]] || fail "it still runs"
 [[ ! -e /usr/bin/quorate-node && -s /etc/quorate/ca.key && -d /var/lib/quorate/node ]] || fail "wrong files are left"
 apply dpkg --install /packages/*.deb
-systemctl enable --now quorate-node@node 2>/dev/null
+apply systemctl enable --now quorate-node@node
 answers
 has_both_records
+# shellcheck source=cluster/packages/check/debian-cluster.sh
+[[ ${1:-} != --full ]] || source /packages/debian-cluster.sh
 echo passed

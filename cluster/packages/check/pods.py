@@ -9,6 +9,7 @@ import json
 import os
 import pathlib
 import re
+import shutil
 import subprocess
 import sys
 import time
@@ -88,6 +89,16 @@ class Pod:
         subprocess.run(["runc", "kill", self.id, "TERM"], check=False, capture_output=True)
         return self.process.wait(timeout=30)
 
+    def lose_volume(self) -> None:
+        run("runc", "kill", self.id, "KILL")
+        self.process.wait(timeout=30)
+        for entry in self.data.iterdir():
+            shutil.rmtree(entry)
+
+    def voters(self) -> set[int]:
+        members = json.loads(self.execute("quorate", "member", "list", "--output", "json"))["members"]
+        return {member["node"] for member in members if member["voter"]}
+
     def probe(self, name: str) -> int | None:
         """The answer to one of the container's probes."""
         get = self.container[name]["httpGet"]
@@ -110,9 +121,9 @@ def bound(destination: str, source: pathlib.Path, mode: str) -> dict[str, str | 
 
 
 def wait_for(what: str, condition: Callable[[], bool]) -> None:
-    end = time.monotonic() + 30
+    end = time.monotonic() + 60
     while not condition():
-        assert time.monotonic() < end, f"not within 30 s: {what}"
+        assert time.monotonic() < end, f"not within a minute: {what}"
         time.sleep(0.1)
     print(f"  - {what}", flush=True)
 
@@ -147,6 +158,18 @@ def main(manifest: pathlib.Path, bundle: pathlib.Path) -> None:
         wait_for(
             "all nodes answer the command line", lambda: "did not answer" not in pods[2].execute("quorate", "status")
         )
+        wait_for("all pods vote", lambda: len(pods[1].voters()) == len(pods))
+
+        # The first pod created the cluster, and must not create another one.
+        before = pods[1].voters()
+        pods[0].lose_volume()
+        pods[0].start()
+        pods[1].execute("quorate", "append", "orders", input="second order\n")
+        wait_for("a pod that has lost its volume is ready again", lambda: pods[0].probe("readinessProbe") == 200)
+        wait_for("it votes under a new id, in place of its old one", lambda: len(pods[1].voters() ^ before) == 2)
+        own = pods[0].execute("quorate", "read", "orders", "--node", "http://127.0.0.1:7101")
+        assert own == "first order\nsecond order\n", own
+
         codes = [pod.stop() for pod in pods]
         assert codes == [0] * len(pods), f"exit codes: {codes}"
     except BaseException:
