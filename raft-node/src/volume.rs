@@ -4,10 +4,13 @@
 use std::{
     ffi::CString,
     fmt,
-    fs::{self, DirEntry},
+    fs::{self, DirEntry, File},
     io,
     mem::MaybeUninit,
-    os::unix::{ffi::OsStrExt, fs::MetadataExt},
+    os::{
+        fd::AsRawFd,
+        unix::{ffi::OsStrExt, fs::MetadataExt},
+    },
     path::{Path, PathBuf},
 };
 
@@ -64,6 +67,29 @@ impl fmt::Display for Volume {
 /// Whatever `statvfs` reports.
 pub fn free_bytes(path: &Path) -> io::Result<u64> {
     statvfs(path).map(|stat| stat.f_bavail.saturating_mul(stat.f_frsize))
+}
+
+/// Allocates the first `bytes` of a file without writing them.
+///
+/// # Errors
+/// The disk is full, or the file system can't do this.
+pub fn allocate(file: &File, bytes: u64) -> io::Result<()> {
+    let length = libc::off_t::try_from(bytes).map_err(io::Error::other)?;
+    // SAFETY: the descriptor is open, and the call reads no memory.
+    match unsafe { libc::fallocate(file.as_raw_fd(), 0, 0, length) } {
+        0 => Ok(()),
+        _ => Err(io::Error::last_os_error()),
+    }
+}
+
+/// Where the first block that was never written begins, or the end of the file.
+///
+/// # Errors
+/// Whatever `lseek` reports.
+pub fn first_hole(file: &File) -> io::Result<u64> {
+    // SAFETY: the descriptor is open, and the call reads no memory.
+    let at = unsafe { libc::lseek(file.as_raw_fd(), 0, libc::SEEK_HOLE) };
+    u64::try_from(at).map_err(|_| io::Error::last_os_error())
 }
 
 fn statvfs(path: &Path) -> io::Result<libc::statvfs> {

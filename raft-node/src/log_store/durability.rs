@@ -60,15 +60,15 @@ impl Method {
         options.open(path)
     }
 
-    /// Creates a file that will be filled with zeros in large pieces. If the log is written
+    /// Opens a file that will be filled with zeros in large pieces. If the log is written
     /// directly, so are the zeros: in the page cache they would replace useful data, and copying
     /// them there takes a quarter of the CPU of a node under full load.
     ///
     /// # Errors
     /// The file system's.
-    pub fn create(self, path: &Path) -> io::Result<File> {
+    pub fn open_for_zeros(self, path: &Path) -> io::Result<File> {
         let mut options = OpenOptions::new();
-        options.write(true).create(true).truncate(true);
+        options.write(true);
         if self == Self::Direct {
             options.custom_flags(libc::O_DIRECT);
         }

@@ -13,7 +13,7 @@
 //!
 //! Reading order: `frame` (bytes), `segment` (files), `state`, `table` (where entries are), `group`
 //! (the functions), `shared` (the queue), `writer` (the thread), `evict` (the cache's bound),
-//! `read`, `tidy` and `prepare` (segments that are used again), `recovery`.
+//! `read`, `tidy`, `spare` and `prepare` (segments that are used again), `recovery`.
 //!
 //! Elsewhere: the bound on waiting bytes (`write::admission`), the meaning of entries, and when to
 //! purge (`raft::compaction`).
@@ -28,6 +28,7 @@ mod read;
 mod recovery;
 mod segment;
 mod shared;
+mod spare;
 mod state;
 mod table;
 #[cfg(test)]
@@ -70,8 +71,8 @@ pub struct Options {
     /// Segments that are allocated before they are needed.
     pub spare_segments: usize,
     /// Purged segments that are kept in addition, to be used again; at least one. It should be as
-    /// many as one purge frees: a segment that is removed has to be allocated again soon, which
-    /// writes a zero for each byte of the log.
+    /// many as one purge frees: a segment that is removed has to be allocated again soon, and the
+    /// first write to each of its blocks is slower.
     pub kept_segments: usize,
     /// Payload bytes of entries kept in memory, for all groups together. Entries that are not
     /// written yet are always kept; admission bounds them.
@@ -239,10 +240,18 @@ impl LogStore {
             groups: states.clone(),
         };
         let at = Header::space(header.groups.len()) as u64;
-        let spare = preparer.take().map_err(io)?;
-        let (file, segment) =
-            segment::begin(dir, &spare, options.segment_bytes, &header, method, &*options.disk)
-                .map_err(io)?;
+        let mut spare = preparer.take().map_err(io)?;
+        // The size of the writes is not known yet, and no append waits for the disk.
+        spare.zero(options.segment_bytes, method).map_err(io)?;
+        let (file, segment) = segment::begin(
+            dir,
+            &spare.path,
+            options.segment_bytes,
+            &header,
+            method,
+            &*options.disk,
+        )
+        .map_err(io)?;
         shared.end.store(segment.start + at, Ordering::Relaxed);
         segments.push_back(Arc::new(segment));
         let writer = Writer {

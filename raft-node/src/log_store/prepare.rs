@@ -1,5 +1,5 @@
 //! Allocates segments before they are needed, on a separate thread. As long as this keeps up, the
-//! sync thread has to neither fill files nor sync directories.
+//! sync thread has to neither create files nor sync directories.
 //!
 //! An allocation that fails is tried again, so a full disk does no harm: calls wait until there is room. A
 //! failed sync of the directory is final: it may have lost names that others rely on, and the next
@@ -23,6 +23,7 @@ use super::{
     durability::{Disk, Method},
     segment::{self, Segment},
     shared::{Counters, Op, Shared},
+    spare::{Spare, ZeroPace},
 };
 use crate::volume;
 
@@ -32,6 +33,8 @@ const LOOK_FOR_ROOM: Duration = Duration::from_millis(100);
 enum Job {
     /// Allocate spares until there are enough.
     Fill,
+    /// Write this many zeros to the next spare.
+    Zero(u64),
     /// Free a segment that is not needed any more.
     Recycle(Arc<Segment>),
 }
@@ -61,7 +64,8 @@ struct Pool {
     kept: usize,
     method: Method,
     disk: Arc<dyn Disk>,
-    ready: Mutex<VecDeque<PathBuf>>,
+    /// Locked while a spare gets zeros: they must never reach a file that has become a segment.
+    ready: Mutex<Vec<Spare>>,
     next_number: AtomicU64,
     shared: Arc<Shared>,
 }
@@ -69,6 +73,7 @@ struct Pool {
 /// The sync thread's side. Ends the thread when it is dropped.
 pub(super) struct Preparer {
     pool: Arc<Pool>,
+    pace: ZeroPace,
     jobs: Option<mpsc::Sender<Job>>,
     thread: Option<thread::JoinHandle<()>>,
 }
@@ -83,6 +88,7 @@ impl Preparer {
         shared: Arc<Shared>,
     ) -> io::Result<Self> {
         let next_number = next_number(&spares);
+        let spares = spares.into_iter().map(|path| Spare::existing(path, options.segment_bytes));
         let pool = Arc::new(Pool {
             dir,
             bytes: options.segment_bytes,
@@ -90,7 +96,7 @@ impl Preparer {
             kept: options.spare_segments.saturating_add(options.kept_segments.max(1)),
             method,
             disk: options.disk.clone(),
-            ready: Mutex::new(spares.into()),
+            ready: Mutex::new(spares.collect()),
             next_number: AtomicU64::new(next_number),
             shared,
         });
@@ -117,7 +123,8 @@ impl Preparer {
                 }
             }
         })?;
-        let this = Self { pool, jobs: Some(jobs), thread: Some(thread) };
+        let pace = ZeroPace::new(options.segment_bytes);
+        let this = Self { pool, pace, jobs: Some(jobs), thread: Some(thread) };
         this.send(Job::Fill);
         Ok(this)
     }
@@ -128,8 +135,8 @@ impl Preparer {
     }
 
     /// Takes a spare. Allocates one at once if none is ready, and waits while the disk is full.
-    pub fn take(&self) -> io::Result<PathBuf> {
-        let ready = self.pool.ready().pop_front();
+    pub fn take(&self) -> io::Result<Spare> {
+        let ready = most_written(&mut self.pool.ready());
         self.send(Job::Fill);
         if let Some(spare) = ready {
             return Ok(spare);
@@ -151,6 +158,13 @@ impl Preparer {
                 }
                 Err(Failure::Temporary(error) | Failure::Final(error)) => return Err(error),
             }
+        }
+    }
+
+    /// Counts a write to the current segment.
+    pub fn wrote(&mut self, bytes: u64) {
+        if let Some(zeros) = self.pace.wrote(bytes) {
+            self.send(Job::Zero(zeros));
         }
     }
 
@@ -176,13 +190,13 @@ impl Drop for Preparer {
 }
 
 impl Pool {
-    fn ready(&self) -> std::sync::MutexGuard<'_, VecDeque<PathBuf>> {
+    fn ready(&self) -> std::sync::MutexGuard<'_, Vec<Spare>> {
         self.ready.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn make(&self) -> Result<PathBuf, Failure> {
+    fn make(&self) -> Result<Spare, Failure> {
         let number = self.next_number.fetch_add(1, Ordering::Relaxed);
-        let spare = segment::make_spare(&self.dir, number, self.bytes, self.method)?;
+        let spare = Spare::create(segment::spare_path(&self.dir, number), self.bytes, self.method)?;
         self.sync_names()?;
         Ok(spare)
     }
@@ -197,8 +211,10 @@ impl Pool {
     /// Does `job`, after freeing the segments that an earlier job could not free. They go in order:
     /// with a gap between the remaining segments, the next start would report lost data.
     fn carry_out(&self, job: Job, waiting: &mut VecDeque<Arc<Segment>>) -> Result<(), Failure> {
-        if let Job::Recycle(segment) = job {
-            waiting.push_back(segment);
+        match job {
+            Job::Fill => {}
+            Job::Zero(bytes) => return Ok(self.zero(bytes)?),
+            Job::Recycle(segment) => waiting.push_back(segment),
         }
         while let Some(oldest) = waiting.front() {
             self.recycle(oldest)?;
@@ -207,10 +223,22 @@ impl Pool {
         self.fill()
     }
 
+    fn zero(&self, bytes: u64) -> io::Result<()> {
+        let mut ready = self.ready();
+        let Some(mut spare) = most_written(&mut ready) else { return Ok(()) };
+        if let Err(error) = spare.zero(bytes, self.method) {
+            // A file with a failed sync is not trusted with entries.
+            std::fs::remove_file(&spare.path)?;
+            return Err(error);
+        }
+        ready.push(spare);
+        Ok(())
+    }
+
     fn fill(&self) -> Result<(), Failure> {
         while self.ready().len() < self.wanted {
             let spare = self.make()?;
-            self.ready().push_back(spare);
+            self.ready().push(spare);
         }
         Ok(())
     }
@@ -232,9 +260,16 @@ impl Pool {
         };
         self.sync_names()?;
         Counters::add(&self.shared.counters.recycled, 1);
-        self.ready().push_back(spare);
+        let spare = Spare::existing(spare, self.bytes);
+        self.ready().push(spare);
         Ok(())
     }
+}
+
+/// Takes the spare that is best to write to.
+fn most_written(spares: &mut Vec<Spare>) -> Option<Spare> {
+    let best = (0..spares.len()).max_by_key(|at| spares[*at].written)?;
+    Some(spares.swap_remove(best))
 }
 
 /// Ignores that a file is missing already, so that later segments don't have to wait.

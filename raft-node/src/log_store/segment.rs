@@ -12,7 +12,7 @@ use std::{
 use super::{
     buffer::AlignedBuffer,
     durability::{Disk, Method},
-    frame::{BLOCK, blocks},
+    frame::blocks,
     state::{GroupLogState, Point, VoteRecord},
 };
 use crate::volume::is_lost_and_found;
@@ -207,7 +207,9 @@ pub fn path_of(dir: &Path, id: u64) -> PathBuf {
     dir.join(format!("{id:016x}{SUFFIX}"))
 }
 
-fn spare_path(dir: &Path, number: u64) -> PathBuf {
+/// Path of the spare with this number.
+#[must_use]
+pub fn spare_path(dir: &Path, number: u64) -> PathBuf {
     dir.join(format!("{number:016x}{SPARE_SUFFIX}"))
 }
 
@@ -255,38 +257,6 @@ pub fn any(dir: &Path) -> io::Result<bool> {
     Ok(false)
 }
 
-/// Creates a file of zeros, so that no later write has to extend it or to allocate blocks. The
-/// caller makes its name durable.
-///
-/// # Errors
-/// The file system's, usually because the disk is full. The incomplete file is removed.
-pub fn make_spare(dir: &Path, number: u64, bytes: u64, method: Method) -> io::Result<PathBuf> {
-    const CHUNK: usize = 1 << 20;
-    const _: () = assert!(CHUNK.is_multiple_of(BLOCK), "direct writes are whole blocks");
-    let path = spare_path(dir, number);
-    let fill = || -> io::Result<()> {
-        let file = method.create(&path)?;
-        let mut zeros = AlignedBuffer::new(CHUNK);
-        let zeros = zeros.take(CHUNK);
-        zeros.fill(0);
-        let mut at = 0;
-        while at < bytes {
-            let n = (bytes - at).min(CHUNK as u64);
-            file.write_all_at(&zeros[..n as usize], at)?;
-            at += n;
-        }
-        file.sync_all()
-    };
-    match fill() {
-        Ok(()) => Ok(path),
-        Err(error) => {
-            // The first error is the one to report. The next start removes a leftover.
-            let _ = fs::remove_file(&path);
-            Err(error)
-        }
-    }
-}
-
 /// Turns a segment that is not needed any more into a spare. The caller makes the new name durable
 /// before the file is used again. Otherwise a crash could leave new data under the old name.
 ///
@@ -328,10 +298,7 @@ pub fn begin(
 
 #[cfg(test)]
 mod tests {
-    use super::{
-        super::durability::{self, Durability},
-        *,
-    };
+    use super::*;
 
     #[test]
     fn headers_come_back_and_damage_is_seen() {
@@ -352,31 +319,6 @@ mod tests {
             bad[at] ^= 4;
             assert!(Header::parse(&bad).is_err(), "byte {at}");
             assert!(Header::parse(&bytes[..at]).is_err());
-        }
-    }
-
-    /// For a hole, an append would have to wait until the file system has allocated a block and
-    /// committed its journal.
-    #[test]
-    fn a_spare_has_no_holes() {
-        use std::os::unix::fs::MetadataExt;
-
-        let dir = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../target/tmp");
-        fs::create_dir_all(&dir).unwrap();
-        let dir = tempfile::TempDir::new_in(dir).unwrap();
-        // More than two chunks, and not whole ones.
-        let bytes = (5 << 19) + 4096;
-        let mut methods = vec![Method::Fdatasync];
-        // If this file system supports it.
-        methods.extend(durability::probe(dir.path(), Durability::Direct).ok());
-        for (number, method) in methods.into_iter().enumerate() {
-            // The leftover of a failed attempt.
-            fs::write(spare_path(dir.path(), number as u64), vec![1; 1 << 22]).unwrap();
-            let path = make_spare(dir.path(), number as u64, bytes, method).unwrap();
-            let metadata = fs::metadata(&path).unwrap();
-            assert_eq!(metadata.len(), bytes, "{method:?}");
-            assert!(metadata.blocks() * 512 >= bytes, "{method:?}: all of it is allocated");
-            assert!(fs::read(&path).unwrap().iter().all(|byte| *byte == 0), "{method:?}");
         }
     }
 }

@@ -257,6 +257,7 @@ impl Writer {
             crate::crash_point!("log.vote.synced");
         }
         self.note(pieces, &segment);
+        self.preparer.wrote(total as u64);
         self.number += 1;
         self.at += total as u64;
         self.shared.end.store(segment.start + self.at, Ordering::Relaxed);
@@ -313,7 +314,7 @@ impl Writer {
         let space = Header::space(header.groups.len()) as u64;
         let (file, segment) = segment::begin(
             &self.dir,
-            &spare,
+            &spare.path,
             self.options.segment_bytes,
             &header,
             self.method,

@@ -1,5 +1,4 @@
-//! Segments that a purge frees are used again, up to a bound. Removing and allocating files would
-//! write a zero for each byte of the log.
+//! Segments that a purge frees are used again, up to a bound. Writes to a new file are slower.
 
 use std::time::{Duration, Instant};
 
