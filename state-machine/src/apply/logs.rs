@@ -129,6 +129,11 @@ pub(super) fn trim<V: View>(
     Ok(Done::accepted(Some(&log), accepted))
 }
 
+/// A trim up to this size deletes its batches one by one. The state is the same either way, but each deleted range
+/// slows RocksDB's reads until the next flush, and retention makes many small trims.
+const SMALL_TRIM_RECORDS: u64 = 64;
+const SMALL_TRIM_BYTES: u64 = 64 << 10;
+
 /// Removes the records below `before`, which is in the log or its end. The caller stores the log.
 pub(super) fn trim_to<V: View>(
     session: &mut Session<'_, V>,
@@ -154,7 +159,14 @@ pub(super) fn trim_to<V: View>(
             format!("the batch of offset {before} counts more bytes than the log"),
         ));
     }
-    session.delete_batches(log.incarnation, log.start_offset, before);
+    let records = before.0.saturating_sub(log.start_offset.0);
+    if records <= SMALL_TRIM_RECORDS
+        && trimmed.saturating_sub(log.trimmed_bytes) <= SMALL_TRIM_BYTES
+    {
+        session.delete_each_batch(log.incarnation, log.start_offset, before)?;
+    } else {
+        session.delete_batches(log.incarnation, log.start_offset, before);
+    }
     log.trimmed_bytes = trimmed;
     log.start_offset = before;
     retention::schedule(session, log, first.as_ref());

@@ -196,6 +196,29 @@ impl<'v, V: View> Session<'v, V> {
         self.writes.delete_range(from, to);
     }
 
+    /// The same, batch by batch, which reads each of them.
+    pub(super) fn delete_each_batch(
+        &mut self,
+        incarnation: Incarnation,
+        from: Offset,
+        to: Offset,
+    ) -> Result<(), ViewError> {
+        let [start, end] = [from, to].map(|offset| keys::batches_from(incarnation, offset));
+        let mut batches = Vec::new();
+        self.view.scan(&start, &end, &mut |key, _| {
+            batches.push(BatchKey::parse(key));
+            std::ops::ControlFlow::Continue(())
+        })?;
+        let appended = self.appended.get(&incarnation).into_iter().flatten();
+        batches.extend(
+            appended.filter(|batch| (from..to).contains(&batch.last_offset)).copied().map(Ok),
+        );
+        for batch in batches {
+            self.writes.delete(batch.map_err(ViewError::damaged("a batch's key"))?.key());
+        }
+        Ok(())
+    }
+
     /// Deletes everything stored for an incarnation. Nothing refers to it afterwards: the log's row
     /// is gone, and no other log gets the number.
     pub(super) fn delete_incarnation(&mut self, incarnation: Incarnation) {

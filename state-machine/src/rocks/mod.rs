@@ -5,6 +5,7 @@
 //! there: it is purged only up to a durable snapshot.
 
 mod error;
+mod hot_rows;
 mod open;
 mod options;
 mod reclaim;
@@ -22,7 +23,11 @@ use bytes::Bytes;
 use rocksdb::{CompactOptions, DB, FlushOptions, WriteBatch, WriteOptions, checkpoint::Checkpoint};
 
 pub use self::{error::StoreError, options::StoreOptions, view::Frozen};
-use self::{reclaim::Ranges, view::Live};
+use self::{
+    hot_rows::{HotRows, WithHotRows},
+    reclaim::Ranges,
+    view::Live,
+};
 pub use crate::store::Compression;
 use crate::{
     apply::{self, ApplyItem},
@@ -64,6 +69,7 @@ pub struct Store {
 struct Writer {
     /// Range deletions since apply last flushed the memtable. It holds at most as many.
     range_deletions: u32,
+    hot_rows: HotRows,
 }
 
 /// How far a store is. `durable` never passes `applied`.
@@ -136,9 +142,10 @@ impl Store {
         then: impl FnOnce(&Writes, &[Vec<Outcome>]),
     ) -> Result<Vec<Vec<Outcome>>, StoreError> {
         let mut writer = lock(&self.writer);
-        let (writes, outcomes) =
-            apply::commit(&Live(&self.db), items).map_err(error::view(&self.dir))?;
+        let view = WithHotRows(&writer.hot_rows, Live(&self.db));
+        let (writes, outcomes) = apply::commit(&view, items).map_err(error::view(&self.dir))?;
         self.write(&writes)?;
+        writer.hot_rows.follow(&writes);
         if let Some(last) = items.last() {
             lock(&self.points).applied = Some(last.at);
         }
@@ -166,13 +173,19 @@ impl Store {
         self.db.write_opt(batch, &self.unlogged).map_err(error::rocks(&self.dir))
     }
 
-    /// Remembers deleted ranges for [`Self::reclaim`], and returns their number.
+    /// Remembers deletions for [`Self::reclaim`], and returns the number of ranges among them.
     fn note_deleted(&self, writes: &Writes) -> u32 {
         let mut count = 0;
         for write in &writes.0 {
             if let Write::DeleteRange(from, to) = write {
                 lock(&self.deleted).add(from, to);
                 count += 1;
+            } else if let Write::Delete(key) = write
+                && key.first() == Some(&keys::BATCH)
+            {
+                let batch =
+                    keys::BatchKey::parse(key).expect("apply deletes only keys that it has parsed");
+                lock(&self.deleted).add_batch(batch);
             }
         }
         count

@@ -2,17 +2,42 @@
 
 use std::collections::BTreeMap;
 
-use crate::keys::{BATCH, Key};
+use crate::{
+    keys::{BATCH, BatchKey, Key},
+    types::Incarnation,
+};
 
 /// Most ranges remembered. Adjacent ranges become one, so this many logs can be trimmed between two
 /// reclaims. The space of further ones is freed by RocksDB's own compactions.
 const MAX_RANGES: usize = 1024;
 
-/// Deleted ranges, disjoint: from (inclusive) to (exclusive).
+/// Batches of a log that were deleted one by one are worth a compaction from this size on.
+const WORTH_BYTES: u64 = 256 << 10;
+
+/// Most logs for which such batches are added up.
+const MAX_LOGS: usize = 16 * 1024;
+
 #[derive(Debug, Default)]
-pub(super) struct Ranges(BTreeMap<Key, Key>);
+pub(super) struct Ranges {
+    /// Disjoint: from (inclusive) to (exclusive).
+    ranges: BTreeMap<Key, Key>,
+    /// The oldest deleted batch of each log that is in no range yet.
+    oldest: BTreeMap<Incarnation, BatchKey>,
+}
 
 impl Ranges {
+    /// Remembers a deleted batch. All earlier ones of its log are deleted too.
+    pub(super) fn add_batch(&mut self, batch: BatchKey) {
+        if self.oldest.len() == MAX_LOGS {
+            self.oldest.clear();
+        }
+        let oldest = self.oldest.entry(batch.incarnation).or_insert(batch);
+        if batch.bytes_before.saturating_sub(oldest.bytes_before) >= WORTH_BYTES {
+            let from = std::mem::replace(oldest, batch);
+            self.add(&from.key(), &batch.key());
+        }
+    }
+
     /// Remembers a deleted range, merged with those that it touches. Ignores all but batches: the
     /// rest is small.
     pub(super) fn add(&mut self, from: &Key, to: &Key) {
@@ -21,21 +46,21 @@ impl Ranges {
         }
         let (mut from, mut to) = (from.clone(), to.clone());
         while let Some((start, end)) =
-            self.0.range(..=to.clone()).next_back().filter(|(_, end)| **end >= from)
+            self.ranges.range(..=to.clone()).next_back().filter(|(_, end)| **end >= from)
         {
             let start = start.clone();
             to = to.max(end.clone());
-            self.0.remove(&start);
+            self.ranges.remove(&start);
             from = from.min(start);
         }
-        if self.0.len() < MAX_RANGES {
-            self.0.insert(from, to);
+        if self.ranges.len() < MAX_RANGES {
+            self.ranges.insert(from, to);
         }
     }
 
     /// Removes and returns all ranges.
     pub(super) fn take(&mut self) -> impl Iterator<Item = (Key, Key)> + use<> {
-        std::mem::take(&mut self.0).into_iter()
+        std::mem::take(&mut self.ranges).into_iter()
     }
 }
 
@@ -44,7 +69,7 @@ mod tests {
     use super::*;
     use crate::{
         keys,
-        types::{Incarnation, Offset},
+        types::{Offset, TimestampMs},
     };
 
     fn key(offset: u64) -> Key {
@@ -62,6 +87,21 @@ mod tests {
         let all: Vec<_> = ranges.take().collect();
         assert_eq!(all, [(key(0), key(15)), (key(20), key(50)), (key(60), key(70))]);
         assert_eq!(ranges.take().count(), 0);
+    }
+
+    #[test]
+    fn single_batches_become_a_range_when_they_add_up() {
+        let batch = |n| BatchKey {
+            incarnation: Incarnation(1),
+            last_offset: Offset(n),
+            timestamp: TimestampMs(0),
+            bytes_before: n * WORTH_BYTES / 4,
+        };
+        let mut ranges = Ranges::default();
+        (0..4).for_each(|n| ranges.add_batch(batch(n)));
+        assert_eq!(ranges.take().count(), 0);
+        (4..10).for_each(|n| ranges.add_batch(batch(n)));
+        assert_eq!(ranges.take().collect::<Vec<_>>(), [(batch(0).key(), batch(8).key())]);
     }
 
     #[test]

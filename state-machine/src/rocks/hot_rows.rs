@@ -1,0 +1,96 @@
+//! The small rows that apply wrote recently. Each append reads those of its group, its log and its producer again,
+//! and a lookup in RocksDB costs several times more.
+
+use std::collections::HashMap;
+
+use bytes::Bytes;
+
+use crate::{
+    keys::{BATCH, Key},
+    view::{View, ViewError, Visit, Write, Writes},
+};
+
+/// With more rows, all are forgotten. Those in use come back with their next write.
+const MAX_ROWS: usize = 1024;
+
+const MAX_ROW_BYTES: usize = 1024;
+
+/// Each row here equals the one in the store. The store maintains this by passing every write to [`Self::follow`].
+#[derive(Default)]
+pub(super) struct HotRows(HashMap<Key, Bytes>);
+
+impl HotRows {
+    /// Follows writes that have succeeded.
+    pub(super) fn follow(&mut self, writes: &Writes) {
+        let is_batch = |key: &Key| key.first() == Some(&BATCH);
+        for write in &writes.0 {
+            match write {
+                Write::Put(key, _) | Write::Delete(key) if is_batch(key) => {}
+                Write::DeleteRange(from, to) if is_batch(from) && is_batch(to) => {}
+                Write::Put(key, row) if row.len() <= MAX_ROW_BYTES => {
+                    if self.0.len() == MAX_ROWS {
+                        self.0.clear();
+                    }
+                    // A copy, because a slice would keep its whole entry in memory.
+                    self.0.insert(key.clone(), Bytes::copy_from_slice(row));
+                }
+                Write::Put(key, _) | Write::Delete(key) => drop(self.0.remove(key)),
+                Write::DeleteRange(..) => self.0.clear(),
+            }
+        }
+    }
+}
+
+/// The current state of a store, with its hot rows in front.
+pub(super) struct WithHotRows<'a, V>(pub &'a HotRows, pub V);
+
+impl<V: View> View for WithHotRows<'_, V> {
+    fn get(&self, key: &[u8]) -> Result<Option<Bytes>, ViewError> {
+        match self.0.0.get(key) {
+            Some(row) => Ok(Some(row.clone())),
+            None => self.1.get(key),
+        }
+    }
+
+    fn scan(&self, from: &[u8], to: &[u8], visit: &mut Visit<'_>) -> Result<(), ViewError> {
+        self.1.scan(from, to, visit)
+    }
+
+    fn last_key(&self, from: &[u8], to: &[u8]) -> Result<Option<Key>, ViewError> {
+        self.1.last_key(from, to)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+    use crate::memory::Memory;
+
+    fn a_key() -> impl Strategy<Value = Key> {
+        (BATCH - 1..=BATCH + 1, 0..3_u8).prop_map(|(table, row)| Key::from_slice(&[table, row]))
+    }
+
+    fn a_write() -> impl Strategy<Value = Write> {
+        prop_oneof![
+            4 => (a_key(), 0..2 * MAX_ROW_BYTES).prop_map(|(key, n)| Write::Put(key, vec![7; n].into())),
+            1 => a_key().prop_map(Write::Delete),
+            1 => (a_key(), a_key())
+                .prop_map(|(a, b)| Write::DeleteRange(a.clone().min(b.clone()), a.max(b))),
+        ]
+    }
+
+    proptest! {
+        #[test]
+        fn hot_rows_never_differ_from_the_store(steps in prop::collection::vec((a_write(), a_key()), 0..60)) {
+            let (mut hot, mut store) = (HotRows::default(), Memory::new());
+            for (write, key) in steps {
+                let writes = Writes(vec![write]);
+                hot.follow(&writes);
+                store.write(writes);
+                prop_assert_eq!(WithHotRows(&hot, &store).get(&key), store.get(&key));
+            }
+        }
+    }
+}
