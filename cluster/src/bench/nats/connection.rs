@@ -16,6 +16,9 @@ use crate::exit::Failure;
 /// How many bytes to read at a time.
 const READ_BYTES: usize = 64 << 10;
 
+/// A cluster that is electing a leader drops requests without a word.
+const ANSWER_WITHIN: std::time::Duration = std::time::Duration::from_secs(10);
+
 /// The parts of a server's greeting that are used.
 #[derive(Debug, Deserialize)]
 struct Info {
@@ -141,8 +144,12 @@ impl Connection {
         let reply_to = self.reply_to(0);
         protocol::publish(subject, &reply_to, body.as_bytes(), &mut self.out);
         self.flush().await?;
+        let deadline = tokio::time::Instant::now() + ANSWER_WITHIN;
         loop {
-            match self.next().await? {
+            let Ok(message) = tokio::time::timeout_at(deadline, self.next()).await else {
+                return Err(broken(&self.server, format_args!("{subject}: no answer in time")));
+            };
+            match message? {
                 ServerMessage::Message { status: Some(status), .. } => {
                     return Err(broken(&self.server, format_args!("{subject}: {status}")));
                 }
