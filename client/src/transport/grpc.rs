@@ -8,6 +8,7 @@ use quorate_proto::{
     admin::v1::{self as admin, admin_service_client::AdminServiceClient},
     v1::{self as wire, log_service_client::LogServiceClient},
 };
+use quorate_tls::connector::Coalescing;
 use tokio::sync::Semaphore;
 use tonic::{Request, Status, transport::Channel};
 
@@ -81,15 +82,17 @@ impl GrpcTransport {
         let connector = self.security.connector(to)?;
         let endpoint = tonic::transport::Endpoint::from_shared(to.as_str().to_owned())
             .map_err(|e| Error::invalid(format!("{to} is not the address of a node: {e}")))?
-            .connect_timeout(self.connect_timeout)
-            .tcp_nodelay(true)
             .initial_stream_window_size(STREAM_WINDOW_BYTES)
             .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
             .http2_keep_alive_interval(KEEP_ALIVE_INTERVAL)
             .keep_alive_timeout(KEEP_ALIVE_TIMEOUT);
         let channel = match connector {
-            Some(connector) => endpoint.connect_with_connector_lazy(connector),
-            None => endpoint.connect_lazy(),
+            Some(connector) => endpoint
+                .connect_timeout(self.connect_timeout)
+                .connect_with_connector_lazy(Coalescing(connector)),
+            None => {
+                endpoint.connect_with_connector_lazy(Coalescing::plaintext(self.connect_timeout))
+            }
         };
         let held_back = Arc::new(Semaphore::new(receive::HELD_BACK));
         let connection = Connection { channel, held_back };
@@ -174,7 +177,9 @@ macro_rules! grpc_transport {
                 let (mut stub, shown) = self.$service(to)?;
                 let mut request = Request::new(request);
                 request.set_timeout(timeout);
-                let answer = within(to, timeout, $write, stub.$name(request)).await;
+                // Pinned here, or each enclosing future would hold a copy of it.
+                let call = std::pin::pin!(stub.$name(request));
+                let answer = within(to, timeout, $write, call).await;
                 answer.map_err(|error| shown.judge(error))
             })+
 

@@ -6,15 +6,18 @@ use std::{
     pin::Pin,
     sync::Arc,
     task::{Context, Poll},
+    time::Duration,
 };
 
 use http::Uri;
-use hyper_util::rt::TokioIo;
+use hyper_util::{client::legacy::connect::HttpConnector, rt::TokioIo};
 use rustls::{ClientConfig, pki_types::ServerName};
 use tokio::net::TcpStream;
 use tokio_rustls::{TlsConnector, client::TlsStream};
 use tokio_util::either::Either;
 use tower_service::Service;
+
+use crate::coalesce::Coalesced;
 
 /// Makes the settings of each connection, so that renewed certificates are used from the next one on.
 pub type Settings = Arc<dyn Fn() -> Result<Arc<ClientConfig>, String> + Send + Sync>;
@@ -54,6 +57,41 @@ impl Service<Uri> for Connector {
     fn call(&mut self, to: Uri) -> Self::Future {
         let settings = self.settings.clone();
         Box::pin(async move { connect(&to, settings).await.map(TokioIo::new) })
+    }
+}
+
+/// Makes the connections of another connector [`Coalesced`].
+#[derive(Clone, Debug)]
+pub struct Coalescing<C>(pub C);
+
+impl Coalescing<HttpConnector> {
+    /// Without TLS. The addresses of a name share the time limit.
+    #[must_use]
+    pub fn plaintext(connect_timeout: Duration) -> Self {
+        let mut connector = HttpConnector::new();
+        connector.enforce_http(false);
+        connector.set_nodelay(true);
+        connector.set_connect_timeout(Some(connect_timeout));
+        Self(connector)
+    }
+}
+
+impl<C, Io> Service<Uri> for Coalescing<C>
+where
+    C: Service<Uri, Response = TokioIo<Io>>,
+    C::Future: Send + 'static,
+{
+    type Response = TokioIo<Coalesced<Io>>;
+    type Error = C::Error;
+    type Future = Pin<Box<dyn Future<Output = Result<Self::Response, C::Error>> + Send>>;
+
+    fn poll_ready(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), C::Error>> {
+        self.0.poll_ready(cx)
+    }
+
+    fn call(&mut self, to: Uri) -> Self::Future {
+        let connecting = self.0.call(to);
+        Box::pin(async move { Ok(TokioIo::new(Coalesced::new(connecting.await?.into_inner()))) })
     }
 }
 

@@ -7,11 +7,13 @@
 //! - `renewal`: the files are read again while the program runs.
 //! - `session`: rustls' settings for both ends of a connection.
 //! - `pinned`: connections to a cluster of which only the authority's hash is known.
-//! - `connector` (feature): connections of gRPC clients.
+//! - `connector` (feature): connections of gRPC clients; `coalesce` sends their small writes together.
 //! - `authority` (feature): issues certificates.
 #[cfg(feature = "authority")]
 pub mod authority;
 pub mod certificate;
+#[cfg(feature = "connector")]
+pub mod coalesce;
 #[cfg(feature = "connector")]
 pub mod connector;
 pub mod identity;

@@ -37,7 +37,8 @@ pub(super) async fn part(
     };
     let (batch, level) = batch_of(wire.batch, wire.batch_crc32c, &wire.records)?;
     if level > Level::FIRST {
-        levels::needs(context, group, level, "a record that deletes its key").await?;
+        // Rare steps are boxed: the future of each append would be as large as theirs.
+        Box::pin(levels::needs(context, group, level, "a record that deletes its key")).await?;
     }
     Ok((
         group,
@@ -129,7 +130,9 @@ impl Acknowledge {
         outcome: &Outcome,
         deadline: Deadline,
     ) -> Result<Vec<u64>, ApiError> {
-        copies::wait(context, group, outcome.at.index, self.ack, deadline).await?;
+        if !matches!(self.ack, Ack::Unspecified | Ack::Quorum) {
+            Box::pin(copies::wait(context, group, outcome.at.index, self.ack, deadline)).await?;
+        }
         Ok(match self.receipt {
             true => copies::durable_on(context, group, outcome.at.index).await,
             false => Vec::new(),

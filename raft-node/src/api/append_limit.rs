@@ -43,8 +43,8 @@ const COUNTED: [&str; 2] = ["/quorate.v1.LogService/Append", "/quorate.v1.LogSer
 pub struct AppendLimitLayer {
     permits: Arc<Semaphore>,
     /// The headers of every refusal, made once: under overload refusals are the most frequent
-    /// answer.
-    refusal: HeaderMap,
+    /// answer. Shared, because the service is cloned for each call.
+    refusal: Arc<HeaderMap>,
     metrics: Arc<Metrics>,
 }
 
@@ -59,14 +59,14 @@ impl AppendLimitLayer {
     /// At most `limit` appends at a time, over all connections.
     #[must_use]
     pub fn new(limit: usize, metrics: Arc<Metrics>) -> Self {
-        let refusal = refusal(limit).into_http::<Body>().into_parts().0.headers;
+        let refusal = Arc::new(refusal(limit).into_http::<Body>().into_parts().0.headers);
         Self { permits: Arc::new(Semaphore::new(limit)), refusal, metrics }
     }
 
     fn refuse(&self) -> http::Response<Body> {
         self.metrics.admission_refused();
         let mut response = http::Response::new(Body::empty());
-        *response.headers_mut() = self.refusal.clone();
+        *response.headers_mut() = HeaderMap::clone(&self.refusal);
         response
     }
 }

@@ -1,5 +1,5 @@
 //! A client's connection that merges small frames ([`super::merge`]) and small writes
-//! ([`super::coalesce`]).
+//! ([`quorate_tls::coalesce`]).
 
 use std::{
     io,
@@ -11,10 +11,11 @@ use std::{
     task::{Context, Poll},
 };
 
+use quorate_tls::coalesce::Coalesced;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tonic::transport::server::Connected;
 
-use super::{coalesce::CoalescedWrites, merge::MergedReads, secure::Peer};
+use super::{merge::MergedReads, secure::Peer};
 
 /// Counts the streams of a connection whose requests the node does not read at the moment. While
 /// there are any, small frames are delayed a little, so that they can be merged.
@@ -40,16 +41,15 @@ impl Backlog {
 
 /// See the module.
 pub struct ClientConnection<C> {
-    pub(super) connection: C,
+    connection: Coalesced<C>,
     pub(super) reads: MergedReads,
-    writes: CoalescedWrites,
 }
 
 impl<C> ClientConnection<C> {
     /// On top of `connection`.
     #[must_use]
     pub fn new(connection: C) -> Self {
-        Self { connection, reads: MergedReads::default(), writes: CoalescedWrites::default() }
+        Self { connection: Coalesced::new(connection), reads: MergedReads::default() }
     }
 }
 
@@ -70,23 +70,18 @@ impl<C: AsyncWrite + Unpin> AsyncWrite for ClientConnection<C> {
         cx: &mut Context<'_>,
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
-        let this = &mut *self;
-        this.writes.poll_write(&mut this.connection, cx, bytes)
+        Pin::new(&mut self.connection).poll_write(cx, bytes)
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        let this = &mut *self;
-        std::task::ready!(this.writes.poll_send(&mut this.connection, cx))?;
-        Pin::new(&mut this.connection).poll_flush(cx)
+        Pin::new(&mut self.connection).poll_flush(cx)
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        let this = &mut *self;
-        std::task::ready!(this.writes.poll_send(&mut this.connection, cx))?;
-        Pin::new(&mut this.connection).poll_shutdown(cx)
+        Pin::new(&mut self.connection).poll_shutdown(cx)
     }
 
-    /// This makes HTTP/2 put small things into its buffer (see [`super::coalesce`]).
+    /// This makes HTTP/2 put small things into its buffer (see [`quorate_tls::coalesce`]).
     fn is_write_vectored(&self) -> bool {
         false
     }
@@ -105,6 +100,9 @@ impl<C: Connected<ConnectInfo = Peer>> Connected for ClientConnection<C> {
     type ConnectInfo = ClientInfo;
 
     fn connect_info(&self) -> ClientInfo {
-        ClientInfo { backlog: self.reads.backlog.clone(), peer: self.connection.connect_info() }
+        ClientInfo {
+            backlog: self.reads.backlog.clone(),
+            peer: self.connection.get_ref().connect_info(),
+        }
     }
 }

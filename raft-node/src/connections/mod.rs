@@ -10,10 +10,9 @@
 //! `secure` adds TLS, and `dial` opens the node's own connections to others.
 //!
 //! `client` makes the connections of clients cheaper: it merges small frames (`merge`) and small
-//! writes (`coalesce`).
+//! writes (`quorate_tls::coalesce`).
 mod accept;
 mod client;
-mod coalesce;
 pub mod descriptors;
 pub mod dial;
 mod http2;

@@ -1,4 +1,4 @@
-//! Sends small writes to a client together.
+//! Sends the small writes of a connection together, in nodes and in the SDK.
 //!
 //! The HTTP/2 library (h2) copies small pieces into a buffer, and writes larger ones directly if
 //! the connection supports vectored writes. The limit is then 256 bytes. The answer to a read of
@@ -11,6 +11,9 @@
 //!
 //! h2 flushes when it has nothing more to send, so no data is left here. An error in sending a
 //! copied piece is reported by the next write or flush.
+//!
+//! Each call has a task that wakes the connection's task, which then runs before the other calls. So a
+//! flush first lets the tasks that are ready run. It never waits for a timer.
 
 use std::{
     io::{self, IoSlice},
@@ -18,7 +21,7 @@ use std::{
     task::{Context, Poll, ready},
 };
 
-use tokio::io::AsyncWrite;
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 /// Smaller writes are copied. Larger ones are sent directly, together with what was copied before.
 const COPIED_BYTES: usize = 2 * 1024;
@@ -26,25 +29,40 @@ const COPIED_BYTES: usize = 2 * 1024;
 /// Most bytes that wait for a flush.
 const STAGE_BYTES: usize = 16 * 1024;
 
-/// The writes of a connection that go out with its next flush.
-#[derive(Default)]
-pub(super) struct CoalescedWrites {
+/// Most turns that other tasks get before a flush. It ends earlier if a turn adds nothing.
+const TURNS: u8 = 4;
+
+/// A connection whose small writes go out with its next flush.
+pub struct Coalesced<C> {
+    connection: C,
     /// Copied bytes.
     staged: Vec<u8>,
     /// The number of bytes of `staged` that are sent.
     written: usize,
+    /// Turns that the current flush has given.
+    turns: u8,
+    /// Something was copied since the last turn.
+    grew: bool,
 }
 
-impl CoalescedWrites {
+impl<C> Coalesced<C> {
+    /// On top of `connection`.
+    pub fn new(connection: C) -> Self {
+        Self { connection, staged: Vec::new(), written: 0, turns: 0, grew: false }
+    }
+
+    /// The connection below.
+    pub fn get_ref(&self) -> &C {
+        &self.connection
+    }
+}
+
+impl<C: AsyncWrite + Unpin> Coalesced<C> {
     /// Sends all copied bytes.
-    pub fn poll_send<C: AsyncWrite + Unpin>(
-        &mut self,
-        connection: &mut C,
-        cx: &mut Context<'_>,
-    ) -> Poll<io::Result<()>> {
+    fn poll_send(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         while self.written < self.staged.len() {
             let rest = &self.staged[self.written..];
-            let count = ready!(Pin::new(&mut *connection).poll_write(cx, rest))?;
+            let count = ready!(Pin::new(&mut self.connection).poll_write(cx, rest))?;
             if count == 0 {
                 return Poll::Ready(Err(io::ErrorKind::WriteZero.into()));
             }
@@ -56,23 +74,19 @@ impl CoalescedWrites {
     }
 
     /// Copies or sends `bytes`, and returns how many.
-    pub fn poll_write<C: AsyncWrite + Unpin>(
-        &mut self,
-        connection: &mut C,
-        cx: &mut Context<'_>,
-        bytes: &[u8],
-    ) -> Poll<io::Result<usize>> {
+    fn poll_take(&mut self, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         if bytes.len() < COPIED_BYTES {
             if self.staged.len() + bytes.len() > STAGE_BYTES {
-                ready!(self.poll_send(connection, cx))?;
+                ready!(self.poll_send(cx))?;
             }
             self.staged.extend_from_slice(bytes);
+            self.grew = true;
             return Poll::Ready(Ok(bytes.len()));
         }
         loop {
             let staged = &self.staged[self.written..];
             let (before, both) = (staged.len(), [IoSlice::new(staged), IoSlice::new(bytes)]);
-            let count = ready!(Pin::new(&mut *connection).poll_write_vectored(cx, &both))?;
+            let count = ready!(Pin::new(&mut self.connection).poll_write_vectored(cx, &both))?;
             if count == 0 {
                 return Poll::Ready(Err(io::ErrorKind::WriteZero.into()));
             }
@@ -86,12 +100,48 @@ impl CoalescedWrites {
     }
 }
 
+/// Without vectored writes, which makes h2 put small things into its buffer.
+impl<C: AsyncWrite + Unpin> AsyncWrite for Coalesced<C> {
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        self.poll_take(cx, bytes)
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        if std::mem::take(&mut self.grew) && !self.staged.is_empty() && self.turns < TURNS {
+            self.turns += 1;
+            cx.waker().wake_by_ref();
+            return Poll::Pending;
+        }
+        ready!(self.poll_send(cx))?;
+        self.turns = 0;
+        Pin::new(&mut self.connection).poll_flush(cx)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        ready!(self.poll_send(cx))?;
+        Pin::new(&mut self.connection).poll_shutdown(cx)
+    }
+}
+
+impl<C: AsyncRead + Unpin> AsyncRead for Coalesced<C> {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.connection).poll_read(cx, buffer)
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
     use super::*;
-    use crate::connections::client::ClientConnection;
 
     /// Takes a few bytes at a time and counts how often it is asked.
     #[derive(Default)]
@@ -145,7 +195,7 @@ mod tests {
 
     #[tokio::test]
     async fn small_writes_go_out_with_one_call() {
-        let mut client = ClientConnection::new(Slow { at_once: usize::MAX, ..Slow::default() });
+        let mut client = Coalesced::new(Slow { at_once: usize::MAX, ..Slow::default() });
         for piece in numbers(4000).chunks(1000) {
             client.write_all(piece).await.unwrap();
         }
@@ -155,9 +205,22 @@ mod tests {
         assert_eq!((client.connection.writes, &client.connection.taken), (1, &numbers(4000)));
     }
 
+    #[test]
+    fn a_flush_gives_turns_while_they_add_something_but_only_a_few() {
+        let mut client = Coalesced::new(Slow { at_once: usize::MAX, ..Slow::default() });
+        let cx = &mut Context::from_waker(std::task::Waker::noop());
+        for turn in 0..=TURNS + 1 {
+            assert!(client.poll_take(cx, b"x").is_ready());
+            assert_eq!(Pin::new(&mut client).poll_flush(cx).is_ready(), turn == TURNS);
+        }
+        assert!(Pin::new(&mut client).poll_flush(cx).is_ready(), "that turn added nothing");
+        assert_eq!(client.connection.writes, 2);
+        assert_eq!(client.connection.taken.len(), usize::from(TURNS) + 2);
+    }
+
     #[tokio::test]
     async fn a_large_write_takes_along_what_waits() {
-        let mut client = ClientConnection::new(Slow { at_once: usize::MAX, ..Slow::default() });
+        let mut client = Coalesced::new(Slow { at_once: usize::MAX, ..Slow::default() });
         let all = numbers(9 + 100_000);
         client.write_all(&all[..9]).await.unwrap();
         client.write_all(&all[9..]).await.unwrap();
@@ -174,7 +237,7 @@ mod tests {
         let all = numbers(sizes.iter().sum());
         for (at_once, stutters) in [(usize::MAX, false), (1000, false), (7, true), (5000, true)] {
             let slow = Slow { at_once, stutters, ..Slow::default() };
-            let mut client = ClientConnection::new(slow);
+            let mut client = Coalesced::new(slow);
             let mut rest = &all[..];
             for &size in &sizes {
                 client.write_all(&rest[..size]).await.unwrap();
@@ -187,7 +250,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_connection_that_takes_nothing_is_an_error() {
-        let mut client = ClientConnection::new(Slow::default());
+        let mut client = Coalesced::new(Slow::default());
         client.write_all(b"x").await.unwrap();
         assert_eq!(client.flush().await.unwrap_err().kind(), io::ErrorKind::WriteZero);
         let large = client.write(&numbers(COPIED_BYTES)).await;
@@ -197,7 +260,7 @@ mod tests {
     #[tokio::test]
     async fn reads_pass_through() {
         let (ours, mut theirs) = tokio::io::duplex(64);
-        let mut client = ClientConnection::new(ours);
+        let mut client = Coalesced::new(ours);
         theirs.write_all(b"asked").await.unwrap();
         let mut asked = [0; 5];
         client.read_exact(&mut asked).await.unwrap();
