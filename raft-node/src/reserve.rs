@@ -7,7 +7,6 @@
 use std::{
     fs::{self, OpenOptions},
     io,
-    os::fd::AsRawFd,
     path::{Path, PathBuf},
     sync::{
         Arc,
@@ -75,12 +74,7 @@ fn judge(before: Room, free: u64, reserve: u64, kept: bool) -> Room {
 
 fn allocate(path: &Path, bytes: u64) -> io::Result<()> {
     let file = OpenOptions::new().create(true).truncate(true).write(true).open(path)?;
-    let length = libc::off_t::try_from(bytes).map_err(io::Error::other)?;
-    // SAFETY: the descriptor is open, and the call reads no memory.
-    match unsafe { libc::fallocate(file.as_raw_fd(), 0, 0, length) } {
-        0 => Ok(()),
-        _ => Err(io::Error::last_os_error()),
-    }
+    volume::allocate(&file, bytes)
 }
 
 fn remove(path: &Path) -> io::Result<()> {
@@ -142,7 +136,7 @@ impl Reserve {
                     false
                 }
             };
-            runtime::sleep(if near { LOOK_OFTEN } else { LOOK_EVERY }).await;
+            runtime::next_beat(if near { LOOK_OFTEN } else { LOOK_EVERY }).await;
         }
     }
 

@@ -52,6 +52,23 @@ pub async fn sleep(duration: Duration) {
     tokio::time::sleep(duration).await;
 }
 
+/// Sleeps until the next multiple of `period` since a moment that all tasks share, so that periodic checks wake
+/// the thread once for all of them.
+pub async fn next_beat(period: Duration) {
+    static ORIGIN: std::sync::OnceLock<Instant> = std::sync::OnceLock::new();
+    // A simulated run must not depend on earlier runs in its process.
+    if cfg!(feature = "simulation") {
+        return sleep(period).await;
+    }
+    let passed_ns = ORIGIN.get_or_init(now).elapsed().as_nanos() % period.as_nanos();
+    sleep(period - Duration::from_nanos(passed_ns as u64)).await;
+}
+
+/// Lets the other tasks that are ready run first.
+pub async fn yield_now() {
+    tokio::task::yield_now().await;
+}
+
 /// A timer that is reused for one wait after another. Moving it to a later time costs almost
 /// nothing. A new timer that is due before all others makes the thread wake itself: a system call,
 /// and another turn of its loop.

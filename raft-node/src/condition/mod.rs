@@ -112,7 +112,7 @@ impl Condition {
         runtime::spawn(async move {
             loop {
                 condition.look().await;
-                runtime::sleep(EVERY).await;
+                runtime::next_beat(EVERY).await;
             }
         });
         this

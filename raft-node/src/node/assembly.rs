@@ -193,6 +193,8 @@ pub async fn assemble<L: RaftLog + LogSize>(
         let heard = contact.clone();
         let heard = move || heard.age().is_some();
         runtime::spawn(group.clone().watch(heard, past_members.clone()));
+        let heard = contact.clone();
+        runtime::spawn(group.clone().keep_time(settings.timing, move || heard.age()));
         groups.push(GroupParts { group, log, contact });
     }
     let fresh = (0..).zip(&groups).filter(|(_, parts)| is_fresh(&parts.log));

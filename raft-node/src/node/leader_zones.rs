@@ -66,7 +66,7 @@ struct Better {
 pub(super) async fn run(context: Arc<Context>, client: Arc<PeerClient>) {
     let mut found: BTreeMap<GroupId, Better> = BTreeMap::new();
     while !context.stop.is_cancelled() {
-        runtime::sleep(LOOK_EVERY).await;
+        runtime::next_beat(LOOK_EVERY).await;
         let zones = context.sides(GroupId(0)).reader.group().members().leaders_in;
         if zones.is_empty() || context.drained.until_ms().is_some() {
             found.clear();

@@ -23,7 +23,7 @@ const LOOK_EVERY: Duration = Duration::from_secs(1);
 /// not help. RocksDB would silently wait, and every append with it.
 pub(super) async fn until_stuck(groups: Vec<Group>) -> Fatal {
     loop {
-        runtime::sleep(LOOK_EVERY).await;
+        runtime::next_beat(LOOK_EVERY).await;
         for group in &groups {
             let store = group.store();
             if !store.is_stopped() {

@@ -133,7 +133,7 @@ pub async fn run(group: Group, log: impl LogSize, rule: Rule, transfers: Catchin
     let mut last_flush = runtime::now();
     let mut reclaiming: Option<runtime::Task<()>> = None;
     loop {
-        runtime::sleep(INTERVAL).await;
+        runtime::next_beat(INTERVAL).await;
         if group.vitals().stopped.is_some() {
             return;
         }

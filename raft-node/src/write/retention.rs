@@ -96,7 +96,7 @@ pub async fn run(
             done = done && carry_out(group.id, some, &proposer, &admission, &metrics).await;
         }
         if !(more && done) {
-            runtime::sleep(EVERY).await;
+            runtime::next_beat(EVERY).await;
         }
     }
 }

@@ -29,6 +29,9 @@ const PROOF_WITHIN: Duration = Duration::from_secs(2);
 pub async fn copy_to(context: Arc<Context>, id: GroupId) {
     while !context.stop.is_cancelled() {
         let group = context.sides(id).reader.group();
+        if id == GroupId(0) && !lacks_first_table(&context) {
+            return;
+        }
         if group.role() == Role::Leader && group.state().level() >= Level::ACCESS {
             let change = match id {
                 GroupId(0) => first_table(&context),
@@ -39,7 +42,7 @@ pub async fn copy_to(context: Arc<Context>, id: GroupId) {
                 continue;
             }
         }
-        runtime::sleep(CHECK_EVERY).await;
+        runtime::next_beat(CHECK_EVERY).await;
     }
 }
 
@@ -53,11 +56,16 @@ async fn propose(context: &Context, id: GroupId, change: AccessChange) {
     runtime::sleep(CHECK_EVERY).await;
 }
 
+fn lacks_first_table(context: &Context) -> bool {
+    let state = context.sides(GroupId(0)).reader.group().state();
+    !context.access.settings.administrators.is_empty()
+        && state.access_revision() == AccessRevision(0)
+}
+
 /// The administrators that the configuration names, in a cluster that has no principals yet.
 fn first_table(context: &Context) -> Option<AccessChange> {
     let administrators = &context.access.settings.administrators;
-    let state = context.sides(GroupId(0)).reader.group().state();
-    if administrators.is_empty() || state.access_revision() > AccessRevision(0) {
+    if !lacks_first_table(context) {
         return None;
     }
     let rule = Rule { actions: [Action::Admin].into_iter().collect(), logs: Logs::All };

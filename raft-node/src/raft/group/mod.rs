@@ -1,10 +1,11 @@
 //! One Raft group of this node, without openraft's types: only `raft` and `peer` use those. This
-//! file has the calls to the group's core. `standing` reads the core's metrics, and `changes`
-//! watches for new leaders and members.
+//! file has the calls to the group's core. `standing` reads the core's metrics, `changes`
+//! watches for new leaders and members, and `timers` wakes the core.
 
 mod changes;
 mod hand_over;
 mod standing;
+mod timers;
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -32,12 +33,7 @@ use super::{
 use crate::{
     member::{Listed, NodeId},
     raft::tail_cache::TailCache,
-    runtime,
 };
-
-/// How often to check that a core is running. The usual reason for its end is a failed log, and the
-/// log store reports that at once.
-const STOPPED_POLL: Duration = Duration::from_millis(100);
 
 /// openraft's handle, for `peer/` only.
 pub type RaftHandle = Raft<TypeConfig, StateMachine>;
@@ -281,13 +277,13 @@ impl Group {
 
     /// Waits until the core stops by itself, and returns why.
     pub async fn stopped(&self) -> Stopped {
-        // Polled, because the core's channel changes several times per entry. Waking a task each
-        // time would cost more than the entry.
-        loop {
-            if let Err(fatal) = &self.raft.metrics().borrow_watched().running_state {
-                return fatal.into();
-            }
-            runtime::sleep(STOPPED_POLL).await;
+        // This channel closes with the core, and seldom changes. The one with the reason changes several
+        // times per entry.
+        let mut changes = self.raft.server_metrics();
+        while changes.changed().await.is_ok() {}
+        match &self.raft.metrics().borrow_watched().running_state {
+            Err(fatal) => fatal.into(),
+            Ok(()) => (&Fatal::Panicked).into(),
         }
     }
 
