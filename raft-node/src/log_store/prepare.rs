@@ -196,7 +196,11 @@ impl Pool {
 
     fn make(&self) -> Result<Spare, Failure> {
         let number = self.next_number.fetch_add(1, Ordering::Relaxed);
-        let spare = Spare::create(segment::spare_path(&self.dir, number), self.bytes, self.method)?;
+        // A start writes a few blocks by itself.
+        let is_idle =
+            || self.shared.counters.written_bytes.load(Ordering::Relaxed) < self.bytes / 32;
+        let path = segment::spare_path(&self.dir, number);
+        let spare = Spare::create(path, self.bytes, self.method, is_idle)?;
         self.sync_names()?;
         Ok(spare)
     }

@@ -2,7 +2,8 @@
 //!
 //! Its blocks are allocated, so no write extends it or finds the disk full. But the first write to a block also
 //! changes the file's metadata. That slows a small write by half, and a large one by less than writing zeros
-//! beforehand would. So spares get zeros only as fast as the log gets small writes.
+//! beforehand would. So spares get zeros only before the load begins, and then as fast as the log gets small
+//! writes.
 
 use std::{
     fs::{self, File},
@@ -35,8 +36,13 @@ pub(super) struct Spare {
 }
 
 impl Spare {
-    /// Creates the file, or leaves none. The caller makes its name durable.
-    pub fn create(path: PathBuf, bytes: u64, method: Method) -> io::Result<Self> {
+    /// Creates the file, or leaves none. It gets zeros while `is_idle` holds. The caller makes its name durable.
+    pub fn create(
+        path: PathBuf,
+        bytes: u64,
+        method: Method,
+        is_idle: impl Fn() -> bool,
+    ) -> io::Result<Self> {
         let mut spare = Self { path, bytes, written: 0 };
         let made = File::create(&spare.path).and_then(|file| {
             match volume::allocate(&file, bytes) {
@@ -49,6 +55,9 @@ impl Spare {
                     spare.zero(bytes, method)?
                 }
                 allocated => allocated?,
+            }
+            while spare.written < bytes && is_idle() {
+                spare.zero(4 * CHUNK_BYTES, method)?;
             }
             file.sync_all()
         });
@@ -136,7 +145,7 @@ mod tests {
             let path = dir.path().join(method.name());
             // The leftover of a failed attempt.
             fs::write(&path, vec![1; 1 << 22]).unwrap();
-            let mut spare = Spare::create(path.clone(), bytes, method).unwrap();
+            let mut spare = Spare::create(path.clone(), bytes, method, || false).unwrap();
             let metadata = fs::metadata(&path).unwrap();
             assert_eq!(metadata.len(), bytes, "{method:?}");
             assert!(metadata.blocks() * 512 >= bytes, "{method:?}: all of it is allocated");
