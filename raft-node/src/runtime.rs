@@ -64,9 +64,17 @@ pub async fn next_beat(period: Duration) {
     sleep(period - Duration::from_nanos(passed_ns as u64)).await;
 }
 
-/// Lets the other tasks that are ready run first.
-pub async fn yield_now() {
-    tokio::task::yield_now().await;
+/// Lets the tasks that are ready add to a queue, for a few turns and only while it grows. A task that was woken by
+/// the first item would otherwise run before all of them, and take that item alone.
+pub async fn gather(queue_length: impl Fn() -> usize) {
+    const TURNS: usize = 3;
+    for _ in 0..TURNS {
+        let before = queue_length();
+        tokio::task::yield_now().await;
+        if queue_length() == before {
+            return;
+        }
+    }
 }
 
 /// A timer that is reused for one wait after another. Moving it to a later time costs almost

@@ -100,6 +100,7 @@ impl Node {
             transport: Arc::new(SimTransport::new(id)),
             peer_stats: Arc::default(),
             clock: Arc::new(HostClock::start(id)),
+            edge: runtime::Edge::new(tokio::runtime::Handle::current()),
             logs: (0..setup.groups).map(|group| DiskLog::open(id, group)).collect(),
             handler: |handler: Arc<dyn PeerHandler>| match planted::is("ack_before_quorum") {
                 true => Arc::new(EarlyAck(handler)),

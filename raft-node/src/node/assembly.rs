@@ -58,7 +58,7 @@ use crate::{
     },
     read::{read_index::ReadIndexer, reader::Reader, replica_freshness::ReplicaFreshness},
     reserve::Reserve,
-    runtime,
+    runtime::{self, Edge},
     write::{
         admission::Admission, levels::Levels, proposer::Proposer, retention, room::RoomForAppends,
     },
@@ -72,6 +72,8 @@ pub struct Seams<L> {
     pub peer_stats: Arc<PeerStats>,
     /// The clocks that stamp records and prove ages.
     pub clock: Arc<dyn Clock>,
+    /// The threads that serve clients.
+    pub edge: Edge,
     /// The Raft logs, by group.
     pub logs: Vec<L>,
     /// Wraps what peers call of each group; the simulation plants a fault there.
@@ -149,7 +151,7 @@ pub async fn assemble<L: RaftLog + LogSize>(
     settings: Settings,
     seams: Seams<L>,
 ) -> Result<Assembly<L>, Fatal> {
-    let Seams { transport, peer_stats, clock, logs, handler } = seams;
+    let Seams { transport, peer_stats, clock, edge, logs, handler } = seams;
     let (me, data_dir) = (&settings.me, &settings.data_dir);
     assert_eq!(logs.len(), me.groups as usize, "every group has a log");
 
@@ -206,12 +208,12 @@ pub async fn assemble<L: RaftLog + LogSize>(
             let group = parts.group.clone();
             // A leader that can't confirm itself within an election has lost its followers.
             let round = group.leader_lease();
-            (group.clone(), ReadIndexer::start(group, round, metrics.clone()))
+            (group.clone(), ReadIndexer::start(group, round, metrics.clone(), &edge))
         })
         .collect();
     let freshness = ReplicaFreshness::start(indexed.clone(), clock.clone(), peer_client.clone());
     let sides = indexed.into_iter().map(|(group, indexer)| GroupSides {
-        proposer: Proposer::start(group.clone(), clock.clone(), metrics.clone()),
+        proposer: Proposer::start(group.clone(), clock.clone(), metrics.clone(), &edge),
         reader: Reader::new(group, indexer, freshness.clone()),
     });
     let retention_clock = clock.clone();

@@ -119,7 +119,7 @@ async fn live(config: Config, edge: Edge) -> Result<(), Fatal> {
         started = start => started?,
     };
     let creates = settled.creates();
-    let parts = RunningNode::open(settled).await?;
+    let parts = RunningNode::open(settled, edge.clone()).await?;
     rebuild::automatic::forget(&parts.config.data_dir);
     let config = parts.config.clone();
     let servers = serve::start(&parts, &edge, places).await?;

@@ -31,7 +31,7 @@ use crate::{
         host::HostTable, identity::LocalIdentity, options::PeerOptions, stats::PeerStats,
     },
     raft::{compaction::Rule, group::Group, settings::Timing},
-    runtime,
+    runtime::{self, Edge},
 };
 
 pub(super) struct RunningNode {
@@ -55,7 +55,7 @@ pub(super) struct RunningNode {
 }
 
 impl RunningNode {
-    pub(super) async fn open(settled: Settled) -> Result<Self, Fatal> {
+    pub(super) async fn open(settled: Settled, edge: Edge) -> Result<Self, Fatal> {
         let Settled { config, security, place } = settled;
         let config = Arc::new(config);
         let started = runtime::now();
@@ -82,6 +82,7 @@ impl RunningNode {
             transport: Arc::new(transport),
             peer_stats: peer_stats.clone(),
             clock: Arc::new(SystemClock),
+            edge,
             logs: (0..config.groups).map(|id| log_store.group(id)).collect(),
             handler: |handler| handler,
         };

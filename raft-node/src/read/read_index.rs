@@ -10,7 +10,11 @@ use quorate_state_machine::types::LogPoint;
 use tokio::sync::{Semaphore, mpsc, oneshot};
 
 use super::ReadFailure;
-use crate::{observe::Metrics, raft::group::Group, runtime};
+use crate::{
+    observe::Metrics,
+    raft::group::Group,
+    runtime::{self, Edge},
+};
 
 /// Rounds under way at a time. With one, a read that just missed a round waits for two. With two it
 /// waits little longer than one, but there are twice as many rounds under load.
@@ -30,9 +34,15 @@ pub struct ReadIndexer {
 impl ReadIndexer {
     /// Starts the task. A round that is not confirmed within `round_timeout` fails its reads.
     #[must_use]
-    pub fn start(group: Group, round_timeout: Duration, metrics: Arc<Metrics>) -> Self {
+    pub fn start(
+        group: Group,
+        round_timeout: Duration,
+        metrics: Arc<Metrics>,
+        edge: &Edge,
+    ) -> Self {
         let (queue, waiting) = mpsc::channel(QUEUE);
-        runtime::spawn(run(group, round_timeout, waiting, metrics));
+        // With the readers, so that consensus is woken once for a round.
+        edge.spawn(run(group, round_timeout, waiting, metrics));
         Self { queue }
     }
 
@@ -58,6 +68,7 @@ async fn run(
     loop {
         let Some(first) = waiting.recv().await else { return };
         let permit = rounds.clone().acquire_owned().await.expect("the semaphore is never closed");
+        runtime::gather(|| waiting.len()).await;
         // All reads that arrived before the round starts, and none that arrives later.
         let mut readers = vec![first];
         while let Ok(next) = waiting.try_recv() {

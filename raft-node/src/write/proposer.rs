@@ -4,6 +4,8 @@
 //! entry without waiting for more: entries grow by themselves while [`MAX_ENTRIES_IN_FLIGHT`]
 //! others are under way. An entry has one timestamp from the leader, and each command its own
 //! outcome.
+//!
+//! The task runs on the threads of the callers, so consensus is woken once for an entry, not for each command.
 
 use std::{sync::Arc, time::Duration};
 
@@ -23,7 +25,7 @@ use crate::{
     clock::{BootInstant, Clock},
     observe::Metrics,
     raft::group::{Group, WriteFailure},
-    runtime,
+    runtime::{self, Edge},
 };
 
 /// Commands in one entry. This keeps each apply short.
@@ -60,9 +62,9 @@ pub struct Proposer {
 impl Proposer {
     /// Starts the task. It ends when the last handle is dropped.
     #[must_use]
-    pub fn start(group: Group, clock: Arc<dyn Clock>, metrics: Arc<Metrics>) -> Self {
+    pub fn start(group: Group, clock: Arc<dyn Clock>, metrics: Arc<Metrics>, edge: &Edge) -> Self {
         let (queue, waiting) = mpsc::unbounded_channel();
-        runtime::spawn(run(group, clock, metrics, waiting));
+        edge.spawn(run(group, clock, metrics, edge.clone(), waiting));
         Self { queue }
     }
 
@@ -101,6 +103,7 @@ async fn run(
     group: Group,
     clock: Arc<dyn Clock>,
     metrics: Arc<Metrics>,
+    edge: Edge,
     mut waiting: mpsc::UnboundedReceiver<Waiting>,
 ) {
     let in_flight = Arc::new(Semaphore::new(MAX_ENTRIES_IN_FLIGHT));
@@ -121,6 +124,7 @@ async fn run(
         };
         // The entry grows while this waits, because the queue is drained afterwards.
         let slot = in_flight.clone().acquire_owned().await.expect("the semaphore is never closed");
+        runtime::gather(|| waiting.len()).await;
         let tenure = in_term.tenure(&group, &*clock);
         let mut entry = match group.state().level() >= Level::PRODUCERS {
             true => EntryBuilder::with_tenure(tenure),
@@ -144,10 +148,13 @@ async fn run(
         }
         metrics.entry_proposed(group.id, callers.len(), entry.len());
         let bytes = entry.finish(TimestampMs(clock.wall_ms()));
+        let edge = edge.clone();
         let proposed = group
             .propose(bytes, move |result| {
-                answer_all(callers, result);
-                drop(slot);
+                edge.spawn(async move {
+                    answer_all(callers, result);
+                    drop(slot);
+                });
             })
             .await;
         if let Err(failure) = proposed {
