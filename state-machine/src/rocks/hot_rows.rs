@@ -1,7 +1,7 @@
 //! The small rows that apply wrote recently. Each append reads those of its group, its log and its producer again,
 //! and a lookup in RocksDB costs several times more.
 
-use std::collections::HashMap;
+use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
@@ -17,7 +17,7 @@ const MAX_ROW_BYTES: usize = 1024;
 
 /// Each row here equals the one in the store. The store maintains this by passing every write to [`Self::follow`].
 #[derive(Default)]
-pub(super) struct HotRows(HashMap<Key, Bytes>);
+pub(super) struct HotRows(BTreeMap<Key, Bytes>);
 
 impl HotRows {
     /// Follows writes that have succeeded.
