@@ -1,0 +1,25 @@
+#!/usr/bin/env bash
+# Builds the wheels for other machines of this architecture, in target/wheels. Zig links them, so they don't depend
+# on this machine's C library. Needs rustup and python3.
+#
+# Usage: client/python/wheels.sh [manylinux] [musllinux]     both by default; PROFILE=dev for a quick build
+set -euo pipefail
+cd "$(dirname "${BASH_SOURCE[0]}")"
+(($#)) || set -- manylinux musllinux
+
+tools=$(mktemp -d)
+trap 'rm -rf "$tools"' EXIT
+python3 -m venv "$tools"
+export PATH=$tools/bin:$PATH
+pip install --quiet --disable-pip-version-check 'maturin[zig]>=1.9.4,<2'
+
+for kind in "$@"; do
+  case $kind in
+    manylinux) library=gnu tag=manylinux_2_17 ;;
+    musllinux) library=musl tag=musllinux_1_2 ;;
+    *) echo "$kind is neither manylinux nor musllinux" >&2; exit 2 ;;
+  esac
+  target=$(uname -m)-unknown-linux-$library
+  [[ -d $(rustc --print target-libdir --target "$target") ]] || rustup target add "$target"
+  maturin build --profile "${PROFILE:-release}" --locked --zig --target "$target" --compatibility "$tag"
+done
