@@ -322,6 +322,10 @@ impl Run {
         }
         settle::read_back(&shape);
         self.go(settle::PATIENCE, |run| settle::all_done("read", &run.shape));
+        // A leader may have proposed something by itself meanwhile, such as a format level.
+        if !self.go(settle::PATIENCE, |_| standstill.look()) {
+            return self.no_progress(format!("replicas keep moving: {}", standstill.describe()));
+        }
         if let Some(cluster) = &self.cluster {
             settle::compare(cluster, &mut self.found);
         }
