@@ -1,8 +1,9 @@
 //! Records that keep failing become dead letters, and no others do.
 
-use std::time::Duration;
+use std::{cell::Cell, time::Duration};
 
 use quorate_client::{Client, Consume};
+use quorate_raft_node::runtime;
 
 use super::{alone, append, next, values};
 
@@ -52,21 +53,34 @@ async fn only_the_record_that_crashes_its_worker_becomes_a_dead_letter() {
     client.append("{t}in", ["0", "1", "2", "3"]).await.expect("an append");
     append(&client, 4..6).await;
     client.append("{t}in", ["6", "7"]).await.expect("an append");
-    for shared in [false, true] {
-        'workers: loop {
-            let worker = consume(&client, shared).lease(Duration::from_millis(300));
-            let mut consumer = worker.open().await.expect("a consumer");
-            loop {
-                let delivery = next(&mut consumer).await;
-                for offset in delivery.batch.offsets() {
-                    match offset {
-                        // Its last acknowledgements are lost with it.
-                        2 => continue 'workers,
-                        7 => break 'workers,
-                        _ => consumer.done_with(&delivery, offset..offset + 1),
+    for (shared, letters) in [(false, 1), (true, 2)] {
+        let saw_last = Cell::new(false);
+        let workers = async {
+            'workers: loop {
+                let worker = consume(&client, shared).lease(Duration::from_millis(300));
+                let mut consumer = worker.open().await.expect("a consumer");
+                loop {
+                    let delivery = next(&mut consumer).await;
+                    for offset in delivery.batch.offsets() {
+                        if offset == 2 {
+                            // Its last acknowledgements are lost with it.
+                            continue 'workers;
+                        }
+                        consumer.done_with(&delivery, offset..offset + 1);
+                        saw_last.set(saw_last.get() || offset == 7);
                     }
                 }
             }
+        };
+        // A shared cursor may deliver the last record while the lease of a crashed worker still runs.
+        let finished = async {
+            while !saw_last.get() || values(&client, "{t}out").await.len() < letters {
+                runtime::sleep(Duration::from_millis(20)).await;
+            }
+        };
+        tokio::select! {
+            () = workers => {}
+            () = finished => {}
         }
     }
     assert_eq!(values(&client, "{t}out").await, [2, 2]);
