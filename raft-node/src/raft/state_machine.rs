@@ -349,8 +349,17 @@ impl StateMachine {
             _ => None,
         });
         if let Some(level) = raised.max().filter(|level| *level > self.state.level()) {
-            let store = self.state.store();
-            runtime::blocking(move || store.flush()).await.map_err(io::Error::other)?;
+            let flush = || {
+                let store = self.state.store();
+                runtime::blocking(move || store.flush())
+            };
+            while let Err(error) = flush().await {
+                if !volume::reports_full_disk(&error.to_string()) {
+                    return Err(io::Error::other(error));
+                }
+                tracing::error!(group = self.state.group.0, %error, "the state waits for room");
+                runtime::sleep(LOOK_FOR_ROOM).await;
+            }
             self.state.level.store(level.0, Ordering::Release);
         }
         Ok(())

@@ -7,7 +7,10 @@ use std::{
     time::Duration,
 };
 
-use quorate_proto::v1::{DeleteLogRequest, Effect, ErrorKind, Level, TrimLogRequest};
+use quorate_proto::{
+    admin::v1::RaiseLevelRequest,
+    v1::{DeleteLogRequest, Effect, ErrorKind, Level, TrimLogRequest},
+};
 use quorate_raft_node::runtime;
 
 use super::{all, append, cluster::Cluster, condition, create, read, refused};
@@ -16,6 +19,8 @@ use crate::append_if;
 /// Small files, so that a small disk holds them.
 const SETTINGS: &str = "[disk]\nreserve_mb = 32\n[log]\nsegment_mb = 16\nretain_mb = 16\n\
                         [state]\nmemtable_mb = 4\n";
+
+const HIGHEST: u32 = quorate_state_machine::level::Level::HIGHEST.0;
 
 const DISK_MB: u64 = 320;
 
@@ -66,7 +71,11 @@ async fn cluster() -> Option<(Cluster, Vec<SmallDisk>)> {
     let cluster = Cluster::prepared(3);
     let disks: Option<Vec<_>> = (0..3).map(|n| SmallDisk::at(&cluster.data_dir(n))).collect();
     let disks = disks?;
-    Some((cluster.started(SETTINGS).await, disks))
+    let cluster = cluster.started(SETTINGS).await;
+    for n in 0..3 {
+        cluster.wait_for(n, "has the highest level", |group| group.level == HIGHEST).await;
+    }
+    Some((cluster, disks))
 }
 
 /// Appends until it works. Returns how often it was refused for want of room.
@@ -205,4 +214,20 @@ async fn elections_and_deletes_go_on_while_all_disks_are_full() {
     cluster.wait_for(old, "is back", |group| group.leader.is_some() && group.logs == 1).await;
     append_until_taken(&cluster, "last").await;
     everything_is_there(&cluster, 2).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_upgrade_that_finishes_on_a_full_disk_waits_for_room() {
+    let cluster = Cluster::prepared(1);
+    let Some(disk) = SmallDisk::at(&cluster.data_dir(0)) else { return };
+    let settings = SETTINGS.replace("reserve_mb = 32", "reserve_mb = 0");
+    let cluster = cluster.started(&format!("{settings}[upgrade]\nhold = true\n")).await;
+    create(&mut cluster.logs(cluster.leader().await), "a").await;
+    disk.fill();
+    let mut admin = cluster.admin(0);
+    runtime::spawn(async move { admin.raise_level(RaiseLevelRequest::default()).await });
+    cluster.wait_for(0, "waits", |_| cluster.log(0).contains("the state waits for room")).await;
+    disk.make_room();
+    cluster.wait_for(0, "has the highest level", |group| group.level == HIGHEST).await;
+    append_until_taken(&cluster, "last").await;
 }
