@@ -258,7 +258,20 @@ impl Store {
         self.db.property_int_value(property).ok().flatten().is_none_or(|value| value > limit)
     }
 
+    /// Returns the error that has stopped RocksDB, if any. No flush may be requested then: each request keeps a
+    /// background thread busy for a second, and RocksDB recovers from a full disk only when none is busy.
+    fn check_writable(&self) -> Result<(), StoreError> {
+        let mut at_once = options::unlogged();
+        at_once.set_no_slowdown(true);
+        match self.db.write_opt(WriteBatch::default(), &at_once) {
+            // Writes only have to wait.
+            Err(error) if error.kind() == rocksdb::ErrorKind::Incomplete => Ok(()),
+            written => written.map_err(error::rocks(&self.dir)),
+        }
+    }
+
     fn flush_memtable(&self, wait: bool) -> Result<(), StoreError> {
+        self.check_writable()?;
         let mut options = FlushOptions::default();
         options.set_wait(wait);
         self.db.flush_opt(&options).map_err(error::rocks(&self.dir))
