@@ -45,11 +45,25 @@ fn data_of_release_0_4_opens_and_goes_on() {
     has_its_principals(&opens_and_goes_on("0.4.0"));
 }
 
-/// Of the fifth one, with cursors. The shared one got record 1 back, and has finished those around it.
+/// Of the fifth one, with cursors.
 #[test]
 fn data_of_release_0_5_opens_and_goes_on() {
-    let cluster = opens_and_goes_on("0.5.0");
-    has_its_principals(&cluster);
+    has_its_cursors(&opens_and_goes_on("0.5.0"));
+}
+
+/// Of the sixth one, with a cursor that has missed records.
+#[test]
+fn data_of_release_0_6_opens_and_goes_on() {
+    let cluster = opens_and_goes_on("0.6.0");
+    has_its_cursors(&cluster);
+    let then = document(&cluster.path("expected/overtaken-cursors.json"));
+    let now = cluster.json(&["cursor", "list", "overtaken"]);
+    assert!(includes(&now, &then), "{now} lacks something of {then}");
+}
+
+/// The shared one got record 1 back, and has finished those around it.
+fn has_its_cursors(cluster: &Cluster) {
+    has_its_principals(cluster);
     let then = document(&cluster.path("expected/cursors.json"));
     let now = cluster.json(&["cursor", "list", "jobs"]);
     assert!(includes(&now, &then), "{now} lacks something of {then}");
