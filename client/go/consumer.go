@@ -68,9 +68,8 @@ type Consumer struct {
 	// nil: something has to be claimed first.
 	work *work
 	// Could not be moved to the dead-letter log yet.
-	stuck *Delivery
-	// What the caller knows already.
-	missed Missed
+	stuck  *Delivery
+	missed missedRecords
 
 	mu    sync.Mutex
 	state []byte
@@ -140,6 +139,7 @@ func (c *Client) Consume(ctx context.Context, log, cursor string, options Consum
 		ended:   make(chan struct{}),
 		turn:    make(chan struct{}, 1),
 		attempt: NewProducerID(),
+		missed:  missedRecords{report: options.OnMissed},
 		idle:    map[string][]idleProducer{},
 	}
 	if _, err := consumer.claim(ctx); err != nil {
@@ -386,11 +386,7 @@ func (c *Consumer) claim(ctx context.Context) (Claimed, *Error) {
 		return claimed, err
 	}
 	c.setState(claimed.State)
-	if claimed.Missed != nil {
-		c.report(*claimed.Missed)
-	} else {
-		c.missed = Missed{}
-	}
+	c.missed.claimed(claimed.Missed)
 	if claimed.Claim != 0 {
 		c.attempt = NewProducerID()
 		c.work = &work{
@@ -406,30 +402,18 @@ func (c *Consumer) claim(ctx context.Context) (Claimed, *Error) {
 	return claimed, nil
 }
 
-// The cluster repeats this, with whatever goes later, until something is acknowledged.
-func (c *Consumer) report(missed Missed) {
-	known := c.missed
-	c.missed = missed
-	if known.From == missed.From && known.To <= missed.To {
-		missed.From = known.To
-		missed.Records -= min(known.Records, missed.Records)
-	}
-	if missed.Records > 0 && c.options.OnMissed != nil {
-		c.options.OnMissed(missed)
-	}
-}
-
 // Passes over records that were trimmed after they were claimed.
 func (c *Consumer) skip(handed *Handed, start uint64) {
 	gone := Offsets{handed.From, start}
 	if handed.To == 0 {
 		// Nobody else will tell, because the next acknowledgement includes them.
-		c.report(Missed{gone, start - handed.From})
+		c.missed.skipped(gone)
+		c.keeper.gone(c.work.claim, gone)
 		handed.From, handed.Deliveries = start, 1
 		return
 	}
 	gone.To = min(start, handed.To)
-	c.keeper.settled(c.work.claim, gone)
+	c.keeper.gone(c.work.claim, gone)
 	if handed.From = start; start >= handed.To {
 		c.work.handed = c.work.handed[1:]
 	}

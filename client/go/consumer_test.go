@@ -108,6 +108,23 @@ func checkConsumers(t *testing.T, client *quorate.Client) {
 	expectNext(t, second, "5 x1").Done()
 	check(t, second.Close(ctx))
 
+	// The state of an append is not replaced by an earlier one that was still to be sent.
+	prepareCursors(ctx, t, client, "{w}/states", "{w}/results")
+	_, err = client.Append(ctx, "{w}/states", records("0", "1")...)
+	check(t, err)
+	stateful := consume(t, client, "{w}/states", quorate.ConsumeOptions{})
+	delivery = expectNext(t, stateful, "0,1 x1")
+	earlier, later := delivery.Part(0, 1), delivery.Part(1, 2)
+	check(t, errors.Join(earlier.SetState([]byte("earlier")), later.SetState([]byte("later"))))
+	earlier.Done()
+	_, err = later.Append(ctx, quorate.AppendPart{Log: "{w}/results", Records: records("1")})
+	check(t, errors.Join(err, stateful.Close(ctx)))
+	stateful = consume(t, client, "{w}/states", quorate.ConsumeOptions{})
+	if state := string(stateful.State()); state != "later" {
+		t.Errorf("the state is %q", state)
+	}
+	check(t, stateful.Close(ctx))
+
 	// Shared: each gets some.
 	shared := quorate.ConsumeOptions{Shared: true, MaxRecords: 2}
 	one, other := consume(t, client, "{w}/shared", shared), consume(t, client, "{w}/shared", shared)

@@ -134,6 +134,11 @@ func (d *Delivery) tryAppend(ctx context.Context, parts []AppendPart) ([]Appende
 			return nil, newError(ErrInvalid, "the consumer has a producer of its own for log %q", part.Log)
 		}
 	}
+	if err := c.keeper.flushStates(ctx); err != nil {
+		unsent := *err
+		unsent.Effect = EffectNone
+		return nil, &unsent
+	}
 	producers := make([]idleProducer, len(parts))
 	for at := range parts {
 		producers[at] = c.takeProducer(parts[at].Log)

@@ -2,6 +2,7 @@ package quorate
 
 import (
 	"context"
+	"slices"
 	"sync"
 	"time"
 )
@@ -50,6 +51,11 @@ func (c *claim) settle(span Offsets) []Offsets {
 		// An acknowledgement includes everything before it.
 		span.From = 0
 	}
+	return c.cut(span)
+}
+
+// Takes exactly these offsets out of what is held.
+func (c *claim) cut(span Offsets) []Offsets {
 	var taken, left []Offsets
 	for _, held := range c.held {
 		from, to := max(held.From, span.From), min(held.To, span.To)
@@ -181,7 +187,19 @@ func (k *keeper) giveBack(claim *claim, span Offsets, delay time.Duration) {
 	k.wakeUp()
 }
 
-// These records need no acknowledgement: another call has made it, or they are gone.
+// These records went before they were read. An ordered cursor counts what acknowledgements leave out. A shared one
+// gets them back, and names them in the next claim.
+func (k *keeper) gone(claim *claim, span Offsets) {
+	if !claim.ordered {
+		k.giveBack(claim, span, 0)
+		return
+	}
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	claim.cut(span)
+}
+
+// These records need no acknowledgement: another call has made it.
 func (k *keeper) settled(claim *claim, span Offsets) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -286,6 +304,25 @@ func (k *keeper) flush(ctx context.Context) *Error {
 			return err
 		}
 	}
+}
+
+// Stores the states that wait, so that none of them replaces a later one that is sent in another way.
+func (k *keeper) flushStates(ctx context.Context) *Error {
+	for k.hasState() {
+		// After a refusal the claim has ended, and its worker is told. The states of others still wait.
+		if err := k.flush(ctx); err == nil || err.Retryable || err.cause != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (k *keeper) hasState() bool {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	return slices.ContainsFunc(k.claims, func(claim *claim) bool {
+		return claim.state != nil || claim.sending != nil && claim.sending.State != nil
+	})
 }
 
 func (k *keeper) sent(claim *claim) {
