@@ -8,6 +8,21 @@ export interface Appended {
   /** Give it to a read that has to include these records. */
   position: string;
   incarnation: string;
+  /** With `receipt`: the ids of the voters that had the records on disk. */
+  durableOn?: number[];
+}
+
+/**
+ * How many copies an acknowledgement means: a majority of the voters has the records on disk, all of them have, or
+ * every member also shows them to readers.
+ */
+export type AckLevel = "quorum" | "all" | "all-applied";
+
+interface Answer {
+  first_offset: number;
+  next_offset: number;
+  timestamp_ms: number;
+  durable_on?: number[];
 }
 
 /** Sends records until the log has them. The headers make that safe. */
@@ -25,13 +40,14 @@ export async function sendRecords(
     repeatable: true,
   };
   return call(transport, request, async (response) => {
-    const answer = (await response.json()) as Record<"first_offset" | "next_offset" | "timestamp_ms", number>;
+    const answer = (await response.json()) as Answer;
     return {
       firstOffset: answer.first_offset,
       nextOffset: answer.next_offset,
       timestampMs: answer.timestamp_ms,
       position: response.headers.get("Quorate-Position") ?? "",
       incarnation: response.headers.get("Quorate-Incarnation") ?? "",
+      ...(answer.durable_on === undefined ? {} : { durableOn: answer.durable_on }),
     };
   });
 }

@@ -1,4 +1,4 @@
-import { type Appended, randomId, sendRecords } from "./append.js";
+import { type AckLevel, type Appended, randomId, sendRecords } from "./append.js";
 import { invalid } from "./errors.js";
 import { call, type Request, type Transport } from "./http.js";
 import { decode, encode, type LogRecord, type NewRecord, type WireRecord } from "./records.js";
@@ -11,11 +11,13 @@ export interface Options {
   token?: string | (() => string | Promise<string>);
   /** How long a call may take, retries included. Default: 30 s. */
   timeoutMs?: number;
+  /** How many copies appends wait for. Default: `"quorum"`. */
+  ack?: AckLevel;
   /** In place of the global `fetch`. */
   fetch?: typeof fetch;
 }
 
-/** Conditions of an append. If one does not hold, nothing is appended. */
+/** Settings of one append. If a condition does not hold, nothing is appended. */
 export interface AppendOptions {
   /** The log ends at this offset. */
   expectedOffset?: number;
@@ -28,6 +30,10 @@ export interface AppendOptions {
    * repeated even by another process. Default: a random one for each call.
    */
   idempotencyKey?: string;
+  /** How many copies it waits for. Default: as the client's options say. */
+  ack?: AckLevel;
+  /** Report which voters have the records on disk, in {@link Appended.durableOn}. */
+  receipt?: boolean;
 }
 
 /** What to read. */
@@ -111,10 +117,12 @@ export interface Log {
  */
 export class Quorate {
   readonly #transport: Transport;
+  readonly #ack: AckLevel | undefined;
   readonly #writers = new Map<string, Writer>();
 
   constructor(url: string | URL, options: Options = {}) {
     const { token } = options;
+    this.#ack = options.ack;
     this.#transport = {
       url: String(url).replace(/\/+$/, ""),
       timeoutMs: options.timeoutMs ?? 30_000,
@@ -137,7 +145,9 @@ export class Quorate {
     if (encoded.length === 0) {
       throw invalid("there is no record to append");
     }
-    const path = `${logPath(log)}/records`;
+    const receipt = options?.receipt === true ? "true" : undefined;
+    const query = new URLSearchParams(defined({ ack: options?.ack ?? this.#ack, receipt })).toString();
+    const path = `${logPath(log)}/records${query === "" ? "" : "?"}${query}`;
     if (options === undefined) {
       let writer = this.#writers.get(log);
       if (writer === undefined) {

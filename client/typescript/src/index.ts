@@ -8,7 +8,7 @@
  * - `records.ts`, `errors.ts`: records and failures, as programs see them and on the wire
  */
 export { Quorate } from "./client.js";
-export type { Appended } from "./append.js";
+export type { AckLevel, Appended } from "./append.js";
 export type {
   AppendOptions,
   Log,

@@ -22,6 +22,7 @@ for (const kind of ["fake", "real"] as const) {
     }
     if (kind === "real") {
       resumes(quorate, url);
+      copies(quorate, url);
       programs(real);
     }
     suite(quorate, url, network, kind === "real" ? () => real.replaceLeader() : () => Promise.resolve());
@@ -36,6 +37,21 @@ async function rejects(work: Promise<unknown>, kind: string, effect = "NONE"): P
   assert.ok(error instanceof QuorateError, `expected ${kind}, got ${String(error)}`);
   assert.deepEqual([error.kind, error.effect], [kind, effect], error.message);
   return error;
+}
+
+function copies(quorate: Quorate, url: string): void {
+  it("waits for every copy, and names them on request", async () => {
+    await quorate.putLog("copies");
+    const asked: string[] = [];
+    const watched: typeof fetch = (address, request) => {
+      asked.push(new URL(address instanceof Request ? address.url : address).search);
+      return fetch(address, request);
+    };
+    const careful = new Quorate(url, { ack: "all", fetch: watched });
+    assert.equal((await careful.append("copies", "a")).durableOn, undefined);
+    const appended = await careful.append("copies", "b", { ack: "all-applied", receipt: true });
+    assert.deepEqual([appended.durableOn, [...new Set(asked)]], [[1, 2, 3], ["?ack=all", "?ack=all-applied&receipt=true"]]);
+  });
 }
 
 /** As in a web page, which has nothing but the browser's own client. */
