@@ -16,7 +16,20 @@ pub const GRANT_MS: u64 = 10 * 60 * 1000;
 
 /// Tenths of a millisecond that the clock may advance per millisecond of a leader's own time. It is
 /// more than 10, so that a clock that is late catches up.
-const TENTHS_PER_MS: u64 = 11;
+pub(crate) const TENTHS_PER_MS: u64 = 11;
+
+/// A clock that is no further behind the wall clock than this is not catching up, milliseconds. A leader reads
+/// its two clocks at slightly different moments.
+pub(crate) const BEHIND_MS: u64 = 1000;
+
+/// What an entry has done to the clock.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Step {
+    /// How long the group was led since the last entry, as far as that is known.
+    pub led_ms: u64,
+    /// By how much more the clock advanced in order to catch up, in tenths of a millisecond.
+    pub gained_tenths: u64,
+}
 
 /// How long the leader had led its term when it made an entry, measured on its clock since boot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -56,9 +69,8 @@ impl GroupClock {
         self.term
     }
 
-    /// Follows an entry of `term` with the leader's wall-clock time and, usually, its tenure. Returns
-    /// how long the group was led since the last entry, milliseconds, as far as that is known.
-    pub fn follow(&mut self, term: Term, wall: TimestampMs, tenure: Option<Tenure>) -> u64 {
+    /// Follows an entry of `term` with the leader's wall-clock time and, usually, its tenure.
+    pub fn follow(&mut self, term: Term, wall: TimestampMs, tenure: Option<Tenure>) -> Step {
         let tenure_ms = tenure.filter(|tenure| tenure.term == term).map(|tenure| tenure.ms);
         let (passed, grant) = if term == self.term {
             // Without a tenure no time has passed: the next entry counts from here.
@@ -70,10 +82,16 @@ impl GroupClock {
         };
         let most =
             self.tenths.saturating_add(passed.saturating_mul(TENTHS_PER_MS)).saturating_add(grant);
-        self.tenths = self.tenths.max(wall.0.saturating_mul(10).min(most));
+        let (steady, wall) = (
+            most.saturating_sub(passed.saturating_mul(TENTHS_PER_MS - 10)),
+            wall.0.saturating_mul(10),
+        );
+        let behind = wall > steady.saturating_add(BEHIND_MS * 10);
+        self.tenths = self.tenths.max(wall.min(most));
         self.tenure_ms = if term == self.term { tenure_ms.or(self.tenure_ms) } else { tenure_ms };
         self.term = term;
-        passed
+        let gained_tenths = if behind { self.tenths.saturating_sub(steady) } else { 0 };
+        Step { led_ms: passed, gained_tenths }
     }
 
     /// Appends the stored form.

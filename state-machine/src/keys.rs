@@ -163,7 +163,7 @@ pub fn cursor(table: u8, incarnation: Incarnation, name: &str) -> Key {
 /// # Errors
 /// [`Malformed`] if it is none.
 pub fn parse_cursor(key: &[u8]) -> Result<&str, Malformed> {
-    let name = key.get(9..).and_then(|name| std::str::from_utf8(name).ok());
+    let name = key.get(OF_INCARNATION_BYTES..).and_then(|name| std::str::from_utf8(name).ok());
     name.ok_or(Malformed("not the key of a cursor"))
 }
 
@@ -235,6 +235,19 @@ pub fn after_incarnation(table: u8, incarnation: Incarnation) -> Key {
         Some(next) => key(table, [next]),
         None => Key::from_slice(&[table + 1]),
     }
+}
+
+/// Bytes of the table and the incarnation, at the start of a key.
+pub const OF_INCARNATION_BYTES: usize = 9;
+
+/// [`after_incarnation`] for the table and the incarnation of `key`.
+///
+/// # Panics
+/// If it does not begin with them.
+#[must_use]
+pub fn after_incarnation_of(key: &[u8]) -> Key {
+    let incarnation = key[1..OF_INCARNATION_BYTES].try_into().expect("these are eight bytes");
+    after_incarnation(key[0], Incarnation(u64::from_be_bytes(incarnation)))
 }
 
 /// The first key of an incarnation's rows, in a table whose keys begin with the incarnation.

@@ -36,8 +36,10 @@ impl Level {
     pub const CURSORS: Self = Self(5);
     /// Records that no worker has tried don't count as delivered, and a last delivery is made alone.
     pub const DELIVERIES: Self = Self(6);
+    /// A clock that catches up makes no record older, and records that go stay with the worker that has them.
+    pub const LOSSES: Self = Self(7);
     /// The highest that this build can apply.
-    pub const HIGHEST: Self = Self::DELIVERIES;
+    pub const HIGHEST: Self = Self::LOSSES;
 
     /// The first version that can apply it; `None` if this build does not know the level.
     #[must_use]
@@ -49,6 +51,7 @@ impl Level {
             Self::RETENTION => Some("0.4.0"),
             Self::CURSORS => Some("0.5.0"),
             Self::DELIVERIES => Some("0.6.0"),
+            Self::LOSSES => Some("0.7.0"),
             _ => None,
         }
     }

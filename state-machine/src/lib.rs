@@ -9,7 +9,7 @@
 //! | `types`, `limits`, `level` | the domain's types; every limit; which formats a group may use |
 //! | `command`, `outcome` | what a client asks for, and the answer |
 //! | `access` | who may do what |
-//! | `retention` | which records a log gives up by itself |
+//! | `retention`, `ages` | which records a log gives up by itself; how old they are |
 //! | `cursor` | named positions in a log, and who works on what follows |
 //! | `batch`, `entry` | the bytes of a batch of records, and of a Raft entry |
 //! | `keys`, `values`, `dedupe`, `digest`, `clock` | the stored state |
@@ -17,6 +17,7 @@
 //! | `view`, `memory`, `rocks`, `image`, `store` | where the state is kept |
 //! | `planted` | faults that tests switch on |
 pub mod access;
+pub mod ages;
 pub mod apply;
 pub mod batch;
 pub mod change;

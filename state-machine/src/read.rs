@@ -35,7 +35,9 @@ pub struct CursorDescription {
     pub records: u64,
     /// Bytes of the batches from its position on.
     pub bytes: u64,
-    /// When the first of them was appended; `None`: it is at the end.
+    /// Records that went before anybody acknowledged them.
+    pub missed: u64,
+    /// When the first unacknowledged record was appended; `None`: it is at the end.
     pub oldest: Option<TimestampMs>,
     /// The clock of leases, for [`crate::cursor::Claim::expires_ms`].
     pub now: u64,
@@ -149,18 +151,21 @@ impl<V: View> Reader<V> {
     }
 
     /// Up to `limit` logs whose retention has to be looked at by the time `until`, the most urgent first.
+    /// `after`: the time and the log with which the previous page ended.
     ///
     /// # Errors
     /// [`ViewError`].
     pub fn due(
         &self,
+        after: Option<(TimestampMs, Incarnation)>,
         until: TimestampMs,
         limit: usize,
     ) -> Result<Vec<(TimestampMs, LogName, Incarnation)>, ViewError> {
-        let (from, to) = (
-            keys::due(TimestampMs(0), Incarnation(0)),
-            keys::due(TimestampMs(until.0.saturating_add(1)), Incarnation(0)),
-        );
+        let from = match after {
+            Some((due, log)) => keys::due(due, Incarnation(log.0.saturating_add(1))),
+            None => keys::due(TimestampMs(0), Incarnation(0)),
+        };
+        let to = keys::due(TimestampMs(until.0.saturating_add(1)), Incarnation(0));
         let mut due = Vec::new();
         self.view.scan(&from, &to, &mut |key, _| {
             due.push(keys::parse_due(key));
@@ -178,7 +183,7 @@ impl<V: View> Reader<V> {
         named.collect()
     }
 
-    /// The first offset of a log that `retention` would keep now.
+    /// The first offset of a log that `retention` and its cursors would keep at the wall-clock time `wall`.
     ///
     /// # Errors
     /// [`ViewError`].
@@ -186,18 +191,9 @@ impl<V: View> Reader<V> {
         &self,
         name: &LogName,
         retention: &Retention,
+        wall: TimestampMs,
     ) -> Result<Option<Offset>, ViewError> {
-        let Some(row) = self.view.get(&keys::log(name.as_str()))? else { return Ok(None) };
-        let log = LogMeta::decode(&row).map_err(ViewError::damaged("a log's row"))?;
-        let to = keys::after_incarnation(BATCH, log.incarnation);
-        let batch = |offset| {
-            let key = self.view.first_key(&keys::batches_from(log.incarnation, offset), &to)?;
-            let key = key.ok_or_else(|| {
-                ViewError::corrupt(format!("log {:?}", name.as_str()), "a batch is missing")
-            })?;
-            BatchKey::parse(&key).map_err(ViewError::damaged("a batch's key"))
-        };
-        retention.first_kept(&log, self.group.clock.now(), batch).map(Some)
+        crate::apply::preview(&self.view, name.as_str(), retention, wall)
     }
 
     /// Up to `limit` cursors of a log whose names sort after `after`, in order of their names.
@@ -264,10 +260,13 @@ impl<V: View> Reader<V> {
             bytes = meta.map_or(0, |meta| meta.total_bytes.saturating_sub(first.bytes_before));
             oldest = Some(first.timestamp);
         }
-        let records =
-            (log.next_offset.0 - from.0.min(log.next_offset.0)).saturating_sub(cursor.done_ahead());
+        let records = cursor.unacknowledged(log.start_offset, log.next_offset);
+        // A cursor counts what it has missed only when a worker comes, which may be never.
+        let missed = cursor
+            .missed_records
+            .saturating_add(cursor.unacknowledged(Offset(0), log.start_offset));
         let now = self.group.led_ms;
-        Ok(CursorDescription { name, cursor, records, bytes, oldest, now })
+        Ok(CursorDescription { name, cursor, records, bytes, missed, oldest, now })
     }
 
     /// Bytes of the batches in all logs of this group that a principal created.

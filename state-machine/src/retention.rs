@@ -1,9 +1,10 @@
 //! Which records a log gives up by itself, and when.
 //!
 //! Apply decides everything at one log index: the leader only proposes that a log is looked at. Ages are
-//! measured on the group's clock ([`crate::clock`]), which a wrong wall clock can move by minutes only.
+//! measured on the group's clock ([`crate::ages`]), and a wrong wall clock adds only minutes to them.
 
 use crate::{
+    ages::Gains,
     codec::{Input, Malformed, option_len, put_option},
     keys::BatchKey,
     types::{Offset, TimestampMs},
@@ -88,53 +89,53 @@ impl Retention {
         log: &LogMeta,
         since: TimestampMs,
         oldest: Option<&BatchKey>,
+        gains: &Gains,
     ) -> Option<TimestampMs> {
         let Some(oldest) = oldest else {
             let quiet = log.created.max(log.last_timestamp).max(since);
-            return self.delete_idle_ms.map(|idle| TimestampMs(quiet.0.saturating_add(idle)));
+            return self.delete_idle_ms.map(|idle| gains.reaches(quiet, idle));
         };
         if self.is_passed(log) && !is_newest(log, oldest) {
             return Some(AT_ONCE);
         }
         self.max_age_ms.map(|age| {
             let step = (age / STEPS).max(SHORTEST_STEP_MS);
-            TimestampMs(oldest.timestamp.0.saturating_add(age).saturating_add(step))
+            gains.reaches(oldest.timestamp, age.saturating_add(step))
         })
+    }
+
+    /// Whether a batch goes at the time `now`, once all older ones are gone. `first`: its first record that is
+    /// still there.
+    pub(crate) fn gives_up(
+        &self,
+        log: &LogMeta,
+        (now, gains): (TimestampMs, &Gains),
+        first: Offset,
+        batch: &BatchKey,
+    ) -> bool {
+        let bytes = log.total_bytes.saturating_sub(batch.bytes_before);
+        let too_much = self.max_bytes.is_some_and(|max| bytes > max)
+            || self.max_records.is_some_and(|max| log.next_offset.0.saturating_sub(first.0) > max);
+        self.max_age_ms.is_some_and(|age| gains.reaches(batch.timestamp, age) <= now)
+            || self.on_full == OnFull::TrimOldest && too_much && !is_newest(log, batch)
     }
 
     /// The first offset that is kept at the time `now`. `batch` finds the batch of an offset.
     pub(crate) fn first_kept(
         &self,
         log: &LogMeta,
-        now: TimestampMs,
+        time: (TimestampMs, &Gains),
         batch: impl Fn(Offset) -> Result<BatchKey, ViewError>,
     ) -> Result<Offset, ViewError> {
-        let mut first = log.start_offset;
-        if let Some(age) = self.max_age_ms {
-            let old = |batch: &BatchKey| batch.timestamp.0.saturating_add(age) <= now.0;
-            first = search(log, first, &batch, old)?;
+        // No search is needed to pass the records that are too many, up to the batch of the newest of them.
+        let mut from = log.start_offset;
+        if let Some(max) = self.max_records.filter(|max| log.records() > *max) {
+            let newest = Offset(log.next_offset.0 - max - 1);
+            if self.gives_up(log, time, newest, &batch(newest)?) {
+                from = newest;
+            }
         }
-        if self.on_full == OnFull::RefuseAppends || first == log.next_offset {
-            return Ok(first);
-        }
-        if let Some(max) = self.max_bytes {
-            let over = |batch: &BatchKey| {
-                log.total_bytes - batch.bytes_before > max && !is_newest(log, batch)
-            };
-            first = search(log, first, &batch, over)?;
-        }
-        if let Some(max) = self.max_records
-            && log.next_offset.0 - first.0 > max
-        {
-            // The batch of the newest record that is too many.
-            let last = batch(Offset(log.next_offset.0 - max - 1))?;
-            first = if is_newest(log, &last) {
-                search(log, first, &batch, |batch| !is_newest(log, batch))?
-            } else {
-                Offset(last.last_offset.0 + 1)
-            };
-        }
-        Ok(first)
+        search(log, from, &batch, |offset, batch| self.gives_up(log, time, offset, batch))
     }
 
     pub(crate) fn encoded_len(&self) -> usize {
@@ -167,22 +168,23 @@ impl Retention {
 }
 
 fn is_newest(log: &LogMeta, batch: &BatchKey) -> bool {
-    batch.last_offset.0 + 1 == log.next_offset.0
+    batch.last_offset.0.checked_add(1) == Some(log.next_offset.0)
 }
 
 /// The first offset from `from` on whose batch stays. All batches that go are older than those that stay.
+/// `goes` may be false for a later offset of a batch that goes: the search then meets that batch again.
 /// Mostly only few go, so the search begins at the start and takes longer and longer steps.
 fn search(
     log: &LogMeta,
     from: Offset,
     batch: &impl Fn(Offset) -> Result<BatchKey, ViewError>,
-    goes: impl Fn(&BatchKey) -> bool,
+    goes: impl Fn(Offset, &BatchKey) -> bool,
 ) -> Result<Offset, ViewError> {
     let (mut low, mut high, mut reach) = (from.0, log.next_offset.0, 0_u64);
     while low < high {
         let middle = low + reach.min((high - low) / 2);
         let batch = batch(Offset(middle))?;
-        if goes(&batch) {
+        if goes(Offset(middle), &batch) {
             low = batch.last_offset.0 + 1;
             reach = reach.saturating_mul(4).max(u64::from(reach < u64::MAX));
         } else {
@@ -251,17 +253,18 @@ mod tests {
                 }
                 first = key.last_offset.0 + 1;
             }
+            let gains = Gains::default();
             let find = |offset: Offset| {
                 let found = keys.iter().find(|key| key.last_offset >= offset);
                 Ok(*found.expect("offsets of the log only"))
             };
-            let kept = retention.first_kept(&log, now, find).expect("nothing is missing");
+            let kept = retention.first_kept(&log, (now, &gains), find).expect("nothing is missing");
             prop_assert_eq!(kept, Offset(first));
             let oldest = keys.iter().find(|key| key.last_offset >= kept);
             let mut after = log;
             after.start_offset = kept;
             after.trimmed_bytes = oldest.map_or(after.total_bytes, |key| key.bytes_before);
-            let due = retention.due(&after, now, oldest);
+            let due = retention.due(&after, now, oldest, &gains);
             prop_assert!(due.is_none_or(|due| due > now), "it would be looked at again at once");
         }
     }

@@ -5,7 +5,12 @@ use std::{ops::ControlFlow, sync::Arc};
 
 use bytes::Bytes;
 
-use crate::{codec::Malformed, keys::Key, level::Newer, values::Unreadable};
+use crate::{
+    codec::Malformed,
+    keys::{self, Key},
+    level::Newer,
+    values::Unreadable,
+};
 
 /// A local failure to read. It is not an outcome: it says nothing about the replicated state, and
 /// apply stops.
@@ -49,6 +54,9 @@ impl ViewError {
 /// Called by [`View::scan`] for each row: key and value. [`ControlFlow::Break`] ends the scan.
 pub type Visit<'a> = dyn FnMut(&[u8], &[u8]) -> ControlFlow<()> + 'a;
 
+/// The same for [`View::front`], with the key only.
+pub type VisitKey<'a> = dyn FnMut(&[u8]) -> ControlFlow<()> + 'a;
+
 /// An ordered map of bytes, as of one moment.
 pub trait View {
     /// The value under `key`.
@@ -74,6 +82,15 @@ pub trait View {
             ControlFlow::Break(())
         })?;
         Ok(first)
+    }
+
+    /// Visits the keys of one log's batches or holds, in ascending order from `from` on, which is where the first of them is
+    /// expected. Retention asks for these again and again, so a store may keep them at hand.
+    ///
+    /// # Errors
+    /// [`ViewError`]; some keys may have been visited by then.
+    fn front(&self, from: &Key, visit: &mut VisitKey<'_>) -> Result<(), ViewError> {
+        self.scan(from, &keys::after_incarnation_of(from), &mut |key, _| visit(key))
     }
 
     /// The key of the last row from `from` (inclusive) to `to` (exclusive).

@@ -1,13 +1,18 @@
 //! Settings of a consumer, and opening it.
 
-use std::{collections::HashMap, time::Duration};
+use std::{collections::HashMap, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 
-use super::{Consumer, keeper::Keeper, missed::MissedRecords, work::Work};
+use super::{
+    Consumer,
+    keeper::Keeper,
+    missed::{MissedRecords, OnMissed},
+    work::Work,
+};
 use crate::{
     client::Client,
-    cursors::{ClaimOptions, CursorMode, CursorPlace},
+    cursors::{ClaimOptions, CursorMode, CursorPlace, Missed},
     errors::Result,
 };
 
@@ -22,6 +27,7 @@ pub struct Consume {
     pub(super) mode: CursorMode,
     start: CursorPlace,
     pub(super) dead_letter: Option<(u32, String)>,
+    on_missed: Option<OnMissed>,
 }
 
 impl Client {
@@ -55,6 +61,7 @@ impl Client {
             mode: CursorMode::default(),
             start: CursorPlace::default(),
             dead_letter: None,
+            on_missed: None,
         }
     }
 }
@@ -101,6 +108,13 @@ impl Consume {
         self
     }
 
+    /// Calls `on_missed` with records that went before anybody acknowledged them, from [`Self::open`] and
+    /// [`Consumer::next`]. Unlike [`Consumer::missed`], it does not have to wait until there are other records.
+    pub fn on_missed(mut self, on_missed: impl Fn(&Missed) + Send + Sync + 'static) -> Self {
+        self.on_missed = Some(OnMissed(Arc::new(on_missed)));
+        self
+    }
+
     /// How often a record is delivered at most. 0: there is no limit.
     pub(super) fn max_deliveries(&self) -> u32 {
         self.dead_letter.as_ref().map_or(0, |(after, _)| *after)
@@ -118,7 +132,7 @@ impl Consume {
         let mut consumer = Consumer {
             keeper,
             work: Work::None,
-            missed: MissedRecords::default(),
+            missed: MissedRecords::new(self.on_missed.clone()),
             claiming: false,
             state: Bytes::new(),
             incarnation: 0,

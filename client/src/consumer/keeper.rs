@@ -30,6 +30,8 @@ struct Open {
     incarnation: u64,
     /// Records that are still to be acknowledged or given back. `None`: without end.
     left: Option<u64>,
+    /// Of a shared cursor: what the program has neither acknowledged nor given back.
+    held: Vec<Range<u64>>,
     /// The program has not tried the records from here on.
     untried_from: u64,
     done: Vec<Range<u64>>,
@@ -46,6 +48,24 @@ impl Open {
     /// record that was given back: all that follows comes again.
     fn is_after_what_is_back(&self, span: &Range<u64>) -> bool {
         self.left.is_none() && self.back.iter().any(|(back, _)| span.end > back.start)
+    }
+
+    /// Takes `span` out of what is held, and returns the parts that were there. No record may count twice.
+    fn settle(&mut self, span: Range<u64>) -> Vec<Range<u64>> {
+        if self.left.is_none() {
+            return vec![span];
+        }
+        let (mut settled, mut rest) = (Vec::new(), Vec::new());
+        for held in self.held.drain(..) {
+            let from = span.start.clamp(held.start, held.end);
+            let to = span.end.clamp(from, held.end);
+            settled.extend(Some(from..to).filter(|part| !part.is_empty()));
+            rest.extend(
+                [held.start..from, to..held.end].into_iter().filter(|part| !part.is_empty()),
+            );
+        }
+        self.held = rest;
+        settled
     }
 
     /// Takes what the cluster has confirmed out of `done`.
@@ -108,11 +128,12 @@ impl Keeper {
         change(&mut self.open.lock().expect("nothing panics while holding it"))
     }
 
-    /// A new claim on so many records.
-    pub(super) fn begin(&self, claim: u64, incarnation: u64, left: Option<u64>) {
+    /// A new claim on these records. `None`: on all, without end.
+    pub(super) fn begin(&self, claim: u64, incarnation: u64, held: Option<Vec<Range<u64>>>) {
         let open = Open {
             incarnation,
-            left,
+            left: held.as_ref().map(records),
+            held: held.unwrap_or_default(),
             untried_from: 0,
             done: Vec::new(),
             back: Vec::new(),
@@ -137,7 +158,7 @@ impl Keeper {
             if let Some(open) = all.get_mut(&claim)
                 && !open.is_after_what_is_back(&span)
             {
-                add(&mut open.done, span);
+                open.settle(span).into_iter().for_each(|span| add(&mut open.done, span));
                 open.state = open.next_state.take().or(open.state.take());
             }
         });
@@ -150,7 +171,8 @@ impl Keeper {
                     open.done.iter_mut().for_each(|done| done.end = done.end.min(span.start));
                     open.done.retain(|done| !done.is_empty());
                 }
-                open.back.push((span, delay));
+                let back = open.settle(span);
+                open.back.extend(back.into_iter().map(|span| (span, delay)));
                 open.state = open.next_state.take().or(open.state.take());
             }
         });
@@ -170,11 +192,17 @@ impl Keeper {
         self.with(|all| all.get(&claim).and_then(|open| open.next_state.clone()))
     }
 
+    /// Whether these records of an ordered cursor come again, because they or earlier ones were given back.
+    pub(super) fn come_again(&self, claim: u64, span: &Range<u64>) -> bool {
+        self.with(|all| all.get(&claim).is_some_and(|open| open.is_after_what_is_back(span)))
+    }
+
     /// Something else has acknowledged these records.
     pub(super) fn was_done(&self, claim: u64, span: &Range<u64>) {
         self.with(|all| {
             if let Some(open) = all.get_mut(&claim) {
-                open.left = open.left.map(|left| left.saturating_sub(records([span])));
+                let settled = records(&open.settle(span.clone()));
+                open.left = open.left.map(|left| left.saturating_sub(settled));
                 open.next_state = None;
                 if open.left == Some(0) {
                     all.remove(&claim);
@@ -262,19 +290,44 @@ impl Keeper {
         let _one = self.sending.lock().await;
         self.check()?;
         while let Some(next) = self.next() {
-            match self.client.acknowledge(&next).await {
-                Ok(_) => self.said(&next),
-                Err(error) => {
-                    // Otherwise its worker has heard of it meanwhile.
-                    let is_open = |all: &mut BTreeMap<_, _>| all.remove(&next.claim).is_some();
-                    if !error.is_retryable() && self.with(is_open) {
-                        self.lost.send_replace(Some((next.claim, error.clone())));
-                    }
-                    return Err(error);
-                }
+            self.say(&next).await?;
+        }
+        Ok(())
+    }
+
+    /// Stores the states that wait, so that none of them replaces a later one that is sent in another way.
+    pub(super) async fn flush_states(&self) -> Result<()> {
+        let waits = || self.with(|all| all.values().any(|open| open.state.is_some()));
+        if !waits() {
+            return Ok(());
+        }
+        let _one = self.sending.lock().await;
+        while waits()
+            && let Some(next) = self.next()
+        {
+            match self.say(&next).await {
+                Err(error) if error.is_retryable() => return Err(error),
+                // After a refusal the claim has ended, and its worker is told.
+                _ => {}
             }
         }
         Ok(())
+    }
+
+    /// The caller holds [`Self::sending`].
+    async fn say(&self, next: &Acknowledgement) -> Result<()> {
+        let answer = self.client.acknowledge(next).await;
+        match &answer {
+            Ok(_) => self.said(next),
+            Err(error) => {
+                // Otherwise its worker has heard of it meanwhile.
+                let is_open = |all: &mut BTreeMap<_, _>| all.remove(&next.claim).is_some();
+                if !error.is_retryable() && self.with(is_open) {
+                    self.lost.send_replace(Some((next.claim, error.clone())));
+                }
+            }
+        }
+        answer.map(drop)
     }
 
     /// Gives back what is left, and ends all claims.

@@ -5,7 +5,7 @@
 //! - `work`: claims records and reads them.
 //! - `keeper`: acknowledges and renews in the background.
 //! - `results`: appends results and dead letters.
-//! - `missed`: adds up records that went unread.
+//! - `missed`: reports records that went unread.
 
 mod builder;
 mod keeper;

@@ -7,7 +7,7 @@ use crate::{
     append::{AppendOptions, AppendPart, Appended},
     batch::{Batch, Record},
     cursors::Acknowledgement,
-    errors::{Effect, ErrorKind, Result},
+    errors::{Effect, Error, ErrorKind, Result},
     position::ProducerId,
 };
 
@@ -17,6 +17,8 @@ impl Consumer {
     /// [`Client::append_multi`](crate::Client::append_multi).
     ///
     /// The options of the parts must have no producer: the consumer has its own.
+    ///
+    /// If the future is dropped, both may have happened or neither. Calling it again appends nothing twice.
     ///
     /// # Errors
     /// The same as [`Client::append_and_acknowledge`](crate::Client::append_and_acknowledge).
@@ -54,11 +56,18 @@ impl Consumer {
         done: Range<u64>,
         mut parts: Vec<AppendPart>,
     ) -> Result<Vec<Appended>> {
+        if self.keeper.come_again(claim, &done) {
+            let message = "these records come again, because they or earlier ones were given back";
+            return Err(Error::of(ErrorKind::ClaimLost, message));
+        }
+        self.keeper.flush_states().await.map_err(|error| error.with_effect(Effect::None))?;
         let Consume { client, log, cursor, .. } = &self.settings;
+        // They are put back only if it is certain which sequence is next, which it is not if this future is dropped.
+        let mut producers = Vec::with_capacity(parts.len());
         for part in &mut parts {
-            let new = || (ProducerId::random(), 0);
-            part.options.producer =
-                Some(*self.producers.entry(part.log.clone()).or_insert_with(new));
+            let producer = self.producers.remove(&part.log).unwrap_or((ProducerId::random(), 0));
+            part.options.producer = Some(producer);
+            producers.push((part.log.clone(), producer));
         }
         let acknowledgement = Acknowledgement {
             log: log.clone(),
@@ -70,15 +79,12 @@ impl Consumer {
             state: self.keeper.next_state(claim),
             ..Acknowledgement::default()
         };
-        let logs: Vec<String> = parts.iter().map(|part| part.log.clone()).collect();
         let appended = client.append_and_acknowledge(parts, &[acknowledgement]).await;
-        for log in logs {
+        for (log, (id, sequence)) in producers {
             match &appended {
-                Ok(_) => self.producers.entry(log).and_modify(|producer| producer.1 += 1),
-                // It may still take effect, under the sequence that it has.
-                Err(error) if error.effect() != Effect::None => {
-                    self.producers.remove(&log);
-                    continue;
+                Ok(_) => self.producers.insert(log, (id, sequence + 1)),
+                Err(error) if error.effect() == Effect::None => {
+                    self.producers.insert(log, (id, sequence))
                 }
                 Err(_) => continue,
             };

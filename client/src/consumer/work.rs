@@ -59,8 +59,12 @@ impl Consumer {
         self.claiming = claimed.as_ref().is_err_and(|error| error.effect() != Effect::None);
         let claimed = claimed?;
         if let Some(claim) = claimed.claim {
-            let records = |handed: &Handed| handed.to_offset.map(|to| to - handed.from_offset);
-            self.keeper.begin(claim, claimed.incarnation, claimed.handed.iter().map(records).sum());
+            let span = |handed: &Handed| handed.to_offset.map(|to| handed.from_offset..to);
+            self.keeper.begin(
+                claim,
+                claimed.incarnation,
+                claimed.handed.iter().map(span).collect(),
+            );
         }
         self.state = claimed.state.clone();
         self.missed.claimed(claimed.missed.clone());
@@ -163,9 +167,9 @@ impl Consumer {
                             let first = error.start_offset().map(|first| first.min(end));
                             match first.filter(|_| error.kind() == ErrorKind::Trimmed) {
                                 Some(first) if first > next.from_offset => {
-                                    let offsets = next.from_offset..first;
-                                    self.keeper.done(*claim, offsets.clone());
-                                    self.missed.acknowledged(offsets);
+                                    // The next claim names them.
+                                    let gone = next.from_offset..first;
+                                    self.keeper.back(*claim, gone, Duration::ZERO);
                                     next.from_offset = first;
                                 }
                                 _ => return Err(error),

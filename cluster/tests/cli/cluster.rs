@@ -207,6 +207,11 @@ impl Cluster {
         self.nodes[node - 1].kill().expect("it runs");
     }
 
+    /// `kill -STOP`.
+    pub fn pause_node(&self, node: usize) {
+        self.nodes[node - 1].pause().expect("it runs");
+    }
+
     /// Waits until all running nodes agree on a leader.
     pub fn leader(&self) -> usize {
         let mut found = None;

@@ -20,3 +20,22 @@ fn limits_are_previewed_set_and_removed() {
     cluster.quorate_with(&["append", "l"], b"g\n");
     assert_eq!(cluster.ok(&["read", "l"]), "d\ne\ng\n");
 }
+
+#[test]
+fn a_preview_leaves_out_what_a_cursor_keeps() {
+    let cluster = Cluster::of(1);
+    cluster.quorate_with(&["append", "l", "--create", "--batch-records", "1"], b"a\nb\nc\nd\ne\n");
+    cluster.ok(&["cursor", "move", "l", "c", "--to", "1"]);
+    cluster.ok(&["cursor", "hold", "l", "c", "--max-bytes", "1MiB"]);
+    let preview = cluster.ok(&["log", "retention", "l", "--max-records", "2", "--dry-run"]);
+    assert_eq!(preview, "l: 1 of 5 records would go: those below offset 1\n");
+}
+
+#[test]
+fn a_reader_that_comes_too_late_is_told_how_much_it_has_missed() {
+    let cluster = Cluster::of(1);
+    cluster.quorate_with(&["append", "l", "--create"], b"a\nb\nc\nd\ne\n");
+    cluster.ok(&["log", "trim", "l", "--before", "4"]);
+    let message = cluster.fails(&["read", "l", "--from", "1"], 1);
+    assert!(message.contains("records missed: 3"), "{message}");
+}

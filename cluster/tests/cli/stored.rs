@@ -48,28 +48,28 @@ fn data_of_release_0_4_opens_and_goes_on() {
 /// Of the fifth one, with cursors.
 #[test]
 fn data_of_release_0_5_opens_and_goes_on() {
-    has_its_cursors(&opens_and_goes_on("0.5.0"));
+    has_its_cursors(&opens_and_goes_on("0.5.0"), "1\n4\n");
 }
 
 /// Of the sixth one, with a cursor that has missed records.
 #[test]
 fn data_of_release_0_6_opens_and_goes_on() {
     let cluster = opens_and_goes_on("0.6.0");
-    has_its_cursors(&cluster);
+    has_its_cursors(&cluster, "1\n3\n");
     let then = document(&cluster.path("expected/overtaken-cursors.json"));
     let now = cluster.json(&["cursor", "list", "overtaken"]);
     assert!(includes(&now, &then), "{now} lacks something of {then}");
 }
 
-/// The shared one got record 1 back, and has finished those around it.
-fn has_its_cursors(cluster: &Cluster) {
+/// The shared one got record 1 back, and has finished those around it: `open` is what it has to do next.
+fn has_its_cursors(cluster: &Cluster, open: &str) {
     has_its_principals(cluster);
     let then = document(&cluster.path("expected/cursors.json"));
     let now = cluster.json(&["cursor", "list", "jobs"]);
     assert!(includes(&now, &then), "{now} lacks something of {then}");
     let consume = ["consume", "jobs", "--limit", "2", "--cursor"];
     assert_eq!(cluster.ok(&[&consume[..], &["billing"]].concat()), "7\n8\n");
-    assert_eq!(cluster.ok(&[&consume[..], &["queue", "--shared"]].concat()), "1\n4\n");
+    assert_eq!(cluster.ok(&[&consume[..], &["queue", "--shared"]].concat()), open);
 }
 
 fn has_its_principals(cluster: &Cluster) {

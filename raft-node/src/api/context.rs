@@ -2,7 +2,7 @@
 
 use std::{
     future::poll_fn,
-    sync::Arc,
+    sync::{Arc, atomic::AtomicU64},
     task::{self, Poll, ready},
     time::Duration,
 };
@@ -99,6 +99,8 @@ pub struct GroupSides {
     pub proposer: Proposer,
     /// Reading.
     pub reader: Reader,
+    /// Every member shows everything up to this log index, also right after a crash (`copies`).
+    pub shown_for_good: Arc<AtomicU64>,
 }
 
 /// Shared by all services of the node.

@@ -1,16 +1,23 @@
 //! How many copies an acknowledgement means (`Ack`). A quorum has the records on disk in any case; here the
 //! answer waits for the others.
+//!
+//! A node stores its commit index only with its next entry, and after a crash it applies no further than that until it
+//! hears from a leader. So for `ALL_APPLIED` one more entry, the *seal*, follows when every member has applied the
+//! records. A member that has the seal on disk shows the records after any restart.
 
-use std::time::Duration;
+use std::{sync::atomic::Ordering, time::Duration};
 
+use futures::future::join_all;
 use quorate_proto::v1::{Ack, Effect, ErrorKind};
 use quorate_state_machine::{
+    command::Command,
+    level::Level,
     planted,
     types::{GroupId, LogIndex},
 };
 
 use super::{
-    context::{Context, Deadline},
+    context::{Context, Deadline, GroupSides},
     errors::ApiError,
 };
 use crate::{
@@ -22,6 +29,13 @@ use crate::{
 
 /// Between two looks at the replicas: the first, and the longest.
 const PAUSE: [Duration; 2] = [Duration::from_millis(1), Duration::from_millis(20)];
+
+/// So many looks at the voters follow the group's changes at once. A voter that is still missing then is late, and
+/// the many callers that wait for it must not all wake with each change.
+const EAGER_LOOKS: usize = 8;
+
+/// Members are asked for this long, before leadership and membership are looked at again.
+const ASK_FOR: Duration = Duration::from_secs(2);
 
 /// The level that a request asks for.
 ///
@@ -55,21 +69,123 @@ pub(super) async fn durable_on(context: &Context, group: GroupId, index: LogInde
     found
 }
 
-/// The nodes that lack something for this level. `None`: this node does not lead any more.
-async fn missing(context: &Context, id: GroupId, index: LogIndex, ack: Ack) -> Option<Vec<NodeId>> {
-    let group = context.sides(id).reader.group();
-    let vitals = group.vitals();
-    if vitals.role != Role::Leader {
-        return None;
+/// What is still needed for a level.
+enum Missing {
+    Nothing,
+    /// Nodes that don't have the entry, or the seal, on disk.
+    Copies(Vec<NodeId>),
+    /// Members that are not known to have applied the entry.
+    Applies(Vec<NodeId>),
+    /// All have applied everything up to this index, and a seal has to follow.
+    Seal(LogIndex),
+    /// This node does not lead any more.
+    Unknown,
+}
+
+/// A committed seal.
+#[derive(Clone, Copy)]
+struct Seal {
+    at: LogIndex,
+    /// All members had applied this much before it was proposed.
+    covers: LogIndex,
+}
+
+/// The wait of one append.
+struct Wait<'a> {
+    context: &'a Context,
+    sides: &'a GroupSides,
+    index: LogIndex,
+    ack: Ack,
+    seal: Option<Seal>,
+}
+
+fn pauses() -> impl Iterator<Item = Duration> {
+    std::iter::successors(Some(PAUSE[0]), |pause| Some((*pause * 2).min(PAUSE[1])))
+}
+
+impl Wait<'_> {
+    fn missing(&self) -> Missing {
+        let group = self.sides.reader.group();
+        let vitals = group.vitals();
+        if vitals.role != Role::Leader {
+            return Missing::Unknown;
+        }
+        let lack = |nodes: &[NodeId], index| -> Vec<NodeId> {
+            let has = |node: &NodeId| vitals.matched.get(node).is_some_and(|at| *at >= index);
+            nodes.iter().copied().filter(|node| !has(node)).collect()
+        };
+        let voters = lack(&vitals.voters, self.index);
+        if !voters.is_empty() {
+            return Missing::Copies(voters);
+        } else if self.ack == Ack::All {
+            return Missing::Nothing;
+        }
+        let applied = self.context.levels.applied(group);
+        let late: Vec<NodeId> =
+            applied.iter().filter(|(_, at)| *at < self.index).map(|(node, _)| *node).collect();
+        if !late.is_empty() {
+            return Missing::Applies(late);
+        } else if self.sides.shown_for_good.load(Ordering::Relaxed) >= self.index.0 {
+            return Missing::Nothing;
+        }
+        let Some(seal) = self.seal else {
+            let here = group.watch_applied().borrow().index;
+            return Missing::Seal(applied.iter().map(|(_, at)| *at).fold(here, LogIndex::min));
+        };
+        let members = lack(&[&vitals.voters[..], &vitals.learners].concat(), seal.at);
+        if !members.is_empty() {
+            return Missing::Copies(members);
+        }
+        self.sides.shown_for_good.fetch_max(seal.covers.0, Ordering::Relaxed);
+        Missing::Nothing
     }
-    let durable = durable(&vitals, index);
-    let mut missing: Vec<NodeId> =
-        vitals.voters.iter().copied().filter(|voter| !durable.contains(voter)).collect();
-    if ack == Ack::AllApplied && missing.is_empty() {
-        missing = context.levels.not_applied(group, index).await;
+
+    /// Asks a member until it has applied the entry.
+    async fn ask(&self, node: NodeId) {
+        for pause in pauses() {
+            if self.context.levels.has_applied(self.sides.reader.group(), node, self.index).await {
+                return;
+            }
+            runtime::sleep(pause).await;
+        }
     }
-    missing.sort_unstable();
-    Some(missing)
+
+    /// Commits an entry that changes nothing. `None`: the node is overloaded, or does not lead.
+    async fn propose_seal(&self, covers: LogIndex) -> Option<Seal> {
+        let nothing = Command::RaiseLevel { level: Level::FIRST, version: String::new() };
+        let permit = self.context.admission.admit(nothing.encoded_len()).ok()?;
+        let outcome = self.sides.proposer.submit(nothing, permit).await.ok()?.ok()?;
+        Some(Seal { at: outcome.at.index, covers })
+    }
+
+    /// Waits until nothing is missing, or this node can't tell any more.
+    async fn settled(&mut self) -> Missing {
+        let mut looks = pauses().enumerate();
+        loop {
+            let (look, pause) = looks.next().expect("the pauses don't end");
+            let change = self.sides.reader.group().next_change();
+            // Whether these end in time or not, the next look decides.
+            match self.missing() {
+                Missing::Copies(_) if look < EAGER_LOOKS => {
+                    drop(runtime::timeout(pause, change).await)
+                }
+                Missing::Copies(_) => runtime::sleep(pause).await,
+                // Each by itself, so that a silent one does not make the others seem late.
+                Missing::Applies(members) => {
+                    let asked = join_all(members.into_iter().map(|node| self.ask(node)));
+                    drop(runtime::timeout(ASK_FOR, asked).await);
+                }
+                Missing::Seal(covers) => {
+                    self.seal = self.propose_seal(covers).await;
+                    match self.seal {
+                        Some(_) => looks = pauses().enumerate(),
+                        None => runtime::sleep(pause).await,
+                    }
+                }
+                settled @ (Missing::Nothing | Missing::Unknown) => return settled,
+            }
+        }
+    }
 }
 
 /// Waits until the entry at `index`, which is committed, is on as many nodes as `ack` says.
@@ -91,34 +207,35 @@ pub(super) async fn wait(
     let count = |outcome| {
         context.metrics.observe_duration(Name::AckWait, [level, outcome], started.elapsed())
     };
-    let mut pause = PAUSE[0];
-    loop {
-        let (kind, why) = match missing(context, group, index, ack).await {
-            Some(missing) if missing.is_empty() => {
-                count("reached");
-                return Ok(());
-            }
-            Some(missing) if deadline.left() <= pause => {
-                count("deadline");
-                let nodes: Vec<String> = missing.iter().map(ToString::to_string).collect();
-                let what = if ack == Ack::All { "on disk" } else { "applied" };
-                (ErrorKind::Deadline, format!("not {what} in time on node {}", nodes.join(", ")))
-            }
-            None => {
-                count("not_leader");
-                (ErrorKind::Unavailable, "another node leads now, and counts the copies".to_owned())
-            }
-            Some(_) => {
-                runtime::sleep(pause).await;
-                pause = (pause * 2).min(PAUSE[1]);
-                continue;
-            }
-        };
-        let message = format!("the records are appended, and durable on a quorum, but {why}");
-        let mut error = ApiError::of(kind, message);
-        error.0.set_effect(Effect::Applied);
-        // A repetition would append them again.
-        error.0.retryable = false;
-        return Err(error);
-    }
+    let mut wait = Wait { context, sides: context.sides(group), index, ack, seal: None };
+    let found = runtime::timeout(deadline.left(), wait.settled()).await;
+    let (kind, why) = match found.unwrap_or_else(|_| wait.missing()) {
+        Missing::Nothing => {
+            count("reached");
+            return Ok(());
+        }
+        Missing::Copies(nodes) | Missing::Applies(nodes) => {
+            count("deadline");
+            let nodes: Vec<String> = nodes.iter().map(ToString::to_string).collect();
+            let what = if ack == Ack::All { "on disk" } else { "applied" };
+            (ErrorKind::Deadline, format!("not {what} in time on node {}", nodes.join(", ")))
+        }
+        Missing::Seal(_) => {
+            count("deadline");
+            (
+                ErrorKind::Deadline,
+                "the time was up before all nodes had noted that they show them".to_owned(),
+            )
+        }
+        Missing::Unknown => {
+            count("not_leader");
+            (ErrorKind::Unavailable, "another node leads now, and counts the copies".to_owned())
+        }
+    };
+    let message = format!("the records are appended, and durable on a quorum, but {why}");
+    let mut error = ApiError::of(kind, message);
+    error.0.set_effect(Effect::Applied);
+    // A repetition would append them again.
+    error.0.retryable = false;
+    Err(error)
 }

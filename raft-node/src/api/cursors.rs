@@ -237,7 +237,7 @@ pub(super) async fn acknowledge(
 }
 
 fn info(found: CursorDescription) -> CursorInfo {
-    let CursorDescription { name, cursor, records, bytes, oldest, now } = found;
+    let CursorDescription { name, cursor, records, bytes, missed, oldest, now } = found;
     let claims = cursor.claims.iter().map(|claim| CursorClaim {
         claim: claim.number,
         worker: claim.worker.to_string(),
@@ -259,7 +259,7 @@ fn info(found: CursorDescription) -> CursorInfo {
             .hold
             .is_some()
             .then_some(CursorHold { max_bytes: cursor.hold.bytes, max_age_ms: cursor.hold.age_ms }),
-        missed_records: cursor.missed_records,
+        missed_records: missed,
         state: cursor.state,
     }
 }

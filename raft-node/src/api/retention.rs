@@ -6,7 +6,7 @@ use quorate_state_machine::{
     level::Level,
     outcome::Accepted,
     retention::{OnFull, Retention},
-    types::{Incarnation, Offset},
+    types::{Incarnation, Offset, TimestampMs},
 };
 
 use super::{
@@ -82,7 +82,9 @@ pub(super) async fn set(
     // Linearizable: what is shown, or goes, is what was acknowledged.
     let before = read::view(context, group, None, deadline).await?;
     let first_kept = match &retention {
-        Some(retention) => before.state.first_kept(&name, retention)?,
+        Some(retention) => {
+            before.state.first_kept(&name, retention, TimestampMs(context.access.wall_ms()))?
+        }
         None => None,
     };
     if request.dry_run {

@@ -214,6 +214,7 @@ pub async fn assemble<L: RaftLog + LogSize>(
     let freshness = ReplicaFreshness::start(indexed.clone(), clock.clone(), peer_client.clone());
     let sides = indexed.into_iter().map(|(group, indexer)| GroupSides {
         proposer: Proposer::start(group.clone(), clock.clone(), metrics.clone(), &edge),
+        shown_for_good: Arc::default(),
         reader: Reader::new(group, indexer, freshness.clone()),
     });
     let retention_clock = clock.clone();
@@ -238,7 +239,7 @@ pub async fn assemble<L: RaftLog + LogSize>(
         let admission = context.admission.clone();
         let (of_group, propose) = (group.clone(), proposer.clone());
         let (clock, metrics) = (retention_clock.clone(), context.metrics.clone());
-        runtime::spawn(retention::run(of_group, propose, admission, clock, metrics));
+        edge.spawn(retention::run(of_group, propose, admission, clock, metrics));
         runtime::spawn(levels.run(group, proposer, context.admission.clone()));
     }
     for id in 0..me.groups {

@@ -5,6 +5,7 @@
 //! names the generation in use. Installing a snapshot builds the next generation and then replaces
 //! `CURRENT`, so a crash at any time leaves the old or the new state.
 
+mod reads;
 mod snapshots;
 
 use std::{
@@ -26,7 +27,6 @@ use openraft::{
 };
 use quorate_state_machine::{
     apply::ApplyItem,
-    entry::EntryView,
     level::Level,
     outcome::{Accepted, Outcome},
     store::{Store, StoreError, StoreOptions},
@@ -34,7 +34,7 @@ use quorate_state_machine::{
 };
 use tokio::sync::watch;
 
-use self::snapshots::Snapshot;
+use self::{reads::Reads, snapshots::Snapshot};
 use super::{
     generations,
     log_storage::{log_id, term_of},
@@ -292,18 +292,25 @@ impl StateMachine {
         crate::crash_point!("apply.begin");
         let last = items.last().expect("the chunk is not empty").at;
         let (count, store) = (items.len(), self.state.store());
-        let (waits, recent) = (store.may_stall() || may_read(&items), self.state.recent.clone());
-        let items = Arc::new(items);
-        let apply = move |items: &[ApplyItem]| {
-            store.apply_and(items, |writes, outcomes| recent.applied(items, writes, outcomes))
-        };
+        let reads = if store.may_stall() { Reads::Any } else { Reads::of(&items) };
+        let recent = self.state.recent.clone();
         // Heartbeats use this thread too, so it must not wait for a flush or a read.
-        let mut result = match waits {
-            true => {
-                let (items, apply) = (items.clone(), apply.clone());
-                runtime::blocking(move || apply(&items)).await
-            }
-            false => apply(&items),
+        let then = |writes: &_, outcomes: &_| recent.applied(&items, writes, outcomes);
+        let here = match reads {
+            Reads::Recent => Some(store.apply_and(&items, then)),
+            Reads::Few => store.apply_from_memory(&items, then),
+            Reads::Any => None,
+        };
+        let items = Arc::new(items);
+        let elsewhere = || {
+            let (store, items, recent) = (store.clone(), items.clone(), recent.clone());
+            runtime::blocking(move || {
+                store.apply_and(&items, |writes, outcomes| recent.applied(&items, writes, outcomes))
+            })
+        };
+        let mut result = match here {
+            Some(result) => result,
+            None => elsewhere().await,
         };
         while let Err(error) = &result
             && volume::reports_full_disk(&error.to_string())
@@ -311,8 +318,7 @@ impl StateMachine {
             // Nothing was written. The store takes writes again when there is room.
             tracing::error!(group = self.state.group.0, %error, "the state waits for room");
             runtime::sleep(LOOK_FOR_ROOM).await;
-            let (items, apply) = (items.clone(), apply.clone());
-            result = runtime::blocking(move || apply(&items)).await;
+            result = elsewhere().await;
         }
         let outcomes = result.map_err(|error| self.state.failed(error))?;
         assert_eq!(outcomes.len(), count, "each entry has its outcomes");
@@ -364,14 +370,6 @@ impl StateMachine {
         }
         Ok(())
     }
-}
-
-/// Whether applying these may read from the disk, as trims do, because the state bypasses the page
-/// cache. All replicas apply a trim at about the same time, and a follower that waited for the disk
-/// here would answer no heartbeats.
-fn may_read(items: &[ApplyItem]) -> bool {
-    let reads = |entry| EntryView::parse(entry).map_or(true, |entry| !entry.only_appends());
-    items.iter().filter_map(|item| item.payload.as_ref()).any(reads)
 }
 
 impl RaftStateMachine<TypeConfig> for StateMachine {

@@ -142,10 +142,13 @@ fn entries_that_may_read_from_the_disk_are_applied_on_another_thread() {
         ApplyItem { payload: Some(entry.finish(TimestampMs(1))), ..ApplyItem::default() }
     };
     let (appends, trims) = (item(&[&append, &append]), item(&[&append, &trim]));
-    assert!(!may_read(&[ApplyItem::default(), appends.clone()]));
-    assert!(may_read(&[appends, trims]));
+    assert_eq!(Reads::of(&[ApplyItem::default(), appends.clone()]), Reads::Recent);
+    assert_eq!(Reads::of(&[appends.clone(), trims]), Reads::Any);
+    let retain = Command::Retain { name: log(), incarnation: Incarnation(1) };
+    assert_eq!(Reads::of(&[appends, item(&[&retain, &append])]), Reads::Few);
+    assert_eq!(Reads::of(&[item(&[&retain; 20]), item(&[&retain; 20])]), Reads::Any);
     let damaged = ApplyItem { payload: Some("?".into()), ..ApplyItem::default() };
-    assert!(may_read(&[damaged]));
+    assert_eq!(Reads::of(&[damaged]), Reads::Any);
 }
 
 /// Applies an entry as consensus does.

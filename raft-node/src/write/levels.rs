@@ -120,22 +120,21 @@ impl Levels {
         self.builds.of(node)
     }
 
-    /// The members, learners included, that have not applied everything up to `index`. Asks those that have
-    /// not said so yet.
-    pub async fn not_applied(&self, group: &Group, index: LogIndex) -> Vec<NodeId> {
-        let me = group.node_id();
-        let others = group.members().nodes.into_iter().filter(|(node, _)| *node != me);
-        let asked = others.map(|(node_id, member)| async move {
-            let has = || self.builds.applied(node_id, group.id).is_some_and(|at| at >= index);
-            if !has() {
-                let to = PeerAddress { node_id, address: member.address.peer };
-                if let Err(error) = self.client.hello(&to, ANSWER_WITHIN).await {
-                    tracing::debug!(peer = node_id, %error, "a member did not say what it has applied");
-                }
-            }
-            (!has()).then_some(node_id)
-        });
-        join_all(asked).await.into_iter().flatten().collect()
+    /// The other members, learners included, each with the last entry that it has reported as applied.
+    #[must_use]
+    pub fn applied(&self, group: &Group) -> Vec<(NodeId, LogIndex)> {
+        let others = group.members().nodes.into_keys().filter(|node| *node != group.node_id());
+        others.map(|node| (node, self.builds.applied(node, group.id).unwrap_or_default())).collect()
+    }
+
+    /// Asks a member what it has applied. Returns whether that is everything up to `index`.
+    pub async fn has_applied(&self, group: &Group, node_id: NodeId, index: LogIndex) -> bool {
+        let Some(member) = group.members().nodes.remove(&node_id) else { return false };
+        let to = PeerAddress { node_id, address: member.address.peer };
+        if let Err(error) = self.client.hello(&to, ANSWER_WITHIN).await {
+            tracing::debug!(peer = node_id, %error, "a member did not say what it has applied");
+        }
+        self.builds.applied(node_id, group.id).is_some_and(|at| at >= index)
     }
 
     /// Exchanges a Hello with each member of these groups, so that [`Self::build`] is current on both sides.
@@ -283,15 +282,15 @@ mod tests {
     fn a_group_rises_no_higher_than_every_member_supports() {
         type Case<'a> = (u32, &'a [Option<(u32, u32)>], (u32, u32), &'a str);
         let table: [Case<'_>; 7] = [
-            (1, &[Some((6, 6)), Some((6, 6))], (6, 6), ""),
-            (1, &[Some((6, 6)), Some((1, 1))], (1, 1), "node 2 runs 0.1.0"),
-            (1, &[Some((6, 6)), None], (1, 1), "node 2 does not answer"),
-            (1, &[Some((6, 1)), Some((6, 6))], (6, 1), "node 1 runs 0.6.0 with upgrade.hold"),
+            (1, &[Some((7, 7)), Some((7, 7))], (7, 7), ""),
+            (1, &[Some((7, 7)), Some((1, 1))], (1, 1), "node 2 runs 0.1.0"),
+            (1, &[Some((7, 7)), None], (1, 1), "node 2 does not answer"),
+            (1, &[Some((7, 1)), Some((7, 7))], (7, 1), "node 1 runs 0.7.0 with upgrade.hold"),
             // A node of a later release waits for this one.
-            (1, &[Some((9, 9)), Some((6, 6))], (6, 6), ""),
+            (1, &[Some((9, 9)), Some((7, 7))], (7, 7), ""),
             // At the highest level of this build nothing is held back, and no level falls.
-            (6, &[Some((6, 6)), None], (6, 6), ""),
-            (6, &[Some((6, 6)), Some((1, 1))], (6, 6), ""),
+            (7, &[Some((7, 7)), None], (7, 7), ""),
+            (7, &[Some((7, 7)), Some((1, 1))], (7, 7), ""),
         ];
         for (level, members, (possible, accepted), by) in table {
             let members = (1..).zip(members).map(|(node, levels)| member(node, *levels)).collect();

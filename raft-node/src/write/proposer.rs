@@ -5,9 +5,12 @@
 //! others are under way. An entry has one timestamp from the leader, and each command its own
 //! outcome.
 //!
+//! Chores, which nobody waits for, travel with the next command of a client: an entry of their own would cost the
+//! nodes more than they do.
+//!
 //! The task runs on the threads of the callers, so consensus is woken once for an entry, not for each command.
 
-use std::{sync::Arc, time::Duration};
+use std::{collections::VecDeque, sync::Arc, time::Duration};
 
 use quorate_state_machine::{
     clock::Tenure,
@@ -42,6 +45,9 @@ const MAX_ENTRIES_IN_FLIGHT: usize = 4;
 /// counts from the first check in it.
 const TERM_CHECK: Duration = Duration::from_secs(1);
 
+/// How long chores wait for a client's command.
+const CHORES_WAIT: Duration = Duration::from_millis(5);
+
 /// The outcome of a command, or why it has none.
 pub type Answer = Result<Outcome, WriteFailure>;
 
@@ -50,6 +56,7 @@ struct Waiting {
     /// Dropped when the answer is known.
     permit: Permit,
     answer: oneshot::Sender<Answer>,
+    chore: bool,
 }
 
 /// Handle to a group's proposer. Commands from one caller keep their order.
@@ -72,9 +79,19 @@ impl Proposer {
     /// group's core has stopped, and the effect is unknown.
     #[must_use]
     pub fn submit(&self, command: Command, permit: Permit) -> oneshot::Receiver<Answer> {
+        self.enqueue(command, permit, false)
+    }
+
+    /// The same for a small command that can wait a moment for company.
+    #[must_use]
+    pub fn submit_chore(&self, command: Command, permit: Permit) -> oneshot::Receiver<Answer> {
+        self.enqueue(command, permit, true)
+    }
+
+    fn enqueue(&self, command: Command, permit: Permit, chore: bool) -> oneshot::Receiver<Answer> {
         let (answer, receiver) = oneshot::channel();
         // A failed send drops `answer`: the receiver sees the closed channel, as documented.
-        let _ = self.queue.send(Waiting { command, permit, answer });
+        let _ = self.queue.send(Waiting { command, permit, answer, chore });
         receiver
     }
 }
@@ -107,21 +124,21 @@ async fn run(
     mut waiting: mpsc::UnboundedReceiver<Waiting>,
 ) {
     let in_flight = Arc::new(Semaphore::new(MAX_ENTRIES_IN_FLIGHT));
-    // A command that did not fit into the previous entry.
-    let mut held_back: Option<Waiting> = None;
+    // Taken from the queue, and not in an entry yet.
+    let mut taken: VecDeque<Waiting> = VecDeque::new();
     let mut in_term = InTerm::now(&group, &*clock);
     loop {
-        let first = match held_back.take() {
-            Some(first) => first,
-            None => match runtime::timeout(TERM_CHECK, waiting.recv()).await {
-                Ok(Some(first)) => first,
+        if taken.is_empty() {
+            match runtime::timeout(TERM_CHECK, waiting.recv()).await {
+                Ok(Some(first)) => taken.push_back(first),
                 Ok(None) => return,
                 Err(_) => {
                     in_term.tenure(&group, &*clock);
                     continue;
                 }
-            },
-        };
+            }
+        }
+        wait_for_company(&mut taken, &mut waiting).await;
         // The entry grows while this waits, because the queue is drained afterwards.
         let slot = in_flight.clone().acquire_owned().await.expect("the semaphore is never closed");
         runtime::gather(|| waiting.len()).await;
@@ -131,20 +148,17 @@ async fn run(
             false => EntryBuilder::new(),
         };
         let mut callers = Vec::new();
-        let mut next = Some(first);
-        while let Some(Waiting { command, permit, answer }) = next.take() {
-            entry.push(&command);
-            callers.push((answer, permit));
-            if entry.len() >= TARGET_ENTRY_BYTES || callers.len() >= MAX_COMMANDS {
-                break;
-            }
-            next = waiting.try_recv().ok();
-            if let Some(big) =
-                next.take_if(|w| entry.len() + w.command.encoded_len() > TARGET_ENTRY_BYTES)
+        while entry.len() < TARGET_ENTRY_BYTES
+            && callers.len() < MAX_COMMANDS
+            && let Some(next) = taken.pop_front().or_else(|| waiting.try_recv().ok())
+        {
+            if !callers.is_empty() && entry.len() + next.command.encoded_len() > TARGET_ENTRY_BYTES
             {
-                held_back = Some(big);
+                taken.push_front(next);
                 break;
             }
+            entry.push(&next.command);
+            callers.push((next.answer, next.permit));
         }
         metrics.entry_proposed(group.id, callers.len(), entry.len());
         let bytes = entry.finish(TimestampMs(clock.wall_ms()));
@@ -165,6 +179,27 @@ async fn run(
     }
 }
 
+/// While there are only chores, takes more commands from the queue, for at most [`CHORES_WAIT`].
+async fn wait_for_company(
+    taken: &mut VecDeque<Waiting>,
+    waiting: &mut mpsc::UnboundedReceiver<Waiting>,
+) {
+    if !taken.iter().all(|taken| taken.chore) {
+        return;
+    }
+    let company = async {
+        while let Some(next) = waiting.recv().await {
+            let chore = next.chore;
+            taken.push_back(next);
+            if !chore {
+                return;
+            }
+        }
+    };
+    // Without company, they go alone.
+    let _alone = runtime::timeout(CHORES_WAIT, company).await;
+}
+
 fn answer_all(
     callers: Vec<(oneshot::Sender<Answer>, Permit)>,
     result: Result<Vec<Outcome>, WriteFailure>,
@@ -183,6 +218,33 @@ fn answer_all(
                 drop(permit);
                 let _ = answer.send(Err(failure.clone()));
             }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::write::admission::Admission;
+
+    #[tokio::test(start_paused = true)]
+    async fn chores_wait_for_a_client_and_clients_wait_for_nobody() {
+        let admission = Admission::new(1 << 20);
+        // What is submitted, `true` for a chore; how many of them are taken; how long that takes.
+        let table: [(&[bool], usize, Duration); 3] = [
+            (&[false, true], 1, Duration::ZERO),
+            (&[true, true, false, true], 3, Duration::ZERO),
+            (&[true, true], 2, CHORES_WAIT),
+        ];
+        for (chores, count, time) in table {
+            let (queue, mut waiting) = mpsc::unbounded_channel();
+            let proposer = Proposer { queue };
+            for chore in chores {
+                drop(proposer.enqueue(Command::MarkDigest, admission.admit(1).unwrap(), *chore));
+            }
+            let (mut taken, began) = ([waiting.try_recv().unwrap()].into(), runtime::now());
+            wait_for_company(&mut taken, &mut waiting).await;
+            assert_eq!((taken.len(), began.elapsed()), (count, time), "{chores:?}");
         }
     }
 }

@@ -2,8 +2,11 @@
 //!
 //! The replicated state lists the logs that are due, the most urgent first, so nothing is searched. The
 //! leader proposes that they are looked at; what goes is decided in apply.
+//!
+//! Appends wait for whatever is applied before them. So the logs that are due are spread over the second until the
+//! next look at the list, a few to an entry, and the leader reads beforehand what apply will need from its disk.
 
-use std::{sync::Arc, time::Duration};
+use std::{collections::VecDeque, sync::Arc, time::Duration};
 
 use quorate_state_machine::{
     clock::GRANT_MS,
@@ -11,11 +14,15 @@ use quorate_state_machine::{
     level::Level,
     outcome::Accepted,
     planted,
-    types::{GroupId, Incarnation, LogName, Term, TimestampMs},
+    types::{Incarnation, LogName, Term, TimestampMs},
     view::ViewError,
 };
+use tokio::sync::oneshot;
 
-use super::{admission::Admission, proposer::Proposer};
+use super::{
+    admission::Admission,
+    proposer::{Answer, Proposer},
+};
 use crate::{
     clock::{BootInstant, Clock},
     observe::{Metrics, metrics::Name},
@@ -26,11 +33,27 @@ use crate::{
 /// Between two looks at the list.
 const EVERY: Duration = Duration::from_secs(1);
 
-/// Logs that are looked at in one round. The next round follows at once if there are more.
-const ROUND: usize = 1000;
+/// Between two portions of the list.
+const STEP: Duration = Duration::from_millis(10);
 
-/// Of these, so many are on their way at a time. Appends that come meanwhile wait for them.
-const AT_A_TIME: usize = 32;
+/// Portions that a list is divided into. They fit into [`EVERY`] with some time to spare.
+const STEPS: usize = 80;
+
+/// The fewest logs in a portion, because on an idle group each portion costs an entry.
+const SMALLEST_PORTION: usize = 4;
+
+/// Logs that are taken from the list at a time. If there are more, the next page follows at once.
+const PAGE: usize = STEPS * 256;
+
+/// Most logs that are proposed and not answered. Portions don't wait for each other, so that slow commits don't
+/// make records stay longer.
+const ON_THEIR_WAY: usize = 512;
+
+const _: () = assert!(PAGE / STEPS <= ON_THEIR_WAY, "a portion can be on its way");
+const _: () = assert!(STEP.as_millis() * (STEPS as u128) < EVERY.as_millis());
+
+/// A row of the list.
+type Due = (TimestampMs, LogName, Incarnation);
 
 /// How far the group's clock can have advanced. It follows the wall clock, but never runs much faster than
 /// time passes. If the wall clock is ahead, a log is not due although it seems to be, and would be proposed
@@ -80,65 +103,97 @@ pub async fn run(
     metrics: Arc<Metrics>,
 ) {
     let mut pace = Pace::new(group.term(), TimestampMs(0), clock.boot());
+    // Busy logs are due again at once, and are listed before all others. So each pass goes to the end of the list.
+    let mut after = None;
     while group.vitals().stopped.is_none() {
         let leads = group.role() == Role::Leader && group.state().level() >= Level::RETENTION;
         let due = match leads {
-            true => due(&group, &mut pace, &*clock).await,
+            true => due(&group, after, &mut pace, &*clock).await,
             false => Ok(Vec::new()),
         };
         let due = due.unwrap_or_else(|error| {
             tracing::error!(group = group.id.0, %error, "can't read which logs are due");
             Vec::new()
         });
-        let more = due.len() == ROUND;
-        let mut done = !due.is_empty();
-        for some in due.chunks(AT_A_TIME) {
-            done = done && carry_out(group.id, some, &proposer, &admission, &metrics).await;
-        }
-        if !(more && done) {
-            runtime::next_beat(EVERY).await;
+        after = due.get(PAGE - 1).map(|(at, _, log)| (*at, *log));
+        let portions = carry_out(&group, &due, (&proposer, &admission), &*clock, &metrics);
+        match after {
+            Some(_) => portions.await,
+            None => tokio::join!(portions, runtime::next_beat(EVERY)).0,
         }
     }
 }
 
-/// Has the group look at these logs. Returns whether it has looked at all of them.
-async fn carry_out(
-    group: GroupId,
-    logs: &[(LogName, Incarnation)],
-    proposer: &Proposer,
-    admission: &Admission,
-    metrics: &Metrics,
-) -> bool {
-    let mut answers = Vec::with_capacity(logs.len());
-    for (name, incarnation) in logs {
-        let command = Command::Retain { name: name.clone(), incarnation: *incarnation };
-        // Clients go first: without room, the logs are looked at later.
-        let Ok(permit) = admission.admit(command.encoded_len()) else { break };
-        answers.push(proposer.submit(command, permit));
+/// Brings the oldest batches of these logs into memory.
+async fn read_ahead(group: &Group, logs: &[Due], wall: TimestampMs) {
+    let store = group.store();
+    let logs: Vec<Due> =
+        logs.iter().filter(|(.., log)| !store.knows_oldest(*log)).cloned().collect();
+    if logs.is_empty() {
+        return;
     }
-    let mut done = answers.len() == logs.len();
-    for answer in answers {
+    let read = runtime::blocking(move || {
+        let view = store.view()?;
+        logs.iter().try_for_each::<_, Result<(), ViewError>>(|(_, name, _)| {
+            match view.log(name)?.and_then(|log| log.retention) {
+                Some(retention) => view.first_kept(name, &retention, wall).map(drop),
+                None => Ok(()),
+            }
+        })
+    });
+    if let Err(error) = read.await {
+        tracing::error!(group = group.id.0, %error, "can't read the oldest records of a log");
+    }
+}
+
+/// Has the group look at these logs, portion by portion, for as long as this node leads.
+async fn carry_out(
+    group: &Group,
+    mut logs: &[Due],
+    (proposer, admission): (&Proposer, &Admission),
+    clock: &dyn Clock,
+    metrics: &Metrics,
+) {
+    let count = async |answer: oneshot::Receiver<Answer>| {
         // A lost leadership: the next leader finds the same logs.
         let accepted = answer.await.ok().and_then(|answer| answer.ok()?.result.ok());
-        done &= accepted.is_some();
         if let Some(Accepted::Retained { records, bytes, .. }) = accepted {
-            metrics.add(Name::RetentionRecords, group, records);
-            metrics.add(Name::RetentionBytes, group, bytes);
+            metrics.add(Name::RetentionRecords, group.id, records);
+            metrics.add(Name::RetentionBytes, group.id, bytes);
         }
+    };
+    let portion = logs.len().div_ceil(STEPS).max(SMALLEST_PORTION);
+    let mut answers = VecDeque::new();
+    while !logs.is_empty() && group.role() == Role::Leader {
+        let (began, some) = (runtime::now(), &logs[..portion.min(logs.len())]);
+        read_ahead(group, some, TimestampMs(clock.wall_ms())).await;
+        for answer in answers.drain(..(answers.len() + some.len()).saturating_sub(ON_THEIR_WAY)) {
+            count(answer).await;
+        }
+        for (_, name, incarnation) in some {
+            let command = Command::Retain { name: name.clone(), incarnation: *incarnation };
+            // Clients go first: without room, the rest goes with the next portion.
+            let Ok(permit) = admission.admit(command.encoded_len()) else { break };
+            answers.push_back(proposer.submit_chore(command, permit));
+            logs = &logs[1..];
+        }
+        runtime::sleep(STEP.saturating_sub(began.elapsed())).await;
     }
-    done
+    for answer in answers {
+        count(answer).await;
+    }
 }
 
 async fn due(
     group: &Group,
+    after: Option<(TimestampMs, Incarnation)>,
     pace: &mut Pace,
     clock: &dyn Clock,
-) -> Result<Vec<(LogName, Incarnation)>, ViewError> {
+) -> Result<Vec<Due>, ViewError> {
     let view = group.view()?;
     let Some(now) = view.clock() else { return Ok(Vec::new()) };
     let until = pace.until((group.term(), now), clock.boot(), clock.wall_ms());
-    let due = runtime::blocking(move || view.due(until, ROUND)).await?;
-    Ok(due.into_iter().map(|(_, name, incarnation)| (name, incarnation)).collect())
+    runtime::blocking(move || view.due(after, until, PAGE)).await
 }
 
 #[cfg(test)]

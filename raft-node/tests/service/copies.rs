@@ -3,6 +3,7 @@
 use std::time::{Duration, Instant};
 
 use quorate_client::{AckLevel, Client, Consistency, Level, Route};
+use quorate_local::until;
 use quorate_proto::v1::{Ack, AppendRequest, Effect, ErrorKind, Level as WireLevel};
 
 use crate::{all, append_if, cluster::Cluster, create, part, read};
@@ -108,4 +109,24 @@ async fn a_producer_names_the_missing_node_and_waits_for_one_that_returns() {
     waiting.await.expect("all are there again");
     let (log, _) = client.describe_log("l", &Consistency::linearizable()).await.expect("a log");
     assert_eq!(log.next_offset, 2);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn what_all_have_applied_is_shown_right_after_a_crash() {
+    let mut cluster = Cluster::start(3, "").await;
+    let leader = cluster.leader().await;
+    create(&mut cluster.logs(leader), "l").await;
+    // The raise of the format level is an entry that could follow the append by chance.
+    let highest = quorate_state_machine::level::Level::HIGHEST.0;
+    cluster.wait_for(leader, "has the highest level", |group| group.level == highest).await;
+    cluster.logs(leader).append(request("a", Ack::AllApplied)).await.expect("all are there");
+    (0..3).for_each(|n| cluster.kill(n));
+    // Alone, so that no leader can tell it what is committed.
+    for n in 0..3 {
+        cluster.run(n);
+        let found = async || read(&mut cluster.logs(n), all("l", WireLevel::Eventual)).await;
+        let (values, ..) = until(Duration::from_secs(30), found).await.expect("an answer");
+        assert_eq!(values, ["a"], "on node {}", n + 1);
+        cluster.kill(n);
+    }
 }

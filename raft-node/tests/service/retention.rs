@@ -2,13 +2,15 @@
 
 use std::time::{Duration, Instant};
 
+use futures::{StreamExt, stream};
+use quorate_local::until;
 use quorate_proto::v1::{
-    CreateLogRequest, Effect, ErrorKind, LogInfo, OnFull, Retention, SetRetentionRequest,
-    SetRetentionResponse, TrimLogRequest,
+    AppendMultiRequest, CreateLogRequest, Effect, ErrorKind, LogInfo, OnFull, Retention,
+    SetRetentionRequest, SetRetentionResponse, TrimLogRequest,
 };
 use tonic::Status;
 
-use super::{Logs, append, append_if, cluster::Cluster, detail, levels::describe, refused};
+use super::{Logs, append, append_if, cluster::Cluster, detail, levels::describe, part, refused};
 
 const PATIENCE: Duration = Duration::from_secs(60);
 
@@ -126,4 +128,47 @@ async fn a_full_log_can_refuse_appends_and_a_dry_run_changes_nothing() {
     refused(set(logs, "queue", Some(nothing), false).await, ErrorKind::Invalid);
     refused(set(logs, "nobody", Some(one), true).await, ErrorKind::LogNotFound);
     refused(set(logs, "nobody", Some(one), false).await, ErrorKind::LogNotFound);
+}
+
+/// Without other voters, nothing moves the clock of an idle group.
+#[tokio::test]
+async fn a_dry_run_counts_the_time_in_which_the_group_was_idle() {
+    let cluster = Cluster::start(1, "").await;
+    let logs = &mut cluster.logs(cluster.leader().await);
+    create(logs, "idle", Retention { max_records: Some(9), ..Retention::default() }).await;
+    append(logs, "idle", &["a", "b"]).await;
+    let young = Retention { max_age_ms: Some(3_600_000), ..Retention::default() };
+    assert_eq!(set(logs, "idle", Some(young), true).await.expect("a dry run").first_kept_offset, 0);
+    let old = Some(Retention { max_age_ms: Some(500), ..Retention::default() });
+    let first_kept = async || {
+        let shown = set(&mut logs.clone(), "idle", old, true).await.expect("a dry run");
+        (shown.first_kept_offset == 2).then_some(()).ok_or(shown.first_kept_offset)
+    };
+    until(PATIENCE / 4, first_kept).await.expect("both would go");
+}
+
+/// Busy logs are due again at once, and come first in the list of those that are due.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn many_busy_logs_do_not_hold_up_the_retention_of_others() {
+    const BUSY: usize = 4000;
+    let cluster = Cluster::start(3, "").await;
+    let logs = cluster.logs(cluster.leader().await);
+    let create_with =
+        async |name: String, retention| create(&mut logs.clone(), &name, retention).await;
+    let one = Retention { max_records: Some(1), ..Retention::default() };
+    let created = stream::iter(0..BUSY).map(|n| create_with(n.to_string(), one));
+    created.buffer_unordered(64).count().await;
+    create_with("idle".to_owned(), Retention { max_age_ms: Some(3000), ..Retention::default() })
+        .await;
+    append(&mut logs.clone(), "idle", &["a"]).await;
+    let appends = stream::iter((0..BUSY).step_by(16).cycle()).map(|first| {
+        let parts = (first..first + 16).map(|n| part(&n.to_string(), &["v"], Default::default()));
+        let request = AppendMultiRequest { parts: parts.collect(), ..Default::default() };
+        let mut logs = logs.clone();
+        async move { logs.append_multi(request).await }
+    });
+    tokio::select! {
+        _ = appends.buffer_unordered(64).count() => unreachable!("the appends don't end"),
+        () = everywhere(&cluster, "idle", |log| log.is_some_and(|log| log.start_offset == 1)) => {}
+    }
 }

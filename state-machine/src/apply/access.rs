@@ -108,7 +108,11 @@ pub(super) fn trim<V: View>(
         return Ok(None);
     }
     let Some(log) = session.log(name)?.cloned() else { return Ok(None) };
-    let newest = session.batch_at(log.incarnation, Offset(before.0 - 1))?;
+    // It removes nothing. Below this level, the answer depends on whether the view still shows trimmed batches.
+    if before <= log.start_offset && session.has(Level::LOSSES) {
+        return Ok(None);
+    }
+    let newest = session.batch_at(&log, Offset(before.0 - 1))?;
     let kept_until = |at: TimestampMs| at.0.saturating_add(AUDIT_KEPT_MS);
     Ok(newest
         .filter(|batch| kept_until(batch.timestamp) > session.group.clock.now().0)

@@ -7,14 +7,14 @@ use bytes::Bytes;
 use super::{Done, logs, session::Session};
 use crate::{
     command::{CursorCommand, CursorId},
-    cursor::{Ack, AckRefused, Cursor, Hold, Mode, Start, Summary},
+    cursor::{Ack, AckRefused, Cursor, Hold, Mode, Scene, Start, Summary},
     keys::{self, CURSOR, HOLD},
     level::Level,
     limits::{MAX_CURSOR_PIECES, MAX_CURSORS_PER_LOG, MAX_HOLDING_CURSORS},
     outcome::{Accepted, Refused},
     planted,
     retention::Retention,
-    types::{Incarnation, Offset},
+    types::{Incarnation, Offset, TimestampMs},
     values::LogMeta,
     view::{View, ViewError},
 };
@@ -88,6 +88,11 @@ fn place(log: &LogMeta, start: Start) -> Offset {
     }
 }
 
+fn scene<V: View>(session: &Session<'_, V>, log: &LogMeta) -> Scene {
+    let (start, end) = (log.start_offset, log.next_offset);
+    Scene { start, end, now: session.lease_time(), level: session.group.level }
+}
+
 /// Judges an acknowledgement without carrying it out.
 pub(super) fn acknowledge<'a, V: View>(
     session: &mut Session<'_, V>,
@@ -95,15 +100,15 @@ pub(super) fn acknowledge<'a, V: View>(
     ack: &Ack,
     strict: bool,
 ) -> Result<Result<Acknowledged<'a>, Done>, ViewError> {
-    settle(session, id, ack.claim, |cursor, end, now| cursor.ack(ack, end, now, strict))
+    settle(session, id, ack.claim, |cursor, scene| cursor.ack(ack, scene, strict))
 }
 
-/// Judges what the worker of `claim` reports. `change` gets the end of the log and the time of leases.
+/// Judges what the worker of `claim` reports.
 fn settle<'a, V: View>(
     session: &mut Session<'_, V>,
     id: &'a CursorId,
     claim: u64,
-    change: impl FnOnce(&mut Cursor, Offset, u64) -> Result<(), AckRefused>,
+    change: impl FnOnce(&mut Cursor, Scene) -> Result<(), AckRefused>,
 ) -> Result<Result<Acknowledged<'a>, Done>, ViewError> {
     let log = match logs::find(session, id.log.as_str(), id.incarnation)? {
         Ok(log) => log,
@@ -115,7 +120,7 @@ fn settle<'a, V: View>(
         return refuse(Refused::CursorNotFound { log, cursor });
     };
     let cursor_name = id.name.clone();
-    match change(&mut cursor, log.next_offset, session.lease_time()) {
+    match change(&mut cursor, scene(session, &log)) {
         Ok(()) => Ok(Ok((id, log.incarnation, cursor))),
         Err(AckRefused::Lost(holder)) => refuse(Refused::ClaimLost {
             cursor: cursor_name,
@@ -145,8 +150,8 @@ pub(super) fn run<V: View>(
     let settled = match *command {
         CursorCommand::Ack(ref ack) => Some(acknowledge(session, id, ack, false)?),
         CursorCommand::Release { claim, untried_from } => {
-            Some(settle(session, id, claim, |cursor, end, now| {
-                cursor.release_untried(claim, untried_from, end, now)
+            Some(settle(session, id, claim, |cursor, scene| {
+                cursor.release_untried(claim, untried_from, scene)
             })?)
         }
         _ => None,
@@ -192,8 +197,7 @@ pub(super) fn run<V: View>(
             if !exists && let Err(refused) = count(session, &log, &id.log, (1, 0), None)? {
                 return refuse(refused);
             }
-            let bounds = (log.start_offset, log.next_offset);
-            let mut claimed = cursor.claim(ask, bounds, session.lease_time());
+            let mut claimed = cursor.claim(ask, scene(session, &log));
             if session.has(Level::DELIVERIES) {
                 cursor.discount_idle_claims(&mut claimed, log.next_offset);
             }
@@ -264,15 +268,16 @@ pub(super) fn held<V: View>(
     session: &Session<'_, V>,
     log: &LogMeta,
     first: Offset,
+    now: TimestampMs,
     batch: impl Fn(Offset) -> Result<keys::BatchKey, ViewError>,
 ) -> Result<Option<Offset>, ViewError> {
-    if !session.has(Level::CURSORS) || planted::is("hold_ignored") {
+    if planted::is("hold_ignored") {
         return Ok(None);
     }
     let of = log.incarnation;
     let (from, to) = (keys::cursor(HOLD, of, ""), keys::after_incarnation(HOLD, of));
     let mut names = std::collections::BTreeSet::new();
-    session.view.scan(&from, &to, &mut |key, _| {
+    session.view.front(&from, &mut |key| {
         names.insert(key.to_vec());
         Continue(())
     })?;
@@ -293,7 +298,7 @@ pub(super) fn held<V: View>(
         }
         let Hold { bytes: max_bytes, age_ms: max_age_ms } = cursor.hold;
         let limits = Retention { max_bytes, max_age_ms, ..Retention::default() };
-        let allowed = limits.first_kept(log, session.now(), &batch)?;
+        let allowed = limits.first_kept(log, (now, &session.group.gains), &batch)?;
         let keeps = allowed.max(cursor.position);
         kept = Some(kept.map_or(keeps, |kept| kept.min(keeps)));
     }

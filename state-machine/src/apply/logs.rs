@@ -122,55 +122,13 @@ pub(super) fn trim<V: View>(
     }
     // A trim to the first offset, or below it, succeeds and changes nothing.
     if before > log.start_offset {
-        trim_to(session, name, &mut log, before)?;
+        let trim = session.trim_to(name, &log, before)?;
+        session.remove_batches(name, &mut log, &trim)?;
+        retention::schedule(session, &mut log, trim.first.as_ref());
         session.set_log(name, Some(log.clone()));
     }
     let accepted = Accepted::Trimmed(log.incarnation, log.start_offset);
     Ok(Done::accepted(Some(&log), accepted))
-}
-
-/// A trim up to this size deletes its batches one by one. The state is the same either way, but each deleted range
-/// slows RocksDB's reads until the next flush, and retention makes many small trims.
-const SMALL_TRIM_RECORDS: u64 = 64;
-const SMALL_TRIM_BYTES: u64 = 64 << 10;
-
-/// Removes the records below `before`, which is in the log or its end. The caller stores the log.
-pub(super) fn trim_to<V: View>(
-    session: &mut Session<'_, V>,
-    name: &str,
-    log: &mut LogMeta,
-    before: Offset,
-) -> Result<(), ViewError> {
-    let first = if before == log.next_offset {
-        None
-    } else {
-        let batch = session.batch_at(log.incarnation, before)?.ok_or_else(|| {
-            ViewError::corrupt(
-                format!("log {name:?}"),
-                format!("the batch of offset {before} is missing"),
-            )
-        })?;
-        Some(batch)
-    };
-    let trimmed = first.map_or(log.total_bytes, |batch| batch.bytes_before);
-    if trimmed > log.total_bytes {
-        return Err(ViewError::corrupt(
-            format!("log {name:?}"),
-            format!("the batch of offset {before} counts more bytes than the log"),
-        ));
-    }
-    let records = before.0.saturating_sub(log.start_offset.0);
-    if records <= SMALL_TRIM_RECORDS
-        && trimmed.saturating_sub(log.trimmed_bytes) <= SMALL_TRIM_BYTES
-    {
-        session.delete_each_batch(log.incarnation, log.start_offset, before)?;
-    } else {
-        session.delete_batches(log.incarnation, log.start_offset, before);
-    }
-    log.trimmed_bytes = trimmed;
-    log.start_offset = before;
-    retention::schedule(session, log, first.as_ref());
-    Ok(())
 }
 
 pub(super) fn fence<V: View>(

@@ -9,6 +9,7 @@
 
 mod access;
 mod append;
+mod batches;
 mod cursors;
 mod logs;
 mod producers;
@@ -17,6 +18,7 @@ mod session;
 
 use bytes::Bytes;
 
+pub(crate) use self::retention::preview;
 use self::session::Session;
 use crate::{
     clock::GroupClock,

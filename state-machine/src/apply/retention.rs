@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use super::{Done, cursors, logs, owned, session::Session};
+use super::{Done, batches::Trim, cursors, logs, owned, session::Session};
 use crate::{
     keys::{self, BatchKey},
     outcome::Accepted,
@@ -20,7 +20,7 @@ pub(super) fn schedule<V: View>(
     oldest: Option<&BatchKey>,
 ) {
     let Some(retained) = log.retained else { return };
-    let due = retained.retention.due(log, retained.since, oldest);
+    let due = retained.retention.due(log, retained.since, oldest, &session.group.gains);
     if due != retained.due {
         unschedule(session, log);
         if let Some(due) = due {
@@ -40,31 +40,6 @@ pub(super) fn unschedule<V: View>(session: &mut Session<'_, V>, log: &LogMeta) {
     }
 }
 
-fn oldest<V: View>(
-    session: &Session<'_, V>,
-    name: &str,
-    log: &LogMeta,
-) -> Result<Option<BatchKey>, ViewError> {
-    if log.start_offset == log.next_offset {
-        return Ok(None);
-    }
-    batch(session, name, log, log.start_offset).map(Some)
-}
-
-fn batch<V: View>(
-    session: &Session<'_, V>,
-    name: &str,
-    log: &LogMeta,
-    offset: Offset,
-) -> Result<BatchKey, ViewError> {
-    session.batch_at(log.incarnation, offset)?.ok_or_else(|| {
-        ViewError::corrupt(
-            format!("log {name:?}"),
-            format!("the batch of offset {offset} is missing"),
-        )
-    })
-}
-
 /// Gives a log limits, or takes them away. The caller stores the log.
 pub(super) fn apply_to<V: View>(
     session: &mut Session<'_, V>,
@@ -75,8 +50,8 @@ pub(super) fn apply_to<V: View>(
     unschedule(session, log);
     let since = session.now();
     log.retained = retention.map(|retention| Retained { retention, since, due: None });
-    let oldest = oldest(session, name, log)?;
-    schedule(session, log, oldest.as_ref());
+    let oldest = (log.records() > 0).then(|| session.batch(name, log, log.start_offset));
+    schedule(session, log, oldest.transpose()?.as_ref());
     Ok(())
 }
 
@@ -110,10 +85,51 @@ pub(super) fn appended<V: View>(
     if log.start_offset == before {
         schedule(session, log, Some(batch));
     } else if retained.due != Some(AT_ONCE)
-        && retained.retention.due(log, retained.since, Some(&oldest)) == Some(AT_ONCE)
+        && retained.retention.due(log, retained.since, Some(&oldest), &session.group.gains)
+            == Some(AT_ONCE)
     {
         schedule(session, log, Some(&oldest));
     }
+}
+
+/// What goes at the time `now`, and whether a cursor keeps more.
+fn decide<V: View>(
+    session: &Session<'_, V>,
+    name: &str,
+    log: &LogMeta,
+    retention: &Retention,
+    now: TimestampMs,
+) -> Result<(Trim, bool), ViewError> {
+    let time = (now, &session.group.gains);
+    let find = |offset| session.batch(name, log, offset);
+    let goes = |first, batch: &BatchKey| retention.gives_up(log, time, first, batch);
+    let trim = match session.small_trim(name, log, goes)? {
+        Some(trim) => trim,
+        None => session.trim_to(name, log, retention.first_kept(log, time, find)?)?,
+    };
+    Ok(match cursors::held(session, log, trim.start, now, find)? {
+        Some(held) => (session.trim_to(name, log, held)?, true),
+        None => (trim, false),
+    })
+}
+
+/// The first record of a log that would stay under `retention`, if an entry made at the wall-clock time `wall`
+/// carried it out. `None`: there is no such log.
+pub(crate) fn preview<V: View>(
+    view: &V,
+    name: &str,
+    retention: &Retention,
+    wall: TimestampMs,
+) -> Result<Option<Offset>, ViewError> {
+    let mut session = Session::open(view)?;
+    let Some(log) = session.log(name)?.cloned() else { return Ok(None) };
+    // The group's clock moves only with entries, and the last one may be days old.
+    let now = match wall.0.checked_sub(session.group.log_time.0) {
+        Some(idle_ms) => TimestampMs(session.now().0.saturating_add(idle_ms)),
+        // Some leader's clock was ahead, so the time of the last entry is unknown. Rather show too much than too little.
+        None => session.now().max(wall),
+    };
+    Ok(Some(decide(&session, name, &log, retention, now)?.0.start))
 }
 
 /// Looks at a log: what its limits don't allow goes.
@@ -134,23 +150,14 @@ pub(super) fn enforce<V: View>(
         true => session.group.log_time,
         false => session.now(),
     };
-    let (first, held) = {
-        let find = |offset| batch(session, name, &log, offset);
-        let first = retained.retention.first_kept(&log, now, find)?;
-        let held = cursors::held(session, &log, first, find)?;
-        (held.unwrap_or(first), held.is_some())
-    };
-    let (old_start, old_bytes) = (log.start_offset, log.stored_bytes());
-    if first > log.start_offset {
-        logs::trim_to(session, name, &mut log, first)?;
-    } else if first == log.next_offset
-        && retained.retention.due(&log, retained.since, None).is_some_and(|due| due <= now)
-    {
+    let idle = || retained.retention.due(&log, retained.since, None, &session.group.gains);
+    if log.records() == 0 && idle().is_some_and(|due| due <= now) {
         return logs::delete(session, name, Some(incarnation));
-    } else {
-        let oldest = oldest(session, name, &log)?;
-        schedule(session, &mut log, oldest.as_ref());
     }
+    let (trim, held) = decide(session, name, &log, &retained.retention, now)?;
+    let (old_start, old_bytes) = (log.start_offset, log.stored_bytes());
+    session.remove_batches(name, &mut log, &trim)?;
+    schedule(session, &mut log, trim.first.as_ref());
     if held && let Some(retained) = log.retained {
         unschedule(session, &log);
         let due = TimestampMs(now.0.saturating_add(HELD_MS));

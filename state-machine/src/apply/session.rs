@@ -16,7 +16,7 @@ use crate::{
     level::Level,
     limits::{DIGEST_MARKS, MAX_MARKED_LOGS},
     planted,
-    types::{Incarnation, LogIndex, LogName, LogPoint, Offset, ProducerId, Term, TimestampMs},
+    types::{Incarnation, LogIndex, LogName, LogPoint, ProducerId, Term, TimestampMs},
     values::{DigestMark, GroupMeta, LogMeta, MarkedLog},
     view::{View, ViewError, Writes},
 };
@@ -39,9 +39,9 @@ pub(super) struct Session<'v, V> {
     /// Other rows that later entries may read; `None` for a deleted one.
     pub(super) rows: BTreeMap<Key, Option<Bytes>>,
     /// Batches appended by this session, in order.
-    appended: BTreeMap<Incarnation, Vec<BatchKey>>,
+    pub(super) appended: BTreeMap<Incarnation, Vec<BatchKey>>,
     /// Batches and deleted ranges, in order. [`Self::finish`] adds the cached rows.
-    writes: Writes,
+    pub(super) writes: Writes,
     /// What the digest of the current entry is made of.
     folded: Vec<u8>,
 }
@@ -95,9 +95,13 @@ impl<'v, V: View> Session<'v, V> {
         self.group.log_time = self.group.log_time.max(timestamp);
         if self.has(Level::PRODUCERS) {
             let elected = self.group.clock.term() != term;
-            let led_ms = self.group.clock.follow(term, timestamp, tenure);
+            let before = self.group.clock.now();
+            let step = self.group.clock.follow(term, timestamp, tenure);
+            if self.has(Level::LOSSES) {
+                self.group.gains.note(before, self.group.clock.now(), step.gained_tenths);
+            }
             if self.has(Level::CURSORS) {
-                self.group.led_ms = self.group.led_ms.saturating_add(led_ms);
+                self.group.led_ms = self.group.led_ms.saturating_add(step.led_ms);
                 if elected && planted::is("lease_lost_at_election") {
                     self.group.led_ms += 86_400_000;
                 }
@@ -166,57 +170,6 @@ impl<'v, V: View> Session<'v, V> {
         } else {
             self.logs.insert(owned(name), Cached { value: meta, dirty: true });
         }
-    }
-
-    pub(super) fn put_batch(&mut self, key: BatchKey, stored: Bytes) {
-        self.writes.put(key.key(), stored);
-        self.appended.entry(key.incarnation).or_default().push(key);
-    }
-
-    /// The batch that holds `offset`, or the next one after it.
-    pub(super) fn batch_at(
-        &self,
-        incarnation: Incarnation,
-        offset: Offset,
-    ) -> Result<Option<BatchKey>, ViewError> {
-        let to = keys::after_incarnation(BATCH, incarnation);
-        // Batches of this session come after all that the view shows.
-        if let Some(key) = self.view.first_key(&keys::batches_from(incarnation, offset), &to)? {
-            return BatchKey::parse(&key).map(Some).map_err(ViewError::damaged("a batch's key"));
-        }
-        let appended = self.appended.get(&incarnation).map_or(&[][..], Vec::as_slice);
-        let at = appended.partition_point(|key| key.last_offset < offset);
-        Ok(appended.get(at).copied())
-    }
-
-    /// Deletes the batches that end at offsets from `from` (inclusive) to `to` (exclusive).
-    pub(super) fn delete_batches(&mut self, incarnation: Incarnation, from: Offset, to: Offset) {
-        let (from, to) =
-            (keys::batches_from(incarnation, from), keys::batches_from(incarnation, to));
-        self.writes.delete_range(from, to);
-    }
-
-    /// The same, batch by batch, which reads each of them.
-    pub(super) fn delete_each_batch(
-        &mut self,
-        incarnation: Incarnation,
-        from: Offset,
-        to: Offset,
-    ) -> Result<(), ViewError> {
-        let [start, end] = [from, to].map(|offset| keys::batches_from(incarnation, offset));
-        let mut batches = Vec::new();
-        self.view.scan(&start, &end, &mut |key, _| {
-            batches.push(BatchKey::parse(key));
-            std::ops::ControlFlow::Continue(())
-        })?;
-        let appended = self.appended.get(&incarnation).into_iter().flatten();
-        batches.extend(
-            appended.filter(|batch| (from..to).contains(&batch.last_offset)).copied().map(Ok),
-        );
-        for batch in batches {
-            self.writes.delete(batch.map_err(ViewError::damaged("a batch's key"))?.key());
-        }
-        Ok(())
     }
 
     /// Deletes everything stored for an incarnation. Nothing refers to it afterwards: the log's row
@@ -444,6 +397,9 @@ impl<V> Session<'_, V> {
         }
         if self.has(Level::CURSORS) {
             self.fold(&self.group.led_ms.to_le_bytes());
+        }
+        if self.has(Level::LOSSES) {
+            self.group.gains.encode_to(&mut self.folded);
         }
         // One row per term. Readers tell positions of this history from those of another one by it.
         if self.group.applied.is_none_or(|applied| applied.term != at.term) {

@@ -1,7 +1,7 @@
 //! A claim counts as a delivery from its start, because a worker that crashes can't report anything. The
 //! count is taken back when it is certain that a record was not tried.
 
-use super::{Ack, AckRefused, Claimed, Cursor, Mode, Offset, Place};
+use super::{Ack, AckRefused, Claimed, Cursor, Mode, Offset, Place, Scene};
 
 impl Cursor {
     /// Ends a claim whose worker has not tried the records from `from` on.
@@ -9,8 +9,7 @@ impl Cursor {
         &mut self,
         claim: u64,
         from: Offset,
-        end: Offset,
-        now: u64,
+        scene: Scene,
     ) -> Result<(), AckRefused> {
         match self.mode {
             Mode::Ordered => {
@@ -29,7 +28,7 @@ impl Cursor {
                 }
             }
         }
-        self.ack(&Ack { claim, release: true, ..Ack::default() }, end, now, false)
+        self.ack(&Ack { claim, release: true, ..Ack::default() }, scene, false)
     }
 
     /// No earlier worker of an ordered cursor has tried a record that does not exist yet.

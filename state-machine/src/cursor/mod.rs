@@ -9,9 +9,13 @@
 //! ([`crate::values::GroupMeta::led_ms`]), so an election ends none.
 //!
 //! - `deliveries`: which claims don't count as deliveries.
+//! - `messages`: what workers send, and the answers.
+//! - `missed`: records that go before they are acknowledged.
 //! - `pieces`: which records of a shared cursor are with whom.
 //! - `row`: the stored form.
 mod deliveries;
+mod messages;
+mod missed;
 mod pieces;
 mod row;
 
@@ -22,9 +26,14 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use self::pieces::{Piece, Place};
+use self::pieces::{Again, Piece, Place};
 pub(crate) use self::row::Summary;
+pub use self::{
+    messages::{Ack, AckRefused, Ask, Claimed, Start},
+    missed::Missed,
+};
 use crate::{
+    level::Level,
     limits::{LimitExceeded, MAX_CURSOR_PIECES, check_cursor_name},
     planted,
     types::Offset,
@@ -84,17 +93,6 @@ pub struct Handed {
     pub span: Span,
     /// How often, this time included.
     pub deliveries: u32,
-}
-
-/// Records that were gone before somebody acknowledged them.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Missed {
-    /// From the first to the last of them.
-    pub span: Span,
-    /// Their number: others in between were acknowledged.
-    pub records: u64,
-    /// Workers with this claim, or a later one, were told.
-    since: u64,
 }
 
 /// How far a cursor keeps records that the log's retention would remove.
@@ -165,83 +163,17 @@ const SPANS: usize = 64;
 /// Most claims of a shared cursor at a time.
 const CLAIMS: usize = 1024;
 
-/// What a worker asks for.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Ask {
-    /// See [`Claim::attempt`].
-    pub attempt: [u8; 16],
-    /// See [`Claim::worker`].
-    pub worker: Box<str>,
-    /// How long nobody else may take over.
-    pub lease_ms: u64,
-    /// Shared: most records.
-    pub max_records: u32,
-    /// Shared: the worker gives up on a record after this many deliveries.
-    pub max_deliveries: Option<u32>,
-    /// The cursor is made with this if there is none.
-    pub create: Option<(Mode, Start)>,
-}
-
-/// Where a new cursor begins.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Start {
-    /// At the oldest record.
-    Oldest,
-    /// After the newest record.
-    End,
-    /// Here.
-    At(Offset),
-}
-
-/// The answer to a claim.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Claimed {
-    /// `None`: there is nothing for this worker now.
-    pub claim: Option<u64>,
-    /// What it has to do.
-    pub handed: Vec<Handed>,
-    /// Who has it instead, if anybody.
-    pub holder: Option<Box<str>>,
-    /// Without new records, there will be something at the earliest after this time.
-    pub retry_ms: Option<u64>,
-    /// New records will begin here.
-    pub next: Offset,
-    /// See [`Cursor::state`].
-    pub state: Bytes,
-    /// See [`Cursor::missed`].
-    pub missed: Option<Missed>,
-}
-
-/// What a worker has done.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Ack {
-    /// The claim.
-    pub claim: u64,
-    /// Done. For an ordered cursor, everything up to the last end.
-    pub done: Vec<Span>,
-    /// Given back: others may have it after the delay.
-    pub back: Vec<Span>,
-    /// Gives back all that is left, and ends the claim.
-    pub release: bool,
-    /// Before what is given back is handed out again.
-    pub delay_ms: u64,
-    /// Renews the lease.
-    pub lease_ms: Option<u64>,
-    /// Replaces [`Cursor::state`].
-    pub state: Option<Bytes>,
-}
-
-/// Why an acknowledgement has no effect.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum AckRefused {
-    /// Somebody else took the claim over: this one has it now, if anybody.
-    Lost(Option<Box<str>>),
-    /// All of it was acknowledged before. Only where something else hangs on it.
-    Repeated,
-    /// These records were never handed out.
-    NotHanded(Span),
-    /// There would be more than [`MAX_CURSOR_PIECES`] separate spans.
-    TooScattered,
+/// What a decision depends on, in addition to the cursor.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Scene {
+    /// The first record that the log still has.
+    pub start: Offset,
+    /// One past its last record.
+    pub end: Offset,
+    /// On the clock of leases.
+    pub now: u64,
+    /// The group's format level.
+    pub level: Level,
 }
 
 impl Cursor {
@@ -274,11 +206,12 @@ impl Cursor {
         self.pieces.last().map_or(self.position, |piece| piece.span.to)
     }
 
-    /// Records behind the position that are done nevertheless.
+    /// The number of records from `from` to `to` (exclusive) that nobody has acknowledged.
     #[must_use]
-    pub fn done_ahead(&self) -> u64 {
+    pub fn unacknowledged(&self, from: Offset, to: Offset) -> u64 {
+        let within = |span: Span| span.to.min(to).0.saturating_sub(span.from.max(from).0);
         let done = self.pieces.iter().filter(|piece| piece.place == Place::Done);
-        done.map(|piece| piece.span.records()).sum()
+        within(Span { from: self.position, to }) - done.map(|piece| within(piece.span)).sum::<u64>()
     }
 
     /// Moves the position. All claims are lost.
@@ -295,41 +228,16 @@ impl Cursor {
         self.lost.drain(..old);
     }
 
-    /// Passes over records that the log does not have any more.
-    fn skip_to(&mut self, start: Offset) {
-        if start <= self.position {
-            return;
-        }
-        let mut gone = self.cut_before(start);
-        let next = gone.last().map_or(self.position, |piece| piece.span.to);
-        if next < start {
-            gone.push(Piece::new(Span { from: next, to: start }, Place::Back(0)));
-        }
-        gone.retain(|piece| piece.place != Place::Done);
-        (self.position, self.deliveries) = (start, 0);
-        // What follows may be done already.
-        self.tidy();
-        let Some(first) = gone.first() else { return };
-        let records = gone.iter().map(|piece| piece.span.records()).sum::<u64>();
-        let before = self.missed.map_or((first.span.from, 0), |m| (m.span.from, m.records));
-        self.missed_records += records;
-        self.missed = Some(Missed {
-            span: Span { from: before.0, to: start },
-            records: before.1 + records,
-            since: self.next_claim,
-        });
-    }
-
-    /// Gives a worker something to do. `start` and `end` are those of the log.
-    pub(crate) fn claim(&mut self, ask: &Ask, (start, end): (Offset, Offset), now: u64) -> Claimed {
-        self.skip_to(start);
+    /// Gives a worker something to do.
+    pub(crate) fn claim(&mut self, ask: &Ask, scene: Scene) -> Claimed {
+        let Scene { end, now, .. } = scene;
         let expires_ms = now.saturating_add(ask.lease_ms);
-        let known = self.claims.iter_mut().find(|claim| claim.attempt == ask.attempt);
-        let number = match known {
-            Some(claim) => {
-                claim.expires_ms = expires_ms;
-                Some(claim.number)
-            }
+        if let Some(known) = self.claims.iter_mut().find(|claim| claim.attempt == ask.attempt) {
+            known.expires_ms = expires_ms;
+        }
+        self.skip_gone(scene);
+        let number = match self.claims.iter().find(|claim| claim.attempt == ask.attempt) {
+            Some(known) => Some(known.number),
             None => {
                 let number = self.next_claim;
                 let handed = match self.mode {
@@ -362,7 +270,8 @@ impl Cursor {
             retry_ms: if number.is_some() { None } else { self.rest_ms(now) },
             next: self.next(),
             state: self.state.clone(),
-            missed: self.missed,
+            // It is for the worker of an ordered cursor, not for those that wait to replace it.
+            missed: self.missed.filter(|_| number.is_some() || self.mode == Mode::Shared),
         }
     }
 
@@ -399,13 +308,8 @@ impl Cursor {
     /// Takes an acknowledgement. `strict`: something else hangs on it, which must not be done twice.
     ///
     /// After an error, the cursor has to be thrown away.
-    pub(crate) fn ack(
-        &mut self,
-        ack: &Ack,
-        end: Offset,
-        now: u64,
-        strict: bool,
-    ) -> Result<(), AckRefused> {
+    pub(crate) fn ack(&mut self, ack: &Ack, scene: Scene, strict: bool) -> Result<(), AckRefused> {
+        let (now, exact) = (scene.now, scene.level >= Level::LOSSES);
         let by_cursor = planted::is("ack_by_cursor");
         let Some(claim) = self.claims.iter_mut().find(|c| c.number == ack.claim || by_cursor)
         else {
@@ -413,7 +317,7 @@ impl Cursor {
             let repeated = !strict
                 && ack.claim < self.next_claim
                 && !self.lost.contains(&ack.claim)
-                && ack.state.is_none()
+                && ack.state.as_ref().is_none_or(|state| exact && *state == self.state)
                 && ack.done.iter().all(is_done);
             return if repeated { Ok(()) } else { Err(AckRefused::Lost(self.holder(&ack.done))) };
         };
@@ -421,20 +325,23 @@ impl Cursor {
         if let Some(lease_ms) = ack.lease_ms {
             claim.expires_ms = now.saturating_add(lease_ms);
         }
-        if self.missed.is_some_and(|missed| missed.since <= number) {
-            self.missed = None;
+        // An SDK renews and releases by itself, which doesn't show that its program has seen the report.
+        if !exact || !ack.done.is_empty() {
+            self.missed.take_if(|missed| missed.since <= number);
         }
         let until = now.saturating_add(ack.delay_ms);
         let ended = match self.mode {
             Mode::Ordered => {
-                self.advance(&ack.done, end, strict)?;
+                self.advance(&ack.done, scene, strict)?;
                 let ended = ack.release || !ack.back.is_empty();
                 self.rests_until_ms = if ended { until } else { 0 };
                 ended
             }
             Mode::Shared => {
-                self.place(number, &ack.done, Place::Done, strict)?;
-                self.place(number, &ack.back, Place::Back(until), strict)?;
+                let again = if strict { Again::Refuse } else { Again::IfDone };
+                self.place(number, &ack.done, Place::Done, again)?;
+                let again = if exact && !strict { Again::Always } else { again };
+                self.place(number, &ack.back, Place::Back(until), again)?;
                 if ack.release {
                     self.release(number, until);
                 }
@@ -455,15 +362,18 @@ impl Cursor {
     }
 
     /// Moves the position of an ordered cursor forward.
-    fn advance(&mut self, done: &[Span], end: Offset, strict: bool) -> Result<(), AckRefused> {
+    fn advance(&mut self, done: &[Span], scene: Scene, strict: bool) -> Result<(), AckRefused> {
         let Some(last) = done.iter().max_by_key(|span| span.to) else { return Ok(()) };
-        if last.to > end {
+        if last.to > scene.end {
             return Err(AckRefused::NotHanded(*last));
         }
         if strict && done.iter().any(|span| span.from < self.position) {
             return Err(AckRefused::Repeated);
         }
         if last.to > self.position {
+            if scene.level >= Level::LOSSES {
+                self.count_passed_over(done, last.to.min(scene.start));
+            }
             // Its worker has the next record too.
             (self.position, self.deliveries) = (last.to, 1);
         }

@@ -15,6 +15,17 @@ pub(super) enum Place {
     Back(u64),
 }
 
+/// Whether a claim may name records that it no longer has. Nothing changes for them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Again {
+    /// No: something that must not be done twice depends on it.
+    Refuse,
+    /// If they are acknowledged.
+    IfDone,
+    /// Yes. What it gave back may be anywhere when it says so again.
+    Always,
+}
+
 /// Neighbouring records with one place.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Piece {
@@ -112,14 +123,7 @@ impl Cursor {
             taken.push(Span { from: piece.span.from, to: Offset(piece.span.from.0 + records) });
             losers.extend(loser);
         }
-        for loser in losers {
-            if self.claims.iter().any(|claim| claim.number == loser) {
-                self.claims.retain(|claim| claim.number != loser);
-                self.lost.push(loser);
-                self.release(loser, now);
-            }
-        }
-        self.forget_lost();
+        losers.into_iter().for_each(|loser| self.take_over(loser, now));
         for span in &taken {
             let (from, to) = (self.split(span.from), self.split(span.to));
             for piece in &mut self.pieces[from..to] {
@@ -138,7 +142,17 @@ impl Cursor {
         !taken.is_empty()
     }
 
-    fn has_expired(&self, number: u64, now: u64) -> bool {
+    /// Ends a claim against its worker's will, if it has not ended yet.
+    pub(super) fn take_over(&mut self, number: u64, now: u64) {
+        if let Some(at) = self.claims.iter().position(|claim| claim.number == number) {
+            self.claims.remove(at);
+            self.lost.push(number);
+            self.forget_lost();
+            self.release(number, now);
+        }
+    }
+
+    pub(super) fn has_expired(&self, number: u64, now: u64) -> bool {
         self.claims.iter().any(|claim| claim.number == number && claim.expires_ms <= now)
     }
 
@@ -157,21 +171,22 @@ impl Cursor {
         number: u64,
         spans: &[Span],
         place: Place,
-        strict: bool,
+        again: Again,
     ) -> Result<(), AckRefused> {
         for span in spans {
             if span.to > self.next() {
                 return Err(AckRefused::NotHanded(*span));
             }
-            if strict && span.from < self.position {
+            if again == Again::Refuse && span.from < self.position {
                 return Err(AckRefused::Repeated);
             }
             let (from, to) = (self.split(span.from), self.split(span.to));
             for at in from..to {
                 match self.pieces[at].place {
                     Place::Held(by) if by == number => self.pieces[at].place = place,
-                    Place::Done if strict => return Err(AckRefused::Repeated),
+                    Place::Done if again == Again::Refuse => return Err(AckRefused::Repeated),
                     Place::Done => {}
+                    Place::Held(_) | Place::Back(_) if again == Again::Always => {}
                     Place::Held(_) | Place::Back(_) => {
                         return Err(AckRefused::Lost(self.holder(spans)));
                     }

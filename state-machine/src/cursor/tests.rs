@@ -35,6 +35,8 @@ struct Plain {
     claims: Vec<(u64, u8, u64)>,
     next_claim: u64,
     missed: u64,
+    /// From [`Level::LOSSES`] on.
+    exact: bool,
 }
 
 const LEASE: u64 = 10;
@@ -45,8 +47,14 @@ impl Plain {
         (0..self.records.len() as u64).filter(held).collect()
     }
 
-    fn skip(&mut self) {
+    fn skip(&mut self, now: u64) {
         for at in 0..self.start as usize {
+            if let (true, At::Held(by)) = (self.exact, self.records[at]) {
+                if self.claims.iter().any(|(number, _, ends)| *number == by && *ends > now) {
+                    continue;
+                }
+                self.of(by).iter().for_each(|at| self.records[*at as usize] = At::Back(now));
+            }
             if self.records[at] != At::Done {
                 self.records[at] = At::Done;
                 self.missed += 1;
@@ -58,10 +66,11 @@ impl Plain {
     }
 
     fn claim(&mut self, attempt: u8, most: u32, now: u64) -> Option<(u64, Vec<u64>)> {
-        self.skip();
         if let Some(claim) = self.claims.iter_mut().find(|(_, of, _)| *of == attempt) {
             claim.2 = now + LEASE;
-            let number = claim.0;
+        }
+        self.skip(now);
+        if let Some(&(number, ..)) = self.claims.iter().find(|(_, of, _)| *of == attempt) {
             return Some((number, self.of(number)));
         }
         let expired =
@@ -113,6 +122,11 @@ fn one(at: u64) -> Span {
     Span { from: Offset(at), to: Offset(at + 1) }
 }
 
+/// For a log that ends at 10.
+fn scene(start: u64, now: u64) -> Scene {
+    Scene { start: Offset(start), end: Offset(10), now, level: Level::HIGHEST }
+}
+
 fn ask(attempt: u8, most: u32) -> Ask {
     Ask {
         attempt: [attempt; 16],
@@ -128,19 +142,21 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(800))]
 
     #[test]
-    fn records_are_where_a_plain_list_says(steps in vec(step(), 1..80)) {
-        let (mut plain, mut now) = (Plain::default(), 0);
+    fn records_are_where_a_plain_list_says(steps in vec(step(), 1..80), exact: bool) {
+        let (mut plain, mut now) = (Plain { exact, ..Plain::default() }, 0);
+        let level = if exact { Level::LOSSES } else { Level::DELIVERIES };
         let mut cursor = Cursor::new(Mode::Shared, Offset(0), 0);
         // Everything that any claim ever got.
         let mut history: Vec<(u64, Vec<u64>)> = Vec::new();
         for step in steps {
             let end = Offset(plain.records.len() as u64);
+            let scene = Scene { start: Offset(plain.start), end, now, level };
             match step {
                 Step::Append(n) => plain.records.extend((0..n).map(|_| At::Free)),
                 Step::Trim(start) => plain.start = plain.start.max(start.min(end.0)),
                 Step::Wait(ms) => now += ms,
                 Step::Claim { attempt, most } => {
-                    let got = cursor.claim(&ask(attempt, most), (Offset(plain.start), end), now);
+                    let got = cursor.claim(&ask(attempt, most), scene);
                     let records: Vec<u64> =
                         got.handed.iter().flat_map(|h| h.span.from.0..h.span.to.0).collect();
                     let expected = plain.claim(attempt, most, now);
@@ -159,12 +175,13 @@ proptest! {
                     let delay_ms = back.unwrap_or(3);
                     let ack = Ack { claim: *number, done, back: gone, release, delay_ms, ..Ack::default() };
                     let mut after = cursor.clone();
-                    let answer = after.ack(&ack, end, now, strict);
+                    let answer = after.ack(&ack, scene, strict);
                     let active = plain.claims.iter().any(|(n, ..)| n == number);
                     let place = |at: &u64| plain.records[*at as usize];
                     let mine = |at: &u64| matches!(place(at), At::Held(n) if n == *number);
                     // Without the claim, only a repetition may succeed, and it changes nothing.
                     let good = match active {
+                        true if exact && !strict && back.is_some() => true,
                         true => some.iter().all(|at| mine(at) || !strict && place(at) == At::Done),
                         false => answer.is_ok() && !strict && some.iter().all(|at| place(at) == At::Done)
                             || answer.is_ok() && !strict && back.is_some(),
@@ -177,10 +194,14 @@ proptest! {
                         prop_assert_eq!(&after, &cursor);
                         continue;
                     }
-                    cursor = after;
+                    cursor = after.clone();
+                    if exact {
+                        prop_assert_eq!(after.ack(&ack, scene, false), Ok(()), "after a lost answer");
+                        prop_assert_eq!(&after, &cursor);
+                    }
                     let until = now + delay_ms;
                     for at in some {
-                        if plain.records[at as usize] == At::Done {
+                        if plain.records[at as usize] != At::Held(*number) {
                             continue;
                         }
                         plain.records[at as usize] = if back.is_some() { At::Back(until) } else { At::Done };
@@ -197,6 +218,15 @@ proptest! {
             let open = open.unwrap_or(plain.records.len()) as u64;
             prop_assert!(cursor.position.0 <= open);
             prop_assert!(cursor.position.0 == open || plain.start > cursor.position.0);
+            let start = plain.start as usize;
+            let end = Offset(plain.records.len() as u64);
+            for (from, to, records) in [
+                (Offset(0), Offset(plain.start), &plain.records[..start]),
+                (Offset(plain.start), end, &plain.records[start..]),
+            ] {
+                let open = records.iter().filter(|at| **at != At::Done).count();
+                prop_assert_eq!(cursor.unacknowledged(from, to), open as u64);
+            }
             let stored = Cursor::decode(&cursor.encode());
             prop_assert_eq!(stored.as_ref(), Ok(&cursor));
         }
@@ -205,51 +235,57 @@ proptest! {
 
 #[test]
 fn an_ordered_cursor_has_one_worker_who_is_fenced_by_number() {
-    let bounds = (Offset(0), Offset(10));
+    let at = |now| scene(0, now);
     let mut cursor = Cursor::new(Mode::Ordered, Offset(0), 0);
     let ack = |claim, to| Ack {
         claim,
         done: vec![Span { from: Offset(to - 1), to: Offset(to) }],
         ..Ack::default()
     };
-    let first = cursor.claim(&ask(1, 0), bounds, 0);
+    let first = cursor.claim(&ask(1, 0), at(0));
     assert_eq!((first.claim, first.handed[0].deliveries), (Some(1), 1));
-    assert_eq!(cursor.claim(&ask(1, 0), bounds, 5).claim, Some(1), "the same attempt");
-    let other = cursor.claim(&ask(2, 0), bounds, 6);
+    assert_eq!(cursor.claim(&ask(1, 0), at(5)).claim, Some(1), "the same attempt");
+    let other = cursor.claim(&ask(2, 0), at(6));
     assert_eq!((other.claim, other.holder.as_deref(), other.retry_ms), (None, Some("w1"), Some(9)));
     // Its lease is over, and nobody has taken over.
-    cursor.ack(&ack(1, 3), bounds.1, 100, true).unwrap();
-    let second = cursor.claim(&ask(2, 0), bounds, 100);
+    cursor.ack(&ack(1, 3), at(100), true).unwrap();
+    let second = cursor.claim(&ask(2, 0), at(100));
     assert_eq!((second.claim, second.handed[0].span.from), (Some(2), Offset(3)));
     assert_eq!(second.handed[0].deliveries, 2);
-    assert_eq!(cursor.clone().ack(&ack(1, 4), bounds.1, 100, false), {
+    assert_eq!(cursor.clone().ack(&ack(1, 4), at(100), false), {
         Err(AckRefused::Lost(Some("w2".into())))
     });
-    cursor.ack(&ack(2, 5), bounds.1, 100, true).unwrap();
-    assert_eq!(cursor.clone().ack(&ack(2, 5), bounds.1, 100, true), Err(AckRefused::Repeated));
-    assert_eq!(cursor.clone().ack(&ack(2, 5), bounds.1, 100, false), Ok(()));
+    cursor.ack(&ack(2, 5), at(100), true).unwrap();
+    assert_eq!(cursor.clone().ack(&ack(2, 5), at(100), true), Err(AckRefused::Repeated));
+    assert_eq!(cursor.clone().ack(&ack(2, 5), at(100), false), Ok(()));
     assert!(matches!(
-        cursor.clone().ack(&ack(2, 11), bounds.1, 100, false),
+        cursor.clone().ack(&ack(2, 11), at(100), false),
         Err(AckRefused::NotHanded(_))
     ));
     // Given back with a delay.
     let back = Ack { claim: 2, release: true, delay_ms: 50, ..Ack::default() };
-    cursor.ack(&back, bounds.1, 100, false).unwrap();
-    assert_eq!(cursor.claim(&ask(3, 0), bounds, 149).retry_ms, Some(1));
-    assert_eq!(cursor.claim(&ask(3, 0), bounds, 150).handed[0].deliveries, 2);
+    cursor.ack(&back, at(100), false).unwrap();
+    assert_eq!(cursor.claim(&ask(3, 0), at(149)).retry_ms, Some(1));
+    assert_eq!(cursor.claim(&ask(3, 0), at(150)).handed[0].deliveries, 2);
 }
 
 #[test]
-fn missed_records_are_told_until_a_worker_has_answered() {
+fn missed_records_are_told_until_a_worker_has_acknowledged_something() {
     let mut cursor = Cursor::new(Mode::Ordered, Offset(2), 0);
-    let claimed = cursor.claim(&ask(1, 0), (Offset(7), Offset(9)), 0);
+    let claimed = cursor.claim(&ask(1, 0), scene(7, 0));
     let missed = claimed.missed.expect("five are gone");
     assert_eq!((missed.span.from, missed.span.to, missed.records), (Offset(2), Offset(7), 5));
     assert_eq!(claimed.handed[0].span.from, Offset(7));
     // The first worker never got its answer.
-    let next = cursor.claim(&ask(2, 0), (Offset(8), Offset(9)), 99);
-    assert_eq!(next.missed.map(|missed| missed.records), Some(6));
-    cursor.ack(&Ack { claim: 2, ..Ack::default() }, Offset(9), 99, false).unwrap();
-    assert_eq!(cursor.claim(&ask(2, 0), (Offset(8), Offset(9)), 99).missed, None);
-    assert_eq!(cursor.missed_records, 6);
+    let told = |cursor: &mut Cursor, attempt| {
+        cursor.claim(&ask(attempt, 0), scene(8, 99)).missed.map(|missed| missed.records)
+    };
+    assert_eq!(told(&mut cursor, 2), Some(6));
+    // The second one ends before its program has looked.
+    cursor.ack(&Ack { claim: 2, release: true, ..Ack::default() }, scene(8, 99), false).unwrap();
+    assert_eq!(told(&mut cursor, 3), Some(6));
+    cursor
+        .ack(&Ack { claim: 3, done: vec![one(8)], ..Ack::default() }, scene(8, 99), false)
+        .unwrap();
+    assert_eq!((told(&mut cursor, 3), cursor.missed_records), (None, 6));
 }

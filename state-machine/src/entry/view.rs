@@ -83,11 +83,15 @@ impl EntryView {
         usize::from(self.commands)
     }
 
-    /// Whether all commands are appends. An append mostly needs rows that were written recently;
-    /// other commands may have to read old ones from the disk.
+    /// How many commands carry out retention, if all others are appends. An append mostly needs rows that were
+    /// written recently; other commands may have to read old ones from the disk.
     #[must_use]
-    pub fn only_appends(&self) -> bool {
-        self.contents().all(|content| inner(content).first() == Some(&kind::APPEND))
+    pub fn retains_among_appends(&self) -> Option<usize> {
+        self.contents().try_fold(0, |retains, content| match inner(content).first() {
+            Some(&kind::APPEND) => Some(retains),
+            Some(&kind::RETAIN) => Some(retains + 1),
+            _ => None,
+        })
     }
 
     /// The commands, in order.

@@ -143,6 +143,22 @@ impl Store {
         Ok(outcomes)
     }
 
+    /// The same: all of this state is in memory.
+    #[must_use]
+    pub fn apply_from_memory(
+        &self,
+        items: &[ApplyItem],
+        then: impl FnOnce(&Writes, &[Vec<Outcome>]),
+    ) -> Option<Result<Vec<Vec<Outcome>>, StoreError>> {
+        Some(self.apply_and(items, then))
+    }
+
+    /// Always, for the same reason.
+    #[must_use]
+    pub fn knows_oldest(&self, _log: crate::types::Incarnation) -> bool {
+        true
+    }
+
     /// The last entry applied.
     #[must_use]
     pub fn applied(&self) -> Option<LogPoint> {

@@ -43,10 +43,7 @@ impl<V: View> Reader<V> {
                 lag.records = lag.records.max(found.records);
                 lag.bytes = lag.bytes.max(found.bytes);
                 lag.oldest = lag.oldest.into_iter().chain(found.oldest).min();
-                // A cursor counts what it has missed only at the next claim, which may never come.
-                let gone = log.start_offset.0.saturating_sub(found.cursor.position.0);
-                let unnoticed = gone.saturating_sub(found.cursor.done_ahead());
-                lag.missed_records += found.cursor.missed_records + unnoticed;
+                lag.missed_records += found.missed;
             }
         }
         Ok(lag)

@@ -6,12 +6,13 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 
 use crate::{
-    keys::{BATCH, Key},
-    view::{View, ViewError, Visit, Write, Writes},
+    keys::{BATCH, DUE, Key},
+    view::{Write, Writes},
 };
 
-/// With more rows, all are forgotten. Those in use come back with their next write.
-const MAX_ROWS: usize = 1024;
+/// With more rows, all are forgotten. Those in use come back with their next write. Retention reads the row of a log
+/// a second or two after an append has written it.
+const MAX_ROWS: usize = 8192;
 
 const MAX_ROW_BYTES: usize = 1024;
 
@@ -26,6 +27,8 @@ impl HotRows {
         for write in &writes.0 {
             match write {
                 Write::Put(key, _) | Write::Delete(key) if is_batch(key) => {}
+                // Apply never reads these.
+                Write::Put(key, _) | Write::Delete(key) if key.first() == Some(&DUE) => {}
                 Write::DeleteRange(from, to) if is_batch(from) && is_batch(to) => {}
                 Write::Put(key, row) if row.len() <= MAX_ROW_BYTES => {
                     if self.0.len() == MAX_ROWS {
@@ -39,25 +42,10 @@ impl HotRows {
             }
         }
     }
-}
 
-/// The current state of a store, with its hot rows in front.
-pub(super) struct WithHotRows<'a, V>(pub &'a HotRows, pub V);
-
-impl<V: View> View for WithHotRows<'_, V> {
-    fn get(&self, key: &[u8]) -> Result<Option<Bytes>, ViewError> {
-        match self.0.0.get(key) {
-            Some(row) => Ok(Some(row.clone())),
-            None => self.1.get(key),
-        }
-    }
-
-    fn scan(&self, from: &[u8], to: &[u8], visit: &mut Visit<'_>) -> Result<(), ViewError> {
-        self.1.scan(from, to, visit)
-    }
-
-    fn last_key(&self, from: &[u8], to: &[u8]) -> Result<Option<Key>, ViewError> {
-        self.1.last_key(from, to)
+    /// The row, if it is here.
+    pub(super) fn get(&self, key: &[u8]) -> Option<Bytes> {
+        self.0.get(key).cloned()
     }
 }
 
@@ -66,7 +54,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::memory::Memory;
+    use crate::{memory::Memory, view::View};
 
     fn a_key() -> impl Strategy<Value = Key> {
         (BATCH - 1..=BATCH + 1, 0..3_u8).prop_map(|(table, row)| Key::from_slice(&[table, row]))
@@ -89,7 +77,7 @@ mod tests {
                 let writes = Writes(vec![write]);
                 hot.follow(&writes);
                 store.write(writes);
-                prop_assert_eq!(WithHotRows(&hot, &store).get(&key), store.get(&key));
+                prop_assert!(hot.get(&key).is_none_or(|row| store.get(&key) == Ok(Some(row))));
             }
         }
     }

@@ -5,6 +5,7 @@
 //! there: it is purged only up to a durable snapshot.
 
 mod error;
+mod fronts;
 mod hot_rows;
 mod open;
 mod options;
@@ -24,9 +25,10 @@ use rocksdb::{CompactOptions, DB, FlushOptions, WriteBatch, WriteOptions, checkp
 
 pub use self::{error::StoreError, options::StoreOptions, view::Frozen};
 use self::{
-    hot_rows::{HotRows, WithHotRows},
+    fronts::Fronts,
+    hot_rows::HotRows,
     reclaim::Ranges,
-    view::Live,
+    view::{Cached, ForApply, Live},
 };
 pub use crate::store::Compression;
 use crate::{
@@ -34,7 +36,7 @@ use crate::{
     keys,
     outcome::Outcome,
     read::Reader,
-    types::LogPoint,
+    types::{Incarnation, LogPoint},
     view::{View, Write, Writes},
 };
 
@@ -54,6 +56,8 @@ pub struct Store {
     unlogged: WriteOptions,
     /// Held for a whole apply, so that each one reads what the one before it wrote.
     writer: Mutex<Writer>,
+    /// Only apply changes them.
+    fronts: Mutex<Fronts>,
     /// How far the state is. Apply moves this after its write, and flush at its end.
     points: Mutex<Points>,
     /// Deleted ranges whose space is not free yet.
@@ -108,6 +112,7 @@ impl Store {
             db: Arc::new(db),
             unlogged: options::unlogged(),
             writer: Mutex::default(),
+            fronts: Mutex::default(),
             // There is no WAL: all that a store has when it is opened was flushed.
             points: Mutex::new(Points { applied, durable: applied }),
             deleted: Mutex::default(),
@@ -142,10 +147,36 @@ impl Store {
         then: impl FnOnce(&Writes, &[Vec<Outcome>]),
     ) -> Result<Vec<Vec<Outcome>>, StoreError> {
         let mut writer = lock(&self.writer);
-        let view = WithHotRows(&writer.hot_rows, Live(&self.db));
+        let view = ForApply { rows: &writer.hot_rows, fronts: &self.fronts, store: Live(&self.db) };
         let (writes, outcomes) = apply::commit(&view, items).map_err(error::view(&self.dir))?;
+        self.carry_out(&mut writer, items, (writes, outcomes), then)
+    }
+
+    /// The same, unless that takes a read from the disk: then nothing is done, and the result is `None`.
+    #[must_use]
+    pub fn apply_from_memory(
+        &self,
+        items: &[ApplyItem],
+        then: impl FnOnce(&Writes, &[Vec<Outcome>]),
+    ) -> Option<Result<Vec<Vec<Outcome>>, StoreError>> {
+        let mut writer = lock(&self.writer);
+        let view =
+            ForApply { rows: &writer.hot_rows, fronts: &self.fronts, store: Cached(&self.db) };
+        // `apply_and` meets any other failure again, and reports it.
+        let decided = apply::commit(&view, items).ok()?;
+        Some(self.carry_out(&mut writer, items, decided, then))
+    }
+
+    fn carry_out(
+        &self,
+        writer: &mut Writer,
+        items: &[ApplyItem],
+        (writes, outcomes): (Writes, Vec<Vec<Outcome>>),
+        then: impl FnOnce(&Writes, &[Vec<Outcome>]),
+    ) -> Result<Vec<Vec<Outcome>>, StoreError> {
         self.write(&writes)?;
         writer.hot_rows.follow(&writes);
+        lock(&self.fronts).follow(&writes);
         if let Some(last) = items.last() {
             lock(&self.points).applied = Some(last.at);
         }
@@ -189,6 +220,16 @@ impl Store {
             }
         }
         count
+    }
+
+    /// Whether apply can probably remove the oldest batch of this log without a read. Never waits.
+    #[must_use]
+    pub fn knows_oldest(&self, log: Incarnation) -> bool {
+        // Apply may hold the lock while it reads from the disk.
+        let knows = |fronts: MutexGuard<'_, Fronts>| {
+            fronts.knows_two(&keys::of_incarnation(keys::BATCH, log))
+        };
+        self.fronts.try_lock().is_ok_and(knows)
     }
 
     /// The last entry applied. Reads nothing.

@@ -6,7 +6,7 @@ use crate::store::Compression;
 
 /// Batches of at least this many bytes go to blob files, so that compactions move only their keys.
 /// From about 1 KiB on this makes apply faster, and its slowest calls several times shorter.
-const MIN_BLOB_BYTES: u64 = 1024;
+pub(super) const MIN_BLOB_BYTES: u64 = 1024;
 
 /// Share of the blob files, oldest first, in which a compaction collects garbage.
 const BLOB_GC_AGE: f64 = 0.5;

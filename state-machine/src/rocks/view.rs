@@ -1,18 +1,22 @@
 //! RocksDB as a [`View`]: live for apply, which is the only writer, and frozen for reads.
 
-use std::{ops::ControlFlow, sync::Arc};
+use std::{
+    ops::ControlFlow,
+    sync::{Arc, Mutex},
+};
 
 use bytes::Bytes;
 use rocksdb::{
-    DB, DBAccess, DBRawIteratorWithThreadMode, ErrorKind, ReadOptions, SnapshotWithThreadMode,
+    DB, DBAccess, DBRawIteratorWithThreadMode, ErrorKind, ReadOptions, ReadTier,
+    SnapshotWithThreadMode,
 };
 use self_cell::self_cell;
 
-use super::Guard;
+use super::{Guard, fronts::Fronts, hot_rows::HotRows, lock};
 use crate::{
     keys::Key,
     planted,
-    view::{View, ViewError, Visit},
+    view::{View, ViewError, Visit, VisitKey},
 };
 
 fn storage(error: rocksdb::Error) -> ViewError {
@@ -43,6 +47,60 @@ impl View for Live<'_> {
             return Ok(None);
         }
         last_key(self.0.raw_iterator_opt(range(from, to)))
+    }
+}
+
+/// The same, as far as it is in memory: whatever would have to be read from the disk is an error.
+pub(super) struct Cached<'a>(pub &'a DB);
+
+fn cached(mut options: ReadOptions) -> ReadOptions {
+    options.set_read_tier(ReadTier::BlockCache);
+    options
+}
+
+impl View for Cached<'_> {
+    fn get(&self, key: &[u8]) -> Result<Option<Bytes>, ViewError> {
+        let value = self.0.get_pinned_opt(key, &cached(ReadOptions::default())).map_err(storage)?;
+        Ok(value.map(|value| Bytes::copy_from_slice(&value)))
+    }
+
+    fn scan(&self, from: &[u8], to: &[u8], visit: &mut Visit<'_>) -> Result<(), ViewError> {
+        if from >= to {
+            return Ok(());
+        }
+        scan(self.0.raw_iterator_opt(cached(range(from, to))), visit)
+    }
+
+    fn last_key(&self, from: &[u8], to: &[u8]) -> Result<Option<Key>, ViewError> {
+        if from >= to {
+            return Ok(None);
+        }
+        last_key(self.0.raw_iterator_opt(cached(range(from, to))))
+    }
+}
+
+/// What apply reads: one of these two, with what the store keeps at hand in front of it.
+pub(super) struct ForApply<'a, V> {
+    pub rows: &'a HotRows,
+    pub fronts: &'a Mutex<Fronts>,
+    pub store: V,
+}
+
+impl<V: View> View for ForApply<'_, V> {
+    fn get(&self, key: &[u8]) -> Result<Option<Bytes>, ViewError> {
+        self.rows.get(key).map_or_else(|| self.store.get(key), |row| Ok(Some(row)))
+    }
+
+    fn scan(&self, from: &[u8], to: &[u8], visit: &mut Visit<'_>) -> Result<(), ViewError> {
+        self.store.scan(from, to, visit)
+    }
+
+    fn front(&self, from: &Key, visit: &mut VisitKey<'_>) -> Result<(), ViewError> {
+        lock(self.fronts).visit(&self.store, from, visit)
+    }
+
+    fn last_key(&self, from: &[u8], to: &[u8]) -> Result<Option<Key>, ViewError> {
+        self.store.last_key(from, to)
     }
 }
 
@@ -185,6 +243,17 @@ mod tests {
                 store.flush().unwrap();
             }
             let (live, frozen) = (Live(&store.db), Frozen::new(store.db.clone(), None));
+            // It may fail, but it never takes a row on the disk for a missing or an empty one.
+            let cached = Cached(&store.db);
+            if let Ok(row) = cached.get(&from) {
+                prop_assert_eq!(row, model.get(&from).unwrap());
+            }
+            if let Ok(key) = cached.first_key(&from, &to) {
+                prop_assert_eq!(key, model.first_key(&from, &to).unwrap());
+            }
+            if let Ok(key) = cached.last_key(&from, &to) {
+                prop_assert_eq!(key, model.last_key(&from, &to).unwrap());
+            }
             // Both show the same until something else is written.
             for view in [&live as &dyn View, &frozen] {
                 prop_assert_eq!(view.get(&from).unwrap(), model.get(&from).unwrap());

@@ -2,6 +2,7 @@
 
 use super::FORMAT;
 use crate::{
+    ages::Gains,
     clock::GroupClock,
     codec::{Input, Malformed, put_option, put_text, put_varint},
     level::{Level, Newer},
@@ -49,6 +50,8 @@ pub struct GroupMeta {
     pub clock: GroupClock,
     /// How long the group was led since it reached [`Level::CURSORS`], milliseconds. Leases run on it.
     pub led_ms: u64,
+    /// What the clock has gained since the group reached [`Level::LOSSES`].
+    pub gains: Gains,
 }
 
 impl GroupMeta {
@@ -77,6 +80,9 @@ impl GroupMeta {
         }
         if self.level >= Level::CURSORS {
             put_varint(&mut out, self.led_ms);
+        }
+        if self.level >= Level::LOSSES {
+            self.gains.encode_to(&mut out);
         }
         out
     }
@@ -112,6 +118,7 @@ impl GroupMeta {
             version: version.to_owned(),
             clock: GroupClock::default(),
             led_ms: 0,
+            gains: Gains::default(),
         };
         for _ in 0..input.varint()? {
             this.marks.push(LogIndex(input.varint()?));
@@ -121,6 +128,9 @@ impl GroupMeta {
         }
         if level >= Level::CURSORS {
             this.led_ms = input.varint()?;
+        }
+        if level >= Level::LOSSES {
+            this.gains = Gains::decode(&mut input)?;
         }
         input.end()?;
         Ok(this)

@@ -235,7 +235,7 @@ proptest! {
                 || oldest.zip(retention.max_age_ms).is_some_and(|(oldest, age)| late(age, oldest.3))
                 || oldest.is_none()
                     && retention.delete_idle_ms.is_some_and(|idle| plain.quiet_since() + idle <= now);
-            let due = reader.due(TimestampMs(now), 10).expect("sound state");
+            let due = reader.due(None, TimestampMs(now), 10).expect("sound state");
             prop_assert_eq!(!due.is_empty(), overdue, "due: {:?}", due);
         }
     }

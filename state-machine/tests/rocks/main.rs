@@ -285,3 +285,18 @@ fn what_is_only_appended_is_written_once() {
     assert!(seen.len() > 20, "{seen:?}");
     assert_eq!(blobs(), seen, "a blob file went: its batches were written a second time");
 }
+
+#[test]
+fn what_needs_the_disk_is_not_applied_from_memory() {
+    let (dir, items) = (temp(), entries(37));
+    let store = open(dir.path());
+    for item in items[..36].chunks(1) {
+        store.apply_from_memory(item, |_, _| {}).expect("nothing is flushed").expect("it applies");
+    }
+    store.flush().expect("a flush");
+    let trims = &items[36..];
+    assert!(store.apply_from_memory(trims, |_, _| panic!("nothing is written")).is_none());
+    assert_eq!(of_store(&store), Ok(of_model(&items, 36)));
+    store.apply(trims).expect("it applies");
+    assert_eq!(of_store(&store), Ok(of_model(&items, 37)));
+}

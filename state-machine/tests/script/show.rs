@@ -176,7 +176,7 @@ pub fn query(memory: &Memory, words: &[&str]) -> Vec<String> {
                     found.records,
                     found.bytes,
                     workers.join(" "),
-                    cursor.missed_records
+                    found.missed
                 )
             };
             found.iter().map(line).collect()
@@ -200,7 +200,7 @@ pub fn query(memory: &Memory, words: &[&str]) -> Vec<String> {
             vec![found.expect("sound state").map_or("none yet".to_owned(), |o| o.to_string())]
         }
         "due" => {
-            let due = reader.due(TimestampMs(u64::MAX - 1), 100).expect("sound state");
+            let due = reader.due(None, TimestampMs(u64::MAX - 1), 100).expect("sound state");
             due.iter().map(|(at, name, i)| format!("{name} {} at {at}", incarnation(*i))).collect()
         }
         "group" => vec![format!(

@@ -1857,7 +1857,7 @@ func (x *LogInfo) GetRetention() *Retention {
 type Retention struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Older records go, at the latest 1 % of this time and 10 s later. The age is measured by a clock that
-	// the replicas share, which a wrong clock of one node can't move by more than minutes.
+	// the replicas share. A leader whose own clock is wrong adds at most ten minutes to it.
 	MaxAgeMs *uint64 `protobuf:"varint,1,opt,name=max_age_ms,json=maxAgeMs,proto3,oneof" json:"max_age_ms,omitempty"`
 	// Size of the stored batches. The newest batch stays, whatever its size.
 	MaxBytes *uint64 `protobuf:"varint,2,opt,name=max_bytes,json=maxBytes,proto3,oneof" json:"max_bytes,omitempty"`
@@ -3418,7 +3418,9 @@ type ClaimResponse struct {
 	NextOffset uint64 `protobuf:"varint,5,opt,name=next_offset,json=nextOffset,proto3" json:"next_offset,omitempty"`
 	// Acknowledgement.state of the last acknowledgement that had one.
 	State []byte `protobuf:"bytes,6,opt,name=state,proto3" json:"state,omitempty"`
-	// Records that went before anybody acknowledged them.
+	// Records that went before anybody acknowledged them. Claims repeat this until a worker that got it has
+	// acknowledged records. Records that go while a worker has them stay with it: if its read gets TRIMMED, it
+	// gives them back (CURSOR_MODE_SHARED) or goes on after them (CURSOR_MODE_ORDERED).
 	Missed      *MissedSpan `protobuf:"bytes,7,opt,name=missed,proto3" json:"missed,omitempty"`
 	Incarnation uint64      `protobuf:"varint,8,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
 	// Position token, as in AppendResponse.

@@ -265,7 +265,9 @@ impl ApiError {
     /// A read from below the first offset.
     pub fn trimmed(name: &str, requested: u64, start: u64, next: u64) -> Self {
         let message = format!(
-            "offset {requested} of log {name:?} was trimmed; the first readable offset is {start}"
+            "offset {requested} of log {name:?} was trimmed; the first readable offset is {start} \
+             (records missed: {})",
+            start.saturating_sub(requested)
         );
         Self::of(ErrorKind::Trimmed, message).with_bounds(start, next)
     }

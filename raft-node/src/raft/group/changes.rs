@@ -62,6 +62,18 @@ impl Group {
         LeaderWatch { changes: self.raft.server_metrics(), last: None }
     }
 
+    /// Waits for the next change of the vital signs after this call, which may be a replica's progress. Under load
+    /// they change thousands of times a second.
+    pub fn next_change(&self) -> impl Future<Output = ()> + use<> {
+        let mut changes = self.raft.metrics();
+        changes.borrow_and_update();
+        async move {
+            if changes.changed().await.is_err() {
+                std::future::pending().await
+            }
+        }
+    }
+
     /// Logs each new leader and term, and adds committed members to `past`. `heard` returns whether
     /// any leader has called since the start. Ends with the core.
     pub async fn watch(self, heard: impl Fn() -> bool, past: Arc<PastMembers>) {

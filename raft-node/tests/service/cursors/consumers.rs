@@ -2,10 +2,19 @@
 
 use std::time::Duration;
 
-use quorate_client::Missed;
+use quorate_client::{
+    Acknowledgement, AppendOptions, AppendPart, Batch, ClaimOptions, CursorMode, CursorPlace,
+    Effect, ErrorKind, Missed,
+};
+use quorate_local::until;
 use quorate_raft_node::runtime;
 
-use super::{alone, append, next, pipe, values};
+use super::{PATIENCE, alone, append, next, pipe, values};
+
+fn result(value: &'static str) -> Vec<AppendPart> {
+    let batch = Batch::of([value]).expect("a batch");
+    vec![AppendPart { log: "{t}out".to_owned(), batch, options: AppendOptions::default() }]
+}
 
 #[tokio::test]
 async fn results_are_appended_after_the_log_forgot_the_producer() {
@@ -58,6 +67,129 @@ async fn missed_records_add_up_until_the_program_asks() {
     let mut consumer = consume().await.expect("a consumer");
     client.trim_log("{t}in", 5, None).await.expect("a trim");
     assert_eq!(next(&mut consumer).await.batch.offsets(), 5..6);
+    append(&client, 6..7).await;
+    assert_eq!(next(&mut consumer).await.batch.offsets(), 6..7);
     assert_eq!(consumer.missed(), Some(Missed { offsets: 0..5, records: 5 }));
     assert_eq!(consumer.missed(), None);
+    assert_eq!(client.cursor("{t}in", "c").await.expect("a cursor").missed_records, 5);
+}
+
+#[tokio::test]
+async fn a_report_of_missed_records_outlasts_a_worker_that_got_no_records() {
+    let (_cluster, client) = alone().await;
+    let consume = || client.consume("{t}in", "c").open();
+    consume().await.expect("a cursor").close().await.expect("it closes");
+    append(&client, 0..3).await;
+    client.trim_log("{t}in", 3, None).await.expect("a trim");
+    consume().await.expect("a consumer").close().await.expect("it closes");
+    let missed = consume().await.expect("a consumer").missed();
+    assert_eq!(missed, Some(Missed { offsets: 0..3, records: 3 }));
+}
+
+#[tokio::test]
+async fn results_are_appended_for_records_that_went_after_they_were_read() {
+    let (_cluster, client) = alone().await;
+    client.append("{t}in", ["0", "1", "2"]).await.expect("an append");
+    let consumes = [client.consume("{t}in", "ordered"), client.consume("{t}in", "queue").shared()];
+    let mut working = Vec::new();
+    for consume in &consumes {
+        let mut consumer = consume.clone().open().await.expect("a consumer");
+        working.push((next(&mut consumer).await, consumer));
+    }
+    client.trim_log("{t}in", 2, None).await.expect("a trim");
+    for (consume, (delivery, mut consumer)) in consumes.into_iter().zip(working) {
+        assert_eq!(consume.open().await.expect("another worker").missed(), None);
+        consumer.append(&delivery, result("7")).await.expect("nobody has taken over");
+    }
+    assert_eq!(values(&client, "{t}out").await, [7, 7]);
+}
+
+#[tokio::test]
+async fn results_do_not_pass_over_a_record_that_was_given_back() {
+    let (_cluster, client) = alone().await;
+    append(&client, 0..2).await;
+    let mut consumer = client.consume("{t}in", "c").open().await.expect("a consumer");
+    let (first, second) = (next(&mut consumer).await, next(&mut consumer).await);
+    consumer.give_back(&first, 0..1, Duration::ZERO);
+    let error = consumer.append(&second, result("1")).await.expect_err("it comes again");
+    assert_eq!((error.kind(), error.effect()), (ErrorKind::ClaimLost, Effect::None));
+    assert_eq!(next(&mut consumer).await.batch.offsets(), 0..1);
+}
+
+#[tokio::test]
+async fn an_earlier_state_does_not_replace_that_of_an_append() {
+    let (_cluster, client) = alone().await;
+    append(&client, 0..2).await;
+    let mut consumer = client.consume("{t}in", "c").open().await.expect("a consumer");
+    let (first, second) = (next(&mut consumer).await, next(&mut consumer).await);
+    consumer.set_state(&first, "earlier");
+    consumer.done(&first);
+    consumer.set_state(&second, "later");
+    consumer.append(&second, result("1")).await.expect("an append");
+    consumer.close().await.expect("it closes");
+    assert_eq!(client.cursor("{t}in", "c").await.expect("a cursor").state, "later");
+}
+
+#[tokio::test]
+async fn results_are_appended_after_an_append_was_cancelled() {
+    let (cluster, client) = alone().await;
+    append(&client, 0..2).await;
+    let mut consumer = client.consume("{t}in", "c").open().await.expect("a consumer");
+    let (first, second) = (next(&mut consumer).await, next(&mut consumer).await);
+    {
+        let mut cancelled = std::pin::pin!(consumer.append(&first, result("7")));
+        cluster.pause(0);
+        let sent = runtime::timeout(Duration::from_millis(200), &mut cancelled).await;
+        cluster.resume(0);
+        assert!(sent.is_err(), "the node can't have answered");
+        let appended = || async { values(&client, "{t}out").await.pop().ok_or("nothing yet") };
+        until(PATIENCE, appended).await.expect("it takes effect");
+    }
+    consumer.append(&second, result("7")).await.expect("an append");
+    assert_eq!(values(&client, "{t}out").await, [7, 7]);
+}
+
+/// The way that docs/consuming.md describes.
+#[tokio::test]
+async fn another_source_is_copied_exactly_once() {
+    let (_cluster, client) = alone().await;
+    let create = Some((CursorMode::Ordered, CursorPlace::End));
+    let claim = async || {
+        let options =
+            ClaimOptions { create, lease: Duration::from_millis(1), ..Default::default() };
+        let claimed = client.claim("{t}out", "import", &options).await.expect("an answer");
+        claimed.claim.map(|claim| (claim, claimed.state)).ok_or("somebody else has it")
+    };
+    let copy = async |claim, value: &'static str, place: &'static str| {
+        let moved_on = Acknowledgement {
+            log: "{t}out".to_owned(),
+            cursor: "import".to_owned(),
+            claim,
+            state: Some(place.into()),
+            ..Acknowledgement::default()
+        };
+        client.append_and_acknowledge(result(value), &[moved_on]).await
+    };
+    let (first, place) = until(PATIENCE, claim).await.expect("a claim");
+    assert_eq!(place, "");
+    copy(first, "0", "line 1").await.expect("an append");
+    let (second, place) = until(PATIENCE, claim).await.expect("its lease is over");
+    assert_eq!(place, "line 1");
+    let late = copy(first, "1", "line 2").await.expect_err("it was replaced");
+    assert_eq!((late.kind(), late.effect()), (ErrorKind::ClaimLost, Effect::None));
+    copy(second, "1", "line 2").await.expect("an append");
+    assert_eq!(values(&client, "{t}out").await, [0, 1]);
+}
+
+#[tokio::test]
+async fn records_that_are_done_twice_count_once() {
+    let (_cluster, client) = alone().await;
+    append(&client, 0..2).await;
+    let mut consumer = client.consume("{t}in", "c").shared().open().await.expect("a consumer");
+    let (first, second) = (next(&mut consumer).await, next(&mut consumer).await);
+    for delivery in [&first, &first, &second] {
+        consumer.done(delivery);
+        consumer.flush().await.expect("it arrives");
+    }
+    assert_eq!(client.cursor("{t}in", "c").await.expect("a cursor").offset, 2);
 }

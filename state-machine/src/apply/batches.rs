@@ -1,0 +1,158 @@
+//! The batches of a log during apply: adding one, finding one, and removing the oldest.
+
+use std::ops::ControlFlow::{self, Break, Continue};
+
+use bytes::Bytes;
+
+use super::session::Session;
+use crate::{
+    keys::{self, BATCH, BatchKey},
+    types::Offset,
+    values::LogMeta,
+    view::{View, ViewError},
+};
+
+/// A trim up to this size deletes its batches one by one. The state is the same either way, but each deleted range
+/// slows RocksDB's reads until the next flush, and retention makes many small trims.
+const SMALL_TRIM_RECORDS: u64 = 64;
+const SMALL_TRIM_BYTES: u64 = 64 << 10;
+
+/// A new start for a log.
+pub(super) struct Trim {
+    /// The first record that stays.
+    pub start: Offset,
+    /// Its batch; `None`: nothing stays.
+    pub first: Option<BatchKey>,
+    /// The batches that go, if they are few.
+    gone: Option<Vec<BatchKey>>,
+}
+
+fn missing(name: &str, offset: Offset) -> ViewError {
+    ViewError::corrupt(format!("log {name:?}"), format!("the batch of offset {offset} is missing"))
+}
+
+impl<V: View> Session<'_, V> {
+    pub(super) fn put_batch(&mut self, key: BatchKey, stored: Bytes) {
+        self.writes.put(key.key(), stored);
+        self.appended.entry(key.incarnation).or_default().push(key);
+    }
+
+    /// The batches that this session has appended, from the one that holds `offset` on. They come after all that the
+    /// view shows.
+    fn appended_from(&self, log: &LogMeta, offset: Offset) -> &[BatchKey] {
+        let appended = self.appended.get(&log.incarnation).map_or(&[][..], Vec::as_slice);
+        &appended[appended.partition_point(|key| key.last_offset < offset)..]
+    }
+
+    /// Visits the batches of a log, the oldest first.
+    fn walk(
+        &self,
+        log: &LogMeta,
+        mut visit: impl FnMut(BatchKey) -> ControlFlow<()>,
+    ) -> Result<(), ViewError> {
+        let mut flow = Ok(Continue(()));
+        self.view.front(&keys::batches_from(log.incarnation, log.start_offset), &mut |key| {
+            flow = BatchKey::parse(key).map(&mut visit);
+            *flow.as_ref().unwrap_or(&Break(()))
+        })?;
+        if flow.map_err(ViewError::damaged("a batch's key"))?.is_continue() {
+            let appended = self.appended_from(log, log.start_offset);
+            let _ended = appended.iter().copied().try_for_each(visit);
+        }
+        Ok(())
+    }
+
+    /// The batch that holds `offset`, or the next one after it.
+    pub(super) fn batch_at(
+        &self,
+        log: &LogMeta,
+        offset: Offset,
+    ) -> Result<Option<BatchKey>, ViewError> {
+        let of = log.incarnation;
+        let (from, to) = (keys::batches_from(of, offset), keys::after_incarnation(BATCH, of));
+        match self.view.first_key(&from, &to)? {
+            Some(key) => {
+                BatchKey::parse(&key).map(Some).map_err(ViewError::damaged("a batch's key"))
+            }
+            None => Ok(self.appended_from(log, offset).first().copied()),
+        }
+    }
+
+    /// The batch that holds `offset`, which is in the log.
+    pub(super) fn batch(
+        &self,
+        name: &str,
+        log: &LogMeta,
+        offset: Offset,
+    ) -> Result<BatchKey, ViewError> {
+        self.batch_at(log, offset)?.ok_or_else(|| missing(name, offset))
+    }
+
+    /// The trim that removes the oldest batches as long as `goes` holds, found without a search. `goes` gets a batch
+    /// and its first record that is still there. `None`: the trim would not be small.
+    pub(super) fn small_trim(
+        &self,
+        name: &str,
+        log: &LogMeta,
+        goes: impl Fn(Offset, &BatchKey) -> bool,
+    ) -> Result<Option<Trim>, ViewError> {
+        let is_small = |start: Offset, bytes_before: u64| {
+            start.0 - log.start_offset.0 <= SMALL_TRIM_RECORDS
+                && bytes_before.saturating_sub(log.trimmed_bytes) <= SMALL_TRIM_BYTES
+        };
+        let (mut start, mut first, mut gone) = (log.start_offset, None, Vec::new());
+        self.walk(log, |batch| {
+            if !is_small(start, batch.bytes_before) || !goes(start, &batch) {
+                first = Some(batch);
+                return Break(());
+            }
+            start = Offset(batch.last_offset.0.saturating_add(1));
+            gone.push(batch);
+            Continue(())
+        })?;
+        if first.is_none() != (start == log.next_offset) || start > log.next_offset {
+            return Err(missing(name, start));
+        }
+        let small = is_small(start, first.map_or(log.total_bytes, |batch| batch.bytes_before));
+        Ok(small.then_some(Trim { start, first, gone: Some(gone) }))
+    }
+
+    /// The trim that makes a log begin at `start`, which is in the log or its end.
+    pub(super) fn trim_to(
+        &self,
+        name: &str,
+        log: &LogMeta,
+        start: Offset,
+    ) -> Result<Trim, ViewError> {
+        if start.0 - log.start_offset.0 <= SMALL_TRIM_RECORDS
+            && let Some(trim) = self.small_trim(name, log, |_, batch| batch.last_offset < start)?
+        {
+            return Ok(Trim { start, ..trim });
+        }
+        let first = (start < log.next_offset).then(|| self.batch(name, log, start)).transpose()?;
+        Ok(Trim { start, first, gone: None })
+    }
+
+    /// Carries out a trim. The caller stores the log.
+    pub(super) fn remove_batches(
+        &mut self,
+        name: &str,
+        log: &mut LogMeta,
+        Trim { start, first, gone }: &Trim,
+    ) -> Result<(), ViewError> {
+        let trimmed = first.map_or(log.total_bytes, |batch| batch.bytes_before);
+        if trimmed > log.total_bytes {
+            return Err(ViewError::corrupt(
+                format!("log {name:?}"),
+                format!("the batch of offset {start} counts more bytes than the log"),
+            ));
+        }
+        let key = |offset| keys::batches_from(log.incarnation, offset);
+        match gone {
+            Some(gone) => gone.iter().for_each(|batch| self.writes.delete(batch.key())),
+            None => self.writes.delete_range(key(log.start_offset), key(*start)),
+        }
+        (log.start_offset, log.trimmed_bytes) = (*start, trimmed);
+        Ok(())
+    }
+}

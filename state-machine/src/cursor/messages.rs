@@ -1,0 +1,84 @@
+//! What workers send to a cursor, and what it answers.
+
+use bytes::Bytes;
+
+use super::{Handed, Missed, Mode, Offset, Span};
+
+/// What a worker asks for.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Ask {
+    /// See [`super::Claim::attempt`].
+    pub attempt: [u8; 16],
+    /// See [`super::Claim::worker`].
+    pub worker: Box<str>,
+    /// How long nobody else may take over.
+    pub lease_ms: u64,
+    /// Shared: most records.
+    pub max_records: u32,
+    /// Shared: the worker gives up on a record after this many deliveries.
+    pub max_deliveries: Option<u32>,
+    /// The cursor is made with this if there is none.
+    pub create: Option<(Mode, Start)>,
+}
+
+/// Where a new cursor begins.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Start {
+    /// At the oldest record.
+    Oldest,
+    /// After the newest record.
+    End,
+    /// Here.
+    At(Offset),
+}
+
+/// The answer to a claim.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Claimed {
+    /// `None`: there is nothing for this worker now.
+    pub claim: Option<u64>,
+    /// What it has to do.
+    pub handed: Vec<Handed>,
+    /// Who has it instead, if anybody.
+    pub holder: Option<Box<str>>,
+    /// Without new records, there will be something at the earliest after this time.
+    pub retry_ms: Option<u64>,
+    /// New records will begin here.
+    pub next: Offset,
+    /// See [`super::Cursor::state`].
+    pub state: Bytes,
+    /// See [`super::Cursor::missed`].
+    pub missed: Option<Missed>,
+}
+
+/// What a worker has done.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Ack {
+    /// The claim.
+    pub claim: u64,
+    /// Done. For an ordered cursor, everything up to the last end.
+    pub done: Vec<Span>,
+    /// Given back: others may have it after the delay.
+    pub back: Vec<Span>,
+    /// Gives back all that is left, and ends the claim.
+    pub release: bool,
+    /// Before what is given back is handed out again.
+    pub delay_ms: u64,
+    /// Renews the lease.
+    pub lease_ms: Option<u64>,
+    /// Replaces [`super::Cursor::state`].
+    pub state: Option<Bytes>,
+}
+
+/// Why an acknowledgement has no effect.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum AckRefused {
+    /// Somebody else took the claim over: this one has it now, if anybody.
+    Lost(Option<Box<str>>),
+    /// All of it was acknowledged before. Only where something else hangs on it.
+    Repeated,
+    /// These records were never handed out.
+    NotHanded(Span),
+    /// There would be more than [`crate::limits::MAX_CURSOR_PIECES`] separate spans.
+    TooScattered,
+}
