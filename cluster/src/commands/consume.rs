@@ -23,7 +23,14 @@ pub async fn run(args: &ConsumeArgs, global: &Global, output: Output) -> Result<
     let client = sdk::client(global)?;
     let worker = args.worker.clone().unwrap_or_else(worker);
     let mut consume = client.consume(&args.log, &args.cursor).worker(&worker).lease(args.lease);
-    consume = consume.start_at(args.start);
+    consume = consume.start_at(args.start).on_missed(move |missed| {
+        output.remark(&format!(
+            "{} records with offsets from {} to {} went before anybody acknowledged them",
+            units::grouped(missed.records),
+            missed.offsets.start,
+            missed.offsets.end.saturating_sub(1)
+        ));
+    });
     if args.shared {
         consume = consume.shared();
     }
@@ -53,17 +60,16 @@ async fn work(args: &ConsumeArgs, consumer: &mut Consumer, output: Output) -> Re
     let mut writer = RecordWriter::stdout(format)?;
     let mut left = args.limit.unwrap_or(u64::MAX);
     while left > 0 {
-        let delivery = consumer.next().await?;
+        let delivery = match consumer.next().await {
+            // The cursor was moved, or this program stood still for longer than its lease.
+            Err(error) if error.kind() == quorate_client::ErrorKind::ClaimLost => {
+                output.remark(&format!("{}; claiming again", error.message()));
+                continue;
+            }
+            delivery => delivery?,
+        };
         // A record that fails is given back. Whatever else ends this program is not the records' fault.
         consumer.untried(&delivery);
-        if let Some(missed) = consumer.missed() {
-            output.remark(&format!(
-                "{} records with offsets from {} to {} went before anybody acknowledged them",
-                units::grouped(missed.records),
-                missed.offsets.start,
-                missed.offsets.end.saturating_sub(1)
-            ));
-        }
         let offsets = delivery.batch.offsets();
         if args.command.is_empty() {
             writer.batch(&delivery.batch, left)?;

@@ -1,6 +1,8 @@
 //! `quorate consume` remembers its place, and a record whose command failed comes again.
 
-use crate::cluster::{Cluster, text};
+use std::fs::File;
+
+use crate::cluster::{Cluster, Guard, text};
 
 #[test]
 fn a_record_counts_as_done_when_it_is_printed_or_its_command_succeeds() {
@@ -55,4 +57,32 @@ fn a_value_that_is_too_long_for_an_argument_fails_like_any_other_record() {
     assert_eq!(text(&worked.stdout), "short\n", "{worked:?}");
     assert!(text(&worked.stderr).contains("standard input"), "{worked:?}");
     assert_eq!(cluster.next_offset("failed"), 1);
+}
+
+#[test]
+fn missed_records_are_reported_although_no_others_follow() {
+    let cluster = Cluster::of(1);
+    cluster.quorate_with(&["append", "jobs", "--create"], b"a\nb\nc\n");
+    cluster.ok(&["cursor", "move", "jobs", "c", "--to", "1"]);
+    cluster.ok(&["log", "trim", "jobs", "--before", "3"]);
+    assert_eq!(cluster.json(&["cursor", "list", "jobs"])["cursors"][0]["missed_records"], 2);
+    let said = cluster.path("said");
+    let mut consume = cluster.command(&["consume", "jobs", "--cursor", "c"]);
+    let _worker = Guard(consume.stderr(File::create(&said).unwrap()).spawn().unwrap());
+    let report = "2 records with offsets from 1 to 2 went before anybody acknowledged them\n";
+    cluster.wait("a report", |_| std::fs::read_to_string(&said).unwrap() == report);
+}
+
+#[test]
+fn a_worker_goes_on_where_its_cursor_is_moved() {
+    let cluster = Cluster::of(1);
+    cluster.quorate_with(&["append", "jobs", "--create"], b"a\nb\n");
+    let consume = ["consume", "jobs", "--cursor", "c", "--lease", "1s", "--limit", "3"];
+    let mut worker = Guard(cluster.command(&consume).spawn().unwrap());
+    cluster.wait("both are done", |c| {
+        c.json(&["cursor", "list", "jobs"])["cursors"][0]["offset"] == 2
+    });
+    cluster.ok(&["cursor", "move", "jobs", "c", "--to", "1"]);
+    let printed = std::io::read_to_string(worker.0.stdout.as_mut().unwrap()).unwrap();
+    assert_eq!((printed.as_str(), worker.0.wait().unwrap().code()), ("a\nb\nb\n", Some(0)));
 }
