@@ -82,6 +82,22 @@ impl Cluster {
         &mut self.running.nodes[node]
     }
 
+    /// Stops all nodes from running until [`Self::resume`].
+    ///
+    /// # Errors
+    /// A node has ended.
+    pub fn pause(&self) -> Result<(), Failure> {
+        self.running.nodes.iter().try_for_each(Process::pause).map_err(has_ended)
+    }
+
+    /// Lets them run again.
+    ///
+    /// # Errors
+    /// A node has ended.
+    pub fn resume(&self) -> Result<(), Failure> {
+        self.running.nodes.iter().try_for_each(Process::resume).map_err(has_ended)
+    }
+
     /// Starts a node again after it was killed.
     ///
     /// # Errors
@@ -168,7 +184,7 @@ impl Cluster {
     /// A node has ended.
     pub fn usage(&self) -> Result<Vec<Usage>, Failure> {
         let usage = self.running.nodes.iter().map(Process::usage).collect::<io::Result<_>>();
-        usage.map_err(|e| Failure::refused(format!("a node has ended: {e}")))
+        usage.map_err(has_ended)
     }
 
     /// For each node, the bytes that each of its threads has written.
@@ -178,7 +194,7 @@ impl Cluster {
     pub fn written_by_thread(&self) -> Result<Vec<BTreeMap<String, u64>>, Failure> {
         let nodes = self.running.nodes.iter();
         let written = nodes.map(|node| written_by_thread(node.id()?)).collect::<io::Result<_>>();
-        written.map_err(|e| Failure::refused(format!("a node has ended: {e}")))
+        written.map_err(has_ended)
     }
 
     /// The disk usage of all nodes.
@@ -189,6 +205,10 @@ impl Cluster {
         disk_bytes(self.data.path())
             .map_err(|e| Failure::refused(format!("can't read the nodes' data: {e}")))
     }
+}
+
+fn has_ended(error: io::Error) -> Failure {
+    Failure::refused(format!("a node has ended: {error}"))
 }
 
 /// The allocated bytes in a directory, whose files may be removed in the meantime.

@@ -5,13 +5,15 @@
 //!   [`etcd`], [`nats`], [`redis`]; and for no system at all: [`disk`].
 //! - Measurements that start three nodes on this machine ([`local_cluster`], [`systems`]), to look
 //!   into them or to kill them: [`overload`], [`failover`], [`fanout`], [`cost`], [`restart`],
-//!   [`soak`], [`levels`], [`workers`]; several clusters in [`turns`]: [`security`], [`upkeep`].
+//!   [`soak`], [`levels`], [`copies`], [`workers`]; several clusters in [`turns`]: [`security`],
+//!   [`upkeep`].
 //! - [`compare`] starts several systems and runs the loads on each.
 
 mod append;
 pub mod args;
 mod compare;
 mod connect;
+mod copies;
 mod cost;
 mod data;
 mod disk;
@@ -103,6 +105,7 @@ pub async fn run(args: &BenchArgs, global: &Global, output: Output) -> Result<()
         BenchCommand::Restart(args) => restart::run(args, output).await,
         BenchCommand::Soak(args) => soak::run(args, output).await,
         BenchCommand::Levels(args) => levels::run(args, output).await,
+        BenchCommand::Copies(args) => copies::run(args, output).await,
         BenchCommand::Security(args) => security::run(args, output).await,
         BenchCommand::Upkeep(args) => upkeep::run(args, output).await,
         BenchCommand::Workers(args) => workers::run(args, output).await,

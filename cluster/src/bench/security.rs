@@ -16,7 +16,7 @@ use uuid::Uuid;
 use super::{
     data::Data,
     local_cluster::{Cluster, REQUEST_TIMEOUT},
-    turns::{self, Side},
+    turns::{Rounds, Side, paused_in_turns},
 };
 use crate::{
     bench::args::{LocalClusterArgs, SecurityArgs},
@@ -40,13 +40,15 @@ const DAYS: u32 = 2;
 /// The nodes can't be started, or an append fails.
 pub async fn run(args: &SecurityArgs, output: Output) -> Result<(), Failure> {
     let certificates = Data::make(&args.cluster.data, "certificates")?;
-    let mut sides = [
-        open(&args.cluster).await?,
-        with_principals(&args.cluster).await?,
-        with_tls(&args.cluster, certificates.path()).await?,
+    let nodes = paused_in_turns(&args.cluster);
+    let sides = [
+        open(&nodes).await?,
+        with_principals(&nodes).await?,
+        with_tls(&nodes, certificates.path()).await?,
     ];
-    let report =
-        turns::compare(&args.turns, &mut sides, output, |_| std::future::pending()).await?;
+    let mut rounds = Rounds::new();
+    rounds.measure(&args.turns, &sides, output, |_| std::future::pending()).await?;
+    let report = rounds.compare(&args.turns);
     output.answer(&report, || report.text())
 }
 

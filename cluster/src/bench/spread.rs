@@ -27,9 +27,39 @@ impl Spread {
     }
 }
 
+/// The two of these independent measurements between which the true median lies with a probability of at least
+/// 95 %, whatever their distribution: each is below it as often as a coin shows heads. `None`: there are too few.
+#[must_use]
+pub fn median_within(values: impl IntoIterator<Item = f64>) -> Option<[f64; 2]> {
+    let mut values: Vec<f64> = values.into_iter().filter(|v| v.is_finite()).collect();
+    values.sort_by(f64::total_cmp);
+    let n = values.len();
+    // The probability that exactly `below` are below the median, as a logarithm: it may be tiny.
+    let (mut exactly, mut at_most, mut within) = (-(n as f64) * 2_f64.ln(), 0.0, None);
+    for below in 0..n / 2 {
+        at_most += exactly.exp();
+        if at_most > 0.025 {
+            break;
+        }
+        within = Some([values[below], values[n - 1 - below]]);
+        exactly += ((n - below) as f64 / (below + 1) as f64).ln();
+    }
+    within
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_interval_of_a_median_is_that_of_the_sign_test() {
+        let ranks = |n: u32| median_within((1..=n).rev().map(f64::from));
+        assert_eq!(ranks(5), None);
+        assert_eq!(ranks(6), Some([1.0, 6.0]));
+        assert_eq!(ranks(9), Some([2.0, 8.0]));
+        assert_eq!(ranks(100), Some([40.0, 61.0]));
+        assert_eq!(ranks(10_000), Some([4902.0, 5099.0]));
+    }
 
     #[test]
     fn median_and_range() {

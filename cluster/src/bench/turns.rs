@@ -1,18 +1,23 @@
-//! Several clusters, each measured as often as the others and in turns: what the machine does besides may
-//! grow or end meanwhile.
+//! Several clusters, measured in turns.
+//!
+//! The speed of a shared machine changes within seconds, by much more than the clusters differ. So turns are short,
+//! and a round adds up many of them. A cluster's nodes are paused unless it is its turn: whatever they do in the
+//! background then competes with its own load, and with no other.
 
 use std::time::Duration;
 
-use quorate_client::ClientBuilder;
+use quorate_client::{Client, ClientBuilder};
 use serde::{Deserialize, Serialize};
 
 use super::{
     append::{self, Shape},
+    load::{Measured, histogram},
     local_cluster::{Cluster, REQUEST_TIMEOUT, load_average},
-    spread::Spread,
+    plan::Plan,
+    spread::{Spread, median_within},
 };
 use crate::{
-    bench::args::{Load, TurnsArgs},
+    bench::args::{Load, LocalClusterArgs, TurnsArgs},
     exit::Failure,
     output::{
         Output,
@@ -21,8 +26,26 @@ use crate::{
     },
 };
 
-/// Load before each measurement.
-const WARM_UP: Duration = Duration::from_secs(1);
+/// Measured in each turn.
+const TURN: Duration = Duration::from_millis(100);
+
+/// Load at the start of each turn, while the nodes catch up with their timers.
+const WAKE_UP: Duration = Duration::from_millis(20);
+
+/// Turns of each cluster before the first round, until its background work has reached its rate.
+const WARM_UP_TURNS: u32 = 20;
+
+/// For nodes whose turn is a third of the time: a pause must not end a leadership, and flushes should be as far apart
+/// in the time that the nodes run as they usually are.
+const SETTINGS: [&str; 3] =
+    ["raft.election_min_ms=2000", "raft.election_max_ms=3000", "state.flush_interval_s=30"];
+
+/// The nodes of `args`, set up for turns.
+#[must_use]
+pub fn paused_in_turns(args: &LocalClusterArgs) -> LocalClusterArgs {
+    let ours = SETTINGS.iter().map(|setting| (*setting).to_owned());
+    LocalClusterArgs { settings: ours.chain(args.settings.clone()).collect(), ..args.clone() }
+}
 
 /// The result, with the field names of `--output json`.
 #[derive(Clone, Debug, Deserialize, Serialize)]
@@ -55,6 +78,9 @@ pub struct Row {
     /// For each round, the 99th percentile divided by that of the first cluster.
     #[serde(default)]
     pub p99_ratio: Option<Spread>,
+    /// Where the median of that lies with 95 % confidence. `None` with fewer than six rounds.
+    #[serde(default)]
+    pub p99_ratio_within: Option<[f64; 2]>,
 }
 
 /// A running cluster, and what its clients need.
@@ -64,87 +90,141 @@ pub struct Side {
     pub cluster: Cluster,
     client: ClientBuilder,
     log: String,
-    /// Appends per second and the 99th percentile of the latency, by round.
-    measured: Vec<(f64, f64)>,
+}
+
+/// The measurements so far. Clusters that take the place of others continue their rounds.
+pub struct Rounds {
+    load_average: f64,
+    /// For each cluster: its name, and by round the appends per second and the 99th percentile of the latency.
+    measured: Vec<(&'static str, Vec<(f64, f64)>)>,
 }
 
 impl Side {
     /// Appends will go to `log`, which exists.
     pub fn new(name: &'static str, cluster: Cluster, client: ClientBuilder, log: &str) -> Self {
         let client = client.request_timeout(REQUEST_TIMEOUT);
-        Self { name, cluster, client, log: log.to_owned(), measured: Vec::new() }
+        Self { name, cluster, client, log: log.to_owned() }
     }
 
-    async fn measure(&mut self, args: &TurnsArgs) -> Result<(), Failure> {
+    /// The settings of its load, and the clients for all of its turns.
+    fn prepare(&self, load: &Load) -> Result<(Plan, Vec<Client>), Failure> {
+        let mut plan = self.cluster.plan(load)?;
+        plan.client = self.client.clone();
+        let clients = plan.clients()?;
+        Ok((plan, clients))
+    }
+
+    /// One turn. The nodes are paused before and after it.
+    async fn turn(
+        &self,
+        (plan, clients): &(Plan, Vec<Client>),
+        (load, shape): (&Load, &Shape),
+        beside: impl Future<Output = Failure>,
+    ) -> Result<Measured, Failure> {
+        self.cluster.resume()?;
+        let done = tokio::select! {
+            done = append::measure(plan, load, shape, clients, std::slice::from_ref(&self.log)) => done?,
+            failure = beside => return Err(failure),
+        };
+        self.cluster.pause()?;
+        match done.first_failure {
+            Some(why) => Err(Failure::refused(format!("an append failed ({}): {why}", self.name))),
+            None => Ok(done),
+        }
+    }
+}
+
+/// The appends per second and the 99th percentile of the latency, of several turns together.
+fn add_up(turns: &[Measured]) -> (f64, f64) {
+    let mut latency_ns = histogram();
+    for turn in turns {
+        latency_ns.add(&turn.latency_ns).expect("the bounds of all histograms are the same");
+    }
+    let seconds: f64 = turns.iter().map(|turn| turn.elapsed.as_secs_f64()).sum();
+    let records: u64 = turns.iter().map(|turn| turn.work.records).sum();
+    (records as f64 / seconds, latency_ns.value_at_quantile(0.99) as f64 / 1e3)
+}
+
+impl Rounds {
+    /// None yet.
+    #[must_use]
+    pub fn new() -> Self {
+        Self { load_average: load_average(), measured: Vec::new() }
+    }
+
+    /// Measures the clusters, and leaves them paused. `beside` runs during each turn, with the number of its
+    /// cluster.
+    ///
+    /// # Errors
+    /// An append fails.
+    pub async fn measure<F: Future<Output = Failure>>(
+        &mut self,
+        args: &TurnsArgs,
+        sides: &[Side],
+        output: Output,
+        beside: impl Fn(usize) -> F,
+    ) -> Result<(), Failure> {
         let load = Load {
             clients: args.clients,
             connections: 0,
             size: args.size,
-            duration: args.duration,
+            duration: TURN,
             count: None,
-            warm_up: WARM_UP,
+            warm_up: WAKE_UP,
         };
         let shape = Shape { mode: args.mode, batch: 1, in_flight: 4, logs: 1, keep: true };
-        let mut plan = self.cluster.plan(&load)?;
-        plan.client = self.client.clone();
-        let clients = plan.clients()?;
-        let done = append::measure(&plan, &load, &shape, &clients, std::slice::from_ref(&self.log))
-            .await?;
-        if let Some(why) = done.first_failure {
-            return Err(Failure::refused(format!("an append failed ({}): {why}", self.name)));
+        let loads: Vec<_> =
+            sides.iter().map(|side| side.prepare(&load)).collect::<Result<_, _>>()?;
+        sides.iter().try_for_each(|side| side.cluster.pause())?;
+        let round = async |turns: u32| {
+            let mut measured: Vec<Vec<Measured>> = sides.iter().map(|_| Vec::new()).collect();
+            for n in (0..sides.len()).cycle().take(turns as usize * sides.len()) {
+                measured[n].push(sides[n].turn(&loads[n], (&load, &shape), beside(n)).await?);
+            }
+            Ok::<Vec<_>, Failure>(measured.iter().map(|turns| add_up(turns)).collect())
+        };
+        let turns = args.duration.div_duration_f64(TURN).ceil().max(1.0) as u32;
+        round(WARM_UP_TURNS.min(turns)).await?;
+        if self.measured.is_empty() {
+            self.measured.extend(sides.iter().map(|side| (side.name, Vec::new())));
         }
-        let rate = done.work.records as f64 / done.elapsed.as_secs_f64();
-        self.measured.push((rate, done.latency_ns.value_at_quantile(0.99) as f64 / 1e3));
+        for _ in 0..args.rounds {
+            let (number, mut rates) = (self.measured[0].1.len() + 1, Vec::new());
+            for ((name, all), found) in self.measured.iter_mut().zip(round(turns).await?) {
+                rates.push(format!("{name} {}", units::rounded(found.0)));
+                all.push(found);
+            }
+            output.note(&format!("{number:>3}: appends/s: {}", rates.join(", ")));
+        }
         Ok(())
     }
-}
 
-/// Measures the clusters. `beside` runs beside each measurement, with the number of its cluster.
-///
-/// # Errors
-/// An append fails.
-pub async fn compare<F: Future<Output = Failure>>(
-    args: &TurnsArgs,
-    sides: &mut [Side],
-    output: Output,
-    beside: impl Fn(usize) -> F,
-) -> Result<Comparison, Failure> {
-    let load_average = load_average();
-    for round in 0..args.rounds as usize {
-        for turn in 0..sides.len() {
-            let side = (round + turn) % sides.len();
-            tokio::select! {
-                done = sides[side].measure(args) => done?,
-                failure = beside(side) => return Err(failure),
+    /// Compares each cluster with the first one, round by round.
+    #[must_use]
+    pub fn compare(&self, args: &TurnsArgs) -> Comparison {
+        let (_, first) = &self.measured[0];
+        let spread = |values: Vec<f64>| Spread::of(values).expect("there is at least one round");
+        let row = |(name, measured): &(&str, Vec<(f64, f64)>)| {
+            let pairs = || measured.iter().zip(first);
+            let p99_ratios = || pairs().map(|((_, p99), (_, first))| p99 / first);
+            Row {
+                cluster: (*name).to_owned(),
+                appends_per_s: spread(measured.iter().map(|(rate, _)| *rate).collect()),
+                p99_us: spread(measured.iter().map(|(_, p99)| *p99).collect()),
+                ratio: spread(pairs().map(|((rate, _), (first, _))| rate / first).collect()),
+                p99_ratio: Some(spread(p99_ratios().collect())),
+                p99_ratio_within: median_within(p99_ratios()),
             }
+        };
+        Comparison {
+            clients: args.clients,
+            size_bytes: args.size,
+            rounds: first.len() as u32,
+            duration_s: args.duration.as_secs_f64(),
+            load_average: self.load_average,
+            rows: self.measured.iter().map(row).collect(),
         }
-        let rates = sides.iter().map(|side| {
-            let (rate, _) = side.measured[round];
-            format!("{} {}", side.name, units::rounded(rate))
-        });
-        let rates: Vec<String> = rates.collect();
-        output.note(&format!("{:>3}: appends/s: {}", round + 1, rates.join(", ")));
     }
-    let first = sides[0].measured.clone();
-    let spread = |values: Vec<f64>| Spread::of(values).expect("there is at least one round");
-    let row = |side: &Side| {
-        let pairs = || side.measured.iter().zip(&first);
-        Row {
-            cluster: side.name.to_owned(),
-            appends_per_s: spread(side.measured.iter().map(|(rate, _)| *rate).collect()),
-            p99_us: spread(side.measured.iter().map(|(_, p99)| *p99).collect()),
-            ratio: spread(pairs().map(|((rate, _), (first, _))| rate / first).collect()),
-            p99_ratio: Some(spread(pairs().map(|((_, p99), (_, first))| p99 / first).collect())),
-        }
-    };
-    Ok(Comparison {
-        clients: args.clients,
-        size_bytes: args.size,
-        rounds: args.rounds,
-        duration_s: args.duration.as_secs_f64(),
-        load_average,
-        rows: sides.iter().map(row).collect(),
-    })
 }
 
 impl Comparison {
@@ -157,6 +237,7 @@ impl Comparison {
             ("p99", Align::Right),
             ("of the first's rate", Align::Right),
             ("of its p99", Align::Right),
+            ("that median, 95 % sure", Align::Right),
         ]);
         for row in &self.rows {
             let (rate, ratio) = (row.appends_per_s, row.ratio);
@@ -166,12 +247,15 @@ impl Comparison {
                     [ratio.median, ratio.min, ratio.max].map(|r| format!("{:.1}", 100.0 * r));
                 format!("{median} % ({min} to {max})")
             };
+            let within =
+                |[low, high]: [f64; 2]| format!("{:.1} to {:.1} %", 100.0 * low, 100.0 * high);
             table.row(vec![
                 row.cluster.as_str().into(),
                 format!("{median} ({min} to {max})").into(),
                 units::micros(row.p99_us.median).into(),
                 percents(ratio).into(),
                 row.p99_ratio.map_or_else(String::new, percents).into(),
+                row.p99_ratio_within.map_or_else(String::new, within).into(),
             ]);
         }
         format!(

@@ -2,45 +2,52 @@
 //! the same logs, in turns: without limits, with limits that remove a record for each new one, and with
 //! cursors on the log that is measured.
 
-use std::time::Duration;
+use std::{cell::Cell, time::Duration};
 
 use futures::{StreamExt, TryStreamExt, stream};
-use quorate_client::{ClaimOptions, Client, CursorMode, CursorPlace, LogOptions, Retention};
+use quorate_client::{
+    AppendOptions, AppendPart, Batch, ClaimOptions, Client, Consistency, CursorMode, CursorPlace,
+    LogOptions, Retention,
+};
+use quorate_local::until;
 
 use super::{
-    local_cluster::Cluster,
+    local_cluster::{Cluster, REQUEST_TIMEOUT},
     pace::Pace,
-    payload::Payload,
-    turns::{self, Side},
+    turns::{Rounds, Side, paused_in_turns},
 };
-use crate::{
-    bench::args::{LocalClusterArgs, UpkeepArgs},
-    exit::Failure,
-    output::Output,
-};
+use crate::{bench::args::UpkeepArgs, exit::Failure, output::Output};
 
 const LOG: &str = "upkeep";
 /// Requests at a time while a cluster is prepared.
 const AT_A_TIME: usize = 64;
+/// Logs that one of them appends to.
+const PARTS: u32 = 64;
 /// Appends per second to the many logs, beside the load.
 const BESIDE: f64 = 500.0;
+/// Of each of their records.
+static VALUE: [u8; 128] = [b'v'; 128];
 
 /// Runs the measurement.
 ///
 /// # Errors
 /// The nodes can't be started, or an append fails.
 pub async fn run(args: &UpkeepArgs, output: Output) -> Result<(), Failure> {
-    let one = Retention { max_records: Some(1), ..Retention::default() };
-    let mut sides = [
-        side(args, &args.cluster, "plain", None).await?,
-        side(args, &args.cluster, "limits", Some(one)).await?,
-        side(args, &args.cluster, "cursors", None).await?,
-    ];
-    make_cursors(&sides[2].cluster.client()?, args.many).await?;
-    let clients: Vec<Client> =
-        sides.iter().map(|side| side.cluster.client()).collect::<Result<_, _>>()?;
-    let beside = |side: usize| append_to_all(clients[side].clone(), args.many);
-    let report = turns::compare(&args.turns, &mut sides, output, beside).await?;
+    let limits = Retention { max_records: Some(args.keep.into()), ..Retention::default() };
+    let mut rounds = Rounds::new();
+    for _ in 0..args.starts {
+        let sides = [
+            side(args, "plain", None).await?,
+            side(args, "limits", Some(limits)).await?,
+            side(args, "cursors", None).await?,
+        ];
+        make_cursors(&sides[2].cluster.client()?, args.many).await?;
+        let writers = sides.iter().map(|side| Ok((side.cluster.client()?, Cell::new(0))));
+        let writers: Vec<(Client, Cell<u32>)> = writers.collect::<Result<_, Failure>>()?;
+        let beside = |side: usize| append_to_all(&writers[side].0, &writers[side].1, args.many);
+        rounds.measure(&args.turns, &sides, output, beside).await?;
+    }
+    let report = rounds.compare(&args.turns);
     output.answer(&report, || report.text())
 }
 
@@ -50,11 +57,10 @@ fn name(number: u32) -> String {
 
 async fn side(
     args: &UpkeepArgs,
-    cluster: &LocalClusterArgs,
     what: &'static str,
     retention: Option<Retention>,
 ) -> Result<Side, Failure> {
-    let cluster = Cluster::start(cluster, what).await?;
+    let cluster = Cluster::start(&paused_in_turns(&args.cluster), what).await?;
     let client = cluster.client()?;
     client.create_log(LOG, false).await?;
     let options = LogOptions { retention, ..LogOptions::default() };
@@ -66,8 +72,37 @@ async fn side(
         .buffer_unordered(AT_A_TIME)
         .try_for_each(|_| async { Ok(()) })
         .await?;
+    fill(&client, args).await?;
+    if retention.is_some() {
+        // Retention takes the logs in the order in which they were created.
+        let trimmed = async || {
+            let (last, _) = client
+                .describe_log(&name(args.many - 1), &Consistency::linearizable())
+                .await
+                .map_err(|error| error.to_string())?;
+            (last.start_offset > 0).then_some(()).ok_or_else(|| "nothing has gone".to_owned())
+        };
+        let waited = until(REQUEST_TIMEOUT, trimmed).await;
+        waited.map_err(|why| Failure::refused(format!("retention does not work: {why}")))?;
+    }
     let builder = Client::builder().endpoints(cluster.endpoints().iter().cloned());
     Ok(Side::new(what, cluster, builder, LOG))
+}
+
+/// Gives each log one record more than the limit, each in a batch of its own: the measurement is of logs that have
+/// been at their limit for a while.
+async fn fill(client: &Client, args: &UpkeepArgs) -> Result<(), Failure> {
+    let batch = Batch::of([&VALUE[..]])?;
+    let part = |number| AppendPart {
+        log: name(number),
+        batch: batch.clone(),
+        options: AppendOptions::default(),
+    };
+    let calls = stream::iter((0..=args.keep).flat_map(|_| (0..args.many).step_by(PARTS as usize)));
+    let calls = calls.map(|first| {
+        client.append_multi((first..args.many.min(first + PARTS)).map(part).collect())
+    });
+    Ok(calls.buffer_unordered(AT_A_TIME).try_for_each(|_| async { Ok(()) }).await?)
 }
 
 async fn make_cursors(client: &Client, many: u32) -> Result<(), Failure> {
@@ -86,15 +121,16 @@ async fn make_cursors(client: &Client, many: u32) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Appends to one log after the other. Returns only if something fails.
-async fn append_to_all(client: Client, many: u32) -> Failure {
-    let (mut pace, payload) = (Pace::new(BESIDE), Payload::new(128));
-    for number in 0_u64.. {
-        pace.next().await;
-        let log = name(u32::try_from(number % u64::from(many)).expect("one of them"));
-        if let Err(error) = client.append(&log, [payload.of(number)]).await {
-            return error.into();
-        }
-    }
-    unreachable!("the numbers don't end")
+/// A call of its own: a producer for each log would cost more than the limits, and hide them.
+async fn append(client: &Client, number: u32) -> Result<(), quorate_client::Error> {
+    client.append_with(&name(number), [&VALUE[..]], &AppendOptions::default()).await.map(drop)
+}
+
+/// Appends to one log after the other, from `next` on. Returns only if something fails.
+async fn append_to_all(client: &Client, next: &Cell<u32>, many: u32) -> Failure {
+    let ticks = stream::unfold(Pace::new(BESIDE), async |mut pace| Some((pace.next().await, pace)));
+    // A slow answer must not hold up the next append: each cluster has to get the same number.
+    let appends = ticks.map(|_| append(client, next.replace((next.get() + 1) % many)));
+    let ended = appends.buffer_unordered(AT_A_TIME).try_collect::<()>().await;
+    ended.expect_err("the ticks don't end").into()
 }

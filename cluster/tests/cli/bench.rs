@@ -57,7 +57,8 @@ fn an_open_cluster_is_compared_with_secured_ones() {
 
 #[test]
 fn limits_and_cursors_are_compared_with_plain_logs() {
-    let report = bench("upkeep --many 20 --rounds 1 --duration 300ms --clients 4");
+    let report = bench("upkeep --many 20 --starts 2 --rounds 1 --duration 300ms --clients 4");
+    assert_eq!(report["rounds"], 2, "{report}");
     let rows = report["rows"].as_array().expect("a list");
     let clusters: Vec<&str> = rows.iter().filter_map(|row| row["cluster"].as_str()).collect();
     assert_eq!(clusters, ["plain", "limits", "cursors"], "{report}");
@@ -71,4 +72,12 @@ fn workers_go_through_a_log_together() {
     for rate in ["tail_per_s", "workers_per_s"] {
         assert!(report[rate]["median"].as_f64() > Some(0.0), "{report}");
     }
+}
+
+#[test]
+fn each_pair_of_levels_is_measured() {
+    let report = bench("copies --pairs 3");
+    let rows = report["rows"].as_array().expect("a list");
+    assert_eq!(rows.len(), 9, "{report}");
+    assert!(rows.iter().all(|row| row["read_us"]["p50"].as_f64() > Some(0.0)), "{report}");
 }

@@ -204,6 +204,17 @@ pub struct LevelsArgs {
     pub duration: Duration,
 }
 
+/// `quorate bench copies`.
+#[derive(Clone, Debug, Args)]
+pub struct CopiesArgs {
+    /// The nodes.
+    #[command(flatten)]
+    pub cluster: LocalClusterArgs,
+    /// Append and read this many times for each pair of levels
+    #[arg(long, value_name = "N", default_value_t = 2000, value_parser = value_parser!(u32).range(1..=1_000_000))]
+    pub pairs: u32,
+}
+
 /// `quorate bench security`.
 #[derive(Clone, Debug, Args)]
 pub struct SecurityArgs {
@@ -230,7 +241,7 @@ pub struct TurnsArgs {
     /// Measure each cluster this many times
     #[arg(long, value_name = "N", default_value_t = 9, value_parser = value_parser!(u32).range(1..=100))]
     pub rounds: u32,
-    /// Length of each measurement
+    /// Length of each measurement, which consists of turns of 100 ms
     #[arg(long, value_name = "TIME", default_value = "3s", value_parser = units::parse_duration)]
     pub duration: Duration,
 }
@@ -247,6 +258,12 @@ pub struct UpkeepArgs {
     /// Logs that get a record now and then, and cursors of the log that the load appends to
     #[arg(long, value_name = "N", default_value_t = 10_000, value_parser = value_parser!(u32).range(1..=10_000))]
     pub many: u32,
+    /// Records that the limit allows each of these logs
+    #[arg(long, value_name = "N", default_value_t = 1, value_parser = value_parser!(u32).range(1..=1000))]
+    pub keep: u32,
+    /// Do all rounds this many times, each time with new clusters; the data of earlier ones is removed
+    #[arg(long, value_name = "N", default_value_t = 1, value_parser = value_parser!(u32).range(1..=100))]
+    pub starts: u32,
 }
 
 /// `quorate bench workers`.

@@ -7,8 +7,8 @@ use std::{path::PathBuf, time::Duration};
 use clap::{Args, Subcommand, ValueEnum, value_parser};
 
 pub use self::local_cluster::{
-    CostArgs, FailoverArgs, FanoutArgs, Killed, LevelsArgs, LocalClusterArgs, OverloadArgs,
-    RestartArgs, SecurityArgs, SoakArgs, TurnsArgs, UpkeepArgs, WorkersArgs,
+    CopiesArgs, CostArgs, FailoverArgs, FanoutArgs, Killed, LevelsArgs, LocalClusterArgs,
+    OverloadArgs, RestartArgs, SecurityArgs, SoakArgs, TurnsArgs, UpkeepArgs, WorkersArgs,
 };
 use crate::{
     args::{Consistency, parse_consistency},
@@ -176,6 +176,12 @@ pub enum BenchCommand {
     #[command(after_help = "Examples:\n  quorate bench levels\n  \
         quorate bench levels --rounds 1 --duration 500ms --output json")]
     Levels(LevelsArgs),
+    /// Start three nodes, and measure what each pair of a write level and a read level costs
+    #[command(after_help = "Examples:\n  quorate bench copies\n  \
+        quorate bench copies --pairs 200 --output json\n\n\
+        One client appends a record, and then reads it from a follower. Where the two levels don't\n\
+        promise that the read finds the record, the read carries the position of the append.")]
+    Copies(CopiesArgs),
     /// Start three clusters, and measure what principals and TLS cost an append
     #[command(after_help = "Examples:\n  quorate bench security\n  \
         quorate bench security --mode unary --rounds 9 --output json\n\n\
@@ -184,9 +190,11 @@ pub enum BenchCommand {
     Security(SecurityArgs),
     /// Start three clusters, and measure what many logs with limits, and many cursors, cost an append
     #[command(after_help = "Examples:\n  quorate bench upkeep\n  \
-        quorate bench upkeep --many 1000 --rounds 3 --output json\n\n\
+        quorate bench upkeep --many 1000 --rounds 3 --output json\n  \
+        quorate bench upkeep --starts 10 --rounds 15 --duration 2s\n\n\
         Each cluster has the same logs, which get a record now and then. In one of them, a limit removes\n\
-        a record for each new one. In another, the log that is measured has as many cursors.")]
+        a record for each new one. In another, the log that is measured has as many cursors.\n\
+        A difference of a few percent at p99 takes dozens of rounds to show.")]
     Upkeep(UpkeepArgs),
     /// Start three nodes, and measure how fast many workers go through a log with one shared cursor
     #[command(after_help = "Examples:\n  quorate bench workers\n  \
