@@ -27,6 +27,8 @@ cargo clippy --version >/dev/null 2>&1 || rustup component add clippy
 # cargo colours by itself on a terminal only, but the tests below write into a pipe.
 [[ -z $BOLD ]] || export CARGO_TERM_COLOR=always
 export CARGO_TERM_PROGRESS_WHEN=never
+# Property tests draw the same cases in every run. Set another number for other cases.
+export PROPTEST_RNG_SEED=${PROPTEST_RNG_SEED:-1}
 
 check() {
   local name=$1 began=$SECONDS

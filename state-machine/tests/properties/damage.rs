@@ -405,8 +405,8 @@ fn check_undecodable(item: &ApplyItem, outcomes: &[Outcome]) -> Result<(), TestC
         Some(Ok(entry)) if entry.tenure().is_none() => {
             prop_assert_eq!(outcomes.len(), entry.len());
             for (command, outcome) in entry.commands().zip(outcomes) {
-                let later = matches!(command, Ok(CommandView::EndProducer { .. }));
-                prop_assert_eq!(command.is_err() || later, refused(outcome));
+                let known = command.is_ok_and(|command| of_the_first_level(&command));
+                prop_assert_eq!(!known, refused(outcome));
             }
         }
         Some(_) => {
@@ -415,6 +415,27 @@ fn check_undecodable(item: &ApplyItem, outcomes: &[Outcome]) -> Result<(), TestC
         }
     }
     Ok(())
+}
+
+/// Damage can turn a command into a valid one of a later level, which the group must refuse.
+fn of_the_first_level(command: &CommandView<'_>) -> bool {
+    match command {
+        CommandView::Append(_)
+        | CommandView::DeleteLog { .. }
+        | CommandView::TrimLog { .. }
+        | CommandView::Fence { .. }
+        | CommandView::SetReadLevel { .. }
+        | CommandView::MarkDigest
+        | CommandView::RaiseLevel { .. } => true,
+        CommandView::CreateLog { retention, .. } => retention.is_none(),
+        CommandView::SetRetention { .. }
+        | CommandView::Retain { .. }
+        | CommandView::EndProducer { .. }
+        | CommandView::As { .. }
+        | CommandView::SetAccess(_)
+        | CommandView::Cursor(_)
+        | CommandView::Step { .. } => false,
+    }
 }
 
 fn read_everything(memory: &Memory) {
