@@ -40,7 +40,7 @@ const DAYS: u32 = 2;
 /// The nodes can't be started, or an append fails.
 pub async fn run(args: &SecurityArgs, output: Output) -> Result<(), Failure> {
     let certificates = Data::make(&args.cluster.data, "certificates")?;
-    let nodes = paused_in_turns(&args.cluster);
+    let nodes = paused_in_turns(&args.cluster, 3);
     let sides = [
         open(&nodes).await?,
         with_principals(&nodes).await?,

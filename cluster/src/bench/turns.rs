@@ -35,16 +35,17 @@ const WAKE_UP: Duration = Duration::from_millis(20);
 /// Turns of each cluster before the first round, until its background work has reached its rate.
 const WARM_UP_TURNS: u32 = 20;
 
-/// For nodes whose turn is a third of the time: a pause must not end a leadership, and flushes should be as far apart
-/// in the time that the nodes run as they usually are.
-const SETTINGS: [&str; 3] =
-    ["raft.election_min_ms=2000", "raft.election_max_ms=3000", "state.flush_interval_s=30"];
-
-/// The nodes of `args`, set up for turns.
+/// The nodes of `args`, set up for turns among so many clusters. A pause must not end a leadership, and in the time
+/// that the nodes run, flushes should be the usual 10 s apart.
 #[must_use]
-pub fn paused_in_turns(args: &LocalClusterArgs) -> LocalClusterArgs {
-    let ours = SETTINGS.iter().map(|setting| (*setting).to_owned());
-    LocalClusterArgs { settings: ours.chain(args.settings.clone()).collect(), ..args.clone() }
+pub fn paused_in_turns(args: &LocalClusterArgs, clusters: u32) -> LocalClusterArgs {
+    let ours = [
+        "raft.election_min_ms=2000".to_owned(),
+        "raft.election_max_ms=3000".to_owned(),
+        format!("state.flush_interval_s={}", 10 * clusters),
+    ];
+    let settings = ours.into_iter().chain(args.settings.clone()).collect();
+    LocalClusterArgs { settings, ..args.clone() }
 }
 
 /// The result, with the field names of `--output json`.

@@ -23,9 +23,7 @@ const LOG: &str = "upkeep";
 const AT_A_TIME: usize = 64;
 /// Logs that one of them appends to.
 const PARTS: u32 = 64;
-/// Appends per second to the many logs, beside the load.
-const BESIDE: f64 = 500.0;
-/// Of each of their records.
+/// Of each record of the many logs.
 static VALUE: [u8; 128] = [b'v'; 128];
 
 /// Runs the measurement.
@@ -36,15 +34,15 @@ pub async fn run(args: &UpkeepArgs, output: Output) -> Result<(), Failure> {
     let limits = Retention { max_records: Some(args.keep.into()), ..Retention::default() };
     let mut rounds = Rounds::new();
     for _ in 0..args.starts {
-        let sides = [
-            side(args, "plain", None).await?,
-            side(args, "limits", Some(limits)).await?,
-            side(args, "cursors", None).await?,
-        ];
-        make_cursors(&sides[2].cluster.client()?, args.many).await?;
+        let mut sides =
+            vec![side(args, "plain", None).await?, side(args, "limits", Some(limits)).await?];
+        if !args.no_cursors {
+            sides.push(side(args, "cursors", None).await?);
+            make_cursors(&sides[2].cluster.client()?, args.many).await?;
+        }
         let writers = sides.iter().map(|side| Ok((side.cluster.client()?, Cell::new(0))));
         let writers: Vec<(Client, Cell<u32>)> = writers.collect::<Result<_, Failure>>()?;
-        let beside = |side: usize| append_to_all(&writers[side].0, &writers[side].1, args.many);
+        let beside = |side: usize| append_to_all(&writers[side].0, &writers[side].1, args);
         rounds.measure(&args.turns, &sides, output, beside).await?;
     }
     let report = rounds.compare(&args.turns);
@@ -60,7 +58,8 @@ async fn side(
     what: &'static str,
     retention: Option<Retention>,
 ) -> Result<Side, Failure> {
-    let cluster = Cluster::start(&paused_in_turns(&args.cluster), what).await?;
+    let clusters = if args.no_cursors { 2 } else { 3 };
+    let cluster = Cluster::start(&paused_in_turns(&args.cluster, clusters), what).await?;
     let client = cluster.client()?;
     client.create_log(LOG, false).await?;
     let options = LogOptions { retention, ..LogOptions::default() };
@@ -127,10 +126,11 @@ async fn append(client: &Client, number: u32) -> Result<(), quorate_client::Erro
 }
 
 /// Appends to one log after the other, from `next` on. Returns only if something fails.
-async fn append_to_all(client: &Client, next: &Cell<u32>, many: u32) -> Failure {
-    let ticks = stream::unfold(Pace::new(BESIDE), async |mut pace| Some((pace.next().await, pace)));
+async fn append_to_all(client: &Client, next: &Cell<u32>, args: &UpkeepArgs) -> Failure {
+    let pace = Pace::new(args.beside.into());
+    let ticks = stream::unfold(pace, async |mut pace| Some((pace.next().await, pace)));
     // A slow answer must not hold up the next append: each cluster has to get the same number.
-    let appends = ticks.map(|_| append(client, next.replace((next.get() + 1) % many)));
+    let appends = ticks.map(|_| append(client, next.replace((next.get() + 1) % args.many)));
     let ended = appends.buffer_unordered(AT_A_TIME).try_collect::<()>().await;
     ended.expect_err("the ticks don't end").into()
 }

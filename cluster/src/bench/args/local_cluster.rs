@@ -258,6 +258,12 @@ pub struct UpkeepArgs {
     /// Logs that get a record now and then, and cursors of the log that the load appends to
     #[arg(long, value_name = "N", default_value_t = 10_000, value_parser = value_parser!(u32).range(1..=10_000))]
     pub many: u32,
+    /// Records per second that these logs get together; with limits, as many go
+    #[arg(long, value_name = "N", default_value_t = 500, value_parser = value_parser!(u32).range(10..=10_000))]
+    pub beside: u32,
+    /// Leave out the cluster with cursors, to save a third of the time
+    #[arg(long)]
+    pub no_cursors: bool,
     /// Records that the limit allows each of these logs
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = value_parser!(u32).range(1..=1000))]
     pub keep: u32,

@@ -191,7 +191,7 @@ pub enum BenchCommand {
     /// Start three clusters, and measure what many logs with limits, and many cursors, cost an append
     #[command(after_help = "Examples:\n  quorate bench upkeep\n  \
         quorate bench upkeep --many 1000 --rounds 3 --output json\n  \
-        quorate bench upkeep --starts 10 --rounds 15 --duration 2s\n\n\
+        quorate bench upkeep --beside 100 --no-cursors --starts 8 --rounds 30 --duration 2s\n\n\
         Each cluster has the same logs, which get a record now and then. In one of them, a limit removes\n\
         a record for each new one. In another, the log that is measured has as many cursors.\n\
         A difference of a few percent at p99 takes dozens of rounds to show.")]
