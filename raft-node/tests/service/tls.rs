@@ -260,6 +260,8 @@ async fn sighup_reads_the_certificates_at_once_and_the_log_has_the_answer() {
 async fn a_node_with_an_expired_certificate_stays_a_member_and_everybody_is_told() {
     let certificates = Certificates::new(3);
     certificates.node(3, 0);
+    // It is valid through the second in which it was made, and a node can start faster than that.
+    runtime::sleep(Duration::from_millis(1100)).await;
     let cluster = Cluster::start(3, &certificates.settings()).await;
     let leader = cluster.leader().await;
     let written = cluster.applied(leader).await;
