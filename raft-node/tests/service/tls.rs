@@ -41,6 +41,9 @@ use uuid::Uuid;
 
 use super::{callers, cluster::Cluster};
 
+/// A certificate for zero days is valid through the second in which it was made.
+const UNTIL_EXPIRED: Duration = Duration::from_millis(1100);
+
 /// As in the tests' configurations.
 const CLUSTER: Uuid = Uuid::from_u128(0x4c5d_9f0e_6f3a_4e0e_9a51_1d2f_0b3c_7a10);
 
@@ -196,6 +199,7 @@ async fn certificates_name_nodes_and_principals() {
 async fn no_rpc_is_open_to_certificates_that_name_no_client() {
     let certificates = Certificates::new(3);
     certificates.client("late", 0);
+    runtime::sleep(UNTIL_EXPIRED).await;
     certificates.client("root", 9);
     let foreign = Certificates::new(0);
     foreign.client("root", 9);
@@ -260,8 +264,7 @@ async fn sighup_reads_the_certificates_at_once_and_the_log_has_the_answer() {
 async fn a_node_with_an_expired_certificate_stays_a_member_and_everybody_is_told() {
     let certificates = Certificates::new(3);
     certificates.node(3, 0);
-    // It is valid through the second in which it was made, and a node can start faster than that.
-    runtime::sleep(Duration::from_millis(1100)).await;
+    runtime::sleep(UNTIL_EXPIRED).await;
     let cluster = Cluster::start(3, &certificates.settings()).await;
     let leader = cluster.leader().await;
     let written = cluster.applied(leader).await;
