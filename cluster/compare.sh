@@ -2,7 +2,7 @@
 # Compares Quorate with other replicated systems on this machine.
 set -euo pipefail
 # Measure the same build that is released (docs/adr/0014).
-QUORATE_PROFILE=dist
+QUORATE_BUILD_PROFILE=dist
 # shellcheck source=cluster/lib.sh
 source "$(dirname "${BASH_SOURCE[0]}")/lib.sh"
 

@@ -11,10 +11,11 @@ ROOT=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd -P)
 RUN_DIR=${QUORATE_RUN_DIR:-$ROOT/.run}
 BASE_PORT=${QUORATE_BASE_PORT:-7101}
 NODES=3
-# cargo's profile. A script that measures beside others sets QUORATE_PROFILE to dist (docs/adr/0014).
-PROFILE=${QUORATE_PROFILE:-release}
+# cargo's profile: release, dist (docs/adr/0014) or quick (for tests).
+PROFILE=${QUORATE_BUILD_PROFILE:-release}
+TARGET_DIR=${CARGO_TARGET_DIR:-$ROOT/target}
 # Programs from elsewhere than this checkout's build; then nothing is built.
-BIN_DIR=${QUORATE_BIN_DIR:-${CARGO_TARGET_DIR:-$ROOT/target}/$PROFILE}
+BIN_DIR=${QUORATE_BIN_DIR:-$TARGET_DIR/$PROFILE}
 
 # ---- talking ------------------------------------------------------------------------------------
 
@@ -35,6 +36,9 @@ die() {
   [[ $# -lt 2 ]] || printf '  %stry%s: %s\n' "$BOLD" "$PLAIN" "$2" >&2
   exit 1
 }
+
+# skipped NAME WHY: a check that this machine can't run. cluster/test.sh collects these lines.
+skipped() { printf 'SKIPPED %s: %s\n' "$1" "$2"; }
 
 # ---- time ---------------------------------------------------------------------------------------
 
@@ -60,6 +64,22 @@ need_cargo() {
   fi
   command -v cargo >/dev/null || die "cargo is not installed" \
     "curl --proto '=https' --tlsv1.2 -sSf https://sh.rustup.rs | sh -s -- -y   (see https://rustup.rs)"
+}
+
+# Makes cargo compile with the flags of the simulation (jepsen/sim/.cargo/config.toml), so that all tests share
+# their compiled packages.
+use_test_flags() { export RUSTFLAGS='--cfg tokio_unstable --cfg getrandom_backend="linux_getrandom"'; }
+
+# apt_install COMMAND:PACKAGE...: installs the packages whose commands are missing. Fails unless all are there then.
+apt_install() {
+  local tool missing=() log
+  for tool in "$@"; do command -v "${tool%%:*}" >/dev/null || missing+=("${tool#*:}"); done
+  ((${#missing[@]})) || return 0
+  ((EUID == 0)) && command -v apt-get >/dev/null || return 1
+  info "installing ${missing[*]}"
+  local apt=(env DEBIAN_FRONTEND=noninteractive apt-get -o Dpkg::Use-Pty=0 -o Acquire::Retries=3)
+  log=$({ "${apt[@]}" update && "${apt[@]}" install -y --no-install-recommends "${missing[@]}"; } 2>&1 </dev/null) ||
+    { tail -n 5 <<<"$log" >&2; return 1; }
 }
 
 # with_progress COMMAND...: runs a build of cargo's that may take minutes, and says every few seconds how
@@ -103,13 +123,12 @@ first_build() {
 build() {
   [[ -z ${QUORATE_BIN_DIR:-} ]] || return 0
   first_build
-  # Without optimisation across the parts of a package, and without line numbers, the first build is done
-  # minutes earlier. What is measured has another profile.
-  local quick=()
-  [[ $PROFILE != release ]] || quick=(env CARGO_PROFILE_RELEASE_LTO=off CARGO_PROFILE_RELEASE_DEBUG=none)
-  (cd "$ROOT" && with_progress "${quick[@]}" \
-    cargo build --profile "$PROFILE" --locked -p quorate-raft-node -p quorate-cluster --bins)
+  (cd "$ROOT" && with_progress cargo build --profile "$PROFILE" --locked -p quorate-raft-node -p quorate-cluster --bins)
 }
+
+# The user's profile and credentials are for another cluster than the one that these scripts start.
+export QUORATE_PROFILE=/dev/null
+unset QUORATE_CA QUORATE_CERTIFICATE QUORATE_KEY QUORATE_TOKEN_FILE
 
 quorate() { "$BIN_DIR/quorate" "$@"; }
 

@@ -69,8 +69,8 @@ version() {
   [[ -x $BIN_DIR/quorate && -x $BIN_DIR/quorate-node ]] || die "$BIN_DIR lacks quorate or quorate-node"
   cli=$("$BIN_DIR/quorate" --version)
   node=$("$BIN_DIR/quorate-node" --version)
-  [[ ${cli#* } == "${node#* }" ]] || die "$BIN_DIR has programs of two versions: $cli, $node" "build both anew"
-  echo "${node#* }"
+  [[ ${cli#* } == "${node#* }" ]] || die "$BIN_DIR has programs of two builds: $cli, $node" "build both anew"
+  cut -d ' ' -f 2 <<<"$node"
 }
 
 # With the names of functions, for the traces of panics, and without line numbers.

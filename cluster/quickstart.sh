@@ -18,6 +18,7 @@ Environment:
   QUORATE_BASE_PORT  the first port for clients [7101]; nodes use 100 and 200 more for peers and HTTP
   QUORATE_RUN_DIR    the directory for data and logs [.run in this repository]
   QUORATE_BIN_DIR    run quorate and quorate-node from this directory, instead of building them
+  QUORATE_BUILD_PROFILE  the profile to build: release, or dist as in the packages [release]
 TEXT
 }
 

@@ -11,34 +11,21 @@ if [[ -z ${QUORATE_BIN_DIR:-} ]]; then
   need_cargo
   first_build >&2
   (cd "$ROOT" && with_progress \
-    cargo build --release --locked -p quorate-raft-node -p quorate-jepsen --bins) >&2
+    cargo build --profile "$PROFILE" --locked -p quorate-raft-node -p quorate-jepsen --bins) >&2
   for word in "$@"; do
     if [[ $word == mutants || $word == --mutant* ]]; then
       # This program has another name than the real one, which stays as it is.
-      (cd "$ROOT" && with_progress cargo build --release --locked -p quorate-raft-node \
+      (cd "$ROOT" && with_progress cargo build --profile "$PROFILE" --locked -p quorate-raft-node \
         --features planted --bin quorate-node-planted) >&2
       break
     fi
   done
 fi
 
-# Installs the missing tools that some faults need. Only root on Debian and its derivatives can do so; without
-# the tools, `jepsen` reports what is impossible.
+# Installs the missing tools that some faults need. Without them, `jepsen` reports what is impossible.
 need_tools() {
-  local tool missing=()
-  for tool in "ip iproute2" "nft nftables" "iptables iptables" "faketime faketime" "mkfs.ext4 e2fsprogs"; do
-    command -v "${tool% *}" >/dev/null || missing+=("${tool#* }")
-  done
-  ((${#missing[@]})) || return 0
-  if [[ $(id -u) != 0 ]] || ! command -v apt-get >/dev/null; then
-    echo "some faults need these missing packages: ${missing[*]}" >&2
-    return 0
-  fi
-  echo "installing ${missing[*]} with apt-get, as some faults need them" >&2
-  if ! { apt-get update -qq && DEBIAN_FRONTEND=noninteractive \
-    apt-get install -y -qq --no-install-recommends "${missing[@]}"; } >&2 </dev/null; then
-    echo "the installation failed; some faults are impossible" >&2
-  fi
+  apt_install ip:iproute2 nft:nftables iptables:iptables faketime:faketime mkfs.ext4:e2fsprogs >&2 ||
+    echo "some faults need the packages iproute2, nftables, iptables, faketime and e2fsprogs" >&2
 }
 case ${1:-} in
   test | test-all | ci | mutants | doctor)

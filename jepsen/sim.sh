@@ -10,10 +10,11 @@ Usage: jepsen/sim.sh ARGUMENTS      runs `sim` with these arguments, such as
          jepsen/sim.sh run --seeds 1000
          jepsen/sim.sh replay 17 --trace
          jepsen/sim.sh mutants
-       jepsen/sim.sh ci             lints, tests, some seeds, determinism, planted faults
-       jepsen/sim.sh nightly        the same with many new seeds
+       jepsen/sim.sh ci             its tests, determinism, and some seeds
+       jepsen/sim.sh nightly        determinism and planted faults, and many new seeds
 
-Simulates clusters, one for each seed; see jepsen/sim/README.md.
+Simulates clusters, one for each seed; see jepsen/sim/README.md. QUORATE_BUILD_PROFILE=quick shares the build
+of cluster/test.sh.
 TEXT
 }
 
@@ -22,14 +23,13 @@ case ${1:-} in
 esac
 
 need_cargo
-SIM=$ROOT/jepsen/sim
-# Its flags are in its own .cargo/config.toml. Flags in the environment would replace them.
-unset RUSTFLAGS CARGO_ENCODED_RUSTFLAGS CARGO_TARGET_DIR
-cd "$SIM"
+use_test_flags
+export CARGO_TARGET_DIR=$TARGET_DIR
+cd "$ROOT/jepsen/sim"
 
-sim() { "$SIM/target/release/sim" "$@"; }
+sim() { "$TARGET_DIR/$PROFILE/sim" "$@"; }
 
-build_sim() { with_progress cargo build --release --locked >&2; }
+build_sim() { with_progress cargo build --profile "$PROFILE" --locked --bins "$@" >&2; }
 
 step() {
   local began=$SECONDS
@@ -53,14 +53,11 @@ no_faults_in_servers() {
 
 case $1 in
   ci)
-    cargo fmt --check
     step "no planted faults in servers" no_faults_in_servers
-    step "lints" cargo clippy --release --locked --quiet --all-targets -- -D warnings
-    step "tests" cargo test --release --locked
-    build_sim
+    build_sim --tests
+    step "tests" cargo test --profile "$PROFILE" --locked
     step "the same seed is the same run" sim meta --seeds 3
-    step "seeds" sim run --from 1 --seeds 80
-    step "planted faults are caught" sim mutants --seeds 1500
+    step "seeds" sim run --from "${QUORATE_SEED:-1}" --seeds 80
     good "simulation"
     ;;
   nightly)
@@ -73,6 +70,6 @@ case $1 in
     ;;
   *)
     build_sim
-    exec "$SIM/target/release/sim" "$@"
+    exec "$TARGET_DIR/$PROFILE/sim" "$@"
     ;;
 esac

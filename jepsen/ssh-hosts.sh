@@ -110,10 +110,10 @@ case ${1:-} in
     "$ROOT/cluster/setup.sh" >&2
     need_cargo
     cd "$ROOT"
-    cargo build --release --locked --quiet -p quorate-raft-node --bin quorate-node
-    cargo build --release --locked --quiet -p quorate-raft-node --features planted \
+    cargo build --profile "$PROFILE" --locked --quiet -p quorate-raft-node --bin quorate-node
+    cargo build --profile "$PROFILE" --locked --quiet -p quorate-raft-node --features planted \
       --bin quorate-node-planted
-    exec cargo test --release --locked -p quorate-jepsen --features ssh-hosts --test ssh -- \
+    exec cargo test --profile "$PROFILE" --locked -p quorate-jepsen --features ssh-hosts --test ssh -- \
       --test-threads 2
     ;;
   run)

@@ -16,7 +16,7 @@ nodes of the released one. While the released client appends, it upgrades a node
 then upgrades all nodes. The exit code is 0 if no append failed, nothing is lost or repeated, the replicas are
 equal, both clients still work, and all groups have reached the format level of this version.
 
-This takes too long for continuous integration, as both versions have to be built.
+cluster/test.sh --full upgrades runs this for each release.
 
 Environment:
   QUORATE_RELEASED_BIN_DIR  programs of the released version; then it is not built
@@ -32,7 +32,7 @@ case ${1:-} in
   -*) usage >&2; exit 2 ;;
 esac
 commit=$(git -C "$ROOT" rev-parse --short "${1:-bcff238}^{commit}") || die "no such commit: ${1:-bcff238}"
-released=$ROOT/target/released
+released=$TARGET_DIR/released
 old_bin=${QUORATE_RELEASED_BIN_DIR:-$released/$commit}
 
 build_released() {
@@ -43,7 +43,7 @@ build_released() {
   mkdir -p "$work/source" "$old_bin"
   git -C "$ROOT" archive "$commit" | tar x -C "$work/source"
   # The compiler wrapper of this version, which builds RocksDB faster.
-  (cd "$work/source" && CXX=$ROOT/.cargo/cxx CARGO_TARGET_DIR=$work/build with_progress \
+  (cd "$work/source" && unset RUSTFLAGS && CXX=$ROOT/.cargo/cxx CARGO_TARGET_DIR=$work/build with_progress \
     cargo build --release --locked -p quorate-raft-node -p quorate-cluster --bins)
   cp "$work/build/release/"{quorate,quorate-node} "$old_bin/"
   rm -rf -- "$work"

@@ -11,6 +11,10 @@ fn main() -> Result<(), Box<dyn Error>> {
     println!("cargo:rerun-if-changed=proto");
     let descriptors = protox::compile(FILES, ["proto"])?;
     let out = PathBuf::from(env::var("OUT_DIR")?);
+    // Cargo's PROFILE only tells `debug` from `release`. OUT_DIR is PROFILE/build/PACKAGE/out.
+    let build = out.ancestors().find(|dir| dir.ends_with("build"));
+    let profile = build.and_then(|dir| dir.parent()?.file_name()?.to_str()).unwrap_or("unknown");
+    println!("cargo:rustc-env=QUORATE_BUILT_WITH={profile}");
     // For gRPC reflection.
     fs::write(out.join("descriptor.bin"), descriptors.encode_to_vec())?;
     tonic_prost_build::configure()

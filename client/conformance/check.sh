@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # Plays the scenarios with every SDK that can run here, and says which ones can't. QUORATE_BIN_DIR is the folder in which
-# cargo has built `quorate`, `quorate-node`, and what the Rust and the Python SDK need.
+# cargo has built `quorate`, `quorate-node`, and what the Rust and the Python SDK need. With --faults, the SDKs are
+# clients of the fault suite instead.
 set -euo pipefail
 : "${QUORATE_BIN_DIR:?must name the folder with quorate and quorate-node}"
 QUORATE_BIN_DIR=$(cd "$QUORATE_BIN_DIR" && pwd)
@@ -8,10 +9,9 @@ cd "$(dirname "${BASH_SOURCE[0]}")"
 export QUORATE_BIN_DIR PYTHONDONTWRITEBYTECODE=1
 
 title() { printf '\n== %s\n' "$1"; }
-missing=()
 
 if ! python3 -c 'import sys; sys.exit(sys.version_info < (3, 10))' 2>/dev/null; then
-  echo 'NOT TESTED: any SDK, because there is no Python 3.10 or later to run the scenarios'
+  echo 'SKIPPED python: the scenarios need Python 3.10 or later'
   exit 0
 fi
 python=$(python3 -c 'import sys; print(sys.executable)')  # which starts faster than what a version manager puts there
@@ -25,20 +25,19 @@ for sdk in rust python go typescript; do
   command=$(./runner.sh "$sdk" "$work" 2>"$work/why") || code=$?
   case $code in
     0) sdks+=(--sdk "$sdk=$command") names+=("$sdk") ;;
-    3) missing+=("NOT TESTED: the SDK for $sdk, because $(<"$work/why")") ;;
+    3) echo "SKIPPED $sdk: no scenarios, because $(<"$work/why")" ;;
     *) cat "$work/why" >&2; exit 1 ;;
   esac
 done
+
+if [[ ${1:-} == --faults ]]; then
+  title 'the fault suite'
+  ./faults.sh "${names[@]}"
+  exit
+fi
 
 title 'the judge'
 "$python" -m unittest --quiet test_judge
 
 title 'scenarios'
-code=0
-"$python" run.py --self-test "${sdks[@]}" "$@" || code=$?
-if (($# == 0)); then
-  title 'the fault suite'
-  ./faults.sh "${names[@]}" || code=$?
-fi
-((${#missing[@]} == 0)) || printf '%s\n' "${missing[@]}"
-exit "$code"
+"$python" run.py --self-test "${sdks[@]}" "$@"

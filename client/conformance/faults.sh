@@ -5,7 +5,7 @@ set -euo pipefail
 : "${QUORATE_BIN_DIR:?must name the folder with jepsen and quorate-node}"
 jepsen=$QUORATE_BIN_DIR/jepsen
 if [[ ! -x $jepsen ]]; then
-  echo "NOT TESTED under faults, because there is no $jepsen (cargo build --release -p quorate-jepsen)"
+  echo "SKIPPED sdk-faults: there is no $jepsen (cargo build --release -p quorate-jepsen)"
   exit 0
 fi
 store=$(mktemp -d -p "$QUORATE_BIN_DIR")  # on a real disk

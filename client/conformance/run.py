@@ -79,7 +79,7 @@ def _plays(cluster: Cluster, sdk: Sdk, scenario: Scenario) -> bool:
     try:
         problems = play(cluster, sdk, scenario)
     except Unsupported as call:
-        print(f"  - {sdk.name} {scenario.name}: NOT TESTED, because the SDK has no {call}", flush=True)
+        print(f"SKIPPED {sdk.name}-{scenario.name}: the SDK has no {call}", flush=True)
         return True
     except Silent as silent:
         problems = [str(silent)]

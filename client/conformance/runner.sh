@@ -34,7 +34,7 @@ case $sdk in
   go)
     command -v go >/dev/null || missing 'there is no go'
     cd go
-    go mod download || missing 'go can not get its packages'
+    go mod download
     go vet .
     go build -o "$folder/go" .
     command=("$folder/go")

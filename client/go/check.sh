@@ -1,11 +1,22 @@
 #!/usr/bin/env bash
 # Every check of the Go client. With QUORATE_BIN_DIR, the folder with `quorate-node` and `quorate`, it also tests with
-# three real nodes.
+# three real nodes. With --cross, it only compiles the client for another system.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")"
 PATH=$PATH:/usr/local/go/bin  # where Go is, unless it is somewhere better
 
-title() { printf '\n== %s\n' "$1"; }
+# shellcheck source=cluster/lib.sh
+source ../../cluster/lib.sh
+
+command -v go >/dev/null || { skipped go 'there is no Go'; exit 0; }
+go mod download
+
+if [[ ${1:-} == --cross ]]; then
+  # Another system and 32 bits in one build, because each target compiles the standard library and gRPC again.
+  title 'cross-compilation without cgo'
+  CGO_ENABLED=0 GOOS=windows GOARCH=386 go build ./...
+  exit
+fi
 
 title 'gofmt'
 unformatted=$(gofmt -l .)
@@ -15,12 +26,8 @@ unformatted=$(gofmt -l .)
 title 'go vet'
 go vet -race ./...
 
-# Another system and 32 bits in one build, because each target compiles the standard library and gRPC again.
-title 'cross-compilation without cgo'
-CGO_ENABLED=0 GOOS=windows GOARCH=386 go build ./...
-
 title 'go test'
-[[ -n ${QUORATE_BIN_DIR:-} ]] || echo 'NOT TESTED with real nodes: QUORATE_BIN_DIR is not set'
-command -v protoc >/dev/null ||
-  echo 'NOT TESTED whether generated code is outdated: there is no protoc (Debian: protobuf-compiler)'
+[[ -n ${QUORATE_BIN_DIR:-} ]] || skipped go-nodes 'QUORATE_BIN_DIR is not set'
+apt_install protoc:protobuf-compiler ||
+  skipped protoc 'without it (Debian: protobuf-compiler), outdated generated code is not noticed'
 go test -race -count=1 ./...

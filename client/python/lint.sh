@@ -1,12 +1,11 @@
 #!/usr/bin/env bash
-# Formatting, lints and types of all Python in the repository, by the settings in pyproject.toml. Needs ruff, mypy,
-# pytest and types-PyYAML; check.sh installs them and runs this.
+# Formatting, lints and types of all Python in the repository, by the settings in pyproject.toml.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")"
+source ./tools.sh
 settings=$PWD/pyproject.toml
 cache=$(mktemp -d)
 trap 'rm -rf "$cache"' EXIT
-export PYTHONDONTWRITEBYTECODE=1
 
 types() { mypy --config-file "$settings" --cache-dir "$cache" "$@"; }
 

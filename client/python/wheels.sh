@@ -11,7 +11,7 @@ tools=$(mktemp -d)
 trap 'rm -rf "$tools"' EXIT
 python3 -m venv "$tools"
 export PATH=$tools/bin:$PATH
-pip install --quiet --disable-pip-version-check 'maturin[zig]>=1.9.4,<2'
+pip install --quiet --disable-pip-version-check "maturin[zig]==$(sed -n 's/^maturin==//p' tools.txt)"
 
 for kind in "$@"; do
   case $kind in

@@ -1,11 +1,12 @@
 #!/usr/bin/env bash
 # Every check of the TypeScript client. With QUORATE_BIN_DIR, the folder with `quorate-node` and `quorate`, it also tests
-# with a real gateway and three real nodes.
+# with a real gateway and three real nodes. With --browser, it also tests in Chromium.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")"
 
-title() { printf '\n== %s\n' "$1"; }
-missing() { echo "the TypeScript client was NOT tested: $1"; exit 0; }
+# shellcheck source=cluster/lib.sh
+source ../../cluster/lib.sh
+missing() { skipped typescript "$1"; exit 0; }
 
 command -v node >/dev/null && command -v npm >/dev/null || missing 'there is no node or no npm (Debian: nodejs, npm)'
 node -e 'const [a, b] = process.versions.node.split("."); process.exit(a > 20 || (a == 20 && b >= 3) ? 0 : 1)' ||
@@ -13,7 +14,7 @@ node -e 'const [a, b] = process.versions.node.split("."); process.exit(a > 20 ||
 # Only when the list of packages has changed.
 if ! cmp -s package-lock.json node_modules/.installed; then
   title 'npm ci'
-  npm ci --ignore-scripts --no-audit --no-fund || missing 'npm could not get the packages'
+  npm ci --ignore-scripts --no-audit --no-fund
   cp package-lock.json node_modules/.installed
 fi
 
@@ -33,9 +34,12 @@ cp -r package.json src tsconfig.json tsconfig.build.json "$new/checkout"
 (cd "$new/program" && npm install --silent --no-audit --no-fund ../checkout && node --input-type=module -e 'import "quorate"')
 
 title 'tests'
-if [[ -z ${QUORATE_BIN_DIR:-} ]]; then
-  echo 'NOT TESTED with a real gateway and in a browser: QUORATE_BIN_DIR is not set'
-elif ! ../../cluster/chromium.sh --find >/dev/null; then
-  echo 'NOT TESTED in a browser: Chromium is missing (Debian: chromium)'
+[[ -n ${QUORATE_BIN_DIR:-} ]] || skipped typescript-nodes 'QUORATE_BIN_DIR is not set'
+if [[ ${1:-} == --browser ]]; then
+  if ../../cluster/chromium.sh --find >/dev/null || apt_install chromium:chromium; then
+    export QUORATE_TEST_BROWSER=1
+  else
+    skipped chromium 'it is missing (Debian: chromium)'
+  fi
 fi
 npm run --silent test

@@ -36,7 +36,7 @@ fi
 if ! command -v promtool >/dev/null; then
   [[ $optional == yes ]] || die "promtool is missing, so the alert rules can't be checked" \
     "install Prometheus (on Debian and Ubuntu: apt-get install --no-install-recommends prometheus)"
-  warn "promtool is missing: the alert rules were NOT checked"
+  skipped promtool "it is missing, so the alert rules were not checked"
   exit 0
 fi
 

@@ -7,7 +7,7 @@ use clap::{Args, Parser, Subcommand, ValueEnum};
 use quorate_jepsen::{
     nemesis::{fault::Kind, schedule::Schedule},
     network::Lab,
-    run::fresh_seed,
+    run::chosen_seed,
     sdk::{Runner, Sdk},
     suite::{
         backend::{self, Needs},
@@ -30,7 +30,7 @@ use quorate_jepsen::{
 /// Exit codes: 0 valid, 1 invalid, 2 unknown (which is not a pass), 254 bad arguments, 255 the test
 /// itself failed.
 #[derive(Debug, Parser)]
-#[command(name = "jepsen", version)]
+#[command(name = "jepsen", version = quorate_proto::BUILD_VERSION)]
 struct Cli {
     #[command(subcommand)]
     command: Command,
@@ -98,7 +98,7 @@ enum Command {
 
 #[derive(Debug, Args)]
 struct Ci {
-    /// The first seed [default: a new one].
+    /// The first seed [default: QUORATE_SEED, or a new one].
     #[arg(long)]
     seed: Option<u64>,
     /// How nodes are connected [default: netns if this machine supports it, else process].
@@ -223,7 +223,7 @@ fn check_possible(options: &Options) -> Result<()> {
 }
 
 async fn test(options: &Options) -> Result<u8> {
-    let first = options.seed.map_or_else(fresh_seed, Ok)?;
+    let first = options.seed.map_or_else(chosen_seed, Ok)?;
     let mut worst = 0;
     for number in 0..options.test_count {
         let finished = drive::run(options, first.wrapping_add(number)).await?;
@@ -257,7 +257,7 @@ async fn series(all: Vec<Options>, first: u64) -> Result<u8> {
 async fn test_all(options: &Options) -> Result<u8> {
     let workloads = Workload::value_variants();
     let all = workloads.iter().map(|w| Options { workload: *w, ..options.clone() }).collect();
-    series(all, options.seed.map_or_else(fresh_seed, Ok)?).await
+    series(all, options.seed.map_or_else(chosen_seed, Ok)?).await
 }
 
 impl Ci {
@@ -287,7 +287,7 @@ impl Ci {
 async fn scenarios(names: &[String], runs: &Ci) -> Result<u8> {
     let common = runs.options();
     let all = names.iter().map(|name| Ok(Scenario::named(name)?.options(&common)));
-    series(all.collect::<Result<_>>()?, runs.seed.map_or_else(fresh_seed, Ok)?).await
+    series(all.collect::<Result<_>>()?, runs.seed.map_or_else(chosen_seed, Ok)?).await
 }
 
 async fn ci(ci: &Ci) -> Result<u8> {
@@ -303,7 +303,7 @@ async fn ci(ci: &Ci) -> Result<u8> {
         [] => "power-all",
         why => {
             say(&format!(
-                "Power loss is not possible here, so all nodes are killed instead: {}\n",
+                "SKIPPED power-loss: not possible here, so all nodes are killed instead: {}\n",
                 why.join("; ")
             ));
             "kill-all"
@@ -316,7 +316,7 @@ async fn ci(ci: &Ci) -> Result<u8> {
         run(Workload::Idempotent, crash, 16),
         run(Workload::Mixed, "kill,pause", 15),
     ];
-    series(all, ci.seed.map_or_else(fresh_seed, Ok)?).await
+    series(all, ci.seed.map_or_else(chosen_seed, Ok)?).await
 }
 
 fn analyze(run: &std::path::Path) -> Result<u8> {

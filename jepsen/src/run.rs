@@ -40,7 +40,7 @@ pub fn chosen_seed() -> Result<u64> {
 ///
 /// # Errors
 /// The clock is before 1970.
-pub fn fresh_seed() -> Result<u64> {
+fn fresh_seed() -> Result<u64> {
     let now = SystemTime::now().duration_since(UNIX_EPOCH)?;
     Ok(u64::from(now.subsec_nanos()) ^ now.as_secs() << 20)
 }

@@ -115,7 +115,7 @@ fn nodes_are_hosts_and_nothing_is_left_behind() -> Result<()> {
     let output = jepsen(&store, &[&faults[..], &["20"]].concat())?;
     let message = String::from_utf8_lossy(&output.stderr);
     if output.status.code() == Some(254) && message.contains("--backend netns") {
-        println!("SKIPPED: --backend netns is not possible on this machine");
+        quorate_local::skip("netns", "--backend netns is not possible on this machine");
         return Ok(());
     }
     ensure!(output.status.code() == Some(0), "the run ended by {}", output.status);

@@ -31,3 +31,10 @@ pub mod raft {
 
 /// The serialized `FileDescriptorSet` of all of the above, for gRPC reflection.
 pub const DESCRIPTORS: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/descriptor.bin"));
+
+/// The cargo profile of this build, such as `release`. Figures of different profiles are not comparable.
+pub const BUILD_PROFILE: &str = env!("QUORATE_BUILT_WITH");
+
+/// The release and the profile, as the programs print them for `--version`.
+pub const BUILD_VERSION: &str =
+    concat!(env!("CARGO_PKG_VERSION"), " (profile ", env!("QUORATE_BUILT_WITH"), ")");

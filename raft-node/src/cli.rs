@@ -40,7 +40,7 @@ Exit codes:
 #[derive(Debug, Parser)]
 #[command(
     name = "quorate-node",
-    version,
+    version = quorate_proto::BUILD_VERSION,
     after_help = AFTER_HELP,
     args_conflicts_with_subcommands = true,
     disable_help_subcommand = true

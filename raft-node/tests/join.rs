@@ -1,9 +1,7 @@
 //! From nothing to a secured cluster of three with three commands, and what is refused on the way. Nodes
 //! that join by their names are in `by_name`.
 
-#[path = "join/by_name.rs"]
 mod by_name;
-#[path = "join/other_authority.rs"]
 mod other_authority;
 
 use std::{

@@ -36,7 +36,7 @@ fn part() -> Option<String> {
 fn child(test: &str, part: &str) -> Command {
     let mut command = Command::new(std::env::current_exe().unwrap());
     command
-        .args(["--exact", test, "--nocapture", "--test-threads=1"])
+        .args(["--exact", &format!("process::{test}"), "--nocapture", "--test-threads=1"])
         .env(PART, part)
         .env_remove(logging::ENVIRONMENT)
         .env("RUST_BACKTRACE", "0")
@@ -285,7 +285,7 @@ fn the_last_line_gives_the_cause() {
 }
 
 /// The allocator prints its statistics at the end of the program. They show that it is there, with
-/// the settings of the checkout's `.cargo/config.toml`.
+/// the settings in `allocator.rs`.
 #[test]
 fn the_allocator_has_the_settings_of_the_node() {
     let output = Command::new(env!("CARGO_BIN_EXE_quorate-node"))
@@ -368,4 +368,13 @@ fn a_node_without_its_port_gives_the_reason_and_asks_to_be_started_again() {
     assert!(why.contains("start this node again"), "{why}");
     assert_eq!(status.code(), Some(ExitCode::NotYet.code().into()), "{said}");
     assert!(!dir.path().join("data").exists(), "it has created its data without its address");
+}
+
+#[test]
+fn the_version_names_the_profile() {
+    let node = Path::new(env!("CARGO_BIN_EXE_quorate-node"));
+    let profile = node.parent().unwrap().file_name().unwrap().to_str().unwrap();
+    let output = Command::new(node).arg("--version").output().unwrap();
+    let want = format!("quorate-node {} (profile {profile})\n", env!("CARGO_PKG_VERSION"));
+    assert_eq!(String::from_utf8_lossy(&output.stdout), want);
 }

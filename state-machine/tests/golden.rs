@@ -1,7 +1,7 @@
 //! Runs the scripts in `tests/golden` and compares what they print with what is in the files.
 //! `QUORATE_BLESS=1` rewrites the files instead; review the difference.
 
-mod script;
+use crate::script;
 
 use std::{collections::BTreeSet, fs, path::PathBuf};
 

@@ -3,7 +3,7 @@
 //! crashes, snapshots, restarts and compactions between them.
 #![cfg(feature = "rocksdb")]
 
-mod stream;
+use crate::stream;
 
 use std::{
     collections::BTreeSet,

@@ -148,7 +148,7 @@ impl Modules {
         let local = path.strip_prefix("self::").unwrap_or(path);
         let (of, name) = local.rsplit_once("::").unwrap_or(("", local));
         let (first, _) = of.split_once("::").unwrap_or((of, ""));
-        let of = match path.strip_prefix("crate::") {
+        let of = match path.strip_prefix("crate::released::") {
             Some(path) => path.rsplit_once("::").map_or("", |(of, _)| of).to_owned(),
             None if self.0.contains_key(&join(module, first)) => join(module, of),
             None => return Exported::Foreign(path.to_owned()),

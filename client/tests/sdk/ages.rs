@@ -6,7 +6,7 @@ use quorate_client::TailEvent;
 use quorate_proto::v1::{Level, ReadLevel};
 use tokio::time::sleep;
 
-use crate::replicas::{Replicas, endpoint};
+use crate::sdk::replicas::{Replicas, endpoint};
 
 const STATED: Duration = Duration::from_millis(50);
 

@@ -7,7 +7,7 @@ use quorate_client::{
     RetryPolicy,
 };
 
-use crate::cluster::{Cluster, Fault};
+use crate::sdk::cluster::{Cluster, Fault};
 
 fn none() -> AppendOptions {
     AppendOptions::default()

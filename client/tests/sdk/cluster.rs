@@ -15,7 +15,7 @@ use quorate_proto::{
 use tokio::sync::watch;
 use tonic::{Status, transport::server::TcpIncoming};
 
-use crate::{
+use crate::sdk::{
     service::{Node, lane::Lane},
     state::State,
 };

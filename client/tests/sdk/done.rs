@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use quorate_client::{AppendOptions, Batch, ErrorKind, Producer, ProducerId};
 
-use crate::cluster::{Cluster, Fault};
+use crate::sdk::cluster::{Cluster, Fault};
 
 fn remembered(cluster: &Cluster) -> usize {
     cluster.shared.state().logs["l"].producers.len()

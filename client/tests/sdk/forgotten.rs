@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use quorate_client::{Batch, Effect, ErrorKind, Producer, ProducerId};
 
-use crate::cluster::{Cluster, Fault};
+use crate::sdk::cluster::{Cluster, Fault};
 
 fn forget(cluster: &Cluster) {
     cluster.shared.state().logs.get_mut("l").unwrap().producers.clear();

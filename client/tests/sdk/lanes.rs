@@ -7,7 +7,7 @@ use futures::future::join_all;
 use quorate_client::{Client, Consistency, Effect, ErrorKind};
 use rand::{Rng, SeedableRng, rngs::StdRng};
 
-use crate::{
+use crate::sdk::{
     cluster::{Cluster, ReadFault},
     service::lane::Lane,
 };

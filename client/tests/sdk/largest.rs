@@ -2,7 +2,7 @@
 
 use quorate_client::{Batch, MAX_BATCH_BYTES, MAX_RECORD_BYTES, ReadBatch, TailEvent};
 
-use crate::cluster::Cluster;
+use crate::sdk::cluster::Cluster;
 
 /// Exactly [`MAX_BATCH_BYTES`].
 fn largest() -> Batch {

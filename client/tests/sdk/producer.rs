@@ -5,7 +5,7 @@ use std::time::Duration;
 use quorate_client::{Batch, Effect, ErrorKind, Producer, ProducerId};
 use rand::{Rng, SeedableRng, rngs::StdRng};
 
-use crate::cluster::{Cluster, Fault};
+use crate::sdk::cluster::{Cluster, Fault};
 
 fn numbered(n: u64) -> Vec<String> {
     (0..n).map(|n| n.to_string()).collect()

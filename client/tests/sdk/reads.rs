@@ -5,7 +5,7 @@ use std::time::Duration;
 use quorate_client::{ErrorKind, ReadRecord, TailEvent, Tailer};
 use rand::{Rng, SeedableRng, rngs::StdRng};
 
-use crate::cluster::{Cluster, ReadFault};
+use crate::sdk::cluster::{Cluster, ReadFault};
 
 fn check(records: &[ReadRecord], offsets: std::ops::Range<u64>) {
     let read: Vec<u64> = records.iter().map(|r| r.offset).collect();

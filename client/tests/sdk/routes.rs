@@ -5,7 +5,7 @@ use std::time::Duration;
 use quorate_client::{Client, Consistency, ErrorKind, Hedging, OnUnmet, Route};
 use tokio::time::{Instant, sleep};
 
-use crate::replicas::{Replicas, endpoint};
+use crate::sdk::replicas::{Replicas, endpoint};
 
 fn ms(n: u64) -> Duration {
     Duration::from_millis(n)

@@ -9,7 +9,7 @@ use quorate_client::{
 };
 use rand::{Rng, SeedableRng, rngs::StdRng};
 
-use crate::{
+use crate::sdk::{
     cluster::Cluster,
     replicas::{Replicas, endpoint},
 };

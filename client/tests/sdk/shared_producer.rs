@@ -6,7 +6,7 @@ use futures::{StreamExt, stream::FuturesUnordered};
 use quorate_client::{Effect, ErrorKind};
 use quorate_proto::v1 as wire;
 
-use crate::{
+use crate::sdk::{
     cluster::{Cluster, Fault},
     producer::random_faults,
 };

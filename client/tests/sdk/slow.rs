@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use quorate_client::{AppendOptions, TailEvent, Tailer};
 
-use crate::cluster::Cluster;
+use crate::sdk::cluster::Cluster;
 
 /// Reads the records `0..end` of a tail that starts at 0. Each is a batch of its own.
 async fn read_on(tail: &mut Tailer, end: u64) {

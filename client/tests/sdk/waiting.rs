@@ -9,7 +9,7 @@ use quorate_client::{AppendOptions, Batch, Client, Error, Producer, ProducerId};
 
 use quorate_proto::v1::ErrorKind;
 
-use crate::cluster::{Cluster, Fault};
+use crate::sdk::cluster::{Cluster, Fault};
 
 const PATIENCE: Duration = Duration::from_millis(300);
 

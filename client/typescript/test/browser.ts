@@ -1,5 +1,5 @@
 import assert from "node:assert/strict";
-import { spawn, spawnSync } from "node:child_process";
+import { spawn } from "node:child_process";
 import { mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { createServer } from "node:http";
 import { tmpdir } from "node:os";
@@ -10,8 +10,6 @@ import { fileURLToPath } from "node:url";
 const PACKAGE = fileURLToPath(new URL("../../", import.meta.url));
 const CHROMIUM = join(PACKAGE, "../../cluster/chromium.sh");
 const PATIENCE_MS = 60_000;
-
-export const hasBrowser = (): boolean => spawnSync(CHROMIUM, ["--find"]).status === 0;
 
 /**
  * Opens a page at `origin`, on this machine, and returns what `script` returns there. The script is the body of an async

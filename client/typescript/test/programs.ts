@@ -4,7 +4,7 @@ import { readFileSync, writeFileSync } from "node:fs";
 import { createInterface } from "node:readline";
 import { it } from "node:test";
 
-import { hasBrowser, inBrowser } from "./browser.js";
+import { inBrowser } from "./browser.js";
 import type { Seen } from "./page.js";
 import { ORIGIN, type RealGateway } from "./real.js";
 
@@ -25,7 +25,7 @@ export function programs(real: RealGateway): void {
     assert.deepEqual(printed, ["0 first", "1 second"]);
   });
 
-  const skip = hasBrowser() ? false : "Chromium is missing";
+  const skip = process.env["QUORATE_TEST_BROWSER"] ? false : "check.sh --browser runs it";
   const restart = async (): Promise<void> => {
     await real.endGateway();
     await real.startGateway();

@@ -5,6 +5,7 @@
 //! - [`program`]: where `quorate-node` is, and how to run it without the settings of its user.
 //! - [`process`]: starts a server, pauses, ends and restarts it, and keeps its output.
 //! - [`mod@ready`]: waits until servers that were started answer, or says why they don't.
+//! - [`skip()`]: reports a test that this machine can't run.
 //! - [`usage`], [`metrics`]: what the kernel and the node itself report.
 //!
 //! Used by `quorate bench`, which starts other systems in the same way, by the tests of the server and
@@ -16,9 +17,11 @@ pub mod ports;
 pub mod process;
 pub mod program;
 pub mod ready;
+mod skip;
 pub mod usage;
 
 pub use ports::Ports;
 pub use process::Process;
 pub use ready::{ready, until};
+pub use skip::skip;
 pub use usage::Usage;

@@ -35,17 +35,11 @@ done
 
 chromium() { "$ROOT/cluster/chromium.sh" --find >/dev/null; }
 
-if ! chromium && [[ $install == yes && $EUID == 0 ]] && command -v apt-get >/dev/null; then
-  info "installing chromium"
-  log=$(mktemp)
-  { apt-get update && DEBIAN_FRONTEND=noninteractive apt-get install -y --no-install-recommends chromium; } \
-    >"$log" 2>&1 || tail -n 5 "$log" >&2
-  rm -f "$log"
-fi
+chromium || [[ $install == no ]] || apt_install chromium:chromium || true
 if ! chromium; then
   [[ $optional == yes ]] || die "Chromium is missing, so the status page can't be tested" \
     "apt-get install --no-install-recommends chromium, or --install as root"
-  warn "Chromium is missing: the status page was NOT tested"
+  skipped chromium "it is missing, so the status page was not tested"
   exit 0
 fi
 

@@ -67,7 +67,7 @@ effect (NONE, APPLIED or UNKNOWN), retryable, message, and details such as next_
 
 /// Quorate: named logs of records, kept identical on a quorum of nodes.
 #[derive(Debug, Parser)]
-#[command(name = "quorate", version, after_help = HELP, infer_subcommands = false)]
+#[command(name = "quorate", version = quorate_proto::BUILD_VERSION, after_help = HELP, infer_subcommands = false)]
 #[command(subcommand_required = true, max_term_width = 100)]
 pub struct Cli {
     /// Options of every command.

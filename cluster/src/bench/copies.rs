@@ -9,6 +9,7 @@ use super::{
     load::histogram,
     local_cluster::{Cluster, load_average},
     payload::Payload,
+    profiles::Profiles,
     report::Latency,
 };
 use crate::{
@@ -91,7 +92,7 @@ pub async fn run(args: &CopiesArgs, output: Output) -> Result<(), Failure> {
         read_us: Latency::of(read_ns),
     });
     let report = Copies { load_average, pairs: args.pairs, rows: rows.collect() };
-    output.answer(&report, || report.text())
+    Profiles::of(&args.cluster).answer(output, &report, || report.text())
 }
 
 /// How long the append and the read take.

@@ -14,6 +14,7 @@ use serde::{Deserialize, Serialize};
 use super::{
     append::{self, Shape},
     local_cluster::{Cluster, load_average},
+    profiles::Profiles,
 };
 use crate::{
     bench::args::{AppendMode, CostArgs, Load},
@@ -144,7 +145,7 @@ pub async fn run(args: &CostArgs, output: Output) -> Result<(), Failure> {
             .map(|node| node_cost(&before, &after, node, node == leader, bytes))
             .collect(),
     };
-    output.answer(&report, || report.text())
+    Profiles::of(&args.cluster).answer(output, &report, || report.text())
 }
 
 /// Appends for `duration`; returns the number of records in the log and the time. Records that were

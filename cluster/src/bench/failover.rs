@@ -22,6 +22,7 @@ use serde::{Deserialize, Serialize};
 use super::{
     data::Data,
     local_cluster::{load_average, node_program},
+    profiles::Profiles,
     spread::Spread,
     systems::{self, Program, Running, quorate::Shape},
 };
@@ -108,7 +109,7 @@ impl Acks {
 /// The nodes can't be started, or appends don't continue after a kill.
 pub async fn run(args: &FailoverArgs, output: Output) -> Result<(), Failure> {
     let report = measure(args, output).await?;
-    output.answer(&report, || report.text())
+    Profiles::of(&args.cluster).answer(output, &report, || report.text())
 }
 
 async fn measure(args: &FailoverArgs, output: Output) -> Result<Failover, Failure> {

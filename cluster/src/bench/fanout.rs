@@ -19,6 +19,7 @@ use super::{
     local_cluster::{Cluster, load_average},
     pace::Pace,
     payload::Payload,
+    profiles::Profiles,
     spread::Spread,
 };
 use crate::{
@@ -118,7 +119,7 @@ pub async fn run(args: &FanoutArgs, output: Output) -> Result<(), Failure> {
         with: Side::of(&with),
         from_memory: if all > 0.0 { memory / all } else { 0.0 },
     };
-    output.answer(&report, || report.text())
+    Profiles::of(&args.cluster).answer(output, &report, || report.text())
 }
 
 async fn measure(

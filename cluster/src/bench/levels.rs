@@ -11,6 +11,7 @@ use super::{
     load::{Client, Extent, Run, Work, closed_loop, drive, histogram},
     local_cluster::{Cluster, load_average},
     payload::Payload,
+    profiles::Profiles,
     report::Latency,
     spread::Spread,
 };
@@ -130,7 +131,7 @@ pub async fn run(args: &LevelsArgs, output: Output) -> Result<(), Failure> {
         duration_s: args.duration.as_secs_f64(),
         rows: rows.collect(),
     };
-    output.answer(&report, || report.text())
+    Profiles::of(&args.cluster).answer(output, &report, || report.text())
 }
 
 impl Rounds {

@@ -1,6 +1,7 @@
 //! `quorate bench`: one load generator for every measurement, so that figures can be compared.
 //!
-//! - The generator: [`plan`] (settings), [`load`] (runs clients and counts), [`report`] (sums up).
+//! - The generator: [`plan`] (settings), [`load`] (runs clients and counts), [`report`] (sums up),
+//!   [`profiles`] (which builds were measured).
 //! - Loads for a running cluster: [`append`] (with [`stream`]), [`read`]; the same for other systems:
 //!   [`etcd`], [`nats`], [`redis`]; and for no system at all: [`disk`].
 //! - Measurements that start three nodes on this machine ([`local_cluster`], [`systems`]), to look
@@ -29,6 +30,7 @@ mod overload;
 mod pace;
 mod payload;
 mod plan;
+mod profiles;
 mod read;
 mod redis;
 mod report;

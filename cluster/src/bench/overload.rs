@@ -38,6 +38,7 @@ use super::{
     memory::Watch,
     pace::Pace,
     payload::Payload,
+    profiles::Profiles,
     report::Report,
 };
 use crate::{
@@ -103,7 +104,7 @@ pub async fn run(args: &OverloadArgs, output: Output) -> Result<(), Failure> {
     let after = sender.closed(&cluster, args, callers, args.duration).await?;
     let mut report = offered.report(args, load_average, callers, [&burst, &before, &after]);
     report.trims_failed = sender.trimmer.failed();
-    output.answer(&report, || report.text())?;
+    Profiles::of(&args.cluster).answer(output, &report, || report.text())?;
     match report.acknowledged {
         0 => Err(Failure::refused("no append was acknowledged during the overload")),
         _ => Ok(()),

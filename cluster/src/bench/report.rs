@@ -5,7 +5,7 @@ use std::time::{Duration, UNIX_EPOCH};
 use hdrhistogram::Histogram;
 use serde::{Deserialize, Serialize};
 
-use super::load::Measured;
+use super::{load::Measured, profiles::Profiles};
 use crate::{
     exit::Failure,
     output::{Output, units},
@@ -143,7 +143,7 @@ impl Report {
     /// # Errors
     /// Stdout can't be written to, or no request was answered.
     pub fn write(&self, output: Output) -> Result<(), Failure> {
-        output.answer(self, || self.text())?;
+        Profiles::new(None).answer(output, self, || self.text())?;
         if self.requests == 0 {
             let why = self.first_failure.as_deref().unwrap_or("no request was answered in time");
             return Err(Failure::refused(format!("nothing was measured: {why}")));

@@ -13,6 +13,7 @@ use serde::{Deserialize, Serialize};
 use super::{
     local_cluster::{Cluster, load_average},
     payload::Payload,
+    profiles::Profiles,
     spread::Spread,
 };
 use crate::{
@@ -107,7 +108,7 @@ pub async fn run(args: &RestartArgs, output: Output) -> Result<(), Failure> {
         serving_s: Spread::of(restarts.iter().map(|r| r.serving_s)).expect("there is at least one"),
         restarts,
     };
-    output.answer(&report, || report.text())
+    Profiles::of(&args.cluster).answer(output, &report, || report.text())
 }
 
 async fn append(

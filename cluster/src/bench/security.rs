@@ -16,6 +16,7 @@ use uuid::Uuid;
 use super::{
     data::Data,
     local_cluster::{Cluster, REQUEST_TIMEOUT},
+    profiles::Profiles,
     turns::{Rounds, Side, paused_in_turns},
 };
 use crate::{
@@ -49,7 +50,7 @@ pub async fn run(args: &SecurityArgs, output: Output) -> Result<(), Failure> {
     let mut rounds = Rounds::new();
     rounds.measure(&args.turns, &sides, output, |_| std::future::pending()).await?;
     let report = rounds.compare(&args.turns);
-    output.answer(&report, || report.text())
+    Profiles::of(&args.cluster).answer(output, &report, || report.text())
 }
 
 async fn open(args: &LocalClusterArgs) -> Result<Side, Failure> {

@@ -17,6 +17,7 @@ use super::{
     load::Measured,
     local_cluster::{Cluster, load_average},
     memory::{Memory, Watch},
+    profiles::Profiles,
     report::Latency,
 };
 use crate::{
@@ -95,7 +96,7 @@ pub async fn run(args: &SoakArgs, output: Output) -> Result<(), Failure> {
         memory: watch.done(),
         disk_bytes: cluster.disk_bytes()?,
     };
-    output.answer(&report, || report.text())
+    Profiles::of(&args.cluster).answer(output, &report, || report.text())
 }
 
 /// Runs the load and watches the nodes.

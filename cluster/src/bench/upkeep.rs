@@ -14,6 +14,7 @@ use quorate_local::until;
 use super::{
     local_cluster::{Cluster, REQUEST_TIMEOUT},
     pace::Pace,
+    profiles::Profiles,
     turns::{Rounds, Side, paused_in_turns},
 };
 use crate::{bench::args::UpkeepArgs, exit::Failure, output::Output};
@@ -46,7 +47,7 @@ pub async fn run(args: &UpkeepArgs, output: Output) -> Result<(), Failure> {
         rounds.measure(&args.turns, &sides, output, beside).await?;
     }
     let report = rounds.compare(&args.turns);
-    output.answer(&report, || report.text())
+    Profiles::of(&args.cluster).answer(output, &report, || report.text())
 }
 
 fn name(number: u32) -> String {

@@ -16,6 +16,7 @@ use tokio::task::JoinSet;
 use super::{
     local_cluster::{Cluster, load_average},
     payload::Payload,
+    profiles::Profiles,
     spread::Spread,
 };
 use crate::{
@@ -79,7 +80,7 @@ pub async fn run(args: &WorkersArgs, output: Output) -> Result<(), Failure> {
         tail_per_s: spread(tails),
         workers_per_s: spread(shared),
     };
-    output.answer(&report, || report.text())
+    Profiles::of(&args.cluster).answer(output, &report, || report.text())
 }
 
 async fn fill(client: &Client, args: &WorkersArgs) -> Result<(), Failure> {

@@ -2,12 +2,13 @@
 
 mod access;
 mod append;
-mod bench;
+mod benchmarks;
 mod cluster;
 mod commands;
 mod consume;
 mod copies;
 mod cursors;
+mod docs;
 mod endings;
 mod examples;
 mod gateway;

@@ -23,6 +23,8 @@ impl Scripts {
             .env("QUORATE_BIN_DIR", program::dir().expect("a folder"))
             .env("QUORATE_RUN_DIR", self.run_dir());
         command.env("QUORATE_BASE_PORT", self.ports.first().to_string());
+        // The command line's profile for another cluster, as a user may have exported it.
+        command.env("QUORATE_PROFILE", "/no/such/profile.toml");
         command.output().expect("bash runs")
     }
 

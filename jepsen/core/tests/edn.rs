@@ -1,6 +1,6 @@
 //! Exports are as Jepsen's tools expect them: one map a line, numbered, in the order of time. A process
 //! does one thing at a time, and nothing more once one of its operations was left open.
-mod common;
+use crate::common;
 
 use std::collections::{HashMap, HashSet};
 

@@ -1,6 +1,6 @@
 //! A million operations are judged in seconds, and the time is printed. This is not a benchmark, but a
 //! quadratic check would take hours here.
-mod common;
+use crate::common;
 
 use std::time::Instant;
 

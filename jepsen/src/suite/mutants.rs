@@ -24,7 +24,7 @@ use crate::{
         fault::Kind,
         schedule::{Schedule, Window},
     },
-    run::fresh_seed,
+    run::chosen_seed,
 };
 
 /// The options of `jepsen mutants`.
@@ -39,7 +39,7 @@ pub struct Hunt {
     /// The format of the results.
     #[arg(long, value_enum, default_value = "table")]
     output: Output,
-    /// The first seed [default: a new one].
+    /// The first seed [default: QUORATE_SEED, or a new one].
     #[arg(long)]
     seed: Option<u64>,
     /// Where runs are stored.
@@ -82,7 +82,7 @@ impl Hunt {
         if let Err(why) = program() {
             return Ok(impossible(&why));
         }
-        let seed = self.seed.map_or_else(fresh_seed, Ok)?;
+        let seed = self.seed.map_or_else(chosen_seed, Ok)?;
         let mut hunted = Vec::new();
         for mutant in all {
             hunted.push(mutant.hunt(&common, seed).await?);

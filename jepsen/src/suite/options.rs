@@ -184,7 +184,7 @@ pub struct Options {
     /// Seconds within which appends must succeed again after a fault was healed.
     #[arg(long, default_value_t = 30)]
     pub recovery_limit: u64,
-    /// Determines the faults and what clients do [default: a new seed].
+    /// Determines the faults and what clients do [default: QUORATE_SEED, or a new seed].
     #[arg(long)]
     pub seed: Option<u64>,
     /// Take the faults from a file, such as schedule.json of a stored run.

@@ -12,7 +12,7 @@ use quorate_local::{Ports, Process, program};
 use quorate_raft_node::runtime;
 use tempfile::TempDir;
 
-use crate::until;
+use super::until;
 
 /// How long a node has to be silent before it is replaced.
 const REPLACE_AFTER_S: u64 = 5;

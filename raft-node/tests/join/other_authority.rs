@@ -15,7 +15,7 @@ use rcgen::{CertificateParams, DnType, ExtendedKeyUsagePurpose, Issuer, KeyPair}
 use tonic::{Code, transport::Endpoint};
 use uuid::Uuid;
 
-use crate::{
+use super::{
     by_name::{Nodes, one_cluster},
     until,
 };

@@ -12,7 +12,7 @@ use quorate_raft_node::{
     runtime,
 };
 
-use crate::cluster::{Cluster, NODES, PATIENCE, eventually};
+use crate::raft_settings::cluster::{Cluster, NODES, PATIENCE, eventually};
 
 const TIMING: Timing = Timing { heartbeat_ms: 100, election_min_ms: 500, election_max_ms: 1000 };
 

@@ -23,7 +23,7 @@ use quorate_state_machine::{
 use tempfile::TempDir;
 use tokio::sync::oneshot;
 
-use crate::{
+use crate::raft_settings::{
     disk::TestDisk,
     network::Network,
     node::{Node, Place},
@@ -127,7 +127,7 @@ impl Cluster {
     /// Cuts a node off, both ways.
     pub fn isolate(&self, id: NodeId) {
         for other in NODES.into_iter().filter(|other| *other != id) {
-            self.network.set_both(id, other, crate::network::Passes::Nothing);
+            self.network.set_both(id, other, crate::raft_settings::network::Passes::Nothing);
         }
     }
 

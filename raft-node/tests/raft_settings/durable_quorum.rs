@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use quorate_raft_node::{member::NodeId, raft::settings::Timing, runtime};
 
-use crate::cluster::{Cluster, NODES, PATIENCE, eventually};
+use crate::raft_settings::cluster::{Cluster, NODES, PATIENCE, eventually};
 
 /// No leader is replaced while disks stall.
 const TIMING: Timing =

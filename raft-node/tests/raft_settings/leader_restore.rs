@@ -4,7 +4,7 @@
 
 use quorate_raft_node::raft::settings::Timing;
 
-use crate::cluster::{Cluster, Damage, NODES};
+use crate::raft_settings::cluster::{Cluster, Damage, NODES};
 
 /// Attempts until the leader is back before the followers elect another one.
 const ATTEMPTS: usize = 5;

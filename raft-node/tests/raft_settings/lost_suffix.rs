@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use quorate_raft_node::raft::settings::Timing;
 use quorate_state_machine::types::LogPoint;
 
-use crate::cluster::{Cluster, NODES, eventually};
+use crate::raft_settings::cluster::{Cluster, NODES, eventually};
 
 const TIMING: Timing =
     Timing { heartbeat_ms: 100, election_min_ms: 60_000, election_max_ms: 60_001 };

@@ -35,7 +35,7 @@ use tokio::{
     runtime::{Builder, Runtime},
 };
 
-use crate::{
+use crate::raft_settings::{
     cluster::PATIENCE,
     disk::TestDisk,
     network::{Network, SwitchedTransport},

@@ -9,7 +9,7 @@ use quorate_raft_node::{
     raft::{settings::Timing, types::TypeConfig},
 };
 
-use crate::{
+use crate::raft_settings::{
     cluster::{Cluster, eventually},
     network::{Ballot, Passes},
 };
@@ -49,7 +49,7 @@ fn leads_in(cluster: &Cluster, id: NodeId) -> Option<u64> {
 async fn two_candidates_in_one_term(lying_disk: bool) -> (bool, Vec<NodeId>) {
     let mut cluster = Cluster::start(TIMING, |_| {}).await;
     let at = cluster.write(1, "before").await.expect("a healthy cluster");
-    for id in crate::cluster::NODES {
+    for id in crate::raft_settings::cluster::NODES {
         cluster.applied(id, at).await;
     }
     let term = at.term.0 + 1;

@@ -3,7 +3,7 @@
 
 use quorate_raft_node::raft::settings::Timing;
 
-use crate::{
+use crate::raft_settings::{
     cluster::{Cluster, NODES, eventually},
     network::Passes,
 };

@@ -3,7 +3,7 @@
 
 use quorate_raft_node::raft::settings::Timing;
 
-use crate::cluster::{Cluster, eventually};
+use crate::raft_settings::cluster::{Cluster, eventually};
 
 const TIMING: Timing = Timing { heartbeat_ms: 100, election_min_ms: 400, election_max_ms: 800 };
 

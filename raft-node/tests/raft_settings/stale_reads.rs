@@ -11,7 +11,7 @@ use quorate_raft_node::{
 };
 use quorate_state_machine::types::LogPoint;
 
-use crate::{
+use crate::raft_settings::{
     cluster::{Cluster, NODES, PATIENCE, PAUSE},
     network::Passes,
 };

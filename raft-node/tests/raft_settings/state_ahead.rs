@@ -3,7 +3,7 @@
 
 use quorate_raft_node::raft::settings::Timing;
 
-use crate::cluster::{Cluster, Damage, NODES};
+use crate::raft_settings::cluster::{Cluster, Damage, NODES};
 
 const TIMING: Timing = Timing { heartbeat_ms: 100, election_min_ms: 400, election_max_ms: 800 };
 

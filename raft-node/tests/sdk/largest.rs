@@ -4,7 +4,7 @@ use quorate_client::{
     Batch, Consistency, Endpoint, MAX_BATCH_BYTES, MAX_RECORD_BYTES, OnUnmet, TailEvent,
 };
 
-use crate::{client, cluster::Cluster};
+use crate::sdk::{client, cluster::Cluster};
 
 /// Exactly [`MAX_BATCH_BYTES`].
 fn largest() -> Batch {

@@ -9,7 +9,7 @@ use quorate_proto::v1::{
     AppendConditions, AppendPart, AppendRequest, AppendResponse, ErrorDetail, Producer,
 };
 
-use crate::{client, cluster::Cluster, cluster::detail, scripted::State};
+use crate::sdk::{client, cluster::Cluster, cluster::detail, scripted::State};
 
 /// Appends that a log remembers for each producer.
 const REMEMBERED: u64 = 64;

@@ -3,7 +3,7 @@
 use quorate_raft_node::runtime;
 use serde_json::Value;
 
-use crate::{append, cluster::Cluster, create};
+use crate::service::{append, cluster::Cluster, create};
 
 async fn overview(cluster: &Cluster, n: usize) -> Value {
     let (status, body) = cluster.get(n, "/overview").await;

@@ -6,7 +6,7 @@ use quorate_client::{AckLevel, Client, Consistency, Level, Route};
 use quorate_local::until;
 use quorate_proto::v1::{Ack, AppendRequest, Effect, ErrorKind, Level as WireLevel};
 
-use crate::{all, append_if, cluster::Cluster, create, part, read};
+use crate::service::{all, append_if, cluster::Cluster, create, part, read};
 
 fn client(cluster: &Cluster) -> Client {
     let endpoints = (0..3).map(|n| cluster.addresses(n).1);
@@ -68,7 +68,7 @@ async fn a_level_that_is_not_reached_says_so_and_names_who_is_missing() {
         let mut late = tonic::Request::new(request(value, ack));
         late.set_timeout(Duration::from_secs(2));
         let status = logs.append(late).await.expect_err("one is missing");
-        let error = crate::detail(&status);
+        let error = crate::service::detail(&status);
         assert_eq!((error.kind(), error.effect()), (ErrorKind::Deadline, Effect::Applied));
         assert!(
             !error.retryable && error.message.contains(&format!("node {}", silent + 1)),

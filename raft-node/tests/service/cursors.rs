@@ -14,7 +14,7 @@ use quorate_client::{
 };
 use quorate_raft_node::runtime;
 
-use crate::cluster::Cluster;
+use crate::service::cluster::Cluster;
 
 const PATIENCE: Duration = Duration::from_secs(60);
 const LEASE: Duration = Duration::from_secs(1);

@@ -6,7 +6,7 @@ use quorate_proto::{
     v1::{AppendConditions, AppendedPart, ErrorKind, Level, Producer},
 };
 
-use crate::{all, append, append_if, cluster::Cluster, create, read, refused};
+use crate::service::{all, append, append_if, cluster::Cluster, create, read, refused};
 
 /// More than the log remembers for a producer.
 const SEQUENCES: u64 = 100;

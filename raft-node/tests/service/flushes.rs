@@ -10,7 +10,7 @@ use quorate_proto::{
     v1::{Level, read_from::From},
 };
 
-use crate::{all, append, cluster::Cluster, create, from, read};
+use crate::service::{all, append, cluster::Cluster, create, from, read};
 
 /// The files in which RocksDB records the settings that it was opened with.
 fn options(dir: &Path) -> Vec<PathBuf> {

@@ -14,7 +14,7 @@ use quorate_proto::{
 use quorate_raft_node::runtime;
 
 use super::{all, append, cluster::Cluster, condition, create, read, refused};
-use crate::append_if;
+use crate::service::append_if;
 
 /// Small files, so that a small disk holds them.
 const SETTINGS: &str = "[disk]\nreserve_mb = 32\n[log]\nsegment_mb = 16\nretain_mb = 16\n\
@@ -37,7 +37,10 @@ impl SmallDisk {
         match mount {
             Ok(done) if done.status.success() => Some(Self(dir.to_owned())),
             other => {
-                eprintln!("NOT tested, because this needs the right to mount: {other:?}");
+                quorate_local::skip(
+                    "mount",
+                    format!("full disks need the right to mount: {other:?}"),
+                );
                 None
             }
         }

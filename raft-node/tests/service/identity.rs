@@ -8,7 +8,7 @@ use quorate_proto::{
 };
 use quorate_raft_node::runtime;
 
-use crate::{all, append, cluster::Cluster, create, read};
+use crate::service::{all, append, cluster::Cluster, create, read};
 
 const PATIENCE: Duration = Duration::from_secs(120);
 

@@ -3,7 +3,7 @@
 
 use std::fs;
 
-use crate::{append, cluster::Cluster, create};
+use crate::service::{append, cluster::Cluster, create};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_that_lost_a_part_of_its_data_refuses_to_start() {

@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, time::Duration};
 use quorate_proto::admin::v1::TransferLeaderRequest;
 use quorate_raft_node::runtime;
 
-use crate::{append, cluster::Cluster, create};
+use crate::service::{append, cluster::Cluster, create};
 
 const PATIENCE: Duration = Duration::from_secs(60);
 

@@ -18,7 +18,7 @@ use quorate_proto::{
 };
 use quorate_raft_node::runtime::{self, Task};
 
-use crate::{all, append, cluster::Cluster, create, different::change_the_digest, read};
+use crate::service::{all, append, cluster::Cluster, create, different::change_the_digest, read};
 
 /// The exit code and everything that the command has said.
 fn said(output: &Output) -> (Option<i32>, String) {

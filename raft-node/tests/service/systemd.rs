@@ -4,7 +4,7 @@ use std::{fs, os::unix::net::UnixDatagram, time::Duration};
 
 use tempfile::TempDir;
 
-use crate::cluster::Cluster;
+use crate::service::cluster::Cluster;
 
 const PATIENCE: Duration = Duration::from_secs(30);
 const WATCHDOG: Duration = Duration::from_secs(1);
@@ -85,7 +85,7 @@ fn the_watchdog_is_fed_while_consensus_runs_even_without_a_quorum() {
     match Frozen::consensus_of(cluster.process(0).id().expect("it runs")) {
         // A few may be queued.
         Some(_frozen) => assert!((0..20).any(|_| manager.next(2 * WATCHDOG).is_none())),
-        None => eprintln!("NOT tested with a stuck node, because this needs the right to trace"),
+        None => quorate_local::skip("ptrace", "a stuck node needs the right to trace"),
     }
     manager.expect("WATCHDOG=1");
     cluster.process(0).signal(libc::SIGTERM).expect("it runs");

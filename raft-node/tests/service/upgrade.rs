@@ -12,7 +12,7 @@ use quorate_raft_node::runtime;
 use quorate_state_machine::level::Level;
 use tonic::Status;
 
-use crate::{append_if, cluster::Cluster, create, different::rewrite_group, refused};
+use crate::service::{append_if, cluster::Cluster, create, different::rewrite_group, refused};
 
 const HIGHEST: u32 = Level::HIGHEST.0;
 

@@ -7,7 +7,7 @@ use std::{
 
 use quorate_state_machine::rocks::{Store, StoreError};
 
-use crate::{crash_copy, entries, of_model, of_store, open, options, stream::answers, temp};
+use crate::rocks::{crash_copy, entries, of_model, of_store, open, options, stream::answers, temp};
 
 /// The files of a store that hold data.
 fn data_files(dir: &Path) -> Vec<PathBuf> {

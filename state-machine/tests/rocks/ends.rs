@@ -8,7 +8,7 @@ use std::{
 
 use quorate_state_machine::rocks::{Compression, Store, StoreError, StoreOptions};
 
-use crate::{crash_copy, entries, nth, of_model, of_store, open, stream::at, temp};
+use crate::rocks::{crash_copy, entries, nth, of_model, of_store, open, stream::at, temp};
 
 #[test]
 fn what_was_flushed_is_there_again() {
@@ -75,7 +75,7 @@ fn a_killed_process_leaves_a_prefix() {
     // Each round continues where the previous one ended, and is killed a little later.
     for round in 1..8 {
         let mut victim = Command::new(std::env::current_exe().unwrap())
-            .args(["--exact", "ends::victim", "--nocapture"])
+            .args(["--exact", "rocks::ends::victim", "--nocapture"])
             .env(VICTIM_DIR, &path)
             .stdout(Stdio::piped())
             .spawn()

@@ -23,3 +23,12 @@ fn a_write_of_a_flush_is_short() {
         assert_eq!(found, said.len(), "{wanted} in {} files", said.len());
     }
 }
+
+#[cfg(target_arch = "x86_64")]
+#[test]
+fn checksums_are_computed_in_hardware() {
+    let dir = temp();
+    drop(open(dir.path()));
+    let log = fs::read_to_string(dir.path().join("LOG")).expect("RocksDB's own log");
+    assert!(log.contains("Fast CRC32 supported: Supported on x86"), "{log}");
+}

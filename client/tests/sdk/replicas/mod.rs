@@ -14,7 +14,7 @@ use quorate_client::{Client, ClientBuilder, Endpoint, Error};
 use quorate_proto::v1::{self as wire, ErrorDetail, ErrorKind, Level};
 use tokio::{sync::watch, time::sleep};
 
-use crate::state::detail;
+use crate::sdk::state::detail;
 
 /// How a replica behaves.
 #[derive(Clone, Debug, Default)]

@@ -7,7 +7,7 @@ use quorate_client::{Answers, Endpoint, Error, Transport};
 use quorate_proto::v1::{self as wire, ErrorDetail, ErrorKind};
 
 use super::{Replicas, endpoint, number, stored};
-use crate::state::detail;
+use crate::sdk::state::detail;
 
 /// Respects the timeout, like the real transport.
 async fn within<T>(

@@ -10,7 +10,7 @@ use tokio::sync::mpsc;
 use tonic::Streaming;
 
 use super::{Node, Sender, cut};
-use crate::{
+use crate::sdk::{
     cluster::{Fault, status},
     state::detail,
 };

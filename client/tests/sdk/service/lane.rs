@@ -10,7 +10,7 @@ use tokio::sync::mpsc;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::{Node, Out, Sender, out};
-use crate::{cluster::status, state::detail};
+use crate::sdk::{cluster::status, state::detail};
 
 /// What a node does with reads that share a stream.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]

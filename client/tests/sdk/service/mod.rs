@@ -13,7 +13,7 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::UnboundedReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
 
-use crate::{
+use crate::sdk::{
     cluster::{Fault, Shared, status},
     state::detail,
 };

@@ -8,7 +8,7 @@ use tokio::sync::mpsc;
 use tonic::{Response, Status};
 
 use super::{Node, Out, Sender, cut, out};
-use crate::{
+use crate::sdk::{
     cluster::{Following, ReadFault, status},
     state::detail,
 };

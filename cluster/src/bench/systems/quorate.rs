@@ -37,7 +37,10 @@ impl Http {
 /// They don't become ready.
 pub async fn start(program: &Program<'_>, shape: &Shape) -> Result<(Running, Http), Failure> {
     program.prepare()?;
-    let version = program.version("--version")?;
+    let mut version = program.version("--version")?;
+    if let Some(profile) = crate::bench::profiles::of_program(program.path) {
+        version += &format!(" (profile {profile})");
+    }
     let arguments = LocalArgs {
         nodes: NODES,
         dir: program.dir.clone(),

@@ -8,7 +8,7 @@ use openraft::{
     impls::BasicNode,
 };
 
-use crate::{
+use crate::openraft::{
     network::{Network, Node, Socket},
     store::{Log, LogId, Machine, Plain},
 };

@@ -2,7 +2,7 @@
 //! (`Config::enable_leader_restore`). It need not have been in the quorum that committed its last entries.
 //! If it had not flushed them, they are lost, and it uses their log ids again.
 
-use crate::cluster::{Cluster, until};
+use crate::openraft::cluster::{Cluster, until};
 
 const FIXED: &str = "openraft does not restore a leader that lost entries: review \
                      `enable_leader_restore` in raft-node/src/raft/settings.rs, the mutant \

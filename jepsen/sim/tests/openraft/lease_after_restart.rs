@@ -4,7 +4,7 @@
 
 use openraft::ReadPolicy;
 
-use crate::cluster::{Cluster, LEASE};
+use crate::openraft::cluster::{Cluster, LEASE};
 
 const FIXED: &str = "openraft keeps leases across restarts: `ReadPolicy::LeaseRead` may be reviewed \
                      (raft-node/src/raft/settings.rs, raft-node/src/peer/raft_handler.rs), and \

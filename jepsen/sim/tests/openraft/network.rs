@@ -26,7 +26,7 @@ use openraft::{
 use tokio::sync::{mpsc, watch};
 use tokio_stream::wrappers::UnboundedReceiverStream;
 
-use crate::store::{Machine, Plain};
+use crate::openraft::store::{Machine, Plain};
 
 pub type Node = Raft<Plain, Machine>;
 

@@ -8,7 +8,7 @@
 
 use openraft::{LinearizerOption, ReadPolicy};
 
-use crate::cluster::{Cluster, LEASE, until};
+use crate::openraft::cluster::{Cluster, LEASE, until};
 
 const FIXED: &str = "openraft does not confirm leadership by an old answer: remove \
                      `InFlight::answered` in raft-node/src/peer/append_stream.rs, the mutant \

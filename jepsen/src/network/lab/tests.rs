@@ -11,7 +11,7 @@ fn possible() -> bool {
     match Lab::build(1) {
         Ok(_) => true,
         Err(why) => {
-            println!("SKIPPED: no lab is possible on this machine: {why:#}");
+            quorate_local::skip("netns", format!("network faults need namespaces: {why:#}"));
             false
         }
     }

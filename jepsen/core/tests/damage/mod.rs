@@ -1,13 +1,13 @@
 //! A good history is damaged in one place, and the checker must name the damage. Every anomaly is tried,
 //! under many seeds.
-#[path = "../common/mod.rs"]
-mod common;
 mod find;
 mod lives;
 mod order;
 mod records;
 mod work;
 mod writers;
+
+use crate::common;
 
 use std::collections::BTreeSet;
 

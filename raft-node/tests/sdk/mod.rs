@@ -1,9 +1,6 @@
 //! The Rust client against three real nodes: its examples work, and its producers append every
 //! record once and in order while leaders die.
 
-#[path = "../service/cluster.rs"]
-#[allow(dead_code, reason = "shared with the service's tests, which use more of it")]
-mod cluster;
 mod largest;
 mod refusals;
 mod retention;
@@ -14,8 +11,9 @@ mod scripted;
 
 use std::time::{Duration, Instant};
 
-use cluster::Cluster;
 use quorate_client::{Client, Endpoint, ErrorKind};
+
+use crate::service::cluster::{self, Cluster};
 
 /// Examples of the client. They assert what they claim.
 macro_rules! examples {

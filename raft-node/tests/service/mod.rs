@@ -5,7 +5,7 @@ mod answers;
 mod append_limit;
 mod appends;
 mod callers;
-mod cluster;
+pub mod cluster;
 mod condition;
 mod connections;
 mod copies;

@@ -15,7 +15,11 @@ fn bench(words: &str) -> Value {
     assert!(output.status.success(), "{words}: {}", text(&output.stderr));
     let left: Vec<_> = std::fs::read_dir(dir.path()).expect("the directory").collect();
     assert!(left.is_empty(), "not removed: {left:?}");
-    serde_json::from_slice(&output.stdout).expect("a report")
+    let report: Value = serde_json::from_slice(&output.stdout).expect("a report");
+    for field in ["profile", "node_profile"] {
+        assert_eq!(report[field], quorate_proto::BUILD_PROFILE, "{report}");
+    }
+    report
 }
 
 #[test]

@@ -4,8 +4,8 @@
 mod damage;
 mod ends;
 mod settings;
-#[path = "../stream/mod.rs"]
-mod stream;
+
+use crate::stream;
 
 use std::{fs, path::Path};
 

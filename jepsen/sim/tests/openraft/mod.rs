@@ -1,6 +1,5 @@
 //! The bugs of openraft 0.10.0-alpha.37 that this project works around, each reproduced with openraft
-//! alone: three nodes in one thread, a store and a network in memory, no code of Quorate. Run them with
-//! `cargo test --release --test openraft` in `jepsen/sim`.
+//! alone: three nodes in one thread, a store and a network in memory, no code of Quorate.
 //!
 //! A test passes as long as openraft has the bug. When one fails after an upgrade, its message names the
 //! workaround to remove or to review.

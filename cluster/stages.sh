@@ -1,0 +1,212 @@
+# The stages of cluster/test.sh; sourced, not run. Stage NAME is the function stage_NAME.
+# shellcheck shell=bash
+#
+# Stages run one after another, so nothing is compiled while tests that depend on time run. A check that this
+# machine can't run calls `skipped`. A download that fails is a failure.
+
+# The quickest failure first.
+SHORT=(format python-lints alerts lints build rust go python typescript conformance faults simulation)
+LONG=(benchmarks cross sdk-faults browser packages ssh long-simulation mutants upgrades dist install)
+ON_REQUEST=(repeat)
+# If one of these fails, the run ends.
+BLOCKING=(format lints build)
+
+# Skips that no machine can avoid: scenarios with calls that the TypeScript client lacks.
+DECLARED_SKIPS=()
+
+RELEASES=(bcff238 09aeacc)
+WORKSPACES=(. jepsen/sim client/python)
+
+# Tests of real nodes mostly wait, so more of them run at once than there are cores.
+export RUST_TEST_THREADS=${RUST_TEST_THREADS:-4}
+
+# Every command selects the whole workspace. Otherwise libraries get other features, and are compiled again.
+workspace() { cargo "$1" --profile quick --locked --workspace "${@:2}"; }
+
+build_tests() {
+  first_build
+  with_progress workspace build --bins --tests --example conformance "$@"
+}
+
+# with_programs COMMAND...: runs a script on the programs that the tests are built with.
+with_programs() {
+  build_tests
+  QUORATE_BIN_DIR=$BIN_DIR timeout -k 10 3600 "$@"
+}
+
+# A crate with tests/main.rs has one test program, so a file that it doesn't name would never run.
+all_tests_are_modules() {
+  local main file
+  while read -r main; do
+    for file in "${main%/*}"/*.rs "${main%/*}"/*/mod.rs; do
+      [[ -e $file && $file != "$main" ]] || continue
+      grep -qx "mod $(basename "${file%/mod.rs}" .rs);" "$main" ||
+        grep -qx "name = \"$(basename "$file" .rs)\"" "${main%/*}/../Cargo.toml" || die "$main does not name $file"
+    done
+  done < <(find . -name target -prune -o -name node_modules -prune -o -path '*/tests/main.rs' -print)
+}
+
+# ---- the short tier -----------------------------------------------------------------------------
+
+stage_format() {
+  # A toolchain of rustup's minimal profile lacks rustfmt and clippy.
+  cargo fmt --version >/dev/null 2>&1 || rustup component add rustfmt
+  local dir
+  for dir in "${WORKSPACES[@]}"; do (cd "$dir" && cargo fmt --all --check); done
+  all_tests_are_modules
+}
+
+stage_python_lints() { client/python/lint.sh; }
+
+stage_alerts() { cluster/observe/check.sh --optional; }
+
+stage_lints() {
+  cargo clippy --version >/dev/null 2>&1 || rustup component add clippy
+  first_build
+  with_progress workspace clippy --all-targets --features quorate-jepsen/ssh-hosts -- -D warnings
+  (cd jepsen/sim && with_progress cargo clippy --profile quick --locked --all-targets -- -D warnings)
+  # Module documentation is for the module's developers, so it may link to private items.
+  RUSTDOCFLAGS="${RUSTDOCFLAGS:-} -D warnings -A rustdoc::private_intra_doc_links" workspace doc --no-deps --quiet
+}
+
+stage_build() { build_tests; }
+
+stage_rust() {
+  build_tests
+  if ((${#cargo_arguments[@]})); then
+    local packages=(--workspace)
+    [[ " ${cargo_arguments[*]} " != *" -p "* ]] || packages=()
+    cargo test --profile quick --locked --no-fail-fast --tests "${packages[@]}" "${cargo_arguments[@]}"
+    return
+  fi
+  local code=0
+  workspace test --no-fail-fast --tests -- --skip benchmarks:: || code=$?
+  workspace test --no-fail-fast --doc || code=$?
+  return "$code"
+}
+
+stage_go() { with_programs client/go/check.sh; }
+
+stage_python() { with_programs client/python/check.sh; }
+
+stage_typescript() { with_programs client/typescript/check.sh; }
+
+# The scenarios need the Python binding and the compiled TypeScript client.
+build_sdks() {
+  if command -v python3 >/dev/null && [[ ! -e $BIN_DIR/lib_native.so || " ${stages[*]} " != *" python "* ]]; then
+    (cd client/python && with_progress cargo build --profile quick --locked --features shared)
+  fi
+  if command -v npm >/dev/null && [[ " ${stages[*]} " != *" typescript "* ]]; then
+    (cd client/typescript && npm ci --ignore-scripts --no-audit --no-fund && npm run --silent build)
+  fi
+}
+
+stage_conformance() {
+  build_sdks
+  with_programs client/conformance/check.sh
+}
+
+# fault_suite ARGUMENTS...: its exit code 254 means that a fault is impossible here, or that the arguments are wrong.
+fault_suite() {
+  QUORATE_BIN_DIR=$BIN_DIR timeout -k 10 7200 jepsen/run.sh "$@" || {
+    local code=$?
+    ((code == 254)) || return "$code"
+    skipped faults "this machine can't inject all faults: see jepsen/run.sh doctor"
+  }
+}
+
+stage_faults() {
+  build_tests
+  fault_suite ci
+}
+
+stage_simulation() { jepsen/sim.sh ci; }
+
+# ---- the long tier ------------------------------------------------------------------------------
+
+stage_benchmarks() {
+  build_tests
+  workspace test --no-fail-fast --test cli benchmarks::
+}
+
+stage_cross() { client/go/check.sh --cross; }
+
+stage_sdk_faults() {
+  build_sdks
+  with_programs client/conformance/check.sh --faults
+}
+
+stage_browser() {
+  cluster/observe/page/check.sh --install --optional
+  with_programs client/typescript/check.sh --browser
+}
+
+# The script exits with 77 after it has reported a skip.
+check_packages() { "$@" cluster/packages/check.sh --full || (($? == 77)); }
+
+stage_packages() { check_packages with_programs; }
+
+stage_ssh() {
+  apt_install sshd:openssh-server ip:iproute2 nft:nftables ||
+    { skipped ssh "the tests need root and openssh-server"; return; }
+  build_tests --features quorate-raft-node/planted,quorate-jepsen/ssh-hosts
+  workspace test --features quorate-raft-node/planted,quorate-jepsen/ssh-hosts --test ssh -- --test-threads 2
+}
+
+stage_long_simulation() {
+  jepsen/sim.sh meta --from "$QUORATE_SEED" --seeds 20
+  jepsen/sim.sh run --from "$QUORATE_SEED" --seeds 2000 --keep-going
+}
+
+stage_mutants() {
+  jepsen/sim.sh mutants --from "$QUORATE_SEED" --seeds 1500
+  build_tests
+  with_progress workspace build --features quorate-raft-node/planted --bin quorate-node-planted --example conformance
+  fault_suite mutants
+}
+
+stage_upgrades() {
+  local release
+  for release in "${RELEASES[@]}"; do with_programs jepsen/upgrade.sh "$release"; done
+}
+
+# The programs of the packages, under faults and as packages.
+stage_dist() {
+  (unset RUSTFLAGS && cluster/package.sh --fast tarball)
+  build_tests
+  QUORATE_NODE_BIN=$TARGET_DIR/dist/quorate-node fault_suite ci
+  check_packages env QUORATE_BIN_DIR="$TARGET_DIR/dist"
+}
+
+# The command in docs/installing.md, on the last commit. It reads none of the repository's configuration.
+stage_install() {
+  local work
+  work=$(mktemp -d)
+  # shellcheck disable=SC2064  # the variable is local
+  trap "QUORATE_RUN_DIR='$work/run' '$ROOT/cluster/down.sh' >/dev/null; rm -rf '$work'" EXIT
+  (cd "$work" && unset RUSTFLAGS CARGO_TARGET_DIR &&
+    with_progress cargo install --locked --git "file://$ROOT" --root "$work" quorate-raft-node quorate-cluster)
+  QUORATE_BIN_DIR=$work/bin QUORATE_RUN_DIR=$work/run QUORATE_BASE_PORT=11501 cluster/quickstart.sh
+  [[ $(uname -m) != x86_64 ]] || grep -rqs 'Fast CRC32 supported: Supported' --include=LOG "$work/run/node1" ||
+    die "RocksDB computes its checksums in software"
+}
+
+# ---- on request ---------------------------------------------------------------------------------
+
+# Looks for tests of real nodes that fail only sometimes: repeats them while each core has a busy loop.
+stage_repeat() {
+  build_tests
+  local round core loops=() failures=0
+  for ((core = 0; core < $(nproc); core++)); do
+    timeout 6h sh -c 'while :; do :; done' &
+    loops+=($!)
+  done
+  # shellcheck disable=SC2064  # the variable is local
+  trap "kill ${loops[*]}" EXIT
+  for ((round = 1; round <= ${QUORATE_REPEAT:-20}; round++)); do
+    title "Round $round"
+    QUORATE_SEED=$((QUORATE_SEED + round)) workspace test --no-fail-fast --test all --test cli -- --skip benchmarks:: ||
+      failures=$((failures + 1))
+  done
+  ((failures == 0)) || die "$failures rounds failed"
+}

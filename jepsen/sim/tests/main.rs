@@ -1,0 +1,8 @@
+//! The tests of the simulation.
+//!
+//! They are one program, because linking takes longer than most of them do.
+
+mod dice;
+mod disk;
+mod openraft;
+mod runs;

@@ -1,0 +1,37 @@
+//! Gives RocksDB hardware checksums in builds that don't use `.cargo/cxx`, such as `cargo install`.
+//!
+//! RocksDB chooses its CRC-32C at compile time, and cargo offers no way to pass flags to the build of
+//! a dependency. So this compiles that one file again, for SSE 4.2. The linker takes it first, and
+//! then has no reason to take the slow one out of RocksDB's archive.
+
+use std::{env, path::Path};
+
+fn main() {
+    println!("cargo:rerun-if-changed=build.rs");
+    println!("cargo:rerun-if-env-changed=CXX");
+    // Not set without the feature `rocksdb`.
+    let Some(package) = env::var_os("DEP_ROCKSDB_CARGO_MANIFEST_DIR") else { return };
+    let is = |name: &str, value: &str| env::var(name).is_ok_and(|set| set == value);
+    // `.cargo/cxx` passes the flags itself, and puts the file into one object with others.
+    let wrapped = env::var_os("CXX").is_some_and(|cxx| Path::new(&cxx).ends_with(".cargo/cxx"));
+    let prebuilt = env::var_os("ROCKSDB_LIB_DIR").is_some();
+    let x86_linux = is("CARGO_CFG_TARGET_ARCH", "x86_64") && is("CARGO_CFG_TARGET_OS", "linux");
+    if wrapped || prebuilt || !x86_linux {
+        return;
+    }
+    let sources = Path::new(&package).join("rocksdb");
+    cc::Build::new()
+        .cpp(true)
+        // librocksdb-sys decides how the C++ library is linked.
+        .cpp_link_stdlib(None)
+        .std("c++20")
+        .flags(["-msse4.2", "-mpclmul"])
+        .warnings(false)
+        .define("NDEBUG", "1")
+        .define("OS_LINUX", None)
+        .define("ROCKSDB_PLATFORM_POSIX", None)
+        .includes([&sources, &sources.join("include")])
+        .file(sources.join("util/crc32c.cc"))
+        .link_lib_modifier("+whole-archive")
+        .compile("quorate_crc32c");
+}

@@ -1,0 +1,14 @@
+//! The tests of the state machine.
+//!
+//! They are one program, because linking takes longer than most of them do.
+
+mod entry;
+mod golden;
+mod producers;
+mod properties;
+mod prost_agreement;
+mod rocks;
+mod rocks_model;
+mod script;
+#[cfg(feature = "rocksdb")]
+mod stream;
