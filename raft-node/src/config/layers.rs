@@ -10,7 +10,7 @@ use std::{
 use toml::{Table, Value};
 
 use super::{
-    Config, ConfigError, Problem, relations,
+    Author, Config, ConfigError, ConfigFile, Problem, relations,
     schema::{self, KEYS, Key, Kind},
     values, variables,
 };
@@ -96,10 +96,13 @@ impl Loaded {
 /// # Errors
 /// All problems at once.
 pub fn load(sources: &Sources) -> Result<Loaded, ConfigError> {
-    let mut layers = Layers::default();
+    let (mut layers, mut file) = (Layers::default(), None);
     if let Some(path) = &sources.file {
         match fs::read_to_string(path) {
-            Ok(text) => layers.file(path, &text),
+            Ok(text) => {
+                layers.file(path, &text);
+                file = Some(ConfigFile { path: path.clone(), author: Author::of(&text) });
+            }
             Err(e) => {
                 let origin = Origin::File { path: path.clone(), line: 0 };
                 let problem = Problem::at(origin, format!("cannot be read: {e}"));
@@ -113,7 +116,9 @@ pub fn load(sources: &Sources) -> Result<Loaded, ConfigError> {
     for flag in &sources.overrides {
         layers.flag(flag);
     }
-    layers.finish(sources.file.as_deref())
+    let mut loaded = layers.finish(sources.file.as_deref())?;
+    loaded.config.file = file;
+    Ok(loaded)
 }
 
 /// The values set so far, each checked by itself.

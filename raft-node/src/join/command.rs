@@ -25,6 +25,7 @@ use super::{
 use crate::{
     clock::{Clock, SystemClock},
     config::{self, Node, Sources},
+    membership::founding,
 };
 
 /// Of the authority: the cluster's life, as a new one has to be brought to every node and client.
@@ -97,6 +98,8 @@ fn init(args: &InitArgs) -> Result<Done, Failed> {
         zone: args.node.zone.clone(),
     };
     let token = invite(&folder.data_dir, &args.validity, &made.certificate, &ports.address.client)?;
+    founding::permit(&folder.data_dir)
+        .map_err(|why| Failed::wrong(format!("can't write in {}: {why}", folder.data_dir.display())))?;
     // Last: a folder with a configuration has a complete node.
     let configuration = folder.configure(&place, &ports)?;
 

@@ -13,7 +13,7 @@ use toml::Value;
 use uuid::Uuid;
 
 use super::{Failed, ports::Ports};
-use crate::{config::Node, durable, member::NodeId};
+use crate::{config::{Author, Node}, durable, member::NodeId};
 
 /// In a folder with certificates of `quorate cert`, which has the same names for the authority.
 pub const AUTHORITY: &str = "ca.pem";
@@ -163,9 +163,9 @@ impl Folder {
         let zone = zone.as_ref().map_or_else(String::new, |zone| format!("zone = \"{zone}\"\n"));
         let [certificate, key, ca] =
             [CERTIFICATE, KEY, AUTHORITY].map(|name| text(&self.path(name)));
-        let administrators = Value::from(administrators.clone());
+        let (administrators, author) = (Value::from(administrators.clone()), Author::LINE);
         let text = format!(
-            "# All settings, with their defaults: quorate-node --config FILE --print-config\n\
+            "{author}\n# All settings, with their defaults: quorate-node --config FILE --print-config\n\
              cluster_id = \"{cluster}\"\nnode_id = {id}\ndata_dir = {data_dir}\ngroups = {groups}\n{zone}\
              nodes = [\n{nodes}]\n\n\
              [listen]\nclient = \"{client}\"\npeer = \"{peer}\"\nhttp = \"{http}\"\n{advertise}\

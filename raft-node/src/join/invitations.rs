@@ -21,7 +21,7 @@ use crate::{
 };
 
 /// The file with the new nodes.
-const NEWCOMERS: &str = "newcomers.json";
+pub const NEWCOMERS: &str = "newcomers.json";
 
 #[derive(Serialize, Deserialize)]
 struct Invitation {

@@ -7,15 +7,19 @@
 //! - `founder`: the same for nodes that join by their names.
 //! - `newcomer`: which id a node gets that joins by its name, and whose place it takes.
 //! - `place`: what a node keeps of the answer.
+//! - `founding`: keeps a node that has lost its disk from creating its cluster again.
+//! - `remembered`: the current members, where they outlast the data directory.
 //! - `given_up`: the old data of a node that is rebuilt.
 //! - `change`: which changes of the members are safe.
 //! - `past`: all former members. A removed node can't come back.
 pub mod bootstrap;
 pub mod change;
 pub mod founder;
+pub mod founding;
 pub mod given_up;
 pub mod identity;
 pub mod newcomer;
 pub mod past;
 pub mod place;
+pub mod remembered;
 pub mod start;

@@ -13,13 +13,14 @@ use uuid::Uuid;
 
 use super::{
     Fatal,
-    assembly::{GroupParts, is_fresh},
+    assembly::{GroupParts, is_fresh, storage},
 };
 use crate::{
     config::Config,
     member::{Joined, Listed, NodeAddress, NodeId},
     membership::{
         bootstrap::{Answer, Step, step},
+        founding,
         identity::NodeIdentity,
     },
     observe::exit::ExitCode,
@@ -43,8 +44,8 @@ pub(super) type WaitsFor = Arc<Mutex<Option<String>>>;
 
 /// The parts of the node that are needed here.
 pub(super) struct Facts {
-    /// Otherwise it has joined a cluster, which will call it.
-    pub creates: bool,
+    /// Why this node does not create the cluster.
+    pub creates: Result<(), String>,
     pub config: Arc<Config>,
     pub identity: NodeIdentity,
     pub client: Arc<PeerClient>,
@@ -115,13 +116,16 @@ pub(super) async fn run(facts: Facts) -> Result<(), Fatal> {
         facts.tell_peers(&fresh);
         match step(me, &fresh, &configured, &answers) {
             Step::Done => {
+                let dir = facts.config.data_dir.clone();
+                runtime::blocking(move || founding::use_up(&dir))
+                    .await
+                    .map_err(|why| storage("the data directory", why))?;
                 facts.set_waits_for(None);
                 return Ok(());
             }
-            Step::Create(_) if !facts.creates => {
-                facts.set_waits_for(Some(
-                    "no cluster here yet: it has to call this node".to_owned(),
-                ));
+            Step::Create(_) if facts.creates.is_err() => {
+                let why = facts.creates.as_ref().err();
+                facts.set_waits_for(why.map(|why| format!("no cluster here yet: {why}")));
             }
             Step::Create(groups) => {
                 // Before the first byte is written, peers must know that these groups are no longer

@@ -21,9 +21,12 @@ use crate::{
     join::by_name::{Asked, ask},
     membership::{
         founder::{Waiting, creates},
-        identity::{IdentityError, Vacant},
+        founding,
+        identity::{self, IdentityError, Vacant},
         place::{self, Place},
+        remembered,
     },
+    observe::exit::ExitCode,
     runtime,
 };
 
@@ -41,12 +44,14 @@ pub(super) struct Settled {
     pub security: Option<Security>,
     /// Its place, if it has joined by its name.
     pub place: Option<Place>,
+    /// Why it does not create the cluster of its configuration if there is none.
+    pub creates: Result<(), String>,
 }
 
 impl Settled {
-    /// Whether the node creates the cluster of its configuration if there is none.
-    pub(super) fn creates(&self) -> bool {
-        self.place.as_ref().is_none_or(Place::creates)
+    fn at(place: Place, config: Config, security: Option<Security>) -> Self {
+        let creates = place.creates().then_some(()).ok_or("it has to call this node".to_owned());
+        Self { config: place.complete(config), security, place: Some(place), creates }
     }
 }
 
@@ -62,25 +67,32 @@ pub(super) async fn settle(config: Config) -> Result<Settled, Fatal> {
         if place.configured_id.is_some_and(|id| id > 0) {
             tracing::info!(node = place.node_id, configured, "this node was rebuilt with a new id");
         }
-        return Ok(Settled { config: place.complete(config), security: None, place: Some(place) });
+        return Ok(Settled::at(place, config, None));
     }
+    let creates = founding::check(&config);
     if !config.joins_by_name() {
-        return Ok(Settled { config, security: None, place: None });
+        // A node that lists others waits for them to refuse it. This one would wait forever.
+        if let (Err(why), 1) = (&creates, config.nodes.len())
+            && identity::stored(&config.data_dir).map_err(refused)?.is_none()
+        {
+            return Err(Fatal::new(ExitCode::Config, why));
+        }
+        return Ok(Settled { config, security: None, place: None, creates });
     }
     let dir = config.data_dir.clone();
     let vacant = runtime::blocking(move || Vacant::open(&dir)).await.map_err(refused)?;
     let mut security = certificates::open(&config)?;
-    let place = wait(&config, &security).await?;
+    let place = wait(&config, &security, creates).await?;
     let (kept, dir) = (place.clone(), config.data_dir.clone());
     runtime::blocking(move || kept.keep(&dir)).await.map_err(refused)?;
     // The identity takes the lock anew.
     drop(vacant);
     security.dialer = security.dialer.of(place.cluster_id);
-    Ok(Settled { config: place.complete(config), security: Some(security), place: Some(place) })
+    Ok(Settled::at(place, config, Some(security)))
 }
 
 /// Until there is a place. All ports are closed again then.
-async fn wait(config: &Config, security: &Security) -> Result<Place, Fatal> {
+async fn wait(config: &Config, security: &Security, may_create: Result<(), String>) -> Result<Place, Fatal> {
     let me = Waiting {
         name: config.name.clone().expect("invariant: a node that joins has a name"),
         nonce: Uuid::new_v4(),
@@ -90,7 +102,7 @@ async fn wait(config: &Config, security: &Security) -> Result<Place, Fatal> {
     let places = Places::reserve(&config.listen, listen::PATIENCE).await?;
     let introduction = Introduction::begin(&me, places, security)?;
     tracing::info!(name = me.name, join = ?me.join, "this node has no data, and asks for its place");
-    let place = search(config, security, &me, &introduction).await;
+    let place = search(config, security, &me, &introduction, may_create).await;
     introduction.end().await;
     Ok(place)
 }
@@ -113,13 +125,18 @@ async fn search(
     security: &Security,
     me: &Waiting,
     introduction: &Introduction,
+    may_create: Result<(), String>,
 ) -> Place {
     let request = request(config, me, config.cluster_id);
+    let mut addresses = config.join.clone();
+    // If they can't be read, `may_create` says so.
+    let remembered = remembered::read(config).unwrap_or_default().into_iter().map(|n| n.client);
+    addresses.extend(remembered.filter(|at| may_create.is_err() && !config.join.contains(at)));
     let mut pause = PAUSES[0];
     let mut logged: Option<(String, runtime::Instant)> = None;
     loop {
         let mut answers = BTreeMap::new();
-        for address in &config.join {
+        for address in &addresses {
             let connector = security.dialer.connector(None);
             match ask(&security.dialer, connector, address, request.clone()).await {
                 Asked::Place(place, _) => {
@@ -133,7 +150,7 @@ async fn search(
                 Asked::Other(answer) => drop(answers.insert(address.clone(), answer)),
             }
         }
-        let why = match creates(me, &answers) {
+        let why = match may_create.clone().and_then(|()| creates(me, &answers).map_err(|why| why.to_string())) {
             Ok(()) => return first(config),
             Err(why) => format!("no place in a cluster yet: {why}"),
         };

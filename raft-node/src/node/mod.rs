@@ -118,7 +118,7 @@ async fn live(config: Config, edge: Edge) -> Result<(), Fatal> {
         }
         started = start => started?,
     };
-    let creates = settled.creates();
+    let creates = settled.creates.clone();
     let parts = RunningNode::open(settled, edge.clone()).await?;
     rebuild::automatic::forget(&parts.config.data_dir);
     let config = parts.config.clone();

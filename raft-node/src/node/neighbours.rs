@@ -5,7 +5,8 @@
 //! - nodes that have moved find each other: at the address that they or others report, or at the
 //!   configured one. The node that answers there proves its identity.
 //!
-//! A start that lasts raises its number here (`crate::membership::start`).
+//! A start that lasts raises its number here (`crate::membership::start`), and the members are remembered
+//! (`crate::membership::remembered`).
 //!
 //! Where this node leads, it updates the members list for nodes that have moved. A new address is
 //! used only if the node does not answer at the old one.
@@ -21,11 +22,12 @@ use tonic::Request;
 
 use crate::{
     condition::Condition,
-    config::Config,
+    config::{Config, Node},
     member::{NodeAddress, NodeId},
     membership::{
-        change::Members,
+        change::{Member, Members},
         identity::NodeIdentity,
+        remembered,
         start::{self, Start},
     },
     peer::{
@@ -76,6 +78,36 @@ struct Round {
 impl Neighbours {
     /// Never ends.
     pub(super) async fn run(self) {
+        tokio::join!(self.keep_in_touch(), self.remember_members());
+    }
+
+    async fn remember_members(&self) {
+        let (group, mut known) = (&self.groups[0], Vec::new());
+        loop {
+            let changed = group.next_standing();
+            let node = |(id, member): (NodeId, Member)| Node {
+                id,
+                peer: member.address.peer,
+                client: member.address.client,
+            };
+            let nodes: Vec<Node> = group.members().nodes.into_iter().map(node).collect();
+            if nodes != known {
+                known.clone_from(&nodes);
+                let config = self.config.clone();
+                if let Err(error) = runtime::blocking(move || remembered::keep(&config, nodes)).await {
+                    tracing::warn!(
+                        "can't remember the members ({error}). If this node loses its disk, rebuild it \
+                         with --ask"
+                    );
+                }
+            }
+            // The list may be published a moment after the change.
+            let _ = runtime::timeout(PAUSE, changed).await;
+            runtime::sleep(SHORT_PAUSE / 10).await;
+        }
+    }
+
+    async fn keep_in_touch(&self) {
         // Addresses of nodes that other nodes have reported.
         let mut reported = BTreeMap::new();
         let mut pause = SHORT_PAUSE;

@@ -56,7 +56,7 @@ pub(super) struct RunningNode {
 
 impl RunningNode {
     pub(super) async fn open(settled: Settled, edge: Edge) -> Result<Self, Fatal> {
-        let Settled { config, security, place } = settled;
+        let Settled { config, security, place, .. } = settled;
         let config = Arc::new(config);
         let started = runtime::now();
         let identity = {
@@ -138,7 +138,7 @@ impl RunningNode {
         }
     }
 
-    pub(super) fn bootstrap_facts(&self, creates: bool) -> bootstrap::Facts {
+    pub(super) fn bootstrap_facts(&self, creates: Result<(), String>) -> bootstrap::Facts {
         bootstrap::Facts {
             creates,
             config: self.config.clone(),

@@ -27,6 +27,7 @@ pub const FAULTS: &[(&str, &str)] = &[
     ("ack_by_cursor", "whoever acknowledges is taken for the worker that has the claim"),
     ("lease_lost_at_election", "all leases end when a leader is elected"),
     ("all_is_a_quorum", "an append that asks for all voters is acknowledged by a quorum"),
+    ("founder_founds_again", "the node of `init` creates its cluster again on an empty disk"),
 ];
 
 static FAULT: OnceLock<&'static str> = OnceLock::new();

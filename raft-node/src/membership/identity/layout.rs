@@ -7,7 +7,10 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use super::{super::place, FILE, LOCK};
+use super::{
+    super::{founding::PERMIT, place},
+    FILE, LOCK,
+};
 use crate::{durable::sync_dir, volume::is_lost_and_found};
 
 /// The Raft log's directory inside the data directory.
@@ -63,7 +66,7 @@ pub(super) fn something_in(dir: &Path) -> io::Result<Option<String>> {
         let entry = entry?;
         let name = entry.file_name().to_string_lossy().into_owned();
         let ours = match name.as_str() {
-            LOCK | JOIN_TOKENS | place::FILE => true,
+            LOCK | JOIN_TOKENS | PERMIT | place::FILE => true,
             _ if is_lost_and_found(&entry)? => true,
             LOG_DIR | GROUPS_DIR => has_no_file(&entry.path())?,
             name => [FILE, place::FILE].iter().any(|file| name == format!("{file}.new")),

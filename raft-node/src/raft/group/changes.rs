@@ -74,6 +74,17 @@ impl Group {
         }
     }
 
+    /// Waits for the next change of the members, the leader or the term after this call.
+    pub fn next_standing(&self) -> impl Future<Output = ()> + use<> {
+        let mut changes = self.raft.server_metrics();
+        changes.borrow_and_update();
+        async move {
+            if changes.changed().await.is_err() {
+                std::future::pending().await
+            }
+        }
+    }
+
     /// Logs each new leader and term, and adds committed members to `past`. `heard` returns whether
     /// any leader has called since the start. Ends with the core.
     pub async fn watch(self, heard: impl Fn() -> bool, past: Arc<PastMembers>) {
