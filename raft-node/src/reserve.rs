@@ -10,7 +10,7 @@ use std::{
     path::{Path, PathBuf},
     sync::{
         Arc,
-        atomic::{AtomicBool, Ordering},
+        atomic::{AtomicBool, AtomicU64, Ordering},
     },
     time::Duration,
 };
@@ -52,12 +52,24 @@ pub enum Room {
 pub struct Reserve {
     room: watch::Sender<Room>,
     is_full: AtomicBool,
+    /// On the disk with the groups' states.
+    free_bytes: AtomicU64,
 }
 
 impl Default for Reserve {
     fn default() -> Self {
-        Self { room: watch::Sender::new(Room::Enough), is_full: AtomicBool::new(false) }
+        Self {
+            room: watch::Sender::new(Room::Enough),
+            is_full: AtomicBool::new(false),
+            free_bytes: AtomicU64::new(u64::MAX),
+        }
     }
+}
+
+/// The bytes that stay free on a volume, if `wanted` are configured.
+#[must_use]
+pub fn bytes_on(volume: &Volume, wanted: u64) -> u64 {
+    wanted.min(volume.total_bytes / PART)
 }
 
 /// What follows from the free space. `kept`: the file is there, and `free` does not count it.
@@ -89,6 +101,12 @@ impl Reserve {
     #[must_use]
     pub fn is_full(&self) -> bool {
         self.is_full.load(Ordering::Acquire)
+    }
+
+    /// Free bytes on the disk with the groups' states; the most there can be if nobody looks.
+    #[must_use]
+    pub fn free_bytes(&self) -> u64 {
+        self.free_bytes.load(Ordering::Acquire)
     }
 
     /// Waits while there is no room for entries of a leader.
@@ -128,6 +146,7 @@ impl Reserve {
                 Ok(found) => {
                     can_allocate = found.can_allocate;
                     self.report(before, found.room, &data_dir);
+                    self.free_bytes.store(found.free_bytes, Ordering::Release);
                     self.set(found.room);
                     found.near
                 }
@@ -161,6 +180,8 @@ impl Reserve {
 
 struct Found {
     room: Room,
+    /// Where the groups' states are.
+    free_bytes: u64,
     /// It may soon be less.
     near: bool,
     /// The file system can set space aside.
@@ -176,14 +197,14 @@ fn look(
     mut can_allocate: bool,
 ) -> io::Result<Found> {
     let volume = Volume::of(dir)?;
-    let reserve = wanted.min(volume.total_bytes / PART);
+    let reserve = bytes_on(&volume, wanted);
     let kept = fs::metadata(path).is_ok_and(|file| file.len() >= reserve);
     let mut room = judge(before, volume.free_bytes, reserve, kept);
     let mut near = volume.free_bytes < reserve.saturating_mul(NEAR);
     // They may be volumes of their own, which have limits and no file. Missing ones are about to be made.
     let parts = PARTS.iter().filter_map(|part| Volume::of(&dir.join(part)).ok());
     for part in parts.filter(|part| part.mount_point != volume.mount_point) {
-        let reserve = wanted.min(part.total_bytes / PART);
+        let reserve = bytes_on(&part, wanted);
         room = room.max(judge(before, part.free_bytes, reserve, false));
         near |= part.free_bytes < reserve.saturating_mul(NEAR);
     }
@@ -199,7 +220,8 @@ fn look(
         Room::Little | Room::None if kept && volume.free_bytes < reserve / 2 => remove(path)?,
         _ => {}
     }
-    Ok(Found { room, near, can_allocate })
+    let free_bytes = volume::free_bytes(&dir.join("groups")).unwrap_or(volume.free_bytes);
+    Ok(Found { room, free_bytes, near, can_allocate })
 }
 
 #[cfg(test)]

@@ -53,6 +53,7 @@ use crate::{
         log_matches_state,
         log_storage::{LogStorage, RaftLog},
         settings::{self, Timing},
+        space,
         state_machine::{GroupState, StateMachine, is_damaged, takes_later_build},
         tail_cache::TailCache,
     },
@@ -303,6 +304,8 @@ async fn open_group<L: RaftLog + LogSize>(
     .map_err(|e| group_stopped(id, &Stopped::from(&e)))?;
     let lease = Duration::from_millis(settings.timing.election_max_ms);
     let group = Group::new(id, raft, state, lease);
+    let (reserve, interval) = (settings.reserve.clone(), settings.compaction.flush_interval);
+    runtime::spawn(space::run(group.clone(), log.clone(), reserve, interval));
     runtime::spawn(compaction::run(group.clone(), log, settings.compaction, catching_up));
     Ok(group)
 }

@@ -31,8 +31,13 @@ use crate::{
         host::HostTable, identity::LocalIdentity, options::PeerOptions, stats::PeerStats,
     },
     raft::{compaction::Rule, group::Group, settings::Timing},
+    reserve,
     runtime::{self, Edge},
+    volume::Volume,
 };
+
+/// Bytes that stay free after a snapshot was received, whatever is configured: installing it takes some.
+const LEAST_RESERVE: u64 = 8 << 20;
 
 pub(super) struct RunningNode {
     pub config: Arc<Config>,
@@ -71,9 +76,11 @@ impl RunningNode {
             Some(security) => security,
             None => certificates::open(&config)?,
         };
+        let wanted = config.disk.reserve_bytes();
         let peer_options = PeerOptions {
             dialer: security.dialer.clone(),
             security: security.peers.clone(),
+            snapshot_reserve_bytes: Volume::of(&config.data_dir).map_or(wanted, |volume| reserve::bytes_on(&volume, wanted)).max(LEAST_RESERVE),
             ..PeerOptions::default()
         };
         let peer_stats = Arc::new(PeerStats::default());

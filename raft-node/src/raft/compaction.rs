@@ -131,7 +131,6 @@ fn observe(
 pub async fn run(group: Group, log: impl LogSize, rule: Rule, transfers: CatchingUp) {
     let mut progress = Progress::default();
     let mut last_flush = runtime::now();
-    let mut reclaiming: Option<runtime::Task<()>> = None;
     loop {
         runtime::next_beat(INTERVAL).await;
         if group.vitals().stopped.is_some() {
@@ -144,17 +143,6 @@ pub async fn run(group: Group, log: impl LogSize, rule: Rule, transfers: Catchin
                 tracing::error!(group = group.id.0, %error, "flushing the state machine failed");
             }
             last_flush = runtime::now();
-            // A separate task, because freeing a large trimmed range takes long and flushes must go
-            // on.
-            if reclaiming.as_ref().is_none_or(runtime::Task::is_finished) {
-                let (store, group) = (group.store(), group.id);
-                let work = runtime::blocking(move || store.reclaim());
-                reclaiming = Some(runtime::spawn(async move {
-                    if let Err(error) = work.await {
-                        tracing::error!(group = group.0, %error, "can't free deleted space");
-                    }
-                }));
-            }
         }
         let plan = plan(&rule, &observe(&group, &log, &rule, &transfers, &mut progress));
         let result = async {

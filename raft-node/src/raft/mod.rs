@@ -16,6 +16,7 @@ pub mod log_storage;
 pub mod members;
 pub mod settings;
 pub mod snapshot_data;
+pub mod space;
 pub mod state_machine;
 pub mod tail_cache;
 pub mod types;

@@ -52,6 +52,12 @@ impl DirLease {
         Self { path, obsolete: AtomicU8::new(KEPT) }
     }
 
+    /// The directory.
+    #[must_use]
+    pub fn path(&self) -> &Path {
+        &self.path
+    }
+
     /// Removes the directory when the lease is dropped. After that its name may be used again.
     pub fn discard(&self) {
         self.obsolete.store(DISCARDED, Ordering::Release);

@@ -53,6 +53,9 @@ const MAX_APPLY_BYTES: usize = 4 * 1024 * 1024;
 /// Between two attempts to apply entries on a full disk.
 const LOOK_FOR_ROOM: Duration = Duration::from_millis(200);
 
+/// Between two attempts to build a snapshot on a full disk.
+const POSTPONE: Duration = Duration::from_secs(2);
+
 /// The state of a group, shared by openraft's state-machine task, snapshots and reads.
 pub struct GroupState {
     group: GroupId,
@@ -428,9 +431,19 @@ impl RaftSnapshotBuilder<TypeConfig> for StateMachine {
     async fn build_snapshot(
         &mut self,
     ) -> io::Result<openraft::alias::SnapshotOf<TypeConfig, SnapshotDir>> {
-        let state = self.state.clone();
-        let built = runtime::blocking(move || state.build_snapshot()).await?;
-        Ok(openraft::Snapshot { meta: built.meta, snapshot: built.dir })
+        loop {
+            let state = self.state.clone();
+            match runtime::blocking(move || state.build_snapshot()).await {
+                Ok(built) => return Ok(openraft::Snapshot { meta: built.meta, snapshot: built.dir }),
+                // An error would stop the core, and entries are applied meanwhile.
+                Err(error) if volume::reports_full_disk(&error.to_string()) => {
+                    let group = self.state.group.0;
+                    tracing::warn!(group, %error, "the snapshot is postponed until there is space");
+                    runtime::sleep(POSTPONE).await;
+                }
+                Err(error) => return Err(error),
+            }
+        }
     }
 }
 

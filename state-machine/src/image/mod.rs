@@ -263,6 +263,14 @@ impl Store {
     pub fn reclaim(&self) -> Result<(), StoreError> {
         Ok(())
     }
+
+    /// The same. No further step is needed.
+    ///
+    /// # Errors
+    /// None here.
+    pub fn reclaim_all(&self, _free_bytes: u64, _is_full: bool) -> Result<bool, StoreError> {
+        Ok(false)
+    }
 }
 
 #[cfg(test)]

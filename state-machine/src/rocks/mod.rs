@@ -10,6 +10,7 @@ mod hot_rows;
 mod open;
 mod options;
 mod reclaim;
+mod space;
 #[cfg(test)]
 mod tests;
 mod view;
@@ -21,7 +22,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use rocksdb::{CompactOptions, DB, FlushOptions, WriteBatch, WriteOptions, checkpoint::Checkpoint};
+use rocksdb::{DB, FlushOptions, WriteBatch, WriteOptions, checkpoint::Checkpoint};
 
 pub use self::{error::StoreError, options::StoreOptions, view::Frozen};
 use self::{
@@ -62,8 +63,8 @@ pub struct Store {
     points: Mutex<Points>,
     /// Deleted ranges whose space is not free yet.
     deleted: Mutex<Ranges>,
-    /// Whether garbage collection in blob files is on.
-    blob_gc: Mutex<bool>,
+    /// Held while space is freed.
+    collecting: Mutex<space::Collecting>,
     /// Dropped after the database is closed.
     guard: Option<Guard>,
 }
@@ -116,7 +117,7 @@ impl Store {
             // There is no WAL: all that a store has when it is opened was flushed.
             points: Mutex::new(Points { applied, durable: applied }),
             deleted: Mutex::default(),
-            blob_gc: Mutex::new(false),
+            collecting: Mutex::default(),
             guard: None,
         })
     }
@@ -344,42 +345,6 @@ impl Store {
     pub fn memtable_bytes(&self) -> u64 {
         let property = self.db.property_int_value("rocksdb.cur-size-all-mem-tables");
         property.ok().flatten().unwrap_or(0)
-    }
-
-    /// Frees the space of what was trimmed or deleted since the last call. This may take long, so
-    /// it must not run in the apply path. Data that open views still show stays until a later
-    /// compaction.
-    ///
-    /// RocksDB can drop whole files of a deleted range at once, but open views would then miss rows
-    /// that they must show. A compaction of the range does as well if the batches are blobs: it
-    /// rewrites only keys, and drops blob files without live batches. Blob files with both live
-    /// batches and garbage are merged once half of the bytes in blob files are garbage.
-    ///
-    /// # Errors
-    /// RocksDB's.
-    pub fn reclaim(&self) -> Result<(), StoreError> {
-        let ranges = lock(&self.deleted).take();
-        let mut options = CompactOptions::default();
-        // RocksDB's own compactions must go on at the same time, or apply would stall.
-        options.set_exclusive_manual_compaction(false);
-        for (from, to) in ranges {
-            self.db.compact_range_opt(Some(from), Some(to), &options);
-        }
-        self.adjust_blob_gc()
-    }
-
-    fn adjust_blob_gc(&self) -> Result<(), StoreError> {
-        let property =
-            |name: &str| self.db.property_int_value(name).map_err(error::rocks(&self.dir));
-        let garbage = property("rocksdb.live-blob-file-garbage-size")?.unwrap_or(0);
-        let total = property("rocksdb.live-blob-file-size")?.unwrap_or(0);
-        let mut on = lock(&self.blob_gc);
-        let wanted = options::wants_blob_gc(*on, garbage, total);
-        if wanted != *on {
-            self.db.set_options(&options::blob_gc(wanted)).map_err(error::rocks(&self.dir))?;
-            *on = wanted;
-        }
-        Ok(())
     }
 }
 

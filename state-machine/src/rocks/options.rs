@@ -15,11 +15,33 @@ const BLOB_GC_AGE: f64 = 0.5;
 /// batches take.
 const BLOB_GC_GARBAGE: f64 = 0.5;
 
+/// Options that are changed while a store is open.
+pub(super) type Settings = Vec<(&'static str, String)>;
+
 /// The option that switches garbage collection in blob files on or off. It is off unless there is
 /// garbage: every compaction would copy the live batches in the older half of the files, so a log
 /// that only grows would be written several times.
-pub(super) fn blob_gc(on: bool) -> [(&'static str, &'static str); 1] {
-    [("enable_blob_garbage_collection", if on { "true" } else { "false" })]
+pub(super) fn blob_gc(on: bool) -> Settings {
+    vec![("enable_blob_garbage_collection", on.to_string())]
+}
+
+/// Has compactions copy the live batches in this share of the blob files, oldest first, and RocksDB begin none for
+/// that by itself. `None`: the usual settings.
+pub(super) fn copy_blobs(share: Option<f64>) -> Settings {
+    let forced = if share.is_some() { 1.0 } else { BLOB_GC_GARBAGE };
+    let mut settings = blob_gc(share.is_some());
+    settings.push(("blob_garbage_collection_age_cutoff", share.unwrap_or(BLOB_GC_AGE).to_string()));
+    settings.push(("blob_garbage_collection_force_threshold", forced.to_string()));
+    settings
+}
+
+/// With the usual sizes, a deletion leaves level 0 in a compaction that copies up to 256 MiB of live batches. With
+/// small ones it passes through empty levels, where its table is cut apart from theirs.
+pub(super) fn small_compactions(on: bool) -> Settings {
+    // RocksDB's defaults.
+    let (level, compaction) = if on { (1 << 20, 1 << 20) } else { (256 << 20, 25 * TABLE_BYTES) };
+    let sizes: [(_, u64); 2] = [("max_bytes_for_level_base", level), ("max_compaction_bytes", compaction)];
+    sizes.into_iter().map(|(name, bytes)| (name, bytes.to_string())).collect()
 }
 
 /// Whether to collect garbage, given whether this is `on` already. It starts when half of the bytes

@@ -1,14 +1,16 @@
 //! Deleted ranges whose space is not free yet.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, ops::ControlFlow::{Break, Continue}};
 
 use crate::{
-    keys::{BATCH, BatchKey, Key},
-    types::Incarnation,
+    keys::{self, BATCH, BatchKey, Key},
+    types::{Incarnation, Offset},
+    values::LogMeta,
+    view::{View, ViewError},
 };
 
 /// Most ranges remembered. Adjacent ranges become one, so this many logs can be trimmed between two
-/// reclaims. The space of further ones is freed by RocksDB's own compactions.
+/// reclaims. Further ones are found by [`unused`].
 const MAX_RANGES: usize = 1024;
 
 /// Batches of a log that were deleted one by one are worth a compaction from this size on.
@@ -21,17 +23,47 @@ const MAX_LOGS: usize = 16 * 1024;
 pub(super) struct Ranges {
     /// Disjoint: from (inclusive) to (exclusive).
     ranges: BTreeMap<Key, Key>,
-    /// The oldest deleted batch of each log that is in no range yet.
-    oldest: BTreeMap<Incarnation, BatchKey>,
+    /// The oldest and the newest deleted batch of each log that are in no range yet.
+    few: BTreeMap<Incarnation, (BatchKey, BatchKey)>,
+    /// No deletion is missing here. Not so after a start.
+    complete: bool,
+}
+
+/// All ranges of the table of batches that hold no live batch, and may have held one.
+pub(super) fn unused(view: &impl View) -> Result<Vec<(Key, Key)>, ViewError> {
+    let (mut logs, mut damaged) = (Vec::new(), None);
+    view.scan(&[keys::LOG], &[keys::LOG + 1], &mut |_, row| match LogMeta::decode(row) {
+        Ok(log) => {
+            logs.push((log.incarnation, log.start_offset));
+            Continue(())
+        }
+        Err(why) => {
+            damaged = Some(ViewError::corrupt("the row of a log", why.to_string()));
+            Break(())
+        }
+    })?;
+    damaged.map_or(Ok(()), Err)?;
+    logs.sort_unstable();
+    let (mut ranges, mut from) = (Vec::new(), Key::from_slice(&[BATCH]));
+    for (log, start) in logs {
+        if start > Offset(0) || from != keys::of_incarnation(BATCH, log) {
+            ranges.push((from, keys::batches_from(log, start)));
+        }
+        from = keys::after_incarnation(BATCH, log);
+    }
+    ranges.push((from, Key::from_slice(&[BATCH + 1])));
+    Ok(ranges)
 }
 
 impl Ranges {
     /// Remembers a deleted batch. All earlier ones of its log are deleted too.
     pub(super) fn add_batch(&mut self, batch: BatchKey) {
-        if self.oldest.len() == MAX_LOGS {
-            self.oldest.clear();
+        if self.few.len() == MAX_LOGS {
+            self.few.clear();
+            self.complete = false;
         }
-        let oldest = self.oldest.entry(batch.incarnation).or_insert(batch);
+        let (oldest, newest) = self.few.entry(batch.incarnation).or_insert((batch, batch));
+        *newest = batch;
         if batch.bytes_before.saturating_sub(oldest.bytes_before) >= WORTH_BYTES {
             let from = std::mem::replace(oldest, batch);
             self.add(&from.key(), &batch.key());
@@ -55,7 +87,21 @@ impl Ranges {
         }
         if self.ranges.len() < MAX_RANGES {
             self.ranges.insert(from, to);
+        } else {
+            self.complete = false;
         }
+    }
+
+    /// Ranges were taken, and their space may not be free.
+    pub(super) fn lost(&mut self) {
+        self.complete = false;
+    }
+
+    /// Removes and returns everything, however small; `None` if some deletions are not known.
+    pub(super) fn take_all(&mut self) -> Option<Vec<(Key, Key)>> {
+        let all = std::mem::replace(self, Self { complete: true, ..Self::default() });
+        let few = all.few.into_values().map(|(oldest, newest)| (oldest.key(), newest.key()));
+        all.complete.then(|| all.ranges.into_iter().chain(few).collect())
     }
 
     /// Removes and returns all ranges.
@@ -67,10 +113,7 @@ impl Ranges {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{
-        keys,
-        types::{Offset, TimestampMs},
-    };
+    use crate::types::TimestampMs;
 
     fn key(offset: u64) -> Key {
         keys::batches_from(Incarnation(1), Offset(offset))
@@ -107,9 +150,11 @@ mod tests {
     #[test]
     fn their_number_is_bounded() {
         let mut ranges = Ranges::default();
+        assert_eq!([ranges.take_all(), ranges.take_all()], [None, Some(Vec::new())]);
         for i in 0..2 * MAX_RANGES as u64 {
             ranges.add(&key(3 * i), &key(3 * i + 1));
         }
         assert_eq!(ranges.take().count(), MAX_RANGES);
+        assert_eq!(ranges.take_all(), None, "the others have to be looked for");
     }
 }

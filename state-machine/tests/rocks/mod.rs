@@ -300,3 +300,41 @@ fn what_needs_the_disk_is_not_applied_from_memory() {
     store.apply(trims).expect("it applies");
     assert_eq!(of_store(&store), Ok(of_model(&items, 37)));
 }
+
+/// Two logs whose batches of this size are mixed in all files.
+fn mixed(dir: &Path, batch_bytes: usize) -> Store {
+    let store = open(dir);
+    store.apply(&[entry(1, 1, &[create("a"), create("b")])]).unwrap();
+    let (value, each) = (vec![7; batch_bytes], (100_000 / batch_bytes).max(1));
+    for i in 2..100 {
+        let pair = || ["a", "b"].map(|log| append(log, batch(&[&value])));
+        let commands: Vec<_> = std::iter::repeat_with(pair).take(each).flatten().collect();
+        store.apply(&[entry(i, i, &commands)]).unwrap();
+        if i % 10 == 0 {
+            store.flush().unwrap();
+        }
+    }
+    store
+}
+
+#[test]
+fn an_idle_store_frees_everything_in_steps_whatever_the_batches_and_after_a_restart() {
+    for (batch_bytes, restart) in [(500, false), (500, true), (100_000, false), (100_000, true)] {
+        let dir = temp();
+        let mut store = mixed(dir.path(), batch_bytes);
+        while store.reclaim_all(u64::MAX, false).unwrap() {}
+        store.flush().unwrap();
+        let full = store.approximate_disk_bytes();
+        store.apply(&[entry(100, 100, &[delete("a")])]).unwrap();
+        let before = of_store(&store).unwrap();
+        if restart {
+            store.flush().unwrap();
+            drop(store);
+            store = open(dir.path());
+        }
+        let steps = (0..100).take_while(|_| store.reclaim_all(10 << 20, true).unwrap()).count();
+        let left = store.approximate_disk_bytes();
+        assert!(left < full * 6 / 10 && steps < 100, "{batch_bytes}: {left} of {full}, {steps} steps");
+        assert_eq!(of_store(&store).unwrap().logs, before.logs);
+    }
+}

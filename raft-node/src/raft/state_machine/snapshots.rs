@@ -2,6 +2,7 @@
 
 use std::{
     io,
+    path::Path,
     sync::{Arc, PoisonError, atomic::Ordering},
     time::Instant,
 };
@@ -9,11 +10,11 @@ use std::{
 use quorate_state_machine::store::Store;
 
 use super::{GroupState, OpenState, access_revision_of, last_term, level_of, to_log_id};
-use crate::raft::{
+use crate::{raft::{
     generations,
     snapshot_data::SnapshotDir,
     types::alias::{RaftLogId, SnapshotMeta},
-};
+}, remove};
 
 #[derive(Clone)]
 pub(super) struct Snapshot {
@@ -37,24 +38,38 @@ impl GroupState {
         }
     }
 
+    /// Bytes in files of the snapshot that the state no longer has. Asks the file system.
+    #[must_use]
+    pub fn kept_by_snapshot(&self) -> u64 {
+        let snapshot = self.snapshot.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let Some(Snapshot { dir, .. }) = snapshot else { return 0 };
+        let state = self.store();
+        let data = dir.files.iter().filter(|f| f.name.ends_with(".sst") || f.name.ends_with(".blob"));
+        data.filter(|file| !state.dir.path().join(&file.name).exists()).map(|file| file.size).sum()
+    }
+
     /// Makes a checkpoint of the applied state, and makes that the current snapshot.
     pub(super) fn build_snapshot(&self) -> io::Result<Snapshot> {
-        let started = Instant::now();
         let _alone = self.one_at_a_time.lock().unwrap_or_else(PoisonError::into_inner);
-        let store = self.store();
         let target = generations::new_snapshot_dir(&self.dir)?;
+        // Its hard links would keep files that the state gives up.
+        self.build_in(&target).inspect_err(|_| remove::at_once(&target))
+    }
+
+    fn build_in(&self, target: &Path) -> io::Result<Snapshot> {
+        let (started, store) = (Instant::now(), self.store());
         crate::crash_point!("snapshot.build.begin");
-        store.checkpoint(&target).map_err(io::Error::other)?;
+        store.checkpoint(target).map_err(io::Error::other)?;
         crate::crash_point!("snapshot.build.checkpointed");
         // The checkpoint may contain entries that were applied while it was made. So its metadata
         // has to come from the checkpoint itself.
-        let frozen = Store::open_read_only(&target, &self.options).map_err(io::Error::other)?;
+        let frozen = Store::open_read_only(target, &self.options).map_err(io::Error::other)?;
         let meta = SnapshotMeta {
             last_log_id: frozen.applied().map(to_log_id),
             last_membership: self.membership(&frozen)?,
         };
         drop(frozen);
-        let dir = generations::seal_snapshot(&target, &serde_json::to_vec(&meta)?)?;
+        let dir = generations::seal_snapshot(target, &serde_json::to_vec(&meta)?)?;
         crate::crash_point!("snapshot.build.sealed");
         let snapshot = Snapshot { meta, dir };
         self.metrics.snapshot_built(self.group, snapshot.dir.bytes(), started.elapsed());

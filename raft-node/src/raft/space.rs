@@ -1,0 +1,67 @@
+//! Gives the space of trimmed and deleted records back to the file system.
+//!
+//! Two things hold it: the state's files until a compaction replaces them, and then the snapshot, whose files are hard
+//! links to those. So a compaction is followed by a new snapshot.
+
+use std::{sync::Arc, time::Duration};
+
+use super::{compaction::LogSize, group::Group};
+use crate::{reserve::Reserve, runtime};
+
+/// Between two rounds while there is more to do, or the disk is full.
+const SOON: Duration = Duration::from_secs(1);
+
+/// Between two rounds otherwise.
+const LATER: Duration = Duration::from_secs(5);
+
+/// A group that gets fewer bytes a second has time to free everything.
+const IDLE_BYTES_PER_S: u64 = 64 << 10;
+
+/// The snapshot is replaced if it alone keeps so many bytes: in an idle group, and under load.
+const KEPT_IDLE: u64 = 1 << 20;
+const KEPT_BUSY: u64 = 256 << 20;
+
+/// Works for one group until its core stops. Under load, it frees space once per `busy_interval`.
+pub async fn run(group: Group, log: impl LogSize, reserve: Arc<Reserve>, busy_interval: Duration) {
+    let (mut applied, mut looked) = (group.vitals().applied_index, runtime::now());
+    let (mut reclaimed, mut more) = (runtime::now(), false);
+    loop {
+        runtime::next_beat(SOON).await;
+        let is_full = reserve.is_full();
+        if !more && !is_full && looked.elapsed() < LATER.min(busy_interval) {
+            continue;
+        }
+        let vitals = group.vitals();
+        if vitals.stopped.is_some() {
+            return;
+        }
+        let written = log.bytes_between(applied.0, vitals.applied_index.0);
+        let is_idle = is_full || written <= IDLE_BYTES_PER_S * looked.elapsed().as_secs().max(1);
+        (applied, looked, more) = (vitals.applied_index, runtime::now(), false);
+        if !is_idle && reclaimed.elapsed() < busy_interval {
+            continue;
+        }
+        reclaimed = runtime::now();
+        let (state, free_bytes) = (group.state().clone(), reserve.free_bytes());
+        let worth = if is_idle { KEPT_IDLE } else { KEPT_BUSY };
+        let (freed, kept) = runtime::blocking(move || {
+            // The previous step's files go first, or both would have to fit on the disk.
+            if is_full && state.kept_by_snapshot() >= worth {
+                return (Ok(true), worth);
+            }
+            let freed = match is_idle {
+                true => state.store().reclaim_all(free_bytes, is_full),
+                false => state.store().reclaim().map(|()| false),
+            };
+            (freed, state.kept_by_snapshot())
+        })
+        .await;
+        match freed {
+            Ok(again) => more = again,
+            Err(error) => tracing::error!(group = group.id.0, %error, "can't free deleted space yet"),
+        }
+        if kept >= worth && group.trigger_snapshot().await.is_err() {
+            return;
+        }
+    }
+}

@@ -1,0 +1,166 @@
+//! Frees the space of batches that were trimmed or deleted. This may take long, so it must not run in the apply path.
+//!
+//! RocksDB can drop whole files of a deleted range at once, but open views would then miss rows that they must show.
+//! A compaction of the range does as well if the batches are blobs: it rewrites only keys, and drops blob files
+//! without live batches. Blob files with both live batches and garbage have to be copied.
+
+use std::fs;
+
+use rocksdb::{BottommostLevelCompaction, CompactOptions};
+
+use super::{
+    Store, StoreError, error, lock,
+    options::{self, Settings},
+    reclaim,
+    view::Live,
+};
+use crate::keys::{BATCH, Key};
+
+/// Live batches are copied if that frees at least this part of the files: a sixteenth.
+const WORTH_COPYING: u64 = 16;
+
+/// The same on a full disk, and once the copying has begun.
+const WORTH_COPYING_NOW: u64 = 64;
+
+/// Less garbage than this stays, bytes.
+const LITTLE: u64 = 1 << 20;
+
+/// Most bytes of blob files that one step copies.
+const STEP_BYTES: u64 = 4 << 30;
+
+/// What is going on in the blob files.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum Collecting {
+    #[default]
+    Nothing,
+    /// RocksDB collects garbage with its own compactions.
+    ByItself,
+    /// [`Store::reclaim_all`] does.
+    InSteps,
+}
+
+impl Store {
+    /// Frees what is cheap to free, for a store under load. Blob files are merged once half of their bytes are garbage.
+    /// Data that open views still show stays until a later compaction.
+    ///
+    /// # Errors
+    /// RocksDB's.
+    pub fn reclaim(&self) -> Result<(), StoreError> {
+        let mut collecting = lock(&self.collecting);
+        let ranges = lock(&self.deleted).take();
+        self.compact(ranges)?;
+        let (garbage, total) = self.blob_bytes()?;
+        let on = *collecting == Collecting::ByItself;
+        if options::wants_blob_gc(on, garbage, total) != on {
+            self.set(&options::blob_gc(!on))?;
+            *collecting = if on { Collecting::Nothing } else { Collecting::ByItself };
+        }
+        Ok(())
+    }
+
+    /// One step towards freeing everything, for a store that is idle or whose disk `is_full`. It needs only a part
+    /// of the `free_bytes`. Returns whether another step should follow, after the files that this one replaced are gone.
+    ///
+    /// # Errors
+    /// RocksDB's. The next call continues.
+    pub fn reclaim_all(&self, free_bytes: u64, is_full: bool) -> Result<bool, StoreError> {
+        let mut collecting = lock(&self.collecting);
+        if *collecting == Collecting::ByItself {
+            // It would copy a quarter of the files, whatever is free.
+            self.set(&options::blob_gc(false))?;
+            *collecting = Collecting::Nothing;
+        }
+        let known = lock(&self.deleted).take_all();
+        let ranges = known.map_or_else(|| reclaim::unused(&Live(&self.db)), Ok);
+        let ranges = ranges.map_err(error::view(&self.dir))?;
+        let tables = self.number("rocksdb.live-sst-files-size")?;
+        if !ranges.is_empty() {
+            match tables > free_bytes / 2 {
+                true => self.with_options(options::small_compactions, || self.compact(ranges))?,
+                false => self.compact(ranges)?,
+            }
+        }
+        let (garbage, blobs) = self.blob_bytes()?;
+        let tables = self.number("rocksdb.live-sst-files-size")?;
+        let has_begun = std::mem::take(&mut *collecting) == Collecting::InSteps;
+        let part = if is_full || has_begun { WORTH_COPYING_NOW } else { WORTH_COPYING };
+        // Each step writes all tables anew.
+        if garbage < LITTLE.max((blobs + tables) / part) || tables > free_bytes / 2 {
+            return Ok(false);
+        }
+        // Each level that a compaction passes may copy as much.
+        let share = self.oldest_blob_files((free_bytes / 4).min(STEP_BYTES))?;
+        *collecting = Collecting::InSteps;
+        let copy = |on| options::copy_blobs(Some(share).filter(|_| on));
+        self.with_options(copy, || {
+            let mut all = manual();
+            all.set_bottommost_level_compaction(BottommostLevelCompaction::ForceOptimized);
+            self.db.compact_range_opt(Some([BATCH]), Some([BATCH + 1]), &all);
+            self.check_writable()
+        })?;
+        Ok(true)
+    }
+
+    fn compact(&self, ranges: impl IntoIterator<Item = (Key, Key)>) -> Result<(), StoreError> {
+        let compacted = ranges.into_iter().try_for_each(|(from, to)| {
+            self.check_writable()?;
+            self.db.compact_range_opt(Some(from), Some(to), &manual());
+            // A compaction that fails stops writes, and reports nothing else.
+            self.check_writable()
+        });
+        compacted.inspect_err(|_| lock(&self.deleted).lost())
+    }
+
+    /// The share of the blob files, oldest first, that has at most so many bytes. At least one file.
+    fn oldest_blob_files(&self, bytes: u64) -> Result<f64, StoreError> {
+        let mut files = Vec::new();
+        for file in fs::read_dir(&self.dir).map_err(error::io(&self.dir))? {
+            let file = file.map_err(error::io(&self.dir))?;
+            let name = file.file_name();
+            let number = name.to_str().and_then(|name| name.strip_suffix(".blob")?.parse::<u64>().ok());
+            // RocksDB may just have removed it.
+            files.extend(number.zip(file.metadata().ok().map(|file| file.len())));
+        }
+        files.sort_unstable();
+        let mut sum = 0;
+        let fitting = files.iter().take_while(|(_, size)| {
+            sum += size;
+            sum <= bytes
+        });
+        let all = self.number("rocksdb.num-blob-files")?.max(1);
+        // RocksDB rounds down.
+        Ok(((fitting.count().max(1) as f64 + 0.5) / all as f64).min(1.0))
+    }
+
+    /// Garbage in the blob files, and all their bytes.
+    fn blob_bytes(&self) -> Result<(u64, u64), StoreError> {
+        let garbage = self.number("rocksdb.live-blob-file-garbage-size")?;
+        Ok((garbage, self.number("rocksdb.live-blob-file-size")?))
+    }
+
+    fn number(&self, property: &str) -> Result<u64, StoreError> {
+        Ok(self.db.property_int_value(property).map_err(error::rocks(&self.dir))?.unwrap_or(0))
+    }
+
+    fn set(&self, settings: &Settings) -> Result<(), StoreError> {
+        let settings: Vec<_> = settings.iter().map(|(name, value)| (*name, &**value)).collect();
+        self.db.set_options(&settings).map_err(error::rocks(&self.dir))
+    }
+
+    /// Does `work` with the settings `of(true)`, and then goes back to `of(false)`.
+    fn with_options(
+        &self,
+        of: impl Fn(bool) -> Settings,
+        work: impl FnOnce() -> Result<(), StoreError>,
+    ) -> Result<(), StoreError> {
+        let done = self.set(&of(true)).inspect_err(|_| lock(&self.deleted).lost()).and_then(|()| work());
+        done.and(self.set(&of(false)))
+    }
+}
+
+fn manual() -> CompactOptions {
+    let mut options = CompactOptions::default();
+    // RocksDB's own compactions must go on at the same time, or apply would stall.
+    options.set_exclusive_manual_compaction(false);
+    options
+}
