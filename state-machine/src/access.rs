@@ -353,6 +353,35 @@ impl Principal {
             })
     }
 
+    /// The limit of this principal that it would get around by changing `old` into `new`, by the name of its field.
+    /// Limits on appends matter for those that may append, the limit on stored bytes for those that may create logs
+    /// or may have done so.
+    #[must_use]
+    pub fn limit_exceeded_by(
+        &self,
+        old: Option<&Self>,
+        new: Option<&Self>,
+    ) -> Option<&'static str> {
+        let may =
+            |action| new.is_some_and(|new| new.rules.iter().any(|rule| rule.actions.allow(action)));
+        let (ours, theirs) = (self.quotas, new.map(|new| new.quotas).unwrap_or_default());
+        let had_limit = old.is_some_and(|old| old.quotas.stored_bytes.is_some());
+        let limits = [
+            ("appends_per_s", may(Action::Append), ours.appends_per_s, theirs.appends_per_s),
+            ("bytes_per_s", may(Action::Append), ours.bytes_per_s, theirs.bytes_per_s),
+            (
+                "stored_bytes",
+                may(Action::Create) || had_limit,
+                ours.stored_bytes,
+                theirs.stored_bytes,
+            ),
+        ];
+        let exceeded = limits.into_iter().find(|(_, matters, ours, theirs)| {
+            *matters && ours.is_some_and(|ours| theirs.is_none_or(|theirs| theirs > ours))
+        });
+        exceeded.filter(|_| !self.is_administrator()).map(|(name, ..)| name)
+    }
+
     /// Whether it may do everything, everywhere.
     #[must_use]
     pub fn is_administrator(&self) -> bool {

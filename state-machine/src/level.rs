@@ -38,8 +38,10 @@ impl Level {
     pub const DELIVERIES: Self = Self(6);
     /// A clock that catches up makes no record older, and records that go stay with the worker that has them.
     pub const LOSSES: Self = Self(7);
+    /// Only administrators switch enforcement or raise limits; seals; a cursor's state never goes back.
+    pub const SEALS: Self = Self(8);
     /// The highest that this build can apply.
-    pub const HIGHEST: Self = Self::LOSSES;
+    pub const HIGHEST: Self = Self::SEALS;
 
     /// The first version that can apply it; `None` if this build does not know the level.
     #[must_use]
@@ -52,6 +54,7 @@ impl Level {
             Self::CURSORS => Some("0.5.0"),
             Self::DELIVERIES => Some("0.6.0"),
             Self::LOSSES => Some("0.7.0"),
+            Self::SEALS => Some("0.8.0"),
             _ => None,
         }
     }

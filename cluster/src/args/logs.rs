@@ -74,12 +74,19 @@ pub enum LogCommand {
     },
     /// List logs
     #[command(
-        after_help = "Examples:\n  quorate log list\n  quorate log list orders/ --output json"
+        after_help = "Examples:\n  quorate log list\n  quorate log list orders/ --output json\n  \
+        quorate log list --node 10.0.0.1:7101 --consistency eventual"
     )]
     List {
         /// List only logs whose names start with this
         #[arg(default_value = "")]
         prefix: String,
+        /// How fresh the answer must be: linearizable, bounded:TIME, or eventual, which needs no majority
+        #[arg(long, value_name = "LEVEL", default_value = "linearizable", value_parser = super::read::parse_consistency)]
+        consistency: Consistency,
+        /// Ask this node only
+        #[arg(long, value_name = "ADDRESS")]
+        node: Option<String>,
     },
     /// Show the details of a log
     #[command(after_help = "Example:\n  quorate log describe orders")]

@@ -94,7 +94,13 @@ pub async fn run(command: &LogCommand, global: &Global, output: Output) -> Resul
         LogCommand::ReadLevel { name, level } => {
             set_level(&client, name, (*level).into(), output).await
         }
-        LogCommand::List { prefix } => list(&client, prefix, output).await,
+        LogCommand::List { prefix, consistency, node } => {
+            let consistency = Consistency::new((*consistency).into());
+            let Some(node) = node else { return list(&client, prefix, &consistency, output).await };
+            let only = node.parse().map_err(|why| Failure::usage(format!("--node: {why}")))?;
+            let client = sdk::client(&Global { given_endpoints: Some(only), ..global.clone() })?;
+            list(&client, prefix, &consistency, output).await
+        }
         LogCommand::Describe { name } => {
             let (log, _) = client.describe_log(name, &Consistency::linearizable()).await?;
             output.answer(&LogView::of(&log), || text(&log))
@@ -131,11 +137,18 @@ async fn set_level(client: &Client, name: &str, new: Level, output: Output) -> R
 /// # Errors
 /// The cluster refuses it.
 pub async fn all(client: &Client, prefix: &str) -> Result<Vec<LogInfo>, Failure> {
+    listed(client, prefix, &Consistency::linearizable()).await
+}
+
+async fn listed(
+    client: &Client,
+    prefix: &str,
+    consistency: &Consistency,
+) -> Result<Vec<LogInfo>, Failure> {
     let mut logs = Vec::new();
     let mut page = None;
     loop {
-        let consistency = Consistency::linearizable();
-        let answer = client.list_logs(prefix, 0, page.as_deref(), &consistency).await?;
+        let answer = client.list_logs(prefix, 0, page.as_deref(), consistency).await?;
         logs.extend(answer.logs);
         page = answer.next_page;
         if page.is_none() {
@@ -144,8 +157,13 @@ pub async fn all(client: &Client, prefix: &str) -> Result<Vec<LogInfo>, Failure>
     }
 }
 
-async fn list(client: &Client, prefix: &str, output: Output) -> Result<(), Failure> {
-    let logs = all(client, prefix).await?;
+async fn list(
+    client: &Client,
+    prefix: &str,
+    consistency: &Consistency,
+    output: Output,
+) -> Result<(), Failure> {
+    let logs = listed(client, prefix, consistency).await?;
     if logs.is_empty() && !output.is_json() {
         output.note("there are no logs");
         return Ok(());

@@ -98,8 +98,9 @@ fn init(args: &InitArgs) -> Result<Done, Failed> {
         zone: args.node.zone.clone(),
     };
     let token = invite(&folder.data_dir, &args.validity, &made.certificate, &ports.address.client)?;
-    founding::permit(&folder.data_dir)
-        .map_err(|why| Failed::wrong(format!("can't write in {}: {why}", folder.data_dir.display())))?;
+    founding::permit(&folder.data_dir).map_err(|why| {
+        Failed::wrong(format!("can't write in {}: {why}", folder.data_dir.display()))
+    })?;
     // Last: a folder with a configuration has a complete node.
     let configuration = folder.configure(&place, &ports)?;
 

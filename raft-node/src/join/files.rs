@@ -13,7 +13,11 @@ use toml::Value;
 use uuid::Uuid;
 
 use super::{Failed, ports::Ports};
-use crate::{config::{Author, Node}, durable, member::NodeId};
+use crate::{
+    config::{Author, Node},
+    durable,
+    member::NodeId,
+};
 
 /// In a folder with certificates of `quorate cert`, which has the same names for the authority.
 pub const AUTHORITY: &str = "ca.pem";

@@ -108,7 +108,8 @@ mod tests {
     use super::*;
     use crate::config::{self, Node, Sources};
 
-    const OLD: &str = "# All settings, with their defaults: quorate-node --config FILE --print-config";
+    const OLD: &str =
+        "# All settings, with their defaults: quorate-node --config FILE --print-config";
 
     fn configure(dir: &Path, comment: &str) -> Config {
         let file = dir.join("node.toml");

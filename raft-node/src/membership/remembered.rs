@@ -38,13 +38,16 @@ fn paths(config: &Config) -> impl Iterator<Item = PathBuf> {
 pub fn read(config: &Config) -> io::Result<Vec<Node>> {
     let mut nodes = Vec::new();
     for path in paths(config) {
-        let stored = fs::read(&path).and_then(|bytes| Ok(serde_json::from_slice::<Stored>(&bytes)?));
+        let stored =
+            fs::read(&path).and_then(|bytes| Ok(serde_json::from_slice::<Stored>(&bytes)?));
         match stored {
             Ok(stored) if [stored.cluster_id, Uuid::nil()].contains(&config.cluster_id) => {
                 nodes.extend(stored.nodes);
             }
             Ok(_) => {}
-            Err(why) if matches!(why.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory) => {}
+            Err(why)
+                if matches!(why.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory) => {
+            }
             Err(why) => return Err(io::Error::other(format!("{}: {why}", path.display()))),
         }
     }

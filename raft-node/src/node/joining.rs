@@ -92,7 +92,11 @@ pub(super) async fn settle(config: Config) -> Result<Settled, Fatal> {
 }
 
 /// Until there is a place. All ports are closed again then.
-async fn wait(config: &Config, security: &Security, may_create: Result<(), String>) -> Result<Place, Fatal> {
+async fn wait(
+    config: &Config,
+    security: &Security,
+    may_create: Result<(), String>,
+) -> Result<Place, Fatal> {
     let me = Waiting {
         name: config.name.clone().expect("invariant: a node that joins has a name"),
         nonce: Uuid::new_v4(),
@@ -150,7 +154,10 @@ async fn search(
                 Asked::Other(answer) => drop(answers.insert(address.clone(), answer)),
             }
         }
-        let why = match may_create.clone().and_then(|()| creates(me, &answers).map_err(|why| why.to_string())) {
+        let why = match may_create
+            .clone()
+            .and_then(|()| creates(me, &answers).map_err(|why| why.to_string()))
+        {
             Ok(()) => return first(config),
             Err(why) => format!("no place in a cluster yet: {why}"),
         };

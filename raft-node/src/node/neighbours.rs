@@ -94,7 +94,9 @@ impl Neighbours {
             if nodes != known {
                 known.clone_from(&nodes);
                 let config = self.config.clone();
-                if let Err(error) = runtime::blocking(move || remembered::keep(&config, nodes)).await {
+                if let Err(error) =
+                    runtime::blocking(move || remembered::keep(&config, nodes)).await
+                {
                     tracing::warn!(
                         "can't remember the members ({error}). If this node loses its disk, rebuild it \
                          with --ask"

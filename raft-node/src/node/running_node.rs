@@ -80,7 +80,9 @@ impl RunningNode {
         let peer_options = PeerOptions {
             dialer: security.dialer.clone(),
             security: security.peers.clone(),
-            snapshot_reserve_bytes: Volume::of(&config.data_dir).map_or(wanted, |volume| reserve::bytes_on(&volume, wanted)).max(LEAST_RESERVE),
+            snapshot_reserve_bytes: Volume::of(&config.data_dir)
+                .map_or(wanted, |volume| reserve::bytes_on(&volume, wanted))
+                .max(LEAST_RESERVE),
             ..PeerOptions::default()
         };
         let peer_stats = Arc::new(PeerStats::default());

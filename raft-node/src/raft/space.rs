@@ -58,7 +58,9 @@ pub async fn run(group: Group, log: impl LogSize, reserve: Arc<Reserve>, busy_in
         .await;
         match freed {
             Ok(again) => more = again,
-            Err(error) => tracing::error!(group = group.id.0, %error, "can't free deleted space yet"),
+            Err(error) => {
+                tracing::error!(group = group.id.0, %error, "can't free deleted space yet")
+            }
         }
         if kept >= worth && group.trigger_snapshot().await.is_err() {
             return;

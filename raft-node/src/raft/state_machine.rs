@@ -434,7 +434,9 @@ impl RaftSnapshotBuilder<TypeConfig> for StateMachine {
         loop {
             let state = self.state.clone();
             match runtime::blocking(move || state.build_snapshot()).await {
-                Ok(built) => return Ok(openraft::Snapshot { meta: built.meta, snapshot: built.dir }),
+                Ok(built) => {
+                    return Ok(openraft::Snapshot { meta: built.meta, snapshot: built.dir });
+                }
                 // An error would stop the core, and entries are applied meanwhile.
                 Err(error) if volume::reports_full_disk(&error.to_string()) => {
                     let group = self.state.group.0;

@@ -136,6 +136,16 @@ pub(super) fn set<V: View>(
         Some(name) => session.principal(name)?.cloned(),
         None => None,
     };
+    let only_administrators = || Refused::NotAllowed {
+        principal: by.map(str::to_owned),
+        action: Action::Admin,
+        log: None,
+    };
+    let limited =
+        giver.as_ref().filter(|giver| session.has(Level::SEALS) && !giver.is_administrator());
+    if limited.is_some() && change.enforced != meta.enforced {
+        return refuse(only_administrators());
+    }
     for (at, (name, new)) in change.changes.iter().enumerate() {
         if change.changes[..at].iter().any(|(earlier, _)| earlier == name) {
             return refuse(Refused::Undecodable(format!("principal {name} appears twice")));
@@ -145,9 +155,10 @@ pub(super) fn set<V: View>(
         let covered = |p: &Option<Principal>| {
             by.is_none() || p.as_ref().is_none_or(|p| giver.as_ref().is_some_and(|g| g.covers(p)))
         };
-        if !covered(&old) || !covered(new) {
-            let principal = by.map(str::to_owned);
-            return refuse(Refused::NotAllowed { principal, action: Action::Admin, log: None });
+        let exceeds =
+            |giver: &Principal| giver.limit_exceeded_by(old.as_ref(), new.as_ref()).is_some();
+        if !covered(&old) || !covered(new) || limited.is_some_and(exceeds) {
+            return refuse(only_administrators());
         }
         let count = |p: &Option<Principal>| {
             (u64::from(p.is_some()), u64::from(p.as_ref().is_some_and(Principal::is_administrator)))

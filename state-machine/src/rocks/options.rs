@@ -40,7 +40,8 @@ pub(super) fn copy_blobs(share: Option<f64>) -> Settings {
 pub(super) fn small_compactions(on: bool) -> Settings {
     // RocksDB's defaults.
     let (level, compaction) = if on { (1 << 20, 1 << 20) } else { (256 << 20, 25 * TABLE_BYTES) };
-    let sizes: [(_, u64); 2] = [("max_bytes_for_level_base", level), ("max_compaction_bytes", compaction)];
+    let sizes: [(_, u64); 2] =
+        [("max_bytes_for_level_base", level), ("max_compaction_bytes", compaction)];
     sizes.into_iter().map(|(name, bytes)| (name, bytes.to_string())).collect()
 }
 

@@ -1,6 +1,9 @@
 //! Deleted ranges whose space is not free yet.
 
-use std::{collections::BTreeMap, ops::ControlFlow::{Break, Continue}};
+use std::{
+    collections::BTreeMap,
+    ops::ControlFlow::{Break, Continue},
+};
 
 use crate::{
     keys::{self, BATCH, BatchKey, Key},

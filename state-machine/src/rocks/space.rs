@@ -117,7 +117,8 @@ impl Store {
         for file in fs::read_dir(&self.dir).map_err(error::io(&self.dir))? {
             let file = file.map_err(error::io(&self.dir))?;
             let name = file.file_name();
-            let number = name.to_str().and_then(|name| name.strip_suffix(".blob")?.parse::<u64>().ok());
+            let number =
+                name.to_str().and_then(|name| name.strip_suffix(".blob")?.parse::<u64>().ok());
             // RocksDB may just have removed it.
             files.extend(number.zip(file.metadata().ok().map(|file| file.len())));
         }
@@ -153,7 +154,8 @@ impl Store {
         of: impl Fn(bool) -> Settings,
         work: impl FnOnce() -> Result<(), StoreError>,
     ) -> Result<(), StoreError> {
-        let done = self.set(&of(true)).inspect_err(|_| lock(&self.deleted).lost()).and_then(|()| work());
+        let done =
+            self.set(&of(true)).inspect_err(|_| lock(&self.deleted).lost()).and_then(|()| work());
         done.and(self.set(&of(false)))
     }
 }

@@ -5,6 +5,7 @@ mod access;
 mod cursors;
 mod damage;
 mod divergence;
+mod escalation;
 mod model;
 mod reads;
 mod replicas;

@@ -334,7 +334,10 @@ fn an_idle_store_frees_everything_in_steps_whatever_the_batches_and_after_a_rest
         }
         let steps = (0..100).take_while(|_| store.reclaim_all(10 << 20, true).unwrap()).count();
         let left = store.approximate_disk_bytes();
-        assert!(left < full * 6 / 10 && steps < 100, "{batch_bytes}: {left} of {full}, {steps} steps");
+        assert!(
+            left < full * 6 / 10 && steps < 100,
+            "{batch_bytes}: {left} of {full}, {steps} steps"
+        );
         assert_eq!(of_store(&store).unwrap().logs, before.logs);
     }
 }

@@ -49,6 +49,18 @@ pub async fn run(
     Ok(Exit::Ok)
 }
 
+/// What holds while the rules are not enforced, at a node with this setting `auth.administrators`.
+fn unenforced(administrators: &[String]) -> String {
+    match administrators {
+        [] => "everybody who reaches a node may do everything, unless its configuration has auth.administrators".to_owned(),
+        names => format!(
+            "only {} may do anything, and all other principals are refused. To open the cluster, remove \
+             auth.administrators from the configuration of each node",
+            names.join(", ")
+        ),
+    }
+}
+
 async fn list(access: &Access, output: Output) -> Result<(), Failure> {
     let table = access.ask(async |admin| admin.access(None).await).await?;
     let document = json!({
@@ -58,9 +70,8 @@ async fn list(access: &Access, output: Output) -> Result<(), Failure> {
         "principals": table.principals.iter().map(text::document).collect::<Vec<_>>(),
     });
     if !table.enforced {
-        output.note(
-            "! everybody who reaches a node may do everything, until you run quorate access enforce",
-        );
+        let who = unenforced(&table.administrators);
+        output.note(&format!("! until you run quorate access enforce, {who}"));
     }
     output.answer(&document, || text::table(&table.principals, output.color))
 }
@@ -237,19 +248,23 @@ async fn enforce(
         if enforced {
             caller::has_to_be_administrator(global, &table.principals)?;
         }
-        Ok((ChangeAccessRequest { enforced: Some(enforced), ..Default::default() }, ()))
+        Ok((
+            ChangeAccessRequest { enforced: Some(enforced), ..Default::default() },
+            table.administrators.clone(),
+        ))
     };
-    let (done, ()) = access.update(None, edit).await?;
+    let (done, administrators) = access.update(None, edit).await?;
     let text = match enforced {
-        true => "from now on, everybody needs a permission\n",
-        false => "from now on, everybody who reaches a node may do everything\n",
+        true => "from now on, everybody needs a permission\n".to_owned(),
+        false => format!("from now on, {}\n", unenforced(&administrators)),
     };
     let document = json!({
         "enforced": enforced,
+        "open": !enforced && administrators.is_empty(),
         "revision": done.revision,
         "unconfirmed_nodes": done.unconfirmed_nodes,
     });
-    finish(&done.unconfirmed_nodes, &document, || text.to_owned(), output)
+    finish(&done.unconfirmed_nodes, &document, || text, output)
 }
 
 /// Between two tries, while there is no leader or somebody else changes the table.

@@ -11,7 +11,7 @@ use quorate_state_machine::{
     types::{AccessRevision, GroupId},
 };
 
-use super::{Context, Ordering, service};
+use super::{Context, Ordering, Table, audit};
 use crate::{clock::BootInstant, raft::group::Role, runtime};
 
 /// Between two looks at the tables.
@@ -72,7 +72,13 @@ fn first_table(context: &Context) -> Option<AccessChange> {
     let principal = Principal { rules: vec![rule], ..Principal::default() };
     let changes: Vec<_> =
         administrators.iter().map(|name| (name.clone(), Some(principal.clone()))).collect();
-    let audit = service::audit(None, &changes, true, context.access.clock.wall_ms());
+    let audit = audit::record(
+        "the configuration",
+        &Table::default(),
+        &changes,
+        true,
+        context.access.clock.wall_ms(),
+    );
     Some(AccessChange {
         expected: AccessRevision(0),
         revision: None,

@@ -36,6 +36,11 @@ impl Credentials {
         Self { certificate, token }
     }
 
+    /// Whether it shows the token with this hash.
+    pub(super) fn has_token(&self, hash: [u8; 32]) -> bool {
+        self.token == Some(Ok(hash))
+    }
+
     /// Whether a node of the cluster calls.
     pub(super) fn is_node(&self, table: &Table) -> bool {
         matches!((&self.token, table.node_token), (Some(Ok(shown)), Some(known)) if *shown == known)

@@ -2,13 +2,17 @@
 //!
 //! The command leaves a request in the data directory. At its next start, the node makes the change as
 //! soon as it can commit one, and removes the request. Nobody can ask for this over the network, and
-//! whoever can write to the disk of a node controls the cluster anyway.
+//! whoever can write to the disk of a node controls the cluster anyway. Until then the token reads at this node, so
+//! that its records can be saved without a majority.
 
 use std::{
     fs, io,
     os::unix::fs::{MetadataExt, PermissionsExt, chown},
     path::{Path, PathBuf},
-    sync::Arc,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
     time::Duration,
 };
 
@@ -27,7 +31,7 @@ use tonic::Request as Call;
 
 use super::{
     super::{context::Deadline, errors::ApiError, levels},
-    Context, Judged, service,
+    Context, Credentials, Judged, audit,
     table::Table,
 };
 use crate::{connections::dial::Dialer, durable, membership::identity, raft::group::Role, runtime};
@@ -51,11 +55,14 @@ const REMIND: Duration = Duration::from_secs(15);
 
 /// What the command asks of the node.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-struct Request {
+pub(super) struct Request {
     principal: PrincipalName,
     /// SHA-256 of the token that the command has shown.
     token: [u8; 32],
     expires_ms: u64,
+    /// The node has stopped working on it.
+    #[serde(skip)]
+    over: Arc<AtomicBool>,
 }
 
 /// Asks for a new administrator at the next start of the node with this data directory. Returns a
@@ -70,6 +77,7 @@ pub fn prepare(data_dir: &Path, principal: PrincipalName, now_ms: u64) -> io::Re
         principal,
         token: Sha256::digest(&token).into(),
         expires_ms: now_ms.saturating_add(VALID_MS),
+        over: Arc::default(),
     };
     let path = data_dir.join(FILE);
     durable::replace(&path, &serde_json::to_vec(&request)?)?;
@@ -106,6 +114,15 @@ fn remove(path: &Path) -> io::Result<()> {
 }
 
 impl Request {
+    /// Whether a call shows its token, in time.
+    pub(super) fn is_shown(&self, credentials: &Credentials, now_ms: u64) -> bool {
+        credentials.has_token(self.token) && now_ms < self.expires_ms
+    }
+
+    pub(super) fn is_waiting(&self) -> bool {
+        !self.over.load(Ordering::Acquire)
+    }
+
     fn is_fulfilled(&self, table: &Table) -> bool {
         let principal = table.principals.get(&self.principal);
         principal.is_some_and(|principal| {
@@ -150,7 +167,7 @@ async fn step(context: &Context, dialer: &Dialer, request: &Request) -> Result<b
         revision: None,
         enforced: table.enforced,
         node_secret: rand::random(),
-        audit: Some(service::audit(Some(&by), &changes, table.enforced, now_ms)),
+        audit: Some(audit::record(&by, &table, &changes, table.enforced, now_ms)),
         changes,
     };
     let command = Judged(Command::SetAccess(change));
@@ -183,6 +200,7 @@ pub async fn fulfil(context: Arc<Context>, data_dir: PathBuf, dialer: Dialer) {
             return;
         }
     };
+    context.access.granted.get_or_init(|| request.clone());
     let (name, mut logged) = (&request.principal, runtime::now());
     while !context.stop.is_cancelled() {
         if request.expires_ms <= context.access.clock.wall_ms() {
@@ -204,6 +222,7 @@ pub async fn fulfil(context: Arc<Context>, data_dir: PathBuf, dialer: Dialer) {
         }
         runtime::sleep(PAUSE).await;
     }
+    request.over.store(true, Ordering::Release);
     if !context.stop.is_cancelled()
         && let Err(error) = remove(&path)
     {
@@ -241,7 +260,8 @@ mod tests {
 
     #[test]
     fn a_principal_keeps_its_limits_and_valid_tokens() {
-        let request = Request { principal: name(), token: [9; 32], expires_ms: 5000 };
+        let request =
+            Request { principal: name(), token: [9; 32], expires_ms: 5000, over: Arc::default() };
         let token = |hash: u8, expires| Token { hash: [hash; 32], expires: TimestampMs(expires) };
         let mut old = Principal::default();
         old.quotas.appends_per_s = Some(7);

@@ -11,7 +11,9 @@
 //! - `copy`: takes changes from group 0 to the other groups.
 //! - `ports`: which ports everybody can use.
 //! - `grant`: a new administrator, if all are lost.
+//! - `audit`: the record of a change.
 //! - `service`: the RPCs that show and change principals.
+mod audit;
 mod copy;
 mod credentials;
 pub mod grant;
@@ -23,7 +25,7 @@ mod table;
 
 use std::{
     sync::{
-        Arc, PoisonError, RwLock,
+        Arc, OnceLock, PoisonError, RwLock,
         atomic::{AtomicU64, Ordering},
     },
     time::Duration,
@@ -31,7 +33,7 @@ use std::{
 
 use quorate_proto::v1::ErrorKind;
 use quorate_state_machine::{
-    access::{Action, PrincipalName},
+    access::{Action, Principal, PrincipalName},
     command::Command,
     types::GroupId,
 };
@@ -70,21 +72,38 @@ pub struct Access {
     /// Until when the table was proven to be the cluster's, microseconds since boot; 0: never.
     proven_us: AtomicU64,
     spent: Spent,
+    /// What `--grant-admin` has asked for. Its token reads here while the change waits for a majority.
+    granted: OnceLock<grant::Request>,
 }
 
 /// Who asks, after it was found to be allowed. Only [`Access::judge`] makes one.
 #[derive(Clone, Debug)]
-pub struct Caller(Option<PrincipalName>);
+pub struct Caller {
+    /// Whose rules apply. `None`: there are none that could refuse it.
+    principal: Option<PrincipalName>,
+    /// The name that it has shown where it needed none, for the audit log.
+    shown: Option<PrincipalName>,
+}
 
 /// A command of a caller that was judged.
 #[derive(Debug)]
 pub struct Judged(pub(super) Command);
 
 impl Caller {
+    fn unrestricted(shown: Option<PrincipalName>) -> Self {
+        Self { principal: None, shown }
+    }
+
+    /// Who has made a change.
+    fn author(&self) -> &str {
+        let name = self.principal.as_ref().or(self.shown.as_ref());
+        name.map_or("a caller without a name", PrincipalName::as_str)
+    }
+
     /// The command on behalf of this caller.
     #[must_use]
     pub fn asks(&self, command: Command) -> Judged {
-        Judged(match &self.0 {
+        Judged(match &self.principal {
             Some(principal) => {
                 Command::As { principal: principal.clone(), command: Box::new(command) }
             }
@@ -95,7 +114,7 @@ impl Caller {
     /// Its name. `None` where nobody has to have one.
     #[must_use]
     pub fn name(&self) -> Option<&str> {
-        self.0.as_ref().map(PrincipalName::as_str)
+        self.principal.as_ref().map(PrincipalName::as_str)
     }
 }
 
@@ -114,6 +133,7 @@ impl Access {
             table: RwLock::default(),
             proven_us: AtomicU64::new(0),
             spent: Spent::default(),
+            granted: OnceLock::new(),
         }
     }
 
@@ -188,34 +208,54 @@ impl Access {
     ) -> Result<Caller, ApiError> {
         let table = self.table(context)?;
         if self.is_open(&table) {
-            return Ok(Caller(None));
+            let shown =
+                request.is_audited().then(|| credentials.principal(&table, self.clock.wall_ms()));
+            return Ok(Caller::unrestricted(shown.and_then(Result::ok)));
         }
         let mut needs = Vec::new();
         request.needs(&mut needs);
         // Nodes compare their replicas.
         let of_nodes = |(action, _): &Need<'_>| matches!(action, Action::Observe | Action::Operate);
         if credentials.is_node(&table) && needs.iter().all(of_nodes) {
-            return Ok(Caller(None));
+            return Ok(Caller::unrestricted(None));
+        }
+        let only_reads = request.only_reads();
+        let granted = self
+            .granted
+            .get()
+            .filter(|grant| only_reads && grant.is_shown(credentials, self.clock.wall_ms()));
+        // Once the change is made, the table decides: the token may have been revoked.
+        if granted.is_some_and(|grant| grant.is_waiting()) {
+            return Ok(Caller::unrestricted(None));
         }
         let name = credentials.principal(&table, self.clock.wall_ms())?;
         if !table.enforced {
             // The first administrators prepare the cluster, or the table is about to be made.
             let first = self.settings.administrators.contains(&name);
             let need = needs.first().unwrap_or(&(Action::Observe, None));
-            return if first { Ok(Caller(None)) } else { Err(not_allowed(name.as_str(), need)) };
+            return match first {
+                true => Ok(Caller::unrestricted(Some(name))),
+                false => Err(not_allowed(name.as_str(), need)),
+            };
         }
-        if !self.is_proven() {
+        let principal = table.principals.get(&name);
+        // So that the records of a node that has lost its majority can be saved.
+        let saves = || {
+            only_reads
+                && self.settings.administrators.contains(&name)
+                && principal.is_some_and(Principal::is_administrator)
+        };
+        if !self.is_proven() && !saves() {
             let age = self.settings.max_rules_age.as_secs();
             return Err(ApiError::of(
                 ErrorKind::Unavailable,
                 format!(
                     "this node can't prove that its rules are younger than {age} s \
                      (auth.max_rules_age_s), because it does not reach the leader of group 0; ask \
-                     another node"
+                     another node. Only those in its auth.administrators can still read here"
                 ),
             ));
         }
-        let principal = table.principals.get(&name);
         let may = |(action, log): &&Need<'_>| {
             principal.is_some_and(|p| {
                 p.may(*action, *log) || request.instead().is_some_and(|action| p.may(action, *log))
@@ -223,7 +263,7 @@ impl Access {
         };
         match needs.iter().find(|need| !may(need)) {
             Some(need) => Err(not_allowed(name.as_str(), need)),
-            None => Ok(Caller(Some(name))),
+            None => Ok(Caller { principal: Some(name), shown: None }),
         }
     }
 
@@ -248,7 +288,7 @@ impl Access {
         caller: &Caller,
         log: &str,
     ) -> Result<bool, ApiError> {
-        let Some(name) = &caller.0 else { return Ok(true) };
+        let Some(name) = &caller.principal else { return Ok(true) };
         let table = self.table(context)?;
         Ok(table.principals.get(name).is_some_and(|p| p.may(Action::Read, Some(log))))
     }

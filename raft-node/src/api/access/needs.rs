@@ -18,14 +18,28 @@ pub trait Needs {
     fn instead(&self) -> Option<Action> {
         None
     }
+
+    /// Whether it is recorded in the audit log.
+    fn is_audited(&self) -> bool {
+        false
+    }
+
+    /// Whether it only shows what this node has.
+    fn only_reads(&self) -> bool {
+        false
+    }
 }
 
 macro_rules! needs {
-    ($($request:ty => $action:ident $(on $log:ident)?;)+) => {
+    ($($request:ty => $action:ident $(on $log:ident)? $(, $is:ident)?;)+) => {
         $(impl Needs for $request {
             fn needs<'a>(&'a self, needs: &mut Vec<Need<'a>>) {
                 needs.push((Action::$action, [$(Some(self.$log.as_str()),)? None][0]));
             }
+
+            $(fn $is(&self) -> bool {
+                true
+            })?
         })+
     };
 }
@@ -38,13 +52,13 @@ needs! {
     wire::SetReadLevelRequest => Configure on name;
     wire::SetRetentionRequest => Configure on name;
     wire::EndProducerRequest => Append on log;
-    wire::ReadRequest => Read on log;
+    wire::ReadRequest => Read on log, only_reads;
     wire::TailRequest => Read on log;
     wire::ClaimRequest => Read on log;
-    wire::DescribeCursorsRequest => Read on log;
+    wire::DescribeCursorsRequest => Read on log, only_reads;
     wire::SetCursorRequest => Configure on log;
     wire::DeleteCursorRequest => Configure on log;
-    admin::StatusRequest => Observe;
+    admin::StatusRequest => Observe, only_reads;
     admin::RecentRequest => Observe;
     admin::DigestAtRequest => Observe;
     admin::BatchDigestsRequest => Observe;
@@ -57,7 +71,7 @@ needs! {
     admin::TriggerSnapshotRequest => Operate;
     admin::MarkDigestRequest => Operate;
     admin::GetAccessRequest => Access;
-    admin::ChangeAccessRequest => Access;
+    admin::ChangeAccessRequest => Access, is_audited;
     admin::ExplainAccessRequest => Access;
 }
 
@@ -70,11 +84,19 @@ impl Needs for wire::DescribeLogRequest {
     fn instead(&self) -> Option<Action> {
         Some(Action::Append)
     }
+
+    fn only_reads(&self) -> bool {
+        true
+    }
 }
 
 /// The answer leaves out the logs that the caller may not read.
 impl Needs for wire::ListLogsRequest {
     fn needs<'a>(&'a self, _: &mut Vec<Need<'a>>) {}
+
+    fn only_reads(&self) -> bool {
+        true
+    }
 }
 
 /// Without a log it is refused as malformed by its handler.

@@ -3,20 +3,22 @@
 use std::time::Duration;
 
 use futures::future::join_all;
-use quorate_proto::{admin::v1 as wire, v1::Effect};
+use quorate_proto::{
+    admin::v1 as wire,
+    v1::{Effect, ErrorKind},
+};
 use quorate_state_machine::{
     access::{Action, Logs, Principal, PrincipalName, Quotas, Rule, Token},
-    batch::{self, RecordRef},
     command::{AccessChange, Command},
     level::Level,
     limits::{MAX_RULES, MAX_TOKENS},
     outcome::Accepted,
-    types::{AccessRevision, Batch, GroupId, TimestampMs},
+    types::{AccessRevision, GroupId, TimestampMs},
 };
 
 use super::{
     super::{admin::Admin, context::Deadline, errors::ApiError, levels},
-    Caller,
+    Caller, Table, audit,
 };
 use crate::{peer::transport::PeerAddress, raft::group::Role, runtime};
 
@@ -98,40 +100,50 @@ fn wire_principal(name: &PrincipalName, principal: &Principal) -> wire::Principa
     }
 }
 
-/// The record of a change, for the audit log.
-pub(super) fn audit(
-    by: Option<&str>,
+/// Refuses a change that would give anybody more than the caller has. The change takes effect only on this `table`.
+/// Apply checks most of this again, from [`Level::SEALS`] on.
+fn check_giver(
+    (table, configured): (&Table, &[PrincipalName]),
+    caller: &Caller,
     changes: &[(PrincipalName, Option<Principal>)],
     enforced: bool,
-    now_ms: u64,
-) -> Batch {
-    let rules = |principal: &Principal| -> Vec<String> {
-        let rule = |rule: &Rule| {
-            let actions: Vec<_> = rule.actions.iter().map(Action::name).collect();
-            format!("{} on {}", actions.join(","), rule.logs)
+) -> Result<(), ApiError> {
+    let refuse = |why: String| Err(ApiError::of(ErrorKind::NotAllowed, why));
+    let Some(name) = &caller.principal else {
+        // It was judged before the rules were enforced.
+        let is_first = caller.shown.as_ref().and_then(|name| table.principals.get(name));
+        return match table.enforced && !is_first.is_some_and(Principal::is_administrator) {
+            true => refuse("the rules are enforced now: show who calls, and repeat it".to_owned()),
+            false => Ok(()),
         };
-        principal.rules.iter().map(rule).collect()
     };
-    let changes: Vec<_> = changes
-        .iter()
-        .map(|(name, principal)| match principal {
-            Some(principal) => serde_json::json!({
-                "principal": name.as_str(),
-                "rules": rules(principal),
-                "tokens": principal.tokens.len(),
-            }),
-            None => serde_json::json!({ "principal": name.as_str(), "removed": true }),
-        })
-        .collect();
-    let text = serde_json::json!({
-        "time_ms": now_ms,
-        "by": by.unwrap_or("the configuration"),
-        "enforced": enforced,
-        "changes": changes,
-    })
-    .to_string();
-    let record = RecordRef { value: text.as_bytes(), ..RecordRef::default() };
-    Batch::validate(batch::encode([record]), None).expect("one record is a valid batch")
+    let Some(giver) = table.principals.get(name).filter(|giver| !giver.is_administrator()) else {
+        return Ok(());
+    };
+    if enforced != table.enforced {
+        return refuse(format!(
+            "{name} is no administrator, so it can't switch the rules on or off"
+        ));
+    }
+    for (other, new) in changes {
+        if configured.contains(other) {
+            return refuse(format!(
+                "{other} is in auth.administrators, so only an administrator can change it"
+            ));
+        }
+        if let Some(limit) = giver.limit_exceeded_by(table.principals.get(other), new.as_ref()) {
+            return refuse(match new {
+                Some(_) => format!(
+                    "{other} would have a higher {limit} than {name}, or none. Give it one that is no higher"
+                ),
+                None => format!(
+                    "removing {other} would lift the limit on its logs, which {name} may not do. Take its \
+                     rules and tokens away instead, or ask an administrator"
+                ),
+            });
+        }
+    }
+    Ok(())
 }
 
 impl Admin {
@@ -152,11 +164,13 @@ impl Admin {
         });
         let mut principals = principals.collect::<Result<Vec<_>, ApiError>>()?;
         principals.sort_by(|a, b| a.name.cmp(&b.name));
+        let configured = self.context.access.settings.administrators.iter();
         Ok(wire::GetAccessResponse {
             revision: table.revision.0,
             enforced: table.enforced,
             principals,
             caller: caller.name().unwrap_or_default().to_owned(),
+            administrators: configured.map(ToString::to_string).collect(),
         })
     }
 
@@ -236,7 +250,16 @@ impl Admin {
         }
         let expected = request.expected_revision.map_or(table.revision, AccessRevision);
         let enforced = request.enforced.unwrap_or(table.enforced || expected == AccessRevision(0));
-        let audit = audit(caller.name(), &changes, enforced, context.access.clock.wall_ms());
+        if expected != table.revision {
+            let (expected, actual) = (expected.0, table.revision.0);
+            let why =
+                format!("the principals were changed meanwhile: revision {actual}, not {expected}");
+            return Err(ApiError::of(ErrorKind::Conflict, why));
+        }
+        let configured = &context.access.settings.administrators;
+        check_giver((&table, configured), &caller, &changes, enforced)?;
+        let now_ms = context.access.clock.wall_ms();
+        let audit = audit::record(caller.author(), &table, &changes, enforced, now_ms);
         let change = AccessChange {
             expected,
             revision: None,

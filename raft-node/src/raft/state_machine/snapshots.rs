@@ -10,11 +10,14 @@ use std::{
 use quorate_state_machine::store::Store;
 
 use super::{GroupState, OpenState, access_revision_of, last_term, level_of, to_log_id};
-use crate::{raft::{
-    generations,
-    snapshot_data::SnapshotDir,
-    types::alias::{RaftLogId, SnapshotMeta},
-}, remove};
+use crate::{
+    raft::{
+        generations,
+        snapshot_data::SnapshotDir,
+        types::alias::{RaftLogId, SnapshotMeta},
+    },
+    remove,
+};
 
 #[derive(Clone)]
 pub(super) struct Snapshot {
@@ -44,7 +47,8 @@ impl GroupState {
         let snapshot = self.snapshot.lock().unwrap_or_else(PoisonError::into_inner).clone();
         let Some(Snapshot { dir, .. }) = snapshot else { return 0 };
         let state = self.store();
-        let data = dir.files.iter().filter(|f| f.name.ends_with(".sst") || f.name.ends_with(".blob"));
+        let data =
+            dir.files.iter().filter(|f| f.name.ends_with(".sst") || f.name.ends_with(".blob"));
         data.filter(|file| !state.dir.path().join(&file.name).exists()).map(|file| file.size).sum()
     }
 

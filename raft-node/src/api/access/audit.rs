@@ -1,0 +1,55 @@
+//! The record of a change of principals, for the audit log.
+
+use quorate_state_machine::{
+    access::{Action, Principal, PrincipalName, Rule, Token},
+    batch::{self, RecordRef},
+    types::Batch,
+};
+use serde_json::{Value, json};
+
+use super::table::Table;
+
+fn described(principal: &Principal) -> Value {
+    let rule = |rule: &Rule| {
+        let actions: Vec<_> = rule.actions.iter().map(Action::name).collect();
+        format!("{} on {}", actions.join(","), rule.logs)
+    };
+    // The id is the one that `quorate access show` prints.
+    let token = |token: &Token| {
+        let id: String = token.hash[..4].iter().map(|byte| format!("{byte:02x}")).collect();
+        json!({ "id": id, "expires_ms": token.expires.0 })
+    };
+    json!({
+        "rules": principal.rules.iter().map(rule).collect::<Vec<_>>(),
+        "tokens": principal.tokens.len(),
+        "token_ids": principal.tokens.iter().map(token).collect::<Vec<_>>(),
+        "appends_per_s": principal.quotas.appends_per_s,
+        "bytes_per_s": principal.quotas.bytes_per_s,
+        "stored_bytes": principal.quotas.stored_bytes,
+    })
+}
+
+/// What `by` makes of the table `before`. Earlier records show what each principal was.
+pub(super) fn record(
+    by: &str,
+    before: &Table,
+    changes: &[(PrincipalName, Option<Principal>)],
+    enforced: bool,
+    now_ms: u64,
+) -> Batch {
+    let change = |(name, new): &(PrincipalName, Option<Principal>)| {
+        let mut change = new.as_ref().map_or_else(|| json!({ "removed": true }), described);
+        change["principal"] = name.as_str().into();
+        change
+    };
+    let text = json!({
+        "time_ms": now_ms,
+        "by": by,
+        "enforced": enforced,
+        "was_enforced": before.enforced,
+        "changes": changes.iter().map(change).collect::<Vec<_>>(),
+    })
+    .to_string();
+    let record = RecordRef { value: text.as_bytes(), ..RecordRef::default() };
+    Batch::validate(batch::encode([record]), None).expect("one record is a valid batch")
+}

@@ -1,0 +1,120 @@
+//! No sequence of changes by those that are no administrators gives anybody more than the caller had.
+
+use std::collections::BTreeMap;
+
+use proptest::{
+    collection::vec,
+    option,
+    prelude::*,
+    sample::{select, subsequence},
+};
+use quorate_state_machine::{
+    access::{Action, Logs, Principal, PrincipalName, Quotas, Rule},
+    apply::ApplyItem,
+    command::{AccessChange, Command},
+    level::Level,
+    types::{AccessRevision, LogIndex, LogPoint, Term},
+};
+
+use super::{replicas::apply, stream::pack};
+
+const NAMES: [&str; 3] = ["ann", "bob", "eve"];
+const LOGS: [&str; 4] = ["a", "a/b", "a/b/c", "z"];
+
+type Table = BTreeMap<&'static str, Principal>;
+
+fn rule(actions: &[Action], logs: &str) -> Rule {
+    Rule { actions: actions.iter().copied().collect(), logs: Logs::parse(logs).expect("a pattern") }
+}
+
+fn principal() -> impl Strategy<Value = Principal> {
+    let limit = || option::weighted(0.7, 1..4_u64);
+    let actions = subsequence(vec![Action::Read, Action::Append, Action::Create], 1..3);
+    let rules = vec((actions, select(vec!["*", "a", "a/*"])), 0..3);
+    let of_cluster = select(vec![Action::Access, Action::Access, Action::Access, Action::Operate]);
+    (rules, of_cluster, [limit(), limit(), limit()]).prop_map(|(rules, of_cluster, limits)| {
+        let rules = rules.iter().map(|(actions, logs)| rule(actions, logs));
+        let [appends_per_s, bytes_per_s, stored_bytes] = limits;
+        Principal {
+            rules: rules.chain([rule(&[of_cluster], "*")]).collect(),
+            tokens: Vec::new(),
+            quotas: Quotas { appends_per_s, bytes_per_s, stored_bytes },
+        }
+    })
+}
+
+/// How much of each thing a principal can do: 0 is nothing.
+fn powers(principal: Option<&Principal>) -> Vec<u64> {
+    let may = |action, log| principal.is_some_and(|p| p.may(action, log));
+    let quotas = principal.map(|p| p.quotas).unwrap_or_default();
+    let mut powers = Vec::new();
+    for log in LOGS.map(Some) {
+        powers.extend(Action::ALL.iter().map(|action| u64::from(may(*action, log))));
+        for (action, limit) in [
+            (Action::Append, quotas.appends_per_s),
+            (Action::Append, quotas.bytes_per_s),
+            (Action::Create, quotas.stored_bytes),
+        ] {
+            powers.push(u64::from(may(action, log)) * limit.unwrap_or(u64::MAX));
+        }
+    }
+    powers
+}
+
+fn change(revision: u64, enforced: bool, changes: &[(&str, Option<Principal>)]) -> Command {
+    let named = |(name, new): &(&str, Option<Principal>)| {
+        (PrincipalName::new(name).expect("a name"), new.clone())
+    };
+    Command::SetAccess(AccessChange {
+        expected: AccessRevision(revision),
+        revision: None,
+        enforced,
+        node_secret: [7; 32],
+        changes: changes.iter().map(named).collect(),
+        audit: None,
+    })
+}
+
+fn item(index: u64, commands: &[Command]) -> ApplyItem {
+    let at = LogPoint { term: Term(1), index: LogIndex(index) };
+    ApplyItem { at, payload: Some(pack(index, commands)), membership: None }
+}
+
+proptest! {
+    #[test]
+    fn nobody_gets_more_than_the_caller_had(
+        first in [principal(), principal(), principal()],
+        calls in vec(
+            (select(&NAMES[..]), select(&NAMES[..]), option::weighted(0.8, principal()), prop::bool::weighted(0.8)),
+            1..40,
+        ),
+    ) {
+        let mut table: Table = NAMES.into_iter().zip(first).collect();
+        let root = Principal { rules: vec![rule(&[Action::Admin], "*")], ..Principal::default() };
+        let all = table.iter().map(|(name, p)| (*name, Some(p.clone()))).chain([("root", Some(root))]);
+        let raise = Command::RaiseLevel { level: Level::HIGHEST, version: String::new() };
+        let mut items = vec![item(1, &[raise, change(0, true, &all.collect::<Vec<_>>())])];
+        let mut revision = 1;
+        for (index, (by, name, new, enforced)) in (2..).zip(calls) {
+            let command = Box::new(change(revision, enforced, &[(name, new.clone())]));
+            let principal = PrincipalName::new(by).expect("a name");
+            items.push(item(index, &[Command::As { principal, command }]));
+            let (_, outcomes) = apply(&items, |_| false);
+            if outcomes.last().expect("an entry")[0].result.is_err() {
+                continue;
+            }
+            prop_assert!(enforced, "{by} has opened the cluster");
+            let (caller, old) = (table.get(by), table.get(name));
+            let mut both = powers(new.as_ref()).into_iter().zip(powers(caller));
+            prop_assert!(both.all(|(given, had)| given <= had), "{caller:?} has made {new:?}");
+            // Its logs outlast its rules.
+            let stores = |p: Option<&Principal>| p.and_then(|p| p.quotas.stored_bytes).unwrap_or(u64::MAX);
+            prop_assert!(stores(new.as_ref()) <= stores(old).max(stores(caller)), "{caller:?}: {old:?} to {new:?}");
+            revision = index;
+            match new {
+                Some(new) => table.insert(name, new),
+                None => table.remove(name),
+            };
+        }
+    }
+}
