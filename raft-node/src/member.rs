@@ -35,6 +35,12 @@ pub struct Listed {
     /// Zones where leaders should be, the best first. The same for all members of group 0, and only there.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub leaders_in: Vec<String>,
+    /// The highest id that was promised to a node which may not be a member yet. Like `leaders_in`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reserved_id: Option<NodeId>,
+    /// It was told that it can be stopped, and has not reported back. Only in group 0.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub drained: bool,
 }
 
 /// How a node joined by its name.
@@ -51,7 +57,7 @@ pub struct Joined {
 
 impl From<NodeAddress> for Listed {
     fn from(address: NodeAddress) -> Self {
-        Self { address, joined: None, leaders_in: Vec::new() }
+        Self { address, ..Self::default() }
     }
 }
 

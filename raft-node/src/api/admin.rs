@@ -12,8 +12,9 @@ use tonic::{Request, Response, Status};
 
 use super::{
     context::{Context, Deadline, open, respond},
+    drain,
     errors::{self, ApiError},
-    join::Joining,
+    join::{Joining, ids},
 };
 use crate::{
     condition::Condition,
@@ -182,6 +183,26 @@ impl AdminService for Admin {
         request: Request<wire::DrainRequest>,
     ) -> Result<Response<wire::DrainResponse>, Status> {
         respond(&self.context, request, |_, request, deadline| self.drain(request, deadline)).await
+    }
+
+    async fn record_drain(
+        &self,
+        request: Request<wire::RecordDrainRequest>,
+    ) -> Result<Response<wire::MembersResponse>, Status> {
+        respond(&self.context, request, |_, request, deadline| {
+            deadline.run(drain::record(&self.context, request), Effect::Unknown)
+        })
+        .await
+    }
+
+    async fn reserve_node_id(
+        &self,
+        request: Request<wire::ReserveNodeIdRequest>,
+    ) -> Result<Response<wire::ReserveNodeIdResponse>, Status> {
+        respond(&self.context, request, |_, request, deadline| {
+            deadline.run(ids::reserve(&self.context, &self.past_members, request), Effect::Unknown)
+        })
+        .await
     }
 
     async fn prefer_leaders(

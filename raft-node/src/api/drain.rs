@@ -1,5 +1,8 @@
 //! Takes a node out of use for a while: it leads nothing, and load balancers send nobody to it.
 //!
+//! The leader of group 0 decides whether the node is safe to stop (`crate::membership::caught_up`), and records that in
+//! the members list, so of two drains at once one sees the other. The node has the record removed when it is back.
+//!
 //! Appends matter more than that: a drained node does lead a group that no other node can lead.
 
 use std::{
@@ -9,19 +12,28 @@ use std::{
 };
 
 use quorate_proto::{
-    admin::v1::{DrainRequest, DrainResponse},
+    admin::v1::{DrainRequest, DrainResponse, MembersResponse, RecordDrainRequest},
+    refusals,
     v1::{Effect, ErrorKind},
 };
-use quorate_state_machine::types::LogIndex;
+use quorate_state_machine::{
+    level::Level,
+    planted,
+    types::{GroupId, LogIndex},
+};
+use tonic::Request;
 
 use super::{
     admin::Admin,
     context::{Context, Deadline},
     errors::ApiError,
+    levels, members,
 };
 use crate::{
     condition::Condition,
+    connections::dial::Dialer,
     member::NodeId,
+    membership::{caught_up, change::Members},
     raft::group::{Group, Role},
     runtime::{self, Instant},
 };
@@ -31,6 +43,9 @@ const LOOK_EVERY: Duration = Duration::from_millis(50);
 
 /// Between two looks at who leads a group, while the node is drained.
 const WATCH_EVERY: Duration = Duration::from_millis(250);
+
+/// For the answer of the leader of group 0.
+const ASK_FOR: Duration = Duration::from_secs(6);
 
 /// Election timeouts that the other voters get to elect a leader among themselves.
 const HEAD_START: u32 = 3;
@@ -51,15 +66,19 @@ struct Until {
 
 /// Whether this node is out of use. One per node.
 #[derive(Debug, Default)]
-pub struct Drained(Mutex<Option<Until>>);
+pub struct Drained {
+    until: Mutex<Option<Until>>,
+    /// Held while this node has its record changed.
+    asking: tokio::sync::Mutex<()>,
+}
 
 impl Drained {
     fn until(&self) -> Option<Until> {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        *self.until.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn set(&self, until: Option<Until>) {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = until;
+        *self.until.lock().unwrap_or_else(PoisonError::into_inner) = until;
     }
 
     /// Until when the node is out of use, milliseconds since the Unix epoch; `None`: it is not.
@@ -126,18 +145,160 @@ async fn keep_away(context: Arc<Context>, condition: Option<Arc<Condition>>, min
     }
 }
 
-/// The other voters of any group that are silent or drained, in words. They are asked, because the last Hello may
-/// be seconds old.
-async fn missing_voters(context: &Context) -> Vec<String> {
-    let groups = groups(context);
+/// Checks that `node` is safe to stop. The members are asked, because their last Hellos may be seconds old.
+async fn check(context: &Context, node: NodeId, first: &Members) -> Result<(), ApiError> {
+    if planted::is("drain_counts_no_voters") {
+        return Ok(());
+    }
+    let (groups, builds, me) = (groups(context), &context.room.builds, context.node_id);
+    let build = |voter| if voter == me { Some(builds.mine()) } else { builds.of(voter) };
+    let is_full =
+        |voter| if voter == me { context.room.reserve.is_full() } else { builds.is_full(voter) };
+    let applied = |voter, group: &Group| match voter == me {
+        true => group.watch_applied().borrow().index,
+        false => builds.applied(voter, group.id).unwrap_or_default(),
+    };
     context.levels.ask(&groups).await;
-    let mut voters: BTreeSet<_> = groups.iter().flat_map(|group| group.vitals().voters).collect();
-    voters.remove(&context.node_id);
-    let missing = voters.into_iter().filter_map(|node| match context.levels.build(node) {
-        None => Some(format!("node {node} does not answer")),
-        Some(build) => build.drained.then(|| format!("node {node} is drained")),
-    });
-    missing.collect()
+    // The leader is among the voters.
+    let committed = |group: &&Group| {
+        let vitals = group.vitals();
+        vitals
+            .voters
+            .iter()
+            .map(|voter| applied(*voter, group))
+            .fold(vitals.commit_index, LogIndex::max)
+    };
+    let (committed, began): (Vec<_>, _) = (groups.iter().map(committed).collect(), runtime::now());
+    loop {
+        let mut reasons = BTreeSet::new();
+        for (group, committed) in groups.iter().zip(&committed) {
+            let problem = |voter| {
+                let Some(build) = build(voter) else { return Some("does not answer".to_owned()) };
+                let is_recorded = first.nodes.get(&voter).is_some_and(|member| member.drained);
+                if build.drained || is_recorded {
+                    return Some("is drained".to_owned());
+                } else if is_full(voter) && !is_full(node) {
+                    return Some("has a full disk".to_owned());
+                }
+                caught_up::lacks(applied(voter, group), *committed)
+                    .map(|_| "has not caught up".to_owned())
+            };
+            reasons.extend(
+                caught_up::safe_to_stop(node, &group.vitals().voters, problem)
+                    .err()
+                    .into_iter()
+                    .flatten(),
+            );
+            if group.leader().is_none() || group.members().changing {
+                reasons.insert(format!(
+                    "group {} is electing a leader or changing its members",
+                    group.id
+                ));
+            }
+        }
+        if reasons.is_empty() {
+            return Ok(());
+        } else if began.elapsed() >= caught_up::WITHIN {
+            let message = format!(
+                "{}, so this node is needed. Bring the other voters back into use first, or force the drain",
+                Vec::from_iter(reasons).join(" and ")
+            );
+            return Err(ApiError::of(ErrorKind::Conflict, message));
+        }
+        runtime::sleep(LOOK_EVERY).await;
+        context.levels.ask(&groups).await;
+    }
+}
+
+/// On the leader of group 0: decides, and changes the record.
+pub(super) async fn record(
+    context: &Context,
+    request: RecordDrainRequest,
+) -> Result<MembersResponse, ApiError> {
+    levels::needs(context, GroupId(0), Level::SEALS, "recording a drain").await?;
+    let RecordDrainRequest { node_id, drained, force, if_log_index } = request;
+    let edit = |mut members: Members| async move {
+        if if_log_index.is_some_and(|index| index != members.log_index.0) {
+            return Err(ApiError::of(ErrorKind::Conflict, "the members were changed meanwhile"));
+        }
+        if drained && !force {
+            check(context, node_id, &members).await?;
+        }
+        let member = members.nodes.get_mut(&node_id);
+        member.ok_or_else(|| ApiError::invalid(format!("node {node_id} is no member")))?.drained =
+            drained;
+        Ok((members, ()))
+    };
+    let (members, ()) = members::amend(context, edit).await?;
+    Ok(MembersResponse { members: Some(members::wire(context, members)) })
+}
+
+/// Has the leader of group 0 change the record of this node.
+async fn ask_leader(
+    context: &Context,
+    dialer: &Dialer,
+    request: RecordDrainRequest,
+) -> Result<(), ApiError> {
+    let request = RecordDrainRequest { node_id: context.node_id, ..request };
+    let Some(mut leader) = members::first_leader(context, dialer)? else {
+        return Deadline::within(ASK_FOR)
+            .run(record(context, request), Effect::None)
+            .await
+            .map(drop);
+    };
+    let mut request = Request::new(request);
+    request.set_timeout(ASK_FOR);
+    context.access.sign(context, &mut request);
+    leader.record_drain(request).await.map(drop).map_err(|status| {
+        let is_needed = status.code() == refusals::code(&ApiError::of(ErrorKind::Conflict, "").0);
+        match is_needed {
+            true => ApiError::of(ErrorKind::Conflict, status.message()),
+            false => ApiError::of(
+                ErrorKind::Unavailable,
+                format!("the leader of group 0: {}", status.message()),
+            ),
+        }
+    })
+}
+
+/// Has the record of a drain removed once this node is in use again: after a restart, or when the time is over.
+pub async fn report_back(context: Arc<Context>, dialer: Dialer) {
+    let group = context.groups[0].reader.group();
+    while !context.stop.is_cancelled() {
+        runtime::next_beat(WATCH_EVERY).await;
+        let _one = context.drained.asking.lock().await;
+        let members = group.members();
+        let is_recorded = members.nodes.get(&context.node_id).is_some_and(|me| me.drained);
+        if is_recorded && context.drained.until().is_none() {
+            let request = RecordDrainRequest {
+                if_log_index: Some(members.log_index.0),
+                ..Default::default()
+            };
+            if let Err(error) = ask_leader(&context, &dialer, request).await {
+                tracing::debug!("the end of the drain is not recorded yet: {}", error.0.message);
+            }
+        }
+    }
+}
+
+/// Fails if this node is needed.
+async fn decide(context: &Context, dialer: &Dialer, force: bool) -> Result<(), ApiError> {
+    let first = context.groups[0].reader.group();
+    if first.state().level() >= Level::SEALS {
+        let request = RecordDrainRequest { drained: true, force, ..Default::default() };
+        return ask_leader(context, dialer, request).await.or_else(|error| match force {
+            // The others see it in this node's Hellos.
+            true => Ok(()),
+            false => Err(error),
+        });
+    } else if force {
+        return Ok(());
+    }
+    // Older releases would drop the record. Each node says so before it asks, so at most one of two succeeds.
+    context.room.builds.set_drained(true);
+    let checked = check(context, context.node_id, &first.members()).await;
+    context.room.builds.set_drained(checked.is_ok() || context.drained.until().is_some());
+    checked
 }
 
 impl Admin {
@@ -146,31 +307,39 @@ impl Admin {
         request: DrainRequest,
         deadline: Deadline,
     ) -> Result<DrainResponse, ApiError> {
-        let context = &self.context;
+        let (context, dialer) = (&self.context, self.peers.options().dialer.clone());
         if request.end {
+            let _one = context.drained.asking.lock().await;
             set(context, None);
+            if context.groups[0].reader.group().state().level() >= Level::SEALS
+                && let Err(error) =
+                    ask_leader(context, &dialer, RecordDrainRequest::default()).await
+            {
+                tracing::info!("the end of the drain is recorded later: {}", error.0.message);
+            }
             return Ok(DrainResponse { until_ms: 0 });
         }
         let for_ms = if request.for_ms == 0 { HOUR_MS } else { request.for_ms };
         if for_ms > LONGEST_MS {
             return Err(ApiError::invalid(format!("for_ms is {for_ms}, and at most {LONGEST_MS}")));
         }
-        let missing = if request.force { Vec::new() } else { missing_voters(context).await };
-        if !missing.is_empty() {
-            let message = format!(
-                "{}, so this node is needed. Bring the other voters back into use first",
-                missing.join(" and ")
-            );
-            return Err(ApiError::of(ErrorKind::Conflict, message));
-        }
-        let until = Until {
-            at: runtime::now() + Duration::from_millis(for_ms),
-            ms: self.context.access.wall_ms().saturating_add(for_ms),
-        };
-        set(context, Some(until));
-        context.groups.iter().for_each(|s| s.reader.group().stand_for_election(false));
-        tracing::info!(for_ms, "this node is drained");
-        runtime::spawn(keep_away(context.clone(), self.condition.clone(), until));
+        // In a task, so that a caller that goes away leaves nothing half done.
+        let (owned, condition) = (context.clone(), self.condition.clone());
+        let begun = runtime::spawn(async move {
+            let context = &owned;
+            let _one = context.drained.asking.lock().await;
+            decide(context, &dialer, request.force).await?;
+            let until = Until {
+                at: runtime::now() + Duration::from_millis(for_ms),
+                ms: context.access.wall_ms().saturating_add(for_ms),
+            };
+            set(context, Some(until));
+            context.groups.iter().for_each(|s| s.reader.group().stand_for_election(false));
+            tracing::info!(for_ms, "this node is drained");
+            runtime::spawn(keep_away(context.clone(), condition, until));
+            Ok::<_, ApiError>(until)
+        });
+        let until = begun.await.map_err(|_| ApiError::shutting_down())??;
         let done = async {
             let leads = || {
                 let mut groups = context.groups.iter().map(|sides| sides.reader.group());

@@ -50,8 +50,8 @@ impl<V: health::Health> Checks<V> {
         HealthServer::new(self)
     }
 
-    fn status(&self) -> ServingStatus {
-        let reasons = self.vitals.not_ready();
+    async fn status(&self) -> ServingStatus {
+        let reasons = self.vitals.check_ready().await;
         let of_the_node = reasons.iter().any(|reason| reason.group.is_none());
         let groups = self.vitals.leaders().len();
         match of_the_node || reasons.len() >= groups {
@@ -80,7 +80,7 @@ impl<V: health::Health> Health for Checks<V> {
                 "this node has no service {name:?}. It has {known}, and \"\" for the whole node"
             )));
         }
-        Ok(Response::new(answer(self.status())))
+        Ok(Response::new(answer(self.status().await)))
     }
 
     type WatchStream = Statuses;
@@ -101,7 +101,7 @@ impl<V: health::Health> Health for Checks<V> {
         }
         let changes = futures::stream::unfold((self.clone(), None), |(this, last)| async move {
             loop {
-                let status = this.status();
+                let status = this.status().await;
                 if last != Some(status) {
                     return Some((Ok(answer(status)), (this, Some(status))));
                 }

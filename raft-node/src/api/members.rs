@@ -13,7 +13,7 @@ use quorate_state_machine::{
     level::Level,
     types::{GroupId, LogIndex},
 };
-use tonic::{Request, Status};
+use tonic::{Request, Status, transport::Channel};
 
 use super::{
     admin::Admin,
@@ -27,7 +27,8 @@ use crate::{
     member::{NodeAddress, NodeId},
     membership::change::{self, Refusal},
     peer::{client::CallError, transport::PeerAddress},
-    raft::members::ChangeFailure,
+    raft::{group::Role, members::ChangeFailure},
+    runtime,
 };
 
 /// Longest accepted address: the longest host name (RFC 1035, 2.3.4), a colon and a port.
@@ -80,6 +81,58 @@ pub(super) fn wire(context: &Context, members: change::Members) -> Members {
         nodes: nodes.collect(),
         leaders_in: members.leaders_in,
     }
+}
+
+/// Changes the members list of group 0, on its leader. `edit` is asked again if the list has changed meanwhile.
+pub(super) async fn amend<T, F>(
+    context: &Context,
+    edit: impl Fn(change::Members) -> F,
+) -> Result<(change::Members, T), ApiError>
+where
+    F: Future<Output = Result<(change::Members, T), ApiError>>,
+{
+    const PAUSE: Duration = Duration::from_millis(20);
+    let (group, began) = (context.groups[0].reader.group(), runtime::now());
+    loop {
+        let standing = group.standing();
+        if standing.role != Role::Leader {
+            return Err(ApiError::not_leader(standing.leader, Effect::None));
+        }
+        let members = group.members();
+        let failure = match members.changing {
+            true => ChangeFailure::NotNow("another change is under way".to_owned()),
+            false => {
+                let (amended, result) = edit(members).await?;
+                match group.amend(amended).await {
+                    Ok(members) => return Ok((members, result)),
+                    Err(failure) => failure,
+                }
+            }
+        };
+        let passes = matches!(
+            failure,
+            ChangeFailure::NotNow(_) | ChangeFailure::Refused(Refusal::Outdated { .. })
+        );
+        if !passes || began.elapsed() > MEET_WITHIN {
+            return Err(failure.into());
+        }
+        runtime::sleep(PAUSE).await;
+    }
+}
+
+/// The leader of group 0, for a call that this node makes; `None`: it is this node.
+pub(super) fn first_leader(
+    context: &Context,
+    dialer: &Dialer,
+) -> Result<Option<AdminServiceClient<Channel>>, ApiError> {
+    let unavailable = |why: String| ApiError::of(ErrorKind::Unavailable, why);
+    let leader = context.groups[0].reader.group().leader();
+    let leader = leader.ok_or_else(|| unavailable("group 0 has no leader right now".to_owned()))?;
+    if leader.id == context.node_id {
+        return Ok(None);
+    }
+    let channel = dialer.channel(&leader.client_address, MEET_WITHIN);
+    Ok(Some(AdminServiceClient::new(channel.map_err(|why| unavailable(why.to_string()))?)))
 }
 
 pub(super) fn check_address(what: &str, address: &str) -> Result<(), ApiError> {

@@ -63,8 +63,8 @@ alarms! {
     NodeDown: "node_down" false 3
         "A member does not answer."
         "Start it again. If its disk is lost, rebuild it (`quorate-node rebuild` on its machine).";
-    ReplicaBehind: "replica_behind" false 30
-        "A replica lacks more than 10,000 entries of the leader's."
+    ReplicaBehind: "replica_behind" false 10
+        "A replica has not caught up: it lacks what its leader had committed a second ago."
         "Wait while the number falls; otherwise look at that node's disk and its connection.";
     DiskFilling: "disk_filling" false 0
         "Less than 10 % and less than 20 GiB of the disk with the data are free."

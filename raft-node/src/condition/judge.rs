@@ -9,9 +9,6 @@ use crate::{member::NodeId, volume::Volume};
 
 const GIB: u64 = 1 << 30;
 
-/// A replica that lacks more entries than this is behind. A busy group has a few thousand under way.
-const BEHIND: u64 = 10_000;
-
 /// A certificate that is valid for less than this is an alarm.
 const SOON: Duration = Duration::from_secs(14 * 86_400);
 
@@ -25,7 +22,7 @@ pub struct GroupFacts {
     pub group: GroupId,
     /// This replica should have a leader, and has none.
     pub leaderless: bool,
-    /// On a leader, the entries that each other replica lacks.
+    /// On a leader, the replicas that have not caught up, with the entries that they lack.
     pub behind: Vec<(NodeId, u64)>,
 }
 
@@ -78,7 +75,7 @@ impl Facts {
                 found.push(((AlarmKind::NoLeader, None, Some(id)), text));
             }
             let behind = group.behind.iter().filter(|(node, _)| !self.silent.contains(node));
-            for (node, entries) in behind.filter(|(_, entries)| *entries > BEHIND) {
+            for (node, entries) in behind {
                 let text =
                     format!("Node {node} lacks {} entries of group {id}.", grouped(*entries));
                 found.push(((AlarmKind::ReplicaBehind, Some(*node), Some(id)), text));
@@ -202,16 +199,16 @@ mod tests {
         let group = |leaderless, entries| GroupFacts {
             group: GroupId(0),
             leaderless,
-            behind: vec![(3, entries)],
+            behind: Vec::from_iter((entries > 0).then_some((3, entries))),
         };
         let table: [(Facts, &[&str]); 16] = [
             (Facts::default(), &[]),
-            (Facts { groups: vec![group(false, 10_000)], ..Facts::default() }, &[]),
+            (Facts { groups: vec![group(false, 0)], ..Facts::default() }, &[]),
             (Facts { groups: vec![group(true, 0)], ..Facts::default() }, &["no_leader"]),
-            (Facts { groups: vec![group(false, 10_001)], ..Facts::default() }, &["replica_behind"]),
+            (Facts { groups: vec![group(false, 1)], ..Facts::default() }, &["replica_behind"]),
             // Why it is behind is clear.
             (
-                Facts { groups: vec![group(false, 10_001)], silent: vec![3], ..Facts::default() },
+                Facts { groups: vec![group(false, 1)], silent: vec![3], ..Facts::default() },
                 &["node_down"],
             ),
             (Facts { volume: volume(4, 100), is_full: true, ..Facts::default() }, &["disk_full"]),

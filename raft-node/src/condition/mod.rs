@@ -20,6 +20,8 @@ use std::{
     time::Duration,
 };
 
+use quorate_state_machine::types::LogIndex;
+
 use self::{
     alarm::Alarm,
     history::{History, Totals},
@@ -30,6 +32,7 @@ use self::{
 use crate::{
     clock::Clock,
     log_store::LogStore,
+    membership::caught_up,
     observe::Metrics,
     peer::contact::Contact,
     raft::group::{Group, Role},
@@ -39,7 +42,7 @@ use crate::{
 };
 
 /// Between two looks.
-const EVERY: Duration = Duration::from_secs(1);
+const EVERY: Duration = caught_up::WITHIN;
 
 /// For so long it is an alarm that the node was rebuilt by itself.
 const DAY_MS: u64 = 86_400_000;
@@ -110,15 +113,17 @@ impl Condition {
             Arc::new(Self { sources, silent: Silent::default(), leaders, state: Mutex::default() });
         let condition = this.clone();
         runtime::spawn(async move {
+            let mut committed = vec![LogIndex(0); condition.sources.groups.len()];
             loop {
-                condition.look().await;
+                condition.look(&mut committed).await;
                 runtime::next_beat(EVERY).await;
             }
         });
         this
     }
 
-    async fn look(&self) {
+    /// `committed`: the groups' commit indexes at the previous look.
+    async fn look(&self, committed: &mut [LogIndex]) {
         let dir = self.sources.data_dir.clone();
         let volume = runtime::blocking(move || Volume::of(&dir)).await;
         let now_ms = self.sources.clock.wall_ms();
@@ -126,7 +131,18 @@ impl Condition {
         let (alarms, history) = &mut *self.state.lock().unwrap_or_else(PoisonError::into_inner);
         history.add(now_ms, runtime::now(), totals);
         let facts = Facts {
-            groups: self.sources.groups.iter().map(|watched| self.group(watched)).collect(),
+            groups: self
+                .sources
+                .groups
+                .iter()
+                .zip(committed)
+                .map(|(watched, committed)| {
+                    self.group(
+                        watched,
+                        std::mem::replace(committed, watched.group.standing().commit_index),
+                    )
+                })
+                .collect(),
             silent: self.silent.nodes(),
             is_drained: (self.sources.is_drained)(),
             is_rebuilt: self
@@ -143,7 +159,7 @@ impl Condition {
         alarms.update(now_ms, facts.judge());
     }
 
-    fn group(&self, Watched { group, contact }: &Watched) -> GroupFacts {
+    fn group(&self, Watched { group, contact }: &Watched, committed: LogIndex) -> GroupFacts {
         let vitals = group.vitals();
         let lost = contact.age().is_none_or(|age| age > self.sources.max_contact_age);
         let me = group.node_id();
@@ -157,7 +173,7 @@ impl Condition {
                 .matched
                 .iter()
                 .filter(|(node, _)| **node != me)
-                .map(|(node, matched)| (*node, vitals.last_log_index.0.saturating_sub(matched.0)))
+                .filter_map(|(node, matched)| Some((*node, caught_up::lacks(*matched, committed)?)))
                 .collect(),
         }
     }
@@ -180,7 +196,7 @@ impl Condition {
     #[must_use]
     pub fn is_leaderless(&self, group: &Group) -> bool {
         let watched = self.sources.groups.iter().find(|watched| watched.group.id == group.id);
-        watched.is_some_and(|watched| self.group(watched).leaderless)
+        watched.is_some_and(|watched| self.group(watched, LogIndex(0)).leaderless)
     }
 
     /// The alarms that this node sees, the critical ones first.

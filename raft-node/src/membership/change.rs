@@ -12,14 +12,11 @@ use std::{
 
 use quorate_state_machine::types::LogIndex;
 
-use crate::member::{Joined, NodeAddress, NodeId};
-
-/// A replica is up to date if its log lacks at most this many entries, which a few concurrent
-/// appends can cause.
-pub const MAX_LAG: u64 = 2_000;
+use super::caught_up;
+use crate::member::{Joined, Listed, NodeAddress, NodeId};
 
 /// One node of a group.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Member {
     /// Its addresses.
     pub address: NodeAddress,
@@ -27,6 +24,8 @@ pub struct Member {
     pub joined: Option<Joined>,
     /// Otherwise a learner.
     pub voter: bool,
+    /// It was told that it can be stopped. Known to group 0 only.
+    pub drained: bool,
     /// On a leader: the last entry up to which its log is known to match; `None`: none yet.
     pub matched: Option<LogIndex>,
     /// On a leader: the time since its last answer; `None`: it has never answered this leader.
@@ -44,6 +43,8 @@ pub struct Members {
     pub nodes: BTreeMap<NodeId, Member>,
     /// Zones where leaders should be, the best first. Known to group 0 only.
     pub leaders_in: Vec<String>,
+    /// The highest id that was promised to a new node. Known to group 0 only.
+    pub reserved_id: Option<NodeId>,
 }
 
 /// The state of the leader that decides.
@@ -51,8 +52,8 @@ pub struct Members {
 pub struct Leading {
     /// Its id.
     pub me: NodeId,
-    /// The end of its log.
-    pub last: LogIndex,
+    /// Its commit index a moment ago, which a replica has to have ([`caught_up`]).
+    pub committed: LogIndex,
     /// Members that have not answered for this long don't count.
     pub patience: Duration,
 }
@@ -123,7 +124,7 @@ pub enum Refusal {
     /// The group could lose its majority permanently.
     #[error(
         "of the {voters} voters that the group would have, only {ready} are up to date and answer, \
-         and {needed} are needed. Not up to date or silent: {lacking}. Start these nodes, or \
+         and {needed} are needed. Not up to date, silent or drained: {lacking}. Start these nodes, or \
          remove them first"
     )]
     NoQuorum {
@@ -181,6 +182,19 @@ pub enum Refusal {
 }
 
 impl Members {
+    /// A member as the members list has it. Each carries what concerns all, so that this stays whoever is removed.
+    #[must_use]
+    pub fn listed(&self, member: Member) -> Listed {
+        let Member { address, joined, drained, .. } = member;
+        Listed {
+            address,
+            joined,
+            drained,
+            leaders_in: self.leaders_in.clone(),
+            reserved_id: self.reserved_id,
+        }
+    }
+
     /// Whether `node` has to be added as a learner at `address`; `false` if it is a member there.
     ///
     /// # Errors
@@ -253,8 +267,9 @@ impl Members {
             .nodes
             .iter()
             .filter(|(id, member)| (member.voter && !remove.contains(id)) || promote.contains(id));
-        let (ready, lacking): (Vec<_>, Vec<_>) =
-            voters.partition(|(id, member)| **id == leading.me || member.lacks(leading).is_none());
+        let (ready, lacking): (Vec<_>, Vec<_>) = voters.partition(|(id, member)| {
+            !member.drained && (**id == leading.me || member.lacks(leading).is_none())
+        });
         let voters = ready.len() + lacking.len();
         if voters == 0 {
             return Err(Refusal::Empty);
@@ -272,9 +287,8 @@ impl Member {
     /// Why this replica does not count, in words.
     pub fn lacks(&self, leading: Leading) -> Option<String> {
         let Some(matched) = self.matched else { return Some("it has nothing yet".to_owned()) };
-        let lag = leading.last.0.saturating_sub(matched.0);
-        if lag > MAX_LAG {
-            return Some(format!("it lacks {lag} entries; {MAX_LAG} are allowed"));
+        if let Some(entries) = caught_up::lacks(matched, leading.committed) {
+            return Some(format!("it lacks {entries} committed entries"));
         }
         match self.heard {
             None => Some("it has not answered this leader yet".to_owned()),

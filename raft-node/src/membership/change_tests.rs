@@ -2,16 +2,16 @@ use super::*;
 
 const NOW: Duration = Duration::from_millis(50);
 const LEADING: Leading =
-    Leading { me: 1, last: LogIndex(10_000), patience: Duration::from_millis(1000) };
+    Leading { me: 1, committed: LogIndex(10_000), patience: Duration::from_millis(1000) };
 
 fn address(node: NodeId) -> NodeAddress {
     NodeAddress { peer: format!("h{node}:1"), client: format!("h{node}:2") }
 }
 
 fn member(node: NodeId, voter: bool) -> (NodeId, Member) {
-    let matched = Some(LEADING.last);
+    let matched = Some(LEADING.committed);
     let (address, joined, heard) = (address(node), None, Some(NOW));
-    (node, Member { address, joined, voter, matched, heard })
+    (node, Member { address, joined, voter, matched, heard, drained: false })
 }
 
 /// Voters 1, 2, 3; learner 4.
@@ -70,13 +70,13 @@ fn contradictions_are_refused() {
 
 #[test]
 fn a_learner_that_lags_or_is_silent_gets_no_vote() {
-    let edge = LogIndex(LEADING.last.0 - MAX_LAG);
+    let edge = LEADING.committed;
     let cases: [(Option<LogIndex>, Option<Duration>, bool); 5] = [
         (Some(edge), Some(NOW), true),
         (Some(LogIndex(edge.0 - 1)), Some(NOW), false),
         (None, Some(NOW), false),
-        (Some(LEADING.last), None, false),
-        (Some(LEADING.last), Some(LEADING.patience + NOW), false),
+        (Some(LEADING.committed), None, false),
+        (Some(LEADING.committed), Some(LEADING.patience + NOW), false),
     ];
     for (matched, heard, fine) in cases {
         let mut m = members();
@@ -103,6 +103,14 @@ fn the_voters_that_answer_stay_a_majority() {
     // The leader always counts itself.
     let me = m.nodes.get_mut(&1).unwrap();
     (me.matched, me.heard) = (None, None);
+    assert!(m.judge(&change(&[], &[3]), LEADING).is_ok());
+}
+
+#[test]
+fn a_drained_voter_does_not_count() {
+    let mut m = members();
+    m.nodes.get_mut(&3).unwrap().drained = true;
+    assert!(matches!(m.judge(&change(&[], &[2]), LEADING), Err(Refusal::NoQuorum { .. })));
     assert!(m.judge(&change(&[], &[3]), LEADING).is_ok());
 }
 

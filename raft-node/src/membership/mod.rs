@@ -10,9 +10,11 @@
 //! - `founding`: keeps a node that has lost its disk from creating its cluster again.
 //! - `remembered`: the current members, where they outlast the data directory.
 //! - `given_up`: the old data of a node that is rebuilt.
+//! - `caught_up`: when a replica counts, and when a node is safe to stop.
 //! - `change`: which changes of the members are safe.
 //! - `past`: all former members. A removed node can't come back.
 pub mod bootstrap;
+pub mod caught_up;
 pub mod change;
 pub mod founder;
 pub mod founding;

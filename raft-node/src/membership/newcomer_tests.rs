@@ -21,7 +21,7 @@ fn newcomer(name: &str, nonce: u128) -> Newcomer {
 fn member(id: NodeId, name: &str, voter: bool) -> (NodeId, Member) {
     let nonce = Uuid::from_u128(u128::from(id));
     let joined = Some(Joined { name: name.to_owned(), nonce, replaces: BTreeSet::new() });
-    (id, Member { address: address(name), joined, voter, matched: None, heard: None })
+    (id, Member { address: address(name), joined, voter, ..Member::default() })
 }
 
 fn members(all: &[(NodeId, &str, bool)]) -> Members {

@@ -5,7 +5,7 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-use quorate_state_machine::types::{GroupId, Term};
+use quorate_state_machine::types::{GroupId, LogIndex, Term};
 
 use super::neighbours;
 use crate::{
@@ -65,6 +65,8 @@ struct Better {
 /// Looks after the groups that this node leads, until it stops.
 pub(super) async fn run(context: Arc<Context>, client: Arc<PeerClient>) {
     let mut found: BTreeMap<GroupId, Better> = BTreeMap::new();
+    // The commit indexes at the previous look.
+    let mut before = BTreeMap::new();
     while !context.stop.is_cancelled() {
         runtime::next_beat(LOOK_EVERY).await;
         let zones = context.sides(GroupId(0)).reader.group().members().leaders_in;
@@ -74,7 +76,9 @@ pub(super) async fn run(context: Arc<Context>, client: Arc<PeerClient>) {
         }
         for sides in &context.groups {
             let group = sides.reader.group();
-            let Some((term, node)) = better(&context, group, &zones) else {
+            let now = group.standing().commit_index;
+            let committed = before.insert(group.id, now).unwrap_or(now);
+            let Some((term, node)) = better(&context, group, &zones, committed) else {
                 found.remove(&group.id);
                 continue;
             };
@@ -89,7 +93,7 @@ pub(super) async fn run(context: Arc<Context>, client: Arc<PeerClient>) {
             found.remove(&group.id);
             // It may have changed its mind since its last Hello.
             if greet(&client, group, node).await
-                && better(&context, group, &zones) == Some((term, node))
+                && better(&context, group, &zones, committed) == Some((term, node))
             {
                 tracing::info!(
                     group = group.id.0,
@@ -104,13 +108,18 @@ pub(super) async fn run(context: Arc<Context>, client: Arc<PeerClient>) {
 }
 
 /// Where this node leads: its term, and who should lead instead.
-fn better(context: &Context, group: &Group, zones: &[String]) -> Option<(Term, NodeId)> {
+fn better(
+    context: &Context,
+    group: &Group,
+    zones: &[String],
+    committed: LogIndex,
+) -> Option<(Term, NodeId)> {
     let (vitals, members) = (group.vitals(), group.members());
     if vitals.role != Role::Leader || members.changing {
         return None;
     }
-    let (me, last) = (context.node_id, vitals.last_log_index);
-    let leading = Leading { me, last, patience: group.leader_lease() * 2 };
+    let me = context.node_id;
+    let leading = Leading { me, committed, patience: group.leader_lease() * 2 };
     let node = successor(group.id, me, zones, &voters(context, &members, leading))?;
     Some((vitals.term, node))
 }

@@ -45,7 +45,7 @@ use quorate_proto::raft::v1::IdentityReason;
 
 use self::{listen::Places, running_node::RunningNode, systemd::Systemd};
 use crate::{
-    api::access,
+    api::{access, drain},
     config::Config,
     connections::descriptors,
     membership::start,
@@ -137,6 +137,7 @@ async fn live(config: Config, edge: Edge) -> Result<(), Fatal> {
     }
     runtime::spawn(access::report_open_ports(parts.context.clone(), config.listen.is_local()));
     let dialer = parts.peer_options.dialer.clone();
+    runtime::spawn(drain::report_back(parts.context.clone(), dialer.clone()));
     runtime::spawn(access::grant::fulfil(parts.context.clone(), config.data_dir.clone(), dialer));
     if parts.groups.iter().any(|group| assembly::is_fresh(&group.log)) {
         let groups = parts.groups.iter().map(|parts| parts.group.clone()).collect();

@@ -1,5 +1,6 @@
 //! Whether a replica is ready to serve, judged by evidence. That the process runs and that a node
-//! believes itself the leader prove nothing: an isolated leader believes so indefinitely.
+//! believes itself the leader prove nothing: an isolated leader believes so indefinitely. This is the first half;
+//! the second is that it has caught up (`crate::membership::caught_up`).
 
 use std::time::Duration;
 
@@ -8,12 +9,7 @@ use crate::{
     raft::group::{GroupVitals, Role},
 };
 
-/// A replica is still catching up while more committed entries than this are not applied. Far more
-/// than a busy node has in its apply queue (an entry holds many commands), so that load alone never
-/// makes a node unready.
-const MAX_APPLY_LAG: u64 = 4096;
-
-/// Checks that the replica of node `me` is ready. `contact_age`: since its leader last called;
+/// Checks that the replica of node `me` has a leader. `contact_age`: since its leader last called;
 /// `None`: never.
 ///
 /// # Errors
@@ -52,29 +48,20 @@ pub(super) fn check(
         }
         Some(_) => {}
     }
-    let lag = vitals.commit_index.0.saturating_sub(vitals.applied_index.0);
-    if lag > MAX_APPLY_LAG {
-        return Err(format!("is catching up: {lag} committed entries are not applied here yet"));
-    }
     Ok(())
 }
 
 #[cfg(test)]
 mod tests {
-    use quorate_state_machine::types::{LogIndex, Term};
+    use quorate_state_machine::types::Term;
 
     use super::{super::tests::vitals, *};
 
     #[test]
-    fn ready_means_proof_of_a_leader_and_a_state_that_has_caught_up() {
+    fn ready_needs_proof_of_a_leader() {
         const ME: NodeId = 2;
         let limit = Duration::from_millis(1_000);
-        let good = GroupVitals {
-            role: Role::Follower,
-            commit_index: LogIndex(10_000),
-            applied_index: LogIndex(10_000 - MAX_APPLY_LAG),
-            ..vitals()
-        };
+        let good = GroupVitals { role: Role::Follower, ..vitals() };
         let fresh = Some(limit);
         let no = |why: &str| Err(why.to_owned());
         let cases = [
@@ -117,14 +104,6 @@ mod tests {
                 None,
                 no("has not heard from its leader since the node started"),
             ),
-            (
-                "behind",
-                GroupVitals { commit_index: LogIndex(10_001), ..good.clone() },
-                fresh,
-                no("is catching up: 4097 committed entries are not applied here yet"),
-            ),
-            // The commit index known here may be older than what was applied before a restart.
-            ("restarted", GroupVitals { commit_index: LogIndex(0), ..good }, fresh, Ok(())),
         ];
         for (name, vitals, contact_age, want) in cases {
             assert_eq!(check(&vitals, ME, contact_age, limit), want, "{name}");

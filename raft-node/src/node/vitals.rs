@@ -5,6 +5,8 @@ use std::{
     time::Duration,
 };
 
+use quorate_state_machine::planted;
+
 use super::{
     assembly::GroupParts, bootstrap::WaitsFor, certificates::Security, metrics::LeaderChanges,
     overview::Overview, readiness, running_node::RunningNode,
@@ -13,13 +15,17 @@ use crate::{
     api::context::Context,
     condition::Condition,
     log_store::LogStore,
+    membership::{caught_up, founding},
     observe::health::{GroupLag, GroupLeader, Health, NotReady, ShownAlarm},
     peer::stats::PeerStats,
-    raft::group::Role,
+    raft::group::{Group, Role},
 };
 
 /// How long a probe waits for a fresh proof: well below what load balancers wait for their answer.
 const CHECK_PATIENCE: Duration = Duration::from_millis(500);
+
+/// The same for readiness, which has to be possible with a distant leader. Kubernetes waits for a second.
+const PROOF_WAIT: Duration = Duration::from_millis(800);
 
 /// Everything that can be asked about a node while it runs.
 pub(super) struct NodeVitals {
@@ -37,6 +43,8 @@ pub(super) struct NodeVitals {
     max_contact_age: Duration,
     /// How long a replica has to stay within its bound before `/replica` sends readers to it.
     probation: Duration,
+    /// It is not meant to stay a learner.
+    gets_a_vote: bool,
 }
 
 impl NodeVitals {
@@ -54,6 +62,25 @@ impl NodeVitals {
             waits_for: parts.waits_for.clone(),
             max_contact_age: election * 2,
             probation: Duration::from_secs(parts.config.reads.probation_s),
+            gets_a_vote: founding::is_set_up(&parts.config),
+        }
+    }
+
+    /// Checks that the others can rely on this replica, so that the next node may be stopped.
+    async fn counts(&self, group: &Group) -> Result<(), String> {
+        if planted::is("ready_by_local_commit") {
+            return Ok(());
+        }
+        let freshness = self.context.sides(group.id).reader.freshness();
+        caught_up::by_age(freshness.lag(group.id, caught_up::WITHIN / 2, PROOF_WAIT).await)?;
+        let me = self.groups[0].group.members().nodes.remove(&self.context.node_id);
+        let me = me.unwrap_or_default();
+        if (self.gets_a_vote || me.joined.is_some()) && !group.has_vote() {
+            return Err("has no vote yet".to_owned());
+        }
+        match me.drained {
+            true => Err("is still recorded as drained".to_owned()),
+            false => Ok(()),
         }
     }
 }
@@ -76,6 +103,18 @@ impl Health for NodeVitals {
             Some(NotReady { group: Some(parts.group.id), why })
         });
         reasons.collect()
+    }
+
+    async fn check_ready(&self) -> Vec<NotReady> {
+        let mut reasons = self.not_ready();
+        let is_open = |id| reasons.iter().all(|why| why.group.is_some_and(|group| group != id));
+        let open = self.groups.iter().map(|parts| &parts.group).filter(|group| is_open(group.id));
+        let checks = open.map(|group| async {
+            Some(NotReady { group: Some(group.id), why: self.counts(group).await.err()? })
+        });
+        let found = futures::future::join_all(checks.collect::<Vec<_>>()).await;
+        reasons.extend(found.into_iter().flatten());
+        reasons
     }
 
     async fn lags(&self, bound: Duration) -> Vec<GroupLag> {

@@ -11,8 +11,12 @@ use crate::member::NodeId;
 /// The state of a node, for probes. Called on the event loop: an implementation answers from memory
 /// and does not block.
 pub trait Health: Send + Sync + 'static {
-    /// Why this node is not ready; empty when it is.
+    /// Why this node is not ready, as far as it knows without asking its leaders.
     fn not_ready(&self) -> Vec<NotReady>;
+    /// All reasons; empty when it is ready. May wait briefly for proof that it has caught up.
+    fn check_ready(&self) -> impl Future<Output = Vec<NotReady>> + Send {
+        std::future::ready(self.not_ready())
+    }
     /// How far this replica lags in each group. Where the last proof is older than `bound`, it asks
     /// for a new one and waits for it briefly.
     fn lags(&self, bound: Duration) -> impl Future<Output = Vec<GroupLag>> + Send;

@@ -19,7 +19,10 @@ use super::{
 };
 use crate::{
     member::{Listed, NodeAddress, NodeId},
-    membership::change::{Change, Leading, Member, Members, Refusal, Step},
+    membership::{
+        caught_up,
+        change::{Change, Leading, Member, Members, Refusal, Step},
+    },
     runtime,
 };
 
@@ -68,14 +71,15 @@ impl Group {
             Some((**at).elapsed())
         };
         let nodes = membership.nodes().map(|(id, listed)| {
-            let Listed { address, joined, .. } = listed.clone();
+            let Listed { address, joined, drained, .. } = listed.clone();
             let voter = voters.contains(id);
             let (matched, heard) = (matched(id), heard(id));
-            (*id, Member { address, joined, voter, matched, heard })
+            (*id, Member { address, joined, voter, drained, matched, heard })
         });
         let mut preferred = membership.nodes().map(|(_, listed)| &listed.leaders_in);
         Members {
             leaders_in: preferred.find(|zones| !zones.is_empty()).cloned().unwrap_or_default(),
+            reserved_id: membership.nodes().filter_map(|(_, listed)| listed.reserved_id).max(),
             log_index: LogIndex(stored.log_id().as_ref().map_or(0, |id| id.index())),
             changing: membership.get_joint_config().len() > 1,
             nodes: nodes.collect(),
@@ -91,7 +95,7 @@ impl Group {
             true => self.leader_lease(),
             false => began.elapsed(),
         };
-        Ok(Leading { me: self.node_id(), last: vitals.last_log_index, patience })
+        Ok(Leading { me: self.node_id(), committed: vitals.commit_index, patience })
     }
 
     /// Checks a change. Only members that answer a heartbeat sent after this call count as alive:
@@ -100,14 +104,14 @@ impl Group {
     /// # Errors
     /// See [`ChangeFailure`]; never `Unknown`.
     pub async fn plan_change(&self, change: &Change) -> Result<Plan, ChangeFailure> {
-        let began = runtime::now();
+        let (began, committed) = (runtime::now(), self.standing().commit_index);
         loop {
-            let leading = self.leading(began)?;
+            let leading = Leading { committed, ..self.leading(began)? };
             let members = self.members();
             match members.judge(change, leading) {
                 Ok(step) => return Ok(Plan { before: members, step }),
                 Err(Refusal::Lagging { .. } | Refusal::NoQuorum { .. })
-                    if leading.patience < self.leader_lease() =>
+                    if began.elapsed() < self.leader_lease().max(caught_up::WITHIN) =>
                 {
                     runtime::sleep(POLL).await;
                 }
@@ -150,7 +154,7 @@ impl Group {
         if !before.learner(node, &address).map_err(ChangeFailure::Refused)? {
             return Ok(before);
         }
-        let listed = Listed { leaders_in: before.leaders_in.clone(), ..address.into() };
+        let listed = before.listed(Member { address, ..Member::default() });
         let add = ChangeMembers::AddNodes(BTreeMap::from([(node, listed)]));
         let written = self.raft().change_membership_if(add, true, self.unchanged(&before)?).await;
         self.judged(written, &before)
@@ -226,8 +230,8 @@ impl Group {
     ) -> Result<Members, ChangeFailure> {
         self.leading(runtime::now())?;
         let listed = |(id, address)| {
-            let joined = before.nodes.get(&id).and_then(|member| member.joined.clone());
-            (id, Listed { address, joined, leaders_in: before.leaders_in.clone() })
+            let member = before.nodes.get(&id).cloned().unwrap_or_default();
+            (id, before.listed(Member { address, ..member }))
         };
         self.list(before, moved.into_iter().map(listed).collect()).await
     }
@@ -242,12 +246,18 @@ impl Group {
         if before.leaders_in == zones {
             return Ok(before);
         }
-        // Every member has them, so that they stay whoever is removed.
-        let listed = before.nodes.iter().map(|(id, member)| {
-            let (address, joined) = (member.address.clone(), member.joined.clone());
-            (*id, Listed { address, joined, leaders_in: zones.to_vec() })
-        });
-        self.list(&before, listed.collect()).await
+        self.amend(Members { leaders_in: zones.to_vec(), ..before }).await
+    }
+
+    /// Writes the members list anew, without changing addresses or votes. Fails if the list that `amended` was made
+    /// from is not the current one. Returns the members when that is committed.
+    ///
+    /// # Errors
+    /// See [`ChangeFailure`].
+    pub async fn amend(&self, amended: Members) -> Result<Members, ChangeFailure> {
+        self.leading(runtime::now())?;
+        let listed = amended.nodes.iter().map(|(id, member)| (*id, amended.listed(member.clone())));
+        self.list(&amended, listed.collect()).await
     }
 
     /// Changes what the members list says about nodes, if the members are still `before`.
@@ -269,6 +279,15 @@ impl Group {
         let members = metrics.committed_membership_config.membership();
         members.nodes().next()?;
         Some(members.get_node(&node).is_some())
+    }
+
+    /// Whether this node is a voter by the committed members, and not just becoming one.
+    #[must_use]
+    pub fn has_vote(&self) -> bool {
+        let metrics = self.raft().metrics();
+        let metrics = metrics.borrow_watched();
+        let voters = metrics.committed_membership_config.membership().get_joint_config();
+        !voters.is_empty() && voters.iter().all(|voters| voters.contains(&metrics.id))
     }
 
     /// The condition that the members are still `before`.

@@ -56,6 +56,8 @@ pub(super) fn requests() -> BTreeMap<&'static str, Bytes> {
         row("Status", StatusRequest {}),
         row("Recent", admin::RecentRequest {}),
         row("Drain", admin::DrainRequest { end: true, ..Default::default() }),
+        row("RecordDrain", admin::RecordDrainRequest::default()),
+        row("ReserveNodeId", admin::ReserveNodeIdRequest::default()),
         row("PreferLeaders", admin::PreferLeadersRequest::default()),
         row("TransferLeader", admin::TransferLeaderRequest::default()),
         row("AddLearner", admin::AddLearnerRequest::default()),

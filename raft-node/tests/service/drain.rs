@@ -90,3 +90,38 @@ async fn drained_nodes_lead_while_no_other_can() {
     cluster.run(lost);
     cluster.wait_for(lost, "takes over", |group| group.role() == Role::Leader).await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn of_two_drains_at_once_one_succeeds_and_a_restart_ends_it() {
+    let mut cluster = Cluster::start(3, "").await;
+    let highest = quorate_state_machine::level::Level::HIGHEST.0;
+    for n in 0..3 {
+        cluster.wait_for(n, "has the highest level", |group| group.level == highest).await;
+    }
+    for _ in 0..3 {
+        let (a, b) = tokio::join!(drain(&cluster, 1, minutes(10)), drain(&cluster, 2, minutes(10)));
+        assert!(a.is_err() || b.is_err(), "both can be stopped");
+        for n in [1, 2] {
+            cluster.kill(n);
+            cluster.run(n);
+            let ready = async || {
+                cluster
+                    .try_get(n, "/readyz")
+                    .await
+                    .filter(|(code, _)| *code == 200)
+                    .ok_or("not ready")
+            };
+            quorate_local::until(Duration::from_secs(30), ready).await.expect("it is in use again");
+        }
+    }
+    let next = async || drain(&cluster, 0, minutes(10)).await;
+    quorate_local::until(Duration::from_secs(30), next).await.expect("no drain is left over");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn neither_of_two_voters_can_be_stopped() {
+    let cluster = Cluster::start(2, "").await;
+    let leader = cluster.leader().await;
+    let detail = refused(drain(&cluster, leader, minutes(10)).await, ErrorKind::Conflict);
+    assert!(detail.message.contains("a majority of 2 voters"), "{detail:?}");
+}

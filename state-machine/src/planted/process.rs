@@ -28,6 +28,8 @@ pub const FAULTS: &[(&str, &str)] = &[
     ("lease_lost_at_election", "all leases end when a leader is elected"),
     ("all_is_a_quorum", "an append that asks for all voters is acknowledged by a quorum"),
     ("founder_founds_again", "the node of `init` creates its cluster again on an empty disk"),
+    ("ready_by_local_commit", "a node is ready with what it knows itself to be committed"),
+    ("drain_counts_no_voters", "a node is drained whoever else is missing"),
 ];
 
 static FAULT: OnceLock<&'static str> = OnceLock::new();

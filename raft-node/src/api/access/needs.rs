@@ -64,6 +64,8 @@ needs! {
     admin::BatchDigestsRequest => Observe;
     admin::TransferLeaderRequest => Operate;
     admin::DrainRequest => Operate;
+    admin::RecordDrainRequest => Operate;
+    admin::ReserveNodeIdRequest => Operate;
     admin::PreferLeadersRequest => Operate;
     admin::AddLearnerRequest => Operate;
     admin::ChangeMembersRequest => Operate;

@@ -23,14 +23,14 @@ use quorate_state_machine::types::Term;
 use tonic::{Request, Response, Status};
 use uuid::Uuid;
 
-use super::{CONNECT, Joining, REMIND, Target};
+use super::{CONNECT, Joining, REMIND, Target, ids};
 use crate::{
     api::{context::Deadline, errors::ApiError, members},
     config::{Config, is_name},
     join::by_name::{Asked, ask, nonce_of},
-    member::{Joined, Listed, NodeAddress, NodeId},
+    member::{Joined, NodeAddress, NodeId},
     membership::{
-        change::{Change, Members},
+        change::{Change, Member, Members},
         founder::Answer,
         newcomer::{Newcomer, NotYet, Place, Witness, is_arriving, judge},
     },
@@ -250,8 +250,7 @@ impl Joining {
         if let Some(old) = instead_of.filter(|_| newcomer.rebuild) {
             self.go_on_without(old, &groups[0]).await?;
         }
-        let (members, past) = (self.members(), self.past_members.all());
-        let node = members.last().max(past.last()).map_or(1, |last| last + 1);
+        let node = ids::next(&self.context, &self.past_members, &groups[0]);
         // A node that was interrupted before its first start is still known by the one that it was.
         if instead_of.is_none_or(|old| witness.has_run(old)) {
             replaces.retain(|old| groups.iter().any(|group| group.nodes.contains_key(old)));
@@ -263,11 +262,8 @@ impl Joining {
         };
         let plan = group.plan_change(&change).await?;
         let joined = Joined { name: newcomer.name.clone(), nonce: newcomer.nonce, replaces };
-        let listed = Listed {
-            address: newcomer.address.clone(),
-            joined: Some(joined),
-            leaders_in: groups[0].leaders_in.clone(),
-        };
+        let (address, joined) = (newcomer.address.clone(), Some(joined));
+        let listed = groups[0].listed(Member { address, joined, ..Member::default() });
         group.change_and_add(plan, node, listed).await?;
         let (name, address) = (&newcomer.name, &newcomer.address);
         match instead_of {

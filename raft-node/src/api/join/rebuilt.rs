@@ -11,13 +11,17 @@ use quorate_state_machine::types::LogIndex;
 use tonic::Status;
 
 use super::{
-    CONNECT, Joining,
+    CONNECT, Joining, PAUSE,
     by_name::{newcomer, not_now},
 };
 use crate::{
     api::{context::Deadline, errors::ApiError},
     member::NodeId,
-    membership::change::{Change, Leading, Members},
+    membership::{
+        caught_up,
+        change::{Change, Leading, Members},
+    },
+    runtime,
 };
 
 impl Joining {
@@ -49,16 +53,23 @@ impl Joining {
             let channel = self.dialer.channel(&leader.client_address, CONNECT);
             let channel = channel.map_err(|why| not_now(why.to_string()))?;
             let mut leader_of_group = AdminServiceClient::new(channel);
-            let status = leader_of_group.status(self.signed(StatusRequest {})).await;
-            let status = status.map_err(|why| not_now(why.message()))?.into_inner();
-            let status = status.groups.into_iter().find(|status| status.group == group.id.0);
-            let status = status.filter(|status| !status.progress.is_empty());
-            let status = status.ok_or_else(no_leader)?;
-            let members = as_its_leader_knows(group.members(), &status, group.node_id(), heard);
-            let change = Change { remove: [old].into(), ..Change::default() };
-            let (last, patience) = (LogIndex(status.last_log_index), group.leader_lease());
-            let judged = members.judge(&change, Leading { me: leader.id, last, patience });
-            judged.map_err(|why| not_now(format!("group {}: {why}", group.id)))?;
+            let (began, mut committed) = (runtime::now(), None);
+            loop {
+                let status = leader_of_group.status(self.signed(StatusRequest {})).await;
+                let status = status.map_err(|why| not_now(why.message()))?.into_inner();
+                let status = status.groups.into_iter().find(|status| status.group == group.id.0);
+                let status = status.filter(|status| !status.progress.is_empty());
+                let status = status.ok_or_else(no_leader)?;
+                let members = as_its_leader_knows(group.members(), &status, group.node_id(), heard);
+                let change = Change { remove: [old].into(), ..Change::default() };
+                let committed = *committed.get_or_insert(LogIndex(status.commit_index));
+                let leading = Leading { me: leader.id, committed, patience: group.leader_lease() };
+                match members.judge(&change, leading) {
+                    Ok(_) => break,
+                    Err(_) if began.elapsed() < caught_up::WITHIN => runtime::sleep(PAUSE).await,
+                    Err(why) => return Err(not_now(format!("group {}: {why}", group.id))),
+                }
+            }
         }
         Ok(())
     }
@@ -95,7 +106,7 @@ mod tests {
         let members = |heard: Option<Duration>| {
             let member = |id| {
                 let address = NodeAddress::default();
-                (id, Member { address, joined: None, voter: true, matched: None, heard })
+                (id, Member { address, voter: true, heard, ..Member::default() })
             };
             Members { nodes: (1..=3).map(member).collect(), ..Members::default() }
         };
@@ -107,7 +118,8 @@ mod tests {
         let status = GroupStatus { progress: progress.collect(), ..GroupStatus::default() };
         let members =
             as_its_leader_knows(members(None), &status, 1, &members(Some(Duration::ZERO)));
-        let leading = Leading { me: 2, last: LogIndex(last), patience: Duration::from_secs(1) };
+        let leading =
+            Leading { me: 2, committed: LogIndex(last), patience: Duration::from_secs(1) };
         members.judge(&Change { remove: [3].into(), ..Change::default() }, leading).is_ok()
     }
 

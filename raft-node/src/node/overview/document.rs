@@ -1,6 +1,6 @@
 //! What the status page shows.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, time::Duration};
 
 use quorate_proto::{
     admin::v1::{GroupStatus, LeaderChange, StatusResponse},
@@ -16,7 +16,7 @@ use super::{
     logs::Logs,
     verdict::{self, Missing, Verdict},
 };
-use crate::{member::NodeId, observe::health::ShownAlarm};
+use crate::{member::NodeId, membership::caught_up, observe::health::ShownAlarm};
 
 /// Changes of leader that are shown.
 const CHANGES: usize = 50;
@@ -162,7 +162,14 @@ fn groups(answers: &[Answer], alarms: &[ShownAlarm]) -> Vec<verdict::Group> {
         let (_, newest) = seen.iter().max_by_key(|(_, group)| index(group))?;
         let up = seen.iter().filter(|(node, _)| newest.voters.contains(node)).count();
         let leader = seen.iter().find(|(_, group)| group.role() == Role::Leader);
+        let is_behind = |(node, group): &&(NodeId, GroupStatus)| {
+            let age = group.age_ms.map(Duration::from_millis);
+            newest.voters.contains(node) && caught_up::by_age(age).is_err()
+        };
+        let behind: Vec<NodeId> = seen.iter().filter(is_behind).map(|(node, _)| *node).collect();
         Some(verdict::Group {
+            behind: behind.len(),
+            first_behind: behind.first().copied(),
             voters: newest.voters.len(),
             up,
             has_leader: leader.is_some(),

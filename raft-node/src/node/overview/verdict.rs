@@ -22,6 +22,9 @@ pub(super) struct Group {
     pub voters: usize,
     /// Voters that answer.
     pub up: usize,
+    /// Those of them that have not caught up, and the first of these.
+    pub behind: usize,
+    pub first_behind: Option<NodeId>,
     pub has_leader: bool,
     /// Voters that answer, and whose disks are full.
     pub full: usize,
@@ -114,6 +117,20 @@ pub(super) fn judge(
         let (full, down) = (full_disks(alarms), down(now_ms, missing));
         return say("critical", format!("Appends may stall: {full}, and {down}."));
     }
+    let late = groups.iter().filter(|group| group.behind > 0);
+    let late = late
+        .map(|group| (group.spare().and_then(|n| n.checked_sub(group.behind)), group.first_behind));
+    if let Some((left, Some(node))) = late.min() {
+        let mut why = format!("node {node} has not caught up");
+        if !missing.is_empty() {
+            why += &format!(", and {}", down(now_ms, missing));
+        }
+        return match left.map(|left| left.min(spare)) {
+            None => say("critical", format!("Appends may stall: {why}.")),
+            Some(0) => say("warning", format!("Appends work; one more loss stops them: {why}.")),
+            Some(left) => say("warning", format!("Appends work, and {}: {why}.", may_fail(left))),
+        };
+    }
     if !missing.is_empty() {
         let (down, left) = (down(now_ms, missing), may_fail(spare));
         return say(
@@ -148,7 +165,15 @@ mod tests {
     use super::*;
 
     fn group(voters: usize, up: usize) -> Group {
-        Group { voters, up, has_leader: true, full: 0, leader_is_full: false }
+        Group {
+            voters,
+            up,
+            behind: 0,
+            first_behind: None,
+            has_leader: true,
+            full: 0,
+            leader_is_full: false,
+        }
     }
 
     fn alarm(text: &str) -> ShownAlarm {
@@ -188,6 +213,13 @@ mod tests {
                 &full,
                 "critical",
                 "Appends may stall: the disk of node 1 is full, and node 3 does not answer.",
+            ),
+            (
+                &[Group { behind: 1, first_behind: Some(3), ..group(3, 3) }],
+                &[],
+                &[],
+                "warning",
+                "Appends work; one more loss stops them: node 3 has not caught up.",
             ),
             (&[group(5, 5)], &[], &[], "well", "All is well. 2 more nodes may fail."),
             (

@@ -193,7 +193,7 @@ async fn readyz<V: Health>(
     query: Parameters,
 ) -> Result<Response, Refusal> {
     let max_lag = MaxLag::of(query)?;
-    let mut reasons = app.vitals.not_ready();
+    let mut reasons = app.vitals.check_ready().await;
     if let Some(bound) = max_lag.bound {
         let lags = app.vitals.lags(bound).await;
         reasons.extend(lags.iter().filter_map(|lag| {
