@@ -1,12 +1,17 @@
 //! The profile: which cluster `quorate` talks to, and as whom. Options and the environment win over it.
+//!
+//! - `members`: the nodes that have joined since the profile was written.
+
+mod members;
 
 use std::{
-    env, fs, io,
+    env, io,
     path::{Path, PathBuf},
 };
 
 use serde::Deserialize;
 
+pub use self::members::Members;
 use crate::{args::Global, exit::Failure};
 
 /// Below the home directory.
@@ -24,11 +29,13 @@ struct Profile {
     token_file: Option<PathBuf>,
 }
 
-/// Adds the profile's settings where neither an option nor the environment has given any.
+/// Adds the profile's settings where neither an option nor the environment has given any. If the
+/// endpoints are the profile's, returns its members too.
 ///
 /// # Errors
 /// The profile can't be used, or a certificate has no key.
-pub fn complete(mut global: Global) -> Result<Global, Failure> {
+pub fn complete(mut global: Global) -> Result<(Global, Option<Members>), Failure> {
+    let mut members = None;
     let file = match &global.profile {
         Some(file) => Some((file.clone(), true)),
         None => env::var_os("HOME").map(|home| (Path::new(&home).join(DEFAULT), false)),
@@ -36,7 +43,9 @@ pub fn complete(mut global: Global) -> Result<Global, Failure> {
     if let Some((file, required)) = file
         && let Some(profile) = read(&file, required)?
     {
+        let has_endpoints = global.given_endpoints.is_none() && !profile.endpoints.is_empty();
         add(&mut global, profile, &file)?;
+        members = has_endpoints.then(|| Members::of(&file, &global));
     }
     match (&global.certificate, &global.key) {
         (Some(certificate), None) => Err(Failure::usage(format!(
@@ -48,7 +57,7 @@ pub fn complete(mut global: Global) -> Result<Global, Failure> {
             Err(Failure::usage(format!("the certificate of the key {} is missing", key.display()))
                 .advise("name it with --certificate"))
         }
-        _ => Ok(global),
+        _ => Ok((global, members)),
     }
 }
 
@@ -71,7 +80,7 @@ fn add(global: &mut Global, profile: Profile, file: &Path) -> Result<(), Failure
 }
 
 fn read(file: &Path, required: bool) -> Result<Option<Profile>, Failure> {
-    let text = match fs::read_to_string(file) {
+    let text = match quorate_tls::material::plain_text(file) {
         Ok(text) => text,
         Err(why) if why.kind() == io::ErrorKind::NotFound && !required => return Ok(None),
         Err(why) => {
@@ -92,6 +101,8 @@ fn read(file: &Path, required: bool) -> Result<Option<Profile>, Failure> {
 
 #[cfg(test)]
 mod tests {
+    use std::fs;
+
     use clap::Parser;
 
     use super::*;
@@ -103,6 +114,7 @@ mod tests {
         fs::write(&file, profile).unwrap();
         let line = format!("quorate --profile {} {args} status", file.display());
         complete(Cli::try_parse_from(line.split_whitespace()).unwrap().global)
+            .map(|(global, _)| global)
     }
 
     const WHOLE: &str = "endpoints = [\"a:1\", \"b:2\"]\nca = \"ca.pem\"\ntoken_file = \"/t\"\n\

@@ -112,6 +112,8 @@ pub enum Action {
     Rebuild {
         /// Has passed all checks.
         config: Box<Config>,
+        /// Addresses of other nodes, beyond those that it knows.
+        ask: Vec<String>,
         /// Otherwise the old data is kept.
         delete_old_data: bool,
     },
@@ -189,9 +191,11 @@ fn rebuild(args: &RebuildArgs, environment: Vec<(OsString, OsString)>) -> Action
     let file = args.config.clone().or_else(|| named(&environment));
     match config::load(&Sources { file, environment, overrides }) {
         Err(e) => Exit::wrong(format!("{e}\n")),
-        Ok(Loaded { config, .. }) => {
-            Action::Rebuild { config: Box::new(config), delete_old_data: args.delete_old_data }
-        }
+        Ok(Loaded { config, .. }) => Action::Rebuild {
+            config: Box::new(config),
+            ask: args.ask.clone(),
+            delete_old_data: args.delete_old_data,
+        },
     }
 }
 
@@ -319,7 +323,7 @@ nodes = [{ id = 1, peer = "127.0.0.1:7201", client = "127.0.0.1:7101" }]
     fn the_file_may_be_named_by_the_environment() {
         let (_dir, file) = config_file();
         let rebuild = run_with(&["rebuild", "--set", "groups=2"], &[(CONFIG_VARIABLE, &file)]);
-        let Action::Rebuild { config, delete_old_data: false } = rebuild else {
+        let Action::Rebuild { config, delete_old_data: false, .. } = rebuild else {
             panic!("{rebuild:?}")
         };
         assert_eq!(config.groups, 2);

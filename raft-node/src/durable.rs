@@ -14,15 +14,21 @@ pub fn sync_dir(dir: &Path) -> io::Result<()> {
     File::open(dir)?.sync_all()
 }
 
+/// Where the next content of a file is written before it takes the file's place.
+#[must_use]
+pub fn staged(path: &Path) -> PathBuf {
+    let mut new = path.as_os_str().to_owned();
+    new.push(".new");
+    new.into()
+}
+
 /// Replaces a file: a crash leaves the old content or the new one, never a part of either. Durable on
 /// return.
 ///
 /// # Errors
 /// The file system's. The old content stays, unless it was the directory's sync that failed.
 pub fn replace(path: &Path, content: &[u8]) -> io::Result<()> {
-    let mut new = path.as_os_str().to_owned();
-    new.push(".new");
-    let new = PathBuf::from(new);
+    let new = staged(path);
     let replaced = write_and_sync(&new, content).and_then(|()| fs::rename(&new, path));
     if let Err(error) = replaced {
         // The first error is the one to report. A leftover is overwritten by the next call.

@@ -32,7 +32,9 @@ pub fn main() -> ! {
         Action::Run { config, warnings } => run(*config, &warnings),
         Action::GrantAdmin { data_dir, principal } => grant_admin(&data_dir, principal),
         Action::SetUp(command) => set_up(&command),
-        Action::Rebuild { config, delete_old_data } => rebuild_node(&config, delete_old_data),
+        Action::Rebuild { config, ask, delete_old_data } => {
+            rebuild_node(&config, &ask, delete_old_data)
+        }
         Action::Exit(exit) => {
             // The reader may have closed the pipe.
             let _ = std::io::stdout().write_all(exit.stdout.as_bytes());
@@ -77,6 +79,10 @@ fn set_up(command: &Command) -> ! {
         Ok(done) => {
             // The reader may have closed the pipe.
             let _ = std::io::stdout().write_all(done.output.as_bytes());
+            if let Some(Err(failed)) = done.unfinished.map(|marker| marker.finish()) {
+                eprintln!("{failed}");
+                end(failed.code);
+            }
             let Some(configuration) = done.run else { end(ExitCode::Ok) };
             // Not in this process, whose arguments everybody can read: a join token is among them.
             let error = itself().arg("--config").arg(configuration).exec();
@@ -90,11 +96,16 @@ fn set_up(command: &Command) -> ! {
     }
 }
 
-fn rebuild_node(config: &Config, delete_old_data: bool) -> ! {
+fn rebuild_node(config: &Config, ask: &[String], delete_old_data: bool) -> ! {
     let fate = if delete_old_data { Fate::Delete } else { Fate::Keep };
     let progress = |why: &str| eprintln!("waiting for the others: {why}");
-    match threads("rebuild", 1).block_on(rebuild::rebuild(config, fate, Cause::Operator, progress))
-    {
+    match threads("rebuild", 1).block_on(rebuild::rebuild(
+        config,
+        ask,
+        fate,
+        Cause::Operator,
+        progress,
+    )) {
         Ok(done) => {
             let mut output = format!("{done}\n");
             if let Some((old, _)) = &done.old_data {

@@ -96,7 +96,9 @@ fn details(cursor: &CursorInfo, now_ms: u64) -> String {
             0 => "its lease is over".to_owned(),
             ms => format!("for {}", units::duration(std::time::Duration::from_millis(ms))),
         };
-        text += &format!("  worker   {} (claim {}), {lease}\n", claim.worker, claim.claim);
+        // Releases before 0.8.0 took any name.
+        let worker = claim.worker.replace(char::is_control, "\u{fffd}");
+        text += &format!("  worker   {worker} (claim {}), {lease}\n", claim.claim);
     }
     if let Some(hold) = &cursor.hold {
         let limits = [

@@ -27,7 +27,7 @@ use crate::{
     bench,
     exit::{Exit, Failure},
     output::Output,
-    profile,
+    profile::{self, Members},
 };
 
 /// Runs the command.
@@ -43,18 +43,34 @@ pub fn run(cli: Cli, output: Output) -> Result<Exit, Failure> {
         Command::Completions { shell } => completions(shell, output)?,
         Command::Manual { dir } => clap_mangen::generate_to(Cli::command(), &dir)
             .map_err(|error| Failure::refused(format!("{}: {error}", dir.display())))?,
-        command => return online(command, &profile::complete(cli.global)?, output),
+        command => return online(command, profile::complete(cli.global)?, output),
     }
     Ok(Exit::Ok)
 }
 
 /// Runs a command that uses nodes, until it ends or is interrupted.
-fn online(command: Command, global: &Global, output: Output) -> Result<Exit, Failure> {
+fn online(
+    command: Command,
+    (global, members): (Global, Option<Members>),
+    output: Output,
+) -> Result<Exit, Failure> {
     let runtime = runtime()?;
     let handles_interrupts =
         matches!(command, Command::Append(_) | Command::Consume(_) | Command::Gateway(_));
     let ended = runtime.block_on(async {
-        let mut work = std::pin::pin!(route(command, global, output));
+        let about_members = matches!(
+            command,
+            Command::Status(_)
+                | Command::Member(_)
+                | Command::Verify(_)
+                | Command::Upgrade(_)
+                | Command::Leaders(_)
+        );
+        let global = match members {
+            Some(members) => members.complete(&global, about_members).await,
+            None => global,
+        };
+        let mut work = std::pin::pin!(route(command, &global, output));
         tokio::select! {
             // If the command ends at the same moment, its result counts.
             biased;

@@ -147,6 +147,12 @@ pub(super) async fn claim(
     at_most("lease_ms", request.lease_ms, LONGEST_MS)?;
     let length = request.worker.len() as u64;
     at_most("the number of bytes in `worker`", length, MAX_WORKER_BYTES as u64)?;
+    if request.worker.contains(char::is_control) {
+        let name = &request.worker;
+        return Err(ApiError::invalid(format!(
+            "the worker's name {name:?} has a control character"
+        )));
+    }
     let create = match request.create {
         Some(new) => Some((mode(new.mode)?, start(new.start)?)),
         None => None,

@@ -5,15 +5,17 @@
 //! asks the groups' leaders to add it, first as a learner, then with a vote.
 //!
 //! - `by_name`: the same for nodes that have a name and addresses in their configuration.
+//! - `ids`: no id is given twice.
 //! - `rebuilt`: what is special about nodes that are rebuilt.
 mod by_name;
+pub(super) mod ids;
 mod rebuilt;
 
-use std::{collections::BTreeSet, fs, path::PathBuf, sync::Arc, time::Duration};
+use std::{collections::BTreeSet, path::PathBuf, sync::Arc, time::Duration};
 
 use quorate_proto::{
     admin::v1::{
-        AddLearnerRequest, ChangeMembersRequest, JoinRequest, JoinResponse,
+        AddLearnerRequest, ChangeMembersRequest, JoinRequest, JoinResponse, ReserveNodeIdRequest,
         admin_service_client::AdminServiceClient,
     },
     v1::ErrorKind,
@@ -21,9 +23,10 @@ use quorate_proto::{
 use quorate_tls::{
     authority::{Authority, AuthorityError, Issued, Wanted},
     identity::Identity,
+    material,
 };
 use tokio::{net::TcpStream, sync::Mutex};
-use tonic::Request;
+use tonic::{Code, Request};
 use uuid::Uuid;
 
 use self::by_name::Rules;
@@ -33,7 +36,7 @@ use crate::{
     config::Config,
     connections::dial::Dialer,
     join::{
-        NODE_DAYS,
+        NODE_DAYS, host_of,
         invitations::{Invitations, Newcomer, NotInvited},
     },
     member::{NodeAddress, NodeId},
@@ -88,7 +91,7 @@ impl From<NotInvited> for ApiError {
             _ => Self::of(
                 ErrorKind::NotAuthenticated,
                 format!(
-                    "{why}. Make a new one on the machine where the cluster was created: \
+                    "{why}. Make a new one on the machine that has the authority's key: \
                      quorate-node join-token"
                 ),
             ),
@@ -100,11 +103,6 @@ impl From<AuthorityError> for ApiError {
     fn from(why: AuthorityError) -> Self {
         Self::invalid(format!("no certificate can be issued for this request: {why}"))
     }
-}
-
-fn host(address: &str) -> String {
-    let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
-    host.trim_start_matches('[').trim_end_matches(']').to_owned()
 }
 
 /// Fails if nobody accepts connections at the address.
@@ -164,7 +162,7 @@ impl Joining {
         })?;
         let key = ca.with_extension("key");
         let read = |file: &PathBuf| {
-            fs::read_to_string(file).map_err(|why| {
+            material::text(file).map_err(|why| {
                 unavailable(format!(
                     "this node can't read {} ({why}). Put the authority's key there for as long as \
                      nodes join",
@@ -173,7 +171,11 @@ impl Joining {
             })
         };
         let issued = Issued { certificate: read(ca)?, key: read(&key)? };
-        Ok((Authority::open(&issued)?, issued.certificate))
+        let authority = Authority::open(&issued).map_err(|why| {
+            let (ca, key) = (ca.display(), key.display());
+            unavailable(format!("this node can't issue certificates with {ca} and {key}: {why}"))
+        })?;
+        Ok((authority, issued.certificate))
     }
 
     /// Answers a new node.
@@ -185,27 +187,38 @@ impl Joining {
         request: JoinRequest,
     ) -> Result<JoinResponse, ApiError> {
         let now_ms = SystemClock.wall_ms();
-        let this = self.clone();
-        let secret = request.secret.clone();
-        runtime::blocking(move || this.invitations.check(&secret, now_ms)).await?;
-        members::check_address("the peer address", &request.peer_address)?;
-        members::check_address("the client address", &request.client_address)?;
         let address = NodeAddress { peer: request.peer_address, client: request.client_address };
-        for (_, member) in self.groups().flat_map(|group| group.members().nodes) {
+        let (this, secret, at) = (self.clone(), request.secret.clone(), address.clone());
+        let lowest =
+            runtime::blocking(move || this.invitations.check((&secret, now_ms), &at)).await?;
+        members::check_address("the peer address", &address.peer)?;
+        members::check_address("the client address", &address.client)?;
+        for (id, member) in self.groups().flat_map(|group| group.members().nodes) {
             for taken in [&member.address.peer, &member.address.client] {
                 if [&address.peer, &address.client].contains(&taken) {
                     return Err(ApiError::invalid(format!(
-                        "a node of the cluster has the address {taken} already: each node needs its \
-                         own (--address, --base-port)"
+                        "node {id} of the cluster has the address {taken} already. If this machine was that \
+                         node and has lost its files, run `quorate member remove {id}`, and join again. \
+                         Otherwise it needs its own (--address, --base-port)"
                     )));
                 }
             }
         }
         call_back(&address.peer).await?;
         call_back(&address.client).await?;
-        let (this, csr, secret) = (self.clone(), request.certificate_request, request.secret);
-        let (newcomer, certificate, authority) =
-            runtime::blocking(move || this.welcome((&secret, now_ms), address, &csr)).await?;
+        // Before an id is taken.
+        let (this, csr, at) = (self.clone(), request.certificate_request.clone(), address.clone());
+        let (issuer, authority) = runtime::blocking(move || {
+            let (issuer, text) = this.authority()?;
+            this.certify(&issuer, &csr, &at, lowest).map(|_| (issuer, text))
+        })
+        .await?;
+        let id = self.reserve_id(lowest).await?;
+        let certificate = self.certify(&issuer, &request.certificate_request, &address, id)?;
+        let (this, secret) = (self.clone(), request.secret);
+        let newcomer =
+            runtime::blocking(move || this.invitations.welcome((&secret, now_ms), address, id))
+                .await?;
         tracing::info!(node = newcomer.id, address = %newcomer.address, "a new node joins");
         let nodes = self.context.groups[0].reader.group().members();
         let response = JoinResponse {
@@ -221,22 +234,23 @@ impl Joining {
         Ok(response)
     }
 
-    fn welcome(
-        &self,
-        invited: (&[u8], u64),
-        address: NodeAddress,
-        request: &str,
-    ) -> Result<(Newcomer, String, String), ApiError> {
-        let (authority, text) = self.authority()?;
-        let members: BTreeSet<NodeId> =
-            self.groups().flat_map(|group| group.members().nodes.into_keys()).collect();
-        // Higher than all others: the configured node with the lowest id creates a cluster.
-        let lowest = members.last().map_or(self.context.node_id, |last| *last) + 1;
-        let issue = |id| self.certify(&authority, request, &address, id);
-        let is_free = |id| !self.past_members.was_member(id);
-        let (newcomer, certificate) =
-            self.invitations.welcome(invited, address.clone(), lowest, is_free, issue)?;
-        Ok((newcomer, certificate, text))
+    /// An id from `at_least` on that no other node gets.
+    async fn reserve_id(&self, at_least: NodeId) -> Result<NodeId, ApiError> {
+        let _one = self.changing.lock().await;
+        let request = ReserveNodeIdRequest { at_least };
+        let Some(mut leader) = members::first_leader(&self.context, &self.dialer)? else {
+            let reserved = ids::reserve(&self.context, &self.past_members, request).await;
+            return reserved.map(|id| id.node_id).map_err(|why| by_name::not_now(why.0.message));
+        };
+        match leader.reserve_node_id(self.signed(request)).await {
+            Ok(reserved) => Ok(reserved.into_inner().node_id),
+            // A leader of 0.7.0 or before records none.
+            Err(status) if status.code() == Code::Unimplemented => {
+                let members = self.context.groups[0].reader.group().members();
+                Ok(ids::next(&self.context, &self.past_members, &members).max(at_least))
+            }
+            Err(status) => Err(by_name::not_now(status.message())),
+        }
     }
 
     /// A certificate for a node that is called at `address`.
@@ -248,7 +262,7 @@ impl Joining {
         id: NodeId,
     ) -> Result<String, ApiError> {
         let identity = Identity::Node { cluster: Uuid::from_bytes(self.context.cluster), id };
-        let addresses = BTreeSet::from([host(&address.peer), host(&address.client)]);
+        let addresses = BTreeSet::from([host_of(&address.peer), host_of(&address.client)]);
         let addresses = addresses.into_iter().collect();
         let wanted = Wanted { identity, addresses, days: NODE_DAYS };
         Ok(authority.sign(request, &wanted)?)
@@ -260,6 +274,12 @@ impl Joining {
         let target = Target { id: node, address: newcomer.address.clone() };
         let mut logged = runtime::now();
         while !self.context.stop.is_cancelled() {
+            let this = self.clone();
+            let all = runtime::blocking(move || this.invitations.newcomers()).await;
+            if all.is_ok_and(|all| all.iter().any(|other| other.id == node && other.settled)) {
+                tracing::info!(node, "the new node has joined again, with another id");
+                return;
+            }
             let mut missing = None;
             for group in self.groups() {
                 match self.next_step(group, &target).await {

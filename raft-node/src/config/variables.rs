@@ -16,6 +16,12 @@ pub(super) fn meant(name: &str, value: &str) -> Option<String> {
     if describes_a_service(name, value) {
         return None;
     }
+    // What a template makes of a nested setting. Other values may be meant for another program.
+    let mut keys = KEYS.iter();
+    let of_section = keys.find(|key| key.section().is_some_and(|name| name.to_uppercase() == rest));
+    if let Some(key) = of_section.filter(|_| value.starts_with("map[") || value.starts_with('{')) {
+        return Some(format!("a variable for each key of the section, such as {}", key.variable()));
+    }
     let in_a_section = KEYS.iter().filter_map(Key::section).any(|section| {
         let section = section.to_uppercase();
         rest.strip_prefix(&section).is_some_and(|key| key.starts_with('_'))

@@ -39,8 +39,8 @@ The other nodes allow it only if a majority works and is up to date without this
 node is on its way into the cluster. Otherwise the data is not touched. The old data is kept next
 to the data directory.
 
-If the node's certificate names its id, the cluster issues another one. For that, one of the other
-nodes needs the authority's key next to tls.ca, as for `quorate-node join`.
+If the node's certificate names its id, it gets another one. For that, this node or one of the
+others needs the authority's key next to tls.ca, as for `quorate-node join`.
 
 Exit codes:
   0   the node can be started
@@ -54,6 +54,9 @@ pub struct RebuildArgs {
     /// Set one key, as when the node is started; may be repeated
     #[arg(long, value_name = "SECTION.KEY=VALUE")]
     pub set: Vec<String>,
+    /// Where another node serves clients, if this one doesn't know any; may be repeated
+    #[arg(long, value_name = "HOST:PORT")]
+    pub ask: Vec<String>,
     /// Delete the old data instead of keeping it next to the data directory
     #[arg(long)]
     pub delete_old_data: bool,

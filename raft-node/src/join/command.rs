@@ -1,22 +1,22 @@
 //! Runs `init`, `join` and `join-token`.
 
-use std::{
-    fs,
-    path::{Path, PathBuf},
-};
+use std::path::{Path, PathBuf};
 
 use quorate_proto::admin::v1::{JoinRequest, JoinResponse};
 use quorate_tls::{
     authority::{self, Authority, AuthorityError, Issued, Wanted},
     identity::Identity,
-    pinned,
+    material, pinned,
 };
 use uuid::Uuid;
 
 use super::{
     Failed,
     args::{Command, InitArgs, JoinArgs, TokenArgs, Validity},
-    files::{AUTHORITY, AUTHORITY_KEY, CERTIFICATE, CONFIGURATION, Folder, KEY, PROFILE, Place},
+    files::{
+        AUTHORITY, AUTHORITY_KEY, CERTIFICATE, CONFIGURATION, Folder, KEY, PROFILE, Place,
+        Unfinished,
+    },
     invitations::Invitations,
     newcomer,
     ports::Ports,
@@ -48,6 +48,8 @@ pub struct Done {
     pub output: String,
     /// The configuration of the node that has to run now.
     pub run: Option<PathBuf>,
+    /// To be finished when the output was shown.
+    pub unfinished: Option<Unfinished>,
 }
 
 /// Runs a command.
@@ -80,7 +82,8 @@ fn init(args: &InitArgs) -> Result<Done, Failed> {
     let administrator = Identity::client(cluster, ADMINISTRATOR).expect("a valid name");
     let administrator = issue(administrator, Vec::new(), ADMINISTRATOR_DAYS)?;
 
-    folder.prepare()?;
+    folder.check()?;
+    let unfinished = folder.begin()?;
     let authority_key = folder.write(AUTHORITY_KEY, &made.key, true)?;
     folder.write(AUTHORITY, &made.certificate, false)?;
     folder.write(KEY, &node.key, true)?;
@@ -108,9 +111,12 @@ fn init(args: &InitArgs) -> Result<Done, Failed> {
         Some(_) => "quorate status".to_owned(),
         None => format!("quorate --profile {} status", folder.path(PROFILE).display()),
     };
+    let http = ports.listen[2].rsplit(':').next().unwrap_or_default();
+    let page = format!("{}:{http}", ports.address.client.rsplit_once(':').unwrap_or_default().0);
     let output = format!(
         "made cluster {cluster}; this is node 1\n\n\
-         configuration   {}\nadministrator   {}; look at the cluster with: {status}\n\n\
+         configuration   {}\nadministrator   {}; look at the cluster with: {status}\n\
+         status page     https://{page}/, with {AUTHORITY} as the authority\n\n\
          ! The key of the cluster's authority is {}. Whoever has it can be any node and any\n  \
          client: move it to a safe place when all nodes have joined.\n\n\
          On each further machine ({}), with its own address:\n\n  \
@@ -121,12 +127,22 @@ fn init(args: &InitArgs) -> Result<Done, Failed> {
         offer(&args.validity),
         start(args.node.no_start, &configuration),
     );
-    Ok(Done { output, run: (!args.node.no_start).then_some(configuration) })
+    Ok(Done {
+        output,
+        run: (!args.node.no_start).then_some(configuration),
+        unfinished: Some(unfinished),
+    })
 }
 
 /// Without the brackets of an IPv6 address.
 fn host(address: &str) -> String {
     address.trim_start_matches('[').trim_end_matches(']').to_owned()
+}
+
+/// The host in `host:port`, as a certificate names it.
+#[must_use]
+pub fn host_of(address: &str) -> String {
+    host(address.rsplit_once(':').map_or(address, |(host, _)| host))
 }
 
 /// What is in the file with a node's certificate. A node shows its authority as well: by that a newcomer recognises the cluster.
@@ -175,8 +191,8 @@ fn another_token(args: &TokenArgs) -> Result<Done, Failed> {
     let config = config::load(&sources).map_err(Failed::wrong)?.config;
     let no_authority = |why: &dyn std::fmt::Display| {
         Failed::wrong(format!(
-            "{}: {why}. Run this on the machine where the cluster was created, with the authority's \
-             key next to its certificate",
+            "{}: {why}. Run this on the machine of a node, with the authority's key next to the \
+             authority's certificate",
             file.display()
         ))
     };
@@ -185,14 +201,21 @@ fn another_token(args: &TokenArgs) -> Result<Done, Failed> {
     if !key.exists() {
         return Err(no_authority(&format!("{} is not there", key.display())));
     }
-    let authority = fs::read_to_string(ca).map_err(|why| no_authority(&why))?;
+    let read = |file: &Path| {
+        material::text(file).map_err(|why| no_authority(&format!("{}: {why}", file.display())))
+    };
+    let issued = Issued { certificate: read(ca)?, key: read(&key)? };
+    Authority::open(&issued).map_err(|why| no_authority(&format!("{}: {why}", key.display())))?;
+    // A new node recognises this one by the authority that it shows and that has issued its certificate.
+    let own = config.tls.certificate.as_deref().map(read).transpose()?.unwrap_or_default();
+    let authority = authority::issuer_of(&own, &issued.certificate).unwrap_or(issued.certificate);
     let token = invite(&config.data_dir, &args.validity, &authority, config.advertise_client())?;
     let output = format!(
         "On each further machine ({}), with its own address:\n\n  \
          quorate-node join {token} --address ADDRESS\n",
         offer(&args.validity)
     );
-    Ok(Done { output, run: None })
+    Ok(Done { output, run: None, unfinished: None })
 }
 
 async fn join(args: &JoinArgs) -> Result<Done, Failed> {
@@ -200,16 +223,18 @@ async fn join(args: &JoinArgs) -> Result<Done, Failed> {
     // Occupied while the cluster tries whether it can call this machine back.
     let ports = Ports::reserve(&args.node.address, args.node.base_port)?;
     let Issued { certificate: request, key } = authority::request().map_err(cannot_issue)?;
-    folder.prepare()?;
-    let key = folder.write(KEY, &key, true)?;
-    let joined = ask(args, &ports, request).await;
-    let joined = joined.inspect_err(|_| {
-        // So that the next attempt finds an empty folder.
-        if let Err(error) = fs::remove_file(&key) {
-            eprintln!("can't remove {}: {error}", key.display());
+    folder.check()?;
+    // A directory that can't be written must not use up the token.
+    let unfinished = folder.begin()?;
+    let joined = match ask(args, &ports, request).await {
+        Ok(joined) => joined,
+        // Files of an earlier attempt are still to be replaced.
+        Err(failed) if [KEY, AUTHORITY].iter().any(|name| folder.path(name).exists()) => {
+            return Err(failed);
         }
-    })?;
-
+        Err(failed) => return unfinished.finish().and(Err(failed)),
+    };
+    folder.write(KEY, &key, true)?;
     folder.write(AUTHORITY, &joined.authority, false)?;
     folder.write(CERTIFICATE, &chain(&joined.certificate, &joined.authority), false)?;
     let cluster = Uuid::from_slice(&joined.cluster_id).map_err(Failed::wrong)?;
@@ -232,7 +257,11 @@ async fn join(args: &JoinArgs) -> Result<Done, Failed> {
         configuration.display(),
         start(args.node.no_start, &configuration),
     );
-    Ok(Done { output, run: (!args.node.no_start).then_some(configuration) })
+    Ok(Done {
+        output,
+        run: (!args.node.no_start).then_some(configuration),
+        unfinished: Some(unfinished),
+    })
 }
 
 async fn ask(args: &JoinArgs, ports: &Ports, request: String) -> Result<JoinResponse, Failed> {
@@ -245,6 +274,12 @@ async fn ask(args: &JoinArgs, ports: &Ports, request: String) -> Result<JoinResp
     let joined = newcomer::ask(&args.token, request).await?;
     if !pinned::fingerprints(&joined.authority).contains(&args.token.authority) {
         return Err(Failed::wrong("the cluster's answer names another authority than the token"));
+    }
+    if authority::issuer_of(&joined.certificate, &joined.authority).is_none() {
+        return Err(Failed::wrong(
+            "the cluster has issued a certificate that its own authority refuses: ca.key there is not the \
+             key of ca.pem. Put the right one there, and repeat this",
+        ));
     }
     Ok(joined)
 }

@@ -1,10 +1,11 @@
-//! The files of a new node. None that exists is overwritten.
+//! The files of a new node. None that exists is overwritten, except those of a command that was interrupted: a marker
+//! is written before the first of them, and removed after the last.
 
 use std::{
     env,
     fmt::Write as _,
     fs::{self, OpenOptions},
-    io::Write as _,
+    io::{self, Write as _},
     os::unix::fs::{MetadataExt, OpenOptionsExt},
     path::{Path, PathBuf},
 };
@@ -17,6 +18,7 @@ use crate::{
     config::{Author, Node},
     durable,
     member::NodeId,
+    membership::{identity, place},
 };
 
 /// In a folder with certificates of `quorate cert`, which has the same names for the authority.
@@ -28,6 +30,9 @@ pub const KEY: &str = "node.key";
 pub const CONFIGURATION: &str = "node.toml";
 pub const PROFILE: &str = "profile.toml";
 
+/// See the module.
+const UNFINISHED: &str = "unfinished";
+
 /// Below the home directory; the CLI looks there.
 const USUAL_PROFILE: &str = ".config/quorate/profile.toml";
 
@@ -38,6 +43,22 @@ pub struct Folder {
     dir: PathBuf,
     /// What the node stores.
     pub data_dir: PathBuf,
+}
+
+/// The marker of a command that has begun.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Unfinished(PathBuf);
+
+impl Unfinished {
+    /// The user has the command's output: from now on nothing is overwritten.
+    ///
+    /// # Errors
+    /// The marker can't be removed.
+    pub fn finish(self) -> Result<(), Failed> {
+        let dir = self.0.parent().expect("a file is in a directory");
+        let removed = fs::remove_file(&self.0).and_then(|()| durable::sync_dir(dir));
+        removed.map_err(|why| cannot_write(&self.0, &why))
+    }
 }
 
 /// What a configuration says about the cluster and the node's place in it.
@@ -94,11 +115,16 @@ impl Folder {
         self.dir.join(name)
     }
 
-    /// Makes the directory, if it has no node yet.
+    /// Checks that there is no node yet. Changes nothing.
     ///
     /// # Errors
-    /// It has one, or can't be written.
-    pub fn prepare(&self) -> Result<(), Failed> {
+    /// There is one.
+    pub fn check(&self) -> Result<(), Failed> {
+        let stored = identity::something_in(&self.data_dir);
+        let has_data = stored.is_ok_and(|file| file.is_some());
+        if self.path(UNFINISHED).exists() && !has_data {
+            return Ok(());
+        }
         let configuration = self.path(CONFIGURATION);
         if configuration.exists() {
             return Err(Failed::wrong(format!(
@@ -116,23 +142,42 @@ impl Folder {
                 other.display()
             )));
         }
-        let stored = fs::read_dir(&self.data_dir).is_ok_and(|mut files| files.next().is_some());
-        if stored {
+        if has_data || self.data_dir.join(place::FILE).exists() {
             return Err(Failed::wrong(format!(
                 "{} has the data of a node already: choose another directory with --dir",
                 self.data_dir.display()
             )));
         }
-        for dir in [&self.dir, &self.data_dir] {
-            fs::create_dir_all(dir).map_err(|why| cannot_write(dir, &why))?;
-        }
         Ok(())
     }
 
-    /// Writes a new file, which only its owner can read if it is `secret`.
+    /// Makes the directories, and removes what an interrupted command has left in them.
     ///
     /// # Errors
-    /// It exists, or can't be written.
+    /// They can't be written.
+    pub fn begin(&self) -> Result<Unfinished, Failed> {
+        for dir in [&self.dir, &self.data_dir] {
+            fs::create_dir_all(dir).map_err(|why| cannot_write(dir, &why))?;
+        }
+        let marker = self.path(UNFINISHED);
+        let text = b"quorate-node init or join was interrupted here. Repeat it.\n";
+        durable::write(&marker, text).map_err(|why| cannot_write(&marker, &why))?;
+        let files = [CONFIGURATION, AUTHORITY_KEY].map(|name| self.path(name));
+        let tokens = self.data_dir.join(identity::JOIN_TOKENS);
+        let removed = files.iter().map(|file| (file, fs::remove_file(file)));
+        for (path, removed) in removed.chain([(&tokens, fs::remove_dir_all(&tokens))]) {
+            removed.or_else(|why| match why.kind() {
+                io::ErrorKind::NotFound => Ok(()),
+                _ => Err(cannot_write(path, &why)),
+            })?;
+        }
+        Ok(Unfinished(marker))
+    }
+
+    /// Writes a file, which only its owner can read if it is `secret`.
+    ///
+    /// # Errors
+    /// It can't be written.
     pub fn write(&self, name: &str, text: &str, secret: bool) -> Result<PathBuf, Failed> {
         let path = self.path(name);
         write_new(&path, text, if secret { 0o600 } else { 0o644 })?;
@@ -198,7 +243,8 @@ impl Folder {
         self.write(PROFILE, &profile, false)?;
         let Some(usual) = home().map(|home| home.join(USUAL_PROFILE)) else { return Ok(None) };
         if usual.exists() {
-            return Ok(None);
+            // An interrupted command may have written it.
+            return Ok(fs::read_to_string(&usual).is_ok_and(|old| old == profile).then_some(usual));
         }
         let dir = usual.parent().expect("a file is in a directory");
         fs::create_dir_all(dir).map_err(|why| cannot_write(dir, &why))?;
@@ -209,9 +255,13 @@ impl Folder {
 
 fn write_new(path: &Path, text: &str, mode: u32) -> Result<(), Failed> {
     let write = || {
-        let mut file = OpenOptions::new().write(true).create_new(true).mode(mode).open(path)?;
+        let new = durable::staged(path);
+        // A leftover may have other permissions. If it stays, the next call fails.
+        let _ = fs::remove_file(&new);
+        let mut file = OpenOptions::new().write(true).create_new(true).mode(mode).open(&new)?;
         file.write_all(text.as_bytes())?;
         file.sync_all()?;
+        fs::rename(&new, path)?;
         durable::sync_dir(path.parent().expect("a file is in a directory"))
     };
     write().map_err(|why| cannot_write(path, &why))

@@ -42,6 +42,9 @@ pub struct Newcomer {
     pub since_ms: u64,
     /// Nothing remains to be done: it is a voter, or was given up.
     pub settled: bool,
+    /// The name of its token's file.
+    #[serde(default)]
+    token: String,
 }
 
 /// Why a token lets no node join.
@@ -81,6 +84,17 @@ fn write(path: &Path, value: &impl Serialize) -> io::Result<()> {
     durable::replace(path, &serde_json::to_vec(value)?)
 }
 
+fn file_name(secret: &[u8]) -> String {
+    format!("{:x}.json", Sha256::digest(secret))
+}
+
+impl Newcomer {
+    /// Whether a `join` with this secret from this address repeats the one that made this node, which has not arrived.
+    fn is_repeated(&self, secret: &[u8], address: &NodeAddress) -> bool {
+        !self.settled && self.address == *address && self.token == file_name(secret)
+    }
+}
+
 impl Invitations {
     /// Those of the node with this data directory.
     #[must_use]
@@ -89,7 +103,7 @@ impl Invitations {
     }
 
     fn file(&self, secret: &[u8]) -> PathBuf {
-        self.dir.join(format!("{:x}.json", Sha256::digest(secret)))
+        self.dir.join(file_name(secret))
     }
 
     /// Invites `nodes` nodes, and returns the secret that they have to show.
@@ -112,49 +126,57 @@ impl Invitations {
         Ok(secret)
     }
 
-    fn find(&self, secret: &[u8], now_ms: u64) -> Result<Invitation, NotInvited> {
+    /// The invitation as it is after this node has joined, and all that have joined before.
+    fn find(
+        &self,
+        (secret, now_ms): (&[u8], u64),
+        address: &NodeAddress,
+    ) -> Result<(Invitation, Vec<Newcomer>), NotInvited> {
         let found: Invitation = read(&self.file(secret))?.ok_or(NotInvited::Unknown)?;
-        match found {
-            Invitation { nodes: 0, .. } => Err(NotInvited::UsedUp),
-            Invitation { expires_ms, .. } if expires_ms <= now_ms => Err(NotInvited::Expired),
-            found => Ok(found),
+        let all = self.newcomers()?;
+        let uses = u32::from(!all.iter().any(|earlier| earlier.is_repeated(secret, address)));
+        let nodes = found.nodes.checked_sub(uses).ok_or(NotInvited::UsedUp)?;
+        if found.expires_ms <= now_ms {
+            return Err(NotInvited::Expired);
         }
+        Ok((Invitation { nodes, ..found }, all))
     }
 
-    /// Whether a node with this secret may join.
+    /// Checks that a node with this secret may join now. Returns an id above all that were given here.
     ///
     /// # Errors
     /// Why not.
-    pub fn check(&self, secret: &[u8], now_ms: u64) -> Result<(), NotInvited> {
-        self.find(secret, now_ms).map(drop)
+    pub fn check(
+        &self,
+        invited: (&[u8], u64),
+        address: &NodeAddress,
+    ) -> Result<NodeId, NotInvited> {
+        let (_, all) = self.find(invited, address)?;
+        Ok(all.iter().map(|newcomer| newcomer.id + 1).fold(1, NodeId::max))
     }
 
-    /// Gives a node an id: the first from `lowest` on that was not given to another and that `is_free`
-    /// allows. `issue` makes its certificate; if that fails, the token can be used again.
+    /// Notes that a node has got this id. It takes the place of one at the same address that has not arrived.
     ///
     /// # Errors
-    /// Those of [`Self::check`] and of `issue`.
-    pub fn welcome<T, E: From<NotInvited>>(
+    /// Those of [`Self::check`].
+    pub fn welcome(
         &self,
         (secret, now_ms): (&[u8], u64),
         address: NodeAddress,
-        lowest: NodeId,
-        is_free: impl Fn(NodeId) -> bool,
-        issue: impl FnOnce(NodeId) -> Result<T, E>,
-    ) -> Result<(Newcomer, T), E> {
+        id: NodeId,
+    ) -> Result<Newcomer, NotInvited> {
         let _changing = self.changing.lock().unwrap_or_else(PoisonError::into_inner);
-        let mut invitation = self.find(secret, now_ms)?;
-        let mut all = self.newcomers().map_err(NotInvited::Io)?;
-        let lowest = all.iter().map(|newcomer| newcomer.id + 1).fold(lowest, NodeId::max);
-        let id = (lowest..).find(|id| is_free(*id)).expect("there are enough ids");
-        let issued = issue(id)?;
-        let newcomer = Newcomer { id, address, since_ms: now_ms, settled: false };
+        let (invitation, mut all) = self.find((secret, now_ms), &address)?;
+        if all.iter().any(|earlier| earlier.id == id) {
+            return Err(io::Error::other("another node has just got the same id; try again").into());
+        }
+        all.iter_mut().filter(|earlier| earlier.address == address).for_each(|n| n.settled = true);
+        let token = file_name(secret);
+        let newcomer = Newcomer { id, address, since_ms: now_ms, settled: false, token };
         all.push(newcomer.clone());
-        // First the id: after a crash in between it is lost, and not given twice.
-        write(&self.dir.join(NEWCOMERS), &all).map_err(NotInvited::Io)?;
-        invitation.nodes -= 1;
-        write(&self.file(secret), &invitation).map_err(NotInvited::Io)?;
-        Ok((newcomer, issued))
+        write(&self.dir.join(NEWCOMERS), &all)?;
+        write(&self.file(secret), &invitation)?;
+        Ok(newcomer)
     }
 
     /// All nodes that have got an id here.
@@ -181,35 +203,25 @@ impl Invitations {
 mod tests {
     use super::*;
 
-    fn welcome(invitations: &Invitations, secret: &[u8], now_ms: u64) -> Result<u64, NotInvited> {
-        let address = NodeAddress::default();
-        let issue = |id| Ok::<_, NotInvited>(id);
-        let used = |id| id != 3;
-        invitations.welcome((secret, now_ms), address, 2, used, issue).map(|(n, _)| n.id)
-    }
-
     #[test]
-    fn a_token_is_for_so_many_nodes_and_so_long_and_no_id_is_given_twice() {
+    fn a_token_is_for_so_many_machines_and_so_long() {
         let dir = tempfile::tempdir().unwrap();
+        let secret =
+            Invitations::of(dir.path()).invite(2, Duration::from_secs(3600), 1000).unwrap();
+        let join = |secret: &[u8], now_ms, machine: &str| {
+            let invitations = Invitations::of(dir.path());
+            let address = NodeAddress { peer: machine.to_owned(), client: machine.to_owned() };
+            let id = invitations.check((secret, now_ms), &address)?;
+            invitations.welcome((secret, now_ms), address, id).map(|newcomer| newcomer.id)
+        };
+        assert!(matches!(join(&[], 1000, "a"), Err(NotInvited::Unknown)));
+        assert!(matches!(join(&secret, 3_601_000, "a"), Err(NotInvited::Expired)));
+        let ids = ["a", "a", "b", "b"].map(|machine| join(&secret, 1000, machine).unwrap());
+        assert_eq!(ids, [1, 2, 3, 4], "a join that is repeated uses up nothing");
+        assert!(matches!(join(&secret, 1000, "c"), Err(NotInvited::UsedUp)));
         let invitations = Invitations::of(dir.path());
-        let hour = Duration::from_secs(3600);
-        let secret = invitations.invite(2, hour, 1000).unwrap();
-        assert!(matches!(welcome(&invitations, &[], 1000), Err(NotInvited::Unknown)));
-        assert!(matches!(invitations.check(&secret, 3_601_000), Err(NotInvited::Expired)));
-        let refused = invitations.welcome(
-            (&secret, 1000),
-            NodeAddress::default(),
-            2,
-            |_| true,
-            |_| Err::<(), _>(NotInvited::Unknown),
-        );
-        assert!(refused.is_err(), "and the token is as good as before");
-        assert_eq!(welcome(&invitations, &secret, 1000).unwrap(), 2);
-        // A restart.
-        let invitations = Invitations::of(dir.path());
-        assert_eq!(welcome(&invitations, &secret, 1000).unwrap(), 4, "3 was used");
-        assert!(matches!(welcome(&invitations, &secret, 1000), Err(NotInvited::UsedUp)));
         invitations.settle(2).unwrap();
+        assert!(matches!(join(&secret, 1000, "a"), Err(NotInvited::UsedUp)), "it has arrived");
         let open = invitations.newcomers().unwrap().into_iter().filter(|n| !n.settled);
         assert_eq!(open.map(|n| n.id).collect::<Vec<_>>(), [4]);
     }

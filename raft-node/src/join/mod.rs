@@ -22,7 +22,10 @@ mod newcomer;
 mod ports;
 pub mod token;
 
-pub use self::command::{Done, NODE_DAYS, chain, run};
+pub use self::{
+    command::{Done, NODE_DAYS, chain, host_of, run},
+    files::Unfinished,
+};
 
 use std::fmt::Display;
 

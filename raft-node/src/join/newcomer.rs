@@ -13,6 +13,11 @@ use tonic::{
 };
 
 use super::{Failed, token::JoinToken};
+use crate::{observe::exit::ExitCode, runtime};
+
+/// For a cluster whose first node is still starting.
+const WAIT: Duration = Duration::from_secs(15);
+const PAUSE: Duration = Duration::from_millis(300);
 
 const CONNECT: Duration = Duration::from_secs(5);
 
@@ -46,8 +51,23 @@ pub(super) fn reason(error: &dyn Error) -> String {
 /// node with a certificate of the token's authority.
 ///
 /// # Errors
-/// No node can be reached, the cluster is another one, or it refuses.
+/// No node can be reached in time, the cluster is another one, or it refuses.
 pub async fn ask(token: &JoinToken, request: JoinRequest) -> Result<JoinResponse, Failed> {
+    let (began, mut said) = (runtime::now(), String::new());
+    loop {
+        match ask_once(token, request.clone()).await {
+            Err(failed) if failed.code == ExitCode::NotYet && began.elapsed() < WAIT => {
+                if std::mem::replace(&mut said, failed.message) != said {
+                    eprintln!("trying for {} s: {said}", WAIT.as_secs());
+                }
+                runtime::sleep(PAUSE).await;
+            }
+            answer => return answer,
+        }
+    }
+}
+
+async fn ask_once(token: &JoinToken, request: JoinRequest) -> Result<JoinResponse, Failed> {
     let config = pinned::client(token.authority).map(Arc::new).map_err(Failed::wrong)?;
     let mut failures = Vec::new();
     for address in &token.addresses {
@@ -75,7 +95,7 @@ pub async fn ask(token: &JoinToken, request: JoinRequest) -> Result<JoinResponse
         request.set_timeout(ANSWER);
         let answer = AdminServiceClient::new(channel).join(request).await;
         return answer.map(tonic::Response::into_inner).map_err(|status| match status.code() {
-            Code::Unavailable | Code::DeadlineExceeded => {
+            Code::Unavailable | Code::DeadlineExceeded | Code::Cancelled | Code::Unknown => {
                 Failed::not_yet(format!("the node at {address}: {}", status.message()))
             }
             _ => Failed::wrong(format!("the node at {address} refuses: {}", status.message())),

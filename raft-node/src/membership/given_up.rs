@@ -15,7 +15,7 @@ use super::{
 };
 use crate::{
     config::Config,
-    durable::sync_dir,
+    durable::{staged, sync_dir},
     volume::{free_bytes, is_lost_and_found},
 };
 
@@ -197,18 +197,20 @@ fn discard(dir: &Path) -> io::Result<()> {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
         removed => removed,
     };
-    missing(fs::remove_file(dir.join(super::place::FILE)))?;
+    let place = dir.join(super::place::FILE);
+    missing(fs::remove_file(staged(&place)))?;
+    missing(fs::remove_file(place))?;
     missing(fs::remove_dir(dir))
 }
 
-/// Deletes everything in `dir` but its lock, the identity last: without it, an interrupted deletion would look
+/// Deletes everything in `dir` but its lock and its place, the identity last: without it, an interrupted deletion would look
 /// like somebody else's data. File systems that are mounted inside stay, and are empty.
 fn empty(dir: &Path) -> io::Result<()> {
     let mut last = None;
     for entry in fs::read_dir(dir)? {
         let entry = entry?;
         match entry.file_name().to_str() {
-            Some(identity::LOCK) => {}
+            Some(identity::LOCK | super::place::FILE) => {}
             Some(identity::FILE) => last = Some(entry.path()),
             _ => delete(&entry)?,
         }

@@ -22,10 +22,10 @@ use std::{
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-use self::layout::{directories, make_directories, something_in, sync_ancestors};
+use self::layout::{directories, make_directories, sync_ancestors};
 pub use self::{
     error::IdentityError,
-    layout::{GROUPS_DIR, JOIN_TOKENS, LOG_DIR, group_dir},
+    layout::{GROUPS_DIR, JOIN_TOKENS, LOG_DIR, group_dir, something_in},
 };
 use super::start::{self, Start};
 use crate::{config::Config, durable, log_store, member::NodeId};

@@ -13,7 +13,7 @@ image:
 
 # Any setting of a node, for example:
 #   log.retain_mb: 1024
-#   log_output.format: json
+#   log_output: { format: json }
 settings: {}
 
 tls:

@@ -26,7 +26,10 @@ pub(in crate::api) async fn reserve(
     request: ReserveNodeIdRequest,
 ) -> Result<ReserveNodeIdResponse, ApiError> {
     if request.at_least > HIGHEST {
-        return Err(ApiError::invalid(format!("at_least is {}, and at most {HIGHEST}", request.at_least)));
+        return Err(ApiError::invalid(format!(
+            "at_least is {}, and at most {HIGHEST}",
+            request.at_least
+        )));
     }
     let (_, node_id) = amend(context, |members| async move {
         let id = next(context, past, &members).max(request.at_least);

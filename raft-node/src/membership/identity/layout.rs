@@ -61,7 +61,10 @@ pub(super) fn sync_ancestors(dir: &Path) -> io::Result<()> {
 
 /// The name of a file that does not belong in a new data directory. What an interrupted first start
 /// leaves, its place, the first join tokens, and the `lost+found` of a file system may be there.
-pub(super) fn something_in(dir: &Path) -> io::Result<Option<String>> {
+///
+/// # Errors
+/// The directory can't be read.
+pub fn something_in(dir: &Path) -> io::Result<Option<String>> {
     for entry in fs::read_dir(dir)? {
         let entry = entry?;
         let name = entry.file_name().to_string_lossy().into_owned();

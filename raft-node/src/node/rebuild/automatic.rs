@@ -82,7 +82,7 @@ pub(in crate::node) async fn run(config: &Config) -> Result<(), Fatal> {
     tracing::warn!("this node is rebuilt by itself (membership.auto_replace): {why}");
     loop {
         let progress = |why: &str| tracing::info!("waiting for the others: {why}");
-        match rebuild(config, Fate::Keep, Cause::Itself(now_ms), progress).await {
+        match rebuild(config, &[], Fate::Keep, Cause::Itself(now_ms), progress).await {
             Ok(done) => {
                 tracing::warn!("{done}. Delete that when you have found the cause");
                 return Ok(());

@@ -24,7 +24,7 @@ use std::{
 use quorate_tls::{UnixTime, material::date};
 use uuid::Uuid;
 
-use self::certificate::NewCertificate;
+use self::certificate::{NewCertificate, Staged};
 use super::{
     Fatal,
     certificates::{self, Security},
@@ -41,6 +41,7 @@ use crate::{
         given_up::{Fate, GivenUp, Stuck},
         identity::IdentityError,
         place::{self, Place},
+        remembered,
     },
     observe::exit::ExitCode,
     runtime,
@@ -104,12 +105,13 @@ pub enum Cause {
     Itself(u64),
 }
 
-/// Rebuilds the node with this configuration. `progress` is told why it has to wait.
+/// Rebuilds the node with this configuration. `ask`: addresses of nodes that it may not know. `progress` is told why it has to wait.
 ///
 /// # Errors
 /// [`Fatal`]. Unless it says otherwise, nothing was changed.
 pub async fn rebuild(
     config: &Config,
+    ask: &[String],
     fate: Fate,
     cause: Cause,
     progress: impl Fn(&str),
@@ -139,8 +141,8 @@ pub async fn rebuild(
     request.rebuild = true;
     request.old_node_id = old.unwrap_or_default();
     request.certificate_request =
-        certificate.as_ref().map(|c| c.request.clone()).unwrap_or_default();
-    let others = others(&config);
+        certificate.as_ref().map(NewCertificate::request).unwrap_or_default();
+    let others = others(&config, ask, &progress);
     let found = search(&security, &others, &request, progress).await;
     introduction.end().await;
     let (place, issued) = found?;
@@ -154,10 +156,11 @@ pub async fn rebuild(
     let moved = runtime::blocking(move || {
         let today = date(UnixTime::now().as_secs().try_into().unwrap_or_default());
         let (today, _) = today.split_once(' ').unwrap_or((today.as_str(), ""));
+        let staged = certificate
+            .map(|certificate| certificate.stage(&config, &place, issued))
+            .transpose()?;
         let old = data.make_room(&place, today)?;
-        if let Some(certificate) = certificate {
-            certificate.install(issued.as_ref())?;
-        }
+        staged.map(Staged::install).transpose()?;
         Ok::<_, IdentityError>(old)
     });
     let old_data = moved.await.map_err(|why| {
@@ -171,8 +174,10 @@ pub async fn rebuild(
 }
 
 /// Where other nodes of the cluster serve clients.
-fn others(config: &Config) -> BTreeSet<String> {
-    let listed = config.others().map(|node| &node.client);
+fn others(config: &Config, ask: &[String], progress: impl Fn(&str)) -> BTreeSet<String> {
+    let remembered = remembered::read(config).inspect_err(|why| progress(&why.to_string()));
+    let remembered = remembered.unwrap_or_default();
+    let listed = config.others().chain(&remembered).map(|node| &node.client).chain(ask);
     let own = config.advertise_client();
     listed.chain(&config.join).filter(|address| *address != own).cloned().collect()
 }
@@ -200,7 +205,7 @@ async fn search(
         let reasons = reasons.iter().map(|(why, from)| format!("{}: {why}", from.join(", ")));
         let why = reasons.collect::<Vec<_>>().join("; ");
         if began.elapsed() >= PATIENCE || others.is_empty() {
-            let none = "the configuration names no other node";
+            let none = "this node knows no other: name one with --ask HOST:PORT";
             let why = if others.is_empty() { none } else { &*why };
             return Err(Fatal::new(
                 ExitCode::NotYet,

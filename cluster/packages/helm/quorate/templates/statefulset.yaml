@@ -77,10 +77,7 @@ spec:
             {{- with .Values.tls.administrators }}
             - { name: QUORATE_AUTH_ADMINISTRATORS, value: {{ join "," . | quote }} }
             {{- end }}
-            {{- /* Helm reads a number as a float, which it would write as 1e+06. */}}
-            {{- range $key, $value := .Values.settings }}
-            - { name: QUORATE_{{ $key | replace "." "_" | upper }}, value: {{ ternary (int64 $value) $value (kindIs "float64" $value) | toString | quote }} }
-            {{- end }}
+            {{- include "quorate.settings" (dict "prefix" "QUORATE" "settings" .Values.settings) | trim | nindent 12 }}
             # For the command line: kubectl exec POD -- quorate status
             {{- if .Values.tls.secret }}
             - { name: QUORATE_ENDPOINTS, value: {{ include "quorate.addresses" (dict "root" . "prefix" "") | quote }} }

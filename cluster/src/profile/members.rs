@@ -1,0 +1,152 @@
+//! A profile names the nodes that there were when it was written. The others are learned from the cluster, and kept in
+//! a file next to it, so that commands work while those nodes are down. The profile itself is never changed.
+
+use std::{
+    collections::BTreeSet,
+    fs,
+    path::{Path, PathBuf},
+    time::Duration,
+};
+
+use futures::future::select_ok;
+use serde::{Deserialize, Serialize};
+
+use crate::{args::Global, output::units, sdk};
+
+/// After this time any command asks for the members again, milliseconds.
+const OUTDATED_MS: u64 = 600_000;
+
+/// For the first answer.
+const ASK_FOR: Duration = Duration::from_secs(1);
+
+/// What the node of `quorate-node init` remembers, next to the authority that its profile names.
+const OF_THE_NODE: &str = "node.members.json";
+
+/// The file's content. All addresses are URLs.
+#[derive(Debug, Default, Serialize, Deserialize)]
+struct Known {
+    /// The profile's endpoints. With others, it may be another cluster.
+    listed: Vec<String>,
+    members: BTreeSet<String>,
+    /// Those of `listed` that were members once.
+    removed: BTreeSet<String>,
+    asked_ms: u64,
+}
+
+/// See the module.
+#[derive(Debug)]
+pub struct Members {
+    file: PathBuf,
+    known: Known,
+    /// The members that a node on this machine knows.
+    nearby: Vec<String>,
+}
+
+impl Members {
+    /// For the profile in this file, whose endpoints `global` has. A file that can't be used is written anew.
+    #[must_use]
+    pub fn of(profile: &Path, global: &Global) -> Self {
+        let (file, listed) = (profile.with_extension("members.json"), global.endpoints());
+        let known =
+            fs::read(&file).ok().and_then(|bytes| serde_json::from_slice::<Known>(&bytes).ok());
+        let known = known
+            .filter(|known| known.listed == listed)
+            .unwrap_or(Known { listed, ..Known::default() });
+        let mut this = Self { file, known, nearby: Vec::new() };
+        let of_the_node =
+            global.ca.as_ref().and_then(|ca| fs::read(ca.with_file_name(OF_THE_NODE)).ok());
+        let list: serde_json::Value =
+            of_the_node.and_then(|bytes| serde_json::from_slice(&bytes).ok()).unwrap_or_default();
+        let nodes = list["nodes"].as_array().into_iter().flatten();
+        let nodes: Vec<_> =
+            nodes.filter_map(|node| Some(this.url(node["client"].as_str()?))).collect();
+        if nodes.iter().any(|node| this.known.listed.contains(node)) {
+            this.nearby = nodes;
+        }
+        this
+    }
+
+    fn url(&self, address: &str) -> String {
+        let scheme = if self.known.listed[0].starts_with("https") { "https" } else { "http" };
+        format!("{scheme}://{address}")
+    }
+
+    /// `global` with all endpoints: the profile's first.
+    fn add_to(&self, global: &Global) -> Global {
+        let Known { listed, members, removed, .. } = &self.known;
+        let others: BTreeSet<_> =
+            members.iter().chain(&self.nearby).filter(|at| !listed.contains(at)).collect();
+        let all = listed.iter().filter(|at| !removed.contains(*at)).chain(others);
+        let all = all.map(String::as_str).collect::<Vec<_>>().join(",").parse().ok();
+        Global { given_endpoints: all.or_else(|| global.given_endpoints.clone()), ..global.clone() }
+    }
+
+    /// `global` with the current members. Asks for them if they may be outdated, or if the command is `about_members`.
+    pub async fn complete(mut self, global: &Global, about_members: bool) -> Global {
+        let now_ms = units::now_ms();
+        if about_members || now_ms.abs_diff(self.known.asked_ms) > OUTDATED_MS {
+            let asked = tokio::time::timeout(ASK_FOR, ask(&self.add_to(global))).await;
+            if let Ok(Some(members)) = asked {
+                self.learn(members.iter().map(|address| self.url(address)).collect());
+            }
+            self.known.asked_ms = now_ms;
+            // Without the file, the next command only has to ask again.
+            let _ = self.save();
+        }
+        self.add_to(global)
+    }
+
+    fn learn(&mut self, members: BTreeSet<String>) {
+        let known = &mut self.known;
+        let were = known.members.iter().chain(&known.removed).chain(&self.nearby);
+        let removed = were.filter(|at| known.listed.contains(at) && !members.contains(*at));
+        known.removed = removed.cloned().collect();
+        (known.members, self.nearby) = (members, Vec::new());
+    }
+
+    fn save(&self) -> std::io::Result<()> {
+        let new = self.file.with_extension(std::process::id().to_string());
+        fs::write(&new, serde_json::to_vec_pretty(&self.known)?)?;
+        fs::rename(&new, &self.file)
+    }
+}
+
+/// The members by the first node that answers and has caught up. `None` also if this caller may not see them.
+async fn ask(global: &Global) -> Option<Vec<String>> {
+    let client = sdk::builder(global).build().ok()?;
+    let endpoints = client.endpoints();
+    let calls = endpoints.iter().map(|endpoint| {
+        Box::pin(async {
+            let status = client.admin(endpoint).status().await.map_err(drop)?;
+            let first = status.groups.into_iter().next().filter(|group| group.age_ms.is_some());
+            first.and_then(|group| group.members).ok_or(())
+        })
+    });
+    let (members, _) = select_ok(calls).await.ok()?;
+    Some(members.nodes.into_iter().map(|member| member.client_address).collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::Parser;
+
+    use super::*;
+    use crate::args::Cli;
+
+    #[test]
+    fn members_are_remembered_for_the_same_endpoints_only() {
+        let dir = tempfile::tempdir().unwrap();
+        let global = |at| Cli::parse_from(["quorate", "--endpoints", at, "status"]).global;
+        let open = |at| Members::of(&dir.path().join("profile.toml"), &global(at));
+        let learn = |addresses: &[&str]| {
+            let mut members = open("a:1");
+            members.learn(addresses.iter().map(|at| members.url(at)).collect());
+            members.save().unwrap();
+        };
+        learn(&["b:1", "a:1"]);
+        assert_eq!(open("a:1").add_to(&global("a:1")).endpoints(), ["http://a:1", "http://b:1"]);
+        assert_eq!(open("x:1").add_to(&global("x:1")).endpoints(), ["http://x:1"]);
+        learn(&["b:1", "c:1"]);
+        assert_eq!(open("a:1").add_to(&global("a:1")).endpoints(), ["http://b:1", "http://c:1"]);
+    }
+}
