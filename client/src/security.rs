@@ -281,7 +281,7 @@ fn read(path: &Path) -> Result<HeaderValue> {
     if size > MAX_TOKEN_FILE_BYTES {
         return Err(unusable(&format!("it has {size} bytes, and a token has about 50")));
     }
-    let text = fs::read_to_string(path).map_err(|why| unusable(&why))?;
+    let text = quorate_tls::material::plain_text(path).map_err(|why| unusable(&why))?;
     header(&text).map_err(|why| unusable(&why.message()))
 }
 

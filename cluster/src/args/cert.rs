@@ -37,9 +37,9 @@ pub enum CertCommand {
 /// Where the files are, and how long a certificate is valid.
 #[derive(Clone, Debug, Args)]
 pub struct Issuing {
-    /// The directory with ca.pem, for the new files
-    #[arg(long, value_name = "DIR", default_value = "certs")]
-    pub dir: PathBuf,
+    /// The directory with ca.pem, for the new files [default: certs; without that, the one of quorate-node init]
+    #[arg(long, value_name = "DIR")]
+    pub dir: Option<PathBuf>,
     /// The authority's key [default: ca.key in the same directory]
     #[arg(long, value_name = "FILE")]
     pub authority_key: Option<PathBuf>,
@@ -128,9 +128,9 @@ pub struct RenewArgs {
     /// The authority's key [default: ca.key in the same directory]
     #[arg(long, value_name = "FILE")]
     pub authority_key: Option<PathBuf>,
-    /// How many days the certificates are valid
-    #[arg(long, value_name = "N", default_value_t = 365, value_parser = value_parser!(u32).range(1..=36_500))]
-    pub days: u32,
+    /// How many days the certificates are valid [default: as many as before, at least 365]
+    #[arg(long, value_name = "N", value_parser = value_parser!(u32).range(1..=36_500))]
+    pub days: Option<u32>,
 }
 
 /// Check that certificates, keys and authorities fit together and are valid.
@@ -140,7 +140,7 @@ pub struct RenewArgs {
     The exit code is 1 if something is wrong. The list shows which authority issued each certificate:\n\
     an old authority can be removed from ca.pem when no certificate in use is from it.")]
 pub struct CheckArgs {
-    /// Certificates, with their keys next to them [default: all in certs]
+    /// Certificates, with their keys next to them [default: all in certs; without that, those of quorate-node init]
     #[arg(value_name = "FILE")]
     pub files: Vec<PathBuf>,
     /// The authorities [default: ca.pem in the directory of the certificate]

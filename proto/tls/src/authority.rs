@@ -7,11 +7,16 @@ use rcgen::{
     DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair, KeyUsagePurpose, SanType,
     string::Ia5String,
 };
-use rustls::pki_types::{CertificateSigningRequestDer, pem::PemObject};
+use rustls::pki_types::{CertificateDer, CertificateSigningRequestDer, UnixTime, pem::PemObject};
 use time::{Duration, OffsetDateTime};
 use uuid::Uuid;
+use x509_parser::prelude::{FromDer, X509Certificate};
 
-use crate::identity::Identity;
+use crate::{
+    certificate::Certificate,
+    identity::Identity,
+    trust::{Trust, Usage},
+};
 
 /// Clocks differ: a new certificate is valid from a little earlier on.
 const BACKDATED: Duration = Duration::minutes(10);
@@ -25,6 +30,9 @@ pub enum AuthorityError {
     /// Another cluster's certificates are not this authority's to issue.
     #[error("the authority belongs to cluster {0}")]
     Cluster(Uuid),
+    /// Certificates that it issued would be refused.
+    #[error("the key belongs to none of the authorities")]
+    OtherKey,
     /// What was given is damaged, or of a kind that is not supported.
     #[error("{0}")]
     Other(#[from] rcgen::Error),
@@ -71,13 +79,21 @@ impl Authority {
         Ok(Issued { certificate: params.self_signed(&key)?.pem(), key: key.serialize_pem() })
     }
 
-    /// An authority from its two files' texts.
+    /// An authority from its two files' texts. Of several certificates, the one that belongs to the key counts.
     ///
     /// # Errors
     /// One of them can't be used.
     pub fn open(issued: &Issued) -> Result<Self, AuthorityError> {
         let key = KeyPair::from_pem(&issued.key)?;
-        Ok(Self { issuer: Issuer::from_ca_cert_pem(&issued.certificate, key)? })
+        let has_key = |der: &CertificateDer<'_>| {
+            let parsed = X509Certificate::from_der(der);
+            parsed.is_ok_and(|(_, parsed)| {
+                *parsed.public_key().subject_public_key.data == *key.public_key_raw()
+            })
+        };
+        let own =
+            certificates(&issued.certificate).find(has_key).ok_or(AuthorityError::OtherKey)?;
+        Ok(Self { issuer: Issuer::from_ca_cert_der(&own, key)? })
     }
 
     /// Issues a certificate with a new key.
@@ -101,6 +117,29 @@ impl Authority {
         let request = CertificateSigningRequestParams::from_der(&der)?;
         Ok(params(wanted)?.signed_by(&request.public_key, &self.issuer)?.pem())
     }
+}
+
+fn certificates(text: &str) -> impl Iterator<Item = CertificateDer<'static>> {
+    CertificateDer::pem_slice_iter(text.as_bytes()).map_while(Result::ok)
+}
+
+/// Which of the `authorities` has issued the first certificate in `text`, a node's. All are PEM.
+#[must_use]
+pub fn issuer_of(text: &str, authorities: &str) -> Option<String> {
+    let leaf = certificates(text).next()?;
+    // Whatever this machine's clock says.
+    let end = u64::try_from(Certificate::parse(&leaf).ok()?.not_after).ok()?;
+    let then = UnixTime::since_unix_epoch(std::time::Duration::from_secs(end));
+    let has_issued = |block: &&str| {
+        let trust = Trust::new(&certificates(block).collect::<Vec<_>>(), &[]);
+        trust.is_ok_and(|trust| {
+            trust.judge((&leaf, &[]), Usage::Server, then, std::time::Duration::ZERO).is_ok()
+        })
+    };
+    authorities
+        .split_inclusive("-----END CERTIFICATE-----")
+        .find(has_issued)
+        .map(|block| format!("{}\n", block.trim()))
 }
 
 /// A new key, and a request for a certificate for it.

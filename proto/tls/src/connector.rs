@@ -1,5 +1,7 @@
 //! Connections to servers, for gRPC clients: TLS for `https://`, plaintext for `http://`.
 
+mod secured;
+
 use std::{
     future::Future,
     io,
@@ -13,29 +15,40 @@ use http::Uri;
 use hyper_util::{client::legacy::connect::HttpConnector, rt::TokioIo};
 use rustls::{ClientConfig, pki_types::ServerName};
 use tokio::net::TcpStream;
-use tokio_rustls::{TlsConnector, client::TlsStream};
+use tokio_rustls::TlsConnector;
 use tokio_util::either::Either;
 use tower_service::Service;
 
-use crate::coalesce::Coalesced;
+pub use self::secured::Secured;
+use crate::{
+    coalesce::Coalesced,
+    renewal::{Renewal, Revocation},
+};
 
 /// Makes the settings of each connection, so that renewed certificates are used from the next one on.
 pub type Settings = Arc<dyn Fn() -> Result<Arc<ClientConfig>, String> + Send + Sync>;
 
 /// A connection of either kind.
-pub type Connection = TokioIo<Either<TcpStream, Box<TlsStream<TcpStream>>>>;
+pub type Connection = TokioIo<Either<TcpStream, Box<Secured>>>;
 
 /// Opens connections. Names are resolved for each one, as addresses change.
 #[derive(Clone)]
 pub struct Connector {
     settings: Option<Settings>,
+    renewal: Option<Arc<Renewal>>,
 }
 
 impl Connector {
     /// With these settings for `https://`. Without any, such addresses are refused.
     #[must_use]
     pub fn new(settings: Option<Settings>) -> Self {
-        Self { settings }
+        Self { settings, renewal: None }
+    }
+
+    /// Its connections end when these files revoke the server's certificate.
+    #[must_use]
+    pub fn until_revoked(self, renewal: Arc<Renewal>) -> Self {
+        Self { renewal: Some(renewal), ..self }
     }
 }
 
@@ -55,8 +68,8 @@ impl Service<Uri> for Connector {
     }
 
     fn call(&mut self, to: Uri) -> Self::Future {
-        let settings = self.settings.clone();
-        Box::pin(async move { connect(&to, settings).await.map(TokioIo::new) })
+        let this = self.clone();
+        Box::pin(async move { connect(&to, this).await.map(TokioIo::new) })
     }
 }
 
@@ -97,8 +110,8 @@ where
 
 async fn connect(
     to: &Uri,
-    settings: Option<Settings>,
-) -> io::Result<Either<TcpStream, Box<TlsStream<TcpStream>>>> {
+    Connector { settings, renewal }: Connector,
+) -> io::Result<Either<TcpStream, Box<Secured>>> {
     let invalid = |why: String| io::Error::new(io::ErrorKind::InvalidInput, why);
     let secure = to.scheme_str() == Some("https");
     let host = to.host().ok_or_else(|| invalid(format!("{to} names no host")))?;
@@ -116,5 +129,5 @@ async fn connect(
     let config = settings().map_err(invalid)?;
     let name = ServerName::try_from(host.to_owned()).map_err(|why| invalid(why.to_string()))?;
     let stream = TlsConnector::from(config).connect(name, stream).await?;
-    Ok(Either::Right(Box::new(stream)))
+    Ok(Either::Right(Box::new(Secured { stream, revocation: renewal.map(Revocation::new) })))
 }

@@ -17,12 +17,17 @@ use sha2::{Digest, Sha256};
 
 use crate::{
     certificate::Certificate,
+    identity::Identity,
     provider,
-    trust::{Trust, Usage},
+    trust::{Trust, Usage, explain, is_for, words},
 };
 
 /// Far more than any chain of certificates; a wrong path may name a file of any size.
 const MAX_FILE_BYTES: u64 = 1 << 20;
+
+/// What is wrong with a node's certificate that is [`Own::unfit_for`] something.
+pub const NEEDS_BOTH_USAGES: &str = "a node shows its certificate as a server and as a client, so its extended key \
+    usage has to have both serverAuth and clientAuth";
 
 /// Where everything is. All files are PEM.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -58,7 +63,25 @@ impl std::error::Error for Unusable {}
 pub struct Own {
     /// What the certificate says.
     pub certificate: Certificate,
+    /// The earliest end in its chain, the authority included; Unix seconds.
+    pub ends: i64,
+    /// The first use that the certificate does not allow.
+    pub unfit_for: Option<Usage>,
     pub(crate) key: Arc<CertifiedKey>,
+}
+
+impl Own {
+    /// For how long its whole chain is still valid; `None`: something in it has expired.
+    #[must_use]
+    pub fn valid_for(&self, now: UnixTime) -> Option<Duration> {
+        u64::try_from(self.ends).ok()?.checked_sub(now.as_secs()).map(Duration::from_secs)
+    }
+
+    /// Whether it is valid for this DNS name or IP address.
+    #[must_use]
+    pub fn is_for(&self, host: &str) -> bool {
+        host.try_into().is_ok_and(|name| is_for(&self.key.cert[0], &name))
+    }
 }
 
 /// The content of [`Files`], which fits together and is valid.
@@ -153,26 +176,53 @@ impl Material {
     }
 }
 
-/// A file's text as PEM readers take it: without a byte order mark, and in one byte a character.
-fn text_of(file: &Path) -> Result<Vec<u8>, Unusable> {
-    let read = || {
-        let found = fs::metadata(file)?;
-        if found.len() > MAX_FILE_BYTES {
-            return Err(io::Error::other("it is larger than 1 MiB, and so no PEM file"));
-        }
-        fs::read(file)
-    };
-    let bytes = read().map_err(|error| unusable(file, error))?;
+fn bytes_of(file: &Path) -> io::Result<Vec<u8>> {
+    if fs::metadata(file)?.len() > MAX_FILE_BYTES {
+        return Err(io::Error::other("it is larger than 1 MiB, and so no PEM file"));
+    }
+    fs::read(file)
+}
+
+/// A small text file as editors save it: UTF-8 or UTF-16, with or without a byte order mark.
+///
+/// # Errors
+/// It can't be read, or is larger than 1 MiB.
+pub fn plain_text(file: &Path) -> io::Result<String> {
+    let bytes = bytes_of(file)?;
     let wide = |order: fn([u8; 2]) -> u16| {
-        let units = bytes[2..].chunks_exact(2).map(|pair| order([pair[0], pair[1]]));
-        char::decode_utf16(units).map(|c| c.unwrap_or('\u{fffd}')).collect::<String>().into_bytes()
+        let units: Vec<_> = bytes.chunks_exact(2).map(|pair| order([pair[0], pair[1]])).collect();
+        String::from_utf16_lossy(&units)
     };
-    Ok(match bytes.as_slice() {
-        [0xff, 0xfe, ..] => wide(u16::from_le_bytes),
-        [0xfe, 0xff, ..] => wide(u16::from_be_bytes),
-        [0xef, 0xbb, 0xbf, rest @ ..] => rest.to_vec(),
-        _ => bytes,
-    })
+    let text = match bytes.as_slice() {
+        [0xff, 0xfe, ..] | [1..=0x7f, 0, ..] => wide(u16::from_le_bytes),
+        [0xfe, 0xff, ..] | [0, 1..=0x7f, ..] => wide(u16::from_be_bytes),
+        _ => String::from_utf8_lossy(&bytes).into_owned(),
+    };
+    Ok(text.trim_start_matches('\u{feff}').to_owned())
+}
+
+/// The text of a PEM file, also if it was put together from files in several encodings, with any line ends, indented,
+/// or without a line end between two blocks.
+///
+/// # Errors
+/// It can't be read, or is larger than 1 MiB.
+pub fn text(file: &Path) -> io::Result<String> {
+    bytes_of(file).map(|bytes| tidy(&bytes))
+}
+
+fn tidy(bytes: &[u8]) -> String {
+    // PEM is ASCII. Without the rest, UTF-16 and byte order marks are gone.
+    let ascii = bytes.iter().filter(|byte| (1..0x80).contains(*byte)).map(|byte| char::from(*byte));
+    let text = ascii.collect::<String>().replace("-----BEGIN ", "\n-----BEGIN ");
+    let lines = text.split(['\r', '\n']).map(str::trim).filter(|line| !line.is_empty());
+    lines.flat_map(|line| [line, "\n"]).collect()
+}
+
+fn text_of(file: &Path) -> Result<Vec<u8>, Unusable> {
+    let bytes = bytes_of(file).map_err(|error| unusable(file, error))?;
+    let text = tidy(&bytes);
+    // Without a block, its first bytes tell what it is.
+    Ok(if text.contains("-----BEGIN ") { text.into_bytes() } else { bytes })
 }
 
 fn says(text: &[u8], what: &str) -> bool {
@@ -213,6 +263,8 @@ fn revocations(
     if found.is_empty() {
         return Err(unusable(file, nothing(text, "X509 CRL")));
     }
+    Trust::new(&[], &found)
+        .map_err(|(at, why)| unusable(file, format!("list {}: {}", at + 1, words(&why))))?;
     Ok(found)
 }
 
@@ -231,9 +283,8 @@ fn trust(
         );
         return Err(unusable(file, problem));
     }
-    let trust = Trust::new(&authorities, revoked).map_err(|(at, why)| {
-        unusable(file, format!("certificate or revocation list {}: {why}", at + 1))
-    })?;
+    let trust = Trust::new(&authorities, revoked)
+        .map_err(|(at, why)| unusable(file, format!("certificate {}: {}", at + 1, words(&why))))?;
     Ok((trust, facts))
 }
 
@@ -252,28 +303,37 @@ fn own(
     let parsed = PrivateKeyDer::from_pem_slice(key)
         .map_err(|_| unusable(key_file, nothing(key, "PRIVATE KEY")))?;
     let leaf = Certificate::parse(&chain[0]).map_err(|why| unusable(certificate_file, why))?;
+    let (first, others) = chain.split_first().expect("there is a certificate");
+    // Both ends of a connection show it; authorities that allow one of them only are common.
+    let judge = |usage| trust.judge((first, others), usage, now, grace);
+    let (accepted, unfit_for) = match (judge(Usage::Server), judge(Usage::Client)) {
+        (Ok(accepted), client) => (accepted, client.err().map(|_| Usage::Client)),
+        (Err(_), Ok(accepted)) => (accepted, Some(Usage::Server)),
+        (Err(server), Err(client)) => {
+            let is_client = matches!(leaf.identity, Some(Identity::Client { .. }));
+            let problem = format!(
+                "the certificate of {:?} would be refused: {}. It was issued by {:?} and is valid \
+                 from {} to {}",
+                leaf.subject,
+                explain(if is_client { &client } else { &server }),
+                leaf.issuer,
+                date(leaf.not_before),
+                date(leaf.not_after),
+            );
+            return Err(unusable(certificate_file, problem));
+        }
+    };
     let key = CertifiedKey::from_der(chain, parsed, &provider()).map_err(|why| match why {
         rustls::Error::InconsistentKeys(_) => {
             let subject = &leaf.subject;
             unusable(key_file, format!("it is not the key of the certificate of {subject:?}"))
         }
-        why => unusable(key_file, why),
+        _ => unusable(
+            key_file,
+            "the key is damaged, or of a kind that is not supported. Use P-256, P-384, Ed25519, or RSA of 2048 to 4096 bits",
+        ),
     })?;
-    let (first, others) = key.cert.split_first().expect("there is a certificate");
-    // Both ends of a connection show it; authorities that allow one of them only are common.
-    let judge = |usage| trust.judge((first, others), usage, now, grace);
-    if let Err(why) = judge(Usage::Server).or_else(|_| judge(Usage::Client)) {
-        let problem = format!(
-            "the certificate of {:?} would be refused: {why}. It was issued by {:?} and is valid \
-             from {} to {}",
-            leaf.subject,
-            leaf.issuer,
-            date(leaf.not_before),
-            date(leaf.not_after),
-        );
-        return Err(unusable(certificate_file, problem));
-    }
-    Ok(Own { certificate: leaf, key: Arc::new(key) })
+    Ok(Own { certificate: leaf, ends: accepted.ends, unfit_for, key: Arc::new(key) })
 }
 
 /// A moment as people read it.
@@ -284,4 +344,31 @@ pub fn date(unix_seconds: i64) -> String {
         .ok()
         .and_then(|moment| moment.format(format).ok())
         .unwrap_or_else(|| format!("{unix_seconds} s"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn blocks_are_found_however_they_were_saved_and_put_together() {
+        const BLOCK: &str = "-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n";
+        let wide = |order: fn(u16) -> [u8; 2]| -> Vec<u8> {
+            format!("\u{feff}{BLOCK}").encode_utf16().flat_map(order).collect()
+        };
+        let texts = [
+            BLOCK.trim_end().to_owned(),
+            BLOCK.replace('\n', "\r\n  "),
+            BLOCK.replace('\n', "\r"),
+            format!("\u{feff}{BLOCK}"),
+        ];
+        let saved: Vec<_> = texts
+            .map(String::into_bytes)
+            .into_iter()
+            .chain([wide(u16::to_le_bytes), wide(u16::to_be_bytes)])
+            .collect();
+        for (first, second) in saved.iter().flat_map(|a| saved.iter().map(move |b| (a, b))) {
+            assert_eq!(tidy(&[&first[..], second].concat()), BLOCK.repeat(2));
+        }
+    }
 }

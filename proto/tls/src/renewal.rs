@@ -1,21 +1,36 @@
 //! Certificates are renewed while the program runs.
 
 use std::{
-    sync::{Arc, Mutex, PoisonError, RwLock},
+    sync::{
+        Arc, Mutex, PoisonError, RwLock,
+        atomic::{AtomicU64, Ordering},
+    },
     time::Duration,
 };
 
-use rustls::pki_types::UnixTime;
+use rustls::{
+    CertificateError,
+    pki_types::{CertificateDer, UnixTime},
+};
 
-use crate::material::{Contents, Files, Material, Unusable};
+use crate::{
+    material::{Contents, Files, Material, Own, Unusable},
+    trust::Usage,
+};
+
+/// Why a certificate can't do this program's job, if so.
+pub type Job = Box<dyn Fn(&Own) -> Option<String> + Send + Sync>;
 
 /// The material in force, which follows its files. New content is taken only as a whole: until it
 /// fits together, the old one stays.
 pub struct Renewal {
     files: Files,
+    job: Job,
     current: RwLock<Arc<Material>>,
-    /// The content that was refused last, so that each is reported once.
-    refused: Mutex<Option<Result<[u8; 32], Unusable>>>,
+    /// How often it was replaced.
+    changes: AtomicU64,
+    /// Why the files were refused at the last look.
+    refused: Mutex<Option<Unusable>>,
 }
 
 /// What a look at the files found.
@@ -45,7 +60,14 @@ impl Renewal {
     /// As [`Self::open`].
     pub fn open_peer(files: Files, grace: Duration) -> Result<Self, Unusable> {
         let first = Material::of(&files, &Contents::read(&files)?, UnixTime::now(), grace)?;
-        Ok(Self { files, current: RwLock::new(Arc::new(first)), refused: Mutex::default() })
+        let (current, job) = (RwLock::new(Arc::new(first)), Box::new(|_: &Own| None));
+        Ok(Self { files, job, current, changes: AtomicU64::new(0), refused: Mutex::default() })
+    }
+
+    /// Never replaces a certificate that can do this job by one that can't.
+    #[must_use]
+    pub fn for_job(self, job: Job) -> Self {
+        Self { job, ..self }
     }
 
     /// What is in force.
@@ -54,46 +76,82 @@ impl Renewal {
         self.current.read().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// Compares the files with what is in force, by content. To be called every few seconds, on a
-    /// thread that may wait for a disk.
+    /// Why the files are not in force, if so.
+    #[must_use]
+    pub fn refused(&self) -> Option<Unusable> {
+        self.refused.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    /// Compares the files with what is in force, by content. Files that were refused are tried again, because a
+    /// certificate may have become valid. To be called every few seconds, on a thread that may wait for a disk.
     pub fn look(&self) -> Found {
-        self.compare(&mut self.refused.lock().unwrap_or_else(PoisonError::into_inner))
+        let before = self.refused();
+        match self.look_again() {
+            Found::Unusable(why) if Some(&why) == before.as_ref() => Found::Nothing,
+            found => found,
+        }
     }
 
     /// The same for somebody who waits for the answer: content that can't be used is reported again.
     pub fn look_again(&self) -> Found {
+        let read = self.read();
         let mut refused = self.refused.lock().unwrap_or_else(PoisonError::into_inner);
-        *refused = None;
-        self.compare(&mut refused)
-    }
-
-    fn compare(&self, refused: &mut Option<Result<[u8; 32], Unusable>>) -> Found {
-        let contents = match Contents::read(&self.files) {
-            Ok(contents) => contents,
-            Err(why) => {
-                let again = *refused == Some(Err(why.clone()));
-                *refused = Some(Err(why.clone()));
-                return if again { Found::Nothing } else { Found::Unusable(why) };
-            }
-        };
-        let digest = contents.digest();
-        if digest == self.current().digest {
-            *refused = None;
-            return Found::Nothing;
-        }
-        if *refused == Some(Ok(digest)) {
-            return Found::Nothing;
-        }
-        match Material::of(&self.files, &contents, UnixTime::now(), Duration::ZERO) {
-            Ok(new) => {
+        *refused = read.as_ref().err().cloned();
+        match read {
+            Ok(None) => Found::Nothing,
+            Ok(Some(new)) => {
                 *self.current.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(new);
-                *refused = None;
+                self.changes.fetch_add(1, Ordering::Release);
                 Found::New
             }
-            Err(why) => {
-                *refused = Some(Ok(digest));
-                Found::Unusable(why)
-            }
+            Err(why) => Found::Unusable(why),
         }
+    }
+
+    /// `None`: the files have what is in force.
+    fn read(&self) -> Result<Option<Material>, Unusable> {
+        let (contents, current) = (Contents::read(&self.files)?, self.current());
+        if contents.digest() == current.digest {
+            return Ok(None);
+        }
+        let new = Material::of(&self.files, &contents, UnixTime::now(), Duration::ZERO)?;
+        let unfit = |material: &Material| material.own.as_ref().and_then(&self.job);
+        match (unfit(&current), unfit(&new), &self.files.own) {
+            (None, Some(problem), Some((file, _))) => Err(Unusable { file: file.clone(), problem }),
+            _ => Ok(Some(new)),
+        }
+    }
+}
+
+/// Notices when the certificate at the other end of an open connection is revoked.
+pub struct Revocation {
+    renewal: Arc<Renewal>,
+    /// [`Renewal::changes`] at the last check.
+    checked: u64,
+}
+
+impl Revocation {
+    /// For one connection.
+    #[must_use]
+    pub fn new(renewal: Arc<Renewal>) -> Self {
+        Self { renewal, checked: 0 }
+    }
+
+    /// Whether new files have come into force that revoke this chain. Cheap if none have.
+    pub fn is_revoked(&mut self, chain: &[CertificateDer<'_>], usage: Usage) -> bool {
+        let changes = self.renewal.changes.load(Ordering::Acquire);
+        let Some(chain) = chain.split_first().filter(|_| changes != self.checked) else {
+            return false;
+        };
+        let material = self.renewal.current();
+        let is_revoked = [&material.trust, &material.client_trust].into_iter().any(|trust| {
+            // Also one that has expired and is still accepted.
+            let judged = trust.judge(chain, usage, UnixTime::now(), Duration::MAX);
+            judged == Err(CertificateError::Revoked.into())
+        });
+        if !is_revoked {
+            self.checked = changes;
+        }
+        is_revoked
     }
 }

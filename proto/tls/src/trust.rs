@@ -1,6 +1,6 @@
 //! Which certificates are accepted.
 
-use std::time::Duration;
+use std::{fmt, time::Duration};
 
 use rustls::{
     CertificateError, Error, OtherError,
@@ -26,6 +26,8 @@ pub enum Usage {
 #[derive(Debug, Default)]
 pub struct Trust {
     anchors: Vec<TrustAnchor<'static>>,
+    /// When each of them ends, Unix seconds.
+    ends: Vec<i64>,
     revoked: Vec<CertRevocationList<'static>>,
 }
 
@@ -36,6 +38,8 @@ pub struct Accepted {
     pub certificate: Certificate,
     /// It has expired, within the grace.
     pub expired: bool,
+    /// The earliest end in its chain, the authority included; Unix seconds.
+    pub ends: i64,
 }
 
 impl Trust {
@@ -55,6 +59,7 @@ impl Trust {
         });
         Ok(Self {
             anchors: anchors.collect::<Result<_, _>>()?,
+            ends: authorities.iter().map(end_of).collect(),
             revoked: revoked.collect::<Result<_, _>>()?,
         })
     }
@@ -80,36 +85,120 @@ impl Trust {
         let now = Duration::from_secs(now.as_secs());
         let expired = end < now && now <= end.saturating_add(grace);
         let at = UnixTime::since_unix_epoch(if expired { end } else { now });
-        let revoked: Vec<_> = self.revoked.iter().collect();
-        // A list says nothing about the certificates of another authority.
-        let revocation = RevocationOptionsBuilder::new(&revoked).ok().map(|options| {
-            options
-                .with_depth(RevocationCheckDepth::Chain)
-                .with_status_policy(UnknownStatusPolicy::Allow)
-                .with_expiration_policy(ExpirationPolicy::Ignore)
-                .build()
-        });
         let usage = match usage {
             Usage::Server => KeyUsage::server_auth(),
             Usage::Client => KeyUsage::client_auth(),
         };
-        EndEntityCert::try_from(certificate)
-            .and_then(|parsed| {
-                let algorithms = provider().signature_verification_algorithms.all;
-                parsed
-                    .verify_for_usage(
-                        algorithms,
-                        &self.anchors,
-                        others,
-                        at,
-                        usage,
-                        revocation,
-                        None,
-                    )
-                    .map(drop)
-            })
+        let ends = self
+            .verify((certificate, others), usage, at)
             .map_err(|why| Error::InvalidCertificate(reason(why)))?;
-        Ok(Accepted { certificate: facts, expired })
+        Ok(Accepted { ends: ends.min(facts.not_after), certificate: facts, expired })
+    }
+
+    /// Returns the earliest end of the authorities above the certificate.
+    fn verify(
+        &self,
+        (certificate, others): (&CertificateDer<'_>, &[CertificateDer<'_>]),
+        usage: KeyUsage,
+        at: UnixTime,
+    ) -> Result<i64, webpki::Error> {
+        let (parsed, algorithms) = (
+            EndEntityCert::try_from(certificate)?,
+            provider().signature_verification_algorithms.all,
+        );
+        let path =
+            parsed.verify_for_usage(algorithms, &self.anchors, others, at, usage, None, None)?;
+        let between = || path.intermediate_certificates();
+        let serials = || between().map(|authority| authority.serial()).chain([parsed.serial()]);
+        // webpki takes the first list with the issuer's name, which an old and a new authority share. So each list is
+        // tried by itself, and its signature tells whose it is.
+        for list in &self.revoked {
+            if serials().all(|serial| matches!(list.find_serial(serial), Ok(None))) {
+                continue;
+            }
+            let lists = [list];
+            let revocation = RevocationOptionsBuilder::new(&lists).ok().map(|options| {
+                options
+                    .with_depth(RevocationCheckDepth::Chain)
+                    .with_status_policy(UnknownStatusPolicy::Allow)
+                    .with_expiration_policy(ExpirationPolicy::Ignore)
+                    .build()
+            });
+            let anchor = std::slice::from_ref(path.anchor());
+            match parsed.verify_for_usage(algorithms, anchor, others, at, usage, revocation, None) {
+                Ok(_)
+                | Err(
+                    webpki::Error::InvalidCrlSignatureForPublicKey
+                    | webpki::Error::UnsupportedCrlSignatureAlgorithmForPublicKeyContext(_),
+                ) => {}
+                Err(why) => return Err(why),
+            }
+        }
+        // An authority that was renewed with its key may be there twice.
+        let same =
+            self.anchors.iter().zip(&self.ends).filter(|(anchor, _)| *anchor == path.anchor());
+        let anchor = same.map(|(_, end)| *end).max().unwrap_or(i64::MAX);
+        Ok(between().map(|authority| end_of(&authority.der())).fold(anchor, i64::min))
+    }
+}
+
+fn end_of(certificate: &CertificateDer<'_>) -> i64 {
+    Certificate::parse(certificate).map_or(i64::MAX, |facts| facts.not_after)
+}
+
+/// A reason in words. rustls prints reasons that it doesn't know with `Debug`.
+#[derive(thiserror::Error)]
+#[error("{0}")]
+struct Words(String);
+
+impl fmt::Debug for Words {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.0)
+    }
+}
+
+/// What a refusal by webpki means.
+pub(crate) fn words(why: &webpki::Error) -> String {
+    use webpki::Error as E;
+    match why {
+        E::UnsupportedCertVersion => "it is not of X.509 version 3: issue it with an extension, such as subjectAltName",
+        E::UnsupportedSignatureAlgorithmContext(_)
+        | E::UnsupportedSignatureAlgorithmForPublicKeyContext(_)
+        | E::UnsupportedCrlSignatureAlgorithmContext(_) => {
+            "its signature is of a kind that is not supported. Use ECDSA (P-256 or P-384) with SHA-256 or SHA-384, \
+             Ed25519, or RSA of 2048 bits or more with SHA-2"
+        }
+        E::RequiredEkuNotFoundContext(_) => "its extended key usage does not allow this: a node needs serverAuth and clientAuth, a client clientAuth",
+        E::CaUsedAsEndEntity => "it is an authority's certificate",
+        E::EndEntityUsedAsCa | E::IssuerNotCrlSigner => "its issuer may not sign this",
+        E::PathLenConstraintViolated => "its chain is longer than an authority in it allows",
+        E::NameConstraintViolation => "it has a name that its authority may not issue",
+        E::UnsupportedCriticalExtension => "it has a critical extension that is not supported",
+        E::UnsupportedCrlVersion => "it is not of version 2: issue it with a CRL number",
+        E::BadDer | E::BadDerTime | E::TrailingData(_) => "it is damaged, or of an old version",
+        other => {
+            // The name of the reason, as a sentence.
+            let name = format!("{other:?}");
+            let letters = name.chars().take_while(char::is_ascii_alphabetic);
+            let spaced = letters.flat_map(|c| c.is_uppercase().then_some(' ').into_iter().chain(c.to_lowercase()));
+            return format!("it breaks a rule of X.509:{}", spaced.collect::<String>());
+        }
+    }
+    .to_owned()
+}
+
+/// Why a certificate was refused, in words.
+#[must_use]
+pub fn explain(why: &Error) -> String {
+    let Error::InvalidCertificate(why) = why else { return why.to_string() };
+    match why {
+        CertificateError::Expired => "it has expired".to_owned(),
+        CertificateError::NotValidYet => "it is not valid yet".to_owned(),
+        CertificateError::Revoked => "it was revoked".to_owned(),
+        CertificateError::UnknownIssuer => "no trusted authority has issued it".to_owned(),
+        CertificateError::BadSignature => "the trusted authority of that name has not signed it; it may be of an older or a newer one".to_owned(),
+        CertificateError::Other(other) => other.to_string(),
+        other => other.to_string(),
     }
 }
 
@@ -129,6 +218,6 @@ fn reason(why: webpki::Error) -> CertificateError {
         E::CertRevoked => CertificateError::Revoked,
         E::UnknownIssuer => CertificateError::UnknownIssuer,
         E::InvalidSignatureForPublicKey => CertificateError::BadSignature,
-        other => CertificateError::Other(OtherError(std::sync::Arc::new(other))),
+        other => CertificateError::Other(OtherError(std::sync::Arc::new(Words(words(&other))))),
     }
 }

@@ -58,7 +58,7 @@ alarms! {
         "Less than `disk.reserve_mb` is free on the disk with the data: this node takes no appends."
         "Trim or delete logs, or enlarge the disk; appends are taken again as soon as there is room.";
     CertificateEnded: "certificate_ended" true 0
-        "The node's certificate has ended, and clients refuse it."
+        "The node's certificate, or an authority above it, has ended, and clients refuse it."
         "Put a new certificate into the same files; the node reads it by itself.";
     NodeDown: "node_down" false 3
         "A member does not answer."
@@ -82,8 +82,11 @@ alarms! {
     Drained: "drained" false 0
         "The node was taken out of use for a while (`quorate node drain`)."
         "When the work on it is done: `quorate node drain ID --end`.";
+    CertificateRefused: "certificate_refused" false 0
+        "The node's certificate files have changed and can't be used. The old ones stay in force until it restarts."
+        "Correct the files before the next restart; the node reads them by itself.";
     CertificateEnds: "certificate_ends" false 0
-        "The node's certificate ends within 14 days."
+        "The node's certificate, or an authority above it, ends within 14 days."
         "Put a new certificate into the same files; the node reads it by itself.";
 }
 

@@ -43,6 +43,8 @@ pub struct Facts {
     pub is_full: bool,
     /// How long its certificate is still valid; `None` without one.
     pub certificate_left: Option<Duration>,
+    /// Why its certificate files are not in force.
+    pub refused_files: Option<String>,
     /// Appends refused because too many were under way, a second, in the last minute.
     pub refused_per_s: Option<f32>,
     /// Mean time of a sync in the last minute.
@@ -111,6 +113,12 @@ impl Facts {
                 found.push((here(AlarmKind::CertificateEnds), text));
             }
             _ => {}
+        }
+        if let Some(why) = &self.refused_files {
+            found.push((
+                here(AlarmKind::CertificateRefused),
+                format!("New certificates are not used: {why}."),
+            ));
         }
         if self.is_drained {
             found
@@ -201,7 +209,7 @@ mod tests {
             leaderless,
             behind: Vec::from_iter((entries > 0).then_some((3, entries))),
         };
-        let table: [(Facts, &[&str]); 16] = [
+        let table: [(Facts, &[&str]); 17] = [
             (Facts::default(), &[]),
             (Facts { groups: vec![group(false, 0)], ..Facts::default() }, &[]),
             (Facts { groups: vec![group(true, 0)], ..Facts::default() }, &["no_leader"]),
@@ -222,6 +230,10 @@ mod tests {
             (
                 Facts { certificate_left: Some(Duration::ZERO), ..Facts::default() },
                 &["certificate_ended"],
+            ),
+            (
+                Facts { refused_files: Some("why".into()), ..Facts::default() },
+                &["certificate_refused"],
             ),
             (Facts { is_drained: true, ..Facts::default() }, &["drained"]),
             (Facts { is_rebuilt: true, ..Facts::default() }, &["rebuilt"]),

@@ -74,6 +74,8 @@ pub struct Sources {
     pub clock: Arc<dyn Clock>,
     /// How long this node's certificate is still valid; `None` without one.
     pub certificate_left: Known,
+    /// Why its certificate files are not in force.
+    pub refused_files: Box<dyn Fn() -> Option<String> + Send + Sync>,
     /// The worst age that an answer to a read reported in the last minute.
     pub worst_age: Known,
     /// Whether somebody has taken this node out of use.
@@ -153,6 +155,7 @@ impl Condition {
             volume: volume.ok(),
             is_full: self.sources.reserve.is_full(),
             certificate_left: (self.sources.certificate_left)(),
+            refused_files: (self.sources.refused_files)(),
             refused_per_s: history.mean_of_last_minute("refused"),
             sync_ms: history.mean_of_last_minute("sync_ms"),
         };

@@ -59,6 +59,7 @@ impl Dialer {
     #[must_use]
     pub fn connector(&self, node: Option<u64>) -> Connector {
         let Some(tls) = self.tls.clone() else { return Connector::new(None) };
+        let renewal = tls.material.clone();
         Connector::new(Some(Arc::new(move || {
             let wanted = match node {
                 Some(id) => Wanted::Node { cluster: tls.cluster, id, grace: GRACE },
@@ -69,6 +70,7 @@ impl Dialer {
                 .map(Arc::new)
                 .map_err(|why| why.to_string())
         })))
+        .until_revoked(renewal)
     }
 
     /// A channel to the clients' port at `host:port`, connected when it is used.

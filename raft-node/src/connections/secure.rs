@@ -21,9 +21,9 @@ use quorate_tls::{
     CertificateDer, UnixTime,
     certificate::Certificate,
     identity::Identity,
-    renewal::Renewal,
+    renewal::{Renewal, Revocation},
     session::{self, Callers, Oldest},
-    trust::is_for,
+    trust::{Usage, is_for},
 };
 use tokio::{
     io::{AsyncRead, AsyncWrite, ReadBuf},
@@ -167,6 +167,14 @@ pub struct SecuredConnection {
     /// The end of the handshake's time, later that of the shown certificate's validity.
     until: Option<runtime::Instant>,
     alarm: Alarm,
+    /// For a connection that has shown a certificate.
+    revocation: Option<Revocation>,
+}
+
+/// Whether the caller's certificate was revoked since the handshake.
+fn is_revoked(revocation: &mut Option<Revocation>, stream: &TlsStream<TcpStream>) -> bool {
+    let chain = stream.get_ref().1.peer_certificates().unwrap_or_default();
+    revocation.as_mut().is_some_and(|check| check.is_revoked(chain, Usage::Client))
 }
 
 fn refused(why: impl Into<String>) -> io::Error {
@@ -189,6 +197,7 @@ impl SecuredConnection {
             report,
             until: None,
             alarm: Alarm::default(),
+            revocation: None,
         }
     }
 
@@ -202,7 +211,16 @@ impl SecuredConnection {
     fn poll_secured(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         loop {
             match &mut self.state {
-                State::Tls(_) | State::Plain(_) => return Poll::Ready(Ok(())),
+                // Before each read and each write: an idle connection ends when it is used.
+                State::Tls(stream) => {
+                    if !is_revoked(&mut self.revocation, stream) {
+                        return Poll::Ready(Ok(()));
+                    }
+                    let why = refused("its certificate was revoked");
+                    self.report.handshake_failed(self.from, &why);
+                    self.state = State::Closed;
+                }
+                State::Plain(_) => return Poll::Ready(Ok(())),
                 State::Closed => return Poll::Ready(Err(refused("the connection was refused"))),
                 State::Start(stream) => {
                     let mut first = [0; 1];
@@ -288,6 +306,8 @@ impl SecuredConnection {
             if let Some(left) = left {
                 self.until = Some(runtime::now() + left);
             }
+            self.revocation =
+                self.security.tls.as_ref().map(|tls| Revocation::new(tls.material.clone()));
             let _ = self.peer.0.set((certificate, shown.clone().into_owned()));
         }
         self.state = State::Tls(Box::new(stream));

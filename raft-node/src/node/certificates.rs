@@ -1,15 +1,17 @@
 //! The node's certificates: read at the start, when their files change, and on SIGHUP.
 
 use std::{
+    fs, io,
     path::{Path, PathBuf},
-    sync::Arc,
+    sync::{Arc, Weak},
     time::Duration,
 };
 
 use quorate_tls::{
     UnixTime,
-    material::{Files, date},
-    renewal::{Found, Renewal},
+    identity::Identity,
+    material::{Files, Material, NEEDS_BOTH_USAGES, date},
+    renewal::{Found, Job, Renewal},
     session::{Callers, Oldest},
 };
 use tokio::signal::unix::{Signal, SignalKind, signal};
@@ -21,6 +23,9 @@ use crate::{
         dial::{Dialer, GRACE},
         secure::{PortSecurity, Tls},
     },
+    durable,
+    join::host_of,
+    member::NodeId,
     observe::{
         exit::ExitCode,
         metrics::{Collect, Name, Scrape},
@@ -47,11 +52,16 @@ pub(super) struct Security {
 }
 
 impl Security {
-    /// How long this node's certificate is still valid, nothing once it has ended; `None` without one.
+    /// Why the files are not in force, if so.
+    pub(super) fn refused_files(&self) -> Option<String> {
+        self.clients.tls.as_ref()?.material.refused().map(|why| why.to_string())
+    }
+
+    /// How long this node's certificate and its authorities are still valid, nothing once it has ended; `None` without one.
     pub(super) fn certificate_left(&self) -> Option<Duration> {
         let material = self.clients.tls.as_ref().map(|tls| tls.material.current())?;
         let own = material.own.as_ref()?;
-        Some(own.certificate.valid_for(UnixTime::now()).unwrap_or_default())
+        Some(own.valid_for(UnixTime::now()).unwrap_or_default())
     }
 }
 
@@ -90,11 +100,24 @@ pub(super) fn open(config: &Config) -> Result<Security, Fatal> {
         client_authorities: tls.client_ca.clone(),
         revoked: tls.crl.clone(),
     };
-    let material = Renewal::open_peer(files, GRACE)
-        .map_err(|why| Fatal::new(ExitCode::Config, format!("[tls]: {why}")))?;
-    let material = Arc::new(material);
+    let unusable = |why: String| Fatal::new(ExitCode::Config, format!("[tls]: {why}"));
+    finish_replacing(&files, config.node_id)
+        .map_err(|why| unusable(format!("{}: {why}", certificate.display())))?;
+    let material = Renewal::open_peer(files, GRACE).map_err(|why| unusable(why.to_string()))?;
+    let job = job(config);
+    if let Some(own) = &material.current().own
+        && let Some(why) = job(own)
+    {
+        let why = format!("{}: {why}", certificate.display());
+        // The peers say what else is wrong. A node without any needs no more than to serve.
+        if own.unfit_for.is_some() && (config.nodes.len() > 1 || !config.join.is_empty()) {
+            return Err(unusable(why));
+        }
+        tracing::warn!("other nodes will refuse this one: {why}");
+    }
+    let material = Arc::new(material.for_job(job));
     report(&material, certificate);
-    runtime::spawn(renew(material.clone(), certificate.clone(), hang_ups));
+    runtime::spawn(renew(Arc::downgrade(&material), certificate.clone(), hang_ups));
     let oldest = match tls.min_version {
         TlsVersion::V12 => Oldest::Tls12,
         TlsVersion::V13 => Oldest::Tls13,
@@ -115,10 +138,58 @@ pub(super) fn open(config: &Config) -> Result<Security, Fatal> {
     })
 }
 
+/// What a certificate needs to be this node's.
+fn job(config: &Config) -> Job {
+    let (cluster, id, host) = (config.cluster_id, config.node_id, host_of(config.advertise_peer()));
+    Box::new(move |own| match &own.certificate.identity {
+        _ if own.unfit_for.is_some() => Some(NEEDS_BOTH_USAGES.to_owned()),
+        // A node that joins by its name has no id yet.
+        Some(named) if id > 0 && *named != (Identity::Node { cluster, id }) => Some(format!(
+            "the certificate names {named}, and this is node {id} of cluster {cluster}"
+        )),
+        None if !own.is_for(&host) => {
+            Some(format!("the certificate is not valid for {host}, the address of this node"))
+        }
+        _ => None,
+    })
+}
+
+/// A certificate and its key are replaced one after the other. If `quorate-node rebuild` or `quorate cert renew` was
+/// killed in between, this puts the rest into place.
+fn finish_replacing(files: &Files, node: NodeId) -> io::Result<()> {
+    let Some((certificate, key)) = &files.own else { return Ok(()) };
+    let works = |certificate: &Path, key: &Path| {
+        let files = Files { own: Some((certificate.to_owned(), key.to_owned())), ..files.clone() };
+        let material = Material::load(&files, UnixTime::now()).ok();
+        let own = material.and_then(|material| material.own);
+        own.is_some_and(|own| !matches!(own.certificate.identity, Some(Identity::Node { id, .. }) if id != node))
+    };
+    let newest = |path: &PathBuf| {
+        let path = fs::canonicalize(path).unwrap_or_else(|_| path.clone());
+        (
+            Some(durable::staged(&path)).filter(|new| new.exists()).unwrap_or_else(|| path.clone()),
+            path,
+        )
+    };
+    let both = [newest(certificate), newest(key)];
+    if both.iter().all(|(new, old)| new == old)
+        || works(certificate, key)
+        || !works(&both[0].0, &both[1].0)
+    {
+        return Ok(());
+    }
+    for (new, old) in both.iter().filter(|(new, old)| new != old) {
+        tracing::warn!(file = %old.display(), "finishing a replacement that was interrupted");
+        fs::rename(new, old)?;
+        durable::sync_dir(old.parent().expect("a file is in a directory"))?;
+    }
+    Ok(())
+}
+
 /// Logs which certificate is in force.
 fn report(material: &Renewal, file: &Path) {
     if let Some(own) = &material.current().own {
-        let (file, until) = (file.display(), date(own.certificate.not_after));
+        let (file, until) = (file.display(), date(own.ends));
         tracing::info!(%file, until, "certificate");
     }
     remind(material, file);
@@ -128,9 +199,14 @@ fn report(material: &Renewal, file: &Path) {
 fn remind(material: &Renewal, file: &Path) {
     let material = material.current();
     let Some(own) = &material.own else { return };
-    let (file, end) = (file.display(), own.certificate.not_after);
-    match own.certificate.valid_for(UnixTime::now()) {
+    let (file, end) = (file.display(), own.ends);
+    match own.valid_for(UnixTime::now()) {
         Some(left) if left > SOON => {}
+        _ if end < own.certificate.not_after => tracing::warn!(
+            %file,
+            until = date(end),
+            "an authority of the certificate ends soon, and many clients refuse this node from then on: replace it"
+        ),
         Some(_) => tracing::warn!(%file, until = date(end), "the certificate ends soon: renew it"),
         None => tracing::error!(
             %file,
@@ -143,7 +219,7 @@ fn remind(material: &Renewal, file: &Path) {
 }
 
 /// Follows the files. SIGHUP asks for a look at once, whose result is in the log in any case.
-async fn renew(material: Arc<Renewal>, file: PathBuf, mut hang_ups: Signal) {
+async fn renew(material: Weak<Renewal>, file: PathBuf, mut hang_ups: Signal) {
     let mut reminded = runtime::now();
     // In the log lines, because a line that repeats is written once a minute.
     let (mut hang_up, mut change) = (0_u64, 0_u64);
@@ -152,6 +228,7 @@ async fn renew(material: Arc<Renewal>, file: PathBuf, mut hang_ups: Signal) {
             Some(()) = hang_ups.recv() => true,
             () = runtime::sleep(CHECK_EVERY) => false,
         };
+        let Some(material) = material.upgrade() else { return };
         hang_up += u64::from(asked);
         let files = material.clone();
         let look = move || if asked { files.look_again() } else { files.look() };

@@ -180,6 +180,10 @@ fn watch(
         data_dir: config.data_dir.clone(),
         reserve: context.room.reserve.clone(),
         clock: Arc::new(SystemClock),
+        refused_files: Box::new({
+            let security = security.clone();
+            move || security.refused_files()
+        }),
         certificate_left: Box::new(move || security.certificate_left()),
         worst_age: Box::new(move || {
             let groups = reads.groups.iter().map(|sides| &sides.reader);

@@ -3,11 +3,11 @@
 use std::{
     fs::{self, OpenOptions},
     io::{self, Write},
-    os::unix::fs::OpenOptionsExt,
+    os::unix::fs::{MetadataExt, OpenOptionsExt, fchown},
     path::{Path, PathBuf},
 };
 
-use quorate_tls::{CertificateDer, authority::Issued, certificate::Certificate};
+use quorate_tls::{CertificateDer, authority::Issued, certificate::Certificate, material};
 use rustls::pki_types::pem::PemObject;
 
 use crate::exit::Failure;
@@ -23,6 +23,15 @@ pub fn dir(file: &Path) -> &Path {
     file.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new("."))
 }
 
+/// The directory of a command without `--dir`: `certs`, or else the one that `quorate-node init` or `join` has made.
+pub fn usual_dir() -> PathBuf {
+    let home = std::env::var_os("HOME").map(|home| Path::new(&home).join(".quorate"));
+    let set_up = home.into_iter().chain([PathBuf::from("/etc/quorate")]);
+    let mut set_up =
+        set_up.filter(|dir| dir.join("ca.pem").exists() && !Path::new("certs").exists());
+    set_up.next().unwrap_or_else(|| "certs".into())
+}
+
 /// The certificates in a file; at least one.
 ///
 /// # Errors
@@ -30,8 +39,8 @@ pub fn dir(file: &Path) -> &Path {
 pub fn certificates(file: &Path) -> Result<Vec<(CertificateDer<'static>, Certificate)>, Failure> {
     let unusable =
         |why: &dyn std::fmt::Display| Failure::refused(format!("{}: {why}", file.display()));
-    let text = fs::read(file).map_err(|why| unusable(&why))?;
-    let found: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&text).collect();
+    let text = material::text(file).map_err(|why| unusable(&why))?;
+    let found: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(text.as_bytes()).collect();
     let found = found.map_err(|why| unusable(&why))?;
     if found.is_empty() {
         return Err(unusable(&"there is no -----BEGIN CERTIFICATE----- in it"));
@@ -72,6 +81,12 @@ impl Pair {
             let write = || {
                 let mut file =
                     OpenOptions::new().write(true).create_new(true).mode(mode).open(&new)?;
+                // Root renews the files of a node that runs as another user.
+                if let Ok(old) = fs::metadata(path)
+                    && old.uid() != file.metadata()?.uid()
+                {
+                    fchown(&file, Some(old.uid()), Some(old.gid()))?;
+                }
                 file.write_all(text.as_bytes())?;
                 file.sync_all()
             };

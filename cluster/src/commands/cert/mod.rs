@@ -26,6 +26,9 @@ use crate::{
 /// The name of the file with the authorities, next to the certificates.
 const AUTHORITIES: &str = "ca.pem";
 
+/// The shortest renewal without `--days`.
+const YEAR: u32 = 365;
+
 /// Runs the command.
 ///
 /// # Errors
@@ -90,8 +93,9 @@ fn issue(
     addresses: &[String],
     output: Output,
 ) -> Result<(), Failure> {
-    let pair = Pair::of(&issuing.dir.join(format!("{name}.pem")));
-    let issuer = Issuer::open(&issuing.dir, issuing.authority_key.as_deref())?;
+    let dir = issuing.dir.clone().unwrap_or_else(files::usual_dir);
+    let pair = Pair::of(&dir.join(format!("{name}.pem")));
+    let issuer = Issuer::open(&dir, issuing.authority_key.as_deref())?;
     let cluster_id = issuer.cluster()?;
     let identity = identity(cluster_id).map_err(|why| Failure::usage(why.to_string()))?;
     let wanted = Wanted { identity, addresses: addresses.to_vec(), days: issuing.days };
@@ -119,22 +123,22 @@ fn renew(args: &RenewArgs, output: Output) -> Result<(), Failure> {
         let addresses = old.names.iter().cloned().chain(addresses).collect();
         let issuer = Issuer::open(dir, args.authority_key.as_deref())?;
         let cluster_id = identity.cluster();
-        let mut issued = issuer.issue(&Wanted { identity, addresses, days: args.days })?;
+        let before = u32::try_from((old.not_after - old.not_before) / 86_400).unwrap_or(YEAR);
+        let days = args.days.unwrap_or(before.clamp(YEAR, 36_500));
+        let mut issued = issuer.issue(&Wanted { identity, addresses, days })?;
         if files::certificates(file)?.len() > 1 {
             // New nodes recognise the cluster by the authorities that a node shows.
             issued.certificate.push_str(&issuer.authorities);
         }
-        renewed.push((cluster_id, Pair::of(file), issued));
+        renewed.push((cluster_id, Pair::of(file), issued, days));
     }
-    let mut written = Vec::new();
-    for (cluster_id, pair, issued) in renewed {
+    let (mut written, mut lines) = (Vec::new(), String::new());
+    for (cluster_id, pair, issued, days) in renewed {
         pair.write(&issued, true)?;
+        lines += &format!("renewed {}, valid for {days} days\n", pair.certificate.display());
         written.push(Written { cluster_id, certificate: pair.certificate, key: pair.key });
     }
-    let line = |w: &Written| {
-        format!("renewed {}, valid for {} days\n", w.certificate.display(), args.days)
-    };
-    output.answer(&written, || written.iter().map(line).collect())
+    output.answer(&written, || lines)
 }
 
 /// The authority in a directory.
@@ -152,19 +156,22 @@ impl Issuer {
             files.key = key.to_owned();
         }
         let read = |path: &Path, advice: &str| {
-            std::fs::read_to_string(path).map_err(|error| {
+            quorate_tls::material::text(path).map_err(|error| {
                 Failure::refused(format!("can't read {}: {error}", path.display())).advise(advice)
             })
         };
         let certificate = read(
             &files.certificate,
-            "quorate cert init makes a cluster's authority; --dir names the directory that has it",
+            "--dir names the directory with the cluster's authority; quorate cert init makes one for a new cluster",
         )?;
         let key = read(&files.key, "name the authority's key with --authority-key")?;
         let issued = Issued { certificate, key };
         let authority = Authority::open(&issued).map_err(|why| {
             let (ca, key) = (files.certificate.display(), files.key.display());
-            Failure::refused(format!("{ca} and {key} can't issue certificates: {why}"))
+            match why {
+                AuthorityError::OtherKey => other_key(&files),
+                why => Failure::refused(format!("{ca} and {key} can't issue certificates: {why}")),
+            }
         })?;
         Ok(Self { files, authorities: issued.certificate, authority })
     }
@@ -183,14 +190,18 @@ impl Issuer {
 
     fn issue(&self, wanted: &Wanted) -> Result<Issued, Failure> {
         let issued = self.authority.issue(wanted).map_err(cannot_issue)?;
-        // The library does not compare the authority's key with its certificate.
+        // An older authority is about to be removed.
         if report::is_accepted(&self.files.certificate, &issued.certificate)? {
             return Ok(issued);
         }
-        let (ca, key) = (self.files.certificate.display(), self.files.key.display());
-        Err(Failure::refused(format!("{key} is not the key of the first authority in {ca}"))
-            .advise("name the right one with --authority-key; the newest authority comes first"))
+        Err(other_key(&self.files))
     }
+}
+
+fn other_key(files: &Pair) -> Failure {
+    let (ca, key) = (files.certificate.display(), files.key.display());
+    Failure::refused(format!("{key} is not the key of the first authority in {ca}"))
+        .advise("name the right one with --authority-key; the newest authority comes first")
 }
 
 fn cannot_issue(why: AuthorityError) -> Failure {

@@ -10,7 +10,7 @@ use quorate_tls::{
     CertificateDer, UnixTime,
     certificate::Certificate,
     identity::Identity,
-    material::{Files, Material, date},
+    material::{Files, Material, NEEDS_BOTH_USAGES, date},
     trust::{Trust, Usage},
 };
 use rustls::pki_types::pem::PemObject;
@@ -175,7 +175,7 @@ struct AuthorityRow {
 /// There is nothing to check, or a file can't be read.
 pub fn check(args: &CheckArgs, output: Output) -> Result<Exit, Failure> {
     let files =
-        if args.files.is_empty() { all_in(Path::new("certs"))? } else { args.files.clone() };
+        if args.files.is_empty() { all_in(&files::usual_dir())? } else { args.files.clone() };
     let mut checked = Checked { certificates: Vec::new(), authorities: Vec::new() };
     for file in &files {
         let chain = files::certificates(file)?;
@@ -226,7 +226,15 @@ pub fn check(args: &CheckArgs, output: Output) -> Result<Exit, Failure> {
 fn problem(file: &Path, authorities: PathBuf) -> Option<String> {
     let pair = Pair::of(file);
     let files = Files { own: Some((pair.certificate, pair.key)), authorities, ..Files::default() };
-    let unusable = Material::load(&files, UnixTime::now()).err()?;
+    let unusable = match Material::load(&files, UnixTime::now()) {
+        Ok(material) => {
+            let own = material.own?;
+            let is_node = matches!(own.certificate.identity, Some(Identity::Node { .. }));
+            let is_unfit = own.unfit_for.is_some_and(|usage| is_node || usage == Usage::Client);
+            return is_unfit.then(|| NEEDS_BOTH_USAGES.to_owned());
+        }
+        Err(unusable) => unusable,
+    };
     Some(if unusable.file == file { unusable.problem } else { unusable.to_string() })
 }
 
