@@ -80,6 +80,9 @@ pub enum Command {
     },
     /// Record the digests at this log index, for comparison between replicas.
     MarkDigest,
+    /// Changes nothing. It says that the entries up to this index are committed, so a replica that has it on disk
+    /// applies them at its next start without a leader.
+    Seal(crate::types::LogIndex),
     /// Raise the group's format level ([`crate::level`]). Every member must be able to apply the
     /// new level: one that can't stops at this command.
     RaiseLevel {

@@ -131,6 +131,7 @@ pub const SINCE: &[(Form, u8, Level)] = &[
     (Form::Command, 20, Level::CURSORS),    // append, and acknowledge in the same step
     (Form::Command, 21, Level::DELIVERIES), // claim records, with a limit on deliveries
     (Form::Command, 22, Level::DELIVERIES), // release a claim with untried records
+    (Form::Command, 23, Level::SEALS),      // seal
     (Form::Group, 1, Level::FIRST),
     // Begins with the level and the version that it needs, like the rows of all later levels.
     (Form::Group, 2, Level::PRODUCERS),
@@ -150,6 +151,7 @@ pub const SINCE: &[(Form, u8, Level)] = &[
     (Form::Principal, 2, Level::CURSORS), // with a limit on what it stores
     (Form::Access, 1, Level::ACCESS),
     (Form::Cursor, 1, Level::CURSORS),
+    (Form::Cursor, 2, Level::SEALS), // with states that were stored without records
     (Form::Cursors, 1, Level::CURSORS),
 ];
 

@@ -56,6 +56,8 @@ pub enum Accepted {
     RetentionSet(LogDescription),
     /// The log index at which digests were recorded.
     Marked(LogIndex),
+    /// A seal, which changes nothing.
+    Sealed,
     /// The group's level after the command.
     Raised(Level),
     /// The log, and whether it knew the producer.

@@ -102,7 +102,7 @@ fn command() -> impl Strategy<Value = Command> {
                 incarnation,
             }
         ),
-        1 => Just(Command::MarkDigest),
+        1 => prop_oneof![Just(Command::MarkDigest), any::<u64>().prop_map(|at| Command::Seal(quorate_state_machine::types::LogIndex(at)))],
         1 => (any::<u32>(), "[0-9.]{0,32}").prop_map(|(level, version)| {
             Command::RaiseLevel { level: Level(level), version }
         }),

@@ -2,10 +2,18 @@
 //! answer waits for the others.
 //!
 //! A node stores its commit index only with its next entry, and after a crash it applies no further than that until it
-//! hears from a leader. So for `ALL_APPLIED` one more entry, the *seal*, follows when every member has applied the
-//! records. A member that has the seal on disk shows the records after any restart.
+//! hears from a leader. So for `ALL_APPLIED` one more entry follows, the *seal*, which names the commit index. A member
+//! that has the seal on disk shows the records after any restart (`crate::raft::seals`). Only then is it asked what it
+//! has applied: an earlier answer may be of a process that has crashed since.
+//!
+//! Below format level 8 there are no seals. An entry that changes nothing follows when all members have just reported
+//! the records as applied, and takes their commit index to the disk. A member that crashes in between can miss it.
 
-use std::{sync::atomic::Ordering, time::Duration};
+use std::{
+    collections::BTreeSet,
+    sync::{Mutex, PoisonError, atomic::Ordering},
+    time::Duration,
+};
 
 use futures::future::join_all;
 use quorate_proto::v1::{Ack, Effect, ErrorKind};
@@ -76,18 +84,10 @@ enum Missing {
     Copies(Vec<NodeId>),
     /// Members that are not known to have applied the entry.
     Applies(Vec<NodeId>),
-    /// All have applied everything up to this index, and a seal has to follow.
-    Seal(LogIndex),
+    /// A seal has to follow.
+    Seal,
     /// This node does not lead any more.
     Unknown,
-}
-
-/// A committed seal.
-#[derive(Clone, Copy)]
-struct Seal {
-    at: LogIndex,
-    /// All members had applied this much before it was proposed.
-    covers: LogIndex,
 }
 
 /// The wait of one append.
@@ -96,7 +96,10 @@ struct Wait<'a> {
     sides: &'a GroupSides,
     index: LogIndex,
     ack: Ack,
-    seal: Option<Seal>,
+    /// The index of the committed seal.
+    seal: Option<LogIndex>,
+    /// Members that have reported the entry as applied: since all have the seal, once there is one.
+    applied: Mutex<BTreeSet<NodeId>>,
 }
 
 fn pauses() -> impl Iterator<Item = Duration> {
@@ -120,42 +123,55 @@ impl Wait<'_> {
         } else if self.ack == Ack::All {
             return Missing::Nothing;
         }
-        let applied = self.context.levels.applied(group);
-        let late: Vec<NodeId> =
-            applied.iter().filter(|(_, at)| *at < self.index).map(|(node, _)| *node).collect();
-        if !late.is_empty() {
-            return Missing::Applies(late);
-        } else if self.sides.shown_for_good.load(Ordering::Relaxed) >= self.index.0 {
+        if self.sides.shown_for_good.load(Ordering::Relaxed) >= self.index.0 {
             return Missing::Nothing;
         }
+        let members = [&vitals.voters[..], &vitals.learners].concat();
+        let applied = self.applied.lock().unwrap_or_else(PoisonError::into_inner);
+        let is_late = |node: &NodeId| *node != self.context.node_id && !applied.contains(node);
+        let late: Vec<NodeId> = members.iter().copied().filter(is_late).collect();
         let Some(seal) = self.seal else {
-            let here = group.watch_applied().borrow().index;
-            return Missing::Seal(applied.iter().map(|(_, at)| *at).fold(here, LogIndex::min));
+            return if self.has_seals() || late.is_empty() {
+                Missing::Seal
+            } else {
+                Missing::Applies(late)
+            };
         };
-        let members = lack(&[&vitals.voters[..], &vitals.learners].concat(), seal.at);
-        if !members.is_empty() {
-            return Missing::Copies(members);
+        let unsealed = lack(&members, seal);
+        if !unsealed.is_empty() {
+            return Missing::Copies(unsealed);
+        } else if !late.is_empty() {
+            return Missing::Applies(late);
         }
-        self.sides.shown_for_good.fetch_max(seal.covers.0, Ordering::Relaxed);
+        self.sides.shown_for_good.fetch_max(self.index.0, Ordering::Relaxed);
         Missing::Nothing
+    }
+
+    fn has_seals(&self) -> bool {
+        self.sides.reader.group().state().level() >= Level::SEALS
     }
 
     /// Asks a member until it has applied the entry.
     async fn ask(&self, node: NodeId) {
         for pause in pauses() {
             if self.context.levels.has_applied(self.sides.reader.group(), node, self.index).await {
+                self.applied.lock().unwrap_or_else(PoisonError::into_inner).insert(node);
                 return;
             }
             runtime::sleep(pause).await;
         }
     }
 
-    /// Commits an entry that changes nothing. `None`: the node is overloaded, or does not lead.
-    async fn propose_seal(&self, covers: LogIndex) -> Option<Seal> {
-        let nothing = Command::RaiseLevel { level: Level::FIRST, version: String::new() };
-        let permit = self.context.admission.admit(nothing.encoded_len()).ok()?;
-        let outcome = self.sides.proposer.submit(nothing, permit).await.ok()?.ok()?;
-        Some(Seal { at: outcome.at.index, covers })
+    /// Commits a seal. `None`: the node is overloaded, or does not lead.
+    async fn propose_seal(&self) -> Option<LogIndex> {
+        let seal = match self.has_seals() {
+            true => Command::Seal(self.index),
+            false => Command::RaiseLevel { level: Level::FIRST, version: String::new() },
+        };
+        let permit = self.context.admission.admit(seal.encoded_len()).ok()?;
+        let outcome = self.sides.proposer.submit(seal, permit).await.ok()?.ok()?;
+        self.applied.lock().unwrap_or_else(PoisonError::into_inner).clear();
+        Some(outcome.at.index)
     }
 
     /// Waits until nothing is missing, or this node can't tell any more.
@@ -175,8 +191,8 @@ impl Wait<'_> {
                     let asked = join_all(members.into_iter().map(|node| self.ask(node)));
                     drop(runtime::timeout(ASK_FOR, asked).await);
                 }
-                Missing::Seal(covers) => {
-                    self.seal = self.propose_seal(covers).await;
+                Missing::Seal => {
+                    self.seal = self.propose_seal().await;
                     match self.seal {
                         Some(_) => looks = pauses().enumerate(),
                         None => runtime::sleep(pause).await,
@@ -207,7 +223,14 @@ pub(super) async fn wait(
     let count = |outcome| {
         context.metrics.observe_duration(Name::AckWait, [level, outcome], started.elapsed())
     };
-    let mut wait = Wait { context, sides: context.sides(group), index, ack, seal: None };
+    let mut wait = Wait {
+        context,
+        sides: context.sides(group),
+        index,
+        ack,
+        seal: None,
+        applied: Mutex::default(),
+    };
     let found = runtime::timeout(deadline.left(), wait.settled()).await;
     let (kind, why) = match found.unwrap_or_else(|_| wait.missing()) {
         Missing::Nothing => {
@@ -220,7 +243,7 @@ pub(super) async fn wait(
             let what = if ack == Ack::All { "on disk" } else { "applied" };
             (ErrorKind::Deadline, format!("not {what} in time on node {}", nodes.join(", ")))
         }
-        Missing::Seal(_) => {
+        Missing::Seal => {
             count("deadline");
             (
                 ErrorKind::Deadline,

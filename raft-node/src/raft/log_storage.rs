@@ -27,6 +27,7 @@ use openraft::{
 };
 use quorate_state_machine::limits::TARGET_ENTRY_BYTES;
 
+use super::seals;
 use super::types::{
     EntryData, TypeConfig,
     alias::{Entry, RaftLogId, Vote},
@@ -46,7 +47,7 @@ const _: () = assert!(
 );
 
 const KIND_BLANK: u8 = 0;
-const KIND_NORMAL: u8 = 1;
+pub(super) const KIND_NORMAL: u8 = 1;
 const KIND_MEMBERSHIP: u8 = 2;
 
 /// The log of a group as openraft needs it. [`GroupLog`] implements and documents it; simulations
@@ -265,7 +266,7 @@ impl<L: RaftLog> RaftLogStorage<TypeConfig> for LogStorage<L> {
     }
 
     async fn read_committed(&mut self) -> io::Result<Option<RaftLogId>> {
-        Ok(self.log.state().committed.map(|(t, i)| log_id(t, i)))
+        Ok(seals::committed(&self.log).await?.map(|(t, i)| log_id(t, i)))
     }
 
     async fn append<I>(&mut self, entries: I, callback: IOFlushed<TypeConfig>) -> io::Result<()>

@@ -14,6 +14,7 @@ pub mod group;
 pub mod log_matches_state;
 pub mod log_storage;
 pub mod members;
+mod seals;
 pub mod settings;
 pub mod snapshot_data;
 pub mod space;

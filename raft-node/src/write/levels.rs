@@ -120,19 +120,13 @@ impl Levels {
         self.builds.of(node)
     }
 
-    /// The other members, learners included, each with the last entry that it has reported as applied.
-    #[must_use]
-    pub fn applied(&self, group: &Group) -> Vec<(NodeId, LogIndex)> {
-        let others = group.members().nodes.into_keys().filter(|node| *node != group.node_id());
-        others.map(|node| (node, self.builds.applied(node, group.id).unwrap_or_default())).collect()
-    }
-
     /// Asks a member what it has applied. Returns whether that is everything up to `index`.
     pub async fn has_applied(&self, group: &Group, node_id: NodeId, index: LogIndex) -> bool {
         let Some(member) = group.members().nodes.remove(&node_id) else { return false };
         let to = PeerAddress { node_id, address: member.address.peer };
         if let Err(error) = self.client.hello(&to, ANSWER_WITHIN).await {
             tracing::debug!(peer = node_id, %error, "a member did not say what it has applied");
+            return false;
         }
         self.builds.applied(node_id, group.id).is_some_and(|at| at >= index)
     }

@@ -130,3 +130,34 @@ async fn what_all_have_applied_is_shown_right_after_a_crash() {
         cluster.kill(n);
     }
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn what_all_have_applied_survives_two_crashes_of_a_follower() {
+    let mut cluster = Cluster::start(3, "").await;
+    let leader = cluster.leader().await;
+    create(&mut cluster.logs(leader), "l").await;
+    let highest = quorate_state_machine::level::Level::HIGHEST.0;
+    for n in 0..3 {
+        cluster.wait_for(n, "has the highest level", |group| group.level == highest).await;
+    }
+    let (slow, crashes) = ((leader + 1) % 3, (leader + 2) % 3);
+    cluster.pause(slow);
+    let before = cluster.applied(crashes).await;
+    let mut logs = cluster.logs(leader);
+    let append = quorate_raft_node::runtime::spawn(async move {
+        logs.append(request("a", Ack::AllApplied)).await
+    });
+    cluster.wait_for(crashes, "has applied it", |group| group.applied_index > before).await;
+    cluster.kill(crashes);
+    cluster.resume(slow);
+    cluster.run(crashes);
+    if append.await.expect("it ends").is_err() {
+        // The leader has changed, and nothing was promised.
+        return;
+    }
+    (0..3).for_each(|n| cluster.kill(n));
+    cluster.run(crashes);
+    let found = async || read(&mut cluster.logs(crashes), all("l", WireLevel::Eventual)).await;
+    let (values, ..) = until(Duration::from_secs(30), found).await.expect("an answer");
+    assert_eq!(values, ["a"]);
+}

@@ -31,7 +31,9 @@ fn needs<'a>(command: &'a CommandView<'_>) -> Vec<Need<'a>> {
             vec![(Action::Configure, Some(name))]
         }
         CommandView::Retain { name, .. } => vec![(Action::Trim, Some(name))],
-        CommandView::MarkDigest | CommandView::RaiseLevel { .. } => vec![(Action::Operate, None)],
+        CommandView::MarkDigest | CommandView::Seal(_) | CommandView::RaiseLevel { .. } => {
+            vec![(Action::Operate, None)]
+        }
         CommandView::SetAccess(_) => vec![(Action::Access, None)],
         CommandView::Cursor(cursor) => {
             let (id, command) = &**cursor;
@@ -57,6 +59,7 @@ fn is_of_the_cluster(command: &CommandView<'_>) -> bool {
     matches!(
         command,
         CommandView::MarkDigest
+            | CommandView::Seal(_)
             | CommandView::RaiseLevel { .. }
             | CommandView::SetAccess(_)
             | CommandView::Retain { .. }

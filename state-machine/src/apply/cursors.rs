@@ -132,6 +132,12 @@ fn settle<'a, V: View>(
             cursor: cursor_name,
             why: format!("records {} to {} were never handed out", span.from, span.to.0 - 1),
         }),
+        Err(AckRefused::StateReplaced) => refuse(Refused::CursorUse {
+            cursor: cursor_name,
+            why: "this claim has stored that state before, so this may be a late copy, and the newer state stays. To \
+                  return to a state without acknowledging records, put a counter into it"
+                .to_owned(),
+        }),
         Err(AckRefused::TooScattered) => refuse(Refused::CursorUse {
             cursor: cursor_name,
             why: format!(

@@ -274,6 +274,7 @@ fn run<V: View>(
             session.mark(context.at.index)?;
             Ok(Done::accepted(None, Accepted::Marked(context.at.index)))
         }
+        CommandView::Seal(_) => Ok(Done::accepted(None, Accepted::Sealed)),
         CommandView::RaiseLevel { level, version } => raise(session, context.at, level, version),
         CommandView::EndProducer { name, producer, incarnation } => {
             producers::end(session, name, producer, incarnation)

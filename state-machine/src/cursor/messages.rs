@@ -77,6 +77,8 @@ pub enum AckRefused {
     Lost(Option<Box<str>>),
     /// All of it was acknowledged before. Only where something else hangs on it.
     Repeated,
+    /// It has no records, and a state that its claim has stored that way and replaced since.
+    StateReplaced,
     /// These records were never handed out.
     NotHanded(Span),
     /// There would be more than [`crate::limits::MAX_CURSOR_PIECES`] separate spans.

@@ -13,11 +13,13 @@
 //! - `missed`: records that go before they are acknowledged.
 //! - `pieces`: which records of a shared cursor are with whom.
 //! - `row`: the stored form.
+//! - `state`: a late copy of an acknowledgement does not put the state back.
 mod deliveries;
 mod messages;
 mod missed;
 mod pieces;
 mod row;
+mod state;
 
 #[cfg(test)]
 mod tests;
@@ -151,6 +153,8 @@ pub struct Cursor {
     pieces: Vec<Piece>,
     /// Claims that others took over, oldest first; the last ones.
     lost: Vec<u64>,
+    /// Digests of the last states that were stored without records, each with its claim.
+    stored_alone: Vec<u64>,
 }
 
 /// Lost claims that are remembered. Older ones are lost as well; only a worker that repeats an
@@ -192,6 +196,7 @@ impl Cursor {
             next_claim: first_claim.max(1),
             pieces: Vec::new(),
             lost: Vec::new(),
+            stored_alone: Vec::new(),
         }
     }
 
@@ -329,6 +334,8 @@ impl Cursor {
         if !exact || !ack.done.is_empty() {
             self.missed.take_if(|missed| missed.since <= number);
         }
+        let before = (ack.state.is_some() && !strict && scene.level >= Level::SEALS)
+            .then(|| (self.position, self.pieces.clone()));
         let until = now.saturating_add(ack.delay_ms);
         let ended = match self.mode {
             Mode::Ordered => {
@@ -355,7 +362,15 @@ impl Cursor {
         if ended {
             self.claims.retain(|claim| claim.number != number);
         }
-        if let Some(state) = &ack.state {
+        let is_copy = match before {
+            // Its claim has ended, so no copy of it is taken.
+            Some(_) if ended => false,
+            Some(before) => {
+                self.is_copy(ack, before.0 == self.position && before.1 == self.pieces)?
+            }
+            None => false,
+        };
+        if let Some(state) = ack.state.as_ref().filter(|_| !is_copy) {
             self.state = state.clone();
         }
         Ok(())

@@ -8,6 +8,9 @@ use crate::codec::{Input, Malformed, put_option, put_text, put_varint};
 /// Number of the forms ([`crate::level`]).
 const FORM: u8 = 1;
 
+/// A cursor that remembers states.
+const FORM_STATES: u8 = 2;
+
 /// The row about all cursors of a log.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Summary {
@@ -65,7 +68,8 @@ impl Cursor {
     /// The stored form.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
-        let mut out = vec![FORM, u8::from(self.mode == Mode::Shared)];
+        let form = if self.stored_alone.is_empty() { FORM } else { FORM_STATES };
+        let mut out = vec![form, u8::from(self.mode == Mode::Shared)];
         let numbers = [
             self.position.0,
             self.next_claim,
@@ -99,6 +103,10 @@ impl Cursor {
         self.lost.iter().for_each(|number| put_varint(&mut out, *number));
         put_varint(&mut out, self.state.len() as u64);
         out.extend_from_slice(&self.state);
+        if form == FORM_STATES {
+            put_varint(&mut out, self.stored_alone.len() as u64);
+            out.extend(self.stored_alone.iter().flat_map(|digest| digest.to_le_bytes()));
+        }
         out
     }
 
@@ -109,7 +117,8 @@ impl Cursor {
     pub fn decode(row: &[u8]) -> Result<Self, Malformed> {
         const RANGE: Malformed = Malformed("a number of a cursor beyond its range");
         let mut input = Input(row);
-        input.version(FORM)?;
+        let has_states = row.first() == Some(&FORM_STATES);
+        input.version(if has_states { FORM_STATES } else { FORM })?;
         let mode = match input.u8()? {
             0 => Mode::Ordered,
             1 => Mode::Shared,
@@ -144,6 +153,13 @@ impl Cursor {
         }
         let state = usize::try_from(input.varint()?).map_err(|_| RANGE)?;
         this.state = Bytes::copy_from_slice(input.bytes(state)?);
+        if has_states {
+            let count = input.varint()?;
+            if !(1..=super::state::REMEMBERED as u64).contains(&count) {
+                return Err(RANGE);
+            }
+            this.stored_alone = (0..count).map(|_| input.u64()).collect::<Result<_, _>>()?;
+        }
         input.end()?;
         Ok(this)
     }

@@ -119,6 +119,7 @@ impl Command {
             }
             Command::Retain { name, .. } => name_len(name) + 8,
             Command::MarkDigest => 0,
+            Command::Seal(_) => 8,
             Command::RaiseLevel { version, .. } => 4 + 1 + version.len(),
             Command::EndProducer { name, incarnation, .. } => {
                 name_len(name) + 16 + option_len(incarnation.map(|i| i.0))
@@ -215,6 +216,10 @@ fn put_command(out: &mut Vec<u8>, command: &Command) {
             out.extend_from_slice(&incarnation.0.to_le_bytes());
         }
         Command::MarkDigest => out.push(kind::MARK),
+        Command::Seal(upto) => {
+            out.push(kind::SEAL);
+            out.extend_from_slice(&upto.0.to_le_bytes());
+        }
         Command::RaiseLevel { level, version } => {
             assert!(version.len() <= MAX_VERSION_BYTES, "a version is a few bytes");
             out.push(kind::RAISE);

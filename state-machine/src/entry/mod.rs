@@ -85,4 +85,5 @@ mod kind {
     /// [`CLAIM`], and a limit on deliveries after it.
     pub const CLAIM_LIMITED: u8 = 21;
     pub const RELEASE: u8 = 22;
+    pub const SEAL: u8 = 23;
 }

@@ -216,6 +216,8 @@ pub enum CommandView<'a> {
     },
     /// See [`Command::MarkDigest`].
     MarkDigest,
+    /// See [`Command::Seal`].
+    Seal(crate::types::LogIndex),
     /// See [`Command::RaiseLevel`].
     RaiseLevel {
         /// The new level.
@@ -339,6 +341,7 @@ impl CommandView<'_> {
                 Command::Retain { name: owned(name), incarnation }
             }
             Self::MarkDigest => Command::MarkDigest,
+            Self::Seal(upto) => Command::Seal(upto),
             Self::RaiseLevel { level, version } => {
                 Command::RaiseLevel { level, version: version.to_owned() }
             }
@@ -443,6 +446,7 @@ fn command<'a>(entry: &'a Bytes, content: &'a [u8]) -> Result<CommandView<'a>, M
             CommandView::Retain { name: name(&mut input)?, incarnation: Incarnation(input.u64()?) }
         }
         kind::MARK => CommandView::MarkDigest,
+        kind::SEAL => CommandView::Seal(crate::types::LogIndex(input.u64()?)),
         kind::RAISE => {
             let (level, version) = (Level(input.u32()?), input.text()?);
             if version.len() > MAX_VERSION_BYTES {

@@ -429,6 +429,7 @@ fn of_the_first_level(command: &CommandView<'_>) -> bool {
         | CommandView::RaiseLevel { .. } => true,
         CommandView::CreateLog { retention, .. } => retention.is_none(),
         CommandView::SetRetention { .. }
+        | CommandView::Seal(_)
         | CommandView::Retain { .. }
         | CommandView::EndProducer { .. }
         | CommandView::As { .. }

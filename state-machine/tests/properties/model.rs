@@ -141,6 +141,7 @@ impl Model {
                 (None, Ok(Accepted::Marked(at.index)))
             }
             Command::RaiseLevel { .. }
+            | Command::Seal(_)
             | Command::EndProducer { .. }
             | Command::As { .. }
             | Command::SetAccess(_)

@@ -54,7 +54,7 @@ fn changed(command: &Command, choice: usize) -> Command {
     let flip = |n: u64| n ^ 1;
     let mut command = command.clone();
     match &mut command {
-        Command::MarkDigest => {
+        Command::MarkDigest | Command::Seal(_) => {
             command = Command::CreateLog {
                 name: LogName::new("new").expect("a valid name"),
                 if_absent: false,

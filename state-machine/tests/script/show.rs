@@ -42,6 +42,7 @@ pub fn outcome(outcome: &Outcome) -> String {
         Ok(Accepted::Fenced(i, epoch)) => format!("Fenced {} at {epoch}", incarnation(*i)),
         Ok(Accepted::ReadLevelSet(log)) => format!("ReadLevelSet {}", description(log)),
         Ok(Accepted::RetentionSet(log)) => format!("RetentionSet {}", description(log)),
+        Ok(Accepted::Sealed) => "Sealed".to_owned(),
         Ok(Accepted::Marked(index)) => format!("Marked {index}"),
         Ok(Accepted::Raised(level)) => format!("Raised to {level}"),
         Ok(Accepted::ProducerEnded(i, known)) => {
