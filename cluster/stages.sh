@@ -5,8 +5,8 @@
 # machine can't run calls `skipped`. A download that fails is a failure.
 
 # The quickest failure first.
-SHORT=(format python-lints alerts lints build rust go python typescript conformance faults simulation)
-LONG=(benchmarks cross sdk-faults browser packages ssh long-simulation mutants upgrades dist install)
+SHORT=(format python-lints alerts lints build rust go python typescript conformance faults installed simulation)
+LONG=(benchmarks cross sdk-faults browser packages ssh long-installed long-simulation mutants upgrades dist install)
 ON_REQUEST=(repeat)
 # If one of these fails, the run ends.
 BLOCKING=(format lints build)
@@ -120,6 +120,11 @@ stage_faults() {
   fault_suite ci
 }
 
+stage_installed() {
+  build_tests
+  fault_suite installed --actions all
+}
+
 stage_simulation() { jepsen/sim.sh ci; }
 
 # ---- the long tier ------------------------------------------------------------------------------
@@ -153,6 +158,11 @@ stage_ssh() {
   workspace test --features quorate-raft-node/planted,quorate-jepsen/ssh-hosts --test ssh -- --test-threads 2
 }
 
+stage_long_installed() {
+  build_tests
+  fault_suite installed --rounds 100 --parallel "$(nproc)"
+}
+
 stage_long_simulation() {
   jepsen/sim.sh meta --from "$QUORATE_SEED" --seeds 20
   jepsen/sim.sh run --from "$QUORATE_SEED" --seeds 2000 --keep-going
@@ -163,6 +173,7 @@ stage_mutants() {
   build_tests
   with_progress workspace build --features quorate-raft-node/planted --bin quorate-node-planted --example conformance
   fault_suite mutants
+  fault_suite installed --mutants
 }
 
 stage_upgrades() {
@@ -187,7 +198,7 @@ stage_install() {
   (cd "$work" && unset RUSTFLAGS CARGO_TARGET_DIR &&
     with_progress cargo install --locked --git "file://$ROOT" --root "$work" quorate-raft-node quorate-cluster)
   QUORATE_BIN_DIR=$work/bin QUORATE_RUN_DIR=$work/run QUORATE_BASE_PORT=11501 cluster/quickstart.sh
-  [[ $(uname -m) != x86_64 ]] || grep -rqs 'Fast CRC32 supported: Supported' --include=LOG "$work/run/node1" ||
+  [[ $(uname -m) != x86_64 ]] || grep -qa crc32c_3way "$work/bin/quorate-node" ||
     die "RocksDB computes its checksums in software"
 }
 

@@ -11,7 +11,7 @@ if [[ -z ${QUORATE_BIN_DIR:-} ]]; then
   need_cargo
   first_build >&2
   (cd "$ROOT" && with_progress \
-    cargo build --profile "$PROFILE" --locked -p quorate-raft-node -p quorate-jepsen --bins) >&2
+    cargo build --profile "$PROFILE" --locked -p quorate-raft-node -p quorate-cluster -p quorate-jepsen --bins) >&2
   for word in "$@"; do
     if [[ $word == mutants || $word == --mutant* ]]; then
       # This program has another name than the real one, which stays as it is.
@@ -28,6 +28,7 @@ need_tools() {
     echo "some faults need the packages iproute2, nftables, iptables, faketime and e2fsprogs" >&2
 }
 case ${1:-} in
+  installed) apt_install strace:strace curl:curl >&2 || echo "this needs the packages strace and curl" >&2 ;;
   test | test-all | ci | mutants | doctor)
     # With --hosts, the tools on the hosts matter.
     [[ " $* " == *" --hosts"* ]] || need_tools

@@ -60,7 +60,7 @@ impl Direct {
             let endpoint = Endpoint::from_shared(url.clone())?
                 .connect_timeout(Duration::from_secs(1))
                 .timeout(deadline + LATE);
-            Ok(endpoint.connect_lazy())
+            Ok(endpoints.connect(&endpoint))
         };
         let channels = endpoints.urls().iter().map(channel).collect::<Result<_>>()?;
         let endpoints = endpoints.clone();

@@ -6,6 +6,8 @@ use std::sync::{
 };
 
 use quorate_jepsen_core::ids::Node;
+use quorate_tls::connector::Connector;
+use tonic::transport::{Channel, Endpoint};
 
 /// The most nodes of a run, as there is one bit for each.
 pub const ROOM: usize = 64;
@@ -17,6 +19,8 @@ pub struct Endpoints {
     urls: Arc<[String]>,
     /// Bit n is set if node n + 1 is used. At least one bit always is set.
     used: Arc<AtomicU64>,
+    /// For `https://`.
+    tls: Option<Connector>,
 }
 
 impl Endpoints {
@@ -28,7 +32,22 @@ impl Endpoints {
     pub fn new(urls: Vec<String>, used: usize) -> Self {
         assert!((1..=urls.len()).contains(&used) && urls.len() <= ROOM, "{used} of {}", urls.len());
         let bits = u64::MAX >> (ROOM - used);
-        Self { urls: urls.into(), used: Arc::new(AtomicU64::new(bits)) }
+        Self { urls: urls.into(), used: Arc::new(AtomicU64::new(bits)), tls: None }
+    }
+
+    /// The same for a cluster with TLS.
+    #[must_use]
+    pub fn secured(self, tls: Connector) -> Self {
+        Self { tls: Some(tls), ..self }
+    }
+
+    /// A channel to one of them, which connects at its first use.
+    #[must_use]
+    pub fn connect(&self, endpoint: &Endpoint) -> Channel {
+        match &self.tls {
+            Some(tls) => endpoint.connect_with_connector_lazy(tls.clone()),
+            None => endpoint.connect_lazy(),
+        }
     }
 
     /// All addresses.

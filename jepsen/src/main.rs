@@ -5,6 +5,7 @@ use std::{path::PathBuf, process::ExitCode, sync::Arc};
 use anyhow::{Context as _, Result};
 use clap::{Args, Parser, Subcommand, ValueEnum};
 use quorate_jepsen::{
+    installed::Installed,
     nemesis::{fault::Kind, schedule::Schedule},
     network::Lab,
     run::chosen_seed,
@@ -58,6 +59,11 @@ enum Command {
         #[command(flatten)]
         runs: Ci,
     },
+    /// Operate a secured cluster from init and join by the manual, under load, with commands that are killed.
+    #[command(after_help = "Examples:\n  jepsen/run.sh installed --rounds 100\n  \
+                            jepsen/run.sh installed --actions rebuild,drain --seed 7\n  \
+                            jepsen/run.sh installed --mutants")]
+    Installed(Installed),
     /// Check that the suite finds servers with planted faults.
     Mutants(Hunt),
     /// Check a stored run again.
@@ -134,6 +140,7 @@ fn main() -> ExitCode {
         Command::TestAll { options, .. } => runtime.block_on(test_all(&options)),
         Command::Ci(options) => runtime.block_on(ci(&options)),
         Command::Scenarios { names, runs } => runtime.block_on(scenarios(&names, &runs)),
+        Command::Installed(installed) => runtime.block_on(installed.run()),
         Command::Mutants(hunt) => runtime.block_on(hunt.run()),
         Command::Analyze { run, store } => analyze(&run.unwrap_or_else(|| store.join("latest"))),
         Command::Serve { port, store } => runtime.block_on(serve::serve(&store, port)).map(|()| 0),

@@ -52,6 +52,12 @@ impl NodeApi {
         Ok(Self { node, channel: endpoint.connect_lazy() })
     }
 
+    /// The same, through this channel.
+    #[must_use]
+    pub fn over(node: Node, channel: Channel) -> Self {
+        Self { node, channel }
+    }
+
     /// The node.
     #[must_use]
     pub fn node(&self) -> Node {

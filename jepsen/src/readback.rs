@@ -9,7 +9,7 @@ use quorate_jepsen_core::{
 
 use crate::{
     cluster::{Cluster, PATIENCE, until},
-    node_api::hex,
+    node_api::{NodeApi, hex},
     record::Recorder,
 };
 
@@ -40,10 +40,17 @@ pub async fn judge(cluster: &mut Cluster, recorder: &Recorder, logs: &[String]) 
 pub async fn collect(cluster: &mut Cluster, recorder: &Recorder, logs: &[String]) -> Result<()> {
     let leader = cluster.wait_converged().await?;
     recorder.fault(format!("converged; n{} leads term {}", leader.node, leader.term));
-    recorder.add(Event::Expect { replicas: cluster.nodes().len() });
-    // The leader may change meanwhile, so all nodes are asked in turns.
     let apis = cluster.nodes().into_iter().map(|node| cluster.api(node));
-    let apis = apis.collect::<Result<Vec<_>>>()?;
+    read_replicas(&apis.collect::<Result<Vec<_>>>()?, recorder, logs).await
+}
+
+/// The same for these replicas, once they have applied a new entry.
+///
+/// # Errors
+/// They do not answer.
+pub async fn read_replicas(apis: &[NodeApi], recorder: &Recorder, logs: &[String]) -> Result<()> {
+    recorder.add(Event::Expect { replicas: apis.len() });
+    // The leader may change meanwhile, so all nodes are asked in turns.
     let mut turn = 0;
     let mark = until("placing a digest marker", PATIENCE, || {
         let mut api = apis[turn % apis.len()].clone();
@@ -51,8 +58,8 @@ pub async fn collect(cluster: &mut Cluster, recorder: &Recorder, logs: &[String]
         async move { api.mark_digest(0).await }
     })
     .await?;
-    for node in cluster.nodes() {
-        let mut api = cluster.api(node)?;
+    for mut api in apis.iter().cloned() {
+        let node = api.node();
         let digest = api.digest_at(0, mark.log_index).await?;
         recorder.add(Event::Digest(ReplicaDigest {
             node,
