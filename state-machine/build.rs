@@ -3,6 +3,7 @@
 //! RocksDB chooses its CRC-32C at compile time, and cargo offers no way to pass flags to the build of
 //! a dependency. So this compiles that one file again, for SSE 4.2. The linker takes it first, and
 //! then has no reason to take the slow one out of RocksDB's archive.
+#![expect(clippy::disallowed_methods, reason = "the rule is for code that replicas run")]
 
 use std::{env, path::Path};
 

@@ -9,6 +9,7 @@ import (
 	"net"
 	"net/url"
 	"os"
+	"slices"
 	"strings"
 	"sync"
 
@@ -147,7 +148,20 @@ func readSmall(path string, most int64) ([]byte, error) {
 	if found.Size() > most {
 		return nil, fmt.Errorf("%s has %d bytes, more than %d: it is another file's content", path, found.Size(), most)
 	}
-	return os.ReadFile(path)
+	text, err := os.ReadFile(path)
+	return tidy(text), err
+}
+
+// Makes plain lines of a PEM file or a token, however editors have saved it and people have put it together. Both are
+// ASCII, so without all other bytes, UTF-16 and byte order marks are gone.
+func tidy(text []byte) []byte {
+	ascii := slices.DeleteFunc(text, func(b byte) bool { return b == 0 || b > 127 })
+	ascii = bytes.ReplaceAll(ascii, []byte("-----BEGIN "), []byte("\n-----BEGIN "))
+	var lines []byte
+	for _, line := range bytes.FieldsFunc(ascii, func(c rune) bool { return c == '\r' || c == '\n' }) {
+		lines = append(append(lines, bytes.TrimSpace(line)...), '\n')
+	}
+	return lines
 }
 
 func parseAuthorities(path string, text []byte) (*x509.CertPool, error) {

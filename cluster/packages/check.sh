@@ -182,6 +182,10 @@ check_chart() {
     "$helm" template quorate --values "$variant" "$out"/quorate-chart-*.tgz >"$manifest"
     quietly "$work/python/bin/kubernetes-validate" --strict "$manifest"
   done
+  "$helm" template quorate --set settings.upgrade.hold=true --set 'settings.auth.administrators={a,b}' \
+    "$out"/quorate-chart-*.tgz >"$manifest"
+  { grep -q 'QUORATE_UPGRADE_HOLD, value: "true"' "$manifest" &&
+    grep -q 'QUORATE_AUTH_ADMINISTRATORS, value: "a,b"' "$manifest"; } || die "the chart loses nested settings or lists"
   good "Helm chart: valid for Kubernetes"
 
   if ! can_run_containers >"$work/log" 2>&1; then

@@ -22,7 +22,8 @@ use crate::{
     volume::{self, Volume},
 };
 
-const FILE: &str = "reserve";
+/// The name of the file in the data directory.
+pub const FILE: &str = "reserve";
 
 /// Between two looks at the disk, far from its end and near it. A fast disk takes 300 MB in a second.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
@@ -89,7 +90,7 @@ fn allocate(path: &Path, bytes: u64) -> io::Result<()> {
     volume::allocate(&file, bytes)
 }
 
-fn remove(path: &Path) -> io::Result<()> {
+pub(crate) fn remove(path: &Path) -> io::Result<()> {
     match fs::remove_file(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
         other => other,

@@ -2,6 +2,7 @@
 //! that join by their names are in `by_name`.
 
 mod by_name;
+mod operating;
 mod other_authority;
 
 use std::{
@@ -31,8 +32,8 @@ struct Machines {
 
 impl Machines {
     fn new() -> Self {
-        // Three nodes side by side: 0 to 2, and 100 and 200 after these.
-        Self { home: TempDir::new().unwrap(), ports: Ports::reserve(203).unwrap() }
+        // Four nodes side by side: 0 to 3, and 100 and 200 after these.
+        Self { home: TempDir::new().unwrap(), ports: Ports::reserve(204).unwrap() }
     }
 
     fn dir(&self, node: u16) -> PathBuf {

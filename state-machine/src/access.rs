@@ -354,32 +354,40 @@ impl Principal {
     }
 
     /// The limit of this principal that it would get around by changing `old` into `new`, by the name of its field.
-    /// Limits on appends matter for those that may append, the limit on stored bytes for those that may create logs
-    /// or may have done so.
+    /// Limits on appends matter for those that may append. The limit on stored bytes matters for those that may create
+    /// logs or change principals, and stays with logs whose owner has lost its rules.
     #[must_use]
     pub fn limit_exceeded_by(
         &self,
         old: Option<&Self>,
         new: Option<&Self>,
     ) -> Option<&'static str> {
-        let may =
-            |action| new.is_some_and(|new| new.rules.iter().any(|rule| rule.actions.allow(action)));
-        let (ours, theirs) = (self.quotas, new.map(|new| new.quotas).unwrap_or_default());
-        let had_limit = old.is_some_and(|old| old.quotas.stored_bytes.is_some());
-        let limits = [
-            ("appends_per_s", may(Action::Append), ours.appends_per_s, theirs.appends_per_s),
-            ("bytes_per_s", may(Action::Append), ours.bytes_per_s, theirs.bytes_per_s),
+        let may = |who: Option<&Self>, action| {
+            who.is_some_and(|who| who.rules.iter().any(|rule| rule.actions.allow(action)))
+        };
+        let quotas = |who: Option<&Self>| who.map(|who| who.quotas).unwrap_or_default();
+        let above = |limit: Option<u64>, other: Option<u64>| {
+            limit.unwrap_or(u64::MAX) > other.unwrap_or(u64::MAX)
+        };
+        let (ours, theirs) = (self.quotas, quotas(new));
+        let stores_more = above(theirs.stored_bytes, ours.stored_bytes);
+        let is_lifted = above(theirs.stored_bytes, quotas(old).stored_bytes);
+        let exceeded = [
             (
-                "stored_bytes",
-                may(Action::Create) || had_limit,
-                ours.stored_bytes,
-                theirs.stored_bytes,
+                "appends_per_s",
+                may(new, Action::Append) && above(theirs.appends_per_s, ours.appends_per_s),
             ),
+            (
+                "bytes_per_s",
+                may(new, Action::Append) && above(theirs.bytes_per_s, ours.bytes_per_s),
+            ),
+            ("stored_bytes", stores_more && (may(new, Action::Create) || may(new, Action::Access))),
+            ("stored_bytes", is_lifted && (stores_more || !may(Some(self), Action::Create))),
         ];
-        let exceeded = limits.into_iter().find(|(_, matters, ours, theirs)| {
-            *matters && ours.is_some_and(|ours| theirs.is_none_or(|theirs| theirs > ours))
-        });
-        exceeded.filter(|_| !self.is_administrator()).map(|(name, ..)| name)
+        exceeded
+            .into_iter()
+            .find(|(_, exceeded)| *exceeded && !self.is_administrator())
+            .map(|(name, _)| name)
     }
 
     /// Whether it may do everything, everywhere.

@@ -4,14 +4,17 @@
 use std::{path::PathBuf, sync::Arc, time::Duration};
 
 use quorate_tls::{
-    UnixTime,
+    CertificateDer, UnixTime,
     authority::{Authority, Issued, Wanted as Named},
     identity::Identity,
     material::{Files, Material},
-    renewal::{Found, Renewal},
+    renewal::{Found, Renewal, Revocation},
     session::{self, Callers, Oldest, Protocol, Wanted},
+    trust::Usage,
 };
-use rustls::{ClientConfig, ClientConnection, ServerConfig, ServerConnection};
+use rustls::{
+    ClientConfig, ClientConnection, ServerConfig, ServerConnection, pki_types::pem::PemObject,
+};
 use tempfile::TempDir;
 use uuid::Uuid;
 
@@ -234,6 +237,72 @@ fn a_revoked_certificate_is_refused_and_no_other() {
     all.write("revoked.pem", revoke(&all, &[&guest, &billing]));
     assert_eq!(renewal.look(), Found::New);
     meet(&billing).expect_err("it is revoked now");
+}
+
+#[test]
+fn each_list_counts_for_its_own_authority_and_for_open_connections() {
+    let (old, new) = (Certificates::new(), Certificates::new());
+    let (ann, bob, eve) = (old.client("ann"), old.client("bob"), new.client("eve"));
+    old.node(1, &[]);
+    old.write("ca.crt", format!("{}{}", new.authority.certificate, old.authority.certificate));
+    // The new authority has the old one's name, and lists a number of the old one's.
+    let mut lists = revoke(&new, &[&ann]) + &revoke(&old, &[]);
+    old.write("revoked.pem", &lists);
+    let files = Files { revoked: Some(old.path("revoked.pem")), ..old.files(Some("node1")) };
+    let renewal = Arc::new(Renewal::open(files).unwrap());
+    let mut open = [(&old, "ann"), (&old, "bob"), (&new, "eve")].map(|(of, name)| {
+        let chain = CertificateDer::from_pem_file(of.path(&format!("{name}.crt"))).unwrap();
+        ([chain], Revocation::new(renewal.clone()))
+    });
+    let mut revoked =
+        || open.each_mut().map(|(chain, check)| check.is_revoked(chain, Usage::Client));
+    assert_eq!(revoked(), [false; 3]);
+    lists += &(revoke(&old, &[&bob]) + &revoke(&new, &[&eve]));
+    old.write("revoked.pem", lists);
+    assert_eq!(renewal.look(), Found::New);
+    assert_eq!(revoked(), [false, true, true]);
+    call(&ann, Wanted::AnyNode, &renewal.current(), Callers::MustShow, "a")
+        .expect("ann is not revoked");
+}
+
+/// A certificate for `localhost` from the same authority, with other contents.
+fn custom(all: &Certificates, change: impl FnOnce(&mut rcgen::CertificateParams)) -> Issued {
+    let key = rcgen::KeyPair::from_pem(&all.authority.key).unwrap();
+    let issuer = rcgen::Issuer::from_ca_cert_pem(&all.authority.certificate, key).unwrap();
+    let mut params = rcgen::CertificateParams::new(["localhost".to_owned()]).unwrap();
+    change(&mut params);
+    let key = rcgen::KeyPair::generate().unwrap();
+    Issued { certificate: params.signed_by(&key, &issuer).unwrap().pem(), key: key.serialize_pem() }
+}
+
+#[test]
+fn a_renewal_has_to_do_the_job_and_is_taken_when_it_is_valid() {
+    use rcgen::ExtendedKeyUsagePurpose::{CodeSigning, ServerAuth};
+    let all = Certificates::new();
+    let renewal = Renewal::open(all.save("own", &custom(&all, |_| {}))).unwrap();
+    let renewal = renewal.for_job(Box::new(|own| own.unfit_for.map(|usage| format!("{usage:?}"))));
+    let first = renewal.current();
+    assert_eq!(first.own.as_ref().unwrap().ends, first.authorities[0].not_after, "it ends first");
+    for (usage, why) in [(ServerAuth, "Client"), (CodeSigning, "refused: its extended key usage")] {
+        all.save("own", &custom(&all, |params| params.extended_key_usages = vec![usage]));
+        assert!(matches!(renewal.look(), Found::Unusable(found) if found.problem.contains(why)));
+    }
+    let soon = time::OffsetDateTime::now_utc() + time::Duration::seconds(3);
+    all.save("own", &custom(&all, |params| params.not_before = soon));
+    assert!(
+        matches!(renewal.look(), Found::Unusable(why) if why.problem.contains("not valid yet"))
+    );
+    std::thread::sleep(Duration::from_secs(3));
+    assert_eq!((renewal.look(), renewal.refused()), (Found::New, None));
+}
+
+#[test]
+fn a_token_file_may_be_of_another_system() {
+    let all = Certificates::new();
+    for saved in [&b"\xef\xbb\xbfab"[..], b"\xff\xfea\0b\0", b"\xfe\xff\0a\0b", b"a\0b\0"] {
+        all.write("token", saved);
+        assert_eq!(quorate_tls::material::plain_text(&all.path("token")).unwrap(), "ab");
+    }
 }
 
 #[test]

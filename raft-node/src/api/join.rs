@@ -71,6 +71,8 @@ pub struct Joining {
     invitations: Invitations,
     /// The authorities' file; the key is next to it.
     ca: Option<PathBuf>,
+    /// The file with the revocation lists.
+    crl: Option<PathBuf>,
     administrators: Vec<String>,
     /// A group takes one change of its members at a time.
     changing: Mutex<()>,
@@ -136,6 +138,7 @@ impl Joining {
             dialer,
             invitations: Invitations::of(&config.data_dir),
             ca: config.tls.ca.clone(),
+            crl: config.tls.crl.clone(),
             administrators: names.map(ToString::to_string).collect(),
             changing: Mutex::default(),
             rules: Rules::new(config, book),
@@ -208,9 +211,13 @@ impl Joining {
         call_back(&address.client).await?;
         // Before an id is taken.
         let (this, csr, at) = (self.clone(), request.certificate_request.clone(), address.clone());
-        let (issuer, authority) = runtime::blocking(move || {
+        let (issuer, authority, revoked) = runtime::blocking(move || {
             let (issuer, text) = this.authority()?;
-            this.certify(&issuer, &csr, &at, lowest).map(|_| (issuer, text))
+            let revoked = this.crl.as_deref().map(material::text).transpose();
+            let revoked = revoked.map_err(|why| {
+                by_name::not_now(format!("this node can't read its tls.crl: {why}"))
+            })?;
+            this.certify(&issuer, &csr, &at, lowest).map(|_| (issuer, text, revoked))
         })
         .await?;
         let id = self.reserve_id(lowest).await?;
@@ -229,6 +236,7 @@ impl Joining {
             groups: self.context.groups.len() as u32,
             nodes: members::wire(&self.context, nodes).nodes,
             administrators: self.administrators.clone(),
+            revoked: revoked.unwrap_or_default(),
         };
         runtime::spawn(self.clone().add(newcomer));
         Ok(response)

@@ -66,3 +66,8 @@ fn is_port(name: &str) -> bool {
         && parts.next().is_some_and(|part| part.parse::<u16>().is_ok())
         && parts.next() == Some("PORT")
 }
+
+#[test]
+fn a_whole_section_in_one_variable_is_refused() {
+    assert!(meant("QUORATE_UPGRADE", "map[hold:true]").unwrap().contains("QUORATE_UPGRADE_HOLD"));
+}

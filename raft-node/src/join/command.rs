@@ -14,7 +14,7 @@ use super::{
     Failed,
     args::{Command, InitArgs, JoinArgs, TokenArgs, Validity},
     files::{
-        AUTHORITY, AUTHORITY_KEY, CERTIFICATE, CONFIGURATION, Folder, KEY, PROFILE, Place,
+        AUTHORITY, AUTHORITY_KEY, CERTIFICATE, CONFIGURATION, Folder, KEY, PROFILE, Place, REVOKED,
         Unfinished,
     },
     invitations::Invitations,
@@ -97,6 +97,7 @@ fn init(args: &InitArgs) -> Result<Done, Failed> {
         id: 1,
         groups: 1,
         others: Vec::new(),
+        has_revoked: false,
         administrators: vec![ADMINISTRATOR.to_owned()],
         zone: args.node.zone.clone(),
     };
@@ -237,6 +238,10 @@ async fn join(args: &JoinArgs) -> Result<Done, Failed> {
     folder.write(KEY, &key, true)?;
     folder.write(AUTHORITY, &joined.authority, false)?;
     folder.write(CERTIFICATE, &chain(&joined.certificate, &joined.authority), false)?;
+    let has_revoked = !joined.revoked.is_empty();
+    if has_revoked {
+        folder.write(REVOKED, &joined.revoked, false)?;
+    }
     let cluster = Uuid::from_slice(&joined.cluster_id).map_err(Failed::wrong)?;
     let others = joined.nodes.into_iter();
     let others =
@@ -247,6 +252,7 @@ async fn join(args: &JoinArgs) -> Result<Done, Failed> {
         groups: joined.groups,
         others: others.collect(),
         administrators: joined.administrators,
+        has_revoked,
         zone: args.node.zone.clone(),
     };
     let configuration = folder.configure(&place, &ports)?;

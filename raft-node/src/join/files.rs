@@ -27,6 +27,7 @@ pub const AUTHORITY: &str = "ca.pem";
 pub const AUTHORITY_KEY: &str = "ca.key";
 pub const CERTIFICATE: &str = "node.pem";
 pub const KEY: &str = "node.key";
+pub const REVOKED: &str = "revoked.crl";
 pub const CONFIGURATION: &str = "node.toml";
 pub const PROFILE: &str = "profile.toml";
 
@@ -55,9 +56,8 @@ impl Unfinished {
     /// # Errors
     /// The marker can't be removed.
     pub fn finish(self) -> Result<(), Failed> {
-        let dir = self.0.parent().expect("a file is in a directory");
-        let removed = fs::remove_file(&self.0).and_then(|()| durable::sync_dir(dir));
-        removed.map_err(|why| cannot_write(&self.0, &why))
+        // If a power cut brings it back, the node's data is protected all the same.
+        fs::remove_file(&self.0).map_err(|why| cannot_write(&self.0, &why))
     }
 }
 
@@ -69,6 +69,8 @@ pub struct Place {
     /// The other nodes.
     pub others: Vec<Node>,
     pub administrators: Vec<String>,
+    /// Whether it has revocation lists.
+    pub has_revoked: bool,
     /// Where the node is.
     pub zone: Option<String>,
 }
@@ -189,7 +191,7 @@ impl Folder {
     /// # Errors
     /// As [`Self::write`].
     pub fn configure(&self, place: &Place, ports: &Ports) -> Result<PathBuf, Failed> {
-        let Place { cluster, id, groups, others, administrators, zone } = place;
+        let Place { cluster, id, groups, others, administrators, has_revoked, zone } = place;
         let own = Node {
             id: *id,
             peer: ports.address.peer.clone(),
@@ -212,6 +214,11 @@ impl Folder {
         let zone = zone.as_ref().map_or_else(String::new, |zone| format!("zone = \"{zone}\"\n"));
         let [certificate, key, ca] =
             [CERTIFICATE, KEY, AUTHORITY].map(|name| text(&self.path(name)));
+        let crl = if *has_revoked {
+            format!("crl = {}\n", text(&self.path(REVOKED)))
+        } else {
+            String::new()
+        };
         let (administrators, author) = (Value::from(administrators.clone()), Author::LINE);
         let text = format!(
             "{author}\n# All settings, with their defaults: quorate-node --config FILE --print-config\n\
@@ -219,7 +226,7 @@ impl Folder {
              nodes = [\n{nodes}]\n\n\
              [listen]\nclient = \"{client}\"\npeer = \"{peer}\"\nhttp = \"{http}\"\n{advertise}\
              plaintext = \"forbid\"\n\n\
-             [tls]\ncertificate = {certificate}\nkey = {key}\nca = {ca}\n\n\
+             [tls]\ncertificate = {certificate}\nkey = {key}\nca = {ca}\n{crl}\n\
              [auth]\nadministrators = {administrators}\n"
         );
         self.write(CONFIGURATION, &text, false)

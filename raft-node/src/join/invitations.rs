@@ -17,11 +17,8 @@ use sha2::{Digest, Sha256};
 use crate::{
     durable,
     member::{NodeAddress, NodeId},
-    membership::identity::JOIN_TOKENS,
+    membership::identity::{JOIN_TOKENS, NEWCOMERS},
 };
-
-/// The file with the new nodes.
-pub const NEWCOMERS: &str = "newcomers.json";
 
 #[derive(Serialize, Deserialize)]
 struct Invitation {

@@ -124,7 +124,7 @@ pub enum Refusal {
     /// The group could lose its majority permanently.
     #[error(
         "of the {voters} voters that the group would have, only {ready} are up to date and answer, \
-         and {needed} are needed. Not up to date, silent or drained: {lacking}. Start these nodes, or \
+         and {needed} are needed. Not up to date or silent: {lacking}. Start these nodes, or \
          remove them first"
     )]
     NoQuorum {
@@ -278,7 +278,10 @@ impl Members {
         if ready.len() >= needed {
             return Ok(());
         }
-        let lacking: Vec<String> = lacking.iter().map(|(id, _)| id.to_string()).collect();
+        let name = |(id, member): &(&NodeId, &Member)| {
+            format!("{id}{}", if member.drained { " (drained)" } else { "" })
+        };
+        let lacking: Vec<String> = lacking.iter().map(name).collect();
         Err(Refusal::NoQuorum { voters, ready: ready.len(), needed, lacking: lacking.join(", ") })
     }
 }

@@ -9,11 +9,13 @@ use std::{fs, io, path::Path};
 
 use quorate_state_machine::planted;
 
-use super::{identity::JOIN_TOKENS, remembered};
+use super::{
+    identity::{JOIN_TOKENS, NEWCOMERS},
+    remembered,
+};
 use crate::{
     config::{Author, Config},
     durable,
-    join::invitations::NEWCOMERS,
 };
 
 /// The permit's name in the data directory.
@@ -150,7 +152,7 @@ nodes = [{{ id = 1, peer = "127.0.0.1:7201", client = "127.0.0.1:7101" }}]
     }
 
     #[test]
-    fn a_single_node_that_has_got_company_does_not_begin_again() {
+    fn a_single_node_that_has_grown_does_not_begin_again() {
         let dir = tempfile::tempdir().unwrap();
         let config = configure(dir.path(), "");
         remembered::keep(&config, config.nodes.clone()).unwrap();

@@ -16,6 +16,7 @@ use super::{
 use crate::{
     config::Config,
     durable::{staged, sync_dir},
+    reserve,
     volume::{free_bytes, is_lost_and_found},
 };
 
@@ -74,6 +75,8 @@ impl GivenUp {
         let owner = fs::metadata(&dir).map_err(io)?;
         let (lock, has_data) = identity::give_up(config)?;
         give(&dir.join(identity::LOCK), &owner).map_err(io)?;
+        // It holds nothing, and a start makes it anew.
+        reserve::remove(&dir.join(reserve::FILE)).map_err(io)?;
         let bytes = if has_data { size(&dir) } else { 0 };
         let mut this = Self { dir, owner, has_data, new: None, bytes, _lock: lock };
         if has_data && fate == Fate::Keep {

@@ -25,7 +25,7 @@ use uuid::Uuid;
 use self::layout::{directories, make_directories, sync_ancestors};
 pub use self::{
     error::IdentityError,
-    layout::{GROUPS_DIR, JOIN_TOKENS, LOG_DIR, group_dir, something_in},
+    layout::{GROUPS_DIR, JOIN_TOKENS, LOG_DIR, NEWCOMERS, group_dir, something_in},
 };
 use super::start::{self, Start};
 use crate::{config::Config, durable, log_store, member::NodeId};

@@ -13,7 +13,8 @@ use crate::{
     durable,
 };
 
-const FILE: &str = "members.json";
+/// The name in the data directory.
+pub const FILE: &str = "members.json";
 
 #[derive(Serialize, Deserialize)]
 struct Stored {

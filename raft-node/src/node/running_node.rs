@@ -39,6 +39,9 @@ use crate::{
 /// Bytes that stay free after a snapshot was received, whatever is configured: installing it takes some.
 const LEAST_RESERVE: u64 = 8 << 20;
 
+/// Most memtables of a group.
+const MEMTABLES: u64 = 4;
+
 pub(super) struct RunningNode {
     pub config: Arc<Config>,
     pub identity: NodeIdentity,
@@ -293,8 +296,11 @@ async fn open_log(config: &Config, identity: &NodeIdentity) -> Result<LogStore, 
 }
 
 fn store_options(config: &Config, log: &LogStore) -> StoreOptions {
+    // What is kept free on a small disk has to hold the memtables, or nothing could be deleted when it is full.
+    let volume = Volume::of(&config.data_dir.join(identity::GROUPS_DIR));
+    let fits = volume.map_or(u64::MAX, |volume| reserve::bytes_on(&volume, u64::MAX) / MEMTABLES);
     let options = StoreOptions::new(
-        config.state.memtable_bytes() as usize,
+        config.state.memtable_bytes().min(fits.max(1 << 20)) as usize,
         config.state.block_cache_bytes() as usize,
         match config.state.compression {
             crate::config::Compression::None => Compression::None,

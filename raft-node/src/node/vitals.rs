@@ -75,7 +75,10 @@ impl NodeVitals {
         caught_up::by_age(freshness.lag(group.id, caught_up::WITHIN / 2, PROOF_WAIT).await)?;
         let me = self.groups[0].group.members().nodes.remove(&self.context.node_id);
         let me = me.unwrap_or_default();
-        if (self.gets_a_vote || me.joined.is_some()) && !group.has_vote() {
+        // A read replica may have a copy of such a configuration, and three voters can spare one without it.
+        let is_needed =
+            self.gets_a_vote && group.vitals().voters.len() + usize::from(!me.voter) <= 3;
+        if (is_needed || me.joined.is_some()) && !group.has_vote() {
             return Err("has no vote yet".to_owned());
         }
         match me.drained {

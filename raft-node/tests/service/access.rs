@@ -216,6 +216,8 @@ async fn nobody_gives_itself_more_rights() {
     try_it("billing", vec![principal("billing", &[("admin", "*")])], &[]).await;
     try_it("giver", vec![principal("giver", &[("admin", "*")])], &[]).await;
     try_it("giver", vec![principal("new", &[("append", "prices")])], &[]).await;
+    let open = ChangeAccessRequest { enforced: Some(false), ..ChangeAccessRequest::default() };
+    refused(cluster.admin(leader).change_access(by("giver", open)).await, ErrorKind::NotAllowed);
     // A token of somebody who may do more is as good as its rights.
     try_it("giver", vec![principal("root", &[("read", "*")])], &[]).await;
     try_it("giver", vec![], &["billing"]).await;
@@ -263,7 +265,9 @@ async fn nobody_gives_itself_more_rights() {
     };
     assert_eq!(records.len(), 4, "{records:?}");
     assert!(
-        records[3].contains("\"by\":\"giver\"") && records[3].contains("reader"),
+        records[3].contains("\"by\":\"giver\"")
+            && records[3].contains("reader")
+            && records[3].contains("stored_bytes"),
         "{records:?}"
     );
 }

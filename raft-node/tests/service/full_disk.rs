@@ -8,7 +8,7 @@ use std::{
 };
 
 use quorate_proto::{
-    admin::v1::RaiseLevelRequest,
+    admin::v1::{RaiseLevelRequest, TriggerSnapshotRequest},
     v1::{DeleteLogRequest, Effect, ErrorKind, Level, TrimLogRequest},
 };
 use quorate_raft_node::runtime;
@@ -233,4 +233,50 @@ async fn an_upgrade_that_finishes_on_a_full_disk_waits_for_room() {
     disk.make_room();
     cluster.wait_for(0, "has the highest level", |group| group.level == HIGHEST).await;
     append_until_taken(&cluster, "last").await;
+}
+
+/// Appends about a MiB.
+async fn append_megabyte(cluster: &Cluster, log: &str) -> Result<(), tonic::Status> {
+    let (value, logs) = ("v".repeat(128 << 10), cluster.logs(cluster.leader().await));
+    let one = |_| async { append_if(&mut logs.clone(), log, &[&value], Default::default()).await };
+    futures::future::try_join_all((0..8).map(one)).await.map(drop)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_delete_frees_a_full_disk_although_the_snapshot_has_its_files() {
+    let cluster = Cluster::prepared(1);
+    let Some(_disk) = SmallDisk::at(&cluster.data_dir(0)) else { return };
+    // The usual memtables would not fit into the reserve.
+    let cluster = cluster.started(&SETTINGS.replace("memtable_mb = 4", "")).await;
+    for log in ["a", "old"] {
+        create(&mut cluster.logs(cluster.leader().await), log).await;
+    }
+    // Each file has batches of both logs.
+    'filling: loop {
+        for log in ["old", "old", "a"] {
+            if append_megabyte(&cluster, log).await.is_err() {
+                break 'filling;
+            }
+        }
+        runtime::sleep(Duration::from_millis(50)).await;
+    }
+    append_until_full(&cluster).await;
+    let delete = DeleteLogRequest { name: "old".to_owned(), incarnation: None };
+    cluster.logs(0).delete_log(delete).await.expect("a delete needs no space");
+    append_until_taken(&cluster, "last").await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_snapshot_without_space_is_postponed() {
+    let cluster = Cluster::prepared(1);
+    let Some(disk) = SmallDisk::at(&cluster.data_dir(0)) else { return };
+    let cluster = cluster.started(&SETTINGS.replace("reserve_mb = 32", "reserve_mb = 0")).await;
+    cluster.wait_for(0, "has the highest level", |group| group.level == HIGHEST).await;
+    create(&mut cluster.logs(cluster.leader().await), "a").await;
+    disk.fill();
+    let mut admin = cluster.admin(0);
+    runtime::spawn(async move { admin.trigger_snapshot(TriggerSnapshotRequest::default()).await });
+    cluster.wait_for(0, "postpones it", |_| cluster.log(0).contains("snapshot is postponed")).await;
+    disk.make_room();
+    cluster.wait_for(0, "builds it", |group| group.snapshot_index > 0).await;
 }

@@ -91,3 +91,9 @@ fn the_watchdog_is_fed_while_consensus_runs_even_without_a_quorum() {
     cluster.process(0).signal(libc::SIGTERM).expect("it runs");
     manager.expect("STOPPING=1");
 }
+
+#[test]
+fn the_unit_lets_a_node_write_where_init_puts_its_files() {
+    let unit = include_str!("../../../cluster/systemd/quorate-node@.service");
+    assert!(unit.lines().any(|line| line == "ReadWritePaths=-/etc/quorate"));
+}

@@ -94,7 +94,13 @@ pub(super) fn judge<V: View>(
     if let Some(need) = forbidden {
         return Ok(Some(refused(need)));
     }
-    let protected = needs.iter().any(|(_, log)| *log == Some(AUDIT_LOG));
+    // Cursors change no record, and are how the audit log is shipped elsewhere.
+    let is_of_a_cursor = |action| {
+        session.has(Level::SEALS)
+            && (action == Action::Read || matches!(command, CommandView::Cursor(_)))
+    };
+    let protected =
+        needs.iter().any(|(action, log)| *log == Some(AUDIT_LOG) && !is_of_a_cursor(*action));
     Ok((protected && !matches!(command, CommandView::TrimLog { .. })).then(|| Refused::Protected {
         log: owned(AUDIT_LOG),
         why: "it can be read, and trimmed after 90 days",

@@ -109,7 +109,9 @@ proptest! {
             prop_assert!(both.all(|(given, had)| given <= had), "{caller:?} has made {new:?}");
             // Its logs outlast its rules.
             let stores = |p: Option<&Principal>| p.and_then(|p| p.quotas.stored_bytes).unwrap_or(u64::MAX);
-            prop_assert!(stores(new.as_ref()) <= stores(old).max(stores(caller)), "{caller:?}: {old:?} to {new:?}");
+            let creates = caller.is_some_and(|p| LOGS.iter().any(|log| p.may(Action::Create, Some(log))));
+            let could = if creates { stores(caller) } else { 0 };
+            prop_assert!(stores(new.as_ref()) <= stores(old).max(could), "{caller:?}: {old:?} to {new:?}");
             revision = index;
             match new {
                 Some(new) => table.insert(name, new),

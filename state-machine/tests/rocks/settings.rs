@@ -28,7 +28,8 @@ fn a_write_of_a_flush_is_short() {
 #[test]
 fn checksums_are_computed_in_hardware() {
     let dir = temp();
-    drop(open(dir.path()));
+    // A store logs only warnings.
+    drop(rocksdb::DB::open_default(dir.path()).expect("a database"));
     let log = fs::read_to_string(dir.path().join("LOG")).expect("RocksDB's own log");
     assert!(log.contains("Fast CRC32 supported: Supported on x86"), "{log}");
 }

@@ -73,3 +73,9 @@ fn a_token_is_found_by_its_id_or_by_itself() {
         assert!(failure.what.contains(why), "{wanted:?}: {}", failure.what);
     }
 }
+
+#[test]
+fn configured_administrators_keep_a_cluster_closed() {
+    assert!(super::unenforced(&[]).starts_with("everybody"));
+    assert!(super::unenforced(&["root".to_owned()]).starts_with("only root may"));
+}

@@ -28,8 +28,8 @@ pub struct Leader {
     pub admin: Admin,
     /// The group's members.
     pub members: Members,
-    /// Its last log index.
-    last: u64,
+    /// Its commit index.
+    committed: u64,
     /// For each other node, the log index up to which its log matches.
     matched: Vec<(u64, u64)>,
 }
@@ -68,7 +68,7 @@ impl Group {
                     id,
                     admin: self.client.admin(endpoint),
                     members: group.members.clone().unwrap_or_default(),
-                    last: group.last_log_index,
+                    committed: group.commit_index,
                     matched: group.progress.iter().map(|p| (p.node_id, p.matched_index)).collect(),
                 });
             }
@@ -115,25 +115,26 @@ impl Group {
         self.ask_leader(add).await.map(|_| ())
     }
 
-    /// Waits until `node` has nearly all of the leader's log.
+    /// Waits until `node` has what the leader had committed at the previous look. The leader checks that again.
     pub async fn wait_until_caught_up(&self, node: u64, patience: Duration) -> Result<(), Failure> {
-        /// Far below the lag with which the leader refuses to give a vote, and soon reached.
-        const SMALL_LAG: u64 = 500;
+        let mut committed = None;
         let bar = Progress::counting(self.output, &format!("entries of group {}", self.number));
         let end = Instant::now() + patience;
         loop {
             let leader = self.leader().await?;
             let matched = leader.matched.iter().find(|(id, _)| *id == node).map_or(0, |(_, m)| *m);
-            if matched > 0 && leader.last.saturating_sub(matched) <= SMALL_LAG {
+            if matched > 0
+                && matched >= committed.replace(leader.committed).unwrap_or(leader.committed)
+            {
                 return Ok(());
             }
-            bar.reached(matched, leader.last);
+            bar.reached(matched, leader.committed);
             if Instant::now() >= end {
                 return Err(Failure::refused(format!(
                     "group {}: node {node} has only {} of {} entries after {}",
                     self.number,
                     units::grouped(matched),
-                    units::grouped(leader.last),
+                    units::grouped(leader.committed),
                     units::duration(patience)
                 ))
                 .advise(

@@ -134,7 +134,7 @@ fn check_giver(
         if let Some(limit) = giver.limit_exceeded_by(table.principals.get(other), new.as_ref()) {
             return refuse(match new {
                 Some(_) => format!(
-                    "{other} would have a higher {limit} than {name}, or none. Give it one that is no higher"
+                    "{other} would have a higher {limit} than {name} may give, or none. Give it one that is no higher"
                 ),
                 None => format!(
                     "removing {other} would lift the limit on its logs, which {name} may not do. Take its \

@@ -8,7 +8,7 @@ use std::{
 };
 
 use super::{
-    super::{founding::PERMIT, place},
+    super::{founding::PERMIT, place, remembered},
     FILE, LOCK,
 };
 use crate::{durable::sync_dir, volume::is_lost_and_found};
@@ -18,6 +18,9 @@ pub const LOG_DIR: &str = "log";
 
 /// Contains the join tokens that this node accepts, and the ids that it gave to new nodes.
 pub const JOIN_TOKENS: &str = "join-tokens";
+
+/// The file in there with the new nodes.
+pub const NEWCOMERS: &str = "newcomers.json";
 
 /// Contains a directory for the state of each group.
 pub const GROUPS_DIR: &str = "groups";
@@ -69,10 +72,12 @@ pub fn something_in(dir: &Path) -> io::Result<Option<String>> {
         let entry = entry?;
         let name = entry.file_name().to_string_lossy().into_owned();
         let ours = match name.as_str() {
-            LOCK | JOIN_TOKENS | PERMIT | place::FILE => true,
+            LOCK | JOIN_TOKENS | PERMIT | place::FILE | remembered::FILE => true,
             _ if is_lost_and_found(&entry)? => true,
             LOG_DIR | GROUPS_DIR => has_no_file(&entry.path())?,
-            name => [FILE, place::FILE].iter().any(|file| name == format!("{file}.new")),
+            name => [FILE, place::FILE, remembered::FILE]
+                .iter()
+                .any(|file| name == format!("{file}.new")),
         };
         if !ours {
             return Ok(Some(name));

@@ -143,7 +143,7 @@ pub async fn rebuild(
     request.certificate_request =
         certificate.as_ref().map(NewCertificate::request).unwrap_or_default();
     let others = others(&config, ask, &progress);
-    let found = search(&security, &others, &request, progress).await;
+    let found = search(&security, &others, &request, &progress).await;
     introduction.end().await;
     let (place, issued) = found?;
 
@@ -161,15 +161,20 @@ pub async fn rebuild(
             .transpose()?;
         let old = data.make_room(&place, today)?;
         staged.map(Staged::install).transpose()?;
-        Ok::<_, IdentityError>(old)
+        // The node may not be allowed to write next to its configuration.
+        let config = Config { cluster_id: place.cluster_id, ..config };
+        Ok::<_, IdentityError>((old, remembered::keep(&config, place.nodes)))
     });
-    let old_data = moved.await.map_err(|why| {
+    let (old_data, remembered) = moved.await.map_err(|why| {
         let message = format!(
             "the cluster has given this node the id {new}, but this machine is not ready for it: {why}. \
              Correct that, and repeat the command"
         );
         Fatal::new(ExitCode::Io, message)
     })?;
+    if let Err(why) = remembered {
+        progress(&format!("none is remembered, so another rebuild may need --ask ({why})"));
+    }
     Ok(Rebuilt { old, new, cluster, old_data: old_data.map(|path| (path, bytes)) })
 }
 
@@ -198,6 +203,12 @@ async fn search(
             let why = match ask(&security.dialer, connector, address, request.clone()).await {
                 Asked::Place(place, certificate) => return Ok((place, certificate)),
                 Asked::Other(Answer::NoPlace(why)) => why,
+                // It has passed the request on, to this machine.
+                Asked::Other(Answer::Waiting(there))
+                    if there.nonce.as_bytes()[..] == request.nonce =>
+                {
+                    "it still takes this node for the leader".to_owned()
+                }
                 Asked::Other(Answer::Waiting(_)) => "it is in no cluster either".to_owned(),
             };
             reasons.entry(why).or_default().push(address);
@@ -210,9 +221,9 @@ async fn search(
             return Err(Fatal::new(
                 ExitCode::NotYet,
                 format!(
-                    "the other nodes don't let this one be rebuilt, and its data was not touched ({why}). A \
-                     majority of the cluster has to run and be up to date without this node, because what \
-                     it has is given up"
+                    "the other nodes don't let this one be rebuilt, and its data was not touched ({why}). \
+                     Also, a majority of the cluster has to run and be up to date without this node, because \
+                     what it has is given up"
                 ),
             ));
         }
