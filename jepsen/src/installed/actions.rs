@@ -87,14 +87,22 @@ impl Site {
         let has_key = *self.seed.pick(&order);
         let key = self.dir(has_key).join("ca.key");
         fs::copy(self.own("ca.key"), &key)?;
-        let words: &[&str] =
-            if self.seed.one_in(2) { &["rebuild"] } else { &["rebuild", "--delete-old-data"] };
-        let rebuild = |site: &Self| {
-            let mut command = site.server(words)?;
-            command.arg("--config").arg(site.dir(n).join("node.toml"));
-            Ok(command)
+        let rebuild = |flags: &'static [&str]| {
+            move |site: &Self| {
+                let mut command = site.server(&["rebuild"])?;
+                command.args(flags).arg("--config").arg(site.dir(n).join("node.toml"));
+                Ok(command)
+            }
         };
-        self.repeat(rebuild).await?;
+        let delete: &[&str] = &["--delete-old-data"];
+        let flags = *self.seed.pick(&[&[], delete]);
+        match self.repeat(rebuild(flags)).await {
+            // There is no space for both, and the refusal says what to do.
+            Err(why) if why.to_string().contains("repeat this with --delete-old-data") => {
+                self.repeat(rebuild(delete)).await?
+            }
+            ended => ended?,
+        };
         fs::remove_file(key)?;
         remove_all(&self.dir(n), "node.old-")?;
         self.check_appends("rebuilt-but-needed").await?;
