@@ -12,7 +12,7 @@ ON_REQUEST=(repeat)
 BLOCKING=(format lints build)
 
 # Skips that no machine can avoid: scenarios with calls that the TypeScript client lacks.
-DECLARED_SKIPS=()
+DECLARED_SKIPS=(typescript-consuming typescript-overtaken)
 
 RELEASES=(bcff238 09aeacc)
 WORKSPACES=(. jepsen/sim client/python)
