@@ -161,6 +161,7 @@ impl Site {
 
     async fn restart_behind(&mut self, [n, next, _]: [usize; MACHINES]) -> Result<()> {
         self.stop(n).await?;
+        self.check_appends("ready-too-early").await?;
         self.append_bulk(40).await?;
         // Until the others have purged their logs.
         tokio::time::sleep(Duration::from_secs(3)).await;

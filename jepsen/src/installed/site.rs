@@ -121,6 +121,16 @@ impl Site {
             this.join(n, &printed).await?;
         }
         this.until_all_are_ready().await?;
+        // Readiness is under test, so it is not relied on here.
+        let all_vote = || async {
+            let status = this.replica(0).await?.status().await?;
+            ensure!(
+                status.groups.iter().all(|group| group.voters.len() == MACHINES),
+                "too few voters"
+            );
+            Ok(())
+        };
+        until("all nodes have a vote", EVENTUALLY, all_vote).await?;
         fs::remove_file(this.dir(0).join("ca.key"))?;
         commands::run(this.cli(&["member", "list"])?).await?;
         commands::run(this.cli(&["log", "create", "probe"])?).await?;
