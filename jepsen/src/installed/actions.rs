@@ -132,7 +132,13 @@ impl Site {
             let id = self.replica(n).await?.node().0.to_string();
             anyhow::Ok(commands::output(self.cli(&["node", "drain", &id])?).await?)
         };
-        let (first, second) = tokio::try_join!(drain(a), drain(b))?;
+        let (mut first, mut second) = tokio::try_join!(drain(a), drain(b))?;
+        // It may have been refused only because the leader changed.
+        for (n, said) in [(a, &mut first), (b, &mut second)] {
+            if !said.status.success() {
+                *said = drain(n).await?;
+            }
+        }
         let drained =
             [(a, &first), (b, &second)].into_iter().filter(|(_, said)| said.status.success());
         let drained: Vec<usize> = drained.map(|(n, _)| n).collect();
