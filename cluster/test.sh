@@ -55,6 +55,8 @@ fi
 "$ROOT/cluster/setup.sh"
 need_cargo
 use_test_flags
+# Help texts show the variable, and a test compares them with the manual.
+unset QUORATE_PROFILE
 cd "$ROOT"
 # cargo uses color only on a terminal, and the stages write into a pipe.
 [[ -z $BOLD ]] || export CARGO_TERM_COLOR=always
