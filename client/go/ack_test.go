@@ -41,6 +41,23 @@ func TestEveryAppendCanAskForMoreCopies(t *testing.T) {
 	})
 }
 
+func checkProducerReceipts(t *testing.T, client *quorate.Client) {
+	_, err := client.CreateLog(t.Context(), "receipts", quorate.CreateOptions{})
+	check(t, err)
+	for receipts, expected := range map[bool][]uint64{true: {1, 2, 3}, false: nil} {
+		options := quorate.ProducerOptions{Ack: quorate.AckAll, Receipts: receipts}
+		producer, err := client.NewProducer(t.Context(), "receipts", options)
+		check(t, err)
+		tickets := []*quorate.Ticket{submit(t, producer, "a"), submit(t, producer, "b")}
+		check(t, producer.Close(t.Context()))
+		for _, ticket := range tickets {
+			if receipt := ticket.Receipt(); !slices.Equal(receipt.DurableOn, expected) {
+				t.Errorf("with Receipts %v: %+v", receipts, receipt)
+			}
+		}
+	}
+}
+
 func checkAcks(t *testing.T, cluster *realCluster, client *quorate.Client) {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()

@@ -48,12 +48,12 @@ func unary[T any](
 	c *Client, write bool, invoke func(context.Context, pb.LogServiceClient) (T, error),
 ) func(context.Context, endpoint) (T, *Error) {
 	return func(ctx context.Context, to endpoint) (T, *Error) {
-		stub, shown, err := c.connections.reach(ctx, to)
+		node, shown, err := c.connections.reach(ctx, to)
 		if err != nil {
 			var none T
 			return none, err
 		}
-		answer, failure := invoke(shown.onto(ctx), stub)
+		answer, failure := invoke(shown.onto(ctx), node.stub)
 		if failure != nil {
 			return answer, shown.judge(fromStatus(failure, write, to))
 		}
@@ -72,7 +72,8 @@ func perform[T any](
 	}
 	ctx, cancel := c.limited(ctx)
 	defer cancel()
-	deadline, _ := ctx.Deadline()
+	deadline, hasDeadline := ctx.Deadline()
+	write := call.requested == nil
 	var to endpoint
 	if call.requested != nil {
 		routed := c.routed(call.log, *call.requested)
@@ -85,11 +86,19 @@ func perform[T any](
 	var reason *Error
 	earlierUnknown := false
 	for number := 0; ; number++ {
-		patience := time.Until(deadline)
+		began := time.Now()
+		patience := deadline.Sub(began)
+		if !hasDeadline {
+			// Only a worker's calls have none. Each attempt is still limited.
+			patience = max(c.timeout, attemptTimeout)
+		}
 		if call.repeatable && call.ack == AckQuorum {
 			patience = min(patience, c.patience(call, number))
 		}
 		answer, err := tryOnce(ctx, c, call, to, patience, attempt)
+		if err == nil || !err.Retryable && err.fromNode {
+			c.outage.answered(write)
+		}
 		if err == nil {
 			return answer, to, nil
 		}
@@ -103,8 +112,11 @@ func perform[T any](
 		}
 		pause := pauseAfter(number, hints.isNewLeader(err), err, rand.Float64())
 		isFinal := call.requested != nil && call.requested.prefers(err)
-		if isFinal || !mayRepeat(err, call.repeatable) || pause >= time.Until(deadline)-worthATry {
+		if isFinal || !mayRepeat(err, call.repeatable) || hasDeadline && pause >= time.Until(deadline)-worthATry {
 			return none, to, err
+		}
+		if closed := c.outage.failed(err, write, began); closed != nil {
+			return none, to, closed
 		}
 		reason = err
 		if call.requested != nil {

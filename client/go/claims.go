@@ -148,6 +148,9 @@ type Acknowledgement struct {
 	State []byte
 	// Incarnation must be the log's, else [ErrLogRecreated]. 0: any.
 	Incarnation uint64
+	// DeadLetterLog makes the cursor count the records in Done as dead letters that were moved to this log. Only for
+	// [Client.AppendAndAcknowledge], with a part for that log.
+	DeadLetterLog string
 }
 
 func (a Acknowledgement) toWire() *pb.Acknowledgement {
@@ -159,15 +162,16 @@ func (a Acknowledgement) toWire() *pb.Acknowledgement {
 		return wire
 	}
 	wire := &pb.Acknowledgement{
-		Log:         a.Log,
-		Cursor:      a.Cursor,
-		Incarnation: optional(a.Incarnation),
-		Claim:       a.Claim,
-		Done:        spans(a.Done),
-		Back:        spans(a.Back),
-		Release:     a.Release,
-		DelayMs:     uint64(max(a.Delay, 0) / time.Millisecond),
-		State:       a.State,
+		Log:           a.Log,
+		Cursor:        a.Cursor,
+		Incarnation:   optional(a.Incarnation),
+		Claim:         a.Claim,
+		Done:          spans(a.Done),
+		Back:          spans(a.Back),
+		Release:       a.Release,
+		DelayMs:       uint64(max(a.Delay, 0) / time.Millisecond),
+		State:         a.State,
+		DeadLetterLog: a.DeadLetterLog,
 	}
 	if a.Lease > 0 {
 		wire.LeaseMs = new(wholeMilliseconds(a.Lease))

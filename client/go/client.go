@@ -85,6 +85,8 @@ func splitEndpoints(list string) []string {
 type Client struct {
 	*core
 	route Route
+	// Set in the variant that a worker uses. Its calls have no default deadline, and report their failures here.
+	outage *outage
 }
 
 // What a client shares with its variants ([Client.WithRoute]).
@@ -160,7 +162,7 @@ func New(options Options) (*Client, error) {
 }
 
 // WithRoute returns the same client, with another route for its reads. Closing one closes both.
-func (c *Client) WithRoute(route Route) *Client { return &Client{c.core, route} }
+func (c *Client) WithRoute(route Route) *Client { return &Client{core: c.core, route: route} }
 
 // Close delivers everything that was passed to [Client.Append] and to producers, for at most [Options.Timeout], and
 // then ends the client: its producers, consumers, readers, tailers and connections. No goroutine of the client is left
@@ -218,9 +220,9 @@ func (c *core) spawn(task func()) bool {
 	return true
 }
 
-// A context with a deadline: its own, or the client's default.
-func (c *core) limited(ctx context.Context) (context.Context, context.CancelFunc) {
-	if _, limited := ctx.Deadline(); limited {
+// A context with a deadline: its own, or the client's default. Workers have no default.
+func (c *Client) limited(ctx context.Context) (context.Context, context.CancelFunc) {
+	if _, limited := ctx.Deadline(); limited || c.outage != nil {
 		return ctx, func() {}
 	}
 	return context.WithTimeout(ctx, c.timeout)

@@ -61,14 +61,14 @@ func newConnections(security *security, options Options) *connections {
 	}
 }
 
-// What a call to a node needs, and what it has to show of its caller. Waits for the connection, so that a failure
-// to connect is told from a failure of the call: only the first proves that the request has not arrived.
-func (c *connections) reach(ctx context.Context, to endpoint) (pb.LogServiceClient, shown, *Error) {
+// The connection to a node, and the credentials for a call. Waits for the connection, so that a failure to connect
+// can be told from a failure of the call: only the first proves that the request has not arrived.
+func (c *connections) reach(ctx context.Context, to endpoint) (*connection, shown, *Error) {
 	shown, err := c.security.show(to)
 	if err == nil {
-		var stub pb.LogServiceClient
-		if stub, err = c.connect(ctx, to); err == nil {
-			return stub, shown, nil
+		var node *connection
+		if node, err = c.connect(ctx, to); err == nil {
+			return node, shown, nil
 		}
 	}
 	err = err.at(to)
@@ -76,7 +76,7 @@ func (c *connections) reach(ctx context.Context, to endpoint) (pb.LogServiceClie
 	return nil, shown, err
 }
 
-func (c *connections) connect(ctx context.Context, to endpoint) (pb.LogServiceClient, *Error) {
+func (c *connections) connect(ctx context.Context, to endpoint) (*connection, *Error) {
 	for {
 		connection, err := c.to(to)
 		if err != nil {
@@ -85,7 +85,7 @@ func (c *connections) connect(ctx context.Context, to endpoint) (pb.LogServiceCl
 		state := connection.channel.GetState()
 		switch state {
 		case connectivity.Ready:
-			return connection.stub, nil
+			return connection, nil
 		case connectivity.Idle:
 			connection.channel.Connect()
 		case connectivity.TransientFailure, connectivity.Shutdown:

@@ -2,21 +2,9 @@ package quorate
 
 import (
 	"context"
-	"errors"
-	"io"
-	"math"
 	"sync"
+	"sync/atomic"
 	"time"
-)
-
-const (
-	// Longest pause before a worker asks for records again. New ones end it.
-	askAgain = 5 * time.Second
-	// The same while somebody else has an ordered cursor. New records are no reason to ask then.
-	askHolderAgain = time.Second
-	// Records of an ordered cursor that are delivered one by one, starting with a record's last delivery. A crash
-	// counts against the first unacknowledged record, but a later one may have caused it.
-	suspects = 1000
 )
 
 // ConsumeOptions say how to work on a log. The zero value is an ordered cursor: one worker at a time gets everything in
@@ -30,13 +18,20 @@ type ConsumeOptions struct {
 	Worker string
 	// Lease is how long the cluster waits for a worker that says nothing, before others may take over. Default: 30 s.
 	Lease time.Duration
-	// MaxRecords is how many records of a shared cursor this worker gets at a time. Default: 1000.
+	// MaxRecords is how many records of a shared cursor this worker claims at a time. By default, the number starts at
+	// 1 and adapts, up to 1000, so that a claim takes about half a second of work.
 	MaxRecords int
 	// DeadLetterLog gets each record that was delivered MaxDeliveries times and never acknowledged. The record is
 	// acknowledged in the same step, so both logs must be in one group: see [Client.AppendMulti].
 	// If MaxDeliveries is at least 2, a record is alone in its last delivery, so it can't fail because of another one.
 	DeadLetterLog string
 	MaxDeliveries int
+	// OnDeadLetter is called from [Consumer.Next] and [Delivery.Fail] with each record that this worker has moved.
+	OnDeadLetter func(DeadLetter)
+	// OnOutage is called with an error when the worker's calls have been failing for two seconds, and with nil when they
+	// work again. The worker keeps retrying in between. The function runs on any goroutine, one call at a time, and must
+	// not wait for the consumer.
+	OnOutage func(error)
 	// OnMissed is called from [Client.Consume] and [Consumer.Next] with records that went before anybody acknowledged
 	// them, because of a trim or of the log's retention.
 	OnMissed func(Missed)
@@ -45,12 +40,18 @@ type ConsumeOptions struct {
 // Consumer works on the records of a log and remembers the place, under the name of a cursor. It renews its lease and
 // acknowledges in the background.
 //
+// Once it is open, it waits out outages of any length: [Options.Timeout] does not apply to [Consumer.Next],
+// [Consumer.Flush], [Delivery.Append] and [Delivery.Fail]. They retry until their context ends or the consumer is closed.
+//
 // All methods may be called from several goroutines.
 type Consumer struct {
-	client      *Client
+	client *Client
+	// The same client, for calls that wait out outages.
+	persistent  *Client
 	log, cursor string
 	options     ConsumeOptions
 	keeper      *keeper
+	deadLetters atomic.Uint64
 
 	// Ends when the consumer is closed.
 	root context.Context
@@ -65,6 +66,9 @@ type Consumer struct {
 	attempt [16]byte
 	// The last answer is missing, so the cluster may have handed out records.
 	asked bool
+	// The first claim was answered. Only that claim may create the cursor.
+	opened bool
+	size   claimSize
 	// nil: something has to be claimed first.
 	work *work
 	// Could not be moved to the dead-letter log yet.
@@ -75,26 +79,6 @@ type Consumer struct {
 	state []byte
 	// For [Delivery.Append], by log: producers that are not in use.
 	idle map[string][]idleProducer
-}
-
-// What was claimed and is not delivered yet.
-type work struct {
-	claim       *claim
-	handed      []Handed
-	incarnation uint64
-	position    Position
-	// Reads the first of handed. nil: it is not open.
-	source batches
-	// Read, and not delivered yet.
-	unread []ReadRecord
-	// Records below this offset are delivered one by one.
-	suspectsEnd uint64
-}
-
-// A [Reader] or a [Tailer].
-type batches interface {
-	batch(ctx context.Context) ([]ReadRecord, error)
-	Close()
 }
 
 type idleProducer struct {
@@ -113,36 +97,45 @@ type idleProducer struct {
 //	for {
 //		delivery, err := consumer.Next(ctx)
 //		…
-//		for _, record := range delivery.Records { … }
+//		for _, record := range delivery.All() { … }
 //		delivery.Done()
 //	}
 //
 // It returns when the cursor exists; the first records may come later. The context is for the start only. It fails with
 // [ErrInvalid] if the cursor has the other mode, and with [ErrUnsupported] while a node of the cluster runs an older
-// release.
+// release. If [ConsumeOptions.DeadLetterLog] can't take records, it fails before it creates or claims anything.
 func (c *Client) Consume(ctx context.Context, log, cursor string, options ConsumeOptions) (*Consumer, error) {
-	if (options.DeadLetterLog == "") != (options.MaxDeliveries == 0) || options.MaxDeliveries < 0 {
-		return nil, newError(ErrInvalid, "DeadLetterLog and MaxDeliveries need each other")
+	ctx, cancel := c.limited(ctx)
+	defer cancel()
+	if options.DeadLetterLog != "" {
+		if err := c.checkDeadLetterLog(ctx, log, cursor, options); err != nil {
+			return nil, unusableDeadLetterLog(options.DeadLetterLog, err)
+		}
+	} else if options.MaxDeliveries != 0 {
+		return nil, newError(ErrInvalid, "MaxDeliveries needs a DeadLetterLog")
 	}
 	if options.Lease <= 0 {
 		options.Lease = 30 * time.Second
 	}
 	root, stop := context.WithCancel(c.root)
+	persistent := &Client{core: c.core, route: c.route, outage: &outage{report: options.OnOutage}}
 	consumer := &Consumer{
-		client:  c,
-		log:     log,
-		cursor:  cursor,
-		options: options,
-		keeper:  newKeeper(c, log, cursor, options.Lease),
-		root:    root,
-		stop:    stop,
-		ended:   make(chan struct{}),
-		turn:    make(chan struct{}, 1),
-		attempt: NewProducerID(),
-		missed:  missedRecords{report: options.OnMissed},
-		idle:    map[string][]idleProducer{},
+		client:     c,
+		persistent: persistent,
+		log:        log,
+		cursor:     cursor,
+		options:    options,
+		keeper:     newKeeper(persistent, log, cursor, options.Lease),
+		root:       root,
+		stop:       stop,
+		ended:      make(chan struct{}),
+		turn:       make(chan struct{}, 1),
+		attempt:    NewProducerID(),
+		size:       newClaimSize(),
+		missed:     missedRecords{report: options.OnMissed},
+		idle:       map[string][]idleProducer{},
 	}
-	if _, err := consumer.claim(ctx); err != nil {
+	if _, err := consumer.claim(ctx, c); err != nil {
 		stop()
 		return nil, err
 	}
@@ -166,9 +159,10 @@ func (c *Consumer) run() {
 	defer cancel()
 	if c.asked {
 		// The same claim again, to give it back. Otherwise others would have to wait for the end of its lease.
-		_, _ = c.claim(ctx)
+		_, _ = c.claim(ctx, c.client)
 	}
 	c.failure = c.keeper.release(ctx)
+	c.persistent.outage.close()
 	c.mu.Lock()
 	for log, producers := range c.idle {
 		for _, producer := range producers {
@@ -213,6 +207,9 @@ func (c *Consumer) Flush(ctx context.Context) error {
 	return nil
 }
 
+// DeadLetters returns how many records this worker has moved to the dead-letter log.
+func (c *Consumer) DeadLetters() uint64 { return c.deadLetters.Load() }
+
 // State returns what a worker has left with the cursor last ([Delivery.SetState]), also another one before this.
 func (c *Consumer) State() []byte {
 	c.mu.Lock()
@@ -226,10 +223,12 @@ func (c *Consumer) setState(state []byte) {
 	c.state = state
 }
 
-// Next waits for the next records. No error is final, except [ErrClosed]; after the others, call it again:
+// Next waits for the next records. [ErrClosed] is final, and so is [ErrCursorNotFound], which means that the cursor was
+// deleted. After other errors, you can call it again:
 //   - [ErrClaimLost] if others have taken over, because this worker was silent for longer than its lease. What was not
 //     acknowledged is delivered again, to them or to this worker. [Delivery.Err] tells which deliveries that concerns.
 //   - [ErrLogNotFound] or [ErrLogRecreated] if the log was deleted
+//   - any error of a move to the dead-letter log. The next call tries to move the record again.
 //
 // If the context ends, no record is lost.
 func (c *Consumer) Next(ctx context.Context) (*Delivery, error) {
@@ -244,6 +243,9 @@ func (c *Consumer) Next(ctx context.Context) (*Delivery, error) {
 		switch {
 		case delivery != nil:
 			c.keeper.untriedFrom(delivery.claim, delivery.offsets().To)
+			if c.work.began.IsZero() {
+				c.work.began = time.Now()
+			}
 			return delivery, nil
 		case err != nil && c.root.Err() == nil:
 			return nil, err
@@ -251,8 +253,10 @@ func (c *Consumer) Next(ctx context.Context) (*Delivery, error) {
 			return nil, ended(ctx, EffectNone, "no records came in time")
 		}
 	}
-	return nil, newError(ErrClosed, "the consumer was closed")
+	return nil, consumerClosed()
 }
+
+func consumerClosed() *Error { return newError(ErrClosed, "the consumer was closed") }
 
 // One step towards the next records. If it returns neither those nor an error, there is more to do.
 func (c *Consumer) next(ctx context.Context) (*Delivery, *Error) {
@@ -276,218 +280,4 @@ func (c *Consumer) next(ctx context.Context) (*Delivery, *Error) {
 		return nil, nil
 	}
 	return delivery, err
-}
-
-func (c *Consumer) leaveWork() {
-	if c.work != nil && c.work.source != nil {
-		c.work.source.Close()
-	}
-	c.work, c.stuck = nil, nil
-}
-
-func (c *Consumer) step(ctx context.Context) (*Delivery, *Error) {
-	if delivery := c.stuck; delivery != nil {
-		return c.bury(ctx, delivery)
-	}
-	if c.work == nil {
-		return nil, c.claimOrWait(ctx)
-	}
-	if len(c.work.handed) == 0 {
-		c.work = nil
-		return nil, nil
-	}
-	if c.work.handed[0].From < c.work.suspectsEnd {
-		if flushed, err := c.flush(ctx); !flushed {
-			return nil, err
-		}
-	}
-	records, failure := c.read(ctx)
-	err := (*Error)(nil)
-	if failure != nil && !errors.Is(failure, io.EOF) && !errors.As(failure, &err) {
-		err = newError(ErrInternal, "%v", failure)
-	}
-	handed := &c.work.handed[0]
-	switch {
-	case err != nil && err.cause != nil:
-		return nil, err
-	case err != nil && err.Kind == ErrTrimmed && err.StartOffset != nil && *err.StartOffset > handed.From:
-		c.closeSource()
-		c.skip(handed, *err.StartOffset)
-		return nil, nil
-	case err != nil:
-		c.closeSource()
-		if err.Kind == ErrLogNotFound || err.Kind == ErrLogRecreated {
-			c.keeper.lose(c.work.claim, err, true)
-		}
-		return nil, err
-	case failure != nil:
-		c.closeSource()
-		c.work.handed = c.work.handed[1:]
-		return nil, nil
-	}
-	if handed.From < c.work.suspectsEnd {
-		records, c.work.unread = records[:1:1], records[1:]
-	}
-	delivery := &Delivery{Records: records, Deliveries: handed.Deliveries, consumer: c, claim: c.work.claim}
-	handed.From = records[len(records)-1].Offset + 1
-	if handed.To == 0 {
-		// The cluster counts only for the first record of an ordered cursor.
-		handed.Deliveries = 1
-	}
-	if c.options.MaxDeliveries > 0 && delivery.Deliveries > c.options.MaxDeliveries {
-		c.stuck = delivery
-		return nil, nil
-	}
-	return delivery, nil
-}
-
-// Reports whether everything is acknowledged. A lost claim is no error here, because the next step reports it.
-func (c *Consumer) flush(ctx context.Context) (bool, *Error) {
-	err := c.keeper.flush(ctx)
-	if err != nil && (err.Retryable || err.cause != nil) {
-		return false, err
-	}
-	return err == nil, nil
-}
-
-func (c *Consumer) claimOrWait(ctx context.Context) *Error {
-	// What is done must not be handed out again.
-	if flushed, err := c.flush(ctx); !flushed {
-		return err
-	}
-	claimed, err := c.claim(ctx)
-	if err == nil && c.work == nil {
-		c.wait(ctx, claimed)
-	}
-	return err
-}
-
-func (c *Consumer) closeSource() {
-	if c.work.source != nil {
-		c.work.source.Close()
-		c.work.source = nil
-	}
-}
-
-// Claims records if there are any for this worker.
-func (c *Consumer) claim(ctx context.Context) (Claimed, *Error) {
-	c.asked = true
-	claimed, err := c.client.claim(ctx, c.log, c.cursor, ClaimOptions{
-		Attempt:    c.attempt,
-		Worker:     c.options.Worker,
-		Lease:      c.options.Lease,
-		MaxRecords: c.options.MaxRecords,
-		Create:     true,
-		Shared:     c.options.Shared,
-		Start:      c.options.Start,
-	}, c.options.MaxDeliveries)
-	c.asked = err != nil && err.Effect == EffectUnknown
-	if err != nil {
-		return claimed, err
-	}
-	c.setState(claimed.State)
-	c.missed.claimed(claimed.Missed)
-	if claimed.Claim != 0 {
-		c.attempt = NewProducerID()
-		c.work = &work{
-			claim: c.keeper.begin(claimed), handed: claimed.Handed, incarnation: claimed.Incarnation,
-			position: claimed.Position,
-		}
-		for _, handed := range claimed.Handed {
-			if handed.To == 0 && handed.Deliveries > 1 && handed.Deliveries == c.options.MaxDeliveries {
-				c.work.suspectsEnd = handed.From + suspects
-			}
-		}
-	}
-	return claimed, nil
-}
-
-// Passes over records that were trimmed after they were claimed.
-func (c *Consumer) skip(handed *Handed, start uint64) {
-	gone := Offsets{handed.From, start}
-	if handed.To == 0 {
-		// Nobody else will tell, because the next acknowledgement includes them.
-		c.missed.skipped(gone)
-		c.keeper.gone(c.work.claim, gone)
-		handed.From, handed.Deliveries = start, 1
-		return
-	}
-	gone.To = min(start, handed.To)
-	c.keeper.gone(c.work.claim, gone)
-	if handed.From = start; start >= handed.To {
-		c.work.handed = c.work.handed[1:]
-	}
-}
-
-// The next records of the first span that was handed out. The error io.EOF means that there are no more.
-func (c *Consumer) read(ctx context.Context) ([]ReadRecord, error) {
-	work := c.work
-	if records := work.unread; len(records) > 0 {
-		work.unread = nil
-		return records, nil
-	}
-	if work.source == nil {
-		handed := work.handed[0]
-		consistency := Consistency{Level: Eventual, AtLeast: []Position{work.position}}
-		if handed.To == 0 {
-			tailer, err := c.client.Tail(ctx, c.log, TailOptions{
-				From: FromOffset(handed.From), Consistency: consistency, Incarnation: work.incarnation,
-				Patience: math.MaxInt64,
-			})
-			if err != nil {
-				return nil, err
-			}
-			work.source = tailer
-		} else {
-			reader, err := c.client.Read(ctx, c.log, ReadOptions{
-				From: FromOffset(handed.From), To: handed.To, Consistency: consistency, Incarnation: work.incarnation,
-			})
-			if err != nil {
-				return nil, err
-			}
-			work.source = reader
-		}
-	}
-	return work.source.batch(ctx)
-}
-
-// Waits until there may be something for this worker.
-func (c *Consumer) wait(ctx context.Context, claimed Claimed) {
-	pause := askAgain
-	if claimed.RetryAfter > 0 {
-		pause = min(pause, max(claimed.RetryAfter, 5*time.Millisecond))
-	}
-	if !c.options.Shared {
-		c.client.sleep(ctx, min(pause, askHolderAgain))
-		return
-	}
-	ctx, cancel := context.WithTimeout(ctx, pause)
-	defer cancel()
-	tailer, err := c.client.Tail(ctx, c.log, TailOptions{
-		From: FromOffset(claimed.NextOffset), Incarnation: claimed.Incarnation,
-		Consistency: Consistency{Level: Eventual, AtLeast: []Position{claimed.Position}},
-	})
-	if err == nil {
-		defer tailer.Close()
-		_, err = tailer.batch(ctx)
-	}
-	if err != nil {
-		// Usually the time is up. Otherwise the claim will find out what is wrong.
-		c.client.sleep(ctx, maxBackoff)
-	}
-}
-
-// Moves the first record of a delivery to the dead-letter log. Returns the others, if there are any.
-func (c *Consumer) bury(ctx context.Context, delivery *Delivery) (*Delivery, *Error) {
-	_, err := delivery.Part(0, 1).append(ctx, []AppendPart{{
-		Log: c.options.DeadLetterLog, Records: []Record{delivery.Records[0].Record},
-	}})
-	if err != nil && err.Kind != ErrAlreadyAcknowledged {
-		return nil, err
-	}
-	c.stuck = nil
-	if len(delivery.Records) == 1 {
-		return nil, nil
-	}
-	return delivery.Part(1, len(delivery.Records)), nil
 }

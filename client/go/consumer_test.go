@@ -194,37 +194,6 @@ func checkConsumers(t *testing.T, client *quorate.Client) {
 	}
 }
 
-// Only a record that keeps failing becomes a dead letter.
-func checkDeadLetters(t *testing.T, client *quorate.Client) {
-	ctx := t.Context()
-	for _, shared := range []bool{false, true} {
-		log := fmt.Sprint("{d}/", shared)
-		options := quorate.ConsumeOptions{Shared: shared, DeadLetterLog: log + "-dead", MaxDeliveries: 2}
-		prepareCursors(ctx, t, client, log, options.DeadLetterLog)
-		_, err := client.Append(ctx, log, records("good", "bad", "last")...)
-		check(t, err)
-		for range 3 {
-			check(t, consume(t, client, log, options).Close(ctx))
-		}
-		// A worker panics at the bad record, before it has acknowledged the delivery. Close is deferred.
-		for finished := false; !finished; {
-			consumer := consume(t, client, log, options)
-			for !finished {
-				delivery, _ := next(t, consumer)
-				if slices.ContainsFunc(delivery.Records, func(r quorate.ReadRecord) bool { return r.Offset == 1 }) {
-					break
-				}
-				delivery.Done()
-				finished = delivery.Records[0].Offset == 2
-			}
-			check(t, consumer.Close(ctx))
-		}
-		if found := valuesOf(ctx, t, client, options.DeadLetterLog); !slices.Equal(found, []string{"bad"}) {
-			t.Errorf("%s: %q", log, found)
-		}
-	}
-}
-
 func TestResultsAreAppendedAfterTheLogForgotTheProducer(t *testing.T) {
 	withCluster(t, func(t *testing.T, cluster *fakeCluster) {
 		cluster.fill(2, 1)
@@ -394,7 +363,7 @@ func TestSlowWorkerKeepsItsRecords(t *testing.T) {
 		cluster.fill(4, 2)
 		client := cluster.client()
 		for _, shared := range []bool{false, true} {
-			options := quorate.ConsumeOptions{Shared: shared, Lease: time.Second}
+			options := quorate.ConsumeOptions{Shared: shared, Lease: time.Second, MaxRecords: 4}
 			cursor := fmt.Sprint(shared)
 			slow, err := client.Consume(t.Context(), "l", cursor, options)
 			check(t, err)
@@ -501,25 +470,6 @@ func TestTrimmedRecordsDoNotStopASharedWorker(t *testing.T) {
 			expectNext(t, consumer, fmt.Sprintf("%d x1", n)).Done()
 		}
 		check(t, consumer.Close(t.Context()))
-	})
-}
-
-func TestDeadLetterThatCannotBeMovedIsNotSkipped(t *testing.T) {
-	withCluster(t, func(t *testing.T, cluster *fakeCluster) {
-		cluster.fill(2, 2)
-		client := cluster.client()
-		consumer := consume(t, client, "l", quorate.ConsumeOptions{DeadLetterLog: "dead", MaxDeliveries: 1})
-		expectNext(t, consumer, "0,1 x1").GiveBack(0)
-		for range 2 {
-			_, err := consumer.Next(t.Context())
-			expectFailure(t, err, quorate.ErrLogNotFound, quorate.EffectNone)
-		}
-		_, err := client.CreateLog(t.Context(), "dead", quorate.CreateOptions{})
-		check(t, err)
-		expectNext(t, consumer, "1 x1").Done()
-		if found := valuesOf(t.Context(), t, client, "dead"); !slices.Equal(found, []string{"0"}) {
-			t.Errorf("%q", found)
-		}
 	})
 }
 

@@ -88,6 +88,10 @@ type CursorInfo struct {
 	Hold  CursorHold
 	// MissedRecords is the number of records that went before anybody acknowledged them.
 	MissedRecords uint64
+	// DeadLetters is the number of records that workers have moved to a dead-letter log.
+	DeadLetters uint64
+	// DeadLetterLog is where the last of them was moved. Empty if there is none.
+	DeadLetterLog string
 }
 
 // CursorClaim says who works on the records behind a cursor.
@@ -109,6 +113,8 @@ func cursorFromWire(cursor *pb.CursorInfo) CursorInfo {
 		State:         cursor.State,
 		Hold:          CursorHold{cursor.Hold.GetMaxBytes(), milliseconds(cursor.Hold.GetMaxAgeMs())},
 		MissedRecords: cursor.MissedRecords,
+		DeadLetters:   cursor.DeadLetters,
+		DeadLetterLog: cursor.DeadLetterLog,
 	}
 	for _, claim := range cursor.Claims {
 		info.Claims = append(info.Claims, CursorClaim{claim.Claim, claim.Worker, milliseconds(claim.LeaseLeftMs)})

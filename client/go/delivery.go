@@ -2,12 +2,14 @@ package quorate
 
 import (
 	"context"
+	"iter"
 	"slices"
 	"time"
 )
 
-// Delivery are records to work on, from [Consumer.Next]. Say for each of them what has become of it: [Delivery.Done],
-// [Delivery.GiveBack] or [Delivery.Append]. To say different things about them, divide it with [Delivery.Part].
+// Delivery holds records to work on, from [Consumer.Next]. Iterate over them with [Delivery.All], and report the
+// outcome with [Delivery.Done], [Delivery.Append] or [Delivery.GiveBack]. [Delivery.Fail] reports one failed record,
+// and [Delivery.Part] splits the delivery.
 //
 // Different deliveries may be used from different goroutines, in any order. But with an ordered cursor, each
 // acknowledgement includes all records before it.
@@ -20,6 +22,56 @@ type Delivery struct {
 	consumer *Consumer
 	claim    *claim
 	state    []byte
+	// The offsets that Fail has moved or given back. All parts share the map, and the consumer's lock guards it.
+	failed map[uint64]bool
+}
+
+// All returns the records with their indexes in Records. It stops before the next record once the claim is known to be
+// lost, for example because another worker took over, or the cursor was moved or deleted. [Delivery.Err] has the reason.
+func (d *Delivery) All() iter.Seq2[int, ReadRecord] {
+	return func(yield func(int, ReadRecord) bool) {
+		for at, record := range d.Records {
+			if d.Err() != nil || !yield(at, record) {
+				return
+			}
+		}
+	}
+}
+
+// Attempts returns how often the record at this offset was delivered, this time included, or 0 if it is not in the
+// delivery. An ordered cursor counts only for the first record of a delivery; the later ones have 1.
+func (d *Delivery) Attempts(offset uint64) int {
+	if one := d.only(offset); one != nil {
+		return one.Deliveries
+	}
+	return 0
+}
+
+// The part with just this record. nil if it is not in the delivery.
+func (d *Delivery) only(offset uint64) *Delivery {
+	all := d.offsets()
+	if offset < all.From || offset >= all.To {
+		return nil
+	}
+	at := int(offset - all.From)
+	return d.Part(at, at+1)
+}
+
+// What an append acknowledges: the records that have not failed.
+func (d *Delivery) succeeded() []Offsets {
+	d.consumer.mu.Lock()
+	defer d.consumer.mu.Unlock()
+	var spans []Offsets
+	for _, record := range d.Records {
+		switch {
+		case !d.failed[record.Offset]:
+			spans = join(spans, Offsets{record.Offset, record.Offset + 1})
+		case d.claim.ordered:
+			// Moving it has acknowledged the earlier ones.
+			spans = nil
+		}
+	}
+	return spans
 }
 
 // Part returns the records from number from (the first is 0) to before number to, as a delivery of their own.
@@ -78,9 +130,9 @@ func (d *Delivery) SetState(state []byte) error {
 	return nil
 }
 
-// Err returns why this worker has these records no more: [ErrClaimLost] if others have taken over, or [ErrClosed]. Then
-// there is no use in working on them, and nothing that is said about them has an effect. nil: it still has them, as far
-// as it knows.
+// Err returns nil while the worker has the claim on these records, as far as it knows. Otherwise it returns why the
+// claim was lost: [ErrClaimLost] if another worker took over or the cursor was moved, [ErrCursorNotFound] if the cursor
+// was deleted, or [ErrClosed]. Stop working on the records then; acknowledging them has no effect.
 func (d *Delivery) Err() error {
 	if err := d.consumer.keeper.reason(d.claim); err != nil {
 		return err
@@ -90,20 +142,21 @@ func (d *Delivery) Err() error {
 
 // Append appends results and acknowledges the delivery in one atomic step: exactly once. If others have taken over,
 // nothing is appended. All logs must be in one group; see [Client.AppendMulti]. The parts must have no producer, because
-// the consumer has its own.
+// the consumer has its own. Records that were passed to [Delivery.Fail] are not acknowledged.
 //
 // It fails with [ErrClaimLost] if others have taken over. After an error with EffectUnknown, call it again: it fails
 // with [ErrAlreadyAcknowledged] or [ErrClaimLost] if the first call took effect.
 func (d *Delivery) Append(ctx context.Context, parts ...AppendPart) ([]Appended, error) {
-	appended, err := d.append(ctx, parts)
+	appended, err := d.append(ctx, parts, "")
 	if err != nil {
 		return nil, err
 	}
 	return appended, nil
 }
 
-func (d *Delivery) append(ctx context.Context, parts []AppendPart) ([]Appended, *Error) {
-	appended, err := d.tryAppend(ctx, parts)
+// With a deadLetterLog, the cursor counts the records as dead letters.
+func (d *Delivery) append(ctx context.Context, parts []AppendPart, deadLetterLog string) ([]Appended, *Error) {
+	appended, err := d.tryAppend(ctx, parts, deadLetterLog)
 	if err == nil || err.Kind != ErrProducerUnknown {
 		return appended, err
 	}
@@ -114,13 +167,13 @@ func (d *Delivery) append(ctx context.Context, parts []AppendPart) ([]Appended, 
 	}
 	d.consumer.mu.Unlock()
 	// If an earlier copy was appended, the acknowledgement is refused, and the results with it.
-	if appended, err = d.tryAppend(ctx, parts); err != nil {
+	if appended, err = d.tryAppend(ctx, parts, deadLetterLog); err != nil {
 		return nil, err.afterUnknown(true, false)
 	}
 	return appended, nil
 }
 
-func (d *Delivery) tryAppend(ctx context.Context, parts []AppendPart) ([]Appended, *Error) {
+func (d *Delivery) tryAppend(ctx context.Context, parts []AppendPart, deadLetterLog string) ([]Appended, *Error) {
 	c := d.consumer
 	if len(d.Records) == 0 {
 		return nil, newError(ErrInvalid, "there are no records to acknowledge")
@@ -144,9 +197,9 @@ func (d *Delivery) tryAppend(ctx context.Context, parts []AppendPart) ([]Appende
 		producers[at] = c.takeProducer(parts[at].Log)
 		parts[at].Options.Producer, parts[at].Options.Sequence = producers[at].id, producers[at].next
 	}
-	appended, err := c.client.appendStep(ctx, []Acknowledgement{{
+	appended, err := c.persistent.appendStep(ctx, []Acknowledgement{{
 		Log: c.log, Cursor: c.cursor, Claim: d.claim.number, Incarnation: d.claim.incarnation,
-		Done: []Offsets{d.offsets()}, Lease: c.options.Lease, State: d.state,
+		Done: d.succeeded(), Lease: c.options.Lease, State: d.state, DeadLetterLog: deadLetterLog,
 	}}, parts, nil)
 	for at, producer := range producers {
 		switch {
@@ -165,9 +218,9 @@ func (d *Delivery) tryAppend(ctx context.Context, parts []AppendPart) ([]Appende
 			c.setState(d.state)
 		}
 		c.keeper.settled(d.claim, d.offsets())
-	case err.Kind == ErrAlreadyAcknowledged:
+	case err.Effect == EffectApplied:
 		c.keeper.settled(d.claim, d.offsets())
-	case err.Kind == ErrClaimLost || err.Kind == ErrLogRecreated && err.Effect == EffectNone:
+	case err.Kind == ErrClaimLost, err.Kind == ErrCursorNotFound, err.Kind == ErrLogRecreated && err.Effect == EffectNone:
 		c.keeper.lose(d.claim, err, true)
 	}
 	return appended, err

@@ -20,6 +20,10 @@
 // [Client.Consume] remembers under the name of a cursor which records are done, so that a program that stops, or another
 // one, goes on from there. Workers can share the records, and [Delivery.Append] appends their results exactly once.
 //
+// # Administration
+//
+// Package quorate/quorateadminv1 has the stubs of the administration API, and [Client.Connection] a connection for them.
+//
 // # Errors and retries
 //
 // The client follows new leaders and retries by itself, but only if the failed attempt had no effect or if a repetition
@@ -34,8 +38,8 @@
 //
 // # Contexts
 //
-// A context limits a call with all its retries. If it has no deadline, [Options.Timeout] counts. A context that ends
-// while an append is on its way leaves the effect unknown.
+// A context limits a call with all its retries. If it has no deadline, [Options.Timeout] applies, except to an open
+// [Consumer]. A context that ends while an append is on its way leaves the effect unknown.
 //
 // # Map of the source
 //
@@ -54,7 +58,10 @@
 //	feed, cursor             what reads and tails share: the stream, and the place in the log
 //	reader, tailer           reading to the end; following
 //	cursors, claims          single calls about cursors, which remember places; and about who works on the records
-//	consumer, delivery       working on records; what to say about them
-//	keeper                   acknowledges and renews leases in the background
+//	consumer, work           a worker; how it claims and reads records
+//	claimsize, outage        how many records it claims; how it reports outages
+//	delivery, deadletter     acknowledging records; records that keep failing
+//	keeper, claim            acknowledges and renews leases in the background; what it knows about one claim
+//	admin                    connections for the stubs in quoratev1 and quorateadminv1
 //	session, frontier        positions that a user has seen; sessiontoken is their text form
 package quorate

@@ -39,6 +39,7 @@ type driver struct {
 	deliveryTimeout time.Duration
 	maxBatches      int
 	ack             Ack
+	receipts        bool
 	window          *window
 	// The producer accepts no more appends, and the window has all others.
 	closing bool
@@ -71,6 +72,7 @@ func newDriver(p *Producer, options ProducerOptions, renewable bool) *driver {
 		deliveryTimeout: options.DeliveryTimeout,
 		maxBatches:      options.MaxBatchesInFlight,
 		ack:             options.Ack,
+		receipts:        options.Receipts,
 		window: &window{
 			maxBatches:   options.MaxBatchesInFlight,
 			targetBytes:  options.TargetBatchBytes,
@@ -252,7 +254,7 @@ func (d *driver) request(sequence uint64, batch batch) *pb.AppendStreamRequest {
 	conditions := AppendOptions{
 		WriterEpoch: d.writerEpoch, Incarnation: d.producer.Incarnation(), Producer: d.id, Sequence: sequence,
 	}
-	request := &pb.AppendRequest{Part: batch.toPart(d.log, conditions.toWire()), Ack: d.ack.toWire()}
+	request := &pb.AppendRequest{Part: batch.toPart(d.log, conditions.toWire()), Ack: d.ack.toWire(), Receipt: d.receipts}
 	if d.ack != AckQuorum {
 		// The node's report of missing copies has to arrive before the producer gives up.
 		request.TimeoutMs = wholeMilliseconds(min(d.answerTimeout(), d.deliveryTimeout) / 2)
@@ -273,7 +275,7 @@ func (d *driver) onEvent(event streamEvent) *Error {
 		stamp := event.appended.Stamp
 		appended, err := appendedFromWire(event.appended.Part, event.appended.Position, stamp, d.endpoint)
 		if err == nil {
-			err = d.window.acknowledge(event.tag, appended)
+			err = d.window.acknowledge(event.tag, appended, Receipt{event.appended.DurableOn})
 		}
 		if err != nil {
 			return d.lost(err.at(d.endpoint), true)

@@ -249,8 +249,9 @@ func fromDetail(detail *pb.ErrorDetail) *Error {
 // connection or a proxy. write: the call would have changed something.
 func fromStatus(failure error, write bool, to endpoint) *Error {
 	described := status.Convert(failure)
-	for _, detail := range described.Details() {
-		if detail, ok := detail.(*pb.ErrorDetail); ok {
+	// Not Details(): it looks for the type in protobuf's global registry, which the stubs don't use.
+	for _, packed := range described.Proto().GetDetails() {
+		if detail := new(pb.ErrorDetail); packed.UnmarshalTo(detail) == nil {
 			return fromDetail(detail).at(to)
 		}
 	}

@@ -9,7 +9,7 @@ import (
 	pb "quorate/internal/quoratev1"
 )
 
-// Cursors of scripted logs: they hand out records one by one, where real ones do it in spans.
+// Cursors of scripted logs. They keep track of single records, where real ones keep spans.
 
 type fakeCursor struct {
 	shared     bool
@@ -21,7 +21,9 @@ type fakeCursor struct {
 	deliveries uint32
 	rests      time.Time
 	// Shared: records from the position on that somebody has got.
-	handed map[uint64]*fakeHanded
+	handed        map[uint64]*fakeHanded
+	deadLetters   uint64
+	deadLetterLog string
 }
 
 type fakeClaim struct {
@@ -131,7 +133,12 @@ func (s *fakeState) claim(request *pb.ClaimRequest) (*pb.ClaimResponse, *pb.Erro
 		answer.Handed = []*pb.HandedSpan{{FromOffset: cursor.position, Deliveries: cursor.deliveries}}
 	}
 	for _, offset := range slices.Sorted(maps.Keys(cursor.handed)) {
-		if handed := cursor.handed[offset]; handed.claim == number {
+		handed, last := cursor.handed[offset], len(answer.Handed)-1
+		switch {
+		case handed.claim != number || handed.done:
+		case last >= 0 && *answer.Handed[last].ToOffset == offset && answer.Handed[last].Deliveries == handed.deliveries:
+			*answer.Handed[last].ToOffset++
+		default:
 			answer.Handed = append(answer.Handed, &pb.HandedSpan{
 				FromOffset: offset, ToOffset: new(offset + 1), Deliveries: handed.deliveries,
 			})
@@ -205,13 +212,15 @@ func (s *fakeState) acknowledge(request *pb.Acknowledgement, strict bool) (uint6
 	done := func(offset uint64) bool {
 		return offset < cursor.position || cursor.handed[offset] != nil && cursor.handed[offset].done
 	}
-	repeated := len(request.Done) > 0
+	defer log.trimAcknowledged()
+	repeated, anyRepeated, records := len(request.Done) > 0, false, uint64(0)
 	for _, span := range request.Done {
 		if span.ToOffset > log.next {
 			return 0, refusal(pb.ErrorKind_ERROR_KIND_INVALID)
 		}
 		for offset := span.FromOffset; offset < span.ToOffset; offset++ {
-			repeated = repeated && done(offset)
+			repeated, anyRepeated = repeated && done(offset), anyRepeated || done(offset)
+			records++
 		}
 	}
 	claim := cursor.claims[request.Claim]
@@ -220,7 +229,7 @@ func (s *fakeState) acknowledge(request *pb.Acknowledgement, strict bool) (uint6
 		return cursor.position, nil
 	case claim == nil:
 		return 0, refusal(pb.ErrorKind_ERROR_KIND_CLAIM_LOST)
-	case repeated && strict:
+	case anyRepeated && strict:
 		return 0, refusal(pb.ErrorKind_ERROR_KIND_ALREADY_ACKNOWLEDGED)
 	}
 	now := time.Now()
@@ -230,6 +239,9 @@ func (s *fakeState) acknowledge(request *pb.Acknowledgement, strict bool) (uint6
 	}
 	if request.State != nil {
 		cursor.state = request.State
+	}
+	if request.DeadLetterLog != "" {
+		cursor.deadLetters, cursor.deadLetterLog = cursor.deadLetters+records, request.DeadLetterLog
 	}
 	cursor.missed = nil
 	if from := request.UntriedFrom; from != nil {
@@ -292,6 +304,9 @@ func (s *fakeState) appendStep(request *pb.AppendMultiRequest) ([]*pb.AppendedPa
 		if producer.GetSequence() > 0 && s.logs[part.Log].producers[string(producer.Id)] == nil {
 			return nil, refusal(pb.ErrorKind_ERROR_KIND_PRODUCER_UNKNOWN)
 		}
+		if kind := s.logs[part.Log].refuses(part); kind != 0 && !s.has(part) {
+			return nil, refusal(kind)
+		}
 		repeated = repeated && s.has(part)
 	}
 	for _, acknowledgement := range request.Acknowledgements {
@@ -331,6 +346,7 @@ func (s *fakeState) describe(log *fakeLog, name string) *pb.CursorInfo {
 	}
 	info := &pb.CursorInfo{
 		Name: name, Mode: mode, Offset: cursor.position, BehindRecords: log.next - cursor.position, State: cursor.state,
+		DeadLetters: cursor.deadLetters, DeadLetterLog: cursor.deadLetterLog,
 	}
 	for _, handed := range cursor.handed {
 		if handed.done {

@@ -196,6 +196,9 @@ func (n *fakeNode) AppendStream(stream pb.LogService_AppendStreamServer) error {
 			writes := c.writes
 			c.lastAck = request.Append.Ack
 			result = n.judge(request.Append.Part)
+			if result.appended != nil && request.Append.Receipt {
+				result.appended.DurableOn = []uint64{1, 2, 3}
+			}
 			if parts := c.late[writes+1+5]; result.ended == errCut && len(parts) > 0 {
 				// What is already on the connection arrives later, too.
 				for len(requests) > 0 {
@@ -270,7 +273,7 @@ func (n *fakeNode) CreateLog(ctx context.Context, request *pb.CreateLogRequest) 
 		return nil, statusOf(detail)
 	}
 	if !exists {
-		c.state.create(request.Name)
+		c.state.create(request.Name).retention = request.Retention
 	}
 	info, _ := n.describe(request.Name)
 	return &pb.CreateLogResponse{
@@ -310,8 +313,10 @@ func (n *fakeNode) SetRetention(
 		return nil, err
 	}
 	defer n.cluster.unlock()
+	if !request.DryRun {
+		n.cluster.state.logs[request.Name].retention = request.Retention
+	}
 	log, _ := n.describe(request.Name)
-	log.Retention = request.Retention
 	return &pb.SetRetentionResponse{Log: log, FirstKeptOffset: log.NextOffset - request.Retention.GetMaxRecords()}, nil
 }
 
@@ -402,7 +407,7 @@ func (n *fakeNode) describe(name string) (*pb.LogInfo, *pb.ReadHeader) {
 	header.StartOffset, header.NextOffset, header.Incarnation = log.start, log.next, log.incarnation
 	return &pb.LogInfo{
 		Name: name, Incarnation: log.incarnation, StartOffset: log.start, NextOffset: log.next,
-		WriterEpoch: new(log.epoch),
+		WriterEpoch: new(log.epoch), Retention: log.retention,
 	}, header
 }
 

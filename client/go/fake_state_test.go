@@ -31,6 +31,35 @@ type fakeLog struct {
 	batches                         []*pb.StoredBatch
 	producers                       map[string]*fakeProducer
 	cursors                         map[string]*fakeCursor
+	// Only RefuseAppends with MaxRecords, and TrimAcknowledged, have an effect.
+	retention *pb.Retention
+}
+
+// Why the log refuses a new batch, apart from its producer. 0: it doesn't.
+func (l *fakeLog) refuses(part *pb.AppendPart) pb.ErrorKind {
+	conditions, count := part.GetConditions(), uint64(len(decodeBatch(part.Batch).Records))
+	switch epoch := conditions.GetWriterEpoch(); {
+	case epoch < l.epoch:
+		return pb.ErrorKind_ERROR_KIND_FENCED
+	case epoch > l.epoch:
+		return pb.ErrorKind_ERROR_KIND_EPOCH_NOT_GRANTED
+	case conditions != nil && conditions.ExpectedOffset != nil && *conditions.ExpectedOffset != l.next:
+		return pb.ErrorKind_ERROR_KIND_OFFSET_MISMATCH
+	case l.retention.GetOnFull() == pb.OnFull_ON_FULL_REFUSE_APPENDS && l.next-l.start+count > l.retention.GetMaxRecords():
+		return pb.ErrorKind_ERROR_KIND_LOG_FULL
+	}
+	return 0
+}
+
+func (l *fakeLog) trimAcknowledged() {
+	if !l.retention.GetTrimAcknowledged() {
+		return
+	}
+	lowest := l.next
+	for _, cursor := range l.cursors {
+		lowest = min(lowest, cursor.position)
+	}
+	l.start = max(l.start, lowest)
 }
 
 // All values, in order.
@@ -140,13 +169,8 @@ func (s *fakeState) append(part *pb.AppendPart) (*pb.AppendedPart, *pb.ErrorDeta
 		stale.NextSequence = new(known.next)
 		return nil, stale
 	}
-	switch epoch := conditions.GetWriterEpoch(); {
-	case epoch < log.epoch:
-		return nil, refuse(pb.ErrorKind_ERROR_KIND_FENCED)
-	case epoch > log.epoch:
-		return nil, refuse(pb.ErrorKind_ERROR_KIND_EPOCH_NOT_GRANTED)
-	case conditions.ExpectedOffset != nil && *conditions.ExpectedOffset != log.next:
-		return nil, refuse(pb.ErrorKind_ERROR_KIND_OFFSET_MISMATCH)
+	if kind := log.refuses(part); kind != 0 {
+		return nil, refuse(kind)
 	}
 	first := log.next
 	if producer != nil {

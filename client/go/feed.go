@@ -58,11 +58,11 @@ func (c *Client) openReadStream(to endpoint, request streamRequest) *readStream 
 
 // Passes on all messages. Returns why the stream has ended, or nil if all is sent.
 func (s *readStream) receive(ctx context.Context, c *Client, to endpoint, request streamRequest) *Error {
-	stub, shown, err := c.connections.reach(ctx, to)
+	node, shown, err := c.connections.reach(ctx, to)
 	if err != nil {
 		return err
 	}
-	stream, failure := request(shown.onto(ctx), stub)
+	stream, failure := request(shown.onto(ctx), node.stub)
 	for failure == nil {
 		var response *pb.ReadResponse
 		if response, failure = stream.Recv(); failure == nil {
@@ -220,6 +220,7 @@ func (f *feed) moveAway() {
 // The owner has made progress, so the next failure is a new one.
 func (f *feed) progressed() {
 	f.attempt, f.reason, f.failingSince = 0, nil, time.Time{}
+	f.client.outage.answered(false)
 }
 
 // Remembers a failure, or returns it if it is final.
@@ -234,8 +235,11 @@ func (f *feed) broke(err *Error) *Error {
 	// Resuming beyond the end of the log means that this replica is behind the previous one.
 	behind := err.Kind == ErrOutOfRange
 	repairable := err.Retryable && !f.requested.prefers(err) || behind
-	if !repairable || time.Since(f.failingSince) >= f.patience {
+	if !repairable || f.client.outage == nil && time.Since(f.failingSince) >= f.patience {
 		return err
+	}
+	if closed := f.client.outage.failed(err, false, f.failingSince); closed != nil {
+		return closed
 	}
 	f.client.blame(f.endpoint, f.requested, err, f.idle)
 	f.failure, f.reason = err, err

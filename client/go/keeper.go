@@ -1,105 +1,15 @@
 package quorate
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"sync"
 	"time"
 )
 
-const (
-	// Acknowledgements that come within this time travel together.
-	gatherAcknowledgements = 50 * time.Millisecond
-	// Most spans in one acknowledgement.
-	maxSpans = 200
-)
-
-// What a consumer has got with one claim. The keeper's lock guards everything that changes.
-type claim struct {
-	number uint64
-	// Of the log. Numbers of claims begin again in a log that is created again.
-	incarnation uint64
-	ordered     bool
-	// What is neither acknowledged nor given back, in order.
-	held []Offsets
-	// The caller has not tried the records from here on.
-	untriedFrom uint64
-	// What the caller has said and the cluster does not know yet.
-	done  []Offsets
-	back  []givenBack
-	state []byte
-	// What is being sent. It stays the same until it is answered, so that a repetition does no harm.
-	sending *Acknowledgement
-	renewed time.Time
-	// The caller gets nothing more of it, and what it says about it has no effect. err is the reason, unless it has
-	// given the records back itself.
-	over bool
-	err  *Error
-}
-
-type givenBack struct {
-	Offsets
-	delay time.Duration
-}
-
-// The offset after everything, for claims without an end.
-const endless = ^uint64(0)
-
-// Takes what is held between two offsets out of it, and returns that. The rest was acknowledged or given back before.
-func (c *claim) settle(span Offsets) []Offsets {
-	if c.ordered {
-		// An acknowledgement includes everything before it.
-		span.From = 0
-	}
-	return c.cut(span)
-}
-
-// Takes exactly these offsets out of what is held.
-func (c *claim) cut(span Offsets) []Offsets {
-	var taken, left []Offsets
-	for _, held := range c.held {
-		from, to := max(held.From, span.From), min(held.To, span.To)
-		if from >= to {
-			left = append(left, held)
-			continue
-		}
-		taken = append(taken, Offsets{from, to})
-		if held.From < from {
-			left = append(left, Offsets{held.From, from})
-		}
-		if to < held.To {
-			left = append(left, Offsets{to, held.To})
-		}
-	}
-	c.held = left
-	return taken
-}
-
-// Adds a span, which usually continues the last one.
-func join(spans []Offsets, span Offsets) []Offsets {
-	if last := len(spans) - 1; last >= 0 && spans[last].To == span.From {
-		spans[last].To = span.To
-		return spans
-	}
-	return append(spans, span)
-}
-
-// Takes the next acknowledgement out of what the caller has said.
-func (c *claim) take() *Acknowledgement {
-	next := &Acknowledgement{Claim: c.number, Incarnation: c.incarnation}
-	count := min(len(c.done), maxSpans)
-	next.Done, c.done = c.done[:count:count], c.done[count:]
-	if len(c.done) > 0 {
-		return next
-	}
-	next.State, c.state = c.state, nil
-	// Those with the same delay.
-	for len(c.back) > 0 && len(next.Back) < maxSpans && (len(next.Back) == 0 || next.Delay == c.back[0].delay) {
-		next.Back, next.Delay = append(next.Back, c.back[0].Offsets), c.back[0].delay
-		c.back = c.back[1:]
-	}
-	return next
-}
+// Acknowledgements that come within this time travel together.
+const gatherAcknowledgements = 50 * time.Millisecond
 
 // Acknowledges in the background for a consumer, and renews its leases.
 type keeper struct {
@@ -116,6 +26,8 @@ type keeper struct {
 	claims []*claim
 	// Why a claim was lost, until the caller knows it.
 	lost *Error
+	// Set permanently once the cursor is known to be deleted.
+	deleted *Error
 	// Wakes the caller that waits for records.
 	interrupt context.CancelFunc
 }
@@ -228,14 +140,20 @@ func (k *keeper) tidy() {
 }
 
 // Somebody else has taken over, or the claim has ended in another way. known: the caller has got the error already.
+// If the cursor was deleted, all other claims end too.
 func (k *keeper) lose(claim *claim, err *Error, known bool) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if claim.err != nil {
 		return
 	}
-	claim.err = err
-	claim.held, claim.done, claim.back, claim.sending, claim.over = nil, nil, nil, nil, true
+	claim.end(err)
+	if err.Kind == ErrCursorNotFound {
+		k.deleted = err.withEffect(EffectNone)
+		for _, other := range k.claims {
+			other.end(k.deleted)
+		}
+	}
 	k.tidy()
 	if !known {
 		k.lost = err
@@ -244,13 +162,13 @@ func (k *keeper) lose(claim *claim, err *Error, known bool) {
 }
 
 // Calls interrupt when a claim ends from now on. Returns whether this one has ended already, and why a claim was lost
-// if the caller does not know it.
+// if the caller does not know it. A deleted cursor is reported every time.
 func (k *keeper) watch(claim *claim, interrupt context.CancelFunc) (over bool, lost *Error) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	k.interrupt = interrupt
 	lost, k.lost = k.lost, nil
-	return claim.over, lost
+	return claim.over, cmp.Or(k.deleted, lost)
 }
 
 // Why the caller should not go on with a claim. nil: it may.
@@ -261,6 +179,12 @@ func (k *keeper) reason(claim *claim) *Error {
 		return newError(ErrClaimLost, "these records were given back")
 	}
 	return claim.err
+}
+
+func (k *keeper) holds(claim *claim, offset uint64) bool {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	return claim.holds(offset)
 }
 
 // The next thing to say, if there is any.
@@ -355,7 +279,9 @@ func (k *keeper) run(ctx context.Context) {
 
 // Sends what there is to say, gives back what is left, and ends all claims. Returns the first error.
 func (k *keeper) release(ctx context.Context) *Error {
-	_, failure := k.watch(&claim{}, func() {})
+	k.mu.Lock()
+	failure := k.lost
+	k.mu.Unlock()
 	for {
 		err := k.flush(ctx)
 		if failure == nil {
@@ -370,7 +296,7 @@ func (k *keeper) release(ctx context.Context) *Error {
 	left := k.claims
 	k.claims = nil
 	for _, claim := range left {
-		claim.over, claim.err = true, newError(ErrClosed, "the consumer was closed")
+		claim.over, claim.err = true, consumerClosed()
 	}
 	k.mu.Unlock()
 	for _, claim := range left {

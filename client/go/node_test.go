@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"quorate"
+	"quorate/quorateadminv1"
 )
 
 // Three real nodes on this machine. QUORATE_BIN_DIR names the folder with `quorate-node` and `quorate`.
@@ -400,5 +401,21 @@ func TestRealNodesKnowTheirCallers(t *testing.T) {
 
 	nobody := cluster.clientWith(quorate.Options{CAFile: file("ca.pem")})
 	_, err = nobody.AppendWith(ctx, "orders", records("b"), quorate.AppendOptions{})
+	expectFailure(t, err, quorate.ErrNotAuthenticated, quorate.EffectNone)
+
+	// Administration uses the same certificates and tokens.
+	getAccess := func(client *quorate.Client) (*quorateadminv1.GetAccessResponse, error) {
+		connection, err := client.Connection(cluster.endpoints[0])
+		check(t, err)
+		return quorateadminv1.NewAdminServiceClient(connection).GetAccess(ctx, &quorateadminv1.GetAccessRequest{})
+	}
+	access, err := getAccess(root)
+	check(t, err)
+	if access.Caller != "root" {
+		t.Errorf("%v", access)
+	}
+	_, err = getAccess(billing)
+	expectFailure(t, err, quorate.ErrNotAllowed, quorate.EffectNone)
+	_, err = getAccess(nobody)
 	expectFailure(t, err, quorate.ErrNotAuthenticated, quorate.EffectNone)
 }

@@ -2,6 +2,7 @@ package quorate
 
 import (
 	"context"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -42,6 +43,8 @@ type ProducerOptions struct {
 	// Ack says how many copies each append waits for. If they are not there within DeliveryTimeout, the producer fails:
 	// the oldest append with [ErrDeadline], EffectApplied and the nodes that are missing.
 	Ack Ack
+	// Receipts asks the leader which nodes have each append on disk: see [Ticket.Receipt].
+	Receipts bool
 }
 
 func (o *ProducerOptions) complete() *Error {
@@ -313,6 +316,7 @@ type Ticket struct {
 	done chan struct{}
 	// Written before done is closed.
 	appended Appended
+	receipt  Receipt
 	err      *Error
 }
 
@@ -327,6 +331,18 @@ func (t *Ticket) Wait(ctx context.Context) (Appended, error) {
 		return Appended{}, err
 	}
 	return appended, nil
+}
+
+// Receipt returns which nodes had the records on disk when the leader answered. It is empty until the append has
+// succeeded, and without [ProducerOptions.Receipts].
+func (t *Ticket) Receipt() Receipt {
+	select {
+	case <-t.done:
+		// The appends of one batch share the list.
+		return Receipt{DurableOn: slices.Clone(t.receipt.DurableOn)}
+	default:
+		return Receipt{}
+	}
 }
 
 func (t *Ticket) wait(ctx context.Context) (Appended, *Error) {

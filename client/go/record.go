@@ -1,7 +1,11 @@
 package quorate
 
 import (
+	"bytes"
+	"encoding/json"
 	"hash/crc32"
+	"maps"
+	"slices"
 	"time"
 	"unicode/utf8"
 
@@ -47,6 +51,32 @@ type Header struct {
 
 // Text returns a record with this value, and without a key.
 func Text(value string) Record { return Record{Value: []byte(value)} }
+
+// JSON returns a record with this key, and with the value encoded as compact JSON. An empty key means none. It fails
+// with [ErrInvalid] if package encoding/json can't encode the value.
+func JSON(key string, value any) (Record, error) {
+	var text bytes.Buffer
+	encoder := json.NewEncoder(&text)
+	// Like the other clients, which store <, > and & unchanged.
+	encoder.SetEscapeHTML(false)
+	if err := encoder.Encode(value); err != nil {
+		return Record{}, newError(ErrInvalid, "the value can't be encoded as JSON: %v", err)
+	}
+	record := Record{Value: bytes.TrimSuffix(text.Bytes(), []byte("\n"))}
+	if key != "" {
+		record.Key = []byte(key)
+	}
+	return record, nil
+}
+
+// TextHeaders returns the entries of a map as headers, sorted by name, so that equal maps give equal records.
+func TextHeaders(values map[string]string) []Header {
+	var headers []Header
+	for _, name := range slices.Sorted(maps.Keys(values)) {
+		headers = append(headers, Header{name, []byte(values[name])})
+	}
+	return headers
+}
 
 // ReadRecord is a record that was read, and its place in the log.
 type ReadRecord struct {

@@ -11,10 +11,16 @@ import (
 
 // Scripted nodes are held to the same as real ones.
 var sameOnAllNodes = map[string]func(*testing.T, *quorate.Client){
-	"refusals":     checkRefusals,
-	"cursors":      checkCursors,
-	"consumers":    checkConsumers,
-	"dead letters": checkDeadLetters,
+	"refusals":          checkRefusals,
+	"cursors":           checkCursors,
+	"consumers":         checkConsumers,
+	"dead letters":      checkDeadLetters,
+	"failed records":    checkFailedRecords,
+	"exhausted records": checkExhaustedRecords,
+	"dead-letter logs":  checkDeadLetterLogs,
+	"deleted cursors":   checkDeletedCursors,
+	"queues":            checkQueues,
+	"producer receipts": checkProducerReceipts,
 }
 
 func TestScriptedNodes(t *testing.T) {
@@ -33,6 +39,7 @@ func TestRealNodes(t *testing.T) {
 		t.Run(name, func(t *testing.T) { same(t, client) })
 	}
 	t.Run("results are appended once while a leader dies", func(t *testing.T) { checkCopies(t, cluster, client) })
+	t.Run("a worker waits until the nodes are back", func(t *testing.T) { checkOutage(t, cluster) })
 	// The last one: a node is missing after it.
 	t.Run("appends wait for every copy", func(t *testing.T) { checkAcks(t, cluster, client) })
 }

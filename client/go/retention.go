@@ -21,6 +21,9 @@ type Retention struct {
 	RefuseWhenFull bool
 	// DeleteIdle: a log without records is deleted when nothing was appended for so long.
 	DeleteIdle time.Duration
+	// TrimAcknowledged: records are trimmed within seconds once every cursor of the log has acknowledged them and all
+	// earlier ones. It trims nothing from a log without cursors.
+	TrimAcknowledged bool
 }
 
 func (r Retention) toWire() *pb.Retention {
@@ -35,11 +38,12 @@ func (r Retention) toWire() *pb.Retention {
 		return new(max(uint64(limit/time.Millisecond), 1))
 	}
 	wire := &pb.Retention{
-		MaxAgeMs:     limit(r.MaxAge),
-		MaxBytes:     optional(r.MaxBytes),
-		MaxRecords:   optional(r.MaxRecords),
-		OnFull:       pb.OnFull_ON_FULL_TRIM_OLDEST,
-		DeleteIdleMs: limit(r.DeleteIdle),
+		MaxAgeMs:         limit(r.MaxAge),
+		MaxBytes:         optional(r.MaxBytes),
+		MaxRecords:       optional(r.MaxRecords),
+		OnFull:           pb.OnFull_ON_FULL_TRIM_OLDEST,
+		DeleteIdleMs:     limit(r.DeleteIdle),
+		TrimAcknowledged: r.TrimAcknowledged,
 	}
 	if r.RefuseWhenFull {
 		wire.OnFull = pb.OnFull_ON_FULL_REFUSE_APPENDS
@@ -52,11 +56,12 @@ func retentionFromWire(wire *pb.Retention) Retention {
 		return Retention{}
 	}
 	return Retention{
-		MaxAge:         milliseconds(wire.GetMaxAgeMs()),
-		MaxBytes:       wire.GetMaxBytes(),
-		MaxRecords:     wire.GetMaxRecords(),
-		RefuseWhenFull: wire.OnFull == pb.OnFull_ON_FULL_REFUSE_APPENDS,
-		DeleteIdle:     milliseconds(wire.GetDeleteIdleMs()),
+		MaxAge:           milliseconds(wire.GetMaxAgeMs()),
+		MaxBytes:         wire.GetMaxBytes(),
+		MaxRecords:       wire.GetMaxRecords(),
+		RefuseWhenFull:   wire.OnFull == pb.OnFull_ON_FULL_REFUSE_APPENDS,
+		DeleteIdle:       milliseconds(wire.GetDeleteIdleMs()),
+		TrimAcknowledged: wire.TrimAcknowledged,
 	}
 }
 

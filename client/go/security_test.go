@@ -23,6 +23,7 @@ import (
 	"google.golang.org/grpc/credentials"
 
 	"quorate"
+	pb "quorate/internal/quoratev1"
 )
 
 // A certificate authority of a cluster.
@@ -209,6 +210,10 @@ func TestTokenIsReadAgainWhenItChanges(t *testing.T) {
 		check(t, err)
 		defer client.Close()
 		_, err = client.Append(t.Context(), "l", quorate.Text("a"))
+		check(t, err)
+		connection, err := client.Connection(address(0))
+		check(t, err)
+		_, err = pb.NewLogServiceClient(connection).ListLogs(t.Context(), &pb.ListLogsRequest{})
 		check(t, err)
 		// The file is new before the old token is revoked, so no call fails, even at once.
 		renewed := newToken()

@@ -69,11 +69,11 @@ func (s *appendStream) report(ctx context.Context, event streamEvent) {
 
 // Receives answers until the stream ends. Returns why it did.
 func (s *appendStream) run(ctx context.Context, c *Client) *Error {
-	stub, shown, err := c.connections.reach(ctx, s.to)
+	node, shown, err := c.connections.reach(ctx, s.to)
 	if err != nil {
 		return err
 	}
-	stream, failure := stub.AppendStream(shown.onto(ctx))
+	stream, failure := node.stub.AppendStream(shown.onto(ctx))
 	if failure != nil {
 		return shown.judge(fromStatus(failure, true, s.to))
 	}

@@ -233,7 +233,7 @@ func (w *window) pop() {
 
 // Batch tag was appended: answers its callers, each with its own offsets. Fails if the answer does not match the batch,
 // so that the connection can't be trusted.
-func (w *window) acknowledge(tag uint64, answer Appended) *Error {
+func (w *window) acknowledge(tag uint64, answer Appended, receipt Receipt) *Error {
 	front, err := w.front(tag)
 	if err != nil {
 		return err
@@ -247,6 +247,7 @@ func (w *window) acknowledge(tag uint64, answer Appended) *Error {
 	own := answer
 	for _, caller := range front.callers {
 		own.NextOffset = own.FirstOffset + uint64(caller.records)
+		caller.ticket.receipt = receipt
 		caller.ticket.answer(own, nil)
 		own.FirstOffset = own.NextOffset
 		w.answered++

@@ -32,6 +32,12 @@ type command struct {
 	Until          string   `json:"until"`
 	LeaseMS        int      `json:"lease_ms"`
 	TimeoutMS      int      `json:"timeout_ms"`
+	Before         uint64   `json:"before"`
+	SinceMS        *int64   `json:"since_ms"`
+	SkipTrimmed    bool     `json:"skip_trimmed"`
+	Shared         bool     `json:"shared"`
+	Attempts       int      `json:"attempts"`
+	Fail           []string `json:"fail"`
 }
 
 type answer map[string]any
@@ -92,17 +98,27 @@ func run(client *quorate.Client, c command) (answer, error) {
 	case "produce":
 		return produce(ctx, client, c)
 	case "read":
-		reader, err := client.Read(ctx, c.Log, quorate.ReadOptions{From: quorate.FromOffset(c.From)})
+		from := quorate.FromOffset(c.From)
+		if c.SinceMS != nil {
+			from = quorate.FromTime(time.UnixMilli(*c.SinceMS))
+		}
+		reader, err := client.Read(ctx, c.Log, quorate.ReadOptions{From: from})
 		if err != nil {
 			return nil, err
 		}
 		return values(reader.All(ctx), -1)
 	case "tail":
-		tailer, err := client.Tail(ctx, c.Log, quorate.TailOptions{From: quorate.FromOffset(c.From)})
-		if err != nil {
-			return nil, err
-		}
-		return values(tailer.All(ctx), c.Count)
+		return tail(ctx, client, c)
+	case "append_multi":
+		return appendMulti(ctx, client, c)
+	case "fence":
+		fenced, err := client.Fence(ctx, c.Log, quorate.FenceOptions{})
+		return answer{"epoch": fenced.WriterEpoch}, err
+	case "trim":
+		start, err := client.TrimLog(ctx, c.Log, c.Before, quorate.ChangeOptions{})
+		return answer{"start": start}, err
+	case "work":
+		return work(ctx, client, c)
 	case "consume":
 		return answer{}, consume(ctx, client, c)
 	default:
@@ -124,6 +140,22 @@ func appendOnce(ctx context.Context, client *quorate.Client, c command) (quorate
 	}
 	conditions := quorate.AppendOptions{ExpectedOffset: c.ExpectedOffset, WriterEpoch: c.WriterEpoch}
 	return client.AppendWith(ctx, c.Log, texts(c.Records), conditions)
+}
+
+// Appends the records to c.Log and copies of them to c.To, in one step.
+func appendMulti(ctx context.Context, client *quorate.Client, c command) (answer, error) {
+	originals := quorate.AppendPart{Log: c.Log, Records: texts(c.Records)}
+	originals.Options.Producer = quorate.NewProducerID()
+	copies := quorate.AppendPart{Log: c.To}
+	copies.Options = quorate.AppendOptions{Producer: quorate.NewProducerID(), ExpectedOffset: c.ExpectedOffset}
+	for _, value := range c.Records {
+		copies.Records = append(copies.Records, quorate.Text(value+" copy"))
+	}
+	appended, err := client.AppendMulti(ctx, originals, copies)
+	if err != nil {
+		return nil, err
+	}
+	return answer{"offset": appended[0].FirstOffset}, nil
 }
 
 // One call for each record, all at the same time.
@@ -185,6 +217,24 @@ func produce(ctx context.Context, client *quorate.Client, c command) (answer, er
 	return answer{"results": results}, nil
 }
 
+func tail(ctx context.Context, client *quorate.Client, c command) (answer, error) {
+	gaps := [][2]uint64{}
+	options := quorate.TailOptions{From: quorate.FromOffset(c.From)}
+	if c.SkipTrimmed {
+		options.OnTrimmed = func(first, next uint64) { gaps = append(gaps, [2]uint64{first, next}) }
+	}
+	tailer, err := client.Tail(ctx, c.Log, options)
+	if err != nil {
+		return nil, err
+	}
+	found, err := values(tailer.All(ctx), c.Count)
+	if err != nil {
+		return nil, err
+	}
+	found["gaps"] = gaps
+	return found, nil
+}
+
 // The first records, or all if count is negative.
 func values(records func(func(quorate.ReadRecord, error) bool), count int) (answer, error) {
 	found := []string{}
@@ -198,28 +248,4 @@ func values(records func(func(quorate.ReadRecord, error) bool), count int) (answ
 		}
 	}
 	return answer{"records": found}, nil
-}
-
-// Works on all records up to one with the value c.Until, and appends a result for each.
-func consume(ctx context.Context, client *quorate.Client, c command) error {
-	options := quorate.ConsumeOptions{Lease: time.Duration(c.LeaseMS) * time.Millisecond}
-	consumer, err := client.Consume(ctx, c.Log, c.Cursor, options)
-	if err != nil {
-		return err
-	}
-	for last := ""; last != c.Until; {
-		delivery, err := consumer.Next(ctx)
-		if err != nil {
-			return err
-		}
-		results := []quorate.Record{}
-		for _, record := range delivery.Records {
-			last = string(record.Value)
-			results = append(results, quorate.Text(last+" done"))
-		}
-		if _, err := delivery.Append(ctx, quorate.AppendPart{Log: c.To, Records: results}); err != nil {
-			return err
-		}
-	}
-	return consumer.Close(ctx)
 }

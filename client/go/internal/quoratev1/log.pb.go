@@ -29,6 +29,7 @@ package quoratev1
 
 import (
 	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
+	protoregistry "google.golang.org/protobuf/reflect/protoregistry"
 	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 	reflect "reflect"
 	sync "sync"
@@ -1866,9 +1867,12 @@ type Retention struct {
 	// For max_bytes and max_records.
 	OnFull OnFull `protobuf:"varint,4,opt,name=on_full,json=onFull,proto3,enum=quorate.v1.OnFull" json:"on_full,omitempty"`
 	// A log without records is deleted when nothing was appended for so long.
-	DeleteIdleMs  *uint64 `protobuf:"varint,5,opt,name=delete_idle_ms,json=deleteIdleMs,proto3,oneof" json:"delete_idle_ms,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	DeleteIdleMs *uint64 `protobuf:"varint,5,opt,name=delete_idle_ms,json=deleteIdleMs,proto3,oneof" json:"delete_idle_ms,omitempty"`
+	// Records are trimmed within seconds once every cursor of the log has acknowledged them and all earlier
+	// ones. A log without cursors loses nothing through this. Needs format level 8.
+	TrimAcknowledged bool `protobuf:"varint,6,opt,name=trim_acknowledged,json=trimAcknowledged,proto3" json:"trim_acknowledged,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *Retention) Reset() {
@@ -1934,6 +1938,13 @@ func (x *Retention) GetDeleteIdleMs() uint64 {
 		return *x.DeleteIdleMs
 	}
 	return 0
+}
+
+func (x *Retention) GetTrimAcknowledged() bool {
+	if x != nil {
+		return x.TrimAcknowledged
+	}
+	return false
 }
 
 // How fresh the answer to a read must be.
@@ -3729,7 +3740,10 @@ type Acknowledgement struct {
 	// The worker has not tried the records from this offset on, so this claim does not count as a delivery of
 	// them. Only in Acknowledge, with `release` and without `done`, `back`, `delay_ms` and `state`. Ignored
 	// below format level 6.
-	UntriedFrom   *uint64 `protobuf:"varint,11,opt,name=untried_from,json=untriedFrom,proto3,oneof" json:"untried_from,omitempty"`
+	UntriedFrom *uint64 `protobuf:"varint,11,opt,name=untried_from,json=untriedFrom,proto3,oneof" json:"untried_from,omitempty"`
+	// The records in `done` are moved to this log as dead letters, and the cursor counts them. Only in
+	// AppendMulti, with a part for that log. Ignored below format level 8.
+	DeadLetterLog string `protobuf:"bytes,12,opt,name=dead_letter_log,json=deadLetterLog,proto3" json:"dead_letter_log,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3839,6 +3853,13 @@ func (x *Acknowledgement) GetUntriedFrom() uint64 {
 		return *x.UntriedFrom
 	}
 	return 0
+}
+
+func (x *Acknowledgement) GetDeadLetterLog() string {
+	if x != nil {
+		return x.DeadLetterLog
+	}
+	return ""
 }
 
 type AcknowledgeRequest struct {
@@ -4106,6 +4127,10 @@ type CursorInfo struct {
 	Hold *CursorHold `protobuf:"bytes,9,opt,name=hold,proto3" json:"hold,omitempty"`
 	// Number of records that went before anybody acknowledged them.
 	MissedRecords uint64 `protobuf:"varint,10,opt,name=missed_records,json=missedRecords,proto3" json:"missed_records,omitempty"`
+	// Number of records that workers have moved to a dead-letter log.
+	DeadLetters uint64 `protobuf:"varint,11,opt,name=dead_letters,json=deadLetters,proto3" json:"dead_letters,omitempty"`
+	// The log to which the last one was moved. Empty if there is none.
+	DeadLetterLog string `protobuf:"bytes,12,opt,name=dead_letter_log,json=deadLetterLog,proto3" json:"dead_letter_log,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4208,6 +4233,20 @@ func (x *CursorInfo) GetMissedRecords() uint64 {
 		return x.MissedRecords
 	}
 	return 0
+}
+
+func (x *CursorInfo) GetDeadLetters() uint64 {
+	if x != nil {
+		return x.DeadLetters
+	}
+	return 0
+}
+
+func (x *CursorInfo) GetDeadLetterLog() string {
+	if x != nil {
+		return x.DeadLetterLog
+	}
+	return ""
 }
 
 type CursorClaim struct {
@@ -5943,7 +5982,7 @@ const file_quorate_v1_log_proto_rawDesc = "" +
 	"\n" +
 	"read_level\x18\v \x01(\v2\x15.quorate.v1.ReadLevelR\treadLevel\x123\n" +
 	"\tretention\x18\f \x01(\v2\x15.quorate.v1.RetentionR\tretentionB\x0f\n" +
-	"\r_writer_epoch\"\x8e\x02\n" +
+	"\r_writer_epoch\"\xbb\x02\n" +
 	"\tRetention\x12!\n" +
 	"\n" +
 	"max_age_ms\x18\x01 \x01(\x04H\x00R\bmaxAgeMs\x88\x01\x01\x12 \n" +
@@ -5951,7 +5990,8 @@ const file_quorate_v1_log_proto_rawDesc = "" +
 	"\vmax_records\x18\x03 \x01(\x04H\x02R\n" +
 	"maxRecords\x88\x01\x01\x12+\n" +
 	"\aon_full\x18\x04 \x01(\x0e2\x12.quorate.v1.OnFullR\x06onFull\x12)\n" +
-	"\x0edelete_idle_ms\x18\x05 \x01(\x04H\x03R\fdeleteIdleMs\x88\x01\x01B\r\n" +
+	"\x0edelete_idle_ms\x18\x05 \x01(\x04H\x03R\fdeleteIdleMs\x88\x01\x01\x12+\n" +
+	"\x11trim_acknowledged\x18\x06 \x01(\bR\x10trimAcknowledgedB\r\n" +
 	"\v_max_age_msB\f\n" +
 	"\n" +
 	"_max_bytesB\x0e\n" +
@@ -6104,7 +6144,7 @@ const file_quorate_v1_log_proto_rawDesc = "" +
 	"OffsetSpan\x12\x1f\n" +
 	"\vfrom_offset\x18\x01 \x01(\x04R\n" +
 	"fromOffset\x12\x1b\n" +
-	"\tto_offset\x18\x02 \x01(\x04R\btoOffset\"\xa0\x03\n" +
+	"\tto_offset\x18\x02 \x01(\x04R\btoOffset\"\xc8\x03\n" +
 	"\x0fAcknowledgement\x12\x10\n" +
 	"\x03log\x18\x01 \x01(\tR\x03log\x12\x16\n" +
 	"\x06cursor\x18\x02 \x01(\tR\x06cursor\x12%\n" +
@@ -6117,7 +6157,8 @@ const file_quorate_v1_log_proto_rawDesc = "" +
 	"\blease_ms\x18\t \x01(\x04H\x01R\aleaseMs\x88\x01\x01\x12\x19\n" +
 	"\x05state\x18\n" +
 	" \x01(\fH\x02R\x05state\x88\x01\x01\x12&\n" +
-	"\funtried_from\x18\v \x01(\x04H\x03R\vuntriedFrom\x88\x01\x01B\x0e\n" +
+	"\funtried_from\x18\v \x01(\x04H\x03R\vuntriedFrom\x88\x01\x01\x12&\n" +
+	"\x0fdead_letter_log\x18\f \x01(\tR\rdeadLetterLogB\x0e\n" +
 	"\f_incarnationB\v\n" +
 	"\t_lease_msB\b\n" +
 	"\x06_stateB\x0f\n" +
@@ -6138,7 +6179,7 @@ const file_quorate_v1_log_proto_rawDesc = "" +
 	"\x17DescribeCursorsResponse\x120\n" +
 	"\acursors\x18\x01 \x03(\v2\x16.quorate.v1.CursorInfoR\acursors\x12\x1b\n" +
 	"\tnext_page\x18\x02 \x01(\tR\bnextPage\x12.\n" +
-	"\x06header\x18\x03 \x01(\v2\x16.quorate.v1.ReadHeaderR\x06header\"\xf8\x02\n" +
+	"\x06header\x18\x03 \x01(\v2\x16.quorate.v1.ReadHeaderR\x06header\"\xc3\x03\n" +
 	"\n" +
 	"CursorInfo\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12*\n" +
@@ -6151,7 +6192,9 @@ const file_quorate_v1_log_proto_rawDesc = "" +
 	"\x05state\x18\b \x01(\fR\x05state\x12*\n" +
 	"\x04hold\x18\t \x01(\v2\x16.quorate.v1.CursorHoldR\x04hold\x12%\n" +
 	"\x0emissed_records\x18\n" +
-	" \x01(\x04R\rmissedRecordsB\f\n" +
+	" \x01(\x04R\rmissedRecords\x12!\n" +
+	"\fdead_letters\x18\v \x01(\x04R\vdeadLetters\x12&\n" +
+	"\x0fdead_letter_log\x18\f \x01(\tR\rdeadLetterLogB\f\n" +
 	"\n" +
 	"_oldest_ms\"_\n" +
 	"\vCursorClaim\x12\x14\n" +
@@ -6694,7 +6737,9 @@ func file_quorate_v1_log_proto_init() {
 	file_quorate_v1_log_proto_msgTypes[66].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
+		TypeRegistry: new(protoregistry.Types),
 		File: protoimpl.DescBuilder{
+			FileRegistry:  new(protoregistry.Files),
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_quorate_v1_log_proto_rawDesc), len(file_quorate_v1_log_proto_rawDesc)),
 			NumEnums:      10,

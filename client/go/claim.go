@@ -1,0 +1,106 @@
+package quorate
+
+import (
+	"slices"
+	"time"
+)
+
+// Most spans in one acknowledgement.
+const maxSpans = 200
+
+// What a consumer has got with one claim. The keeper's lock guards everything that changes.
+type claim struct {
+	number uint64
+	// Of the log. Numbers of claims begin again in a log that is created again.
+	incarnation uint64
+	ordered     bool
+	// What is neither acknowledged nor given back, in order.
+	held []Offsets
+	// The caller has not tried the records from here on.
+	untriedFrom uint64
+	// What the caller has said and the cluster does not know yet.
+	done  []Offsets
+	back  []givenBack
+	state []byte
+	// What is being sent. It stays the same until it is answered, so that a repetition does no harm.
+	sending *Acknowledgement
+	renewed time.Time
+	// The caller gets nothing more of it, and what it says about it has no effect. err is the reason, unless it has
+	// given the records back itself.
+	over bool
+	err  *Error
+}
+
+type givenBack struct {
+	Offsets
+	delay time.Duration
+}
+
+// The offset after everything, for claims without an end.
+const endless = ^uint64(0)
+
+// Takes what is held between two offsets out of it, and returns that. The rest was acknowledged or given back before.
+func (c *claim) settle(span Offsets) []Offsets {
+	if c.ordered {
+		// An acknowledgement includes everything before it.
+		span.From = 0
+	}
+	return c.cut(span)
+}
+
+// Takes exactly these offsets out of what is held.
+func (c *claim) cut(span Offsets) []Offsets {
+	var taken, left []Offsets
+	for _, held := range c.held {
+		from, to := max(held.From, span.From), min(held.To, span.To)
+		if from >= to {
+			left = append(left, held)
+			continue
+		}
+		taken = append(taken, Offsets{from, to})
+		if held.From < from {
+			left = append(left, Offsets{held.From, from})
+		}
+		if to < held.To {
+			left = append(left, Offsets{to, held.To})
+		}
+	}
+	c.held = left
+	return taken
+}
+
+// Drops the records of a lost claim, and everything that was not sent yet.
+func (c *claim) end(reason *Error) {
+	c.held, c.done, c.back, c.sending, c.over, c.err = nil, nil, nil, nil, true, reason
+}
+
+// Whether the record is neither acknowledged nor given back.
+func (c *claim) holds(offset uint64) bool {
+	return slices.ContainsFunc(c.held, func(held Offsets) bool { return held.From <= offset && offset < held.To })
+}
+
+// Adds a span, which usually continues the last one.
+func join(spans []Offsets, span Offsets) []Offsets {
+	if last := len(spans) - 1; last >= 0 && spans[last].To == span.From {
+		spans[last].To = span.To
+		return spans
+	}
+	return append(spans, span)
+}
+
+// Takes the next acknowledgement out of what the caller has said.
+func (c *claim) take() *Acknowledgement {
+	next := &Acknowledgement{Claim: c.number, Incarnation: c.incarnation}
+	count := min(len(c.done), maxSpans)
+	next.Done, c.done = c.done[:count:count], c.done[count:]
+	if len(c.done) > 0 {
+		return next
+	}
+	next.State, c.state = c.state, nil
+	// Those with the same delay.
+	for len(c.back) > 0 && len(next.Back) < maxSpans && (len(next.Back) == 0 || next.Delay == c.back[0].delay) {
+		next.Back, next.Delay = append(next.Back, c.back[0].Offsets), c.back[0].delay
+		c.back = c.back[1:]
+	}
+	return next
+}
