@@ -8,7 +8,7 @@ use tokio::sync::mpsc;
 
 use super::{
     driver::{Driver, MAX_AGE},
-    link::{Event, Link, request},
+    link::{Acknowledge, Event, Link, request},
     window::{self, Verdict},
 };
 use crate::{
@@ -89,9 +89,9 @@ impl Driver {
         };
         let ack = self.client.acknowledgement();
         let timeout_ms = self.node_timeout_ms(connection);
-        let first = self.window.send(now, |sequence, batch| {
-            let request =
-                request(&self.log, self.id, sequence, batch, &self.options, ack, timeout_ms);
+        let first = self.window.send(now, |sequence, batch, receipt| {
+            let acknowledge = Acknowledge { ack, receipt, timeout_ms };
+            let request = request(&self.log, self.id, sequence, batch, &self.options, acknowledge);
             // If the stream has ended, its next event says why, and everything is sent again.
             let _ = requests.send(request);
         });
@@ -150,10 +150,11 @@ impl Driver {
         use wire::append_stream_response::Result as Answer;
         let at = connection.endpoint.clone();
         match answer.result {
-            Some(Answer::Ok(ok)) => {
+            Some(Answer::Ok(mut ok)) => {
+                let durable_on = std::mem::take(&mut ok.durable_on);
                 let term = ok.stamp.map(|stamp| stamp.term);
-                let acknowledged =
-                    Appended::from_wire(ok).and_then(|ok| self.window.acknowledge(answer.tag, &ok));
+                let acknowledged = Appended::from_wire(ok)
+                    .and_then(|ok| self.window.acknowledge(answer.tag, &ok, &durable_on));
                 if let Err(error) = acknowledged {
                     return self.broke(connection, error.at(at.as_str()));
                 }

@@ -49,6 +49,14 @@ impl Link {
     }
 }
 
+/// When and how the node answers an append.
+#[derive(Clone, Copy)]
+pub(super) struct Acknowledge {
+    pub(super) ack: AckLevel,
+    pub(super) receipt: bool,
+    pub(super) timeout_ms: u64,
+}
+
 /// The request for a batch.
 pub(super) fn request(
     log: &str,
@@ -56,8 +64,7 @@ pub(super) fn request(
     sequence: u64,
     batch: &Batch,
     options: &AppendOptions,
-    ack: AckLevel,
-    timeout_ms: u64,
+    Acknowledge { ack, receipt, timeout_ms }: Acknowledge,
 ) -> wire::AppendStreamRequest {
     let options = AppendOptions { producer: Some((id, sequence)), ..options.clone() };
     wire::AppendStreamRequest {
@@ -65,7 +72,7 @@ pub(super) fn request(
         append: Some(wire::AppendRequest {
             part: Some(batch.clone().into_part(log, options.to_wire())),
             ack: ack.to_wire(),
-            receipt: false,
+            receipt,
             timeout_ms,
         }),
     }

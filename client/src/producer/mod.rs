@@ -4,6 +4,7 @@
 //! - `driver`: the task behind a producer
 //! - `window` (no I/O): the unanswered appends, how they are combined, and what refusals mean
 //! - `connection`: what the task sends, and how it handles answers and failures; `link`: the stream
+//! - `ticket`: the future results of appends
 //! - `done`: ending producers, so that logs forget them
 //! - `shared`: [`Client::append`], where all callers share one producer for each log
 
@@ -13,25 +14,22 @@ mod done;
 mod driver;
 mod link;
 mod shared;
+mod ticket;
 mod window;
 
-use std::{
-    future::Future,
-    pin::Pin,
-    sync::{
-        Arc, Mutex, OnceLock,
-        atomic::{AtomicU64, Ordering},
-    },
-    task::{Context, Poll},
+use std::sync::{
+    Arc, Mutex, OnceLock,
+    atomic::{AtomicU64, Ordering},
 };
 
 use tokio::sync::{Semaphore, mpsc, oneshot, watch};
 
 pub use builder::ProducerBuilder;
 pub(crate) use shared::SharedProducers;
+pub use ticket::{AppendTicket, ReceiptTicket};
 
 use crate::{
-    append::{Appended, IntoBatch},
+    append::{Appended, IntoBatch, Receipt},
     batch::Batch,
     client::Client,
     errors::{Effect, Error, ErrorKind, Result},
@@ -195,7 +193,15 @@ impl Producer {
     /// - [`Invalid`](ErrorKind::Invalid) if there is no record, or if a limit is exceeded
     /// - the producer has failed or was closed
     pub async fn append(&self, records: impl IntoBatch) -> Result<AppendTicket> {
-        self.submit(records.into_batch()?, false, runtime::now()).await
+        self.submit(records.into_batch()?, false, runtime::now(), None).await
+    }
+
+    /// Like [`Self::append`], but the ticket also reports which nodes have the records on disk.
+    ///
+    /// # Errors
+    /// The same as [`Self::append`].
+    pub async fn append_with_receipt(&self, records: impl IntoBatch) -> Result<ReceiptTicket> {
+        self.submit_with_receipt(records.into_batch()?, false).await
     }
 
     /// Accepts a batch that is not combined with other records, so that it gets the next sequence
@@ -213,11 +219,31 @@ impl Producer {
     /// # Errors
     /// The producer has failed or was closed. The batch is not appended.
     pub async fn append_batch(&self, batch: Batch) -> Result<AppendTicket> {
-        self.submit(batch, true, runtime::now()).await
+        self.submit(batch, true, runtime::now(), None).await
+    }
+
+    /// Like [`Self::append_batch`], but the ticket also reports which nodes have the batch on disk.
+    ///
+    /// # Errors
+    /// The same as [`Self::append_batch`].
+    pub async fn append_batch_with_receipt(&self, batch: Batch) -> Result<ReceiptTicket> {
+        self.submit_with_receipt(batch, true).await
+    }
+
+    async fn submit_with_receipt(&self, batch: Batch, exact: bool) -> Result<ReceiptTicket> {
+        let (sender, receipt) = oneshot::channel();
+        let ticket = self.submit(batch, exact, runtime::now(), Some(sender)).await?;
+        Ok(ReceiptTicket { ticket, receipt })
     }
 
     /// `at` is when the caller began to wait. The delivery timeout counts from then.
-    async fn submit(&self, batch: Batch, exact: bool, at: Instant) -> Result<AppendTicket> {
+    async fn submit(
+        &self,
+        batch: Batch,
+        exact: bool,
+        at: Instant,
+        receipt: Option<oneshot::Sender<Receipt>>,
+    ) -> Result<AppendTicket> {
         let shared = &self.shared;
         self.check_usable()?;
         // A batch that is larger than the whole limit may be in flight alone.
@@ -226,7 +252,7 @@ impl Producer {
         let bytes = shared.bytes.clone().acquire_many_owned(cost).await;
         let bytes = bytes.expect("the semaphore is never closed");
         let (answer, receiver) = oneshot::channel();
-        let caller = Caller { answer, _bytes: bytes };
+        let caller = Caller { answer, receipt, _bytes: bytes };
         let submission = Submission { batch, exact, at, caller };
         if shared.commands.send(Command::Append(submission)).is_err() {
             self.check_usable()?;
@@ -285,24 +311,4 @@ impl Producer {
 
 fn closed() -> Error {
     Error::new(ErrorKind::ShuttingDown, false, Effect::None, "the producer was closed")
-}
-
-/// The future result of an append; from [`Producer::append`]. Await it to get the offsets. Dropping
-/// it does not stop the append.
-#[derive(Debug)]
-pub struct AppendTicket {
-    receiver: oneshot::Receiver<Result<Appended>>,
-}
-
-impl Future for AppendTicket {
-    type Output = Result<Appended>;
-
-    fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
-        Pin::new(&mut self.receiver).poll(context).map(|answer| {
-            answer.unwrap_or_else(|_| {
-                // Happens only while the runtime shuts down.
-                Err(Error::broken(Effect::Unknown, "the task of the producer has ended"))
-            })
-        })
-    }
 }

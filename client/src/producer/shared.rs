@@ -102,7 +102,7 @@ impl Client {
             };
             let mut admitted = false;
             let appended = async {
-                let ticket = producer.submit(batch.clone(), false, began).await?;
+                let ticket = producer.submit(batch.clone(), false, began, None).await?;
                 admitted = true;
                 ticket.await
             };

@@ -24,7 +24,7 @@ use std::{collections::VecDeque, time::Duration};
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 
 use crate::{
-    append::Appended,
+    append::{Appended, Receipt},
     batch::{Batch, MAX_BATCH_RECORDS},
     errors::{Effect, Error, ErrorKind, Result},
     runtime::{Instant, Moment},
@@ -48,6 +48,8 @@ pub(super) struct Submission {
 /// A caller that waits for an answer.
 pub(super) struct Caller {
     pub(super) answer: oneshot::Sender<Result<Appended>>,
+    /// Set if the caller wants a receipt, which is sent before a successful answer.
+    pub(super) receipt: Option<oneshot::Sender<Receipt>>,
     /// Its share of the limit on bytes in flight, returned with the answer.
     pub(super) _bytes: OwnedSemaphorePermit,
 }
@@ -233,15 +235,16 @@ impl Window {
         }
     }
 
-    /// Passes to `send`, in order, the batches that were not sent on the current connection.
-    /// Returns whether no other batch was waiting for an answer there.
-    pub(super) fn send(&mut self, now: Moment, mut send: impl FnMut(u64, &Batch)) -> bool {
+    /// Passes to `send`, in order, the batches that were not sent on the current connection, and
+    /// whether to ask for a receipt. Returns whether no other batch was waiting for an answer there.
+    pub(super) fn send(&mut self, now: Moment, mut send: impl FnMut(u64, &Batch, bool)) -> bool {
         let from = self.in_flight.partition_point(|batch| batch.sent);
         let first = from == 0 && !self.in_flight.is_empty();
         for batch in self.in_flight.range_mut(from..) {
             batch.sent = true;
             batch.first_sent.get_or_insert(now);
-            send(batch.sequence, &batch.batch);
+            let receipt = batch.callers.iter().any(|(_, caller)| caller.receipt.is_some());
+            send(batch.sequence, &batch.batch, receipt);
         }
         first
     }
@@ -270,7 +273,12 @@ impl Window {
     ///
     /// # Errors
     /// The answer does not match the batch, so the connection can't be trusted.
-    pub(super) fn acknowledge(&mut self, tag: u64, answer: &Appended) -> Result<()> {
+    pub(super) fn acknowledge(
+        &mut self,
+        tag: u64,
+        answer: &Appended,
+        durable_on: &[u64],
+    ) -> Result<()> {
         let front = self.front(tag)?;
         let records = u64::from(front.batch.record_count());
         if answer.first_offset.checked_add(records) != Some(answer.next_offset) {
@@ -287,6 +295,9 @@ impl Window {
         for (records, caller) in done.callers {
             let next_offset = first_offset + u64::from(records);
             // A caller may have stopped waiting. Its records are appended anyway.
+            if let Some(receipt) = caller.receipt {
+                let _ = receipt.send(Receipt { durable_on: durable_on.to_vec() });
+            }
             let _ =
                 caller.answer.send(Ok(Appended { first_offset, next_offset, ..answer.clone() }));
             first_offset = next_offset;

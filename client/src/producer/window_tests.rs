@@ -20,13 +20,22 @@ impl Bench {
     }
 
     fn submit(&mut self, values: &[&'static str], exact: bool) -> Ticket {
+        self.submit_with(values, exact, None)
+    }
+
+    fn submit_with(
+        &mut self,
+        values: &[&'static str],
+        exact: bool,
+        receipt: Option<oneshot::Sender<Receipt>>,
+    ) -> Ticket {
         let (answer, ticket) = oneshot::channel();
         let bytes = self.bytes.clone().try_acquire_many_owned(10).unwrap();
         self.window.submit(Submission {
             batch: Batch::of(values.iter().copied()).unwrap(),
             exact,
             at: crate::runtime::now(),
-            caller: Caller { answer, _bytes: bytes },
+            caller: Caller { answer, receipt, _bytes: bytes },
         });
         ticket
     }
@@ -35,7 +44,7 @@ impl Bench {
         let mut sent = Vec::new();
         self.window.pack();
         self.window
-            .send(Moment::now(), |sequence, batch| sent.push((sequence, batch.record_count())));
+            .send(Moment::now(), |sequence, batch, _| sent.push((sequence, batch.record_count())));
         sent
     }
 }
@@ -84,17 +93,36 @@ fn records_that_wait_are_packed_and_each_caller_gets_its_own_offsets() {
     let mut a = bench.submit(&["a"], false);
     let mut b = bench.submit(&["b", "c"], false);
     assert_eq!(bench.sent(), [], "the others wait");
-    bench.window.acknowledge(0, &appended(10, 11)).unwrap();
+    bench.window.acknowledge(0, &appended(10, 11), &[]).unwrap();
     assert_eq!(offsets(&mut early[0]), (10, 11));
     assert_eq!(bench.sent(), [(4, 3)]);
     for tag in 1..4 {
-        bench.window.acknowledge(tag, &appended(10 + tag, 11 + tag)).unwrap();
+        bench.window.acknowledge(tag, &appended(10 + tag, 11 + tag), &[]).unwrap();
     }
-    bench.window.acknowledge(4, &appended(20, 23)).unwrap();
+    bench.window.acknowledge(4, &appended(20, 23), &[]).unwrap();
     assert_eq!((offsets(&mut a), offsets(&mut b)), ((20, 21), (21, 23)));
     assert!(bench.window.is_empty());
     assert_eq!(bench.window.acknowledged(), 5);
     assert_eq!(bench.bytes.available_permits(), 1 << 20, "all bytes are returned");
+}
+
+#[test]
+fn only_a_batch_with_a_caller_that_wants_a_receipt_asks_for_one() {
+    let mut bench = Bench::new(1000);
+    let (sender, mut receipt) = oneshot::channel();
+    let _others = [bench.submit(&["a"], true), bench.submit(&["b"], false)];
+    let mut ticket = bench.submit_with(&["c"], false, Some(sender));
+    bench.window.pack();
+    for connection in ["first", "second"] {
+        bench.window.disconnected(true);
+        let mut asked = Vec::new();
+        bench.window.send(Moment::now(), |_, _, receipt| asked.push(receipt));
+        assert_eq!(asked, [false, true], "on the {connection} connection");
+    }
+    bench.window.acknowledge(0, &appended(0, 1), &[]).unwrap();
+    bench.window.acknowledge(1, &appended(1, 3), &[1, 3]).unwrap();
+    assert_eq!(offsets(&mut ticket), (2, 3));
+    assert_eq!(receipt.try_recv().unwrap().durable_on, [1, 3]);
 }
 
 #[test]
@@ -115,12 +143,12 @@ fn a_reconnect_resends_everything_in_order_with_the_same_numbers() {
     let mut bench = Bench::new(1);
     let mut tickets: Vec<_> = (0..6).map(|_| bench.submit(&["a", "b"], true)).collect();
     assert_eq!(bench.sent(), (0..6).map(|n| (n, 2)).collect::<Vec<_>>());
-    bench.window.acknowledge(0, &appended(0, 2)).unwrap();
+    bench.window.acknowledge(0, &appended(0, 2), &[]).unwrap();
     bench.window.disconnected(true);
     assert_eq!(bench.sent(), (1..6).map(|n| (n, 2)).collect::<Vec<_>>());
     assert_eq!(bench.sent(), []);
     for n in 1..6 {
-        bench.window.acknowledge(n, &appended(n * 2, n * 2 + 2)).unwrap();
+        bench.window.acknowledge(n, &appended(n * 2, n * 2 + 2), &[]).unwrap();
     }
     for (n, ticket) in (0..).zip(&mut tickets) {
         assert_eq!(offsets(ticket), (n * 2, n * 2 + 2));
@@ -131,13 +159,13 @@ fn a_reconnect_resends_everything_in_order_with_the_same_numbers() {
 fn answers_that_do_not_match_are_rejected() {
     let mut bench = Bench::new(1000);
     let mut ticket = bench.submit(&["a", "b"], true);
-    assert!(bench.window.acknowledge(0, &appended(0, 2)).is_err(), "nothing was sent");
+    assert!(bench.window.acknowledge(0, &appended(0, 2), &[]).is_err(), "nothing was sent");
     bench.sent();
-    assert!(bench.window.acknowledge(1, &appended(0, 2)).is_err(), "another batch");
-    assert!(bench.window.acknowledge(0, &appended(0, 3)).is_err(), "another count");
-    assert!(bench.window.acknowledge(0, &appended(u64::MAX, 1)).is_err());
+    assert!(bench.window.acknowledge(1, &appended(0, 2), &[]).is_err(), "another batch");
+    assert!(bench.window.acknowledge(0, &appended(0, 3), &[]).is_err(), "another count");
+    assert!(bench.window.acknowledge(0, &appended(u64::MAX, 1), &[]).is_err());
     assert!(ticket.try_recv().is_err(), "still unanswered");
-    bench.window.acknowledge(0, &appended(0, 2)).unwrap();
+    bench.window.acknowledge(0, &appended(0, 2), &[]).unwrap();
 }
 
 #[test]
@@ -217,7 +245,7 @@ fn a_stale_batch_is_answered_and_the_others_go_on() {
     let error = refusal(wire::ErrorKind::SequenceStale, false, wire::Effect::Applied);
     assert!(matches!(bench.window.refuse(0, error), Verdict::Answered));
     assert_eq!(effect(&mut stale), Effect::Applied);
-    bench.window.acknowledge(1, &appended(5, 6)).unwrap();
+    bench.window.acknowledge(1, &appended(5, 6), &[]).unwrap();
     assert_eq!(offsets(&mut next), (5, 6));
 }
 
@@ -230,14 +258,14 @@ fn a_forgotten_producer_may_begin_again_unless_something_is_in_doubt() {
     let mut bench = Bench::new(1000);
     let mut answered = bench.submit(&["a"], true);
     bench.sent();
-    bench.window.acknowledge(0, &appended(0, 1)).unwrap();
+    bench.window.acknowledge(0, &appended(0, 1), &[]).unwrap();
     offsets(&mut answered);
     let mut tickets = [bench.submit(&["b"], true), bench.submit(&["c"], true)];
     assert_eq!(bench.sent(), [(1, 1), (2, 1)]);
     assert!(matches!(bench.window.refuse(1, unknown(5)), Verdict::Forgotten(_)));
     bench.window.renumber();
     assert_eq!(bench.sent(), [(0, 1), (1, 1)]);
-    bench.window.acknowledge(0, &appended(7, 8)).unwrap();
+    bench.window.acknowledge(0, &appended(7, 8), &[]).unwrap();
     assert_eq!(offsets(&mut tickets[0]), (7, 8));
     // If the log has grown, the other batch may be in it, under its old sequence.
     bench.window.disconnected(true);
@@ -261,14 +289,14 @@ fn a_producer_may_end_when_its_first_batch_can_not_come_again() {
     let _first = bench.submit(&["a"], true);
     bench.sent();
     assert!(!bench.window.may_end(), "it waits for an answer");
-    bench.window.acknowledge(0, &appended(0, 1)).unwrap();
+    bench.window.acknowledge(0, &appended(0, 1), &[]).unwrap();
     assert!(bench.window.may_end());
     // A late copy of any other batch would be refused.
     let _second = bench.submit(&["b"], true);
     bench.sent();
     bench.window.disconnected(true);
     bench.sent();
-    bench.window.acknowledge(1, &appended(1, 2)).unwrap();
+    bench.window.acknowledge(1, &appended(1, 2), &[]).unwrap();
     assert!(bench.window.may_end());
     // A late copy of the first batch would be appended again.
     bench.window.renumber();
@@ -276,7 +304,7 @@ fn a_producer_may_end_when_its_first_batch_can_not_come_again() {
     bench.sent();
     bench.window.disconnected(true);
     bench.sent();
-    bench.window.acknowledge(0, &appended(2, 3)).unwrap();
+    bench.window.acknowledge(0, &appended(2, 3), &[]).unwrap();
     assert!(!bench.window.may_end());
 }
 
@@ -293,7 +321,7 @@ fn doubt_begins_with_the_first_copy() {
     let still = bench.window.in_doubt_since().expect("another copy changes nothing");
     assert_eq!(since.until(&still), Duration::ZERO);
     bench.sent();
-    bench.window.acknowledge(0, &appended(0, 1)).unwrap();
+    bench.window.acknowledge(0, &appended(0, 1), &[]).unwrap();
     offsets(&mut ticket);
     assert!(bench.window.in_doubt_since().is_none());
 }
@@ -310,7 +338,7 @@ fn a_flush_waits_for_exactly_what_was_before_it() {
     let _b = bench.submit(&["b"], true);
     bench.sent();
     assert!(first.try_recv().is_err());
-    bench.window.acknowledge(0, &appended(0, 1)).unwrap();
+    bench.window.acknowledge(0, &appended(0, 1), &[]).unwrap();
     assert!(first.try_recv().unwrap().is_ok());
 }
 
@@ -358,13 +386,13 @@ proptest! {
                     let bytes = bench.bytes.clone().try_acquire_owned().unwrap();
                     bench.window.submit(Submission {
                         batch: Batch::of(values).unwrap(), exact, at: crate::runtime::now(),
-                        caller: Caller { answer, _bytes: bytes },
+                        caller: Caller { answer, receipt: None, _bytes: bytes },
                     });
                     tickets.push(ticket);
                 }
                 Step::Send => {
                     bench.window.pack();
-                    bench.window.send(Moment::now(), |sequence, batch| {
+                    bench.window.send(Moment::now(), |sequence, batch, _| {
                         match numbered.get(sequence as usize) {
                             Some(known) => assert_eq!(known, batch),
                             None => {
@@ -381,7 +409,7 @@ proptest! {
                         let records = u64::from(numbered[sequence as usize].record_count());
                         let first = numbered[..sequence as usize].iter()
                             .map(|b| u64::from(b.record_count())).sum();
-                        let done = bench.window.acknowledge(sequence, &appended(first, first + records));
+                        let done = bench.window.acknowledge(sequence, &appended(first, first + records), &[]);
                         prop_assert!(done.is_ok());
                     }
                 }
