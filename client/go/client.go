@@ -45,16 +45,23 @@ type Options struct {
 // FromEnvironment returns options from the variables that the command line `quorate` uses, too: QUORATE_ENDPOINTS,
 // QUORATE_CA, QUORATE_CERTIFICATE, QUORATE_KEY and QUORATE_TOKEN_FILE. Without QUORATE_ENDPOINTS, the nodes are
 // those that cluster/quickstart.sh starts.
+//
+// A command that `quorate consume` runs has its record's key in both QUORATE_KEY and QUORATE_RECORD_KEY. The path of
+// the private key is then taken from QUORATE_KEY_FILE.
 func FromEnvironment() Options {
 	endpoints := os.Getenv("QUORATE_ENDPOINTS")
 	if strings.TrimSpace(endpoints) == "" {
 		endpoints = "127.0.0.1:7101,7102,7103"
 	}
+	keyFile := os.Getenv("QUORATE_KEY")
+	if recordKey, set := os.LookupEnv("QUORATE_RECORD_KEY"); set && recordKey == keyFile {
+		keyFile = os.Getenv("QUORATE_KEY_FILE")
+	}
 	return Options{
 		Endpoints:       splitEndpoints(endpoints),
 		CAFile:          os.Getenv("QUORATE_CA"),
 		CertificateFile: os.Getenv("QUORATE_CERTIFICATE"),
-		KeyFile:         os.Getenv("QUORATE_KEY"),
+		KeyFile:         keyFile,
 		TokenFile:       os.Getenv("QUORATE_TOKEN_FILE"),
 	}
 }

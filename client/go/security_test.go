@@ -245,3 +245,14 @@ func TestTokenIsNotSentInPlaintextToOthers(t *testing.T) {
 		}
 	}
 }
+
+func TestKeyOfARecordIsNotTakenForThePrivateKey(t *testing.T) {
+	t.Setenv("QUORATE_RECORD_KEY", "customer-7")
+	t.Setenv("QUORATE_KEY_FILE", "worker.key")
+	for key, expected := range map[string]string{"customer-7": "worker.key", "other.key": "other.key"} {
+		t.Setenv("QUORATE_KEY", key)
+		if found := quorate.FromEnvironment().KeyFile; found != expected {
+			t.Errorf("with QUORATE_KEY=%s, the key file is %q", key, found)
+		}
+	}
+}
