@@ -136,7 +136,9 @@ fn advice(kind: ErrorKind) -> &'static str {
         ErrorKind::Internal => "ask another node; the node's log says what failed",
         ErrorKind::NotAuthenticated => "send a valid certificate or token",
         ErrorKind::NotAllowed => "ask an administrator of the cluster for the permission",
-        ErrorKind::LogFull => "trim the log, or raise its limits with `SetRetention`",
+        ErrorKind::LogFull => {
+            "trim the log, or raise one limit: `quorate log retention LOG --update --max-records N`"
+        }
         ErrorKind::CursorNotFound => "check its name, or set `create` in the claim",
         ErrorKind::ClaimLost => "throw away what you have not finished, and claim again",
         ErrorKind::AlreadyAcknowledged => "do nothing: an earlier attempt did both",

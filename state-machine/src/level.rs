@@ -38,7 +38,8 @@ impl Level {
     pub const DELIVERIES: Self = Self(6);
     /// A clock that catches up makes no record older, and records that go stay with the worker that has them.
     pub const LOSSES: Self = Self(7);
-    /// Only administrators switch enforcement or raise limits; seals; a cursor's state never goes back.
+    /// Only administrators switch enforcement or raise limits; seals; a cursor's state never goes back;
+    /// retention can trim acknowledged records; cursors count dead letters.
     pub const SEALS: Self = Self(8);
     /// The highest that this build can apply.
     pub const HIGHEST: Self = Self::SEALS;
@@ -132,6 +133,9 @@ pub const SINCE: &[(Form, u8, Level)] = &[
     (Form::Command, 21, Level::DELIVERIES), // claim records, with a limit on deliveries
     (Form::Command, 22, Level::DELIVERIES), // release a claim with untried records
     (Form::Command, 23, Level::SEALS),      // seal
+    (Form::Command, 24, Level::SEALS), // create, with retention that trims acknowledged records
+    (Form::Command, 25, Level::SEALS), // set such retention
+    (Form::Command, 26, Level::SEALS), // append and acknowledge, with dead letters
     (Form::Group, 1, Level::FIRST),
     // Begins with the level and the version that it needs, like the rows of all later levels.
     (Form::Group, 2, Level::PRODUCERS),
@@ -139,6 +143,8 @@ pub const SINCE: &[(Form, u8, Level)] = &[
     (Form::Log, 2, Level::FIRST),     // with a read level
     (Form::Log, 3, Level::RETENTION), // with any of several additions
     (Form::Log, 4, Level::CURSORS),   // with an owner
+    (Form::Log, 5, Level::SEALS),     // 3, with retention that trims acknowledged records
+    (Form::Log, 6, Level::SEALS),     // 4, with such retention
     (Form::Producer, 1, Level::FIRST),
     (Form::Chunk, 1, Level::FIRST),
     (Form::Mark, 1, Level::FIRST),
@@ -152,6 +158,7 @@ pub const SINCE: &[(Form, u8, Level)] = &[
     (Form::Access, 1, Level::ACCESS),
     (Form::Cursor, 1, Level::CURSORS),
     (Form::Cursor, 2, Level::SEALS), // with states that were stored without records
+    (Form::Cursor, 3, Level::SEALS), // with dead letters
     (Form::Cursors, 1, Level::CURSORS),
 ];
 

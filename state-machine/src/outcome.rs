@@ -244,15 +244,12 @@ pub enum Refused {
     #[error("the command could not be decoded: {0}")]
     Undecodable(String),
     /// It has all that it may have, and gives up nothing by itself.
-    #[error(
-        "log {log:?} is full: it stores {stored_bytes} bytes, and its retention refuses appends that would \
-         exceed its limits"
-    )]
+    #[error("log {log:?} is full: {limit}")]
     LogFull {
         /// Log.
         log: LogName,
-        /// Bytes of its batches.
-        stored_bytes: u64,
+        /// The limit.
+        limit: crate::retention::Full,
     },
     /// No rule allows it.
     #[error("{}", not_allowed(.principal.as_deref(), *.action, .log.as_deref()))]

@@ -35,6 +35,19 @@ pub struct Retention {
     pub on_full: OnFull,
     /// A log without records goes itself when nothing was appended for so long.
     pub delete_idle_ms: Option<u64>,
+    /// Records that all cursors have acknowledged are trimmed, also in the middle of a batch. It is not among the
+    /// encoded limits: the kind of the command or the form of the row carries it.
+    pub trim_acknowledged: bool,
+}
+
+/// The limit that an append would exceed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("it has {has} of at most {max} {unit}, and the append has {more}")]
+pub struct Full {
+    unit: &'static str,
+    has: u64,
+    more: u64,
+    max: u64,
 }
 
 /// Retention of a log, with what is needed to carry it out.
@@ -66,14 +79,19 @@ impl Retention {
         *self == Self { on_full: self.on_full, ..Self::default() }
     }
 
-    /// Whether an append of `records` records and `bytes` bytes has to be refused.
-    pub(crate) fn refuses(&self, log: &LogMeta, records: u64, bytes: u64) -> bool {
-        let over = |now: u64, more: u64, max: Option<u64>| {
-            max.is_some_and(|max| now.saturating_add(more) > max)
+    /// The limit for which an append of `records` records and `bytes` bytes has to be refused, if any.
+    pub(crate) fn refuses(&self, log: &LogMeta, records: u64, bytes: u64) -> Option<Full> {
+        let over = |unit, has: u64, more: u64, max: Option<u64>| {
+            max.filter(|max| has.saturating_add(more) > *max).map(|max| Full {
+                unit,
+                has,
+                more,
+                max,
+            })
         };
-        self.on_full == OnFull::RefuseAppends
-            && (over(log.stored_bytes(), bytes, self.max_bytes)
-                || over(log.records(), records, self.max_records))
+        over("records", log.records(), records, self.max_records)
+            .or(over("bytes", log.stored_bytes(), bytes, self.max_bytes))
+            .filter(|_| self.on_full == OnFull::RefuseAppends)
     }
 
     /// Whether the log has more than it may have, and the oldest records have to go.
@@ -151,7 +169,7 @@ impl Retention {
         self.numbers().into_iter().for_each(|number| put_option(out, number));
     }
 
-    pub(crate) fn read(input: &mut Input<'_>) -> Result<Self, Malformed> {
+    pub(crate) fn read(input: &mut Input<'_>, trim_acknowledged: bool) -> Result<Self, Malformed> {
         let on_full = match input.u8()? {
             0 => OnFull::TrimOldest,
             1 => OnFull::RefuseAppends,
@@ -163,6 +181,7 @@ impl Retention {
             max_bytes: input.option()?,
             max_records: input.option()?,
             delete_idle_ms: input.option()?,
+            trim_acknowledged,
         })
     }
 }

@@ -57,13 +57,16 @@ fn read_level() -> impl Strategy<Value = Option<ReadLevel>> {
 
 fn retention() -> impl Strategy<Value = Option<Retention>> {
     let limit = || option::of(any::<u64>());
-    let some = (limit(), limit(), limit(), limit(), any::<bool>()).prop_map(
-        |(max_age_ms, max_bytes, max_records, delete_idle_ms, refuse)| Retention {
-            max_age_ms,
-            max_bytes,
-            max_records,
-            delete_idle_ms,
-            on_full: if refuse { OnFull::RefuseAppends } else { OnFull::TrimOldest },
+    let some = (limit(), limit(), limit(), limit(), any::<(bool, bool)>()).prop_map(
+        |(max_age_ms, max_bytes, max_records, delete_idle_ms, (refuse, trim_acknowledged))| {
+            Retention {
+                trim_acknowledged,
+                max_age_ms,
+                max_bytes,
+                max_records,
+                delete_idle_ms,
+                on_full: if refuse { OnFull::RefuseAppends } else { OnFull::TrimOldest },
+            }
         },
     );
     option::of(some)

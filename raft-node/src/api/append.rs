@@ -226,9 +226,9 @@ pub(super) async fn append_multi(
         parts.push(part);
     }
     limits::check_entry_bytes(bytes)?;
-    let (log, group) =
+    let (_, group) =
         home.ok_or_else(|| ApiError::invalid("the append has no parts; it needs at least one"))?;
-    let acks = cursors::acks(context, group, log.as_str(), request.acknowledgements).await?;
+    let acks = cursors::acks(context, group, &parts, request.acknowledgements).await?;
     let command = match acks.is_empty() {
         true => Command::Append(parts),
         false => Command::Step { parts, acks },

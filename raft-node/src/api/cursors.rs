@@ -8,7 +8,7 @@ use quorate_proto::v1::{
     MissedSpan, OffsetSpan, SetCursorRequest, SetCursorResponse, cursor_place::Place,
 };
 use quorate_state_machine::{
-    command::{Command, CursorCommand, CursorId},
+    command::{AppendPart, Command, CursorCommand, CursorId},
     cursor::{Ack, Ask, Claimed, CursorName, Hold, Mode, Span, Start},
     level::Level,
     limits::{MAX_ACKS, MAX_CURSOR_STATE_BYTES, MAX_WORKER_BYTES, check_page_size},
@@ -106,15 +106,16 @@ fn ack(context: &Context, wire: Acknowledgement) -> Result<(GroupId, CursorId, A
         delay_ms: wire.delay_ms,
         lease_ms: wire.lease_ms,
         state: wire.state,
+        dead_letter_log: None,
     };
     Ok((group, id, ack))
 }
 
-/// The acknowledgements of an append to logs of `group`.
+/// The acknowledgements of an append of at least one part to logs of `group`.
 pub(super) async fn acks(
     context: &Context,
     group: GroupId,
-    log: &str,
+    parts: &[AppendPart],
     wire: Vec<Acknowledgement>,
 ) -> Result<Vec<(CursorId, Ack)>, ApiError> {
     at_most("the number of acknowledgements", wire.len() as u64, MAX_ACKS as u64)?;
@@ -125,10 +126,19 @@ pub(super) async fn acks(
         if wire.untried_from.is_some() {
             return Err(ApiError::invalid("`untried_from` can't be combined with an append"));
         }
-        let (of, id, ack) = ack(context, wire)?;
+        let target = parts.iter().find(|part| part.log.as_str() == wire.dead_letter_log);
+        if target.is_none() && !wire.dead_letter_log.is_empty() {
+            return Err(ApiError::invalid("`dead_letter_log` names no part of this append"));
+        }
+        let (of, id, mut ack) = ack(context, wire)?;
+        if context.sides(group).reader.group().state().level() >= Level::SEALS {
+            ack.dead_letter_log = target.map(|part| part.log.clone());
+        }
         match of == group {
             true => Ok((id, ack)),
-            false => Err(ApiError::cross_group((log, group), (id.log.as_str(), of))),
+            false => {
+                Err(ApiError::cross_group((parts[0].log.as_str(), group), (id.log.as_str(), of)))
+            }
         }
     });
     acks.collect()
@@ -213,6 +223,9 @@ pub(super) async fn acknowledge(
     let wire = request.acknowledgement;
     let wire =
         wire.ok_or_else(|| ApiError::invalid("there is no acknowledgement in the request"))?;
+    if !wire.dead_letter_log.is_empty() {
+        return Err(ApiError::invalid("`dead_letter_log` needs an append to that log"));
+    }
     let untried_from = wire.untried_from.map(Offset);
     let (group, id, ack) = ack(context, wire)?;
     let Ack { claim, lease_ms, .. } = ack;
@@ -266,6 +279,8 @@ fn info(found: CursorDescription) -> CursorInfo {
             .is_some()
             .then_some(CursorHold { max_bytes: cursor.hold.bytes, max_age_ms: cursor.hold.age_ms }),
         missed_records: missed,
+        dead_letters: cursor.dead_letters.as_ref().map_or(0, |(count, _)| *count),
+        dead_letter_log: cursor.dead_letters.map(|(_, log)| log.to_string()).unwrap_or_default(),
         state: cursor.state,
     }
 }

@@ -55,7 +55,7 @@ pub(super) async fn create(
     let read_level = read::read_level(request.read_level)?;
     let retention = retention::from_wire(request.retention)?;
     if retention.is_some() {
-        levels::needs(context, group, Level::RETENTION, "retention").await?;
+        retention::needs_level(context, group, retention).await?;
     }
     let command = Command::CreateLog { name, if_absent: request.if_absent, read_level, retention };
     let (outcome, accepted) = context.execute(group, caller.asks(command), deadline).await?;

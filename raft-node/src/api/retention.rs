@@ -6,7 +6,7 @@ use quorate_state_machine::{
     level::Level,
     outcome::Accepted,
     retention::{OnFull, Retention},
-    types::{Incarnation, Offset, TimestampMs},
+    types::{GroupId, Incarnation, Offset, TimestampMs},
 };
 
 use super::{
@@ -28,6 +28,7 @@ pub(super) fn to_wire(retention: Retention) -> wire::Retention {
         max_records: retention.max_records,
         on_full: on_full.into(),
         delete_idle_ms: retention.delete_idle_ms,
+        trim_acknowledged: retention.trim_acknowledged,
     }
 }
 
@@ -65,8 +66,22 @@ pub(super) fn from_wire(retention: Option<wire::Retention>) -> Result<Option<Ret
         max_records: asked.max_records,
         on_full,
         delete_idle_ms: asked.delete_idle_ms,
+        trim_acknowledged: asked.trim_acknowledged,
     };
     Ok((!retention.is_unlimited()).then_some(retention))
+}
+
+/// Refuses limits that the group's format level does not have.
+pub(super) async fn needs_level(
+    context: &Context,
+    group: GroupId,
+    retention: Option<Retention>,
+) -> Result<(), ApiError> {
+    let (level, what) = match retention.is_some_and(|retention| retention.trim_acknowledged) {
+        true => (Level::SEALS, "trimming acknowledged records"),
+        false => (Level::RETENTION, "retention"),
+    };
+    levels::needs(context, group, level, what).await
 }
 
 pub(super) async fn set(
@@ -77,7 +92,7 @@ pub(super) async fn set(
 ) -> Result<SetRetentionResponse, ApiError> {
     let (name, group) = context.locate(&request.name)?;
     let retention = from_wire(request.retention)?;
-    levels::needs(context, group, Level::RETENTION, "retention").await?;
+    needs_level(context, group, retention).await?;
     let incarnation = request.incarnation.map(Incarnation);
     // Linearizable: what is shown, or goes, is what was acknowledged.
     let before = read::view(context, group, None, deadline).await?;

@@ -90,9 +90,9 @@ pub(super) fn step<V: View>(
     if let Some(done) = no_room(session, parts, &verdicts)? {
         return Ok(done);
     }
+    let mut cursors: Vec<Acknowledged<'_>> = Vec::with_capacity(acks.len());
     // A repetition was acknowledged by the first attempt.
     if !verdicts.iter().any(repeated) {
-        let mut cursors: Vec<Acknowledged<'_>> = Vec::with_capacity(acks.len());
         for (id, ack) in acks {
             if cursors.iter().any(|(other, ..)| other.log == id.log && other.name == id.name) {
                 let (cursor, why) = (id.name.clone(), "it appears twice in one call".to_owned());
@@ -103,8 +103,8 @@ pub(super) fn step<V: View>(
                 Err(done) => return Ok(done),
             }
         }
-        for (id, incarnation, cursor) in cursors {
-            cursors::store(session, incarnation, id.name.as_str(), Some(&cursor));
+        for (id, incarnation, cursor) in &cursors {
+            cursors::store(session, *incarnation, id.name.as_str(), Some(cursor));
         }
     }
     let mut appended = Vec::with_capacity(parts.len());
@@ -129,6 +129,10 @@ pub(super) fn step<V: View>(
             Verdict::Refused(..) => unreachable!("refusals returned above"),
         };
         first_log.get_or_insert(log);
+    }
+    // After the parts, which store their logs as they were when they were checked.
+    for (id, _, cursor) in cursors {
+        retention::cursor_changed(session, id.log.as_str(), Some(cursor.position))?;
     }
     Ok(Done::accepted(first_log.as_ref(), Accepted::Appended(appended)))
 }
@@ -248,9 +252,10 @@ fn conditions<V: View>(
         }
     }
     if let Some(retained) = log.retained
-        && retained.retention.refuses(log, u64::from(h.count), part.batch_len() as u64)
+        && let Some(limit) =
+            retained.retention.refuses(log, h.count.into(), part.batch_len() as u64)
     {
-        return Ok(Some(Refused::LogFull { log: name(), stored_bytes: log.stored_bytes() }));
+        return Ok(Some(Refused::LogFull { log: name(), limit }));
     }
     if log.next_offset.0.checked_add(u64::from(h.count)).is_none() {
         return Ok(Some(Refused::Overflow { log: name(), what: "the next offset" }));

@@ -1,10 +1,13 @@
 //! Commands about cursors ([`crate::cursor`]), and what cursors keep from a log's retention.
 
-use std::ops::ControlFlow::Continue;
+use std::{
+    collections::BTreeMap,
+    ops::ControlFlow::{Break, Continue},
+};
 
 use bytes::Bytes;
 
-use super::{Done, logs, session::Session};
+use super::{Done, logs, retention, session::Session};
 use crate::{
     command::{CursorCommand, CursorId},
     cursor::{Ack, AckRefused, Cursor, Hold, Mode, Scene, Start, Summary},
@@ -166,6 +169,7 @@ pub(super) fn run<V: View>(
         return Ok(match settled {
             Ok((_, incarnation, cursor)) => {
                 store(session, incarnation, id.name.as_str(), Some(&cursor));
+                retention::cursor_changed(session, id.log.as_str(), Some(cursor.position))?;
                 let log = session.log(id.log.as_str())?;
                 Done::accepted(log, Accepted::Acknowledged(incarnation, cursor.position))
             }
@@ -208,6 +212,7 @@ pub(super) fn run<V: View>(
                 cursor.discount_idle_claims(&mut claimed, log.next_offset);
             }
             store(session, of, name, Some(&cursor));
+            retention::cursor_changed(session, id.log.as_str(), Some(cursor.position))?;
             Accepted::Claimed(of, Box::new(claimed))
         }
         CursorCommand::Set { mode, to, hold } => {
@@ -235,6 +240,7 @@ pub(super) fn run<V: View>(
             let kept = cursor.hold.is_some().then(Bytes::new);
             session.set_row(keys::cursor(HOLD, of, name), kept);
             store(session, of, name, Some(&cursor));
+            retention::cursor_changed(session, id.log.as_str(), Some(cursor.position))?;
             Accepted::CursorSet(of, Box::new(cursor))
         }
         CursorCommand::Delete => {
@@ -245,6 +251,7 @@ pub(super) fn run<V: View>(
                 }
                 session.set_row(keys::cursor(HOLD, of, name), None);
                 store(session, of, name, None);
+                retention::cursor_changed(session, id.log.as_str(), None)?;
             }
             Accepted::CursorDeleted(of, exists)
         }
@@ -266,6 +273,43 @@ fn wrong_mode(id: &CursorId, mode: Mode) -> Refused {
 fn beyond(id: &CursorId, to: Offset, log: &LogMeta) -> Refused {
     let why = format!("offset {to} is beyond the end of the log, {}", log.next_offset);
     Refused::CursorUse { cursor: id.name.clone(), why }
+}
+
+/// The lowest position of the log's cursors. `None` if there are no cursors, or if it is not past `start`.
+pub(super) fn acknowledged_by_all<V: View>(
+    session: &Session<'_, V>,
+    log: &LogMeta,
+    start: Offset,
+) -> Result<Option<Offset>, ViewError> {
+    let of = log.incarnation;
+    let (summary, end) = (keys::cursor(CURSOR, of, ""), keys::after_incarnation(CURSOR, of));
+    let changed = session.rows.range(summary.clone()..end.clone());
+    let changed: BTreeMap<&[u8], _> = changed.map(|(key, row)| (key.as_slice(), row)).collect();
+    let mut lowest = Ok(None::<Offset>);
+    let mut visit = |key: &[u8], row: &[u8]| {
+        if key != summary.as_slice()
+            && let Ok(before) = lowest
+        {
+            let position = Cursor::decode(row).map(|cursor| cursor.position);
+            lowest = position.map(|at| Some(before.map_or(at, |before| before.min(at))));
+        }
+        match lowest {
+            Ok(lowest) if lowest.is_none_or(|lowest| lowest > start) => Continue(()),
+            _ => Break(()),
+        }
+    };
+    let mut stored = changed.iter().filter_map(|(key, row)| Some((*key, row.as_deref()?)));
+    if stored.try_for_each(|(key, row)| visit(key, row)).is_continue() {
+        session.view.scan(&summary, &end, &mut |key, row| match changed.contains_key(key) {
+            true => Continue(()),
+            false => visit(key, row),
+        })?;
+    }
+    let lowest = lowest.map_err(ViewError::damaged("the row of a cursor"))?;
+    if lowest.is_some_and(|lowest| lowest > log.next_offset) {
+        return Err(ViewError::corrupt("the row of a cursor", "it is past the end of its log"));
+    }
+    Ok(lowest.filter(|lowest| *lowest > start))
 }
 
 /// The first record that cursors keep, if any is below `first`. Each keeps records within its own limits

@@ -125,6 +125,7 @@ pub(super) fn trim<V: View>(
         let trim = session.trim_to(name, &log, before)?;
         session.remove_batches(name, &mut log, &trim)?;
         retention::schedule(session, &mut log, trim.first.as_ref());
+        retention::schedule_acknowledged(session, &mut log);
         session.set_log(name, Some(log.clone()));
     }
     let accepted = Accepted::Trimmed(log.incarnation, log.start_offset);

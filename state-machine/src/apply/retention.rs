@@ -21,6 +21,11 @@ pub(super) fn schedule<V: View>(
 ) {
     let Some(retained) = log.retained else { return };
     let due = retained.retention.due(log, retained.since, oldest, &session.group.gains);
+    set_due(session, log, due);
+}
+
+fn set_due<V: View>(session: &mut Session<'_, V>, log: &mut LogMeta, due: Option<TimestampMs>) {
+    let Some(retained) = log.retained else { return };
     if due != retained.due {
         unschedule(session, log);
         if let Some(due) = due {
@@ -40,6 +45,32 @@ pub(super) fn unschedule<V: View>(session: &mut Session<'_, V>, log: &LogMeta) {
     }
 }
 
+/// Makes a log due at once if it trims acknowledged records and has any records. Only [`enforce`] reads all
+/// cursors to find out how many can be trimmed. The caller stores the log.
+pub(super) fn schedule_acknowledged<V: View>(session: &mut Session<'_, V>, log: &mut LogMeta) {
+    if log.trims_acknowledged() && log.records() > 0 {
+        set_due(session, log, Some(AT_ONCE));
+    }
+}
+
+/// After a cursor of a log was stored with this position, or deleted (`None`).
+pub(super) fn cursor_changed<V: View>(
+    session: &mut Session<'_, V>,
+    name: &str,
+    position: Option<Offset>,
+) -> Result<(), ViewError> {
+    let may_trim = |log: &&LogMeta| {
+        log.trims_acknowledged()
+            && log.retained.is_some_and(|retained| retained.due != Some(AT_ONCE))
+            && position.unwrap_or(log.next_offset) > log.start_offset
+    };
+    if let Some(mut log) = session.log(name)?.filter(may_trim).cloned() {
+        schedule_acknowledged(session, &mut log);
+        session.set_log(name, Some(log));
+    }
+    Ok(())
+}
+
 /// Gives a log limits, or takes them away. The caller stores the log.
 pub(super) fn apply_to<V: View>(
     session: &mut Session<'_, V>,
@@ -52,6 +83,7 @@ pub(super) fn apply_to<V: View>(
     log.retained = retention.map(|retention| Retained { retention, since, due: None });
     let oldest = (log.records() > 0).then(|| session.batch(name, log, log.start_offset));
     schedule(session, log, oldest.transpose()?.as_ref());
+    schedule_acknowledged(session, log);
     Ok(())
 }
 
@@ -107,10 +139,16 @@ fn decide<V: View>(
         Some(trim) => trim,
         None => session.trim_to(name, log, retention.first_kept(log, time, find)?)?,
     };
-    Ok(match cursors::held(session, log, trim.start, now, find)? {
+    let (trim, held) = match cursors::held(session, log, trim.start, now, find)? {
         Some(held) => (session.trim_to(name, log, held)?, true),
         None => (trim, false),
-    })
+    };
+    if retention.trim_acknowledged
+        && let Some(end) = cursors::acknowledged_by_all(session, log, trim.start)?
+    {
+        return Ok((session.trim_to(name, log, end)?, held));
+    }
+    Ok((trim, held))
 }
 
 /// The first record of a log that would stay under `retention`, if an entry made at the wall-clock time `wall`
@@ -158,11 +196,8 @@ pub(super) fn enforce<V: View>(
     let (old_start, old_bytes) = (log.start_offset, log.stored_bytes());
     session.remove_batches(name, &mut log, &trim)?;
     schedule(session, &mut log, trim.first.as_ref());
-    if held && let Some(retained) = log.retained {
-        unschedule(session, &log);
-        let due = TimestampMs(now.0.saturating_add(HELD_MS));
-        session.set_row(keys::due(due, log.incarnation), Some(Bytes::new()));
-        log.retained = Some(Retained { due: Some(due), ..retained });
+    if held {
+        set_due(session, &mut log, Some(TimestampMs(now.0.saturating_add(HELD_MS))));
     }
     session.set_log(name, Some(log.clone()));
     let start = log.start_offset;

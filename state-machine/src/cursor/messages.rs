@@ -3,6 +3,7 @@
 use bytes::Bytes;
 
 use super::{Handed, Missed, Mode, Offset, Span};
+use crate::types::LogName;
 
 /// What a worker asks for.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -68,6 +69,8 @@ pub struct Ack {
     pub lease_ms: Option<u64>,
     /// Replaces [`super::Cursor::state`].
     pub state: Option<Bytes>,
+    /// The step that has this acknowledgement moves the records in `done` to this log.
+    pub dead_letter_log: Option<LogName>,
 }
 
 /// Why an acknowledgement has no effect.

@@ -38,7 +38,7 @@ use crate::{
     level::Level,
     limits::{LimitExceeded, MAX_CURSOR_PIECES, check_cursor_name},
     planted,
-    types::Offset,
+    types::{LogName, Offset},
 };
 
 /// A checked name of a cursor.
@@ -144,6 +144,8 @@ pub struct Cursor {
     pub missed: Option<Missed>,
     /// Number of all records ever missed.
     pub missed_records: u64,
+    /// Number of all records ever moved to a dead-letter log, and the log of the last one.
+    pub dead_letters: Option<(u64, LogName)>,
     /// Ordered: how often the record at the position was handed out.
     deliveries: u32,
     /// Ordered: nothing is handed out before, after a claim was given back.
@@ -191,6 +193,7 @@ impl Cursor {
             claims: Vec::new(),
             missed: None,
             missed_records: 0,
+            dead_letters: None,
             deliveries: 0,
             rests_until_ms: 0,
             next_claim: first_claim.max(1),
@@ -361,6 +364,11 @@ impl Cursor {
         };
         if ended {
             self.claims.retain(|claim| claim.number != number);
+        }
+        if let Some(log) = &ack.dead_letter_log {
+            let earlier = self.dead_letters.as_ref().map_or(0, |(count, _)| *count);
+            let count = ack.done.iter().map(Span::records).fold(earlier, u64::saturating_add);
+            self.dead_letters = Some((count, log.clone()));
         }
         let is_copy = match before {
             // Its claim has ended, so no copy of it is taken.

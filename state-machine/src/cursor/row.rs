@@ -3,13 +3,19 @@
 use bytes::Bytes;
 
 use super::{Claim, Cursor, Hold, Missed, Mode, Offset, Piece, Span, pieces::Place};
-use crate::codec::{Input, Malformed, put_option, put_text, put_varint};
+use crate::{
+    codec::{Input, Malformed, put_option, put_text, put_varint},
+    types::LogName,
+};
 
 /// Number of the forms ([`crate::level`]).
 const FORM: u8 = 1;
 
 /// A cursor that remembers states.
 const FORM_STATES: u8 = 2;
+
+/// The same, perhaps with no states, and dead letters after them.
+const FORM_DEAD_LETTERS: u8 = 3;
 
 /// The row about all cursors of a log.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -68,7 +74,11 @@ impl Cursor {
     /// The stored form.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
-        let form = if self.stored_alone.is_empty() { FORM } else { FORM_STATES };
+        let form = match (&self.dead_letters, self.stored_alone.is_empty()) {
+            (Some(_), _) => FORM_DEAD_LETTERS,
+            (None, false) => FORM_STATES,
+            (None, true) => FORM,
+        };
         let mut out = vec![form, u8::from(self.mode == Mode::Shared)];
         let numbers = [
             self.position.0,
@@ -103,9 +113,13 @@ impl Cursor {
         self.lost.iter().for_each(|number| put_varint(&mut out, *number));
         put_varint(&mut out, self.state.len() as u64);
         out.extend_from_slice(&self.state);
-        if form == FORM_STATES {
+        if form != FORM {
             put_varint(&mut out, self.stored_alone.len() as u64);
             out.extend(self.stored_alone.iter().flat_map(|digest| digest.to_le_bytes()));
+        }
+        if let Some((count, log)) = &self.dead_letters {
+            put_varint(&mut out, *count);
+            put_text(&mut out, log.as_str());
         }
         out
     }
@@ -117,8 +131,8 @@ impl Cursor {
     pub fn decode(row: &[u8]) -> Result<Self, Malformed> {
         const RANGE: Malformed = Malformed("a number of a cursor beyond its range");
         let mut input = Input(row);
-        let has_states = row.first() == Some(&FORM_STATES);
-        input.version(if has_states { FORM_STATES } else { FORM })?;
+        let form = row.first().map_or(FORM, |form| (*form).clamp(FORM, FORM_DEAD_LETTERS));
+        input.version(form)?;
         let mode = match input.u8()? {
             0 => Mode::Ordered,
             1 => Mode::Shared,
@@ -153,12 +167,17 @@ impl Cursor {
         }
         let state = usize::try_from(input.varint()?).map_err(|_| RANGE)?;
         this.state = Bytes::copy_from_slice(input.bytes(state)?);
-        if has_states {
+        if form != FORM {
             let count = input.varint()?;
-            if !(1..=super::state::REMEMBERED as u64).contains(&count) {
+            if count > super::state::REMEMBERED as u64 || count == 0 && form == FORM_STATES {
                 return Err(RANGE);
             }
             this.stored_alone = (0..count).map(|_| input.u64()).collect::<Result<_, _>>()?;
+        }
+        if form == FORM_DEAD_LETTERS {
+            let (count, log) = (input.varint()?, LogName::new(input.text()?));
+            this.dead_letters =
+                Some((count, log.map_err(|_| Malformed("no valid name of a log"))?));
         }
         input.end()?;
         Ok(this)

@@ -166,7 +166,11 @@ fn put_command(out: &mut Vec<u8>, command: &Command) {
             put_parts(out, parts);
         }
         Command::CreateLog { name, if_absent, read_level, retention } => {
-            out.push(if retention.is_some() { kind::CREATE_RETAINED } else { kind::CREATE });
+            out.push(match retention {
+                Some(retention) if retention.trim_acknowledged => kind::CREATE_QUEUE,
+                Some(_) => kind::CREATE_RETAINED,
+                None => kind::CREATE,
+            });
             put_name(out, name);
             let absent = if *if_absent { creation::IF_ABSENT } else { 0 };
             let level = if read_level.is_some() { creation::READ_LEVEL } else { 0 };
@@ -202,7 +206,8 @@ fn put_command(out: &mut Vec<u8>, command: &Command) {
             put_option(out, incarnation.map(|i| i.0));
         }
         Command::SetRetention { name, retention, incarnation } => {
-            out.push(kind::SET_RETENTION);
+            let is_queue = retention.is_some_and(|retention| retention.trim_acknowledged);
+            out.push(if is_queue { kind::SET_QUEUE_RETENTION } else { kind::SET_RETENTION });
             put_name(out, name);
             out.push(u8::from(retention.is_some()));
             if let Some(retention) = retention {
@@ -240,7 +245,7 @@ fn put_command(out: &mut Vec<u8>, command: &Command) {
         }
         Command::Cursor(id, command) => cursors::put_command(out, id, command),
         Command::Step { parts, acks } => {
-            out.push(kind::STEP);
+            out.push(cursors::step_kind(acks));
             cursors::put_acks(out, acks);
             put_parts(out, parts);
         }

@@ -51,7 +51,23 @@ pub(super) fn command_len(id: &CursorId, command: &CursorCommand) -> usize {
 }
 
 pub(super) fn acks_len(acks: &[(CursorId, Ack)]) -> usize {
-    1 + acks.iter().map(|(id, ack)| id_len(id) + ack_len(ack)).sum::<usize>()
+    let names = usize::from(step_kind(acks) == kind::STEP_DEAD_LETTERS);
+    let each = |(id, ack): &(CursorId, Ack)| {
+        id_len(id) + ack_len(ack) + names + dead_letter_log(ack).len()
+    };
+    1 + acks.iter().map(each).sum::<usize>()
+}
+
+/// The kind of the step that has these acknowledgements.
+pub(super) fn step_kind(acks: &[(CursorId, Ack)]) -> u8 {
+    match acks.iter().any(|(_, ack)| ack.dead_letter_log.is_some()) {
+        true => kind::STEP_DEAD_LETTERS,
+        false => kind::STEP,
+    }
+}
+
+fn dead_letter_log(ack: &Ack) -> &str {
+    ack.dead_letter_log.as_ref().map_or("", LogName::as_str)
 }
 
 fn put_id(out: &mut Vec<u8>, id: &CursorId) {
@@ -143,9 +159,13 @@ pub(super) fn put_command(out: &mut Vec<u8>, id: &CursorId, command: &CursorComm
 
 pub(super) fn put_acks(out: &mut Vec<u8>, acks: &[(CursorId, Ack)]) {
     put_count(out, acks.len());
+    let has_names = step_kind(acks) == kind::STEP_DEAD_LETTERS;
     for (id, ack) in acks {
         put_id(out, id);
         put_ack(out, ack);
+        if has_names {
+            put_text(out, dead_letter_log(ack));
+        }
     }
 }
 
@@ -189,6 +209,7 @@ fn ack(input: &mut Input<'_>) -> Result<Ack, Malformed> {
         delay_ms: input.u64()?,
         lease_ms: input.option()?,
         state: None,
+        dead_letter_log: None,
     };
     if flag(input)? {
         let length = usize::from(input.u16()?);
@@ -200,8 +221,17 @@ fn ack(input: &mut Input<'_>) -> Result<Ack, Malformed> {
     Ok(ack)
 }
 
-pub(super) fn acks(input: &mut Input<'_>) -> Result<Vec<(CursorId, Ack)>, Malformed> {
-    (0..input.u8()?).map(|_| Ok((id(input)?, ack(input)?))).collect()
+pub(super) fn acks(kind: u8, input: &mut Input<'_>) -> Result<Vec<(CursorId, Ack)>, Malformed> {
+    let each = |input: &mut Input<'_>| {
+        let (id, mut ack) = (id(input)?, ack(input)?);
+        if kind == kind::STEP_DEAD_LETTERS {
+            let name = Some(input.text()?).filter(|name| !name.is_empty());
+            let log = name.map(LogName::new).transpose();
+            ack.dead_letter_log = log.map_err(|_| Malformed("no valid name of a log"))?;
+        }
+        Ok((id, ack))
+    };
+    (0..input.u8()?).map(|_| each(input)).collect()
 }
 
 /// Reads what follows the kind.

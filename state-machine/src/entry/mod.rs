@@ -86,4 +86,9 @@ mod kind {
     pub const CLAIM_LIMITED: u8 = 21;
     pub const RELEASE: u8 = 22;
     pub const SEAL: u8 = 23;
+    /// [`CREATE_RETAINED`] and [`SET_RETENTION`], with retention that trims acknowledged records.
+    pub const CREATE_QUEUE: u8 = 24;
+    pub const SET_QUEUE_RETENTION: u8 = 25;
+    /// [`STEP`], with the name of a dead-letter log, or an empty one, after each acknowledgement.
+    pub const STEP_DEAD_LETTERS: u8 = 26;
 }

@@ -390,8 +390,8 @@ fn command<'a>(entry: &'a Bytes, content: &'a [u8]) -> Result<CommandView<'a>, M
     let kind = input.u8()?;
     let command = match kind {
         kind::APPEND => CommandView::Append(parts(entry, &mut input)?),
-        kind::STEP => {
-            let acks = cursors::acks(&mut input)?;
+        kind::STEP | kind::STEP_DEAD_LETTERS => {
+            let acks = cursors::acks(kind, &mut input)?;
             CommandView::Step { acks, parts: parts(entry, &mut input)? }
         }
         kind::CLAIM
@@ -400,7 +400,7 @@ fn command<'a>(entry: &'a Bytes, content: &'a [u8]) -> Result<CommandView<'a>, M
         | kind::RELEASE
         | kind::SET_CURSOR
         | kind::DELETE_CURSOR => CommandView::Cursor(Box::new(cursors::command(kind, &mut input)?)),
-        kind::CREATE | kind::CREATE_RETAINED => {
+        kind::CREATE | kind::CREATE_RETAINED | kind::CREATE_QUEUE => {
             let name = name(&mut input)?;
             let options = input.u8()?;
             if options & !(creation::IF_ABSENT | creation::READ_LEVEL) != 0 {
@@ -413,8 +413,8 @@ fn command<'a>(entry: &'a Bytes, content: &'a [u8]) -> Result<CommandView<'a>, M
             };
             let if_absent = options & creation::IF_ABSENT != 0;
             let retention = match kind {
-                kind::CREATE_RETAINED => Some(Retention::read(&mut input)?),
-                _ => None,
+                kind::CREATE => None,
+                _ => Some(Retention::read(&mut input, kind == kind::CREATE_QUEUE)?),
             };
             CommandView::CreateLog { name, if_absent, read_level, retention }
         }
@@ -437,9 +437,13 @@ fn command<'a>(entry: &'a Bytes, content: &'a [u8]) -> Result<CommandView<'a>, M
             read_level: input.read_level()?,
             incarnation: input.option()?.map(Incarnation),
         },
-        kind::SET_RETENTION => CommandView::SetRetention {
+        kind::SET_RETENTION | kind::SET_QUEUE_RETENTION => CommandView::SetRetention {
             name: name(&mut input)?,
-            retention: if flag(&mut input)? { Some(Retention::read(&mut input)?) } else { None },
+            retention: match (flag(&mut input)?, kind == kind::SET_QUEUE_RETENTION) {
+                (true, is_queue) => Some(Retention::read(&mut input, is_queue)?),
+                (false, false) => None,
+                (false, true) => return Err(Malformed("a queue without retention")),
+            },
             incarnation: input.option()?.map(Incarnation),
         },
         kind::RETAIN => {

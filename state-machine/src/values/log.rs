@@ -18,6 +18,10 @@ const FORMAT_EXTENDED: u8 = 3;
 /// The same with an owner after them.
 const FORMAT_OWNED: u8 = 4;
 
+/// [`FORMAT_EXTENDED`] and [`FORMAT_OWNED`] of a queue: a log whose retention trims acknowledged records.
+const FORMAT_QUEUE: u8 = 5;
+const FORMAT_OWNED_QUEUE: u8 = 6;
+
 /// Additions of a log.
 mod addition {
     pub const READ_LEVEL: u8 = 1;
@@ -87,10 +91,17 @@ impl LogMeta {
         self.next_offset.0 - self.start_offset.0
     }
 
+    /// Whether its retention trims what all cursors have acknowledged.
+    pub(crate) fn trims_acknowledged(&self) -> bool {
+        self.retained.is_some_and(|retained| retained.retention.trim_acknowledged)
+    }
+
     /// Appends the stored form to `out`.
     pub(crate) fn encode_to(&self, out: &mut Vec<u8>) {
         let extended = self.retained.is_some() || self.owner.is_some();
         out.push(match (&self.owner, extended, self.read_level) {
+            (Some(_), ..) if self.trims_acknowledged() => FORMAT_OWNED_QUEUE,
+            (None, ..) if self.trims_acknowledged() => FORMAT_QUEUE,
             (Some(_), ..) => FORMAT_OWNED,
             (None, true, _) => FORMAT_EXTENDED,
             (None, false, Some(_)) => FORMAT_WITH_LEVEL,
@@ -143,7 +154,7 @@ impl LogMeta {
     pub fn decode(bytes: &[u8]) -> Result<Self, Malformed> {
         let mut input = Input(bytes);
         let format = match input.u8()? {
-            known @ (FORMAT | FORMAT_WITH_LEVEL | FORMAT_EXTENDED | FORMAT_OWNED) => known,
+            known @ FORMAT..=FORMAT_OWNED_QUEUE => known,
             _ => return Err(Malformed("a format version this build does not know")),
         };
         let digest = input.digest()?;
@@ -171,17 +182,21 @@ impl LogMeta {
         if additions & !addition::ALL != 0 {
             return Err(Malformed("an addition of a log that this build does not know"));
         }
+        let is_queue = matches!(format, FORMAT_QUEUE | FORMAT_OWNED_QUEUE);
+        if is_queue && additions & addition::RETENTION == 0 {
+            return Err(Malformed("a queue without retention"));
+        }
         if additions & addition::READ_LEVEL != 0 {
             this.read_level = Some(input.read_level()?.ok_or(Malformed("no read level"))?);
         }
         if additions & addition::RETENTION != 0 {
             this.retained = Some(Retained {
-                retention: Retention::read(&mut input)?,
+                retention: Retention::read(&mut input, is_queue)?,
                 since: TimestampMs(input.varint()?),
                 due: input.option()?.map(TimestampMs),
             });
         }
-        if format == FORMAT_OWNED {
+        if matches!(format, FORMAT_OWNED | FORMAT_OWNED_QUEUE) {
             let owner = PrincipalName::new(input.text()?);
             this.owner = Some(owner.map_err(|_| Malformed("no valid name of a principal"))?);
         }

@@ -98,6 +98,7 @@ fn retention() -> impl Strategy<Value = Retention> {
             max_bytes,
             max_records,
             delete_idle_ms,
+            trim_acknowledged: false,
             on_full: if refuse { OnFull::RefuseAppends } else { OnFull::TrimOldest },
         },
     )

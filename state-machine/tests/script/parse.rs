@@ -185,7 +185,7 @@ fn command(text: &str) -> Command {
     }
 }
 
-/// `CLAIM A..B back=A..B release delay=MS state=TEXT`
+/// `CLAIM A..B back=A..B release delay=MS state=TEXT dead=LOG`
 fn ack(words: &[&str]) -> Ack {
     let span = |text: &str| {
         let range = range(text);
@@ -200,6 +200,7 @@ fn ack(words: &[&str]) -> Ack {
         delay_ms: option(words, "delay").map_or(0, number),
         lease_ms: option(words, "lease").map(number),
         state: option(words, "state").map(|text| text.as_bytes().to_vec().into()),
+        dead_letter_log: option(words, "dead").map(|log| LogName::new(log).unwrap()),
     }
 }
 
@@ -243,7 +244,7 @@ fn part(words: &[&str]) -> AppendPart {
     }
 }
 
-/// `age=MS bytes=N records=N idle=MS refuse`, or nothing.
+/// `age=MS bytes=N records=N idle=MS refuse acknowledged`, or nothing.
 fn retention(words: &[&str]) -> Option<Retention> {
     let limit = |key| option(words, key).map(duration);
     let refuse = words.contains(&"refuse");
@@ -252,6 +253,7 @@ fn retention(words: &[&str]) -> Option<Retention> {
         max_bytes: limit("bytes"),
         max_records: limit("records"),
         delete_idle_ms: limit("idle"),
+        trim_acknowledged: words.contains(&"acknowledged"),
         on_full: if refuse { OnFull::RefuseAppends } else { OnFull::TrimOldest },
     };
     (refuse || !retention.is_unlimited()).then_some(retention)

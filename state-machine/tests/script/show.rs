@@ -115,7 +115,8 @@ fn description(log: &LogDescription) -> String {
         ];
         let set = limits.iter().filter_map(|(what, limit)| Some(format!(" {what}={}", (*limit)?)));
         let refuse = if retention.on_full == OnFull::RefuseAppends { " refuse" } else { "" };
-        format!(" keeps{}{refuse}", set.collect::<String>())
+        let queue = if retention.trim_acknowledged { " acknowledged" } else { "" };
+        format!(" keeps{}{refuse}{queue}", set.collect::<String>())
     });
     format!(
         "{} {} {}..{} epoch {epoch} created @{} last @{} bytes {} producers {}{level}{keeps}",
@@ -171,13 +172,18 @@ pub fn query(memory: &Memory, words: &[&str]) -> Vec<String> {
                 let cursor = &found.cursor;
                 let workers: Vec<_> = cursor.claims.iter().map(|claim| &*claim.worker).collect();
                 format!(
-                    "{} at {} behind {} records {} bytes, workers [{}] missed {}",
+                    "{} at {} behind {} records {} bytes, workers [{}] missed {}{}",
                     found.name.as_str(),
                     cursor.position,
                     found.records,
                     found.bytes,
                     workers.join(" "),
-                    found.missed
+                    found.missed,
+                    found
+                        .cursor
+                        .dead_letters
+                        .as_ref()
+                        .map_or(String::new(), |(count, log)| format!(" dead {count} in {log}"))
                 )
             };
             found.iter().map(line).collect()
