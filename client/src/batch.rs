@@ -256,7 +256,7 @@ impl BatchBuilder {
         let more = 1 + encoded_len_varint(length as u64) + length;
         within("a batch of", self.bytes.len() + more, "MAX_BATCH_BYTES", MAX_BATCH_BYTES)?;
         let records = self.records as usize + 1;
-        within("the records of a batch", records, "MAX_BATCH_RECORDS", MAX_BATCH_RECORDS)?;
+        within("record number", records, "MAX_BATCH_RECORDS", MAX_BATCH_RECORDS)?;
         self.bytes.reserve(more);
         self.bytes.put_u8(RECORD_TAG);
         encode_varint(length as u64, &mut self.bytes);

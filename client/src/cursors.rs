@@ -9,7 +9,7 @@ use quorate_proto::v1 as wire;
 pub use quorate_proto::v1::{CursorClaim, CursorInfo};
 
 use crate::{
-    append::{AppendPart, Appended},
+    append::{AppendPart, Appended, Receipt},
     call::Call,
     client::Client,
     consistency::Consistency,
@@ -192,7 +192,7 @@ fn ms(time: Duration) -> u64 {
 }
 
 impl Acknowledgement {
-    fn to_wire(&self) -> wire::Acknowledgement {
+    pub(crate) fn to_wire(&self) -> wire::Acknowledgement {
         let spans = |spans: &[Range<u64>]| {
             let span = |span: &Range<u64>| wire::OffsetSpan {
                 from_offset: span.start,
@@ -212,6 +212,7 @@ impl Acknowledgement {
             lease_ms: self.lease.map(ms),
             state: self.state.clone(),
             untried_from: None,
+            dead_letter_log: String::new(),
         }
     }
 }
@@ -227,8 +228,12 @@ impl Client {
         self.claim_limited(log, cursor, options, 0).await
     }
 
-    /// For a worker that gives up on a record after `max_deliveries`. 0: it never does.
-    pub(crate) async fn claim_limited(
+    /// Like [`Self::claim`], for a worker that moves a record to a dead-letter log after `max_deliveries` (0: never).
+    /// On a shared cursor, a record is alone in its last claim, so it can't fail because of another one.
+    ///
+    /// # Errors
+    /// The same as [`Self::claim`].
+    pub async fn claim_limited(
         &self,
         log: &str,
         cursor: &str,
@@ -287,8 +292,12 @@ impl Client {
         self.acknowledge_untried(acknowledgement, None).await
     }
 
-    /// The same. A release does not count as a delivery of the records from `untried_from` on.
-    pub(crate) async fn acknowledge_untried(
+    /// Like [`Self::acknowledge`]. With `untried_from`, the acknowledgement may only release its claim, and the
+    /// claim does not count as a delivery of the records from that offset on.
+    ///
+    /// # Errors
+    /// The same as [`Self::acknowledge`].
+    pub async fn acknowledge_untried(
         &self,
         acknowledgement: &Acknowledgement,
         untried_from: Option<u64>,
@@ -325,6 +334,19 @@ impl Client {
     ) -> Result<Vec<Appended>> {
         let acks = acknowledgements.iter().map(Acknowledgement::to_wire).collect();
         Ok(self.append_step(parts, acks, false).await?.0)
+    }
+
+    /// Like [`Self::append_and_acknowledge`], and also returns which voters have the records on disk.
+    ///
+    /// # Errors
+    /// The same as [`Self::append_and_acknowledge`].
+    pub async fn append_and_acknowledge_with_receipt(
+        &self,
+        parts: Vec<AppendPart>,
+        acknowledgements: &[Acknowledgement],
+    ) -> Result<(Vec<Appended>, Receipt)> {
+        let acks = acknowledgements.iter().map(Acknowledgement::to_wire).collect();
+        self.append_step(parts, acks, true).await
     }
 
     /// Returns the cursors of a log, sorted by name, with how far they are behind and who works on them.

@@ -101,6 +101,7 @@ mod consistency;
 mod consumer;
 mod cursor;
 mod cursors;
+mod dead_letter;
 mod errors;
 mod feed;
 mod hedge;
@@ -140,14 +141,15 @@ pub use cursors::{
     Acknowledgement, ClaimOptions, Claimed, CursorClaim, CursorHold, CursorInfo, CursorMode,
     CursorPlace, Handed, Missed,
 };
+pub use dead_letter::DeadLetter;
 pub use errors::{Effect, Error, ErrorKind, Leader, Result, Stamp};
 pub use hedge::Hedging;
 pub use logs::{CreatedLog, Fenced, LogInfo, LogOptions, LogsPage, ReadHeader, Trimmed};
 pub use position::{NotHex, Position, ProducerId};
-pub use producer::{AppendTicket, MAX_BATCHES_IN_FLIGHT, Producer, ProducerBuilder};
+pub use producer::{AppendTicket, MAX_BATCHES_IN_FLIGHT, Producer, ProducerBuilder, ReceiptTicket};
 pub use reader::{Read, Reader};
 pub use replicas::Route;
-pub use retention::{OnFull, Retained, Retention};
+pub use retention::{OnFull, Retained, Retention, RetentionPolicy};
 pub use retry::RetryPolicy;
 pub use session::{BadSession, Session, SessionToken};
 pub use stored::{ReadBatch, ReadRecord, ReadRecords};

@@ -12,7 +12,7 @@ use crate::{
     consistency::{Consistency, Level},
     errors::{Error, Leader, Result, Stamp},
     position::Position,
-    retention::Retention,
+    retention::{Retention, RetentionPolicy, understood},
     retry::Safety,
 };
 
@@ -130,12 +130,25 @@ impl Client {
     /// The same as [`Self::create_log`], and [`Unsupported`](crate::ErrorKind::Unsupported) for a
     /// retention while a node of the cluster runs an older release.
     pub async fn create_log_from(&self, name: &str, options: &LogOptions) -> Result<CreatedLog> {
+        self.create_log_with_policy(name, options, options.retention.map(Into::into).as_ref()).await
+    }
+
+    /// Like [`Self::create_log_from`], with `policy` instead of [`LogOptions::retention`].
+    ///
+    /// # Errors
+    /// The same as [`Self::create_log_from`].
+    pub async fn create_log_with_policy(
+        &self,
+        name: &str,
+        options: &LogOptions,
+        policy: Option<&RetentionPolicy>,
+    ) -> Result<CreatedLog> {
         let safety = if options.if_absent { Safety::Repeatable } else { Safety::Once };
         let request = wire::CreateLogRequest {
             name: name.to_owned(),
             if_absent: options.if_absent,
             read_level: options.read_level.to_log(),
-            retention: options.retention.map(Retention::to_wire),
+            retention: policy.map(|policy| policy.to_wire()),
         };
         let (answer, endpoint) = self
             .call(Call::write("CreateLog", name, safety), |transport, to, timeout| {
@@ -144,8 +157,10 @@ impl Client {
             })
             .await?;
         self.confirm(name, &endpoint, answer.stamp.as_ref());
+        let log = present(answer.log, "log")?;
+        understood(policy.copied().filter(|_| answer.created), &log)?;
         Ok(CreatedLog {
-            log: present(answer.log, "log")?,
+            log,
             created: answer.created,
             position: Position::from_bytes(answer.position),
         })

@@ -7,7 +7,7 @@ use quorate_proto::v1 as wire;
 use crate::{
     call::Call,
     client::Client,
-    errors::Result,
+    errors::{Effect, Error, ErrorKind, Result},
     logs::{LogInfo, present},
     retry::Safety,
 };
@@ -55,6 +55,7 @@ impl Retention {
             max_records: self.max_records,
             on_full: on_full.into(),
             delete_idle_ms: self.delete_idle.map(ms),
+            trim_acknowledged: false,
         }
     }
 
@@ -75,6 +76,35 @@ impl Retention {
     }
 }
 
+/// A log's whole retention: its limits, and whether it empties itself as a queue does.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct RetentionPolicy {
+    /// The limits.
+    pub limits: Retention,
+    /// Records are trimmed within seconds once every cursor of the log has acknowledged them and all earlier
+    /// ones. A log without cursors loses nothing through this.
+    pub trim_acknowledged: bool,
+}
+
+impl From<Retention> for RetentionPolicy {
+    fn from(limits: Retention) -> Self {
+        Self { limits, trim_acknowledged: false }
+    }
+}
+
+impl RetentionPolicy {
+    pub(crate) fn to_wire(self) -> wire::Retention {
+        wire::Retention { trim_acknowledged: self.trim_acknowledged, ..self.limits.to_wire() }
+    }
+
+    /// The policy in [`LogInfo::retention`].
+    #[must_use]
+    pub fn of(log: &LogInfo) -> Option<Self> {
+        let trim_acknowledged = log.retention.as_ref()?.trim_acknowledged;
+        Some(Self { limits: Retention::of(log)?, trim_acknowledged })
+    }
+}
+
 /// The result of [`Client::set_retention`].
 #[derive(Clone, Debug)]
 pub struct Retained {
@@ -85,7 +115,7 @@ pub struct Retained {
 }
 
 impl Client {
-    /// Sets which records a log gives up by itself. `None`: none.
+    /// Replaces a log's whole retention with these limits. `None`: the log keeps everything.
     ///
     /// If `incarnation` is given, only that incarnation of the log is changed.
     ///
@@ -100,7 +130,32 @@ impl Client {
         retention: Option<&Retention>,
         incarnation: Option<u64>,
     ) -> Result<Retained> {
-        self.retention(name, retention, incarnation, false).await
+        self.retention(name, retention.map(|limits| (*limits).into()), incarnation, false).await
+    }
+
+    /// Like [`Self::set_retention`], with a [`RetentionPolicy`].
+    ///
+    /// # Errors
+    /// The same as [`Self::set_retention`].
+    pub async fn set_retention_policy(
+        &self,
+        name: &str,
+        policy: Option<&RetentionPolicy>,
+        incarnation: Option<u64>,
+    ) -> Result<Retained> {
+        self.retention(name, policy.copied(), incarnation, false).await
+    }
+
+    /// Like [`Self::preview_retention`], with a [`RetentionPolicy`].
+    ///
+    /// # Errors
+    /// The same as [`Self::set_retention`].
+    pub async fn preview_retention_policy(
+        &self,
+        name: &str,
+        policy: &RetentionPolicy,
+    ) -> Result<Retained> {
+        self.retention(name, Some(*policy), None, true).await
     }
 
     /// Returns what would go with this retention, and changes nothing.
@@ -108,17 +163,17 @@ impl Client {
     /// # Errors
     /// The same as [`Self::set_retention`].
     pub async fn preview_retention(&self, name: &str, retention: &Retention) -> Result<Retained> {
-        self.retention(name, Some(retention), None, true).await
+        self.retention(name, Some((*retention).into()), None, true).await
     }
 
     async fn retention(
         &self,
         name: &str,
-        retention: Option<&Retention>,
+        policy: Option<RetentionPolicy>,
         incarnation: Option<u64>,
         dry_run: bool,
     ) -> Result<Retained> {
-        let retention = retention.map(|retention| retention.to_wire());
+        let retention = policy.map(RetentionPolicy::to_wire);
         let name = name.to_owned();
         let request = wire::SetRetentionRequest { name, retention, incarnation, dry_run };
         let (answer, endpoint) = self
@@ -131,7 +186,21 @@ impl Client {
             )
             .await?;
         self.confirm(&request.name, &endpoint, answer.stamp.as_ref());
-        let first_kept_offset = answer.first_kept_offset;
-        Ok(Retained { log: present(answer.log, "log")?, first_kept_offset })
+        let log = present(answer.log, "log")?;
+        if !dry_run {
+            understood(policy, &log)?;
+        }
+        Ok(Retained { log, first_kept_offset: answer.first_kept_offset })
     }
+}
+
+/// Nodes before 0.8.0 ignore `trim_acknowledged`. `log` is their answer to a change.
+pub(crate) fn understood(asked: Option<RetentionPolicy>, log: &LogInfo) -> Result<()> {
+    let trims = |policy: Option<RetentionPolicy>| policy.is_some_and(|p| p.trim_acknowledged);
+    if trims(asked) && !trims(RetentionPolicy::of(log)) {
+        let message = "the log has the limits, but does not trim acknowledged records: that needs \
+                       version 0.8.0 on all nodes";
+        return Err(Error::of(ErrorKind::Unsupported, message).with_effect(Effect::Applied));
+    }
+    Ok(())
 }

@@ -8,13 +8,33 @@ use super::{
     Consumer,
     keeper::Keeper,
     missed::{MissedRecords, OnMissed},
+    outage::{OnOutage, Outage},
+    size::ClaimSize,
     work::Work,
 };
 use crate::{
     client::Client,
     cursors::{ClaimOptions, CursorMode, CursorPlace, Missed},
-    errors::Result,
+    dead_letter::DeadLetter,
+    errors::{Error, Result},
 };
+
+/// A function of the program.
+pub(super) struct Callback<F: ?Sized>(pub Arc<F>);
+
+impl<F: ?Sized> Clone for Callback<F> {
+    fn clone(&self) -> Self {
+        Self(self.0.clone())
+    }
+}
+
+impl<F: ?Sized> std::fmt::Debug for Callback<F> {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("Callback")
+    }
+}
+
+type OnDeadLetter = Callback<dyn Fn(&DeadLetter) + Send + Sync>;
 
 /// Describes how to work on a log; from [`Client::consume`]. [`Self::open`] starts it.
 #[derive(Clone, Debug)]
@@ -27,7 +47,11 @@ pub struct Consume {
     pub(super) mode: CursorMode,
     start: CursorPlace,
     pub(super) dead_letter: Option<(u32, String)>,
+    /// `None`: the claim size adapts.
+    pub(super) max_records: Option<u32>,
     on_missed: Option<OnMissed>,
+    on_outage: Option<OnOutage>,
+    pub(super) on_dead_letter: Option<OnDeadLetter>,
 }
 
 impl Client {
@@ -45,7 +69,7 @@ impl Client {
     /// let mut orders = client.consume("orders", "billing").worker("billing-1").open().await?;
     /// loop {
     ///     let delivery = orders.next().await?;
-    ///     for record in delivery.batch.records() {
+    ///     for record in delivery.records() {
     ///         println!("bill {:?}", record?.record.value);
     ///     }
     ///     orders.done(&delivery);
@@ -61,7 +85,10 @@ impl Client {
             mode: CursorMode::default(),
             start: CursorPlace::default(),
             dead_letter: None,
+            max_records: None,
             on_missed: None,
+            on_outage: None,
+            on_dead_letter: None,
         }
     }
 }
@@ -92,14 +119,16 @@ impl Consume {
         self
     }
 
-    /// Sets how many records of a shared cursor this worker gets at a time. Default: 1000.
+    /// Sets how many records of a shared cursor this worker gets at a time, at most. By default, the number adapts
+    /// between 1 and 1000 so that a claim takes about half a second.
     pub fn max_records(mut self, records: u32) -> Self {
-        self.claim.max_records = records;
+        self.max_records = Some(records);
         self
     }
 
     /// Moves a record that was delivered `after` times and never acknowledged to another log, and
     /// acknowledges it in the same step. Both logs must be in one group: see [`Client::append_multi`].
+    /// The dead letter gets [`DeadLetter::HEADERS`]. Report failures with [`Consumer::fail`] to have the error there.
     ///
     /// If `after` is at least 2, a record is alone in its last delivery, so it can't fail because of
     /// another one.
@@ -111,7 +140,20 @@ impl Consume {
     /// Calls `on_missed` with records that went before anybody acknowledged them, from [`Self::open`] and
     /// [`Consumer::next`]. Unlike [`Consumer::missed`], it does not have to wait until there are other records.
     pub fn on_missed(mut self, on_missed: impl Fn(&Missed) + Send + Sync + 'static) -> Self {
-        self.on_missed = Some(OnMissed(Arc::new(on_missed)));
+        self.on_missed = Some(Callback(Arc::new(on_missed)));
+        self
+    }
+
+    /// Calls `report` for each record that this worker moves to the dead-letter log.
+    pub fn on_dead_letter(mut self, report: impl Fn(&DeadLetter) + Send + Sync + 'static) -> Self {
+        self.on_dead_letter = Some(Callback(Arc::new(report)));
+        self
+    }
+
+    /// Calls `report` with the first error when the cluster becomes unavailable, and with `None` when it answers
+    /// again. The consumer waits in between, without a time limit.
+    pub fn on_outage(mut self, report: impl Fn(Option<&Error>) + Send + Sync + 'static) -> Self {
+        self.on_outage = Some(Callback(Arc::new(report)));
         self
     }
 
@@ -126,9 +168,19 @@ impl Consume {
     /// - [`LogNotFound`](crate::ErrorKind::LogNotFound)
     /// - [`Invalid`](crate::ErrorKind::Invalid) if the cursor has the other mode
     /// - [`Unsupported`](crate::ErrorKind::Unsupported) while a node of the cluster runs an older release
+    /// - any error of [`Client::check_dead_letter_log`]
     pub async fn open(mut self) -> Result<Consumer> {
+        if let Some((after, target)) = &self.dead_letter {
+            if *after == 0 {
+                return Err(Error::invalid(
+                    "a record needs at least 1 attempt before it is a dead letter",
+                ));
+            }
+            self.client.check_dead_letter_log(&self.log, &self.cursor, target).await?;
+        }
         self.claim.create = Some((self.mode, self.start));
-        let keeper = Keeper::start(&self.client, &self.log, &self.cursor, self.claim.lease);
+        let outage = Outage::new(self.on_outage.clone());
+        let keeper = Keeper::start(&self.client, &self.log, &self.cursor, self.claim.lease, outage);
         let mut consumer = Consumer {
             keeper,
             work: Work::None,
@@ -137,10 +189,14 @@ impl Consume {
             state: Bytes::new(),
             incarnation: 0,
             burying: None,
+            dead_letters: 0,
+            size: ClaimSize::default(),
             producers: HashMap::new(),
             settings: self,
         };
         let claimed = consumer.claim().await?;
+        // A cursor that is deleted later must not come back and repeat all records.
+        consumer.settings.claim.create = None;
         consumer.begin(claimed).await?;
         Ok(consumer)
     }

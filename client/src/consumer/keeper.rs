@@ -3,13 +3,14 @@
 use std::{
     collections::BTreeMap,
     ops::Range,
-    sync::{Arc, Mutex, Weak},
+    sync::{Arc, Mutex, OnceLock, Weak},
     time::Duration,
 };
 
 use bytes::Bytes;
 use tokio::sync::watch;
 
+use super::outage::Outage;
 use crate::{
     client::Client,
     cursors::Acknowledgement,
@@ -22,6 +23,24 @@ const EVERY: Duration = Duration::from_millis(50);
 
 /// Most spans in one.
 const SPANS: usize = 200;
+
+/// Why a claim is lost, once that is known. Its deliveries share it.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Lost(Arc<OnceLock<Error>>);
+
+impl Lost {
+    pub(super) fn get(&self) -> bool {
+        self.why().is_some()
+    }
+
+    pub(super) fn why(&self) -> Option<&Error> {
+        self.0.get()
+    }
+}
+
+fn ended(claim: u64) -> Error {
+    Error::of(crate::ErrorKind::ClaimLost, format!("claim {claim} has ended"))
+}
 
 /// What is to be said about a claim.
 #[derive(Debug)]
@@ -41,6 +60,7 @@ struct Open {
     /// To be stored with what is in `done` and `back`.
     state: Option<Bytes>,
     renewed: Instant,
+    lost: Lost,
 }
 
 impl Open {
@@ -95,6 +115,7 @@ pub(super) struct Keeper {
     sending: tokio::sync::Mutex<()>,
     /// A claim that has ended, and why.
     lost: watch::Sender<Option<(u64, Error)>>,
+    pub(super) outage: Outage,
 }
 
 /// Adds a span, which usually continues the last one.
@@ -110,7 +131,13 @@ fn records<'a>(spans: impl IntoIterator<Item = &'a Range<u64>>) -> u64 {
 }
 
 impl Keeper {
-    pub(super) fn start(client: &Client, log: &str, cursor: &str, lease: Duration) -> Arc<Self> {
+    pub(super) fn start(
+        client: &Client,
+        log: &str,
+        cursor: &str,
+        lease: Duration,
+        outage: Outage,
+    ) -> Arc<Self> {
         let this = Arc::new(Self {
             client: client.detached(),
             log: log.to_owned(),
@@ -119,6 +146,7 @@ impl Keeper {
             open: Mutex::default(),
             sending: tokio::sync::Mutex::default(),
             lost: watch::Sender::new(None),
+            outage,
         });
         runtime::spawn(keep(Arc::downgrade(&this)));
         this
@@ -140,8 +168,20 @@ impl Keeper {
             next_state: None,
             state: None,
             renewed: runtime::now(),
+            lost: Lost::default(),
         };
         self.with(|all| all.insert(claim, open));
+    }
+
+    /// The flag of a claim. One that has ended already counts as lost.
+    pub(super) fn flag(&self, claim: u64) -> Lost {
+        let flag = self.with(|all| all.get(&claim).map(|open| open.lost.clone()));
+        flag.unwrap_or_else(|| Lost(Arc::new(ended(claim).into())))
+    }
+
+    /// Removes a claim that is lost. False if it had ended before.
+    fn lose(&self, claim: u64, why: &Error) -> bool {
+        self.with(|all| all.remove(&claim)).is_some_and(|open| open.lost.0.set(why.clone()).is_ok())
     }
 
     /// Sets the first record of a claim that the program has not tried.
@@ -212,8 +252,8 @@ impl Keeper {
     }
 
     /// Says nothing more about a claim, whose loss its worker has heard of.
-    pub(super) fn forget(&self, claim: u64) {
-        self.with(|all| all.remove(&claim));
+    pub(super) fn forget(&self, claim: u64, why: &Error) {
+        self.lose(claim, why);
         self.lost.send_if_modified(|lost| lost.take_if(|(of, _)| *of == claim).is_some());
     }
 
@@ -285,12 +325,21 @@ impl Keeper {
         });
     }
 
-    /// Says everything that there is to say.
+    /// Sends everything, and fails if a claim was lost that the program has not heard of.
     pub(super) async fn flush(&self) -> Result<()> {
+        self.send_all().await?;
+        self.check()
+    }
+
+    /// Sends all acknowledgements and renewals that are due. A refusal ends only its own claim.
+    pub(super) async fn send_all(&self) -> Result<()> {
         let _one = self.sending.lock().await;
-        self.check()?;
         while let Some(next) = self.next() {
-            self.say(&next).await?;
+            match self.say(&next).await {
+                Err(error) if error.is_retryable() => return Err(error),
+                // `say` has recorded a refusal for the worker.
+                _ => {}
+            }
         }
         Ok(())
     }
@@ -317,12 +366,12 @@ impl Keeper {
     /// The caller holds [`Self::sending`].
     async fn say(&self, next: &Acknowledgement) -> Result<()> {
         let answer = self.client.acknowledge(next).await;
+        self.outage.note(answer.as_ref().err());
         match &answer {
             Ok(_) => self.said(next),
             Err(error) => {
                 // Otherwise its worker has heard of it meanwhile.
-                let is_open = |all: &mut BTreeMap<_, _>| all.remove(&next.claim).is_some();
-                if !error.is_retryable() && self.with(is_open) {
+                if !error.is_retryable() && self.lose(next.claim, error) {
                     self.lost.send_replace(Some((next.claim, error.clone())));
                 }
             }
@@ -332,22 +381,32 @@ impl Keeper {
 
     /// Gives back what is left, and ends all claims.
     pub(super) async fn release(&self) -> Result<()> {
-        self.flush().await?;
-        let _one = self.sending.lock().await;
-        for (claim, open) in self.with(std::mem::take) {
-            let ack = Acknowledgement {
-                log: self.log.clone(),
-                cursor: self.cursor.clone(),
-                claim,
-                incarnation: Some(open.incarnation),
-                release: true,
-                ..Acknowledgement::default()
-            };
-            match self.client.acknowledge_untried(&ack, Some(open.untried_from)).await {
-                Err(error) if !error.is_lost_claim() => return Err(error),
-                _ => {}
-            }
+        self.send_all().await?;
+        for claim in self.with(|all| all.keys().copied().collect::<Vec<_>>()) {
+            self.release_claim(claim).await?;
         }
+        self.check()
+    }
+
+    /// Gives back what is left of a claim, and ends it.
+    pub(super) async fn release_claim(&self, claim: u64) -> Result<()> {
+        self.send_all().await?;
+        let _one = self.sending.lock().await;
+        let open =
+            self.with(|all| all.get(&claim).map(|open| (open.incarnation, open.untried_from)));
+        let Some((incarnation, untried_from)) = open else { return Ok(()) };
+        let ack = Acknowledgement {
+            log: self.log.clone(),
+            cursor: self.cursor.clone(),
+            claim,
+            incarnation: Some(incarnation),
+            release: true,
+            ..Acknowledgement::default()
+        };
+        match self.client.acknowledge_untried(&ack, Some(untried_from)).await {
+            Err(error) if !error.is_lost_claim() => return Err(error),
+            _ => self.lose(claim, &ended(claim)),
+        };
         Ok(())
     }
 }
@@ -356,8 +415,8 @@ async fn keep(keeper: Weak<Keeper>) {
     loop {
         runtime::sleep(EVERY).await;
         let Some(keeper) = keeper.upgrade() else { return };
-        // Tried again at the next turn; a lost claim ends the consumer.
-        if let Err(error) = keeper.flush().await {
+        // Tried again at the next turn.
+        if let Err(error) = keeper.send_all().await {
             tracing::debug!(log = keeper.log, cursor = keeper.cursor, %error, "not acknowledged");
         }
     }

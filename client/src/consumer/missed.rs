@@ -1,21 +1,15 @@
 //! Passes on to a consumer's program which records it has missed, each of them once.
 
-use std::{collections::VecDeque, ops::Range, sync::Arc};
+use std::{collections::VecDeque, ops::Range};
 
+use super::builder::Callback;
 use crate::cursors::Missed;
 
 /// Reports that are remembered. An older one may be passed on twice.
 const REMEMBERED: usize = 64;
 
 /// Gets each report at once.
-#[derive(Clone)]
-pub(super) struct OnMissed(pub Arc<dyn Fn(&Missed) + Send + Sync>);
-
-impl std::fmt::Debug for OnMissed {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("OnMissed")
-    }
-}
+pub(super) type OnMissed = Callback<dyn Fn(&Missed) + Send + Sync>;
 
 #[derive(Default)]
 pub(super) struct MissedRecords {
@@ -68,7 +62,7 @@ impl MissedRecords {
 
     fn add(&mut self, new: Missed) {
         if new.records > 0 {
-            if let Some(OnMissed(on_missed)) = &self.on_missed {
+            if let Some(Callback(on_missed)) = &self.on_missed {
                 on_missed(&new);
             }
             self.unreported = self.take().into_iter().chain([new]).reduce(Missed::and);

@@ -5,12 +5,16 @@
 //! - `work`: claims records and reads them.
 //! - `keeper`: acknowledges and renews in the background.
 //! - `results`: appends results and dead letters.
+//! - `size`: how many records to claim.
+//! - `outage`: waits while the cluster is unavailable.
 //! - `missed`: reports records that went unread.
 
 mod builder;
 mod keeper;
 mod missed;
+mod outage;
 mod results;
+mod size;
 mod work;
 
 use std::{collections::HashMap, ops::Range, sync::Arc, time::Duration};
@@ -18,18 +22,58 @@ use std::{collections::HashMap, ops::Range, sync::Arc, time::Duration};
 use bytes::Bytes;
 
 pub use self::builder::Consume;
-use self::{keeper::Keeper, missed::MissedRecords, work::Work};
-use crate::{cursors::Missed, errors::Result, position::ProducerId, stored::ReadBatch};
+use self::{
+    keeper::{Keeper, Lost},
+    missed::MissedRecords,
+    size::ClaimSize,
+    work::Work,
+};
+use crate::{
+    cursors::Missed,
+    errors::Result,
+    position::ProducerId,
+    stored::{ReadBatch, ReadRecord},
+};
 
 /// Records to work on.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Delivery {
-    /// The records: [`ReadBatch::records`].
+    /// The records; see [`Self::records`].
     pub batch: ReadBatch,
     /// How often the first one was handed out, this time included.
     pub deliveries: u32,
     claim: u64,
+    ordered: bool,
+    lost: Lost,
+}
+
+impl Delivery {
+    /// The records, one by one. They end early if the claim is lost, because another worker then has the rest.
+    pub fn records(&self) -> impl Iterator<Item = Result<ReadRecord>> + Send + use<> {
+        let lost = self.lost.clone();
+        self.batch.records().take_while(move |_| !lost.get())
+    }
+
+    /// Whether the claim is known to be lost: another worker took over, or the cursor was moved or deleted. The worker
+    /// finds out with its next acknowledgement or renewal; [`Consumer::confirm`] waits for those.
+    #[must_use]
+    pub fn is_lost(&self) -> bool {
+        self.lost.get()
+    }
+
+    /// How often the record at `offset` was handed out, this time included. An ordered cursor counts only for its
+    /// first unacknowledged record.
+    #[must_use]
+    pub fn attempts(&self, offset: u64) -> u32 {
+        if self.ordered && offset != self.batch.offsets().start { 1 } else { self.deliveries }
+    }
+
+    /// The number of the claim. Several deliveries can belong to one claim.
+    #[must_use]
+    pub fn claim(&self) -> u64 {
+        self.claim
+    }
 }
 
 /// Works on a log; from [`Consume::open`].
@@ -48,6 +92,8 @@ pub struct Consumer {
     incarnation: u64,
     /// A delivery whose first record is being moved to the dead letters.
     burying: Option<Delivery>,
+    dead_letters: u64,
+    size: ClaimSize,
     /// For [`Self::append`]: by log.
     producers: HashMap<String, (ProducerId, u64)>,
 }
@@ -72,7 +118,7 @@ impl Consumer {
     }
 
     /// Waits for the next records. What is neither acknowledged nor given back stays with this worker for
-    /// as long as it lives.
+    /// as long as it lives. It waits out an outage of any length: see [`Consume::on_outage`].
     ///
     /// This method is cancel safe: no records are lost if the future is dropped.
     ///
@@ -80,6 +126,7 @@ impl Consumer {
     /// - [`ClaimLost`](crate::ErrorKind::ClaimLost) if others have taken over, because this worker was silent
     ///   for longer than its lease. Throw away what is not acknowledged, and call this method again.
     /// - [`LogNotFound`](crate::ErrorKind::LogNotFound) if the log was deleted
+    /// - [`CursorNotFound`](crate::ErrorKind::CursorNotFound) if the cursor was deleted
     pub async fn next(&mut self) -> Result<Delivery> {
         let delivery = self.receive().await?;
         self.keeper.untried_from(delivery.claim, delivery.batch.offsets().end);
@@ -103,6 +150,13 @@ impl Consumer {
             let delivery = match step {
                 Ok(Some(delivery)) => delivery,
                 Ok(None) => continue,
+                // The tail of an ordered cursor waits out outages itself, so its errors are final.
+                Err(error)
+                    if error.is_retryable() && !matches!(self.work, Work::Ordered { .. }) =>
+                {
+                    self.keeper.outage.pause(&error).await;
+                    continue;
+                }
                 Err(error) => return Err(error),
             };
             match &self.settings.dead_letter {
@@ -110,6 +164,28 @@ impl Consumer {
                 _ => return Ok(delivery),
             }
         }
+    }
+
+    /// Sends the acknowledgements so far, renews the lease if that is due, and returns whether the claim is still
+    /// good. It waits during an outage. Call it before each record that must not run next to another worker's attempt.
+    pub async fn confirm(&self, delivery: &Delivery) -> bool {
+        self.keeper.outage.wait_out(|| self.keeper.send_all()).await.is_ok() && !delivery.is_lost()
+    }
+
+    /// Fixes the size of later claims, as [`Consume::max_records`] does.
+    pub fn set_max_records(&mut self, records: u32) {
+        self.settings.max_records = Some(records);
+    }
+
+    /// Ends the claim of a delivery and gives back all its unacknowledged records. Those from `untried_from` on don't
+    /// count as delivered. For a worker that finds that it has claimed too much.
+    ///
+    /// # Errors
+    /// The cluster refuses it, for another reason than a lost claim.
+    pub async fn release(&mut self, delivery: &Delivery, untried_from: u64) -> Result<()> {
+        self.keeper.untried_from(delivery.claim, untried_from);
+        self.stop(delivery.claim);
+        self.keeper.outage.wait_out(|| self.keeper.release_claim(delivery.claim)).await
     }
 
     /// Acknowledges records. It is sent within a moment; [`Self::flush`] waits for it.
@@ -160,13 +236,13 @@ impl Consumer {
         self.keeper.forget_all();
     }
 
-    /// Waits until everything is acknowledged.
+    /// Waits until everything is acknowledged, also through an outage.
     ///
     /// # Errors
     /// [`ClaimLost`](crate::ErrorKind::ClaimLost) if others have taken over: what was not acknowledged until then
     /// is theirs.
     pub async fn flush(&self) -> Result<()> {
-        self.keeper.flush().await
+        self.keeper.outage.wait_out(|| self.keeper.flush()).await
     }
 
     /// Acknowledges what is done, and gives back the rest, so that others can go on at once. Records that

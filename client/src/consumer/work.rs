@@ -8,7 +8,7 @@ use crate::{
     cursors::{Claimed, CursorMode, Handed},
     errors::{Effect, Error, ErrorKind, Result},
     reader::Reader,
-    runtime,
+    runtime::{self, Instant},
     stored::ReadBatch,
     tailer::{OnTrimmed, TailEvent, Tailer},
 };
@@ -47,17 +47,21 @@ pub(super) enum Work {
         handed: VecDeque<Handed>,
         /// With what it still has to return.
         reader: Option<(Box<Reader>, Handed)>,
+        /// When the program got the first records, and how many it has got.
+        delivered: Option<(Instant, u32)>,
     },
 }
 
 impl Consumer {
     pub(super) async fn claim(&mut self) -> Result<Claimed> {
+        self.settings.claim.max_records = self.settings.max_records.unwrap_or(self.size.get());
         let Consume { client, log, cursor, claim, .. } = &self.settings;
         self.claiming = true;
         let claimed =
             client.claim_limited(log, cursor, claim, self.settings.max_deliveries()).await;
         self.claiming = claimed.as_ref().is_err_and(|error| error.effect() != Effect::None);
         let claimed = claimed?;
+        self.keeper.outage.note(None);
         if let Some(claim) = claimed.claim {
             let span = |handed: &Handed| handed.to_offset.map(|to| handed.from_offset..to);
             self.keeper.begin(
@@ -74,6 +78,7 @@ impl Consumer {
     /// Begins with what was claimed. False: there is nothing yet.
     pub(super) async fn begin(&mut self, claimed: Claimed) -> Result<bool> {
         let (Some(claim), Some(first)) = (claimed.claim, claimed.handed.first()) else {
+            self.size.idle();
             return Ok(false);
         };
         self.incarnation = claimed.incarnation;
@@ -99,6 +104,7 @@ impl Consumer {
                 position: claimed.position,
                 handed: claimed.handed.into(),
                 reader: None,
+                delivered: None,
             },
         };
         // The next claim is another one.
@@ -115,6 +121,11 @@ impl Consumer {
     }
 
     pub(super) async fn step(&mut self) -> Result<Option<Delivery>> {
+        if let Work::Ordered { claim, .. } = self.work
+            && self.keeper.flag(claim).get()
+        {
+            self.work = Work::None;
+        }
         match &mut self.work {
             Work::None => {
                 // What is done must not be handed out again.
@@ -140,17 +151,25 @@ impl Consumer {
                 };
                 let (mut batch, start) = (rest.clone(), rest.offsets().start);
                 if start < *suspects_end {
-                    self.keeper.flush().await?;
+                    self.keeper.outage.wait_out(|| self.keeper.flush()).await?;
                     batch.hide_from(start + 1);
                 }
                 rest.hide_before(batch.offsets().end);
                 unread.take_if(|rest| rest.offsets().is_empty());
                 let deliveries = if start == *first { *deliveries } else { 1 };
-                return Ok(Some(Delivery { batch, deliveries, claim: *claim }));
+                let (claim, lost) = (*claim, self.keeper.flag(*claim));
+                return Ok(Some(Delivery { batch, deliveries, claim, ordered: true, lost }));
             }
-            Work::Shared { claim, position, handed, reader } => {
+            Work::Shared { claim, position, handed, reader, delivered } => {
+                let lost = self.keeper.flag(*claim);
+                if lost.get() {
+                    (*handed, *reader) = (VecDeque::new(), None);
+                }
                 let Some((open, rest)) = reader else {
                     let Some(next) = handed.front_mut() else {
+                        if let Some((since, records)) = *delivered {
+                            self.size.worked(records, since.elapsed());
+                        }
                         self.work = Work::None;
                         return Ok(None);
                     };
@@ -186,15 +205,27 @@ impl Consumer {
                     Ok(Some(batch)) => {
                         let deliveries = rest.deliveries;
                         rest.from_offset = batch.offsets().end;
-                        return Ok(Some(Delivery { batch, deliveries, claim }));
+                        let (_, records) = delivered.get_or_insert_with(|| (runtime::now(), 0));
+                        *records += (batch.offsets().end - batch.offsets().start) as u32;
+                        return Ok(Some(Delivery {
+                            batch,
+                            deliveries,
+                            claim,
+                            ordered: false,
+                            lost,
+                        }));
                     }
                     Ok(None) => *reader = None,
-                    // The rest is read again from where the log begins now.
-                    Err(error) if error.kind() == ErrorKind::Trimmed => {
-                        handed.push_front(*rest);
+                    // The rest is read again: after an outage, or from where the log begins now.
+                    Err(error) => {
+                        if Some(rest.from_offset) != rest.to_offset {
+                            handed.push_front(*rest);
+                        }
                         *reader = None;
+                        if error.kind() != ErrorKind::Trimmed {
+                            return Err(error);
+                        }
                     }
-                    Err(error) => return Err(error),
                 }
             }
         }

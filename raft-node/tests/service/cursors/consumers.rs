@@ -193,3 +193,33 @@ async fn records_that_are_done_twice_count_once() {
     }
     assert_eq!(client.cursor("{t}in", "c").await.expect("a cursor").offset, 2);
 }
+
+#[tokio::test]
+async fn the_records_of_a_delivery_end_when_its_claim_is_lost() {
+    let (_cluster, client) = alone().await;
+    client.append("{t}in", ["a", "b", "c"]).await.expect("an append");
+    let mut consumer = client.consume("{t}in", "c").open().await.expect("a consumer");
+    let delivery = next(&mut consumer).await;
+    let mut records = delivery.records();
+    assert!(records.next().is_some() && consumer.confirm(&delivery).await);
+    let moved = client.set_cursor("{t}in", "c", CursorMode::Ordered, Some(CursorPlace::End), None);
+    moved.await.expect("a move");
+    consumer.done_with(&delivery, 0..1);
+    assert!(!consumer.confirm(&delivery).await && records.next().is_none());
+    let refused = consumer.append(&delivery, result("incomplete")).await.expect_err("it is lost");
+    assert_eq!((refused.kind(), refused.effect()), (ErrorKind::ClaimLost, Effect::None));
+}
+
+#[tokio::test]
+async fn a_new_worker_claims_one_record_and_more_when_they_are_fast() {
+    let (_cluster, client) = alone().await;
+    client.append("{t}in", vec!["x"; 100]).await.expect("an append");
+    let mut consumer = client.consume("{t}in", "c").shared().open().await.expect("a consumer");
+    let mut sizes = Vec::new();
+    while sizes.iter().sum::<usize>() < 100 {
+        let delivery = next(&mut consumer).await;
+        sizes.push(delivery.records().count());
+        consumer.done(&delivery);
+    }
+    assert!(sizes[0] == 1 && sizes.len() < 20, "{sizes:?}");
+}

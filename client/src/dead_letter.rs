@@ -1,0 +1,206 @@
+//! Dead letters: records that failed too often, and are moved to another log.
+//! [`Consume::dead_letter`](crate::Consume::dead_letter) uses these calls for you.
+
+use quorate_proto::v1 as wire;
+use sha2::{Digest as _, Sha256};
+
+use crate::{
+    append::{AppendOptions, AppendPart},
+    batch::{Batch, BatchBuilder, Record},
+    client::Client,
+    consistency::Consistency,
+    cursors::Acknowledgement,
+    errors::{Effect, Error, ErrorKind, Result},
+    position::ProducerId,
+    retention::{OnFull, Retention},
+    stored::ReadBatch,
+};
+
+/// The longest error text in a header.
+const MAX_ERROR_BYTES: usize = 1024;
+
+/// The move of a record to a dead-letter log.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct DeadLetter {
+    /// The record's offset in the log that it came from.
+    pub offset: u64,
+    /// The dead-letter log.
+    pub log: String,
+    /// How often the record was tried.
+    pub attempts: u32,
+    /// Why the last attempt failed.
+    pub error: String,
+}
+
+impl DeadLetter {
+    /// The headers that a dead letter gets: the log, offset and cursor that it came from, the number of attempts, and
+    /// the last error.
+    pub const HEADERS: [&str; 5] = [
+        "dead-letter-log",
+        "dead-letter-offset",
+        "dead-letter-cursor",
+        "dead-letter-attempts",
+        "dead-letter-error",
+    ];
+
+    /// A record that is found with more deliveries than it may have, because its worker died or gave it back.
+    /// `deliveries` includes the current one.
+    #[must_use]
+    pub fn unacknowledged(offset: u64, log: &str, deliveries: u32) -> Self {
+        let (log, error) = (log.to_owned(), "it was not acknowledged".to_owned());
+        Self { offset, log, attempts: deliveries.saturating_sub(1), error }
+    }
+
+    /// The record with its headers. One that is close to a limit loses the error, or else all five: it must be moved
+    /// in any case.
+    fn batch(&self, from: &Acknowledgement, mut record: Record, deleted: bool) -> Result<Batch> {
+        record.headers.retain(|(name, _)| !Self::HEADERS.contains(&name.as_str()));
+        let fits = |(at, c): &(usize, char)| at + c.len_utf8() <= MAX_ERROR_BYTES;
+        let values = [
+            from.log.clone(),
+            self.offset.to_string(),
+            from.cursor.clone(),
+            self.attempts.to_string(),
+            self.error.char_indices().take_while(fits).map(|(_, c)| c).collect(),
+        ];
+        let with = |count: usize| {
+            let mut record = record.clone();
+            let added = Self::HEADERS.iter().zip(&values).take(count);
+            record
+                .headers
+                .extend(added.map(|(name, value)| ((*name).to_owned(), value.clone().into())));
+            let mut batch = BatchBuilder::new();
+            match record.key.clone().filter(|_| deleted) {
+                Some(key) => batch.push_deletion_with_headers(key, record.headers)?,
+                None => batch.push(record)?,
+            }
+            batch.build()
+        };
+        with(values.len()).or_else(|_| with(values.len() - 1)).or_else(|_| with(0))
+    }
+}
+
+impl Client {
+    /// Checks that workers of `cursor` on `log` can move dead letters to `target`. It changes nothing.
+    ///
+    /// # Errors
+    /// Whatever a move would fail with: `target` is missing, in another group, fenced or full, or the caller may not
+    /// append to it. [`Invalid`](ErrorKind::Invalid) if it is `log` itself, or is deleted when idle.
+    pub async fn check_dead_letter_log(&self, log: &str, cursor: &str, target: &str) -> Result<()> {
+        self.try_dead_letter_log(log, cursor, target).await.map_err(|error| {
+            let why = error.message();
+            let message = format!("the dead-letter log {target:?} can't be used: {why}");
+            let error = error.with_effect(Effect::None);
+            // An outage says nothing about the log.
+            if error.is_retryable() { error } else { error.with_message(message) }
+        })
+    }
+
+    async fn try_dead_letter_log(&self, log: &str, cursor: &str, target: &str) -> Result<()> {
+        if target == log {
+            return Err(Error::invalid("it is the log that the records come from"));
+        }
+        // No log ends at this offset, and the cluster checks permissions, groups and fencing before it.
+        let options = AppendOptions {
+            expected_offset: Some(u64::MAX),
+            producer: Some((ProducerId::random(), 0)),
+            ..AppendOptions::default()
+        };
+        let part = AppendPart { log: target.to_owned(), batch: Batch::of([""])?, options };
+        let (log, cursor) = (log.to_owned(), cursor.to_owned());
+        let ack = Acknowledgement { log, cursor, ..Acknowledgement::default() };
+        match self.append_and_acknowledge(vec![part], &[ack]).await {
+            // Full disks are no property of the log, and a worker may be what empties them.
+            Err(error)
+                if !matches!(error.kind(), ErrorKind::OffsetMismatch | ErrorKind::StorageFull) =>
+            {
+                return Err(error);
+            }
+            _ => {}
+        }
+        let target = match self.describe_log(target, &Consistency::linearizable()).await {
+            Ok((target, _)) => target,
+            // A worker needs only the permission to append.
+            Err(error) if error.kind() == ErrorKind::NotAllowed => return Ok(()),
+            Err(error) => return Err(error),
+        };
+        let limits = Retention::of(&target).unwrap_or_default();
+        let records = target.next_offset.saturating_sub(target.start_offset);
+        let is_full = limits.max_records.is_some_and(|max| records >= max)
+            || limits.max_bytes.is_some_and(|max| target.stored_bytes >= max);
+        if is_full && limits.on_full == OnFull::RefuseAppends {
+            return Err(Error::of(ErrorKind::LogFull, "it is full, and refuses appends"));
+        }
+        match limits.delete_idle {
+            Some(_) => Err(Error::invalid("its retention deletes it when it is empty and idle")),
+            None => Ok(()),
+        }
+    }
+
+    /// Appends the record at `letter.offset` of `batch` to the dead-letter log, with [`DeadLetter::HEADERS`], and
+    /// acknowledges it in the same step. `claim` names the log, cursor and claim; its `done` is ignored. Repeating
+    /// the call moves nothing twice.
+    ///
+    /// # Errors
+    /// The same as [`Self::append_and_acknowledge`].
+    pub async fn move_dead_letter(
+        &self,
+        claim: &Acknowledgement,
+        batch: &ReadBatch,
+        letter: &DeadLetter,
+    ) -> Result<()> {
+        let DeadLetter { offset, log, .. } = letter;
+        let mut batch = batch.clone();
+        batch.hide_before(*offset);
+        let read = batch.records().next().transpose()?.filter(|read| read.offset == *offset);
+        let read =
+            read.ok_or_else(|| Error::invalid(format!("the batch has no offset {offset}")))?;
+        let deleted = read.record.value.is_empty() && batch.deletions()?.contains(offset);
+        let step = format!(
+            "{} {:?} {} {} {offset}",
+            claim.log, claim.incarnation, claim.cursor, claim.claim
+        );
+        let hash = Sha256::digest(step);
+        let producer = ProducerId(*hash.first_chunk().expect("a hash has 32 bytes"));
+        let part = AppendPart {
+            log: log.clone(),
+            batch: letter.batch(claim, read.record, deleted)?,
+            options: AppendOptions { producer: Some((producer, 0)), ..AppendOptions::default() },
+        };
+        let ack = wire::Acknowledgement {
+            done: vec![wire::OffsetSpan { from_offset: *offset, to_offset: offset + 1 }],
+            dead_letter_log: log.clone(),
+            ..claim.to_wire()
+        };
+        self.append_step(vec![part], vec![ack], false).await.map(drop).map_err(|error| {
+            let why = error.message();
+            let message =
+                format!("offset {offset} can't be moved to the dead-letter log {log:?}: {why}");
+            error.with_message(message)
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::batch::{MAX_HEADERS, MAX_RECORD_BYTES, Records};
+
+    #[test]
+    fn a_record_near_a_limit_loses_the_error_first_and_is_always_moved() {
+        let from = Acknowledgement { log: "l".into(), cursor: "c".into(), ..Default::default() };
+        let letter =
+            DeadLetter { offset: 7, log: "d".into(), attempts: 2, error: "€".repeat(999) };
+        let headers = |record| {
+            let batch = letter.batch(&from, record, false).unwrap();
+            Records::of(batch.bytes().clone()).next().unwrap().unwrap().headers
+        };
+        let again = headers(Record::new("x").with_header("dead-letter-log", "earlier"));
+        let values: Vec<_> = again.iter().map(|(_, value)| value.as_ref()).collect();
+        assert_eq!(values, ["l", "7", "c", "2", &"€".repeat(341)].map(str::as_bytes));
+        assert_eq!(headers(Record::new(vec![0; MAX_RECORD_BYTES - 200])).len(), 4);
+        assert_eq!(headers(Record::new(vec![0; MAX_RECORD_BYTES])).len(), 0);
+        let many = (0..MAX_HEADERS).fold(Record::new("x"), |record, _| record.with_header("h", ""));
+        assert_eq!(headers(many).len(), MAX_HEADERS);
+    }
+}
