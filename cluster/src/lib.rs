@@ -84,7 +84,11 @@ fn parse(args: &[OsString]) -> Result<Cli, clap::Error> {
         value.is_some_and(|value| value.is_empty())
     };
     let without = |arg: clap::Arg| if is_empty(&arg) { arg.env(None::<&'static str>) } else { arg };
-    let mut command = Cli::command().mut_args(without);
+    let key_file = |arg: clap::Arg| match arg.get_id() == "key" {
+        true => arg.env(commands::consume::key_file_variable()),
+        false => arg,
+    };
+    let mut command = Cli::command().mut_args(key_file).mut_args(without);
     command.build();
     fix_usage(&mut command);
     let mut matches = command.try_get_matches_from_mut(args)?;

@@ -204,6 +204,12 @@ fn advice(error: &Error) -> Option<String> {
             None => "read from another node".into(),
         },
         ErrorKind::Corrupt => "quorate verify --deep shows which replica is damaged; the others have the data".into(),
+        ErrorKind::LogFull => {
+            "raise the limit with quorate log retention LOG --update --max-records N (or --max-bytes), or add \
+             --trim-acknowledged there, so that finished work frees space"
+                .into()
+        }
+        ErrorKind::CursorNotFound => "quorate cursor list LOG shows the existing cursors".into(),
         ErrorKind::BadPosition => "read without a position".into(),
         _ => return None,
     })

@@ -1,12 +1,14 @@
-//! `quorate cursor` and `quorate consume`.
+//! `quorate cursor`.
 
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
-use quorate_client::{CursorMode, CursorPlace};
+use quorate_client::CursorPlace;
 
-use super::Show;
-use crate::output::units;
+use crate::output::{
+    moment::{self, Moment},
+    units,
+};
 
 /// Show and change the cursors of a log.
 #[derive(Debug, Args)]
@@ -40,8 +42,9 @@ pub enum CursorCommand {
     },
     /// Create a cursor, or move it
     #[command(after_help = "Examples:\n  quorate cursor move orders billing --to oldest\n  \
+        quorate cursor move orders billing --to-timestamp 2h\n  \
         quorate cursor move orders mails --to end --shared\n\n\
-        Whoever works on it loses its claim, and gets records from the new place on.")]
+        Its workers lose their claims, and get records from the new offset on.")]
     Move {
         /// The log
         log: String,
@@ -49,8 +52,12 @@ pub enum CursorCommand {
         cursor: String,
         /// An offset, oldest, or end
         #[arg(long, value_name = "PLACE", value_parser = parse_place)]
-        to: CursorPlace,
-        /// For a shared cursor
+        #[arg(required_unless_present = "to_timestamp")]
+        to: Option<CursorPlace>,
+        /// The first record of this time or later: how long ago (10m, 3d), 2026-11-21T08:30:00Z, or a local time
+        #[arg(long, value_name = "TIME", value_parser = moment::parse, conflicts_with = "to")]
+        to_timestamp: Option<Moment>,
+        /// Make a new cursor a shared one
         #[arg(long)]
         shared: bool,
     },
@@ -58,7 +65,8 @@ pub enum CursorCommand {
     #[command(after_help = "Examples:\n  quorate cursor hold orders billing --max-bytes 10GiB\n  \
         quorate cursor hold orders billing --max-age 3d\n  \
         quorate cursor hold orders billing --none\n\n\
-        Beyond the limits the records go all the same, and whoever works on the cursor is told which.")]
+        Records past these limits are trimmed anyway, and the cursor's workers are told which. The limits\n\
+        replace the cursor's earlier ones. A cursor that does not exist is created.")]
     Hold {
         /// The log
         log: String,
@@ -74,7 +82,7 @@ pub enum CursorCommand {
         /// Keep nothing from now on
         #[arg(long, conflicts_with_all = ["max_bytes", "max_age"])]
         none: bool,
-        /// For a shared cursor
+        /// Make a new cursor a shared one
         #[arg(long)]
         shared: bool,
     },
@@ -88,65 +96,8 @@ pub enum CursorCommand {
     },
 }
 
-const CONSUME_HELP: &str = "\
-Examples:
-  quorate consume orders --cursor billing
-  quorate consume orders --cursor billing -- ./bill.sh {}
-  quorate consume mails --cursor senders --shared -- sendmail -t
-  quorate consume mails --cursor senders --shared --dead-letter mails-failed -- sendmail -t
-
-Without a command, the records are printed, and count as done when they are. With one, it runs for each
-record: {} stands for the record's value; without {}, the value is its standard input. QUORATE_OFFSET and
-QUORATE_KEY are in its environment. If it ends with 0, the record is done; otherwise it comes again after
---retry-after. A record can come twice, if this program or its machine dies before it is acknowledged.
-
-One program at a time gets the records of a cursor, in order; another one takes over when it stops. With
---shared, each of many programs gets some.";
-
-/// Work on the records of a log, and remember the place.
-#[derive(Debug, Args)]
-#[command(after_help = CONSUME_HELP)]
-pub struct ConsumeArgs {
-    /// The log
-    pub log: String,
-    /// The name under which the place is remembered; it is created if there is none
-    #[arg(long, value_name = "NAME")]
-    pub cursor: String,
-    /// Share the records with other programs that use this cursor
-    #[arg(long)]
-    pub shared: bool,
-    /// Where a new cursor begins: an offset, oldest, or end
-    #[arg(long, value_name = "PLACE", default_value = "oldest", value_parser = parse_place)]
-    pub start: CursorPlace,
-    /// What this program is called in quorate cursor show [default: its machine and process]
-    #[arg(long, value_name = "NAME")]
-    pub worker: Option<String>,
-    /// Others may take over when this program has said nothing for so long
-    #[arg(long, value_name = "TIME", default_value = "30s", value_parser = units::parse_duration)]
-    pub lease: Duration,
-    /// Stop after this many records
-    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
-    pub limit: Option<u64>,
-    /// Before a record whose command has failed comes again
-    #[arg(long, value_name = "TIME", default_value = "5s", value_parser = units::parse_duration)]
-    pub retry_after: Duration,
-    /// Move a record that failed too often to this log, which must be in the same group
-    #[arg(long, value_name = "LOG")]
-    pub dead_letter: Option<String>,
-    /// How often is too often
-    #[arg(long, value_name = "N", default_value_t = 5, requires = "dead_letter")]
-    #[arg(value_parser = clap::value_parser!(u32).range(1..))]
-    pub attempts: u32,
-    /// How to print records, without a command [default: value; json with --output json]
-    #[arg(long, value_enum, conflicts_with = "command")]
-    pub format: Option<Show>,
-    /// The command to run for each record, after --
-    #[arg(last = true, value_name = "COMMAND")]
-    pub command: Vec<String>,
-}
-
 /// clap parser for a place in a log.
-fn parse_place(text: &str) -> Result<CursorPlace, String> {
+pub(super) fn parse_place(text: &str) -> Result<CursorPlace, String> {
     match text {
         "oldest" => Ok(CursorPlace::Oldest),
         "end" => Ok(CursorPlace::End),
@@ -155,10 +106,4 @@ fn parse_place(text: &str) -> Result<CursorPlace, String> {
             .map(CursorPlace::Offset)
             .map_err(|_| format!("{text:?} is no place in a log: write an offset, oldest, or end")),
     }
-}
-
-/// The mode that `--shared` asks for.
-#[must_use]
-pub fn mode(shared: bool) -> CursorMode {
-    if shared { CursorMode::Shared } else { CursorMode::Ordered }
 }

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use clap::{Args, Subcommand};
-use quorate_client::{OnFull, Retention};
+use clap::{Args, Subcommand, ValueEnum};
+use quorate_client::{OnFull, Retention, RetentionPolicy};
 
 use super::read::{Consistency, parse_consistency};
 use crate::output::units;
@@ -36,30 +36,12 @@ pub enum LogCommand {
         /// bounded:TIME, which is at most that old (bounded:500ms) [default: linearizable]
         #[arg(long, value_name = "LEVEL", value_parser = parse_read_level)]
         read_level: Option<Consistency>,
-        /// The records that it gives up by itself
+        /// Its retention
         #[command(flatten)]
         retention: RetentionArgs,
     },
-    /// Show or set which records a log gives up by itself
-    #[command(after_help = "Examples:\n  quorate log retention orders\n  \
-        quorate log retention orders --max-age 7d --max-bytes 50GiB --dry-run\n  \
-        quorate log retention orders --max-age 7d --max-bytes 50GiB\n  \
-        quorate log retention orders --none\n\n\
-        Whole batches go, the oldest first, as soon as one limit is passed. The limits replace those\n\
-        that the log has.")]
-    Retention {
-        /// The log's name
-        name: String,
-        /// The new limits
-        #[command(flatten)]
-        retention: RetentionArgs,
-        /// Keep everything from now on
-        #[arg(long, conflicts_with = "limits")]
-        none: bool,
-        /// Only show what would go
-        #[arg(long, requires = "limits")]
-        dry_run: bool,
-    },
+    /// Show or set which records a log keeps
+    Retention(SetRetentionArgs),
     /// Change how fresh reads are by default
     #[command(after_help = "Examples:\n  quorate log read-level feed bounded:2s\n  \
         quorate log read-level feed none\n\n\
@@ -117,17 +99,63 @@ pub enum LogCommand {
     },
 }
 
+/// Show or set which records a log keeps.
+#[derive(Debug, Args)]
+#[command(after_help = "Examples:\n  quorate log retention orders\n  \
+    quorate log retention orders --max-age 7d --max-bytes 50GiB --dry-run\n  \
+    quorate log retention orders --max-age 7d --max-bytes 50GiB\n  \
+    quorate log retention orders --update --max-bytes 80GiB\n  \
+    quorate log retention orders --unset max-age\n  \
+    quorate log retention jobs --max-records 10000 --refuse-when-full --trim-acknowledged\n  \
+    quorate log retention orders --none\n\n\
+    Whole batches are trimmed, the oldest first, as soon as one limit is exceeded. Without --update or\n\
+    --unset, the given limits replace all earlier ones; the answer names those that are removed.")]
+pub struct SetRetentionArgs {
+    /// The log's name
+    pub name: String,
+    /// The new limits
+    #[command(flatten)]
+    pub retention: RetentionArgs,
+    /// Change only the given limits, and keep the others
+    #[arg(long, requires = "limits")]
+    pub update: bool,
+    /// Remove this limit, and keep the others; can be repeated
+    #[arg(long, value_enum, value_name = "LIMIT")]
+    pub unset: Vec<Limit>,
+    /// Keep everything from now on
+    #[arg(long, conflicts_with_all = ["limits", "unset"])]
+    pub none: bool,
+    /// Only show what would be trimmed and removed
+    #[arg(long)]
+    pub dry_run: bool,
+}
+
+/// A part of a log's retention.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+#[expect(
+    missing_docs,
+    reason = "each is named after its option, and --help would repeat the comments"
+)]
+pub enum Limit {
+    MaxAge,
+    MaxBytes,
+    MaxRecords,
+    RefuseWhenFull,
+    DeleteIdle,
+    TrimAcknowledged,
+}
+
 /// Limits of a log.
 #[derive(Clone, Copy, Debug, Args)]
 #[group(id = "limits", multiple = true)]
 pub struct RetentionArgs {
-    /// Records that are older go, for example 12h or 7d
+    /// Trim records that are older, for example 12h or 7d
     #[arg(long, value_name = "TIME", value_parser = units::parse_duration)]
     max_age: Option<Duration>,
-    /// The oldest records go when the log is larger, for example 50GiB
+    /// Trim the oldest records when the log is larger, for example 50GiB
     #[arg(long, value_name = "SIZE", value_parser = units::parse_bytes)]
     max_bytes: Option<u64>,
-    /// The oldest records go when there are more
+    /// Trim the oldest records when there are more
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     max_records: Option<u64>,
     /// Refuse appends to a full log, and keep what it has
@@ -136,22 +164,27 @@ pub struct RetentionArgs {
     /// Delete the log when it has no records and nothing was appended for so long
     #[arg(long, value_name = "TIME", value_parser = units::parse_duration)]
     delete_idle: Option<Duration>,
+    /// Trim records that all cursors of the log have acknowledged, as a queue does
+    #[arg(long)]
+    trim_acknowledged: bool,
 }
 
 impl RetentionArgs {
-    /// The limits; `None` if there are none.
+    /// The given limits, and those of `base` for the rest.
     #[must_use]
-    pub fn limits(&self) -> Option<Retention> {
-        let on_full =
-            if self.refuse_when_full { OnFull::RefuseAppends } else { OnFull::TrimOldest };
-        let retention = Retention {
-            max_age: self.max_age,
-            max_bytes: self.max_bytes,
-            max_records: self.max_records,
-            on_full,
-            delete_idle: self.delete_idle,
+    pub fn over(&self, base: RetentionPolicy) -> RetentionPolicy {
+        let old = base.limits;
+        let limits = Retention {
+            max_age: self.max_age.or(old.max_age),
+            max_bytes: self.max_bytes.or(old.max_bytes),
+            max_records: self.max_records.or(old.max_records),
+            on_full: if self.refuse_when_full { OnFull::RefuseAppends } else { old.on_full },
+            delete_idle: self.delete_idle.or(old.delete_idle),
         };
-        (retention != Retention { on_full, ..Retention::default() }).then_some(retention)
+        RetentionPolicy {
+            limits,
+            trim_acknowledged: self.trim_acknowledged || base.trim_acknowledged,
+        }
     }
 }
 

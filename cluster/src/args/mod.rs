@@ -6,6 +6,7 @@ mod access;
 mod append;
 mod cert;
 mod config;
+mod consume;
 mod cursor;
 mod leaders;
 mod logs;
@@ -26,9 +27,10 @@ pub use self::{
     append::AppendArgs,
     cert::{CertArgs, CertCommand, CheckArgs, InitArgs, Issuing, RenewArgs, ShowArgs},
     config::{ConfigArgs, ConfigCommand, LocalArgs},
-    cursor::{ConsumeArgs, CursorArgs, CursorCommand, mode as cursor_mode},
+    consume::{ConsumeArgs, RedriveArgs},
+    cursor::{CursorArgs, CursorCommand},
     leaders::{LeadersArgs, LeadersCommand, PreferArgs, ShowLeadersArgs},
-    logs::{LogArgs, LogCommand},
+    logs::{Limit, LogArgs, LogCommand, RetentionArgs, SetRetentionArgs},
     member::{
         AddArgs, DrainArgs, LeadArgs, ListArgs, MemberArgs, MemberCommand, RemoveArgs, ReplaceArgs,
     },
@@ -158,9 +160,11 @@ pub enum Command {
     Read(ReadArgs),
     /// Print new records of a log as they arrive
     Tail(TailArgs),
-    /// Work on the records of a log, and remember the place
+    /// Work on the records of a log, and remember the offset
     Consume(ConsumeArgs),
-    /// Show and change the places that a log remembers
+    /// Send dead letters back to the logs that they came from
+    Redrive(RedriveArgs),
+    /// Show and change the cursors of a log
     Cursor(CursorArgs),
     /// Lock out earlier writers of a log
     Fence(FenceArgs),

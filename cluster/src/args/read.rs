@@ -132,6 +132,9 @@ pub struct TailArgs {
     /// most that old: bounded:500ms), eventual (no proof), or log (the log's own level)
     #[arg(long, value_name = "LEVEL", default_value = "eventual", value_parser = parse_consistency)]
     pub consistency: Consistency,
+    /// Continue after records that were trimmed before they could be read, and report them on stderr
+    #[arg(long)]
+    pub skip_trimmed: bool,
     /// Read from this node only
     #[arg(long, value_name = "ADDRESS")]
     pub node: Option<String>,

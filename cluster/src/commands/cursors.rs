@@ -1,10 +1,12 @@
 //! `quorate cursor`.
 
-use quorate_client::{Client, CursorHold, CursorInfo, CursorMode};
+use quorate_client::{
+    Client, Consistency, CursorHold, CursorInfo, CursorMode, CursorPlace, Error, ErrorKind,
+};
 use serde_json::{Value, json};
 
 use crate::{
-    args::{CursorCommand, Global, cursor_mode},
+    args::{CursorCommand, Global},
     exit::Failure,
     output::{
         Output,
@@ -15,7 +17,7 @@ use crate::{
 };
 
 /// With the field names of `--output json`.
-fn document(cursor: &CursorInfo) -> Value {
+pub(super) fn document(cursor: &CursorInfo) -> Value {
     let claim = |claim: &quorate_client::CursorClaim| {
         json!({
             "claim": claim.claim,
@@ -31,6 +33,8 @@ fn document(cursor: &CursorInfo) -> Value {
         "behind_bytes": cursor.behind_bytes,
         "oldest_ms": cursor.oldest_ms,
         "missed_records": cursor.missed_records,
+        "dead_letters": cursor.dead_letters,
+        "dead_letter_log": Some(&cursor.dead_letter_log).filter(|log| !log.is_empty()),
         "claims": cursor.claims.iter().map(claim).collect::<Vec<_>>(),
         "state_hex": units::hex(&cursor.state),
         "hold": cursor.hold.as_ref().map(|hold| json!({
@@ -63,6 +67,7 @@ fn table(cursors: &[CursorInfo], now_ms: u64, color: bool) -> String {
         ("OLDEST", Align::Right),
         ("WORKERS", Align::Right),
         ("MISSED", Align::Right),
+        ("DEAD", Align::Right),
     ]);
     for cursor in cursors {
         table.row(vec![
@@ -74,6 +79,7 @@ fn table(cursors: &[CursorInfo], now_ms: u64, color: bool) -> String {
             age(cursor, now_ms).into(),
             cursor.claims.len().into(),
             units::grouped(cursor.missed_records).into(),
+            units::grouped(cursor.dead_letters).into(),
         ]);
     }
     table.render(color)
@@ -112,7 +118,84 @@ fn details(cursor: &CursorInfo, now_ms: u64) -> String {
         let missed = units::grouped(cursor.missed_records);
         text += &format!("  missed   {missed} records that went before they were acknowledged\n");
     }
+    if cursor.dead_letters > 0 {
+        let (count, log) = (units::grouped(cursor.dead_letters), &cursor.dead_letter_log);
+        text += &format!("  dead     {count} moved to a dead-letter log, the last one to {log}\n");
+    }
     text
+}
+
+/// The cursor, if it exists.
+///
+/// # Errors
+/// The cluster refuses it.
+pub(super) async fn find(
+    client: &Client,
+    log: &str,
+    cursor: &str,
+) -> Result<Option<CursorInfo>, Error> {
+    match client.cursor(log, cursor).await {
+        Err(error) if error.kind() == ErrorKind::CursorNotFound => Ok(None),
+        found => found.map(Some),
+    }
+}
+
+/// The limits that the hold of `old` has and that of `new` does not, as fields of [`document`].
+pub(super) fn removed_limits(old: Option<&CursorInfo>, new: &CursorInfo) -> Vec<&'static str> {
+    let (old, new) =
+        (old.and_then(|old| old.hold).unwrap_or_default(), new.hold.unwrap_or_default());
+    let limits = [
+        ("max_bytes", old.max_bytes, new.max_bytes),
+        ("max_age_ms", old.max_age_ms, new.max_age_ms),
+    ];
+    let removed = limits.into_iter().filter(|(_, old, new)| old.is_some() && new.is_none());
+    removed.map(|(name, ..)| name).collect()
+}
+
+/// The first record of a time or later, or else the end of the log.
+async fn place_at(client: &Client, log: &str, ms: u64) -> Result<CursorPlace, Error> {
+    let read = client.read(log).from_timestamp_ms(ms).max_records(1);
+    let mut reader = read.consistency(Consistency::linearizable()).open().await?;
+    let first = reader.next_batch().await?.map(|batch| batch.offsets().start);
+    Ok(CursorPlace::Offset(first.unwrap_or(reader.header().next_offset)))
+}
+
+/// Creates or changes a cursor, and reports what that has created, skipped or removed.
+async fn set(
+    client: &Client,
+    (log, name, shared): (&str, &str, bool),
+    to: Option<CursorPlace>,
+    hold: Option<CursorHold>,
+    output: Output,
+) -> Result<(), Failure> {
+    let old = find(client, log, name).await?;
+    let mode = match shared {
+        true => CursorMode::Shared,
+        false => old.as_ref().map(CursorMode::of).unwrap_or_default(),
+    };
+    let cursor = client.set_cursor(log, name, mode, to, hold).await?;
+    let removed = removed_limits(old.as_ref(), &cursor);
+    let mut answer = document(&cursor);
+    answer["created"] = old.is_none().into();
+    answer["removed_limits"] = removed.clone().into();
+    output.answer(&answer, || {
+        let change = match &old {
+            None => format!("created the new cursor {name} of {log}\n"),
+            Some(old) if to.is_some() && old.behind_records > cursor.behind_records => {
+                let skipped = units::grouped(old.behind_records - cursor.behind_records);
+                format!(
+                    "moved from offset {}; {skipped} unacknowledged records are skipped\n",
+                    old.offset
+                )
+            }
+            Some(old) if to.is_some() => format!("moved from offset {}\n", old.offset),
+            Some(_) => {
+                let option = |field: &&str| field.trim_end_matches("_ms").replace('_', "-");
+                removed.iter().map(|field| format!("removed --{}\n", option(field))).collect()
+            }
+        };
+        change + &details(&cursor, units::now_ms())
+    })
 }
 
 /// Runs the command.
@@ -122,32 +205,38 @@ fn details(cursor: &CursorInfo, now_ms: u64) -> String {
 pub async fn run(command: &CursorCommand, global: &Global, output: Output) -> Result<(), Failure> {
     let client: Client = sdk::client(global)?;
     let now = units::now_ms();
-    let cursor = match command {
+    match command {
         CursorCommand::List { log } => {
             let cursors = client.cursors(log).await?;
             let document = json!({ "cursors": cursors.iter().map(document).collect::<Vec<_>>() });
-            return output.answer(&document, || match cursors.is_empty() {
+            output.answer(&document, || match cursors.is_empty() {
                 true => format!("{log} has no cursors\n"),
                 false => table(&cursors, now, output.color),
-            });
+            })
         }
         CursorCommand::Delete { log, cursor } => {
             let existed = client.delete_cursor(log, cursor).await?;
-            return output.answer(&json!({ "existed": existed }), || match existed {
+            output.answer(&json!({ "existed": existed }), || match existed {
                 true => format!("deleted cursor {cursor} of {log}\n"),
                 false => format!("{log} had no cursor {cursor}\n"),
-            });
+            })
         }
-        CursorCommand::Show { log, cursor } => client.cursor(log, cursor).await?,
-        CursorCommand::Move { log, cursor, to, shared } => {
-            client.set_cursor(log, cursor, cursor_mode(*shared), Some(*to), None).await?
+        CursorCommand::Show { log, cursor } => {
+            let cursor = client.cursor(log, cursor).await?;
+            output.answer(&document(&cursor), || details(&cursor, now))
+        }
+        CursorCommand::Move { log, cursor, to, to_timestamp, shared } => {
+            let to = match to_timestamp {
+                Some(moment) => Some(place_at(&client, log, moment.ms).await?),
+                None => *to,
+            };
+            set(&client, (log, cursor, *shared), to, None, output).await
         }
         CursorCommand::Hold { log, cursor, max_bytes, max_age, shared, .. } => {
             let hold = CursorHold { max_bytes: *max_bytes, max_age: *max_age };
-            client.set_cursor(log, cursor, cursor_mode(*shared), None, Some(hold)).await?
+            set(&client, (log, cursor, *shared), None, Some(hold), output).await
         }
-    };
-    output.answer(&document(&cursor), || details(&cursor, now))
+    }
 }
 
 #[cfg(test)]

@@ -2,7 +2,7 @@
 
 use std::io::{self, BufRead, IsTerminal, Write};
 
-use quorate_client::{Client, Consistency, Level, LogInfo, LogOptions, Retention};
+use quorate_client::{Client, Consistency, Level, LogInfo, LogOptions, RetentionPolicy};
 use quorate_proto::v1 as wire;
 use serde::Serialize;
 
@@ -84,13 +84,12 @@ pub async fn run(command: &LogCommand, global: &Global, output: Output) -> Resul
             let options = LogOptions {
                 if_absent: *if_absent,
                 read_level: (*read_level).map_or(Level::OfLog, Into::into),
-                retention: retention.limits(),
+                retention: None,
             };
-            create(&client, name, &options, output).await
+            create(&client, name, &options, retention.over(RetentionPolicy::default()), output)
+                .await
         }
-        LogCommand::Retention { name, retention, none, dry_run } => {
-            retention::run(&client, name, (retention.limits(), *none, *dry_run), output).await
-        }
+        LogCommand::Retention(args) => retention::run(&client, args, output).await,
         LogCommand::ReadLevel { name, level } => {
             set_level(&client, name, (*level).into(), output).await
         }
@@ -114,9 +113,17 @@ async fn create(
     client: &Client,
     name: &str,
     options: &LogOptions,
+    asked: RetentionPolicy,
     output: Output,
 ) -> Result<(), Failure> {
-    let answer = client.create_log_from(name, options).await?;
+    let policy = retention::effective(asked);
+    let answer = client.create_log_with_policy(name, options, policy.as_ref()).await?;
+    if policy.is_some() && policy != RetentionPolicy::of(&answer.log) && !answer.created {
+        let own = retention::of_log(&answer.log);
+        output.note(&format!("the existing log keeps its own retention: {own}"));
+    } else if retention::refuses_in_vain(asked) {
+        output.note(retention::REFUSES_IN_VAIN);
+    }
     let log = LogView::of(&answer.log);
     output.answer(&serde_json::json!({ "created": answer.created, "log": log }), || {
         let state = if answer.created { "created" } else { "already exists" };
@@ -213,7 +220,7 @@ fn text(log: &LogInfo) -> String {
         ("writer epoch", epoch),
         ("producers", units::grouped(log.producers)),
         ("read level", log.read_level.as_ref().map_or("linearizable (default)".into(), level)),
-        ("retention", Retention::of(log).map_or("keeps everything".into(), retention::text)),
+        ("retention", retention::of_log(log)),
         ("created", units::timestamp(log.created_ms)),
         ("last append", units::timestamp(log.last_timestamp_ms)),
     ];

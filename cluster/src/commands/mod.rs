@@ -13,6 +13,7 @@ pub mod logs;
 pub mod member;
 mod nodes;
 pub mod read;
+pub mod redrive;
 mod retention;
 pub mod status;
 pub mod upgrade;
@@ -35,6 +36,9 @@ use crate::{
 /// # Errors
 /// The command failed; the caller prints the error.
 pub fn run(cli: Cli, output: Output) -> Result<Exit, Failure> {
+    if matches!(cli.command, Command::Append(_)) {
+        append::check_key(&cli.global)?;
+    }
     match cli.command {
         Command::Config(args) => match args.command {
             ConfigCommand::Local(args) => config::local(&args, output)?,
@@ -55,8 +59,10 @@ fn online(
     output: Output,
 ) -> Result<Exit, Failure> {
     let runtime = runtime()?;
-    let handles_interrupts =
-        matches!(command, Command::Append(_) | Command::Consume(_) | Command::Gateway(_));
+    let handles_interrupts = matches!(
+        command,
+        Command::Append(_) | Command::Consume(_) | Command::Redrive(_) | Command::Gateway(_)
+    );
     let ended = runtime.block_on(async {
         let about_members = matches!(
             command,
@@ -92,6 +98,7 @@ async fn route(command: Command, global: &Global, output: Output) -> Result<Exit
         Command::Read(args) => read::read(&args, global, output).await?,
         Command::Tail(args) => read::tail(&args, global, output).await?,
         Command::Consume(args) => consume::run(&args, global, output).await?,
+        Command::Redrive(args) => redrive::run(&args, global, output).await?,
         Command::Cursor(args) => cursors::run(&args.command, global, output).await?,
         Command::Fence(args) => fence::run(&args, global, output).await?,
         Command::Gateway(args) => gateway::run(&args, global, output).await?,

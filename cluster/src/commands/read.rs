@@ -78,6 +78,9 @@ pub async fn tail(args: &TailArgs, global: &Global, output: Output) -> Result<()
     if let Some(node) = &args.node {
         tail = tail.at(&sdk::endpoint(&client, node)?);
     }
+    if args.skip_trimmed {
+        tail = tail.on_trimmed(quorate_client::OnTrimmed::Skip);
+    }
     let mut tailer = tail.open().await?;
     let mut writer = RecordWriter::stdout(show(args.format, output))?;
     let limit = args.limit.unwrap_or(u64::MAX);
@@ -87,6 +90,11 @@ pub async fn tail(args: &TailArgs, global: &Global, output: Output) -> Result<()
                 writer.batch(&batch, limit - writer.written())?;
                 writer.flush()?;
             }
+            Ok(TailEvent::Gap(gap)) => output.remark(&format!(
+                "offsets {} to {} were trimmed before they could be read",
+                gap.start,
+                gap.end - 1
+            )),
             // There is an event every second, even if nothing is appended.
             Ok(_) if writer.is_abandoned() => return Err(Failure::quiet()),
             Ok(_) => {}

@@ -1,10 +1,12 @@
 //! `quorate log retention`.
 
-use quorate_client::{Client, Consistency, LogInfo, OnFull, Retained, Retention};
+use clap::ValueEnum as _;
+use quorate_client::{Client, Consistency, LogInfo, OnFull, Retained, Retention, RetentionPolicy};
 use serde::Serialize;
 
 use super::logs::{LogView, records};
 use crate::{
+    args::{Limit, SetRetentionArgs},
     exit::Failure,
     output::{Output, units},
 };
@@ -18,6 +20,7 @@ pub struct View {
     /// `trim_oldest` or `refuse_appends`.
     on_full: &'static str,
     delete_idle_ms: Option<u64>,
+    trim_acknowledged: bool,
 }
 
 impl View {
@@ -34,13 +37,15 @@ impl View {
                 OnFull::RefuseAppends => "refuse_appends",
             },
             delete_idle_ms: limits.delete_idle_ms,
+            trim_acknowledged: limits.trim_acknowledged,
         })
     }
 }
 
 /// For people: `at most 7d 00h, 50 GiB`.
 #[must_use]
-pub fn text(retention: Retention) -> String {
+pub fn text(policy: RetentionPolicy) -> String {
+    let retention = policy.limits;
     let kept = [
         retention.max_age.map(units::duration),
         retention.max_bytes.map(units::bytes),
@@ -48,11 +53,15 @@ pub fn text(retention: Retention) -> String {
     ];
     let kept: Vec<String> = kept.into_iter().flatten().collect();
     let mut text = match kept.is_empty() {
+        true if policy.trim_acknowledged => "no limit on age or size".to_owned(),
         true => "keeps all records".to_owned(),
         false => format!("at most {}", kept.join(", ")),
     };
     if retention.on_full == OnFull::RefuseAppends {
         text.push_str("; refuses appends when full");
+    }
+    if policy.trim_acknowledged {
+        text.push_str("; trims what all cursors have acknowledged");
     }
     if let Some(idle) = retention.delete_idle {
         text.push_str(&format!("; deleted when empty and idle for {}", units::duration(idle)));
@@ -60,44 +69,139 @@ pub fn text(retention: Retention) -> String {
     text
 }
 
-/// Shows or sets the limits: new ones, whether there are to be none, and whether only to look.
+/// A log's retention, for people.
+#[must_use]
+pub fn of_log(log: &LogInfo) -> String {
+    RetentionPolicy::of(log).map_or("keeps everything".into(), text)
+}
+
+/// `None` if the policy limits nothing.
+pub(super) fn effective(policy: RetentionPolicy) -> Option<RetentionPolicy> {
+    (without(policy, Limit::RefuseWhenFull) != RetentionPolicy::default()).then_some(policy)
+}
+
+/// Whether the policy refuses appends to a full log, although no log is ever full under it.
+pub(super) fn refuses_in_vain(policy: RetentionPolicy) -> bool {
+    let Retention { on_full, max_bytes, max_records, .. } = policy.limits;
+    on_full == OnFull::RefuseAppends && max_bytes.is_none() && max_records.is_none()
+}
+
+pub(super) const REFUSES_IN_VAIN: &str =
+    "--refuse-when-full has no effect without --max-records or --max-bytes";
+
+fn without(mut policy: RetentionPolicy, limit: Limit) -> RetentionPolicy {
+    match limit {
+        Limit::MaxAge => policy.limits.max_age = None,
+        Limit::MaxBytes => policy.limits.max_bytes = None,
+        Limit::MaxRecords => policy.limits.max_records = None,
+        Limit::RefuseWhenFull => policy.limits.on_full = OnFull::TrimOldest,
+        Limit::DeleteIdle => policy.limits.delete_idle = None,
+        Limit::TrimAcknowledged => policy.trim_acknowledged = false,
+    }
+    policy
+}
+
+/// The limits that `old` has and `new` does not.
+pub(super) fn removed(old: Option<RetentionPolicy>, new: Option<RetentionPolicy>) -> Vec<Limit> {
+    let has =
+        |policy: Option<RetentionPolicy>, limit| policy.is_some_and(|p| without(p, limit) != p);
+    let all = Limit::value_variants().iter().copied();
+    all.filter(|limit| has(old, *limit) && !has(new, *limit)).collect()
+}
+
+/// The field of [`View`] that shows a limit.
+pub(super) fn field(limit: Limit) -> &'static str {
+    match limit {
+        Limit::MaxAge => "max_age_ms",
+        Limit::MaxBytes => "max_bytes",
+        Limit::MaxRecords => "max_records",
+        Limit::RefuseWhenFull => "on_full",
+        Limit::DeleteIdle => "delete_idle_ms",
+        Limit::TrimAcknowledged => "trim_acknowledged",
+    }
+}
+
+/// The option that sets a limit as `policy` has it.
+fn option(policy: RetentionPolicy, limit: Limit) -> String {
+    let value = match limit {
+        Limit::MaxAge => policy.limits.max_age.map(units::duration),
+        Limit::MaxBytes => policy.limits.max_bytes.map(units::bytes),
+        Limit::MaxRecords => policy.limits.max_records.map(units::grouped),
+        Limit::DeleteIdle => policy.limits.delete_idle.map(units::duration),
+        Limit::RefuseWhenFull | Limit::TrimAcknowledged => None,
+    };
+    let name = limit.to_possible_value().expect("no variant is skipped");
+    format!("--{}{}", name.get_name(), value.map_or(String::new(), |value| format!(" ({value})")))
+}
+
+/// The policy that the arguments ask for.
+fn asked(args: &SetRetentionArgs, old: RetentionPolicy) -> Result<RetentionPolicy, Failure> {
+    let given = args.retention.over(RetentionPolicy::default());
+    if let Some(both) = args.unset.iter().find(|limit| without(given, **limit) != given) {
+        return Err(Failure::usage(format!("{} is both set and unset", option(given, *both))));
+    }
+    if args.update || !args.unset.is_empty() {
+        return Ok(args.retention.over(args.unset.iter().copied().fold(old, without)));
+    }
+    if refuses_in_vain(given) && effective(given).is_none() {
+        return Err(
+            Failure::usage(REFUSES_IN_VAIN).advise("to keep the log's limits, add --update")
+        );
+    }
+    Ok(given)
+}
+
+/// Shows or changes a log's retention.
 pub(super) async fn run(
     client: &Client,
-    name: &str,
-    (limits, none, dry_run): (Option<Retention>, bool, bool),
+    args: &SetRetentionArgs,
     output: Output,
 ) -> Result<(), Failure> {
+    let SetRetentionArgs { name, dry_run, .. } = args;
     let (log, _) = client.describe_log(name, &Consistency::linearizable()).await?;
-    let said = |log: &LogInfo| Retention::of(log).map_or("keeps everything".into(), text);
-    let answer = match limits {
-        None if !none => {
-            return output.answer(&LogView::of(&log), || format!("{name}: {}\n", said(&log)));
-        }
-        Some(limits) if dry_run => client.preview_retention(name, &limits).await?,
-        limits => client.set_retention(name, limits.as_ref(), Some(log.incarnation)).await?,
+    let nothing = RetentionPolicy::default();
+    if !args.none && args.unset.is_empty() && args.retention.over(nothing) == nothing {
+        return output.answer(&LogView::of(&log), || format!("{name}: {}\n", of_log(&log)));
+    }
+    let old = RetentionPolicy::of(&log);
+    let asked = asked(args, old.unwrap_or_default())?;
+    if refuses_in_vain(asked) {
+        output.note(REFUSES_IN_VAIN);
+    }
+    let new = effective(asked);
+    let Retained { log, first_kept_offset } = match dry_run {
+        true => client.preview_retention_policy(name, &asked).await?,
+        false => client.set_retention_policy(name, new.as_ref(), Some(log.incarnation)).await?,
     };
-    let Retained { log, first_kept_offset } = answer;
-    let go = first_kept_offset.saturating_sub(log.start_offset);
+    let (go, removed) = (first_kept_offset.saturating_sub(log.start_offset), removed(old, new));
     let document = serde_json::json!({
         "log": LogView::of(&log),
         "first_kept_offset": first_kept_offset,
         "records_that_go": go,
+        "removed_limits": removed.iter().copied().map(field).collect::<Vec<_>>(),
         "dry_run": dry_run,
     });
     output.answer(&document, || {
-        let of = units::grouped(records(&log));
-        let go = match (go, dry_run) {
-            (0, _) => "no record goes now".to_owned(),
-            (go, true) => format!(
-                "{} of {of} records would go: those below offset {first_kept_offset}",
-                units::grouped(go)
-            ),
-            (go, false) => format!(
-                "{} of {of} records go now: those below offset {first_kept_offset}",
-                units::grouped(go)
-            ),
+        let (count, of) = (units::grouped(go), units::grouped(records(&log)));
+        let below = format!("those below offset {first_kept_offset}");
+        let mut text = match (go, dry_run) {
+            (0, true) => format!("{name}: no record goes now\n"),
+            (0, false) => format!("{name}: {}; no record goes now\n", of_log(&log)),
+            (_, true) => format!("{name}: {count} of {of} records would go: {below}\n"),
+            (_, false) => {
+                format!("{name}: {}; {count} of {of} records go now: {below}\n", of_log(&log))
+            }
         };
-        if dry_run { format!("{name}: {go}\n") } else { format!("{name}: {}; {go}\n", said(&log)) }
+        if !removed.is_empty() {
+            let options = removed.iter().map(|limit| option(old.unwrap_or_default(), *limit));
+            let verb = if *dry_run { "would remove" } else { "removed" };
+            text += &format!("{verb} {}", options.collect::<Vec<_>>().join(", "));
+            if !args.none && args.unset.is_empty() {
+                text += "; --update changes only the given limits";
+            }
+            text += "\n";
+        }
+        text
     })
 }
 
@@ -114,7 +218,7 @@ mod tests {
             max_bytes: Some(50 << 30),
             ..Retention::default()
         };
-        assert_eq!(text(week), "at most 7d 00h, 50.0 GiB");
+        assert_eq!(text(week.into()), "at most 7d 00h, 50.0 GiB");
         let queue = Retention {
             max_records: Some(100_000),
             on_full: OnFull::RefuseAppends,
@@ -122,7 +226,7 @@ mod tests {
             ..Retention::default()
         };
         assert_eq!(
-            text(queue),
+            text(queue.into()),
             "at most 100,000 records; refuses appends when full; deleted when empty and idle for 1h 00m"
         );
     }

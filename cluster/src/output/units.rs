@@ -150,6 +150,17 @@ pub fn parse_duration(text: &str) -> Result<Duration, String> {
     if d.is_zero() { Err(format!("{text:?}: the duration must be longer than 0")) } else { Ok(d) }
 }
 
+/// The same, but the time may be zero.
+///
+/// # Errors
+/// A message that shows the accepted forms.
+pub fn parse_duration_or_zero(text: &str) -> Result<Duration, String> {
+    match text {
+        "0" | "0s" | "0ms" => Ok(Duration::ZERO),
+        text => parse_duration(text),
+    }
+}
+
 /// One or several quantities of time, from nanoseconds to weeks.
 #[must_use]
 pub fn signed_duration(text: &str) -> Option<SignedDuration> {

@@ -155,3 +155,16 @@ fn a_token_is_replaced_while_a_program_appends() {
     });
     assert_eq!(cluster.ok(&["read", "l"]), "first\nsecond\n");
 }
+
+#[test]
+fn add_says_when_it_creates_a_principal_or_replaces_its_rules() {
+    let cluster = Cluster::secured();
+    let said = |more: &[&str]| {
+        let added =
+            cluster.quorate(&[&["access", "add", "typo", "--allow", "read:l"], more].concat());
+        crate::cluster::text(&added.stderr)
+    };
+    assert_eq!(said(&[]), "created the new principal typo\n");
+    assert_eq!(said(&[]), "");
+    assert!(said(&["--only"]).starts_with("this replaces the earlier rules: read"));
+}

@@ -30,3 +30,21 @@ fn cursors_are_listed_shown_held_and_deleted() {
     }
     assert!(cluster.fails(&show, 1).contains("no cursor"));
 }
+
+#[test]
+fn a_change_of_a_cursor_names_what_it_creates_skips_and_removes() {
+    let cluster = Cluster::of(1);
+    cluster.quorate_with(&["append", "l", "--create"], b"a\nb\nc\n");
+    let run = |line: &str| cluster.ok(&line.split(' ').collect::<Vec<_>>());
+    assert!(
+        run("cursor hold l typo --max-age 3d --shared").starts_with("created the new cursor typo")
+    );
+    // An existing cursor keeps its mode without --shared.
+    assert!(
+        run("cursor hold l typo --max-bytes 1MiB").starts_with("removed --max-age\ntypo, shared")
+    );
+    assert!(run("cursor move l typo --to end").contains("3 unacknowledged records are skipped"));
+    assert!(run("cursor move l typo --to-timestamp 1h").contains("  offset   0\n"));
+    assert!(run("cursor move l typo --to-timestamp 2200-01-01").contains("  offset   3\n"));
+    assert!(cluster.fails(&["consume", "l", "--cursor", "typo"], 1).contains("add --shared"));
+}

@@ -39,3 +39,56 @@ fn a_reader_that_comes_too_late_is_told_how_much_it_has_missed() {
     let message = cluster.fails(&["read", "l", "--from", "1"], 1);
     assert!(message.contains("records missed: 3"), "{message}");
 }
+
+#[test]
+fn a_change_of_limits_names_what_it_removes_and_one_limit_can_be_changed_alone() {
+    let cluster = Cluster::of(1);
+    let run = |line: &str| cluster.ok(&line.split(' ').collect::<Vec<_>>());
+    run("log create l --max-records 100 --max-age 1h --refuse-when-full");
+    let kept = run("log retention l --update --max-records 200");
+    assert_eq!(
+        kept,
+        "l: at most 1h 00m, 200 records; refuses appends when full; no record goes now\n"
+    );
+    assert!(run("log retention l --unset max-age").ends_with("\nremoved --max-age (1h 00m)\n"));
+    assert!(
+        cluster.fails(&["log", "retention", "l", "--refuse-when-full"], 2).contains("--update")
+    );
+    assert!(
+        run("log retention l --max-records 300 --dry-run")
+            .contains("would remove --refuse-when-full")
+    );
+    assert!(
+        run("log retention l --max-records 300").contains("removed --refuse-when-full; --update")
+    );
+    let none = cluster.json(&["log", "retention", "l", "--none"]);
+    assert_eq!(none["removed_limits"], serde_json::json!(["max_records"]));
+}
+
+#[test]
+fn a_full_queue_accepts_work_again_once_all_cursors_have_acknowledged() {
+    let mut cluster = Cluster::of(1);
+    cluster.ok(&[
+        "log",
+        "create",
+        "l",
+        "--max-records",
+        "3",
+        "--refuse-when-full",
+        "--trim-acknowledged",
+    ]);
+    cluster.quorate_with(&["append", "l"], b"a\nb\nc\n");
+    let full = crate::cluster::text(&cluster.quorate_with(&["append", "l"], b"d\n").stderr);
+    assert!(full.contains("3 of at most 3 records") && full.contains("--update"), "{full}");
+    cluster.ok(&["cursor", "move", "l", "slow", "--to", "oldest"]);
+    cluster.ok(&["consume", "l", "--cursor", "fast", "--shared", "--limit", "3"]);
+    cluster.kill_node(1);
+    cluster.start_node(1);
+    cluster.ok(&["consume", "l", "--cursor", "slow", "--limit", "2"]);
+    cluster.wait("two are trimmed", |c| c.json(&["log", "describe", "l"])["start_offset"] == 2);
+    assert!(cluster.quorate_with(&["append", "l"], b"d\ne\n").status.success());
+    assert_eq!(cluster.ok(&["read", "l"]), "c\nd\ne\n");
+    let tail = cluster.quorate(&["tail", "l", "--from", "0", "--limit", "1", "--skip-trimmed"]);
+    assert_eq!(tail.stdout, b"c\n");
+    assert!(crate::cluster::text(&tail.stderr).contains("offsets 0 to 1 were trimmed"), "{tail:?}");
+}

@@ -125,13 +125,15 @@ impl Access {
     ) -> Result<(ChangeAccessResponse, T), Failure> {
         let mut nodes = self.nodes();
         let mut node = nodes.all[0].clone();
-        let first_table = nodes.end.min(Instant::now() + FIRST_TABLE);
+        let (soon, end) = (nodes.end.min(Instant::now() + FIRST_TABLE), nodes.end);
+        let wait_until =
+            |table: &GetAccessResponse| if table.administrators.is_empty() { soon } else { end };
         loop {
             let admin = self.client.admin(&node);
             let error = match admin.access(name).await {
                 // Administrators in the configuration get their table within moments after the
-                // cluster's start.
-                Ok(table) if table.revision == 0 && Instant::now() < first_table => {
+                // cluster's start. A change that came first would leave the rules unenforced.
+                Ok(table) if table.revision == 0 && Instant::now() < wait_until(&table) => {
                     tokio::time::sleep(PAUSE).await;
                     continue;
                 }

@@ -115,7 +115,9 @@ fn allow(rules: &mut Vec<AccessRule>, rule: &AccessRule) {
 }
 
 async fn add(access: &Access, args: &AddPrincipalArgs, output: Output) -> Result<Exit, Failure> {
+    let before = std::cell::Cell::new(None);
     let edit = |old: Option<&Principal>| {
+        before.set(old.map(|old| text::rules(&old.rules)));
         let mut new = old.cloned().unwrap_or_default();
         args.name.clone_into(&mut new.name);
         if args.only {
@@ -134,6 +136,13 @@ async fn add(access: &Access, args: &AddPrincipalArgs, output: Output) -> Result
         Ok(Change::Set(new))
     };
     let changed = access.change(&args.name, edit).await?;
+    match before.take() {
+        None => output.note(&format!("created the new principal {}", args.name)),
+        Some(rules) if args.only => {
+            output.note(&format!("this replaces the earlier rules: {rules}"))
+        }
+        Some(_) => {}
+    }
     let what = || format!("{} may {}\n", args.name, text::rules(&changed.principal.rules));
     finish(&changed.unconfirmed_nodes, &text::document(&changed.principal), what, output)
 }

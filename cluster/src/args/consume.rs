@@ -1,0 +1,109 @@
+//! `quorate consume` and `quorate redrive`.
+
+use std::time::Duration;
+
+use clap::Args;
+use quorate_client::CursorPlace;
+
+use super::{Show, cursor::parse_place};
+use crate::output::units;
+
+const CONSUME_HELP: &str = r#"Examples:
+  quorate consume orders --cursor billing
+  quorate consume orders --cursor billing -- ./bill.sh {}
+  quorate consume orders --cursor billing -- sh -c 'echo "order: $1"' sh {}
+  quorate consume mails --cursor senders --shared --concurrency 8 --command-timeout 1m -- sendmail -t
+  quorate consume mails --cursor senders --shared --dead-letter mails-failed -- sendmail -t
+
+Without a command, the records are printed and acknowledged. A command runs once for each record: {} stands
+for the record's value; without {}, the value is its standard input. {} inside a script, as in sh -c '... {}',
+is refused, because the record would run as code. If the command exits with 0, the record is acknowledged;
+otherwise it is delivered again after --retry-after. A record can run twice if this program or its machine dies.
+
+The command's environment has QUORATE_RECORD_LOG, QUORATE_RECORD_OFFSET, QUORATE_RECORD_DELIVERIES (1 the
+first time), QUORATE_RECORD_DELETED (1 if the record deletes its key, otherwise 0) and, if there is a key,
+QUORATE_RECORD_KEY (QUORATE_RECORD_KEY_HEX if it is not text).
+
+One worker at a time gets the records of a cursor, in order; another one takes over when it stops. With
+--shared, each of many workers gets some. A worker waits out an outage of the cluster.
+
+After SIGTERM or Ctrl-C, no new command starts. When --grace is over, or at a second signal, each running
+command's process group gets SIGTERM, and SIGKILL 3 s later. Unfinished records are then given back."#;
+
+/// Work on the records of a log, and remember the offset.
+#[derive(Debug, Args)]
+#[command(after_help = CONSUME_HELP)]
+pub struct ConsumeArgs {
+    /// The log
+    pub log: String,
+    /// The cursor that remembers the offset; it is created if it does not exist
+    #[arg(long, value_name = "NAME")]
+    pub cursor: String,
+    /// Share the records with other programs that use this cursor
+    #[arg(long)]
+    pub shared: bool,
+    /// Where a new cursor begins: an offset, oldest, or end
+    #[arg(long, value_name = "PLACE", default_value = "oldest", value_parser = parse_place)]
+    pub start: CursorPlace,
+    /// What this program is called in quorate cursor show [default: its machine and process]
+    #[arg(long, value_name = "NAME")]
+    pub worker: Option<String>,
+    /// Other workers may take over when this one has been silent for this long
+    #[arg(long, value_name = "TIME", default_value = "30s", value_parser = units::parse_duration)]
+    pub lease: Duration,
+    /// Stop after this many records
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
+    pub limit: Option<u64>,
+    /// How long to wait before a failed record is delivered again
+    #[arg(long, value_name = "TIME", default_value = "5s", value_parser = units::parse_duration)]
+    pub retry_after: Duration,
+    /// Move a record that failed too often to this log, which must be in the same group
+    #[arg(long, value_name = "LOG")]
+    pub dead_letter: Option<String>,
+    /// How often a record is tried before it is moved
+    #[arg(long, value_name = "N", default_value_t = 5, requires = "dead_letter")]
+    #[arg(value_parser = clap::value_parser!(u32).range(1..))]
+    pub attempts: u32,
+    /// Run this many commands at once; needs --shared
+    #[arg(long, value_name = "N", default_value_t = 1, requires = "command")]
+    #[arg(value_parser = clap::value_parser!(u32).range(1..=1000))]
+    pub concurrency: u32,
+    /// Claim at most this many records of a shared cursor at a time; fewer if they take long
+    /// [default: 100 with a command, otherwise 1000]
+    #[arg(long, value_name = "N", requires = "shared", visible_alias = "max-records")]
+    #[arg(value_parser = clap::value_parser!(u32).range(1..))]
+    pub claim_size: Option<u32>,
+    /// Stop a command that runs longer than this; its record counts as failed [default: no limit]
+    #[arg(long, value_name = "TIME", value_parser = units::parse_duration, requires = "command")]
+    pub command_timeout: Option<Duration>,
+    /// After SIGTERM or Ctrl-C, let running commands finish for this long; 0 stops them at once
+    #[arg(long, value_name = "TIME", default_value = "20s", value_parser = units::parse_duration_or_zero)]
+    pub grace: Duration,
+    /// How to print records, without a command [default: value; json with --output json]
+    #[arg(long, value_enum, conflicts_with = "command")]
+    pub format: Option<Show>,
+    /// The command to run for each record, after --
+    #[arg(last = true, value_name = "COMMAND")]
+    pub command: Vec<String>,
+}
+
+/// Send dead letters back to the logs that they came from.
+#[derive(Debug, Args)]
+#[command(after_help = "Examples:\n  quorate redrive mails-failed --dry-run\n  \
+    quorate redrive mails-failed\n  quorate redrive mails-failed --to mails --limit 10\n\n\
+    Each dead letter is appended to its log as a new record, without the dead-letter headers, so every\n\
+    cursor of that log gets it. The cursor redrive of the dead-letter log remembers which were sent: each is\n\
+    sent once, also if this command is interrupted and run again.")]
+pub struct RedriveArgs {
+    /// The dead-letter log
+    pub log: String,
+    /// Send them all to this log, which must be in the same group [default: the log in each one's headers]
+    #[arg(long, value_name = "LOG")]
+    pub to: Option<String>,
+    /// Send at most this many
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
+    pub limit: Option<u64>,
+    /// Only show how many would be sent to each log
+    #[arg(long)]
+    pub dry_run: bool,
+}

@@ -1,0 +1,193 @@
+//! `quorate consume`: prints records, or runs a command for each.
+//!
+//! | module | holds |
+//! |---|---|
+//! | `worker` | which record starts when, and what its result means |
+//! | `job` | one run of the command, and stopping its process group |
+//! | `variables` | the command's environment |
+//! | `scripts` | refuses `{}` where a record would become code |
+
+mod job;
+mod scripts;
+mod variables;
+mod worker;
+
+use std::sync::{
+    Arc,
+    atomic::{AtomicBool, Ordering},
+};
+
+use quorate_client::{Consumer, CursorMode, Delivery, ErrorKind};
+
+pub use self::variables::key_file_variable;
+use self::worker::Worker;
+use super::cursors;
+use crate::{
+    args::{ConsumeArgs, Global, Show},
+    exit::Failure,
+    output::{Output, records::RecordWriter, units},
+    sdk,
+};
+
+/// Stands for the value in the command's arguments.
+const VALUE: &str = "{}";
+
+/// Runs the command until it is interrupted, or `--limit` is reached.
+///
+/// # Errors
+/// The cluster refuses it, or the command can't be started.
+pub async fn run(args: &ConsumeArgs, global: &Global, output: Output) -> Result<(), Failure> {
+    scripts::check(&args.command)?;
+    if args.concurrency > 1 && !args.shared {
+        let what = "--concurrency needs --shared: an ordered cursor runs one record at a time";
+        return Err(Failure::usage(what));
+    }
+    // Listens from here on, so that a signal during the first claim does not leave it behind.
+    let mut interrupt = std::pin::pin!(super::interrupt());
+    let mut consumer = tokio::select! {
+        biased;
+        interrupted = &mut interrupt => return Err(interrupted),
+        opened = open(args, global, output) => opened?,
+    };
+    let ended = if args.command.is_empty() {
+        tokio::select! {
+            ended = print(args, &mut consumer, output) => ended,
+            interrupted = interrupt => Err(interrupted),
+        }
+    } else {
+        let mut worker = Worker::new(args, &mut consumer, output);
+        let ended = tokio::select! {
+            biased;
+            interrupted = interrupt => Err(interrupted),
+            ended = worker.work() => ended,
+        };
+        worker.finish().await;
+        ended
+    };
+    if let (moved @ 1.., Some(log)) = (consumer.dead_letters(), &args.dead_letter) {
+        output.remark(&format!("dead letters moved to {log}: {}", units::grouped(moved)));
+    }
+    // Other workers can continue at once.
+    let closed = tokio::select! {
+        closed = consumer.close() => closed,
+        interrupted = super::interrupt() => return Err(interrupted),
+    };
+    if let (Err(_), Err(error)) = (&ended, &closed)
+        && error.is_retryable()
+    {
+        let why = sdk::plain(error.message());
+        output.remark(&format!("the claim stays until its lease expires: {why}"));
+    }
+    ended?;
+    Ok(closed?)
+}
+
+async fn open(args: &ConsumeArgs, global: &Global, output: Output) -> Result<Consumer, Failure> {
+    let ConsumeArgs { log, cursor, .. } = args;
+    // The explanations name a time limit, which only the start has.
+    let (opened, explainer) = (Arc::new(AtomicBool::new(false)), sdk::Explainer::new(global));
+    let is_open = opened.clone();
+    let client = sdk::listening_client(global, move |waiting| {
+        if let Some(line) = explainer.explain(waiting).filter(|_| !is_open.load(Ordering::Relaxed))
+        {
+            output.note(&line);
+        }
+    })?;
+    let mode = cursors::find(&client, log, cursor).await?.as_ref().map(CursorMode::of);
+    let worker = args.worker.clone().unwrap_or_else(worker_name);
+    let mut consume = client.consume(log, cursor).worker(&worker).lease(args.lease);
+    consume = consume.start_at(args.start).on_missed(move |missed| {
+        output.remark(&format!(
+            "{} records with offsets from {} to {} went before anybody acknowledged them",
+            units::grouped(missed.records),
+            missed.offsets.start,
+            missed.offsets.end.saturating_sub(1)
+        ));
+    });
+    consume =
+        consume.on_outage(move |error| match error.map(|error| sdk::plain(error.message())) {
+            Some(why) => {
+                output.remark(&format!("the cluster is unavailable; waiting for it: {why}"))
+            }
+            None => output.remark("the cluster is available again"),
+        });
+    if args.shared {
+        consume = consume.shared();
+    }
+    if let Some(size) = args.claim_size.filter(|_| args.command.is_empty()) {
+        consume = consume.max_records(size);
+    }
+    if let Some(log) = &args.dead_letter {
+        consume = consume.dead_letter(args.attempts, log).on_dead_letter(move |letter| {
+            let attempts = if letter.attempts == 1 { "attempt" } else { "attempts" };
+            output.remark(&format!(
+                "offset {}: {}; moved to {} after {} {attempts}",
+                letter.offset, letter.error, letter.log, letter.attempts
+            ));
+        });
+    }
+    let consumer = consume.open().await.map_err(|error| match error.kind() {
+        ErrorKind::CrossGroup => Failure::from(error).advise(format!(
+            "choose a --dead-letter log with the same {{tag}} as {log}; for a name without one, that is {{{log}}}-failed"
+        )),
+        ErrorKind::Fenced => Failure::from(error).advise("choose a --dead-letter log that is not fenced"),
+        ErrorKind::Invalid if mode.is_some_and(|mode| (mode == CursorMode::Shared) != args.shared) => {
+            let change = if args.shared { "leave out" } else { "add" };
+            Failure::from(error).advise(format!("{change} --shared, or choose another name"))
+        }
+        _ => error.into(),
+    })?;
+    opened.store(true, Ordering::Relaxed);
+    if mode.is_none() {
+        output.note(&format!("created the new cursor {cursor} of {log}"));
+    }
+    Ok(consumer)
+}
+
+/// At most 64 bytes.
+pub(super) fn worker_name() -> String {
+    let host = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
+    let host: String = host.trim().chars().filter(char::is_ascii).take(40).collect();
+    format!("{host}:{}", std::process::id())
+}
+
+/// The next records, also after a lost claim. Cancel safe.
+async fn next(consumer: &mut Consumer, output: Output) -> Result<Delivery, Failure> {
+    loop {
+        match consumer.next().await {
+            // The cursor was moved, or this program was paused for longer than its lease.
+            Err(error) if error.kind() == ErrorKind::ClaimLost => report_loss(&error, output),
+            Err(error) if error.kind() == ErrorKind::CursorNotFound => {
+                let advice = "it was deleted while this worker ran; starting the worker again creates a new one";
+                return Err(Failure::from(error).advise(advice));
+            }
+            delivery => {
+                let delivery = delivery?;
+                // A record that fails is given back. Whatever else stops this program is not the records' fault.
+                consumer.untried(&delivery);
+                return Ok(delivery);
+            }
+        }
+    }
+}
+
+fn report_loss(error: &quorate_client::Error, output: Output) {
+    output.remark(&format!("{}; claiming again", error.message()));
+}
+
+async fn print(args: &ConsumeArgs, consumer: &mut Consumer, output: Output) -> Result<(), Failure> {
+    let format = args.format.unwrap_or(if output.is_json() { Show::Json } else { Show::Value });
+    let mut writer = RecordWriter::stdout(format)?;
+    let mut left = args.limit.unwrap_or(u64::MAX);
+    while left > 0 {
+        let delivery = next(consumer, output).await?;
+        let offsets = delivery.batch.offsets();
+        writer.batch(&delivery.batch, left)?;
+        writer.flush()?;
+        let printed = (offsets.end - offsets.start).min(left);
+        left -= printed;
+        consumer.done_with(&delivery, offsets.start..offsets.start + printed);
+    }
+    // Closing would not wait out an outage.
+    Ok(consumer.flush().await?)
+}

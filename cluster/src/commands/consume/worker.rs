@@ -1,0 +1,223 @@
+//! Runs the command for each record: claims no more than it can start soon, starts nothing for a lost claim, and
+//! acknowledges or gives back each result.
+
+use std::{
+    collections::HashMap,
+    iter::Peekable,
+    time::{Duration, Instant},
+};
+
+use quorate_client::{Consumer, Delivery, ErrorKind, ReadRecords};
+use tokio::{
+    sync::watch,
+    task::{self, JoinError, JoinSet},
+    time,
+};
+
+use super::{
+    job::{self, Outcome},
+    variables::Input,
+};
+use crate::{
+    args::ConsumeArgs,
+    commands::interrupt,
+    exit::Failure,
+    output::{Output, units},
+};
+
+const DEFAULT_CLAIM_SIZE: u32 = 100;
+
+/// How much work is claimed in addition to what can start at once.
+const AHEAD: Duration = Duration::from_millis(250);
+
+/// Records that have waited this long for their turn are released: they were slower than expected.
+const RELEASE_AFTER: Duration = Duration::from_secs(1);
+
+/// After this long without records, the next ones may take any time.
+const IDLE_AFTER: Duration = Duration::from_millis(500);
+
+/// The records of a delivery that have not started.
+struct Waiting {
+    delivery: Delivery,
+    records: Peekable<ReadRecords>,
+    /// The offsets of deletions, once they were needed.
+    deletions: Option<Vec<u64>>,
+}
+
+struct Running {
+    delivery: Delivery,
+    offset: u64,
+    since: Instant,
+}
+
+type Ended = Result<(task::Id, Result<Outcome, Failure>), JoinError>;
+
+pub(super) struct Worker<'a> {
+    args: &'a ConsumeArgs,
+    consumer: &'a mut Consumer,
+    output: Output,
+    waiting: Option<Waiting>,
+    jobs: JoinSet<Result<Outcome, Failure>>,
+    running: HashMap<task::Id, Running>,
+    /// The newest claim, and when its first record started.
+    claim: Option<(u64, Instant)>,
+    /// How long recent jobs took.
+    job_time: Option<Duration>,
+    /// How many more records have to succeed.
+    left: u64,
+    stop: watch::Sender<bool>,
+}
+
+impl<'a> Worker<'a> {
+    pub(super) fn new(args: &'a ConsumeArgs, consumer: &'a mut Consumer, output: Output) -> Self {
+        Self {
+            args,
+            consumer,
+            output,
+            waiting: None,
+            jobs: JoinSet::new(),
+            running: HashMap::new(),
+            claim: None,
+            job_time: None,
+            left: args.limit.unwrap_or(u64::MAX),
+            stop: watch::Sender::new(false),
+        }
+    }
+
+    /// Works until `--limit` is reached. If the future is dropped, [`Self::finish`] takes over the running jobs.
+    pub(super) async fn work(&mut self) -> Result<(), Failure> {
+        while self.left > 0 {
+            // A failure on an ordered cursor, or a lost claim, must be known before more is started.
+            while let Some(ended) = self.jobs.try_join_next_with_id() {
+                self.settle(ended).await?;
+            }
+            let free = self.left.min(self.args.concurrency.into()) - self.running.len() as u64;
+            if self.left == 0 || free > 0 && self.start().await? {
+                continue;
+            }
+            let wants_records = free > 0 && self.waiting.is_none();
+            self.consumer.set_max_records(self.claim_size(free));
+            tokio::select! {
+                Some(ended) = self.jobs.join_next_with_id() => self.settle(ended).await?,
+                delivery = super::next(self.consumer, self.output), if wants_records => {
+                    let delivery = delivery?;
+                    let records = delivery.batch.records().peekable();
+                    self.waiting = Some(Waiting { delivery, records, deletions: None });
+                }
+                () = time::sleep(IDLE_AFTER), if wants_records && self.job_time.is_some() => {
+                    self.job_time = None;
+                }
+            }
+        }
+        // Closing would not wait out an outage.
+        Ok(self.consumer.flush().await?)
+    }
+
+    fn claim_size(&self, free: u64) -> u32 {
+        let ahead = self.job_time.map_or(0, |time| AHEAD.as_micros() / time.as_micros().max(1));
+        let size = free + ahead as u64 * u64::from(self.args.concurrency);
+        let most = self.args.claim_size.unwrap_or(DEFAULT_CLAIM_SIZE);
+        size.min(self.left).clamp(1, most.into()) as u32
+    }
+
+    /// Starts the next waiting record, or disposes of those that must not start. False if nothing can be done now.
+    async fn start(&mut self) -> Result<bool, Failure> {
+        let Some(Waiting { delivery, records, deletions }) = &mut self.waiting else {
+            return Ok(false);
+        };
+        if records.peek().is_none() || !self.consumer.confirm(delivery).await {
+            self.waiting = None;
+            return Ok(true);
+        }
+        let claim = delivery.claim();
+        let began = self.claim.filter(|(known, _)| *known == claim).map(|(_, began)| began);
+        if self.args.shared && began.is_some_and(|began| began.elapsed() > RELEASE_AFTER) {
+            // A release ends the whole claim.
+            if self.running.values().any(|job| job.delivery.claim() == claim) {
+                return Ok(false);
+            }
+            let from = records.next().expect("it was peeked at")?.offset;
+            self.consumer.release(delivery, from).await?;
+            self.waiting = None;
+            return Ok(true);
+        }
+        self.claim = Some((claim, began.unwrap_or_else(Instant::now)));
+        let record = records.next().expect("it was peeked at")?;
+        let offset = record.offset;
+        if deletions.is_none() && record.record.value.is_empty() {
+            *deletions = Some(delivery.batch.deletions()?);
+        }
+        let deleted = deletions.as_ref().is_some_and(|all| all.binary_search(&offset).is_ok());
+        let (log, deliveries) = (self.args.log.clone(), delivery.attempts(offset));
+        let input = Input { log, record, deliveries, deleted };
+        let (command, timeout) = (self.args.command.clone(), self.args.command_timeout);
+        let task = self.jobs.spawn(job::run(command, input, timeout, self.stop.subscribe()));
+        let running = Running { delivery: delivery.clone(), offset, since: Instant::now() };
+        self.running.insert(task.id(), running);
+        Ok(true)
+    }
+
+    fn take(&mut self, ended: Ended) -> (Running, Result<Outcome, Failure>) {
+        let (id, result) = ended.expect("jobs are not aborted, and a panic ends the process");
+        (self.running.remove(&id).expect("every job is listed"), result)
+    }
+
+    async fn settle(&mut self, ended: Ended) -> Result<(), Failure> {
+        let (Running { delivery, offset, since }, result) = self.take(ended);
+        // One slow job counts at once, fast ones gradually.
+        let took = since.elapsed();
+        self.job_time = Some(self.job_time.map_or(took, |time| took.max((time * 3 + took) / 4)));
+        let Err(why) = result? else {
+            self.consumer.done_with(&delivery, offset..offset + 1);
+            self.left -= 1;
+            return Ok(());
+        };
+        match self.consumer.fail(&delivery, offset, &why, self.args.retry_after).await {
+            // The consumer's callback has reported the move.
+            Ok(Some(_)) => return Ok(()),
+            Ok(None) if delivery.is_lost() => {
+                self.output.remark(&format!("offset {offset}: {why}"))
+            }
+            Ok(None) => {
+                let again = units::duration(self.args.retry_after);
+                self.output.remark(&format!("offset {offset}: {why}; again in {again}"));
+            }
+            Err(error) if error.kind() == ErrorKind::ClaimLost => {
+                super::report_loss(&error, self.output)
+            }
+            Err(error) => return Err(Failure::from(error).at("--dead-letter")),
+        }
+        if !self.args.shared {
+            self.waiting = None;
+        }
+        Ok(())
+    }
+
+    /// Lets running jobs finish within the grace period, and then stops them. Those that don't succeed are not
+    /// counted as attempts: the signal may have reached them too.
+    pub(super) async fn finish(mut self) {
+        if !self.running.is_empty() && !self.args.grace.is_zero() {
+            let (count, grace) = (self.running.len(), units::duration(self.args.grace));
+            self.output.note(&format!(
+                "stopping: waiting up to {grace} for running commands ({count}); another signal stops them now"
+            ));
+        }
+        let mut hurry = std::pin::pin!(time::timeout(self.args.grace, interrupt()));
+        let mut unfinished = Vec::new();
+        while !self.running.is_empty() {
+            tokio::select! {
+                _ = &mut hurry, if !*self.stop.borrow() => drop(self.stop.send_replace(true)),
+                Some(ended) = self.jobs.join_next_with_id() => match self.take(ended) {
+                    (job, Ok(Ok(()))) => self.consumer.done_with(&job.delivery, job.offset..job.offset + 1),
+                    (job, Ok(Err(why)) | Err(Failure { what: why, .. })) => {
+                        self.output.remark(&format!("offset {}: {why}; it is given back", job.offset));
+                        unfinished.push(job);
+                    }
+                },
+            }
+        }
+        // For each claim, the last call counts.
+        unfinished.sort_by_key(|job| std::cmp::Reverse(job.offset));
+        unfinished.iter().for_each(|job| self.consumer.untried(&job.delivery));
+    }
+}
