@@ -2,7 +2,7 @@
 
 use axum::{
     body::Body,
-    http::{HeaderValue, header},
+    http::{HeaderValue, StatusCode, header},
     response::Response,
 };
 use quorate_client::{Position, ReadHeader};
@@ -21,6 +21,26 @@ pub fn json_bytes(text: Vec<u8>) -> Response {
     let mut answer = Response::new(Body::from(text));
     let json = HeaderValue::from_static("application/json");
     answer.headers_mut().insert(header::CONTENT_TYPE, json);
+    answer
+}
+
+/// The console may load nothing from elsewhere, and run no script but its own.
+const CONTENT_SECURITY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; \
+                                img-src data:; base-uri 'none'; form-action 'none'; frame-ancestors 'none'";
+
+/// A file that is built in.
+pub fn file(kind: &'static str, text: &'static str) -> Response {
+    let mut answer = Response::new(Body::from(text));
+    let headers = answer.headers_mut();
+    headers.insert(header::CONTENT_TYPE, HeaderValue::from_static(kind));
+    headers.insert(header::CONTENT_SECURITY_POLICY, HeaderValue::from_static(CONTENT_SECURITY));
+    answer
+}
+
+/// An answer without a body.
+pub fn no_content() -> Response {
+    let mut answer = Response::new(Body::empty());
+    *answer.status_mut() = StatusCode::NO_CONTENT;
     answer
 }
 

@@ -11,7 +11,7 @@ use super::origins::{self, Origin};
 #[command(after_help = "Examples:\n  quorate gateway\n  \
     quorate gateway --allow-origin http://localhost:3000\n  \
     quorate gateway --listen 0.0.0.0:7180 --require-token\n\n\
-    Then, from any program:\n  \
+    Then open http://localhost:7180 for the console, or call it from any program:\n  \
     curl -H 'Content-Type: text/plain' --data-binary @orders.txt localhost:7180/v1/logs/orders/records\n\n\
     A caller that sends 'Authorization: Bearer TOKEN' acts with that token. All others act with the\n\
     certificate or token of this command (--certificate, --token-file, or the profile). The gateway\n\

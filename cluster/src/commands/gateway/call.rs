@@ -11,7 +11,7 @@ use quorate_client::{Consistency, ErrorKind, Position};
 
 use super::{
     names::{INCARNATION, OURS, POSITION},
-    operations::Operation,
+    operations::{Names, Operation},
     problem::Problem,
 };
 use crate::output::units;
@@ -20,6 +20,8 @@ use crate::output::units;
 pub struct Call {
     /// The log's name; empty if the operation is not about one.
     pub log: String,
+    /// The cursor's name, likewise.
+    pub cursor: String,
     query: Vec<(String, String)>,
     headers: HeaderMap,
 }
@@ -31,7 +33,7 @@ impl Call {
     /// The first thing that it does not know.
     pub fn new(
         operation: &Operation,
-        log: String,
+        Names { log, cursor }: Names,
         uri: &Uri,
         headers: HeaderMap,
     ) -> Result<Self, Problem> {
@@ -58,7 +60,7 @@ impl Call {
             let message = format!("unknown header {name}; this request may have: {names}");
             return Err(Problem::invalid(message));
         }
-        Ok(Self { log, query, headers })
+        Ok(Self { log, cursor, query, headers })
     }
 
     /// A parameter.
@@ -137,19 +139,11 @@ pub fn positive(text: &str) -> Result<u64, &'static str> {
     }
 }
 
-/// A time such as `2s` or `500ms`, also none.
-pub fn time(text: &str) -> Result<Duration, String> {
-    match text {
-        "0" | "0s" | "0ms" => Ok(Duration::ZERO),
-        text => units::parse_duration(text),
-    }
-}
-
 /// The strictest level for no time, the loosest for `any`.
 fn staleness(text: &str) -> Result<Consistency, String> {
     match text {
         "any" => Ok(Consistency::eventual()),
-        text => Ok(match time(text)? {
+        text => Ok(match units::parse_duration_or_zero(text)? {
             Duration::ZERO => Consistency::linearizable(),
             bound => Consistency::bounded(bound),
         }),

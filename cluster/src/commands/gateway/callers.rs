@@ -1,9 +1,14 @@
 //! As whom the gateway calls the cluster: with the caller's token, or else with its own credentials.
 
-use std::{collections::HashMap, str::FromStr, sync::Mutex, time::Instant};
+use std::{
+    collections::HashMap,
+    str::FromStr,
+    sync::Mutex,
+    time::{Duration, Instant},
+};
 
 use axum::http::{HeaderMap, header};
-use quorate_client::{AccessToken, Client};
+use quorate_client::{AccessToken, Client, Consistency};
 use quorate_proto::v1::ErrorKind;
 
 use super::problem::Problem;
@@ -12,12 +17,17 @@ use crate::{args::Global, exit::Failure, sdk};
 /// For how many tokens clients are kept. Each has connections of its own.
 const MAX_KEPT: usize = 256;
 
+/// How long the gateway relies on the cluster refusing unknown callers.
+const CHECK_AGAIN: Duration = Duration::from_secs(60);
+
 /// The clients.
 pub struct Callers {
     /// For callers without a token; `None` if they are refused.
     own: Option<Client>,
     /// The cluster, without the gateway's credentials.
     cluster: Global,
+    /// A client without credentials, and when the cluster last refused it.
+    anonymous: (Client, Mutex<Option<Instant>>),
     /// For each token, by its hash: its client, and when it was used last.
     known: Mutex<HashMap<[u8; 32], (Client, Instant)>>,
 }
@@ -30,9 +40,28 @@ impl Callers {
     pub fn new(global: &Global, require_token: bool) -> Result<Self, Failure> {
         let own = (!require_token).then(|| sdk::client(global)).transpose()?;
         let cluster = Global { certificate: None, key: None, token_file: None, ..global.clone() };
-        // Checks the rest of the settings now, not at the first request.
-        sdk::builder(&cluster).build()?;
-        Ok(Self { own, cluster, known: Mutex::default() })
+        let anonymous = (sdk::builder(&cluster).build()?, Mutex::default());
+        Ok(Self { own, cluster, anonymous, known: Mutex::default() })
+    }
+
+    /// Whether the cluster refuses unknown callers. Otherwise a made-up token would pass.
+    ///
+    /// # Errors
+    /// The cluster does not answer.
+    pub async fn cluster_checks_tokens(&self) -> Result<bool, Problem> {
+        let (client, refused) = &self.anonymous;
+        let refused = || refused.lock().expect("nothing panics while holding it");
+        if refused().is_some_and(|at| at.elapsed() < CHECK_AGAIN) {
+            return Ok(true);
+        }
+        match client.list_logs("", 1, None, &Consistency::eventual()).await {
+            Ok(_) => Ok(false),
+            Err(error) if error.is_retryable() => Err(error.into()),
+            Err(_) => {
+                *refused() = Some(Instant::now());
+                Ok(true)
+            }
+        }
     }
 
     /// The client for the caller that sent these headers.

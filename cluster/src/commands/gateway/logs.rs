@@ -1,20 +1,25 @@
 //! `/v1/logs` and `/v1/logs/NAME`.
 
-use axum::{body::Body, http::StatusCode, response::Response};
-use quorate_client::{Client, Consistency, Level, LogInfo, LogOptions, OnFull, Retention};
-use serde::{Deserialize, Deserializer};
+use std::time::Duration;
+
+use axum::{http::StatusCode, response::Response};
+use quorate_client::{
+    Client, Consistency, Level, LogInfo, LogOptions, OnFull, Retention, RetentionPolicy,
+};
+use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::{
     answers,
+    body::{self, given},
     call::{Call, number},
     problem::Problem,
-    upload::{Limit, Upload},
+    upload::Upload,
 };
-use crate::{args::parse_consistency, commands::logs::LogView};
-
-/// Settings are short.
-const SETTINGS: Limit = Limit { max_bytes: 64 << 10, exceeded: ("MAX_SETTINGS_BYTES", 64 << 10) };
+use crate::{
+    args::parse_consistency,
+    commands::{logs::LogView, retention},
+};
 
 /// A log as `quorate log describe --output json` shows it. Only the incarnation is text, because
 /// JavaScript has no such large numbers.
@@ -63,9 +68,43 @@ pub async fn delete(client: &Client, call: &Call) -> Result<Response, Problem> {
         Some(_) => problem,
         None => problem.of_unrepeatable(),
     })?;
-    let mut answer = Response::new(Body::empty());
-    *answer.status_mut() = StatusCode::NO_CONTENT;
+    Ok(answers::no_content())
+}
+
+/// Raises the writer epoch.
+///
+/// # Errors
+/// The request is malformed, or the cluster refuses it.
+pub async fn fence(client: &Client, call: &Call, upload: &mut Upload) -> Result<Response, Problem> {
+    #[derive(Deserialize)]
+    #[serde(deny_unknown_fields)]
+    struct Request {
+        min_epoch: Option<u64>,
+    }
+    let Request { min_epoch } = body::read(upload, "a request to fence").await?;
+    let fenced = client.fence(&call.log, min_epoch, call.incarnation()?).await?;
+    let mut answer = answers::json(&json!({
+        "writer_epoch": fenced.writer_epoch,
+        "next_offset": fenced.next_offset,
+        "incarnation": fenced.incarnation.to_string(),
+    }));
+    answers::position(&mut answer, &fenced.position, fenced.incarnation);
     Ok(answer)
+}
+
+/// Deletes the oldest records.
+///
+/// # Errors
+/// The request is malformed, or the cluster refuses it.
+pub async fn trim(client: &Client, call: &Call, upload: &mut Upload) -> Result<Response, Problem> {
+    #[derive(Deserialize)]
+    #[serde(deny_unknown_fields)]
+    struct Request {
+        before_offset: u64,
+    }
+    let Request { before_offset } = body::read(upload, "a request to trim").await?;
+    let trimmed = client.trim_log(&call.log, before_offset, call.incarnation()?).await?;
+    Ok(answers::json(&json!({ "start_offset": trimmed.start_offset })))
 }
 
 /// What a log can be set to. What is left out stays as it is; `null` removes it.
@@ -79,85 +118,121 @@ struct Settings {
 }
 
 /// As in the description of a log.
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
+#[derive(Clone, Copy, Default, Deserialize)]
+#[serde(deny_unknown_fields, default)]
 struct Limits {
-    max_age_ms: Option<u64>,
-    max_bytes: Option<u64>,
-    max_records: Option<u64>,
-    #[serde(default)]
-    on_full: WhenFull,
-    delete_idle_ms: Option<u64>,
+    #[serde(deserialize_with = "given")]
+    max_age_ms: Option<Option<u64>>,
+    #[serde(deserialize_with = "given")]
+    max_bytes: Option<Option<u64>>,
+    #[serde(deserialize_with = "given")]
+    max_records: Option<Option<u64>>,
+    #[serde(deserialize_with = "given")]
+    on_full: Option<Option<WhenFull>>,
+    #[serde(deserialize_with = "given")]
+    delete_idle_ms: Option<Option<u64>>,
+    #[serde(deserialize_with = "given")]
+    trim_acknowledged: Option<Option<bool>>,
 }
 
-#[derive(Default, Deserialize)]
+#[derive(Clone, Copy, Deserialize)]
 #[serde(rename_all = "snake_case")]
 enum WhenFull {
-    #[default]
     TrimOldest,
     RefuseAppends,
 }
 
-/// Tells `null` from a field that is missing.
-fn given<'de, T: Deserialize<'de>, D: Deserializer<'de>>(json: D) -> Result<Option<T>, D::Error> {
-    T::deserialize(json).map(Some)
-}
-
-impl From<Limits> for Retention {
-    fn from(limits: Limits) -> Self {
-        let time = std::time::Duration::from_millis;
-        Self {
-            max_age: limits.max_age_ms.map(time),
-            max_bytes: limits.max_bytes,
-            max_records: limits.max_records,
-            on_full: match limits.on_full {
-                WhenFull::TrimOldest => OnFull::TrimOldest,
-                WhenFull::RefuseAppends => OnFull::RefuseAppends,
+impl Limits {
+    /// These limits, and those of `base` for the fields that are left out.
+    fn over(self, base: RetentionPolicy) -> RetentionPolicy {
+        let time = |ms: Option<u64>| ms.map(Duration::from_millis);
+        let limits = Retention {
+            max_age: self.max_age_ms.map_or(base.limits.max_age, time),
+            max_bytes: self.max_bytes.unwrap_or(base.limits.max_bytes),
+            max_records: self.max_records.unwrap_or(base.limits.max_records),
+            on_full: match self.on_full {
+                Some(Some(WhenFull::RefuseAppends)) => OnFull::RefuseAppends,
+                Some(Some(WhenFull::TrimOldest) | None) => OnFull::TrimOldest,
+                None => base.limits.on_full,
             },
-            delete_idle: limits.delete_idle_ms.map(time),
-        }
+            delete_idle: self.delete_idle_ms.map_or(base.limits.delete_idle, time),
+        };
+        let trim_acknowledged =
+            self.trim_acknowledged.map_or(base.trim_acknowledged, |on| on == Some(true));
+        RetentionPolicy { limits, trim_acknowledged }
     }
 }
 
-/// Creates a log, or changes the settings of the one that exists.
+impl Settings {
+    async fn read(upload: &mut Upload) -> Result<Self, Problem> {
+        let settings = body::read(upload, "the settings of a log").await;
+        settings.map_err(|problem| match problem.is_retryable() {
+            true => problem,
+            false => problem
+                .advise("a log has the settings read_level and retention; the body can be empty"),
+        })
+    }
+
+    fn level(&self) -> Result<Option<Level>, Problem> {
+        let level = |text: &Option<String>| match text {
+            Some(text) => parse_consistency(text).map(Level::from),
+            None => Ok(Level::OfLog),
+        };
+        let level = self.read_level.as_ref().map(level).transpose();
+        level.map_err(|why| Problem::invalid(format!("read_level: {why}")))
+    }
+
+    /// Changes an existing log, and describes it. Limits that are left out are those of `base`.
+    async fn apply(
+        &self,
+        client: &Client,
+        mut log: LogInfo,
+        base: RetentionPolicy,
+    ) -> Result<Value, Problem> {
+        let (old, incarnation) = (RetentionPolicy::of(&log), Some(log.incarnation));
+        if let Some(level) = self.level()? {
+            log = client.set_read_level(&log.name, level, incarnation).await?;
+        }
+        if let Some(limits) = self.retention {
+            let policy = limits.map(|limits| limits.over(base));
+            log = client.set_retention_policy(&log.name, policy.as_ref(), incarnation).await?.log;
+        }
+        let (mut view, removed) = (view(&log), retention::removed(old, RetentionPolicy::of(&log)));
+        if !removed.is_empty() {
+            view["removed_limits"] = removed.into_iter().map(retention::field).collect();
+        }
+        Ok(view)
+    }
+}
+
+/// Creates a log, or changes the settings of the one that exists. A retention replaces all earlier limits.
 ///
 /// # Errors
 /// The request is malformed, or the cluster refuses it.
 pub async fn put(client: &Client, call: &Call, upload: &mut Upload) -> Result<Response, Problem> {
-    let body = upload.read(SETTINGS).await?;
-    let settings = match body.trim_ascii() {
-        [] => Settings::default(),
-        text => serde_json::from_slice(text).map_err(|why| {
-            Problem::invalid(format!("the body is not the settings of a log: {why}"))
-                .advise("a log has the settings read_level and retention; the body can be empty")
-        })?,
+    let (settings, none) = (Settings::read(upload).await?, RetentionPolicy::default());
+    let read_level = settings.level()?.unwrap_or(Level::OfLog);
+    let options = LogOptions { if_absent: true, read_level, retention: None };
+    let policy = settings.retention.flatten().map(|limits| limits.over(none));
+    let created = client.create_log_with_policy(&call.log, &options, policy.as_ref()).await?;
+    let incarnation = created.log.incarnation;
+    let (status, view) = match created.created {
+        true => (StatusCode::CREATED, view(&created.log)),
+        false => (StatusCode::OK, settings.apply(client, created.log, none).await?),
     };
-    let read_level = match settings.read_level {
-        Some(Some(text)) => {
-            let wrong = |why| Problem::invalid(format!("read_level: {why}"));
-            Some(Level::from(parse_consistency(&text).map_err(wrong)?))
-        }
-        Some(None) => Some(Level::OfLog),
-        None => None,
-    };
-    let retention = settings.retention.map(|limits| limits.map(Retention::from));
-    let options = LogOptions {
-        if_absent: true,
-        read_level: read_level.unwrap_or(Level::OfLog),
-        retention: retention.flatten(),
-    };
-    let created = client.create_log_from(&call.log, &options).await?;
-    let (mut log, incarnation) = (created.log.clone(), Some(created.log.incarnation));
-    if !created.created {
-        if let Some(level) = read_level {
-            log = client.set_read_level(&call.log, level, incarnation).await?;
-        }
-        if let Some(retention) = retention {
-            log = client.set_retention(&call.log, retention.as_ref(), incarnation).await?.log;
-        }
-    }
-    let mut answer = answers::json(&view(&log));
-    *answer.status_mut() = if created.created { StatusCode::CREATED } else { StatusCode::OK };
-    answers::position(&mut answer, &created.position, log.incarnation);
+    let mut answer = answers::json(&view);
+    *answer.status_mut() = status;
+    answers::position(&mut answer, &created.position, incarnation);
     Ok(answer)
+}
+
+/// Changes only the named settings and limits of an existing log.
+///
+/// # Errors
+/// The request is malformed, or the cluster refuses it.
+pub async fn patch(client: &Client, call: &Call, upload: &mut Upload) -> Result<Response, Problem> {
+    let settings = Settings::read(upload).await?;
+    let (log, _) = client.describe_log(&call.log, &Consistency::linearizable()).await?;
+    let base = RetentionPolicy::of(&log).unwrap_or_default();
+    Ok(answers::json(&settings.apply(client, log, base).await?))
 }

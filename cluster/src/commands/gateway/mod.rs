@@ -7,7 +7,9 @@
 //! | `call`, `names` | parameters and headers |
 //! | `upload`, `content` | from a body to a batch of records |
 //! | `json` | records as JSON, both ways |
-//! | `append`, `read`, `tail`, `logs` | the operations |
+//! | `body` | the JSON bodies of other requests |
+//! | `append`, `atomic`, `read`, `tail`, `logs`, `cursors`, `claims` | the operations |
+//! | `console/` | the page at `/` |
 //! | `answers`, `problem` | what answers and refusals have in common |
 //! | `callers` | as whom the gateway calls the cluster |
 //! | `origins` | which web pages may use it |
@@ -16,9 +18,13 @@
 mod answers;
 mod append;
 mod args;
+mod atomic;
+mod body;
 mod call;
 mod callers;
+mod claims;
 mod content;
+mod cursors;
 mod json;
 mod logs;
 mod names;
@@ -34,7 +40,7 @@ use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use axum::{
     body::Body,
-    http::{HeaderMap, HeaderValue, Request, StatusCode, header, request::Parts},
+    http::{HeaderMap, HeaderValue, Request, header, request::Parts},
     response::Response,
 };
 use tokio::{net::TcpListener, sync::watch, time};
@@ -43,7 +49,7 @@ pub use self::args::GatewayArgs;
 use self::{
     call::Call,
     callers::Callers,
-    operations::{Action, Found},
+    operations::{Action, Found, Operation},
     origins::Origins,
     problem::Problem,
     upload::{Room, Upload},
@@ -144,12 +150,10 @@ impl App {
     async fn answer(&self, request: Request<Body>) -> Response {
         let (parts, body) = request.into_parts();
         let mut upload = Upload::new(body, &parts.headers, self.room.clone());
-        let (mut answer, for_page) = match self.origins.check(&parts.headers) {
+        let (mut answer, for_page) = match self.admit(&parts).await {
             Err(problem) => (problem.answer(), HeaderMap::new()),
             Ok(for_page) if origins::is_preflight(&parts.method, &parts.headers) => {
-                let mut answer = Response::new(Body::empty());
-                *answer.status_mut() = StatusCode::NO_CONTENT;
-                (answer, for_page)
+                (answers::no_content(), for_page)
             }
             Ok(for_page) => {
                 let answer = self.perform(&parts, &mut upload).await;
@@ -165,6 +169,28 @@ impl App {
         answer
     }
 
+    /// The headers for the web page that sent the request, if one did.
+    async fn admit(&self, parts: &Parts) -> Result<HeaderMap, Problem> {
+        let for_page = self.origins.check(&parts.headers)?;
+        let Err(refusal) = self.origins.check_name(&parts.method, &parts.headers) else {
+            return Ok(for_page);
+        };
+        // A page that has rebound its name gains nothing from the files, and has no valid token.
+        let is_file = matches!(
+            operations::find(parts.method.as_str(), parts.uri.path()),
+            Found::Operation(Operation { action: Action::File(..), .. }, _)
+        );
+        let has_token = parts.headers.contains_key(header::AUTHORIZATION);
+        if is_file || has_token && self.callers.cluster_checks_tokens().await? {
+            return Ok(for_page);
+        }
+        // Lets the console ask for a token.
+        if !has_token {
+            self.callers.client(&parts.headers)?;
+        }
+        Err(refusal)
+    }
+
     async fn perform(&self, parts: &Parts, upload: &mut Upload) -> Result<Response, Problem> {
         let (method, path) = (parts.method.as_str(), parts.uri.path());
         let (operation, log) = match operations::find(method, path) {
@@ -172,13 +198,13 @@ impl App {
             Found::OtherMethods(methods) => return Err(Problem::no_method(path, method, &methods)),
             Found::Nothing => return Err(Problem::no_path(path)),
         };
-        let call = Call::new(operation, log, &parts.uri, parts.headers.clone())?;
-        if operation.action == Action::Describe {
-            return Ok(answers::json_bytes(OPENAPI.into()));
+        if let Action::File(kind, text) = operation.action {
+            return Ok(answers::file(kind, text));
         }
+        let call = Call::new(operation, log, &parts.uri, parts.headers.clone())?;
         let client = self.callers.client(&parts.headers)?;
         match operation.action {
-            Action::Describe => unreachable!("answered above"),
+            Action::File(..) => unreachable!("answered above"),
             Action::List => logs::list(&client, &call).await,
             Action::Show => logs::show(&client, &call).await,
             Action::Put => logs::put(&client, &call, upload).await,
@@ -186,6 +212,17 @@ impl App {
             Action::Append => append::append(&client, &call, &parts.headers, upload).await,
             Action::Read => read::read(&client, &call, self.stopping.subscribe()).await,
             Action::Tail => tail::tail(&client, &call, self.stopping.subscribe()).await,
+            Action::Patch => logs::patch(&client, &call, upload).await,
+            Action::Fence => logs::fence(&client, &call, upload).await,
+            Action::Trim => logs::trim(&client, &call, upload).await,
+            Action::AppendAtomically => atomic::append(&client, &call, upload).await,
+            Action::ListCursors => cursors::list(&client, &call).await,
+            Action::ShowCursor => cursors::show(&client, &call).await,
+            Action::PutCursor => cursors::put(&client, &call, upload).await,
+            Action::DeleteCursor => cursors::delete(&client, &call).await,
+            Action::Claim => claims::claim(&client, &call, upload, self.stopping.subscribe()).await,
+            Action::Acknowledge => cursors::acknowledge(&client, &call, upload).await,
+            Action::MoveDeadLetter => claims::move_dead_letter(&client, &call, upload).await,
         }
     }
 }

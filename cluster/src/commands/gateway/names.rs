@@ -17,6 +17,9 @@ pub const POSITION: &str = "quorate-position";
 /// Where a broken tail continues.
 pub const LAST_EVENT_ID: &str = "last-event-id";
 
+/// Shows that a request is from a program. Browsers don't let pages send headers that begin with `Sec-`.
+pub const FROM_PROGRAM: &str = "sec-quorate-client";
+
 /// The answer is at most this old.
 pub const AGE_MS: &str = "quorate-age-ms";
 /// The first offset that can be read.

@@ -11,8 +11,8 @@ use super::names::{
 /// What to do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Action {
-    /// Send the description of the interface.
-    Describe,
+    /// Send a file that is built in: its content type and text.
+    File(&'static str, &'static str),
     /// List logs.
     List,
     /// Show a log.
@@ -27,6 +27,28 @@ pub enum Action {
     Read,
     /// Follow a log.
     Tail,
+    /// Change some settings of a log.
+    Patch,
+    /// Raise the writer epoch.
+    Fence,
+    /// Delete the oldest records.
+    Trim,
+    /// Append to several logs and acknowledge, in one step.
+    AppendAtomically,
+    /// List the cursors of a log.
+    ListCursors,
+    /// Show a cursor.
+    ShowCursor,
+    /// Create or change a cursor.
+    PutCursor,
+    /// Delete a cursor.
+    DeleteCursor,
+    /// Claim records.
+    Claim,
+    /// Acknowledge records, give them back, or renew a lease.
+    Acknowledge,
+    /// Move a record to a dead-letter log.
+    MoveDeadLetter,
 }
 
 /// A method of a path.
@@ -34,7 +56,7 @@ pub enum Action {
 pub struct Operation {
     /// `GET` also answers `HEAD`.
     pub method: &'static str,
-    /// With `{name}` for the name of a log.
+    /// With `{name}` for the name of a log, and `{cursor}` for that of a cursor.
     pub path: &'static str,
     /// What to do.
     pub action: Action,
@@ -45,38 +67,68 @@ pub struct Operation {
 }
 
 const NAME: &str = "{name}";
+const CURSOR_NAME: &str = "{cursor}";
+const CURSOR: &str = "/v1/logs/{name}/cursors/{cursor}";
 const LOG: &str = "/v1/logs/{name}";
 const RECORDS: &str = "/v1/logs/{name}/records";
 
 /// All operations.
-pub const OPERATIONS: [Operation; 8] = [
-    operation("GET", "/openapi.json", Action::Describe, &[], &[]),
+pub static OPERATIONS: [Operation; 22] = [
+    file("/openapi.json", "application/json", super::OPENAPI),
+    file("/", "text/html; charset=utf-8", include_str!("console/index.html")),
+    file("/console.js", "text/javascript; charset=utf-8", include_str!("console/console.js")),
+    file("/console.css", "text/css; charset=utf-8", include_str!("console/console.css")),
     operation("GET", "/v1/logs", Action::List, &["prefix", "limit", "page"], &[]),
     operation("GET", LOG, Action::Show, &["max_staleness"], &[POSITION]),
     operation("PUT", LOG, Action::Put, &[], &[]),
+    operation("PATCH", LOG, Action::Patch, &[], &[]),
     operation("DELETE", LOG, Action::Delete, &[], &[INCARNATION]),
     operation(
         "POST",
         RECORDS,
         Action::Append,
-        &["format", "ack", "receipt"],
+        &["format", "key_field", "ack", "receipt"],
         &[EXPECTED_OFFSET, WRITER_EPOCH, INCARNATION, PRODUCER, SEQUENCE, IDEMPOTENCY_KEY],
     ),
     operation(
         "GET",
         RECORDS,
         Action::Read,
-        &["from", "last", "limit", "wait", "max_staleness"],
+        &["from", "last", "since", "on_trimmed", "limit", "wait", "max_staleness"],
         &[POSITION, INCARNATION],
     ),
     operation(
         "GET",
         "/v1/logs/{name}/tail",
         Action::Tail,
-        &["from", "last", "max_staleness"],
+        &["from", "last", "since", "on_trimmed", "max_staleness"],
         &[LAST_EVENT_ID, POSITION, INCARNATION],
     ),
+    operation("POST", "/v1/logs/{name}/fence", Action::Fence, &[], &[INCARNATION]),
+    operation("POST", "/v1/logs/{name}/trim", Action::Trim, &[], &[INCARNATION]),
+    operation(
+        "POST",
+        "/v1/appends",
+        Action::AppendAtomically,
+        &["ack", "receipt"],
+        &[IDEMPOTENCY_KEY],
+    ),
+    operation("GET", "/v1/logs/{name}/cursors", Action::ListCursors, &[], &[]),
+    operation("GET", CURSOR, Action::ShowCursor, &[], &[]),
+    operation("PUT", CURSOR, Action::PutCursor, &[], &[]),
+    operation("DELETE", CURSOR, Action::DeleteCursor, &[], &[]),
+    post("/v1/logs/{name}/cursors/{cursor}/claims", Action::Claim),
+    post("/v1/logs/{name}/cursors/{cursor}/acknowledgements", Action::Acknowledge),
+    post("/v1/logs/{name}/cursors/{cursor}/dead-letters", Action::MoveDeadLetter),
 ];
+
+const fn file(path: &'static str, kind: &'static str, text: &'static str) -> Operation {
+    operation("GET", path, Action::File(kind, text), &[], &[])
+}
+
+const fn post(path: &'static str, action: Action) -> Operation {
+    operation("POST", path, action, &[], &[])
+}
 
 const fn operation(
     method: &'static str,
@@ -88,11 +140,20 @@ const fn operation(
     Operation { method, path, action, query, headers }
 }
 
+/// The names in a path. Those that it lacks are empty.
+#[derive(Debug, Default)]
+pub struct Names {
+    /// Of the log.
+    pub log: String,
+    /// Of the cursor.
+    pub cursor: String,
+}
+
 /// What a request asks for.
 #[derive(Debug)]
 pub enum Found {
-    /// This operation, on the log of this name if it is about one.
-    Operation(&'static Operation, String),
+    /// This operation, with the names in its path.
+    Operation(&'static Operation, Names),
     /// The path exists, with these methods.
     OtherMethods(Vec<&'static str>),
     /// There is no such path.
@@ -105,7 +166,7 @@ pub fn find(method: &str, path: &str) -> Found {
     let method = if method == "HEAD" { "GET" } else { method };
     let mut others = Vec::new();
     for operation in &OPERATIONS {
-        match name_in(path, operation.path) {
+        match names_in(path, operation.path) {
             Some(name) if operation.method == method => return Found::Operation(operation, name),
             Some(_) => others.push(operation.method),
             None => {}
@@ -114,19 +175,21 @@ pub fn find(method: &str, path: &str) -> Found {
     if others.is_empty() { Found::Nothing } else { Found::OtherMethods(others) }
 }
 
-/// The name of the log, empty if there is none; `None` if the path is another one.
-fn name_in(path: &str, template: &str) -> Option<String> {
-    let (mut segments, mut name) = (path.split('/'), String::new());
+/// `None` if the path is another one.
+fn names_in(path: &str, template: &str) -> Option<Names> {
+    let (mut segments, mut names) = (path.split('/'), Names::default());
     for expected in template.split('/') {
         let segment = segments.next()?;
-        if expected == NAME && !segment.is_empty() {
-            // The cluster refuses a name with other characters, and says which are allowed.
-            name = percent_decode_str(segment).decode_utf8_lossy().into_owned();
-        } else if expected != segment {
-            return None;
+        // The cluster refuses a name with other characters, and says which are allowed.
+        let name = || percent_decode_str(segment).decode_utf8_lossy().into_owned();
+        match expected {
+            NAME if !segment.is_empty() => names.log = name(),
+            CURSOR_NAME if !segment.is_empty() => names.cursor = name(),
+            _ if expected == segment => {}
+            _ => return None,
         }
     }
-    segments.next().is_none().then_some(name)
+    segments.next().is_none().then_some(names)
 }
 
 #[cfg(test)]
@@ -140,7 +203,9 @@ mod tests {
     #[test]
     fn the_name_of_a_log_is_one_segment() {
         let found = |method: &str, path: &str| match find(method, path) {
-            Found::Operation(operation, name) => format!("{:?} {name}", operation.action),
+            Found::Operation(operation, name) => {
+                format!("{:?} {}{}", operation.action, name.log, name.cursor)
+            }
             Found::OtherMethods(methods) => format!("only {}", methods.join(", ")),
             Found::Nothing => "nothing".into(),
         };
@@ -165,8 +230,10 @@ mod tests {
             ("GET", "/v1/logs//records", "nothing"),
             ("GET", "/v1/logs/orders/", "nothing"),
             ("GET", "/v1/logs/orders/records/", "nothing"),
-            ("PATCH", "/v1/logs/orders", "only GET, PUT, DELETE"),
-            ("GET", "/", "nothing"),
+            ("POST", "/v1/logs/orders", "only GET, PUT, PATCH, DELETE"),
+            ("POST", "/v1/logs/a/cursors/%2Fb/claims", "Claim a/b"),
+            ("GET", "/v1/logs/a/cursors/", "nothing"),
+            ("GET", "/v1", "nothing"),
         ] {
             assert_eq!(found(method, path), want, "{method} {path}");
         }
@@ -200,7 +267,8 @@ mod tests {
             let of = |kind| parameters(&document, described, kind);
             assert_eq!(of("query"), own(operation.query), "{operation:?}");
             assert_eq!(of("header"), own(operation.headers), "{operation:?}");
-            let in_path = if operation.path.contains(NAME) { own(&["name"]) } else { own(&[]) };
+            let in_path = operation.path.split('/').filter_map(|part| part.strip_prefix('{'));
+            let in_path = in_path.map(|name| name.trim_end_matches('}').to_owned()).collect();
             assert_eq!(of("path"), in_path, "{operation:?}");
         }
     }

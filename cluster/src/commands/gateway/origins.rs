@@ -3,11 +3,12 @@
 //! A browser sends requests to this machine for every page that it shows, and the gateway may act with
 //! credentials of its own. So a request with an `Origin` is refused unless that is the gateway's own
 //! address or an allowed one. A page could also get the gateway's address under a name of its own (DNS
-//! rebinding); so the gateway answers only to names that nobody else can give it.
+//! rebinding); so under a name that anybody could have given it, the gateway answers only requests that can't be a
+//! page's.
 
 use std::{fmt, net::IpAddr};
 
-use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, header, uri::Authority};
+use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, header, uri::Authority};
 use quorate_proto::v1::ErrorKind;
 
 use super::{names, operations::OPERATIONS, problem::Problem};
@@ -65,17 +66,8 @@ impl Origins {
     /// # Errors
     /// The page may not use the gateway.
     pub fn check(&self, headers: &HeaderMap) -> Result<HeaderMap, Problem> {
-        let text = |name| headers.get(name).map(HeaderValue::to_str).transpose();
-        let unreadable = |_| Problem::invalid("the header origin or host is malformed");
-        let host = text(header::HOST).map_err(unreadable)?.unwrap_or_default();
-        let host = host.to_ascii_lowercase();
-        if !self.is_own_name(&host) {
-            return Err(refused(format!("this gateway does not answer to the name {host}"))
-                .advise(format!(
-                    "use its address, or start it with --allow-origin http://{host}"
-                )));
-        }
-        let Some(origin) = text(header::ORIGIN).map_err(unreadable)? else {
+        let host = host(headers)?;
+        let Some(origin) = text(headers, header::ORIGIN)? else {
             return Ok(HeaderMap::new());
         };
         if self.0.iter().any(|allowed| allowed.text == origin) {
@@ -87,6 +79,26 @@ impl Origins {
         }
         Err(refused(format!("web pages from {origin} may not use this gateway"))
             .advise(format!("if they are yours, start it with --allow-origin {origin}")))
+    }
+
+    /// # Errors
+    /// The request may be from a page that has given the gateway's address a name of its own.
+    pub fn check_name(&self, method: &Method, headers: &HeaderMap) -> Result<(), Problem> {
+        let host = host(headers)?;
+        // Browsers send an origin with everything but GET and HEAD.
+        let from_program = !headers.contains_key(header::ORIGIN)
+            && (![Method::GET, Method::HEAD].contains(method)
+                || headers.contains_key(names::FROM_PROGRAM));
+        if from_program || self.is_own_name(&host) {
+            return Ok(());
+        }
+        let message = format!(
+            "this gateway does not answer to the name {host} where a web page may be calling"
+        );
+        Err(refused(message).advise(format!(
+            "send a token of a secured cluster or, from a program, the header Sec-Quorate-Client: 1; or start the \
+             gateway with --allow-origin http://{host}"
+        )))
     }
 
     /// Whether no web page can have made the browser call the gateway by this name. Only somebody in the
@@ -102,6 +114,15 @@ impl Origins {
     }
 }
 
+fn text(headers: &HeaderMap, name: HeaderName) -> Result<Option<&str>, Problem> {
+    let text = headers.get(&name).map(HeaderValue::to_str).transpose();
+    text.map_err(|_| Problem::invalid(format!("the header {name} is malformed")))
+}
+
+fn host(headers: &HeaderMap) -> Result<String, Problem> {
+    Ok(text(headers, header::HOST)?.unwrap_or_default().to_ascii_lowercase())
+}
+
 fn refused(message: String) -> Problem {
     Problem::of(ErrorKind::NotAllowed, message).with_status(StatusCode::FORBIDDEN)
 }
@@ -115,12 +136,12 @@ fn allowed(request: &HeaderMap) -> HeaderMap {
     let joined = |names: &[&str]| HeaderValue::from_str(&names.join(", ")).expect("letters");
     headers.insert(header::ACCESS_CONTROL_EXPOSE_HEADERS, joined(&names::OF_ANSWERS));
     if request.contains_key(header::ACCESS_CONTROL_REQUEST_METHOD) {
-        let mut known = vec!["authorization", "content-type"];
+        let mut known = vec!["authorization", "content-encoding", "content-type"];
         known.extend(OPERATIONS.iter().flat_map(|operation| operation.headers));
         known.sort_unstable();
         known.dedup();
         headers.insert(header::ACCESS_CONTROL_ALLOW_HEADERS, joined(&known));
-        let methods = HeaderValue::from_static("GET, PUT, POST, DELETE");
+        let methods = HeaderValue::from_static("GET, PUT, PATCH, POST, DELETE");
         headers.insert(header::ACCESS_CONTROL_ALLOW_METHODS, methods);
         headers.insert(header::ACCESS_CONTROL_MAX_AGE, HeaderValue::from_static(REMEMBER_S));
         // Browsers ask this before a public page may call a private address.
@@ -194,11 +215,27 @@ mod tests {
             if !origin.is_empty() {
                 headers.insert(header::ORIGIN, HeaderValue::from_str(origin).unwrap());
             }
-            let checked = origins.check(&headers);
+            let checked = origins.check_name(&Method::GET, &headers).and(origins.check(&headers));
             assert_eq!(checked.is_ok(), accepted, "{host} {origin}: {checked:?}");
             let answer = checked.unwrap_or_default();
             let for_page = answer.get(header::ACCESS_CONTROL_ALLOW_ORIGIN);
             assert_eq!(for_page.is_some(), shared, "{host} {origin}");
+        }
+    }
+
+    #[test]
+    fn programs_may_call_by_any_name() {
+        for (method, more, accepted) in [
+            (Method::POST, None, true),
+            (Method::GET, Some((names::FROM_PROGRAM, "1")), true),
+            (Method::HEAD, None, false),
+            (Method::POST, Some(("origin", "http://gateway.logs.svc")), false),
+        ] {
+            let all = more.into_iter().chain([("host", "gateway.logs.svc")]);
+            let headers =
+                all.map(|(n, v)| (HeaderName::from_static(n), HeaderValue::from_static(v)));
+            let checked = Origins::default().check_name(&method, &headers.collect());
+            assert_eq!(checked.is_ok(), accepted, "{method} {more:?}");
         }
     }
 }

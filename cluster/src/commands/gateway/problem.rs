@@ -18,6 +18,8 @@ pub struct Problem {
     status: StatusCode,
     advice: Option<String>,
     allow: Option<HeaderValue>,
+    /// Goes before the message: where in the request the problem is.
+    at: String,
 }
 
 #[derive(Serialize)]
@@ -37,7 +39,7 @@ struct Document<'a> {
 impl From<Error> for Problem {
     fn from(error: Error) -> Self {
         let advice = advice(error.kind()).map(str::to_owned);
-        Self { status: status(error.kind()), advice, error, allow: None }
+        Self { status: status(error.kind()), advice, error, allow: None, at: String::new() }
     }
 }
 
@@ -84,6 +86,12 @@ impl Problem {
         Self { status, ..self }
     }
 
+    /// Names the part of the request that it is about.
+    #[must_use]
+    pub fn at(self, part: &str) -> Self {
+        Self { at: format!("{part}: "), ..self }
+    }
+
     /// With another advice.
     #[must_use]
     pub fn advise(self, advice: impl Into<String>) -> Self {
@@ -119,7 +127,7 @@ impl Problem {
         let document = Document {
             title: self.status.canonical_reason().unwrap_or("Refused"),
             status: self.status.as_u16(),
-            detail: sdk::plain(self.error.message()),
+            detail: format!("{}{}", self.at, sdk::plain(self.error.message())),
             advice: self.advice.as_deref(),
             attempts: self.error.attempts().len() + 1,
             more: Detail::from(&self.error),
@@ -156,7 +164,8 @@ fn status(kind: ErrorKind) -> StatusCode {
         K::Invalid | K::CrossGroup | K::BadPosition => StatusCode::BAD_REQUEST,
         K::NotAuthenticated => StatusCode::UNAUTHORIZED,
         K::NotAllowed => StatusCode::FORBIDDEN,
-        K::LogNotFound => StatusCode::NOT_FOUND,
+        K::LogNotFound | K::CursorNotFound => StatusCode::NOT_FOUND,
+        K::ClaimLost | K::AlreadyAcknowledged => StatusCode::CONFLICT,
         K::LogExists | K::Conflict | K::SequenceGap | K::SequenceStale | K::ProducerUnknown => {
             StatusCode::CONFLICT
         }
@@ -192,7 +201,7 @@ fn advice(kind: ErrorKind) -> Option<&'static str> {
              Quorate-Expected-Offset: next_offset"
         }
         K::Fenced => "stop: another writer has taken over",
-        K::EpochNotGranted => "use the epoch that quorate fence LOG prints",
+        K::EpochNotGranted => "use the epoch that POST /v1/logs/NAME/fence returns",
         K::SequenceGap => {
             "send the missing appends of this producer first, beginning with next_sequence"
         }
@@ -205,7 +214,10 @@ fn advice(kind: ErrorKind) -> Option<&'static str> {
             "look at the end of the log to see which of your records are there, and append the others \
              with a new producer id, beginning with sequence 0"
         }
-        K::Trimmed => "read from start_offset",
+        K::Trimmed => "read from start_offset, or add on_trimmed=skip",
+        K::CursorNotFound => "check its name; PUT /v1/logs/NAME/cursors/CURSOR creates a cursor",
+        K::ClaimLost => "stop working on the records of this claim, and claim again",
+        K::CrossGroup => "give the names of these logs a common {tag}",
         K::OutOfRange => {
             "read up to next_offset; to wait for new records, add wait=30s or use tail"
         }
@@ -217,7 +229,9 @@ fn advice(kind: ErrorKind) -> Option<&'static str> {
         K::BadPosition => "leave out Quorate-Position",
         K::NotAuthenticated => "send a valid token: Authorization: Bearer TOKEN",
         K::NotAllowed => "ask an administrator of the cluster for the permission",
-        K::LogFull => "trim the log, or raise the limits of its retention",
+        K::LogFull => {
+            "raise the limit, or set trim_acknowledged, with PATCH /v1/logs/NAME; or trim the log"
+        }
         _ => return None,
     })
 }

@@ -3,7 +3,9 @@
 use std::time::Duration;
 
 use axum::response::Response;
-use quorate_client::{Client, Consistency, Position, Read, ReadHeader, TailEvent};
+use quorate_client::{
+    Client, Consistency, ErrorKind, OnTrimmed, Position, Read, ReadHeader, TailEvent,
+};
 use tokio::{
     sync::watch,
     time::{Instant, timeout_at},
@@ -11,19 +13,20 @@ use tokio::{
 
 use super::{
     answers,
-    call::{Call, newest, number, positive, time},
+    call::{Call, newest, number, positive},
     json,
     problem::Problem,
 };
+use crate::output::{moment, units};
 
 /// Records of an answer, unless the caller wants fewer or more.
-const DEFAULT_LIMIT: u64 = 1000;
+pub const DEFAULT_LIMIT: u64 = 1000;
 
 /// An answer ends with the batch that takes it over this size, whatever the limit.
-const MAX_BYTES: u64 = 4 << 20;
+pub const MAX_BYTES: u64 = 4 << 20;
 
 /// The longest time to wait for a record.
-const MAX_WAIT: Duration = Duration::from_secs(300);
+pub const MAX_WAIT: Duration = Duration::from_secs(300);
 
 /// An answer in the making.
 struct Page {
@@ -44,7 +47,7 @@ pub async fn read(
     mut stopping: watch::Receiver<bool>,
 ) -> Result<Response, Problem> {
     let limit = call.query("limit", positive)?.unwrap_or(DEFAULT_LIMIT);
-    let wait = call.query("wait", time)?.unwrap_or_default();
+    let wait = call.query("wait", units::parse_duration_or_zero)?.unwrap_or_default();
     if wait > MAX_WAIT {
         let message = format!("the parameter wait is longer than {} s", MAX_WAIT.as_secs());
         return Err(Problem::invalid(message));
@@ -66,38 +69,78 @@ pub async fn read(
     Ok(answer)
 }
 
-/// Where the request wants to start: at an offset, or with this many of the last records.
-///
+/// Where a request wants to start.
+#[derive(Clone, Copy)]
+pub enum Start {
+    /// At this offset.
+    From(u64),
+    /// With this many of the last records.
+    Last(u64),
+    /// At the first record of this Unix time in milliseconds, or later.
+    Since(u64),
+}
+
 /// # Errors
-/// It names both.
-pub fn start(call: &Call) -> Result<(Option<u64>, Option<u64>), Problem> {
-    match (call.query("from", number)?, call.query("last", number)?) {
-        (Some(_), Some(_)) => {
-            Err(Problem::invalid("the parameters from and last exclude each other"))
-        }
-        start => Ok(start),
+/// The request names more than one start.
+pub fn start(call: &Call) -> Result<Option<Start>, Problem> {
+    let (from, last) = (call.query("from", number)?, call.query("last", number)?);
+    let all = [
+        from.map(Start::From),
+        last.map(Start::Last),
+        call.query("since", time)?.map(Start::Since),
+    ];
+    match all.into_iter().flatten().collect::<Vec<_>>()[..] {
+        [] => Ok(None),
+        [start] => Ok(Some(start)),
+        _ => Err(Problem::invalid("the parameters from, last and since exclude each other")),
     }
 }
 
+/// Unix milliseconds, a time with its zone, or an age. The gateway's own zone means nothing to a caller.
+fn time(text: &str) -> Result<u64, &'static str> {
+    // An unescaped + of an offset arrives as a space.
+    let zoned =
+        |text: &str| moment::parse(text).ok().filter(|moment| moment.interpreted_as.is_none());
+    let moment = || zoned(text).or_else(|| zoned(&text.replace(' ', "+")));
+    let ms = number(text).ok().or_else(|| Some(moment()?.ms));
+    ms.ok_or("it must be Unix milliseconds, a time with its zone (2026-11-21T08:30:00Z), or an age (10m)")
+}
+
+/// What to do about records that were trimmed before they could be sent.
+///
+/// # Errors
+/// The parameter has an unknown value.
+pub fn on_trimmed(call: &Call) -> Result<OnTrimmed, Problem> {
+    let parse = |text: &str| match text {
+        "fail" => Ok(OnTrimmed::Fail),
+        "skip" => Ok(OnTrimmed::Skip),
+        _ => Err("it must be fail or skip"),
+    };
+    Ok(call.query("on_trimmed", parse)?.unwrap_or(OnTrimmed::Fail))
+}
+
 async fn first(client: &Client, call: &Call, limit: u64) -> Result<Page, Problem> {
-    let (from, last) = start(call)?;
+    let (mut start, skips) = (start(call)?, on_trimmed(call)? == OnTrimmed::Skip);
     let incarnation = call.incarnation()?;
-    let wanted = |consistency: Consistency| -> Read {
-        let read = client.read(&call.log).consistency(consistency);
+    let mut consistency = call.consistency(Consistency::of_log())?;
+    let mut reader = loop {
+        let read = client.read(&call.log).consistency(consistency.clone());
         let read = read.max_records(limit).max_bytes(MAX_BYTES);
-        let read = from.into_iter().fold(read, Read::from_offset);
-        let read = last.into_iter().fold(read, Read::last);
-        incarnation.into_iter().fold(read, Read::incarnation)
+        let read = match start {
+            Some(Start::From(offset)) => read.from_offset(offset),
+            Some(Start::Last(count)) => read.last(count),
+            Some(Start::Since(ms)) => read.from_timestamp_ms(ms),
+            None => read,
+        };
+        match incarnation.into_iter().fold(read, Read::incarnation).open().await {
+            Ok(reader) => break reader,
+            // Another replica may have trimmed less, so the offset is named.
+            Err(error) if skips && error.kind() == ErrorKind::Trimmed => {
+                start = Some(Start::From(error.start_offset().ok_or(error)?));
+            }
+            Err(error) => consistency = newest(&consistency, &error).ok_or(error)?,
+        }
     };
-    let consistency = call.consistency(Consistency::of_log())?;
-    let opened = match wanted(consistency.clone()).open().await {
-        Err(error) => match newest(&consistency, &error) {
-            Some(consistency) => wanted(consistency).open().await,
-            None => Err(error),
-        },
-        opened => opened,
-    };
-    let mut reader = opened?;
     let header = reader.header().clone();
     let mut page = Page {
         records: vec![b'['],
@@ -135,7 +178,7 @@ async fn wait_for_more(
 ) -> Result<(), Problem> {
     let position = Position::from_bytes(page.header.position.clone());
     let tail = client.tail(&call.log).from_offset(page.next_offset);
-    let tail = tail.incarnation(page.header.incarnation);
+    let tail = tail.incarnation(page.header.incarnation).on_trimmed(on_trimmed(call)?);
     let tail = tail.consistency(Consistency::eventual().at_least(position));
     let waited = timeout_at(deadline, async {
         let mut tailer = tail.open().await?;

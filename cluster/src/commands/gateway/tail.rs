@@ -20,7 +20,7 @@ use super::{
     json,
     names::LAST_EVENT_ID,
     problem::Problem,
-    read,
+    read::{self, Start},
 };
 use crate::output::json_text;
 
@@ -73,23 +73,38 @@ pub async fn tail(
 }
 
 async fn open(client: &Client, call: &Call, resumed: Option<EventId>) -> Result<Tailer, Problem> {
-    let (mut from, last) = read::start(call)?;
+    let (mut start, on_trimmed) = (read::start(call)?, read::on_trimmed(call)?);
     let mut incarnation = call.incarnation()?;
     let mut consistency = call.consistency(Consistency::eventual())?;
     if let Some(id) = resumed {
-        (from, incarnation) = (Some(id.next_offset), Some(id.incarnation));
-    } else if from.is_none() && last.is_none() {
+        (start, incarnation) = (Some(Start::From(id.next_offset)), Some(id.incarnation));
+    } else if let Some(Start::Since(ms)) = start {
+        // Event ids need an offset before the first record.
+        let newest = call.consistency(Consistency::linearizable())?;
+        let read = client.read(&call.log).from_timestamp_ms(ms).max_records(1);
+        let mut reader = read.consistency(newest).open().await?;
+        let first = reader.next_batch().await?.map(|batch| batch.offsets().start);
+        let header = reader.header();
+        start = Some(Start::From(first.unwrap_or(header.next_offset)));
+        incarnation = incarnation.or(Some(header.incarnation));
+        consistency = consistency.at_least(reader.position());
+    } else if start.is_none() {
         // New records are those after the end of the log, which a replica may not have heard of yet.
         let newest = call.consistency(Consistency::linearizable())?;
         let (log, header) = client.describe_log(&call.log, &newest).await?;
-        (from, incarnation) = (Some(log.next_offset), incarnation.or(Some(log.incarnation)));
+        start = Some(Start::From(log.next_offset));
+        incarnation = incarnation.or(Some(log.incarnation));
         consistency = consistency.at_least(Position::from_bytes(header.position));
     }
     let wanted = |consistency: Consistency| -> Tail {
         // The caller decides how long to wait.
         let tail = client.tail(&call.log).header_interval(STATE_EVERY).patience(None);
-        let tail = from.into_iter().fold(tail.consistency(consistency), Tail::from_offset);
-        let tail = last.filter(|_| from.is_none()).into_iter().fold(tail, Tail::last);
+        let tail = tail.consistency(consistency).on_trimmed(on_trimmed);
+        let tail = match start {
+            Some(Start::From(offset)) => tail.from_offset(offset),
+            Some(Start::Last(count)) => tail.last(count),
+            Some(Start::Since(_)) | None => unreachable!("these were turned into offsets"),
+        };
         incarnation.into_iter().fold(tail, Tail::incarnation)
     };
     let error = match wanted(consistency.clone()).open().await {
@@ -156,7 +171,11 @@ async fn step(
             });
             Ok(event("state", Some(id), &json_text(&state, false)))
         }
-        // Gaps are errors, because `Tail::on_trimmed` is not set.
+        Ok(TailEvent::Gap(gap)) => {
+            let id = EventId { next_offset: gap.end, incarnation };
+            let gap = json!({ "from_offset": gap.start, "to_offset": gap.end });
+            Ok(event("gap", Some(id), &json_text(&gap, false)))
+        }
         Ok(_) => Ok(String::new()),
         Err(error) => Err(error),
     };

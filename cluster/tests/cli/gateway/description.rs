@@ -25,7 +25,8 @@ impl Description {
         let same = |template: &str| {
             let (mut ours, mut theirs) = (path.split('/'), template.split('/'));
             template.matches('/').count() == path.matches('/').count()
-                && theirs.all(|part| ours.next().is_some_and(|own| part == "{name}" || part == own))
+                && theirs
+                    .all(|part| ours.next().is_some_and(|own| part.starts_with('{') || part == own))
         };
         let operations = paths.iter().find(|(template, _)| same(template)).map(|(_, all)| all);
         let operation = operations.and_then(|all| all.get(method.to_lowercase()));

@@ -7,3 +7,4 @@ mod description;
 mod pages;
 mod tails;
 mod tokens;
+mod workers;

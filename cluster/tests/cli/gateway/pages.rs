@@ -26,11 +26,14 @@ fn other_web_pages_can_not_write() {
             &[("origin", "http://app.example"), ("host", "app.example")],
             "does not answer to the name",
         ),
-        (&[("host", "app.example")], "does not answer to the name"),
     ] {
         let problem = append(&closed, headers).with(403).to_string();
         assert!(problem.contains(why) && problem.contains("NOT_ALLOWED"), "{problem}");
     }
+    assert_eq!(
+        closed.send("GET", "/v1/logs/l/records", &[("host", "app.example")], b"").status,
+        403
+    );
     assert_eq!(closed.send("DELETE", "/v1/logs/l", &[("origin", APP)], b"").status, 403);
     assert_eq!(closed.values("l").len(), 0);
     append(&closed, &[("origin", &own)]).with(200);

@@ -115,3 +115,47 @@ fn the_gateway_ends_what_is_in_progress() {
     tail.patience(Duration::from_secs(5));
     assert_eq!(tail.find(|event| event.name != "state"), None, "the stream ends");
 }
+
+#[test]
+fn reads_and_tails_start_at_a_time_and_can_skip_trimmed_records() {
+    let cluster = Cluster::of(1);
+    let gateway = Gateway::start(&cluster, &[]);
+    cluster.ok(&["log", "create", "l"]);
+    let early = gateway.post("l", "text/plain", "a\nb").with(200)["timestamp_ms"].as_u64().unwrap();
+    let mut late = gateway.post("l", "text/plain", "c").with(200);
+    while late["timestamp_ms"] == early {
+        late = gateway.post("l", "text/plain", "c").with(200);
+    }
+    let since = format!("since={}", late["timestamp_ms"]);
+    assert_eq!(
+        gateway.get(&format!("/v1/logs/l/records?{since}")).with(200)[0]["offset"],
+        late["first_offset"]
+    );
+    assert_eq!(gateway.tail(&format!("/v1/logs/l/tail?{since}"), None).record().0, "c");
+    for since in ["1h", "2020-01-01T00:00:00+02:00"] {
+        assert_eq!(
+            gateway.get(&format!("/v1/logs/l/records?since={since}")).with(200)[0]["value"],
+            "a"
+        );
+    }
+    for wrong in ["since=2020-01-01", "since=1h&from=0", "on_trimmed=maybe"] {
+        gateway.get(&format!("/v1/logs/l/records?{wrong}")).with(400);
+    }
+
+    let (_, id) = gateway.tail("/v1/logs/l/tail?from=0", None).record();
+    assert_eq!(
+        gateway.send("POST", "/v1/logs/l/trim", &[], br#"{"before_offset":2}"#).with(200)["start_offset"],
+        2
+    );
+    gateway.get("/v1/logs/l/records?from=0").with(410);
+    assert_eq!(gateway.get("/v1/logs/l/records?from=0&on_trimmed=skip").with(200)[0]["offset"], 2);
+    for (id, from) in [(None, 0), (Some(id.as_str()), 1)] {
+        let mut tail = gateway.tail("/v1/logs/l/tail?from=0&on_trimmed=skip", id);
+        let gap = tail.find(|event| event.name != "state").expect("an event");
+        assert_eq!(
+            (&*gap.name, gap.json()),
+            ("gap", serde_json::json!({"from_offset": from, "to_offset": 2}))
+        );
+        assert_eq!(tail.record().0, "c");
+    }
+}

@@ -40,3 +40,27 @@ fn callers_act_with_their_own_tokens() {
     assert!([401, 403].contains(&status), "{status}");
     assert_eq!(gateway.values("l").len(), 3);
 }
+
+#[test]
+fn under_any_name_a_read_needs_a_token_that_the_cluster_checks() {
+    let read = |gateway: &Gateway, token: &str| {
+        let headers = [("host", "gateway.logs.svc"), ("authorization", token)];
+        gateway
+            .send("GET", "/v1/logs", &headers[..if token.is_empty() { 1 } else { 2 }], b"")
+            .status
+    };
+    let secured = Cluster::secured();
+    secured.ok(&["access", "add", "reader", "--allow", "read:*"]);
+    let token = format!("Bearer {}", secured.ok(&["access", "token", "reader"]).trim());
+    let gateway = Gateway::start(&secured, &[]);
+    assert_eq!((read(&gateway, &token), read(&gateway, "")), (200, 403));
+    assert_eq!(read(&Gateway::start(&secured, &["--require-token"]), ""), 401);
+
+    let open = Cluster::of(1);
+    let gateway = Gateway::start(&open, &[]);
+    assert_eq!(read(&gateway, &token), 403, "a page can make one up");
+    open.ok(&["log", "create", "l"]);
+    gateway.append("l", "text/plain", &[("host", "gateway.logs.svc")], "x").with(200);
+    let console = gateway.send("GET", "/", &[("host", "gateway.logs.svc")], b"");
+    assert!(console.header("content-security-policy").unwrap().starts_with("default-src 'none'"));
+}

@@ -1,0 +1,345 @@
+//! `POST …/claims` and `POST …/dead-letters`: a claim together with its records.
+//!
+//! The gateway keeps no state between requests. A worker that repeats its `attempt` gets the same claim from the
+//! cluster, with the records that it has not acknowledged.
+
+use std::{ops::Range, time::Duration};
+
+use axum::response::Response;
+use quorate_client::{
+    Acknowledgement, ClaimOptions, Claimed, Client, Consistency, DeadLetter, ErrorKind, Handed,
+    Missed, OnTrimmed, ProducerId, ReadBatch, TailEvent,
+};
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json, value::RawValue};
+use tokio::{
+    sync::watch,
+    time::{self, Instant},
+};
+
+use super::{
+    answers,
+    body::{self, Incarnation, Mode, Place},
+    call::Call,
+    json,
+    problem::Problem,
+    read::{DEFAULT_LIMIT, MAX_BYTES, MAX_WAIT},
+    upload::Upload,
+};
+use crate::output::units;
+
+/// The longest pause between two claims of a request that waits. Other workers may give records back at any time.
+const CLAIM_AGAIN: Duration = Duration::from_secs(5);
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Request {
+    attempt: Option<String>,
+    #[serde(default)]
+    worker: String,
+    lease_ms: Option<u64>,
+    max_records: Option<u32>,
+    #[serde(default)]
+    wait_ms: u64,
+    create: Option<Create>,
+    dead_letter: Option<DeadLetters>,
+}
+
+#[derive(Clone, Copy, Default, Deserialize)]
+#[serde(deny_unknown_fields, default)]
+struct Create {
+    mode: Mode,
+    start: Place,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct DeadLetters {
+    log: String,
+    attempts: u32,
+    check: Option<bool>,
+}
+
+impl Request {
+    fn options(&self) -> Result<ClaimOptions, Problem> {
+        let attempts = self.dead_letter.as_ref().map(|dead| dead.attempts.into());
+        let records = self.max_records.map(u64::from);
+        for (name, value) in
+            [("lease_ms", self.lease_ms), ("max_records", records), ("attempts", attempts)]
+        {
+            if value == Some(0) {
+                return Err(Problem::invalid(format!("{name} must be at least 1")));
+            }
+        }
+        if Duration::from_millis(self.wait_ms) > MAX_WAIT {
+            return Err(Problem::invalid(format!(
+                "wait_ms is over the limit of {}",
+                MAX_WAIT.as_millis()
+            )));
+        }
+        let default = ClaimOptions::default();
+        // An attempt has the form of a producer's id.
+        let attempt = self.attempt.as_deref().map(str::parse::<ProducerId>).transpose();
+        let attempt =
+            attempt.map_err(|_| Problem::invalid("attempt must be 32 hexadecimal digits"))?;
+        Ok(ClaimOptions {
+            attempt: attempt.map_or(default.attempt, |id| id.0),
+            worker: self.worker.clone(),
+            lease: self.lease_ms.map_or(default.lease, Duration::from_millis),
+            max_records: self.max_records.unwrap_or(1),
+            create: self.create.map(|create| (create.mode.into(), create.start.0)),
+        })
+    }
+}
+
+/// The answer, apart from what the cluster has said about the claim.
+#[derive(Default)]
+struct Found {
+    records: Vec<Box<RawValue>>,
+    bytes: u64,
+    dead_letters: Vec<DeadLetter>,
+    /// Records of an ordered cursor that were trimmed after they were claimed.
+    trimmed: Option<Missed>,
+}
+
+/// Claims records and reads them, or waits for some.
+///
+/// # Errors
+/// The request is malformed, or the cluster refuses it.
+pub async fn claim(
+    client: &Client,
+    call: &Call,
+    upload: &mut Upload,
+    mut stopping: watch::Receiver<bool>,
+) -> Result<Response, Problem> {
+    let request: Request = body::read(upload, "a claim").await?;
+    let (mut options, Call { log, cursor, .. }) = (request.options()?, call);
+    let deadline = Instant::now() + Duration::from_millis(request.wait_ms);
+    if let Some(dead) = request.dead_letter.as_ref().filter(|dead| dead.check != Some(false)) {
+        client.check_dead_letter_log(log, cursor, &dead.log).await?;
+    }
+    let attempts = request.dead_letter.as_ref().map_or(0, |dead| dead.attempts);
+    let mut waited_at = None;
+    loop {
+        let claimed = client.claim_limited(log, cursor, &options, attempts).await?;
+        // A cursor that is deleted during the wait must not come back.
+        options.create = None;
+        let found = fetch(client, call, &request, &claimed).await?;
+        let has_news = !found.records.is_empty() || !found.dead_letters.is_empty();
+        if has_news || Instant::now() >= deadline {
+            return Ok(answer(&options, &claimed, &found));
+        }
+        // The pause also keeps a claim without records within its lease.
+        let pause = claimed.retry_after.unwrap_or(options.lease / 3);
+        let until =
+            deadline.min(Instant::now() + pause.clamp(Duration::from_millis(5), CLAIM_AGAIN));
+        let next =
+            found.trimmed.as_ref().map_or(claimed.next_offset, |trimmed| trimmed.offsets.end);
+        let woken = async {
+            // A record that did not help last time belongs to the worker that has this ordered cursor.
+            if waited_at == Some(next) || record_at(client, log, next, &claimed).await.is_err() {
+                std::future::pending::<()>().await;
+            }
+        };
+        tokio::select! {
+            woken = time::timeout_at(until, woken) => waited_at = woken.ok().map(|()| next),
+            // The sender lives as long as the gateway.
+            _ = stopping.wait_for(|stopping| *stopping) => return Ok(answer(&options, &claimed, &found)),
+        }
+    }
+}
+
+/// Returns when the log has a record at `offset`. If this fails, so does the next claim, or it finds the record.
+async fn record_at(
+    client: &Client,
+    log: &str,
+    offset: u64,
+    after: &Claimed,
+) -> quorate_client::Result<()> {
+    let tail = client.tail(log).from_offset(offset).on_trimmed(OnTrimmed::Skip);
+    let mut tailer = tail.consistency(at_least(after)).open().await?;
+    while !matches!(tailer.next().await?, TailEvent::Batch(_)) {}
+    Ok(())
+}
+
+fn at_least(claimed: &Claimed) -> Consistency {
+    Consistency::eventual().at_least(claimed.position.clone())
+}
+
+/// Reads a page of the claimed records, and moves those that have used up their attempts.
+async fn fetch(
+    client: &Client,
+    call: &Call,
+    request: &Request,
+    claimed: &Claimed,
+) -> Result<Found, Problem> {
+    let mut found = Found::default();
+    let Some(claim) = claimed.claim else { return Ok(found) };
+    let ack = renewal(call, claim, claimed.incarnation);
+    for handed in &claimed.handed {
+        let is_last =
+            |dead: &DeadLetters| handed.deliveries > 1 && handed.deliveries == dead.attempts;
+        let page = match (handed.to_offset, request.dead_letter.as_ref().is_some_and(is_last)) {
+            (Some(end), _) => end - handed.from_offset,
+            // A record is alone in its last attempt, so that it can't fail because of another one.
+            (None, true) => 1,
+            (None, false) => request.max_records.map_or(DEFAULT_LIMIT, u64::from),
+        };
+        let (mut from, end) = (handed.from_offset, handed.to_offset.unwrap_or(u64::MAX));
+        while from < end && found.bytes < MAX_BYTES {
+            let read = client.read(&call.log).from_offset(from).max_records(page.min(end - from));
+            let read = read.max_bytes(MAX_BYTES - found.bytes).incarnation(claimed.incarnation);
+            match read.consistency(at_least(claimed)).open().await {
+                Ok(mut reader) => {
+                    while let Some(batch) = reader.next_batch().await? {
+                        found.add(client, request, (&ack, handed), &batch).await?;
+                    }
+                    break;
+                }
+                Err(error) => {
+                    let start = error.start_offset().filter(|_| error.kind() == ErrorKind::Trimmed);
+                    let gone = from..start.filter(|start| *start > from).ok_or(error)?.min(end);
+                    from = gone.end;
+                    found.skip(client, (&ack, handed), gone).await?;
+                }
+            }
+        }
+    }
+    Ok(found)
+}
+
+fn renewal(call: &Call, claim: u64, incarnation: u64) -> Acknowledgement {
+    let (log, cursor) = (call.log.clone(), call.cursor.clone());
+    Acknowledgement {
+        log,
+        cursor,
+        claim,
+        incarnation: Some(incarnation),
+        ..Acknowledgement::default()
+    }
+}
+
+impl Found {
+    async fn add(
+        &mut self,
+        client: &Client,
+        request: &Request,
+        (ack, handed): (&Acknowledgement, &Handed),
+        batch: &ReadBatch,
+    ) -> Result<(), Problem> {
+        // An ordered cursor counts only for its first record.
+        let counts = |offset| handed.to_offset.is_some() || offset == handed.from_offset;
+        let deliveries = |offset| if counts(offset) { handed.deliveries } else { 1 };
+        let dead =
+            |offset| request.dead_letter.as_ref().filter(|dead| deliveries(offset) > dead.attempts);
+        for offset in batch.offsets() {
+            let Some(dead) = dead(offset) else { break };
+            let letter = DeadLetter::unacknowledged(offset, &dead.log, deliveries(offset));
+            client.move_dead_letter(ack, batch, &letter).await?;
+            self.dead_letters.push(letter);
+        }
+        Ok(json::each(batch, u64::MAX, |offset, record| {
+            if dead(offset).is_none() {
+                let fields = record.strip_suffix('}').expect("a record is an object");
+                let record = format!("{fields},\"deliveries\":{}}}", deliveries(offset));
+                self.bytes += record.len() as u64;
+                self.records.push(RawValue::from_string(record).expect("it is JSON"));
+            }
+        })?)
+    }
+
+    /// For claimed records that were trimmed.
+    async fn skip(
+        &mut self,
+        client: &Client,
+        (ack, handed): (&Acknowledgement, &Handed),
+        gone: Range<u64>,
+    ) -> Result<(), Problem> {
+        if handed.to_offset.is_some() {
+            // The next claim reports them as missed.
+            client.acknowledge(&Acknowledgement { back: vec![gone], ..ack.clone() }).await?;
+        } else {
+            let offsets = handed.from_offset..gone.end;
+            self.trimmed = Some(Missed { records: offsets.end - offsets.start, offsets });
+        }
+        Ok(())
+    }
+}
+
+fn dead_letter(letter: &DeadLetter) -> Value {
+    json!({ "offset": letter.offset, "log": letter.log, "attempts": letter.attempts, "error": letter.error })
+}
+
+fn answer(options: &ClaimOptions, claimed: &Claimed, found: &Found) -> Response {
+    #[derive(Serialize)]
+    struct Answer<'a> {
+        #[serde(flatten)]
+        claim: Value,
+        records: &'a [Box<RawValue>],
+    }
+    let handed = claimed.handed.iter().map(|span| {
+        json!({ "from_offset": span.from_offset, "to_offset": span.to_offset, "deliveries": span.deliveries })
+    });
+    let missed = claimed.missed.iter().chain(&found.trimmed).cloned().reduce(Missed::and);
+    let mode = |first: &Handed| if first.to_offset.is_some() { "shared" } else { "ordered" };
+    let mut claim = json!({
+        "claim": claimed.claim,
+        "attempt": units::hex(&options.attempt),
+        "mode": claimed.handed.first().map(mode),
+        "incarnation": claimed.incarnation.to_string(),
+        "handed": handed.collect::<Value>(),
+        "holder": claimed.holder,
+        "retry_after_ms": claimed.retry_after.map(|time| time.as_millis() as u64),
+        "next_offset": claimed.next_offset,
+        "missed": missed.map(|Missed { offsets, records }| {
+            json!({ "from_offset": offsets.start, "to_offset": offsets.end, "records": records })
+        }),
+        "dead_letters": found.dead_letters.iter().map(dead_letter).collect::<Value>(),
+    });
+    match json::shown(&claimed.state) {
+        (Some(""), _) => {}
+        (Some(text), _) => claim["state"] = text.into(),
+        (None, base64) => claim["state_base64"] = base64.into(),
+    }
+    answers::json(&Answer { claim, records: &found.records })
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Move {
+    claim: u64,
+    incarnation: Option<Incarnation>,
+    offset: u64,
+    log: String,
+    attempts: u32,
+    #[serde(default)]
+    error: String,
+}
+
+/// Moves a claimed record to a dead-letter log.
+///
+/// # Errors
+/// The request is malformed, or the cluster refuses it.
+pub async fn move_dead_letter(
+    client: &Client,
+    call: &Call,
+    upload: &mut Upload,
+) -> Result<Response, Problem> {
+    let Move { claim, incarnation, offset, log, attempts, error } =
+        body::read(upload, "a dead letter").await?;
+    if log == call.log {
+        return Err(Problem::invalid("a record can't be moved to the log that it comes from"));
+    }
+    let read = client.read(&call.log).from_offset(offset).max_records(1);
+    let read =
+        incarnation.into_iter().fold(read, |read, incarnation| read.incarnation(incarnation.0));
+    let mut reader = read.consistency(Consistency::linearizable()).open().await?;
+    let batch = reader.next_batch().await?;
+    let batch = batch
+        .ok_or_else(|| Problem::invalid(format!("there is no record at offset {offset} yet")))?;
+    let letter = DeadLetter { offset, log, attempts, error };
+    client
+        .move_dead_letter(&renewal(call, claim, reader.header().incarnation), &batch, &letter)
+        .await?;
+    Ok(answers::json(&dead_letter(&letter)))
+}

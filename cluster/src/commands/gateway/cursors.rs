@@ -1,0 +1,153 @@
+//! `/v1/logs/NAME/cursors`: the cursors themselves, and acknowledgements.
+
+use std::time::Duration;
+
+use axum::{http::StatusCode, response::Response};
+use quorate_client::{Acknowledgement, Client, CursorHold, CursorMode};
+use quorate_proto::v1::ErrorKind;
+use serde::Deserialize;
+use serde_json::json;
+
+use super::{
+    answers,
+    body::{self, Incarnation, Mode, Place, Span},
+    call::Call,
+    json,
+    problem::Problem,
+    upload::Upload,
+};
+use crate::commands::cursors::{document, find, removed_limits};
+
+/// # Errors
+/// The cluster refuses it.
+pub async fn list(client: &Client, call: &Call) -> Result<Response, Problem> {
+    let cursors = client.cursors(&call.log).await?;
+    Ok(answers::json(&json!({ "cursors": cursors.iter().map(document).collect::<Vec<_>>() })))
+}
+
+/// # Errors
+/// The cluster refuses it.
+pub async fn show(client: &Client, call: &Call) -> Result<Response, Problem> {
+    Ok(answers::json(&document(&client.cursor(&call.log, &call.cursor).await?)))
+}
+
+/// What is left out stays as it is.
+#[derive(Default, Deserialize)]
+#[serde(deny_unknown_fields, default)]
+struct Settings {
+    mode: Option<Mode>,
+    to: Option<Place>,
+    #[serde(deserialize_with = "body::given")]
+    hold: Option<Option<Hold>>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Hold {
+    max_bytes: Option<u64>,
+    max_age_ms: Option<u64>,
+}
+
+/// Creates a cursor, moves it, or sets what it keeps.
+///
+/// # Errors
+/// The request is malformed, or the cluster refuses it.
+pub async fn put(client: &Client, call: &Call, upload: &mut Upload) -> Result<Response, Problem> {
+    let Settings { mode, to, hold } = body::read(upload, "the settings of a cursor").await?;
+    let old = find(client, &call.log, &call.cursor).await?;
+    let mode = mode.map(CursorMode::from).or(old.as_ref().map(CursorMode::of)).unwrap_or_default();
+    let hold = hold.map(Option::unwrap_or_default).map(|hold| CursorHold {
+        max_bytes: hold.max_bytes,
+        max_age: hold.max_age_ms.map(Duration::from_millis),
+    });
+    let cursor = client.set_cursor(&call.log, &call.cursor, mode, to.map(|to| to.0), hold).await?;
+    let mut document = document(&cursor);
+    document["removed_limits"] = removed_limits(old.as_ref(), &cursor).into();
+    let mut answer = answers::json(&document);
+    *answer.status_mut() = if old.is_some() { StatusCode::OK } else { StatusCode::CREATED };
+    Ok(answer)
+}
+
+/// # Errors
+/// There is no such cursor, or the cluster refuses it.
+pub async fn delete(client: &Client, call: &Call) -> Result<Response, Problem> {
+    let Call { log, cursor, .. } = call;
+    match client.delete_cursor(log, cursor).await? {
+        true => Ok(answers::no_content()),
+        false => Err(Problem::of(
+            ErrorKind::CursorNotFound,
+            format!("log {log:?} has no cursor {cursor:?}"),
+        )),
+    }
+}
+
+/// An acknowledgement. It names its log and cursor only as a part of an atomic append.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Ack {
+    log: Option<String>,
+    cursor: Option<String>,
+    claim: u64,
+    incarnation: Option<Incarnation>,
+    #[serde(default)]
+    done: Vec<Span>,
+    #[serde(default)]
+    back: Vec<Span>,
+    #[serde(default)]
+    release: bool,
+    #[serde(default)]
+    delay_ms: u64,
+    lease_ms: Option<u64>,
+    state: Option<String>,
+    state_base64: Option<String>,
+    untried_from: Option<u64>,
+}
+
+impl Ack {
+    /// As a part of an atomic append.
+    ///
+    /// # Errors
+    /// It lacks its log or cursor, or has `untried_from`.
+    pub fn with_append(mut self) -> Result<Acknowledgement, Problem> {
+        match (self.log.take(), self.cursor.take(), self.untried_from) {
+            (Some(log), Some(cursor), None) => self.of(log, cursor),
+            (.., Some(_)) => Err(Problem::invalid("untried_from can't be combined with an append")),
+            _ => Err(Problem::invalid("each acknowledgement needs the fields log and cursor")),
+        }
+    }
+
+    fn of(self, log: String, cursor: String) -> Result<Acknowledgement, Problem> {
+        if self.log.is_some_and(|own| own != log) || self.cursor.is_some_and(|own| own != cursor) {
+            return Err(Problem::invalid("the body names another log or cursor than the path"));
+        }
+        Ok(Acknowledgement {
+            log,
+            cursor,
+            claim: self.claim,
+            incarnation: self.incarnation.map(|incarnation| incarnation.0),
+            done: body::joined(&self.done),
+            back: body::joined(&self.back),
+            release: self.release,
+            delay: Duration::from_millis(self.delay_ms),
+            lease: self.lease_ms.map(Duration::from_millis),
+            state: json::bytes("state", self.state, self.state_base64, None)
+                .map_err(Problem::invalid)?,
+        })
+    }
+}
+
+/// Acknowledges records, gives them back, or renews a lease.
+///
+/// # Errors
+/// The request is malformed, or the cluster refuses it.
+pub async fn acknowledge(
+    client: &Client,
+    call: &Call,
+    upload: &mut Upload,
+) -> Result<Response, Problem> {
+    let ack: Ack = body::read(upload, "an acknowledgement").await?;
+    let untried_from = ack.untried_from;
+    let ack = ack.of(call.log.clone(), call.cursor.clone())?;
+    let offset = client.acknowledge_untried(&ack, untried_from).await?;
+    Ok(answers::json(&json!({ "cursor_offset": offset })))
+}
