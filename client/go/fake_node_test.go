@@ -558,8 +558,9 @@ func (n *fakeNode) Tail(request *pb.TailRequest, stream responseStream) error {
 		c.mu.Lock()
 		changed, log, down := c.changed, c.state.logs[request.Log], c.down[n.at]
 		var batches []*pb.StoredBatch
+		var start uint64
 		if log != nil {
-			batches = n.batches(request.Log, next, 1<<62)
+			batches, start = n.batches(request.Log, next, 1<<62), log.start
 		}
 		c.mu.Unlock()
 		switch {
@@ -567,9 +568,9 @@ func (n *fakeNode) Tail(request *pb.TailRequest, stream responseStream) error {
 			return errCut
 		case log == nil:
 			return statusOf(refusal(pb.ErrorKind_ERROR_KIND_LOG_NOT_FOUND))
-		case next < log.start:
+		case next < start:
 			detail := refusal(pb.ErrorKind_ERROR_KIND_TRIMMED)
-			detail.StartOffset = new(log.start)
+			detail.StartOffset = &start
 			return statusOf(detail)
 		}
 		for _, batch := range batches {
