@@ -8,7 +8,7 @@ use std::ops::ControlFlow;
 
 pub use self::{
     batches::{BatchChecksum, StoredBatch},
-    lag::CursorLag,
+    lag::{CursorLag, LaggingCursors},
 };
 use crate::{
     access::{AccessMeta, Principal, PrincipalName},

@@ -24,7 +24,8 @@ from urllib.parse import parse_qs, urlsplit
 HERE = Path(__file__).resolve().parent
 PAGE = HERE.parents[2] / "raft-node/src/observe/http/page/index.html"
 VERDICTS = HERE / "verdicts"
-PORTS = range(33100, 33200)
+# Each port is used once, because a tab that is closing may still send a request.
+PORTS = iter(range(13400, 13500))
 # As the node sends it.
 POLICY = "default-src 'none'; style-src 'unsafe-inline'; script-src 'unsafe-inline'; connect-src 'self'; img-src data:"
 MOMENT = r"[+-]\d+(?:\.\d+)?[smhd]"

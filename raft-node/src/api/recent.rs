@@ -1,9 +1,14 @@
-//! How this node has been doing: its alarms, the last 15 minutes, and the logs of the groups that it leads.
+//! How this node has been doing: its alarms, the last 15 minutes, and the logs and cursors of the groups that
+//! it leads.
 
 use std::collections::BTreeMap;
 
 use quorate_proto::admin::v1::{self as wire, RecentResponse};
-use quorate_state_machine::{outcome::LogDescription, types::GroupId};
+use quorate_state_machine::{
+    outcome::LogDescription,
+    read::CursorDescription,
+    types::{GroupId, LogName},
+};
 
 use super::{access::Caller, admin::Admin, errors::ApiError, logs};
 use crate::{
@@ -18,6 +23,24 @@ const LOGS: usize = 1000;
 
 /// Cursors of a log that are counted.
 const CURSORS: usize = 100;
+
+/// Cursors whose lag one call measures, over all groups. Each takes a few lookups in the state.
+const MEASURED_CURSORS: usize = 10_000;
+
+/// Lagging cursors that are reported for each group.
+const LAGGING_CURSORS: usize = 10;
+
+fn lagging_cursor(log: &LogName, found: &CursorDescription) -> wire::LaggingCursor {
+    let leased = found.cursor.claims.iter().filter(|claim| claim.expires_ms > found.now);
+    wire::LaggingCursor {
+        log: log.as_str().to_owned(),
+        name: found.name.as_str().to_owned(),
+        behind_records: found.records,
+        behind_bytes: found.bytes,
+        oldest_ms: found.oldest.map(|at| at.0),
+        workers: leased.count() as u32,
+    }
+}
 
 fn alarm(alarm: Alarm) -> wire::Alarm {
     wire::Alarm {
@@ -72,13 +95,14 @@ impl Admin {
     pub(super) async fn recent(&self, caller: &Caller) -> Result<RecentResponse, ApiError> {
         let Some(condition) = &self.condition else { return Ok(RecentResponse::default()) };
         let history = condition.history();
-        let mut activity = Vec::new();
-        for sides in &self.context.groups {
-            let group = sides.reader.group().clone();
-            if group.role() != Role::Leader {
-                continue;
-            }
+        let groups = self.context.groups.iter().map(|sides| sides.reader.group());
+        let led: Vec<Group> =
+            groups.filter(|group| group.role() == Role::Leader).cloned().collect();
+        let limit = MEASURED_CURSORS / led.len().max(1);
+        let (mut activity, mut cursors) = (Vec::new(), Vec::new());
+        for group in led {
             let id: GroupId = group.id;
+            cursors.push(self.group_cursors(caller, group.clone(), limit).await?);
             for (log, cursors) in runtime::blocking(move || logs_of(&group)).await? {
                 if self.context.access.may_see(&self.context, caller, log.name.as_str())? {
                     let cursors = cursors as u32;
@@ -94,6 +118,26 @@ impl Admin {
                 .collect(),
             leader_changes: condition.leader_changes().into_iter().map(leader_change).collect(),
             logs: activity,
+            cursors,
         })
+    }
+
+    async fn group_cursors(
+        &self,
+        caller: &Caller,
+        group: Group,
+        limit: usize,
+    ) -> Result<wire::GroupCursors, ApiError> {
+        let id = group.id;
+        let measure = move || group.view()?.lagging_cursors(limit, LAGGING_CURSORS);
+        let found = runtime::blocking(measure).await?;
+        let mut lagging = Vec::new();
+        for (log, cursor) in &found.worst {
+            if self.context.access.may_see(&self.context, caller, log.as_str())? {
+                lagging.push(lagging_cursor(log, cursor));
+            }
+        }
+        let (measured, truncated) = (found.measured, found.truncated);
+        Ok(wire::GroupCursors { group: id.0, measured, truncated, lagging })
     }
 }

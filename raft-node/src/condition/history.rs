@@ -8,8 +8,24 @@ use crate::{observe::metrics::HistogramSample, runtime::Instant};
 pub const KEPT: usize = 900;
 
 /// Names of the series, in the order of the values.
-pub const SERIES: [&str; 7] =
-    ["appends", "bytes", "refused", "p50_ms", "p99_ms", "worst_age_ms", "sync_ms"];
+pub const SERIES: [&str; 10] = [
+    "appends",
+    "bytes",
+    "refused",
+    "p50_ms",
+    "p99_ms",
+    "worst_age_ms",
+    "sync_ms",
+    "reads",
+    GROUPS_LED,
+    NODES_SILENT,
+];
+
+/// The series of [`Totals::groups_led`].
+pub const GROUPS_LED: &str = "groups_led";
+
+/// The series of [`Totals::nodes_silent`].
+pub const NODES_SILENT: &str = "nodes_silent";
 
 /// Values of one second. Not a number: nothing was measured.
 type Second = [f32; SERIES.len()];
@@ -31,6 +47,12 @@ pub struct Totals {
     pub sync_us: u64,
     /// The worst age that an answer reported lately; no total.
     pub worst_age: Option<Duration>,
+    /// Reads that were answered.
+    pub reads: u64,
+    /// Groups that this node leads at the moment; no total.
+    pub groups_led: usize,
+    /// Other nodes that don't answer at the moment; no total.
+    pub nodes_silent: usize,
 }
 
 /// See the module.
@@ -97,6 +119,9 @@ fn between(before: &Totals, after: &Totals, elapsed: f32) -> Second {
         after.worst_age.map_or(f32::NAN, |age| age.as_secs_f32() * 1e3),
         // Not a number without a sync.
         sync_us as f32 / syncs as f32 / 1e3,
+        rate(before.reads, after.reads),
+        after.groups_led as f32,
+        after.nodes_silent as f32,
     ]
 }
 
@@ -134,6 +159,9 @@ mod tests {
             syncs: n * 10,
             sync_us: n * 2_000,
             worst_age: None,
+            reads: n * 7,
+            groups_led: 2,
+            nodes_silent: 1,
         }
     }
 
@@ -148,6 +176,7 @@ mod tests {
         assert!((values[3] - 1.0).abs() < 1e-3 && (values[4] - 1.98).abs() < 1e-3, "{values:?}");
         assert!(values[5].is_nan(), "nobody read");
         assert!((values[6] - 0.2).abs() < 1e-3);
+        assert_eq!(values[7..], [7.0, 2.0, 1.0]);
         assert_eq!(history.mean_of_last_minute("appends"), Some(100.0));
         assert_eq!(history.mean_of_last_minute("worst_age_ms"), None);
     }

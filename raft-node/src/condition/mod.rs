@@ -184,6 +184,9 @@ impl Condition {
     fn totals(&self) -> Totals {
         let counters = self.sources.log.counters();
         let appends = self.sources.metrics.appends();
+        let reads = self.sources.metrics.reads().into_iter();
+        let answered = reads.filter(|(_, outcome, _)| matches!(*outcome, "ok" | "marked"));
+        let led = self.sources.groups.iter().filter(|one| one.group.role() == Role::Leader);
         Totals {
             records: appends.records,
             bytes: appends.bytes,
@@ -192,6 +195,9 @@ impl Condition {
             syncs: counters.syncs.load(Ordering::Relaxed),
             sync_us: counters.sync_us.load(Ordering::Relaxed),
             worst_age: (self.sources.worst_age)(),
+            reads: answered.map(|(_, _, count)| count).sum(),
+            groups_led: led.count(),
+            nodes_silent: self.silent.nodes().len(),
         }
     }
 

@@ -115,11 +115,11 @@ async fn append_until_full(cluster: &Cluster) -> usize {
     panic!("appends are still taken");
 }
 
-/// Waits until the status page has the alarm of a full disk, and a verdict that begins like this.
+/// Waits until the status page has the alarm of a full disk, and a verdict that contains this text.
 async fn page_says(cluster: &Cluster, verdict: &str) {
     condition::until(cluster, 0, verdict, |page| {
         page["alarms"][0]["name"] == "disk_full"
-            && page["verdict"]["text"].as_str().is_some_and(|text| text.starts_with(verdict))
+            && page["verdict"]["text"].as_str().is_some_and(|text| text.contains(verdict))
     })
     .await;
 }
@@ -142,7 +142,8 @@ async fn the_leaders_disk_is_full() {
     append(&mut cluster.logs(leader), "a", &["first"]).await;
     disks[leader].fill();
     let taken = append_until_full(&cluster).await;
-    page_says(&cluster, &format!("No appends: the disk of node {} is full.", leader + 1)).await;
+    page_says(&cluster, &format!("The disk of node {} is full, so appends fail.", leader + 1))
+        .await;
     // Reads and trims go on.
     everything_is_there(&cluster, taken + 1).await;
     let trim =
@@ -180,7 +181,7 @@ async fn a_majority_is_full() {
     let full = [(leader + 1) % 3, (leader + 2) % 3];
     full.iter().for_each(|n| disks[*n].fill());
     let taken = append_until_full(&cluster).await;
-    page_says(&cluster, "No appends: the disks of nodes ").await;
+    page_says(&cluster, " are full, so appends fail.").await;
     full.iter().for_each(|n| disks[*n].make_room());
     append_until_taken(&cluster, "last").await;
     everything_is_there(&cluster, taken + 1).await;
@@ -200,7 +201,7 @@ async fn elections_and_deletes_go_on_while_all_disks_are_full() {
         disk.fill();
         cluster.resume(n);
     }
-    page_says(&cluster, "No appends: the disks of nodes 1, 2, 3 are full.").await;
+    page_says(&cluster, "The disks of nodes 1, 2, 3 are full, so appends fail.").await;
     let old = cluster.leader().await;
     cluster.kill(old);
     let logs = &mut cluster.logs(cluster.leader().await);

@@ -1,6 +1,8 @@
 //! How far the cursors of a whole group are behind.
 
-use super::Reader;
+use std::cmp::Reverse;
+
+use super::{CursorDescription, Reader};
 use crate::{
     keys::{self, CURSOR},
     outcome::LogDescription,
@@ -23,13 +25,59 @@ pub struct CursorLag {
     pub missed_records: u64,
 }
 
+/// The cursors of a group that lag most.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct LaggingCursors {
+    /// How many cursors were measured.
+    pub measured: u64,
+    /// The limit was reached, and cursors may have been left out.
+    pub truncated: bool,
+    /// Cursors with unacknowledged records, worst first, each with its log.
+    pub worst: Vec<(LogName, CursorDescription)>,
+}
+
 impl<V: View> Reader<V> {
     /// Summarises up to `limit` cursors, those of the oldest logs first. Logs that never had one are not read.
     ///
     /// # Errors
     /// [`ViewError`].
     pub fn cursor_lag(&self, limit: usize) -> Result<CursorLag, ViewError> {
-        let (mut lag, mut left) = (CursorLag::default(), limit);
+        let mut lag = CursorLag::default();
+        self.visit_cursors(limit, |_, found| {
+            lag.cursors += 1;
+            lag.records = lag.records.max(found.records);
+            lag.bytes = lag.bytes.max(found.bytes);
+            lag.oldest = lag.oldest.into_iter().chain(found.oldest).min();
+            lag.missed_records += found.missed;
+        })?;
+        Ok(lag)
+    }
+
+    /// Of the cursors that [`Self::cursor_lag`] covers, the `top` with the most unacknowledged records.
+    ///
+    /// # Errors
+    /// [`ViewError`].
+    pub fn lagging_cursors(&self, limit: usize, top: usize) -> Result<LaggingCursors, ViewError> {
+        let (mut measured, mut worst) = (0, Vec::<(LogName, CursorDescription)>::new());
+        let rank = |cursor: &CursorDescription| (Reverse(cursor.records), cursor.oldest);
+        let truncated = self.visit_cursors(limit, |log, found| {
+            measured += 1;
+            let at = worst.partition_point(|(_, other)| rank(other) <= rank(&found));
+            if found.records > 0 && at < top {
+                worst.insert(at, (log.name.clone(), found));
+                worst.truncate(top);
+            }
+        })?;
+        Ok(LaggingCursors { measured, truncated, worst })
+    }
+
+    /// Visits up to `limit` cursors. Returns whether it stopped at the limit.
+    fn visit_cursors(
+        &self,
+        limit: usize,
+        mut visit: impl FnMut(&LogDescription, CursorDescription),
+    ) -> Result<bool, ViewError> {
+        let mut left = limit;
         let mut from = keys::of_incarnation(CURSOR, Incarnation(0));
         while left > 0
             && let Some(key) = self.view.first_key(&from, &[CURSOR + 1])?
@@ -39,14 +87,10 @@ impl<V: View> Reader<V> {
             let cursors = self.cursors(&log, None, left)?;
             left -= cursors.len().max(1);
             for found in cursors {
-                lag.cursors += 1;
-                lag.records = lag.records.max(found.records);
-                lag.bytes = lag.bytes.max(found.bytes);
-                lag.oldest = lag.oldest.into_iter().chain(found.oldest).min();
-                lag.missed_records += found.missed;
+                visit(&log, found);
             }
         }
-        Ok(lag)
+        Ok(left == 0)
     }
 
     fn log_of_cursor(&self, key: &[u8]) -> Result<LogDescription, ViewError> {

@@ -12,7 +12,8 @@ use uuid::Uuid;
 
 use super::{
     Answer, alarms,
-    history::History,
+    cursors::Cursors,
+    history::{History, Size},
     logs::Logs,
     verdict::{self, Missing, Verdict},
 };
@@ -33,6 +34,7 @@ pub(super) struct Document {
     nodes: Vec<Node>,
     history: History,
     leader_changes: Vec<Change>,
+    cursors: Cursors,
     logs: Logs,
 }
 
@@ -72,19 +74,26 @@ struct Change {
     why: String,
 }
 
-/// Each change once, as the new leader tells it if it answers. The newest first.
-fn changes<'a>(seen: impl Iterator<Item = &'a LeaderChange>) -> Vec<Change> {
-    let mut by_term: BTreeMap<(u32, u64), &LeaderChange> = BTreeMap::new();
-    for change in seen {
-        let known = by_term.entry((change.group, change.term)).or_insert(change);
-        if known.stood_still_ms.is_none() && change.stood_still_ms.is_some() {
-            *known = change;
+/// The latest changes of leader. They are kept between requests, because only the new leader knows how long
+/// appends paused, and it may be the next node to fail.
+#[derive(Default)]
+pub(super) struct Changes(Vec<LeaderChange>);
+
+impl Changes {
+    /// Returns each change once, the newest first, preferring the new leader's report.
+    fn update<'a>(&mut self, seen: impl Iterator<Item = &'a LeaderChange>) -> Vec<Change> {
+        let mut by_term: BTreeMap<(u32, u64), LeaderChange> = BTreeMap::new();
+        for change in self.0.drain(..).chain(seen.copied()) {
+            let known = by_term.entry((change.group, change.term)).or_insert(change);
+            if known.stood_still_ms.is_none() && change.stood_still_ms.is_some() {
+                *known = change;
+            }
         }
+        self.0.extend(by_term.into_values());
+        self.0.sort_by_key(|change| std::cmp::Reverse(change.at_ms));
+        self.0.truncate(CHANGES);
+        self.0.iter().map(change).collect()
     }
-    let mut changes: Vec<Change> = by_term.into_values().map(self::change).collect();
-    changes.sort_by_key(|change| std::cmp::Reverse(change.at_ms));
-    changes.truncate(CHANGES);
-    changes
 }
 
 fn change(change: &LeaderChange) -> Change {
@@ -186,6 +195,7 @@ impl Document {
         now_ms: u64,
         answers: &[Answer],
         logs: Logs,
+        changes: &mut Changes,
     ) -> Self {
         let alarms = alarms(answers);
         let since = |node: NodeId| {
@@ -200,14 +210,18 @@ impl Document {
             groups.filter(|g| g.group == id).map(|g| g.commit_index).max().unwrap_or_default()
         };
         let recent = answers.iter().filter_map(|answer| answer.recent.as_ref());
+        let group_count = statuses(answers).map(|(_, status)| status.groups.len()).max();
+        let size = Size { nodes: answers.len(), groups: group_count.unwrap_or_default() };
         Self {
             now_ms,
             cluster: Uuid::from_bytes(cluster),
             node: node_id,
             verdict: verdict::judge(now_ms, &groups(answers, &alarms), &missing, &alarms),
             nodes: answers.iter().map(|answer| node(answer, committed)).collect(),
-            leader_changes: changes(recent.clone().flat_map(|recent| &recent.leader_changes)),
-            history: History::of(recent),
+            leader_changes: changes
+                .update(recent.clone().flat_map(|recent| &recent.leader_changes)),
+            cursors: Cursors::of(recent.clone(), size.groups, logs.shown),
+            history: History::of(recent, size),
             alarms,
             logs,
         }
@@ -228,7 +242,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_change_is_told_by_the_new_leader_or_by_who_is_left() {
+    fn a_change_is_shown_as_the_new_leader_reported_it_even_after_its_loss() {
         let seen = |term, at_ms, stood_still_ms| LeaderChange {
             at_ms,
             term,
@@ -238,7 +252,10 @@ mod tests {
             ..LeaderChange::default()
         };
         let all = [seen(7, 100, None), seen(8, 300, None), seen(7, 110, Some(812))];
-        let shown = changes(all.iter());
+        let mut changes = Changes::default();
+        changes.update(all.iter());
+        // Node 2, which measured the pause, is down.
+        let shown = changes.update(all[..2].iter());
         let shown: Vec<_> = shown.iter().map(|c| (c.stood_still_ms, c.why.as_str())).collect();
         assert_eq!(shown, [(None, "node 2 took over"), (Some(812), "node 1 did not answer")]);
     }

@@ -14,6 +14,9 @@ const SHOWN: usize = 20;
 /// Rates are those of the time since the last look, if that is not too short.
 const LEAST: Duration = Duration::from_secs(2);
 
+/// A log that no leader reports, as during an election, keeps its baseline for this long.
+const BASELINE_KEPT: Duration = Duration::from_secs(60);
+
 #[derive(Clone, Debug, Default, PartialEq, Serialize)]
 pub(super) struct Logs {
     /// How many there are.
@@ -43,7 +46,7 @@ type Id = (u32, u64);
 /// Remembers where the logs ended, for their rates.
 #[derive(Default)]
 pub(super) struct Rates {
-    before: Option<(Instant, HashMap<Id, u64>)>,
+    ends: HashMap<Id, (Instant, u64)>,
 }
 
 impl Rates {
@@ -64,16 +67,15 @@ impl Rates {
             .filter_map(|answer| answer.recent.as_ref())
             .flat_map(|r| &r.logs)
             .collect();
-        let before = self.before.as_ref();
-        let elapsed = before.map(|(at, _)| now.duration_since(*at)).filter(|time| !time.is_zero());
         let mut top: Vec<Log> = logs
             .iter()
             .filter_map(|activity| {
                 let log = activity.log.as_ref()?;
-                let ended = before.and_then(|(_, ends)| ends.get(&(log.group, log.incarnation)));
+                let ended = self.ends.get(&(log.group, log.incarnation));
                 let records = log.next_offset - log.start_offset;
-                let rate = elapsed.zip(ended).map(|(time, ended)| {
-                    log.next_offset.saturating_sub(*ended) as f64 / time.as_secs_f64()
+                let rate = ended.filter(|(at, _)| *at < now).map(|(at, ended)| {
+                    let seconds = now.duration_since(*at).as_secs_f64();
+                    log.next_offset.saturating_sub(*ended) as f64 / seconds
                 });
                 let size =
                     if records == 0 { 0.0 } else { log.stored_bytes as f64 / records as f64 };
@@ -88,10 +90,13 @@ impl Rates {
                 })
             })
             .collect();
-        if elapsed.is_none_or(|time| time >= LEAST) {
-            let ends = logs.iter().filter_map(|activity| activity.log.as_ref());
-            let ends = ends.map(|log| ((log.group, log.incarnation), log.next_offset));
-            self.before = Some((now, ends.collect()));
+        self.ends.retain(|_, (at, _)| now.duration_since(*at) < BASELINE_KEPT);
+        for log in logs.iter().filter_map(|activity| activity.log.as_ref()) {
+            let end = (now, log.next_offset);
+            let known = self.ends.entry((log.group, log.incarnation)).or_insert(end);
+            if now.duration_since(known.0) >= LEAST {
+                *known = end;
+            }
         }
         let rate = |log: &Log| log.bytes_per_s.unwrap_or_default();
         top.sort_by(|a, b| rate(b).total_cmp(&rate(a)).then(b.bytes.cmp(&a.bytes)));
@@ -120,7 +125,8 @@ fn in_words(retention: &Retention) -> String {
         retention.max_age_ms.map(age),
         retention.max_bytes.map(size),
         retention.max_records.map(|records| format!("{records} records")),
-        retention.delete_idle_ms.map(|ms| format!("goes when idle for {}", age(ms))),
+        retention.trim_acknowledged.then(|| "until acknowledged".to_owned()),
+        retention.delete_idle_ms.map(|ms| format!("deleted when idle for {}", age(ms))),
     ];
     limits.into_iter().flatten().collect::<Vec<_>>().join(", ")
 }
@@ -171,14 +177,27 @@ mod tests {
     }
 
     #[test]
+    fn rates_survive_a_time_without_a_leader() {
+        let (mut rates, start) = (Rates::default(), runtime::now());
+        rates.shown(&answers(100), start, true);
+        rates.shown(&[], start + Duration::from_secs(2), true);
+        let later = rates.shown(&answers(500), start + Duration::from_secs(4), true);
+        assert_eq!(later.top[0].records_per_s, Some(100.0));
+    }
+
+    #[test]
     fn limits_are_in_words() {
         let retention = Retention {
             max_age_ms: Some(7 * 86_400_000),
             max_bytes: Some(50 << 30),
             max_records: Some(5),
             delete_idle_ms: Some(90_000),
+            trim_acknowledged: true,
             ..Retention::default()
         };
-        assert_eq!(in_words(&retention), "7 d, 50 GiB, 5 records, goes when idle for 90 s");
+        assert_eq!(
+            in_words(&retention),
+            "7 d, 50 GiB, 5 records, until acknowledged, deleted when idle for 90 s"
+        );
     }
 }

@@ -3,10 +3,12 @@
 //! - `verdict`: the answer in words.
 //! - `history`: joins the last 15 minutes of all nodes.
 //! - `logs`: the busiest and the largest logs.
+//! - `cursors`: the cursors that lag most.
 //! - `document`: what the page shows, as JSON.
 //!
 //! Each node is asked through its port for clients, as an operator would ask it. Whoever looks at the page of
 //! a node that is cut off sees the cluster as that node does.
+mod cursors;
 mod document;
 mod history;
 mod logs;
@@ -20,7 +22,10 @@ use quorate_proto::{
 };
 use tokio::sync::Mutex;
 
-use self::{document::Document, logs::Rates};
+use self::{
+    document::{Changes, Document},
+    logs::Rates,
+};
 use super::other_nodes::{Node, Nodes, signed};
 use crate::{
     api::context::Context,
@@ -54,12 +59,18 @@ pub(super) struct Overview {
 struct State {
     nodes: Nodes,
     rates: Rates,
+    changes: Changes,
     last: Option<(Instant, Arc<Document>)>,
 }
 
 impl Overview {
     pub(super) fn new(context: Arc<Context>, dialer: Dialer) -> Self {
-        let state = State { nodes: Nodes::new(dialer), rates: Rates::default(), last: None };
+        let state = State {
+            nodes: Nodes::new(dialer),
+            rates: Rates::default(),
+            changes: Changes::default(),
+            last: None,
+        };
         Self { context, state: Mutex::new(state) }
     }
 
@@ -82,11 +93,12 @@ impl Overview {
         }
         let answers = self.ask(&mut state.nodes).await;
         let ports = self.context.access.ports(&self.context);
-        // Who has to show who it is gets no names of logs from a port that asks nobody.
+        // This port authenticates nobody, so it shows names only if the cluster has anonymous access.
         let anyone = ports.iter().any(|port| port.anonymous);
         let logs = state.rates.shown(&answers, runtime::now(), anyone);
         let me = (self.context.node_id, self.context.cluster);
-        let document = Arc::new(Document::of(me, self.context.access.wall_ms(), &answers, logs));
+        let now_ms = self.context.access.wall_ms();
+        let document = Arc::new(Document::of(me, now_ms, &answers, logs, &mut state.changes));
         state.last = Some((runtime::now(), document.clone()));
         document
     }

@@ -1,4 +1,4 @@
-//! Is it all right? The answer in one or two sentences.
+//! The state of the cluster in a sentence or two: first the cause, then its effect on appends.
 
 use std::collections::BTreeSet;
 
@@ -57,7 +57,7 @@ fn since(now_ms: u64, at_ms: u64) -> String {
 
 fn down(now_ms: u64, missing: &[Missing]) -> String {
     let each = missing.iter().map(|(node, at)| match at {
-        Some(at) => format!("node {node} is down {}", since(now_ms, *at)),
+        Some(at) => format!("node {node} has been down {}", since(now_ms, *at)),
         None => format!("node {node} does not answer"),
     });
     each.collect::<Vec<_>>().join(", ")
@@ -77,11 +77,22 @@ fn full_disks(alarms: &[ShownAlarm]) -> String {
     }
 }
 
-fn may_fail(spare: usize) -> String {
-    match spare {
-        1 => "one more node may fail".to_owned(),
-        spare => format!("{spare} more nodes may fail"),
-    }
+/// Capitalizes a cause and adds its effect.
+fn because(level: &'static str, cause: &str, effect: &str) -> Verdict {
+    let mut text = format!("{cause}{effect}");
+    text[..1].make_ascii_uppercase();
+    Verdict { level, text }
+}
+
+/// The verdict when nodes are down or behind. `spare` more may fail; `None`: the majority needs one of them.
+fn degraded(cause: &str, spare: Option<usize>) -> Verdict {
+    let effect = match spare {
+        None => return because("critical", cause, ", so appends may stall."),
+        Some(0) => "but one more loss stops them".to_owned(),
+        Some(1) => "and can survive the loss of one more node".to_owned(),
+        Some(spare) => format!("and can survive the loss of {spare} more nodes"),
+    };
+    because("warning", cause, &format!(". Appends work, {effect}."))
 }
 
 /// Judges all groups by the one that is worst off.
@@ -98,64 +109,56 @@ pub(super) fn judge(
     };
     let failed =
         groups.iter().filter(|g| g.spare().is_none() || !g.has_leader || g.lacks_room()).count();
-    let some = match (failed, groups.len()) {
-        (failed, all) if failed < all => format!("No appends to {failed} of {all} groups"),
-        _ => "No appends".to_owned(),
+    let appends_fail = match (failed, groups.len()) {
+        (failed, all) if failed < all => format!(", so appends to {failed} of {all} groups fail."),
+        _ => ", so appends fail.".to_owned(),
     };
     let Some(spare) = worst.spare() else {
         let gone = worst.voters - worst.up;
-        return say("critical", format!("{some}: {gone} of {} nodes are missing.", worst.voters));
+        let verb = if gone == 1 { "is" } else { "are" };
+        let cause = format!("{gone} of {} nodes {verb} down", worst.voters);
+        return because("critical", &cause, &appends_fail);
     };
     if groups.iter().any(|group| group.lacks_room()) {
-        return say("critical", format!("{some}: {}.", full_disks(alarms)));
+        return because("critical", &full_disks(alarms), &appends_fail);
     }
+    let and_down = |cause: String| match missing {
+        [] => cause,
+        _ => format!("{} and {cause}", down(now_ms, missing)),
+    };
     if failed > 0 {
-        return say("critical", format!("{some}: there is no leader. An election takes a moment."));
+        let cause = and_down("no leader has been elected yet".to_owned());
+        return because("critical", &cause, &appends_fail);
     }
     // The majority needs a full follower, which stores entries only until its reserve is used up.
     if groups.iter().any(|group| group.spare() < Some(group.full)) && !missing.is_empty() {
-        let (full, down) = (full_disks(alarms), down(now_ms, missing));
-        return say("critical", format!("Appends may stall: {full}, and {down}."));
+        return degraded(&and_down(full_disks(alarms)), None);
     }
     let late = groups.iter().filter(|group| group.behind > 0);
     let late = late
         .map(|group| (group.spare().and_then(|n| n.checked_sub(group.behind)), group.first_behind));
     if let Some((left, Some(node))) = late.min() {
-        let mut why = format!("node {node} has not caught up");
-        if !missing.is_empty() {
-            why += &format!(", and {}", down(now_ms, missing));
-        }
-        return match left.map(|left| left.min(spare)) {
-            None => say("critical", format!("Appends may stall: {why}.")),
-            Some(0) => say("warning", format!("Appends work; one more loss stops them: {why}.")),
-            Some(left) => say("warning", format!("Appends work, and {}: {why}.", may_fail(left))),
-        };
+        let cause = and_down(format!("node {node} has not caught up"));
+        return degraded(&cause, left.map(|left| left.min(spare)));
     }
     if !missing.is_empty() {
-        let (down, left) = (down(now_ms, missing), may_fail(spare));
-        return say(
-            "warning",
-            match spare {
-                0 => format!("Appends work; one more loss stops them: {down}."),
-                _ => format!("Appends work, and {left}: {down}."),
-            },
-        );
+        return degraded(&down(now_ms, missing), Some(spare));
     }
     let rest = match (worst.voters, spare) {
         (1, _) => "There is only one node: if it fails, appends stop.".to_owned(),
         (_, 0) => "All nodes are needed: if one fails, appends stop.".to_owned(),
-        (_, 1) => "One more node may fail.".to_owned(),
-        (_, spare) => format!("{spare} more nodes may fail."),
+        (_, 1) => "The cluster can survive the loss of one node.".to_owned(),
+        (_, spare) => format!("The cluster can survive the loss of {spare} nodes."),
     };
     match alarms {
         [] => say("well", format!("All is well. {rest}")),
         [first, others @ ..] => {
             let more = match others.len() {
                 0 => String::new(),
-                1 => " One more thing needs a look.".to_owned(),
-                n => format!(" {n} more things need a look."),
+                1 => " There is one more alarm.".to_owned(),
+                n => format!(" There are {n} more alarms."),
             };
-            say(first.level, format!("Appends work. {}{more}", first.text))
+            say(first.level, format!("{} Appends work.{more}", first.text))
         }
     }
 }
@@ -198,30 +201,42 @@ mod tests {
         let one_full = |group| Group { full: 1, ..group };
         type Case<'a> = (&'a [Group], &'a [Missing], &'a [ShownAlarm], &'a str, &'a str);
         let table: &[Case<'_>] = &[
-            (&[group(3, 3)], &[], &[], "well", "All is well. One more node may fail."),
-            (&[one_full(group(3, 3))], &[], &full, "critical", "Appends work. Full."),
+            (
+                &[group(3, 3)],
+                &[],
+                &[],
+                "well",
+                "All is well. The cluster can survive the loss of one node.",
+            ),
+            (&[one_full(group(3, 3))], &[], &full, "critical", "Full. Appends work."),
             (
                 &[one_full(group(3, 3)), Group { leader_is_full: true, ..one_full(group(3, 3)) }],
                 &[],
                 &full,
                 "critical",
-                "No appends to 1 of 2 groups: the disk of node 1 is full.",
+                "The disk of node 1 is full, so appends to 1 of 2 groups fail.",
             ),
             (
                 &[one_full(group(3, 2))],
                 &[(3, None)],
                 &full,
                 "critical",
-                "Appends may stall: the disk of node 1 is full, and node 3 does not answer.",
+                "Node 3 does not answer and the disk of node 1 is full, so appends may stall.",
             ),
             (
                 &[Group { behind: 1, first_behind: Some(3), ..group(3, 3) }],
                 &[],
                 &[],
                 "warning",
-                "Appends work; one more loss stops them: node 3 has not caught up.",
+                "Node 3 has not caught up. Appends work, but one more loss stops them.",
             ),
-            (&[group(5, 5)], &[], &[], "well", "All is well. 2 more nodes may fail."),
+            (
+                &[group(5, 5)],
+                &[],
+                &[],
+                "well",
+                "All is well. The cluster can survive the loss of 2 nodes.",
+            ),
             (
                 &[group(1, 1)],
                 &[],
@@ -241,35 +256,35 @@ mod tests {
                 &[(3, minutes(38))],
                 &[],
                 "warning",
-                "Appends work; one more loss stops them: node 3 is down since 10:02 UTC.",
+                "Node 3 has been down since 10:02 UTC. Appends work, but one more loss stops them.",
             ),
             (
                 &[group(5, 4)],
                 &[(5, minutes(3 * 1440))],
                 &[],
                 "warning",
-                "Appends work, and one more node may fail: node 5 is down for 3 days.",
+                "Node 5 has been down for 3 days. Appends work, and can survive the loss of one more node.",
             ),
             (
                 &[group(3, 1)],
                 &[(2, None), (3, None)],
                 &[],
                 "critical",
-                "No appends: 2 of 3 nodes are missing.",
+                "2 of 3 nodes are down, so appends fail.",
             ),
             (
                 &[group(3, 3), led(group(3, 3))],
                 &[],
                 &[],
                 "critical",
-                "No appends to 1 of 2 groups: there is no leader. An election takes a moment.",
+                "No leader has been elected yet, so appends to 1 of 2 groups fail.",
             ),
             (
                 &[group(3, 3)],
                 &[],
                 &filling,
                 "warning",
-                "Appends work. The disk fills. One more thing needs a look.",
+                "The disk fills. Appends work. There is one more alarm.",
             ),
             (
                 &[],
