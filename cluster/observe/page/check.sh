@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Tests the status page of a node in Chromium, with made-up data.
+# Tests a node's status page and the gateway's console in Chromium.
 set -euo pipefail
 # shellcheck source=cluster/lib.sh
 source "$(dirname "${BASH_SOURCE[0]}")/../../lib.sh"
@@ -7,26 +7,29 @@ source "$(dirname "${BASH_SOURCE[0]}")/../../lib.sh"
 usage() {
   cat <<'TEXT'
 Usage: cluster/observe/page/check.sh [--install] [--optional]
-       cluster/observe/page/check.sh --picture FILE
+       cluster/observe/page/check.sh --pictures
 
 Opens the status page in a headless Chromium, with each of the verdicts in verdicts/, and tests what it
 shows, at 320 px, in light and dark, when the node falls silent, and by keyboard. Nothing but a small server
 on this machine is called. Prints where the pictures are that it took.
 
+With QUORATE_BIN_DIR, the folder with quorate and quorate-node, it also tests the console, with real gateways
+and nodes. It uses ports from 13000 to 13499.
+
   --install       install Chromium with apt-get if it is missing (as root)
   --optional      without Chromium, say so and succeed
-  --picture FILE  only take the picture for the manual, docs/pictures/status-page.png; needs pngquant
+  --pictures      only take the pictures in docs/pictures; needs pngquant
 
 CHROMIUM names the program, if it isn't found by itself.
 TEXT
 }
 
-install=no optional=no picture=()
+install=no optional=no pictures=no
 while (($#)); do
   case $1 in
     --install) install=yes ;;
     --optional) optional=yes ;;
-    --picture) [[ $# -ge 2 ]] || { usage >&2; exit 2; }; picture=(--picture "$2"); shift ;;
+    --pictures) pictures=yes ;;
     -h | --help) usage; exit 0 ;;
     *) usage >&2; exit 2 ;;
   esac
@@ -37,11 +40,29 @@ chromium() { "$ROOT/cluster/chromium.sh" --find >/dev/null; }
 
 chromium || [[ $install == no ]] || apt_install chromium:chromium || true
 if ! chromium; then
-  [[ $optional == yes ]] || die "Chromium is missing, so the status page can't be tested" \
+  [[ $optional == yes ]] || die "Chromium is missing, so the pages can't be tested" \
     "apt-get install --no-install-recommends chromium, or --install as root"
-  skipped chromium "it is missing, so the status page was not tested"
+  skipped chromium "it is missing, so the status page and the console were not tested"
   exit 0
 fi
 
-PYTHONDONTWRITEBYTECODE=1 python3 "$ROOT/cluster/observe/page/check.py" "${picture[@]}"
-((${#picture[@]} == 0)) || pngquant --force --strip --nofs --output "${picture[1]}" 64 "${picture[1]}"
+# run SCRIPT PICTURE
+run() {
+  local script=$ROOT/cluster/observe/page/$1 picture=$ROOT/docs/pictures/$2
+  if [[ $pictures == yes ]]; then
+    python3 "$script" --picture "$picture"
+    pngquant --force --strip --nofs --output "$picture" 64 "$picture"
+  else
+    python3 "$script"
+  fi
+}
+
+export PYTHONDONTWRITEBYTECODE=1
+title 'the status page'
+run check.py status-page.png
+title 'the console'
+if [[ -n ${QUORATE_BIN_DIR:-} ]]; then
+  run check_console.py console.png
+else
+  skipped console 'QUORATE_BIN_DIR is not set'
+fi

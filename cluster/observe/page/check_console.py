@@ -1,0 +1,305 @@
+"""Uses the gateway's console in Chromium, with real gateways and nodes. check.sh runs it."""
+
+import argparse
+import json
+import sys
+import time
+from collections.abc import Iterable, Iterator
+from contextlib import contextmanager
+from functools import partial
+from pathlib import Path
+
+from browser import TEXT, WIDTHS, ZONE, Browser, Tab, chromium, run_tests
+from console_cluster import Cluster, proxy, running, until
+
+MARKUP = '"><img src=x onerror=window.taken=1><script>taken=1</script>'
+OFFSETS = "[...document.querySelectorAll('.offset')].map(offset => offset.textContent).join()"
+
+
+class Console(Tab):
+    def shows(self, text: str) -> None:
+        self.wait(f"{TEXT}.includes({json.dumps(text)})")
+
+    def lists(self, offsets: Iterable[int]) -> None:
+        self.wait(f"{OFFSETS} === '{','.join(map(str, offsets))}'")
+
+    def go(self, fragment: str) -> None:
+        self.run(f"location.hash = {json.dumps(fragment)}")
+
+    def tab_to(self, name: str) -> None:
+        """Presses Tab until the focus is on the control with this text or id."""
+        focused = f"[document.activeElement.id, document.activeElement.textContent].includes({json.dumps(name)})"
+        for _ in range(120):
+            if self.run(focused):
+                return
+            self.press("Tab")
+        raise AssertionError(f"the keyboard doesn't reach {name}")
+
+    def choose(self, name: str) -> None:
+        self.tab_to(name)
+        self.press("Enter")
+
+    def enter(self, field: str, text: str) -> None:
+        self.tab_to(field)
+        self.run("document.activeElement.select()")
+        self.call("Input.insertText", text=text)
+        self.press("Enter")
+
+
+@contextmanager
+def console(browser: Browser, url: str, fragment: str = "", zone: str = ZONE) -> Iterator[Console]:
+    """Afterwards checks that the page ran no foreign markup, had no errors, and sent only GETs to `url`."""
+    tab = Console(browser, zone)
+    try:
+        tab.look(WIDTHS["desk"])
+        tab.call("Page.navigate", url=url + fragment)
+        tab.wait("document.querySelector('#session')?.hidden === false")
+        yield tab
+        assert tab.run("window.taken === undefined && !document.querySelector('img, body script')")
+        # Chromium logs each request that is refused or broken off.
+        errors = [error for error in tab.errors() if error.get("source") != "network"]
+        assert not errors, errors
+        assert not tab.strangers(url), tab.strangers(url)
+        assert {event["request"]["method"] for event in tab.mine("Network.requestWillBeSent")} == {"GET"}
+    finally:
+        tab.close()
+
+
+def numbered(numbers: Iterable[int]) -> list[str]:
+    return [f"record {number}" for number in numbers]
+
+
+def logs_are_searched_by_any_part_of_their_names(browser: Browser, cluster: Cluster, pictures: Path) -> None:
+    with console(browser, cluster.url) as tab:
+        names = [f"tenant/{number:03}" for number in range(105)] + ["a/Tenant/{eu}", "x" * 255]
+        for name in names:
+            cluster.call("PUT", name)
+        tab.enter("search", "tenant/")
+        tab.wait("document.querySelector('tbody a')?.textContent === 'tenant/000'")
+        tab.shows("100 logs so far")
+        tab.choose("Search further")
+        tab.shows("106 logs")
+        assert tab.texts("tbody a") == names[:-1]
+        assert tab.run("document.activeElement.textContent") == "tenant/100"
+        tab.go("#/?q=xxx")
+        tab.shows("1 log\n")
+        tab.check_layout(pictures, "logs")
+        tab.enter("search", "missing")
+        tab.shows("No log that you may read has this in its name.")
+        tab.choose('Open the log "missing" by name')
+        tab.shows("There is no such log")
+        tab.run("history.back()")
+        tab.wait("document.querySelector('#search')?.value === 'missing'")
+        tab.enter("search", "{EU")
+        tab.shows("a/Tenant/{eu}")
+        tab.choose("a/Tenant/{eu}")
+        tab.shows("This log has no records yet.")
+
+
+def records_are_paged_by_keyboard(browser: Browser, cluster: Cluster, _: Path) -> None:
+    cluster.append("paged", numbered(range(40)))
+    first_ms = cluster.call("GET", "paged")["last_timestamp_ms"]
+    until(lambda: time.time() * 1000 > first_ms + 2, "the clock stands still")
+    cluster.append("paged", numbered(range(40, 70)))
+    second_ms = cluster.call("GET", "paged")["last_timestamp_ms"]
+    with console(browser, cluster.url, "#/logs/paged") as tab:
+        tab.lists(range(45, 70))
+        tab.choose("Older")
+        tab.lists(range(20, 45))
+        # The focus stays on that link.
+        tab.press("Enter")
+        tab.lists(range(20))
+        tab.choose("Newer")
+        tab.lists(range(20, 45))
+        tab.enter("from", "33")
+        tab.lists(range(33, 58))
+        assert tab.run("location.hash") == "#/logs/paged?from=33"
+        tab.enter("from", "900")
+        tab.shows("There is no record at offset 900 yet.")
+        # The time that a record shows leads to that record, in the browser's zone.
+        tab.enter("since", tab.texts("time")[0])
+        tab.lists(range(40, 65))
+        assert tab.run("location.hash") == f"#/logs/paged?since={second_ms}"
+        tab.enter("since", "1h")
+        tab.lists(range(25))
+        tab.enter("since", "soon")
+        assert "such as 10m" in tab.run("document.activeElement.validationMessage")
+        tab.enter("since", "2999-01-01")
+        tab.shows("No record was appended since that time.")
+        cluster.call("POST", "paged", "/trim", {"before_offset": 40})
+        tab.enter("from", "3")
+        tab.shows("The records at offsets 3 to 39 were trimmed.")
+        tab.lists(range(40, 65))
+
+
+def a_page_of_large_records_has_no_holes(browser: Browser, cluster: Cluster, _: Path) -> None:
+    deep = "[" * 100_000 + "]" * 100_000
+    for value in ["x" * 1_000_000] * 6 + [deep]:
+        cluster.append("large", [value])
+    with console(browser, cluster.url, "#/logs/large") as tab:
+        tab.lists(range(7))
+        assert max(map(len, tab.texts(".data"))) < 2100
+        tab.choose("Show all")
+        assert len(tab.texts(".data")[0]) == 1_000_000
+
+
+def any_record_is_shown_as_text(browser: Browser, cluster: Cluster, pictures: Path) -> None:
+    document = '{"id":12345678901234567890,"price" : 1.10,"a":{ },"a":["<b>\\u0041\\",:",null]}'
+    records = [
+        {"key": MARKUP, "value": MARKUP, "headers": [{"name": MARKUP, "value": MARKUP}]},
+        {"value": document},
+        {"key": "\u202egnp.exe", "value": "a\x00\x1b[31m\u2066b\r\n👩\u200d👧 سجل"},
+        {"key_base64": "/w==", "value_base64": "AP8Q", "headers": [{"name": "h", "value_base64": "/w=="}]},
+        {"key": "gone", "deleted": True},
+        {"key": "", "value": ""},
+        {"value": '{"cut off":' + "x" * 300},
+    ]
+    cluster.append("odd", records)
+    with console(browser, cluster.url, "#/logs/odd") as tab:
+        tab.lists(range(7))
+        assert tab.texts(".key") == [MARKUP, "\\u202Egnp.exe", "binary, 1 byteff", "gone", "empty"]
+        assert tab.texts(".headers") == [f"{MARKUP}: {MARKUP}", "h: binary, base64 /w=="]
+        assert tab.texts(".value") == [
+            MARKUP,
+            '{\n  "id": 12345678901234567890,\n  "price": 1.10,\n  "a": {},\n'
+            '  "a": [\n    "<b>\\u0041\\",:",\n    null\n  ]\n}',
+            "a\\u0000\\u001B[31m\\u2066b\\r\n👩\u200d👧 سجل",
+            "binary, 3 bytes00 ff 10",
+            "deletion of the key",
+            "empty",
+            '{"cut off":' + "x" * 300,
+        ]
+        tab.check_layout(pictures, "records")
+        tab.run("document.querySelector('[type=checkbox]').click()")
+        tab.shows(document)
+        tab.go(f"#/logs/{MARKUP}")
+        tab.shows("The request failed")
+
+
+def a_log_is_followed_through_restarts_and_gaps(browser: Browser, cluster: Cluster, pictures: Path) -> None:
+    cluster.append("live", numbered(range(12)))
+    with console(browser, cluster.url, "#/logs/live/live") as tab:
+        tab.lists(range(11, 1, -1))
+        cluster.kill("gateway")
+        try:
+            tab.shows("Reconnecting")
+            cluster.quorate("append", "live", stdin=f"{MARKUP}\n")
+        finally:
+            cluster.start_gateway()
+        tab.lists(range(12, 1, -1))
+        tab.choose("Pause")
+        cluster.append("live", numbered(range(13, 20)))
+        cluster.append("live", ["after the gap"])
+        cluster.call("POST", "live", "/trim", {"before_offset": 20})
+        # The tail may use any replica.
+        cluster.quorate("verify")
+        tab.choose("Resume")
+        tab.shows("The records at offsets 13 to 19 were trimmed.")
+        tab.lists([20, *range(12, 1, -1)])
+        tab.check_layout(pictures, "live")
+        cluster.append("live", numbered(range(21, 5000)))
+        tab.lists(range(4999, 4799, -1))
+        cluster.call("DELETE", "live")
+        tab.shows("There is no such log")
+
+
+def cursors_show_lag_workers_and_dead_letters(browser: Browser, cluster: Cluster, pictures: Path) -> None:
+    cluster.append("jobs", numbered(range(5)))
+    cluster.call("PUT", "jobs/dead")
+    with console(browser, cluster.url, "#/logs/jobs/cursors") as tab:
+        tab.shows("This log has no cursors.")
+        cluster.call("PUT", "jobs", "/cursors/archive", {"to": "end"})
+        request = {"worker": MARKUP + "\u202e", "max_records": 2, "lease_ms": 120_000, "create": {"mode": "shared"}}
+        claim = cluster.call("POST", "jobs", "/cursors/senders/claims", request)["claim"]
+        move = {"claim": claim, "offset": 0, "log": "jobs/dead", "attempts": 1, "error": MARKUP}
+        cluster.call("POST", "jobs", "/cursors/senders/dead-letters", move)
+        tab.shows("1 in jobs/dead")
+        name, offset, lag, _, workers, _ = tab.texts("tbody tr:first-child td")
+        assert (name, offset, workers) == ("sendersshared", "1", MARKUP + "\\u202E")
+        assert lag.startswith("4 records"), lag
+        tab.check_layout(pictures, "cursors")
+        tab.choose("jobs/dead")
+        tab.shows(f"dead-letter-error: {MARKUP}")
+        tab.choose("Go to the original record")
+        tab.lists(range(5))
+
+
+def it_works_under_the_prefix_of_a_proxy(browser: Browser, cluster: Cluster, _: Path) -> None:
+    cluster.append("proxied/eu", numbered(range(2)))
+    with proxy(cluster, "/tools/quorate") as url, console(browser, url, "#/?q=proxied") as tab:
+        tab.shows("proxied/eu")
+        tab.choose("proxied/eu")
+        tab.lists([0, 1])
+        tab.choose("Live")
+        tab.lists([1, 0])
+
+
+def a_secured_gateway_asks_for_a_token(browser: Browser, _: Cluster, pictures: Path) -> None:
+    with running(1, secured=True) as cluster, console(browser, cluster.url, "#/logs/orders%2Feu") as tab:
+        cluster.append("orders/eu", numbered(range(2)))
+        cluster.append("salaries", ["secret"])
+        cluster.quorate("access", "add", "billing", "--allow", "read:orders/*")
+        token = cluster.quorate("access", "token", "billing").strip()
+        tab.shows("This gateway needs your token")
+        tab.enter("token", "wrong")
+        tab.shows("The token was refused.")
+        tab.check_layout(pictures, "token")
+        tab.enter("token", token)
+        tab.lists([0, 1])
+        tab.choose("Live")
+        cluster.append("orders/eu", ["new"])
+        tab.lists([2, 1, 0])
+        tab.choose("All logs")
+        tab.shows("1 log\n")
+        tab.enter("search", "salaries")
+        tab.shows("by name")
+        tab.choose('Open the log "salaries" by name')
+        tab.shows("You are not allowed to read this")
+        tab.check_layout(pictures, "refused")
+        assert tab.run("localStorage.length + sessionStorage.length + document.cookie.length") == 0
+        urls = [event["request"]["url"] for event in tab.mine("Network.requestWillBeSent")]
+        assert not any(token in text for text in [*urls, tab.run("location.href + document.body.outerHTML")])
+        tab.choose("Forget token")
+        tab.shows("This gateway needs your token")
+
+
+def picture_for_the_manual(browser: Browser, cluster: Cluster, path: Path) -> None:
+    cluster.append("orders", numbered(range(1040)))
+    for key, order in [("ada", {"id": 7041, "total": 59.9, "items": ["lamp"]}), ("grace", {"id": 7042, "paid": True})]:
+        cluster.append(
+            "orders", [{"key": key, "value": json.dumps(order), "headers": [{"name": "source", "value": "web"}]}]
+        )
+    cluster.append("orders", [{"key": "ada", "deleted": True}])
+    with console(browser, cluster.url, "#/logs/orders?from=1040", zone="UTC") as tab:
+        tab.lists(range(1040, 1043))
+        tab.run("document.body.style.fontFamily = 'Inter, Roboto, system-ui, sans-serif'")
+        tab.picture(path, tab.run("document.querySelector('.records').getBoundingClientRect().bottom + 24"))
+
+
+TESTS = [
+    logs_are_searched_by_any_part_of_their_names,
+    records_are_paged_by_keyboard,
+    a_page_of_large_records_has_no_holes,
+    any_record_is_shown_as_text,
+    a_log_is_followed_through_restarts_and_gaps,
+    cursors_show_lag_workers_and_dead_letters,
+    it_works_under_the_prefix_of_a_proxy,
+    a_secured_gateway_asks_for_a_token,
+]
+
+
+def main() -> int:
+    parser = argparse.ArgumentParser()
+    parser.add_argument("--picture", type=Path, help="take the picture for the manual instead")
+    parser.add_argument("--only", default="", help="run the tests with this in their titles")
+    options = parser.parse_args()
+    with running(3) as cluster, chromium() as browser:
+        if options.picture:
+            picture_for_the_manual(browser, cluster, options.picture)
+            return 0
+        tests = {test.__name__.replace("_", " "): partial(test, browser, cluster) for test in TESTS}
+        return run_tests(tests, options.only)
+
+
+if __name__ == "__main__":
+    sys.exit(main())
