@@ -7,6 +7,7 @@ use quorate_client::AckLevel;
 
 use crate::{
     input::{
+        document::KeyField,
         encoding::Encoding,
         record::{Separator, parse_separator},
         split::Framing,
@@ -42,13 +43,18 @@ Examples:
   quorate append orders orders.txt --create
   journalctl -f | quorate append journal
   quorate append users users.tsv --key-separator '\\t'
+  quorate append orders events.json --key-field customer
   quorate append copy orders.jsonl --format json   # from quorate read orders --format json
   quorate append orders orders.txt --producer-id 3f0c9a52d1b84e6fa9c07b1d25e86f43
 
 Text. Each line becomes a record, byte for byte, without its line feed. UTF-16 with a byte order
 mark is converted to UTF-8. With --key-separator, a byte order mark and the carriage return of
-Windows line ends are left out. --format json takes what quorate read --format json writes, with
-keys, headers and binary values; the log assigns new offsets and times.
+Windows line ends are left out, and a line without the separator becomes a record without a key.
+
+JSON. --format json takes records such as {\"key\": \"k\", \"value\": {\"id\": 1}}, including what
+quorate read --format json and the gateway write; the log assigns new offsets and times. With
+--format documents or --key-field, each document is the value of a record. Both take JSON lines,
+arrays and pretty-printed JSON.
 
 Resuming. If appending a file is interrupted, even by kill -9, run the same command again with the
 --producer-id that it printed: it appends what is missing, and no line is lost or repeated. The file
@@ -83,6 +89,10 @@ pub struct AppendArgs {
     /// it. \t is a tab; \n, \r, \0, \\ and \xNN work too
     #[arg(long, value_name = "TEXT", value_parser = parse_separator)]
     pub key_separator: Option<Separator>,
+    /// Read JSON documents, and take each key from this field, a string or a number. customer.id is a
+    /// nested field
+    #[arg(long, value_name = "NAME", conflicts_with = "key_separator")]
+    pub key_field: Option<KeyField>,
     /// The text encoding of the input
     #[arg(long, value_enum, default_value_t)]
     pub encoding: Encoding,

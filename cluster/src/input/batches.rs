@@ -13,7 +13,9 @@ use std::io::Read;
 use quorate_client::{Batch, BatchBuilder, MAX_BATCH_RECORDS};
 
 use super::{
+    compressed,
     encoding::{self, Encoding},
+    notices::Notices,
     record::Form,
     split::{Framing, SplitError, Splitter},
 };
@@ -48,6 +50,8 @@ pub struct InputBatch {
     pub input_end: u64,
     /// The encoded records.
     pub batch: Batch,
+    /// What the user should know about its records.
+    pub notices: Vec<String>,
 }
 
 /// Why there is no next batch.
@@ -60,12 +64,10 @@ pub enum InputError {
     #[error("this seems to be UTF-16 without a byte order mark")]
     Encoding(Encoding),
     /// A piece of the input is not a record, or is over a limit.
-    #[error("{unit} {number}: {why}")]
+    #[error("{place}: {why}")]
     Record {
-        /// What `number` counts: lines or records.
-        unit: &'static str,
-        /// Its number, from 1.
-        number: u64,
+        /// Its line or its number.
+        place: String,
         /// What is wrong with it.
         why: String,
     },
@@ -96,6 +98,7 @@ pub struct Batches<R> {
     check_encoding: bool,
     /// See [`Batches::end_late`].
     late: bool,
+    notices: Notices,
     builder: BatchBuilder,
     sequence: u64,
     records: u64,
@@ -117,6 +120,7 @@ impl<R: Read> Batches<R> {
             rule,
             check_encoding: false,
             late: false,
+            notices: Notices::default(),
             builder: BatchBuilder::default(),
             sequence: 0,
             records: 0,
@@ -128,9 +132,15 @@ impl<R: Read> Batches<R> {
     /// Refuses lines that seem to be UTF-16 without a byte order mark, unless an encoding is given.
     #[must_use]
     pub fn checking_encoding(mut self, encoding: Encoding) -> Self {
-        let lines = matches!(self.splitter.framing(), Framing::Lines | Framing::Json);
+        let lines = self.splitter.framing() == Framing::Lines;
         self.check_encoding = lines && encoding == Encoding::Auto;
         self
+    }
+
+    /// Adds these notices to the batches.
+    #[must_use]
+    pub fn with_notices(self, notices: Notices) -> Self {
+        Self { notices, ..self }
     }
 
     /// How many records were returned so far.
@@ -197,6 +207,7 @@ impl<R: Read> Batches<R> {
             keyed: self.keyed,
             input_end: self.splitter.consumed_bytes(),
             batch,
+            notices: self.notices.take(),
         }))
     }
 
@@ -224,34 +235,40 @@ impl<R: Read> Batches<R> {
             if full && !std::mem::take(&mut late) {
                 return Ok(());
             }
-            let piece = if self.late && !full && records > 0 {
-                match self.splitter.following()? {
-                    Some(_) => self.splitter.peek()?.expect("it was just looked at"),
-                    None => return Ok(()),
-                }
-            } else {
-                piece
-            };
-            if let Some(record) = self.form.record(piece).map_err(|why| self.invalid(why))? {
-                let keyed = record.record.key.is_some();
-                let pushed = record.push_to(&mut self.builder);
-                pushed.map_err(|e| self.invalid(e.message().to_owned()))?;
-                self.records += 1;
-                self.keyed += u64::from(keyed);
+            if self.late && !full && records > 0 && self.splitter.following()?.is_none() {
+                return Ok(());
             }
-            self.splitter.advance();
+            self.push()?;
         }
     }
 
-    /// The error for the next piece.
-    fn invalid(&self, why: String) -> InputError {
-        let unit = self.splitter.framing().unit();
-        InputError::Record { unit, number: self.splitter.records() + 1, why }
+    /// Moves the piece that was peeked at into the builder.
+    fn push(&mut self) -> Result<(), InputError> {
+        let (place, framing) = (self.splitter.place(), self.splitter.framing());
+        let invalid = |why| {
+            let counted = || format!("{} {}", framing.unit(), place.line);
+            let place = if framing.is_json() { place.to_string() } else { counted() };
+            InputError::Record { place, why }
+        };
+        let piece = self.splitter.peek()?.expect("it was just peeked at");
+        let record = self.form.record(piece, place).map_err(invalid)?;
+        self.notices.check(self.records + 1, piece, &record);
+        let keyed = record.record.key.is_some();
+        record.push_to(&mut self.builder).map_err(|e| invalid(e.message().to_owned()))?;
+        self.records += 1;
+        self.keyed += u64::from(keyed);
+        self.splitter.advance();
+        Ok(())
     }
 
     fn refuse_unmarked_utf16(&mut self) -> Result<(), InputError> {
         // Waits for one more byte only if the line looks like UTF-16 so far.
-        let suspect = |line: Option<&[u8]>, next| encoding::unmarked_utf16(line?, next);
+        let suspect = |line: Option<&[u8]>, next| {
+            encoding::unmarked_utf16(
+                line.filter(|line| compressed::format_of(line).is_none())?,
+                next,
+            )
+        };
         if suspect(self.splitter.peek()?, Some(0)).is_none() {
             return Ok(());
         }

@@ -44,6 +44,16 @@ fn the_rule_does_not_change() {
     assert_eq!(crcs, 0xa196f356);
 }
 
+/// The same holds for JSON lines: each counts with the length of its line.
+#[test]
+fn the_rule_for_json_lines_does_not_change() {
+    let input: String = (0..50).map(|i| format!("{{\"value\":\"{}\"}}\n", "x".repeat(i))).collect();
+    let sizes = |batches: Vec<InputBatch>| batches.iter().map(|b| b.records).collect::<Vec<_>>();
+    let json =
+        Batches::new(Splitter::new(input.as_bytes(), Framing::Json), Form::Json, rule(200, 8));
+    assert_eq!(sizes(all(json)), sizes(batches(input.as_bytes(), &rule(200, 8))));
+}
+
 #[test]
 fn a_large_record_is_a_batch_of_its_own() {
     let input = format!("a\n{}\nb\n", "y".repeat(100));
@@ -67,7 +77,7 @@ fn a_record_over_the_limit() {
 
 #[test]
 fn records_with_keys_are_counted() {
-    let form = Form::new(Framing::Lines, Some(b"="));
+    let form = Form::new(Framing::Lines, Some(b"="), None);
     let splitter = Splitter::new(&b"a=1\nb\nc=\n=d\n"[..], Framing::Lines);
     let keyed: Vec<u64> =
         all(Batches::new(splitter, form, rule(1000, 2))).iter().map(|b| b.keyed).collect();
@@ -102,6 +112,9 @@ fn eager_does_not_wait_for_a_full_batch() {
     let eager = BatchRule { eager: true, ..rule(1000, 100) };
     let mut source = lines(Pipe(vec![b"a\nb\nc"]), &eager);
     let batch = source.next_batch().unwrap().unwrap();
+    assert_eq!(values(&[batch]), [b"a", b"b"]);
+    let splitter = Splitter::new(Pipe(vec![b"[\"a\",\n{\"value\":\"b\"},\n{"]), Framing::Json);
+    let batch = Batches::new(splitter, Form::Json, eager).next_batch().unwrap().unwrap();
     assert_eq!(values(&[batch]), [b"a", b"b"]);
 }
 

@@ -50,6 +50,8 @@ pub struct Text<R> {
     encoding: Encoding,
     /// Whether to leave out a byte order mark in UTF-8.
     without_mark: bool,
+    /// See [`Text::of_json`].
+    json: bool,
     state: State,
 }
 
@@ -66,14 +68,23 @@ impl<R: Read> Text<R> {
     /// the encoding is not given.
     pub fn new(input: R, encoding: Encoding, without_mark: bool) -> Self {
         let without_mark = without_mark || encoding == Encoding::Utf8;
-        Self { input, encoding, without_mark, state: State::Start }
+        Self { input, encoding, without_mark, json: false, state: State::Start }
+    }
+
+    /// A reader of JSON, in which UTF-16 is recognized even without a byte order mark: the first
+    /// character is ASCII (RFC 4627, section 3).
+    pub fn of_json(input: R, encoding: Encoding) -> Self {
+        Self { json: true, ..Self::new(input, encoding, true) }
     }
 
     /// Reads the first bytes and chooses the state. Returns how much text is in `out`.
     fn start(&mut self, out: &mut [u8]) -> io::Result<usize> {
         let mut have = self.input.read(out)?;
         // A mark may arrive in pieces. Waits only if the input begins like one.
-        while have > 0 && have < 4 && have < out.len() && begins_a_mark(&out[..have]) {
+        let undecided = |head: &[u8]| {
+            begins_a_mark(head) || (self.json && (head.len() < 2 || head.contains(&0)))
+        };
+        while have > 0 && have < 4 && have < out.len() && undecided(&out[..have]) {
             match self.input.read(&mut out[have..]) {
                 Ok(0) => break,
                 Ok(more) => have += more,
@@ -85,12 +96,10 @@ impl<R: Read> Text<R> {
         let (high_first, mark) = match self.encoding {
             Encoding::Raw => (None, 0),
             Encoding::Auto | Encoding::Utf8 => match head {
-                [0xff, 0xfe, 0, 0, ..] | [0, 0, 0xfe, 0xff, ..] => {
-                    return Err(invalid(
-                        "it is UTF-32, which is not supported; convert it with iconv -f UTF-32 -t UTF-8"
-                            .into(),
-                    ));
-                }
+                [0xff, 0xfe, 0, 0, ..] | [0, 0, 0xfe, 0xff, ..] => return Err(utf32()),
+                [_, 0, 0, 0, ..] | [0, 0, 0, 1..=255, ..] if self.json => return Err(utf32()),
+                [1..=255, 0, ..] if self.json => (Some(false), 0),
+                [0, 1..=255, ..] if self.json => (Some(true), 0),
                 [0xff, 0xfe, ..] => (Some(false), 2),
                 [0xfe, 0xff, ..] => (Some(true), 2),
                 _ if self.without_mark && head.starts_with(MARK) => (None, MARK.len()),
@@ -126,6 +135,10 @@ impl<R: Read> Read for Text<R> {
 /// Whether `bytes` could be an incomplete byte order mark.
 fn begins_a_mark(bytes: &[u8]) -> bool {
     matches!(bytes, [0xff] | [0xff, 0xfe] | [0xff, 0xfe, 0] | [0xfe] | [0xef] | [0xef, 0xbb])
+}
+
+fn utf32() -> io::Error {
+    invalid("it is UTF-32, which is not supported; convert it with iconv -f UTF-32 -t UTF-8".into())
 }
 
 fn invalid(why: String) -> io::Error {
@@ -273,6 +286,16 @@ mod tests {
         ] {
             let error = text(input, Encoding::Auto, false).unwrap_err().to_string();
             assert!(error.contains(name), "{input:?}: {error}");
+        }
+    }
+
+    #[test]
+    fn json_in_utf16_needs_no_mark() {
+        for high_first in [false, true] {
+            let (input, mut got) = (utf16("{\"é\":1}", high_first), String::new());
+            let mut text = Text::of_json(Pieces(&input, vec![1], 0), Encoding::Auto);
+            text.read_to_string(&mut got).unwrap();
+            assert_eq!(got, "{\"é\":1}");
         }
     }
 

@@ -1,14 +1,19 @@
 //! From a piece of the input to a record.
 
-use std::{borrow::Cow, fmt};
+use std::fmt;
 
 use bytes::Bytes;
 use memchr::memmem::Finder;
 use quorate_client::{BatchBuilder, Record};
-use serde::{Deserialize, de::IgnoredAny};
 
-use super::split::Framing;
-use crate::output::{records::escaped, units};
+use super::{
+    compressed,
+    document::{self, KeyField},
+    json::{self, JsonError},
+    scanner::Place,
+    split::Framing,
+};
+use crate::output::records::escaped;
 
 /// How pieces become records.
 pub enum Form {
@@ -22,8 +27,10 @@ pub enum Form {
         /// input with keys and values is text, and often comes from Windows.
         lines: bool,
     },
-    /// The piece is JSON, as `quorate read --format json` writes it.
+    /// The piece is a record in JSON.
     Json,
+    /// The piece is a JSON document, which is the value. This field of it is the key.
+    Document(Option<KeyField>),
 }
 
 /// A record of the input.
@@ -59,9 +66,14 @@ impl InputRecord {
 impl Form {
     /// The form for an input that is divided like this.
     #[must_use]
-    pub fn new(framing: Framing, key_separator: Option<&[u8]>) -> Self {
+    pub fn new(
+        framing: Framing,
+        key_separator: Option<&[u8]>,
+        key_field: Option<KeyField>,
+    ) -> Self {
         match (framing, key_separator) {
             (Framing::Json, _) => Self::Json,
+            (Framing::Documents, _) => Self::Document(key_field),
             (_, None) => Self::Value,
             (framing, Some(separator)) => Self::Keyed {
                 separator: Box::new(Finder::new(separator).into_owned()),
@@ -76,11 +88,11 @@ impl Form {
         !matches!(self, Self::Value)
     }
 
-    /// The record; `None` for an empty line between JSON lines.
+    /// The record for a piece. Errors in JSON have a position, counted from `place`.
     ///
     /// # Errors
     /// Why the piece is not a record.
-    pub fn record(&self, piece: &[u8]) -> Result<Option<InputRecord>, String> {
+    pub fn record(&self, piece: &[u8], place: Place) -> Result<InputRecord, String> {
         let (key, value) = match self {
             Self::Value => (None, piece),
             Self::Keyed { separator, lines } => {
@@ -90,11 +102,15 @@ impl Form {
                 };
                 split_key(text, separator)
             }
-            Self::Json => return from_json(piece),
+            Self::Json => return json::record(piece, place).map_err(|e| explained(&e, piece)),
+            Self::Document(key) => {
+                let record = document::record(piece, place, key.as_ref());
+                return record.map(on_one_line).map_err(|e| explained(&e, piece));
+            }
         };
         let key = key.map(Bytes::copy_from_slice);
         let record = Record { key, ..Record::new(Bytes::copy_from_slice(value)) };
-        Ok(Some(record.into()))
+        Ok(record.into())
     }
 }
 
@@ -106,87 +122,27 @@ fn split_key<'a>(text: &'a [u8], separator: &Finder<'_>) -> (Option<&'a [u8]>, &
     }
 }
 
-/// A line of `quorate read --format json`. Offset and time are ignored: the log assigns new ones.
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct Line<'a> {
-    #[serde(default, rename = "offset")]
-    _offset: Option<IgnoredAny>,
-    #[serde(default, rename = "timestamp_ms")]
-    _timestamp_ms: Option<IgnoredAny>,
-    #[serde(borrow, default)]
-    key: Option<Cow<'a, str>>,
-    #[serde(borrow, default)]
-    key_hex: Option<Cow<'a, str>>,
-    #[serde(borrow, default)]
-    value: Option<Cow<'a, str>>,
-    #[serde(borrow, default)]
-    value_hex: Option<Cow<'a, str>>,
-    #[serde(default)]
-    deleted: bool,
-    #[serde(borrow, default)]
-    headers: Vec<Header<'a>>,
-}
-
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct Header<'a> {
-    #[serde(borrow)]
-    name: Cow<'a, str>,
-    #[serde(borrow, default)]
-    value: Option<Cow<'a, str>>,
-    #[serde(borrow, default)]
-    value_hex: Option<Cow<'a, str>>,
-}
-
-fn from_json(line: &[u8]) -> Result<Option<InputRecord>, String> {
-    if line.iter().all(u8::is_ascii_whitespace) {
-        return Ok(None);
+/// Compacts a pretty-printed document, so that `quorate read` prints a line for each record.
+fn on_one_line(mut record: Record) -> InputRecord {
+    if record.value.contains(&b'\n') {
+        record.value = json::compact(&record.value).into();
     }
-    let invalid = |why: String| {
-        format!(
-            "not a record as quorate read --format json writes it: {why}; use --format lines to append \
-             the lines as text"
-        )
-    };
-    let line: Line = serde_json::from_slice(line).map_err(|e| {
-        // Always line 1; the caller adds the line of the input.
-        invalid(e.to_string().replace(" at line 1 column ", " at column "))
-    })?;
-    let value = content("value", line.value, line.value_hex).map_err(invalid)?;
-    let key = content("key", line.key, line.key_hex).map_err(invalid)?;
-    let value = match (value, line.deleted) {
-        (Some(value), false) => value,
-        (None, false) => return Err(invalid("it has neither value nor value_hex".into())),
-        (_, true) if key.is_none() => return Err(invalid("it deletes no key".into())),
-        (Some(value), true) if !value.is_empty() => {
-            return Err(invalid("it deletes its key and has a value".into()));
+    record.into()
+}
+
+/// The error, with the option that the user probably wants.
+fn explained(error: &JsonError, piece: &[u8]) -> String {
+    match (error, compressed::format_of(piece)) {
+        (_, Some(format)) => {
+            format!("the input is compressed with {format}; {}", compressed::advice(format))
         }
-        (_, true) => Bytes::new(),
-    };
-    let mut record = Record { key, ..Record::new(value) };
-    for header in line.headers {
-        let value = content("value", header.value, header.value_hex).map_err(invalid)?;
-        let value = value.ok_or_else(|| invalid("a header has no value".into()))?;
-        record.headers.push((header.name.into_owned(), value));
-    }
-    Ok(Some(InputRecord { record, deletes_key: line.deleted }))
-}
-
-/// The bytes of a field, which is there as text, as hexadecimal digits, or not at all.
-fn content(
-    name: &str,
-    text: Option<Cow<'_, str>>,
-    hex: Option<Cow<'_, str>>,
-) -> Result<Option<Bytes>, String> {
-    match (text, hex) {
-        (None, None) => Ok(None),
-        (Some(text), None) => Ok(Some(text.into_owned().into())),
-        (None, Some(hex)) => match units::unhex(&hex) {
-            Some(bytes) => Ok(Some(bytes.into())),
-            None => Err(format!("{name}_hex is not hexadecimal")),
-        },
-        (Some(_), Some(_)) => Err(format!("it has both {name} and {name}_hex")),
+        (JsonError::Foreign(_), _) => format!(
+            "{error}; to append any JSON as it is, use --format documents, or --format lines for text"
+        ),
+        (JsonError::Syntax(_), _) if !matches!(piece, [b'{' | b'[' | b'"', ..]) => {
+            format!("{error}; to append lines of text, use --format lines")
+        }
+        _ => error.to_string(),
     }
 }
 
@@ -245,16 +201,18 @@ fn hex_digit(digit: u8) -> Option<u8> {
 
 #[cfg(test)]
 mod tests {
-    use proptest::{collection::vec, option, prelude::*};
-    use quorate_client::ReadRecord;
+    use proptest::{collection::vec, prelude::*};
 
     use super::*;
-    use crate::{args::Show, output::records::RecordWriter};
+
+    fn parsed(framing: Framing, separator: Option<&[u8]>, piece: &[u8]) -> Result<Record, String> {
+        Ok(Form::new(framing, separator, None).record(piece, Place::of_line(1))?.record)
+    }
 
     fn keyed(framing: Framing, separator: &str, piece: &[u8]) -> (Option<Vec<u8>>, Vec<u8>) {
         let separator = parse_separator(separator).unwrap();
-        let record = Form::new(framing, Some(separator.as_bytes())).record(piece).unwrap().unwrap();
-        (record.record.key.map(|key| key.to_vec()), record.record.value.to_vec())
+        let record = parsed(framing, Some(separator.as_bytes()), piece).unwrap();
+        (record.key.map(|key| key.to_vec()), record.value.to_vec())
     }
 
     #[test]
@@ -281,8 +239,7 @@ mod tests {
             (Some(b"k".to_vec()), b"v\r".to_vec()),
             "there are no lines, so no line ends"
         );
-        let plain = Form::new(Framing::Lines, None).record(b"a=b\r").unwrap();
-        assert_eq!(plain, Some(Record::new("a=b\r").into()));
+        assert_eq!(parsed(Framing::Lines, None, b"a=b\r"), Ok(Record::new("a=b\r")));
     }
 
     #[test]
@@ -310,57 +267,28 @@ mod tests {
     }
 
     #[test]
-    fn json_that_is_not_a_record() {
-        for (line, why) in [
-            ("x", "expected value at column 1"),
-            ("{\"id\":1}", "unknown field `id`"),
-            ("{\"key\":\"k\"}", "neither value nor value_hex"),
-            ("{\"value\":1}", "invalid type"),
-            ("{\"value\":\"a\",\"value_hex\":\"00\"}", "both value and value_hex"),
-            ("{\"value_hex\":\"0\"}", "value_hex is not hexadecimal"),
-            ("{\"value\":\"\",\"headers\":[{\"name\":\"h\"}]}", "a header has no value"),
-            ("{\"value\":\"a\"} x", "trailing characters"),
-            ("{\"value\":\"\",\"deleted\":true}", "it deletes no key"),
-            ("{\"key\":\"k\",\"value\":\"a\",\"deleted\":true}", "deletes its key and has a value"),
-        ] {
-            let error = Form::Json.record(line.as_bytes()).unwrap_err();
-            assert!(error.contains(why) && error.contains("--format lines"), "{line}: {error}");
+    fn the_advice_fits_the_cause() {
+        let table: [(&[u8], &str); 4] = [
+            (b"hello", "use --format lines"),
+            (b"{\"id\":1}", "use --format documents, or --format lines for text"),
+            (b"{\"id\":", "it ends in the middle of a value"),
+            (b"\x1f\x8b\x08", "pipe it through gzip -dc"),
+        ];
+        for (piece, end) in table {
+            let error = parsed(Framing::Json, None, piece).unwrap_err();
+            assert!(error.ends_with(end), "{error}");
         }
-        assert_eq!(Form::Json.record(b" \r").unwrap(), None);
-        let least = Form::Json.record(b"{\"value\":\"a\", \"key\":null}\r").unwrap();
-        assert_eq!(least, Some(Record::new("a").into()));
     }
 
-    fn bytes() -> impl Strategy<Value = Vec<u8>> {
-        prop_oneof![vec(any::<u8>(), 0..12), "\\PC{0,8}".prop_map(String::into_bytes)]
+    #[test]
+    fn only_a_document_of_several_lines_is_compacted() {
+        for (piece, want) in [("{\"a\": 1}", "{\"a\": 1}"), ("{\r\n \"a\": 1\r\n}", "{\"a\":1}")] {
+            assert_eq!(parsed(Framing::Documents, None, piece.as_bytes()), Ok(Record::new(want)));
+        }
     }
 
     proptest! {
         #![proptest_config(ProptestConfig::with_cases(128))]
-
-        /// `append --format json` reads back exactly what `read --format json` writes.
-        #[test]
-        fn json_is_lossless(
-            value in bytes(),
-            key in option::of(bytes()),
-            headers in vec((any::<String>(), bytes()), 0..4),
-            offset: u64,
-            deletes_key: bool,
-        ) {
-            let deletes_key = deletes_key && key.is_some();
-            let value = if deletes_key { Vec::new() } else { value };
-            let headers = headers.into_iter().map(|(name, value)| (name, value.into())).collect();
-            let record = Record { value: value.into(), key: key.map(Bytes::from), headers };
-            let read = ReadRecord { offset, timestamp_ms: 17, record: record.clone() };
-            let mut written = Vec::new();
-            let mut writer = RecordWriter::new(&mut written, Show::Json);
-            writer.record(&read, deletes_key).unwrap();
-            writer.flush().unwrap();
-            drop(writer);
-            let line = written.strip_suffix(b"\n").expect("a line");
-            prop_assert!(!line.contains(&b'\n'));
-            prop_assert_eq!(Form::Json.record(line).unwrap(), Some(InputRecord { record, deletes_key }));
-        }
 
         /// Any bytes can be given as a separator.
         #[test]
@@ -375,8 +303,7 @@ mod tests {
             piece in vec(prop_oneof![Just(b'a'), Just(b'b'), Just(b'\r')], 0..12),
             separator in vec(prop_oneof![Just(b'a'), Just(b'b')], 1..3),
         ) {
-            let form = Form::new(Framing::Whole, Some(&separator));
-            let record = form.record(&piece).unwrap().unwrap().record;
+            let record = parsed(Framing::Whole, Some(&separator), &piece).unwrap();
             let joined = match &record.key {
                 Some(key) => [key, &separator[..], &record.value].concat(),
                 None => record.value.to_vec(),

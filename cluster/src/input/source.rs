@@ -7,7 +7,7 @@ use std::{
     path::Path,
 };
 
-use super::encoding::{Encoding, MARK};
+use super::encoding::Encoding;
 use crate::exit::Failure;
 
 /// An opened input.
@@ -24,7 +24,7 @@ pub struct Source {
     /// Whether it is stdin: other programs may have read a part of it, and it can't be opened again.
     pub is_stdin: bool,
     /// The first bytes, if it is a file.
-    head: [u8; 3],
+    head: [u8; 2],
 }
 
 impl Source {
@@ -33,18 +33,12 @@ impl Source {
     pub fn text_len(&self, encoding: Encoding) -> Option<u64> {
         let converted = match encoding {
             Encoding::Auto | Encoding::Utf8 => {
-                matches!(self.head, [0xff, 0xfe, _] | [0xfe, 0xff, _])
+                matches!(self.head, [0xff, 0xfe] | [0xfe, 0xff])
             }
             Encoding::Utf16Le | Encoding::Utf16Be => true,
             Encoding::Raw => false,
         };
         self.len.filter(|_| !converted)
-    }
-
-    /// Whether it begins with a byte order mark in UTF-8 that `encoding` does not remove.
-    #[must_use]
-    pub fn keeps_mark(&self, encoding: Encoding) -> bool {
-        encoding == Encoding::Auto && self.head == MARK
     }
 }
 
@@ -69,17 +63,17 @@ pub fn open(path: &Path) -> Result<Source, Failure> {
         len: meta.is_file().then_some(meta.len()),
         name,
         typed: file.is_terminal(),
-        head: if meta.is_file() { head(&file) } else { [0; 3] },
+        head: if meta.is_file() { head(&file) } else { [0; 2] },
         reader: Box::new(file),
     })
 }
 
 /// The first bytes, without moving the file's position. Only messages depend on them, so errors don't
 /// matter.
-fn head(mut file: &File) -> [u8; 3] {
-    let mut head = [0; 3];
+fn head(mut file: &File) -> [u8; 2] {
+    let mut head = [0; 2];
     let read = file.stream_position().and_then(|at| file.read_at(&mut head, at));
-    if read.is_ok() { head } else { [0; 3] }
+    if read.is_ok() { head } else { [0; 2] }
 }
 
 /// Stdin without the standard library's buffer: the splitter has its own.

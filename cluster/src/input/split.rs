@@ -2,6 +2,8 @@
 
 use std::io::{self, Read};
 
+use super::scanner::{Place, ScanError, Scanner};
+
 /// How an input is divided into records.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]
 pub enum Framing {
@@ -14,9 +16,11 @@ pub enum Framing {
     LenPrefixed,
     /// The whole input is one record
     Whole,
-    /// Each line is a JSON object, as `quorate read --format json` writes it
+    /// Records in JSON, with key, value and headers, as `quorate read --format json` writes them
     #[value(alias = "jsonl")]
     Json,
+    /// Each JSON document, or each element of an array, is the value of a record
+    Documents,
 }
 
 impl Framing {
@@ -24,9 +28,15 @@ impl Framing {
     #[must_use]
     pub fn unit(self) -> &'static str {
         match self {
-            Self::Lines | Self::Json => "line",
+            Self::Lines | Self::Json | Self::Documents => "line",
             Self::Null | Self::LenPrefixed | Self::Whole => "record",
         }
+    }
+
+    /// Whether the input is JSON.
+    #[must_use]
+    pub fn is_json(self) -> bool {
+        matches!(self, Self::Json | Self::Documents)
     }
 }
 
@@ -47,6 +57,9 @@ pub enum SplitError {
     /// Its text encoding is invalid or not supported.
     #[error("{0}")]
     Encoding(io::Error),
+    /// It is not a sequence of JSON values.
+    #[error(transparent)]
+    Json(#[from] ScanError),
     /// A record is over [`MAX_RECORD_BYTES`].
     #[error("{unit} {number} is longer than {MAX_RECORD_BYTES} bytes")]
     TooLong {
@@ -80,6 +93,8 @@ impl From<io::Error> for SplitError {
 pub struct Splitter<R> {
     input: R,
     framing: Framing,
+    /// Divides JSON.
+    scanner: Scanner,
     /// `buffer[start..]` was read from the input and not consumed yet.
     buffer: Vec<u8>,
     start: usize,
@@ -98,6 +113,10 @@ impl<R: Read> Splitter<R> {
         Self {
             input,
             framing,
+            scanner: match framing {
+                Framing::Documents => Scanner::of_documents(),
+                _ => Scanner::of_records(),
+            },
             buffer: Vec::new(),
             start: 0,
             searched: 0,
@@ -115,7 +134,7 @@ impl<R: Read> Splitter<R> {
     /// [`SplitError`]; nothing more can be read then.
     pub fn peek(&mut self) -> Result<Option<&[u8]>, SplitError> {
         let found = loop {
-            if let Some(found) = self.peeked.take().or_else(|| self.find()) {
+            if let Some(found) = self.find()? {
                 break found;
             }
             if self.ended {
@@ -134,6 +153,9 @@ impl<R: Read> Splitter<R> {
     /// Moves past the record that [`Splitter::peek`] returned.
     pub fn advance(&mut self) {
         let found = self.peeked.take().expect("advance follows a peek that found a record");
+        if self.framing.is_json() {
+            self.scanner.pass(&self.buffer[self.start..][..found.total]);
+        }
         self.start += found.total;
         self.searched = 0;
         self.records += 1;
@@ -147,10 +169,24 @@ impl<R: Read> Splitter<R> {
     /// As [`Splitter::peek`].
     pub fn following(&mut self) -> Result<Option<u8>, SplitError> {
         let found = self.peeked.expect("a record was peeked at");
-        while self.buffer.len() <= self.start + found.total && !self.ended {
-            self.fill()?;
+        let (mut scanner, mut after) = (self.scanner, found.total);
+        if self.framing.is_json() {
+            scanner.pass(&self.buffer[self.start..][..after]);
         }
-        Ok(self.buffer.get(self.start + found.total).copied())
+        loop {
+            if self.framing.is_json() {
+                after += scanner.skip(&self.buffer[self.start + after..]);
+            }
+            match self.buffer.get(self.start + after) {
+                None if !self.ended => self.fill()?,
+                byte => return Ok(byte.copied()),
+            }
+        }
+    }
+
+    /// Where the next record begins. Its `line` counts [`Framing::unit`].
+    pub fn place(&self) -> Place {
+        if self.framing.is_json() { self.scanner.place() } else { Place::of_line(self.records + 1) }
     }
 
     /// How the input is divided.
@@ -160,13 +196,9 @@ impl<R: Read> Splitter<R> {
 
     /// Whether the next record is available without reading, which may block.
     pub fn has_buffered(&mut self) -> bool {
-        self.peeked = self.peeked.or_else(|| self.find());
+        // The next `peek` meets the same error, and reports it.
+        self.peeked = self.find().unwrap_or(None);
         self.peeked.is_some()
-    }
-
-    /// How many records were passed.
-    pub fn records(&self) -> u64 {
-        self.records
     }
 
     /// How many bytes of the input were passed, including delimiters.
@@ -175,21 +207,28 @@ impl<R: Read> Splitter<R> {
     }
 
     /// The record at the start of the buffer, if it is complete.
-    fn find(&mut self) -> Option<Found> {
+    fn find(&mut self) -> Result<Option<Found>, SplitError> {
         let waiting = &self.buffer[self.start..];
-        let delimiter = match self.framing {
-            Framing::Lines | Framing::Json => b'\n',
-            Framing::Null => 0,
-            Framing::Whole => return None,
-            Framing::LenPrefixed => {
-                let len = prefix(waiting)?;
-                return (waiting.len() - 4 >= len).then_some(Found {
-                    skip: 4,
-                    len,
-                    total: 4 + len,
-                });
+        Ok(match self.framing {
+            _ if self.peeked.is_some() => self.peeked,
+            Framing::Lines => self.find_delimiter(b'\n'),
+            Framing::Null => self.find_delimiter(0),
+            Framing::Whole => None,
+            Framing::LenPrefixed => prefix(waiting)
+                .filter(|len| waiting.len() - 4 >= *len)
+                .map(|len| Found { skip: 4, len, total: 4 + len }),
+            Framing::Json | Framing::Documents => {
+                let skipped = self.scanner.skip(waiting);
+                self.start += skipped;
+                self.consumed += skipped as u64;
+                let len = self.scanner.find(&waiting[skipped..], self.ended)?;
+                len.map(|len| Found { skip: 0, len, total: len })
             }
-        };
+        })
+    }
+
+    fn find_delimiter(&mut self, delimiter: u8) -> Option<Found> {
+        let waiting = &self.buffer[self.start..];
         let found = memchr::memchr(delimiter, &waiting[self.searched..]);
         let Some(at) = found else {
             self.searched = waiting.len();
@@ -221,7 +260,7 @@ impl<R: Read> Splitter<R> {
         if waiting.max(promised) > MAX_RECORD_BYTES {
             return Err(SplitError::TooLong {
                 unit: self.framing.unit(),
-                number: self.records + 1,
+                number: self.place().line,
             });
         }
         self.buffer.copy_within(self.start.., 0);
@@ -256,119 +295,5 @@ fn prefix(bytes: &[u8]) -> Option<usize> {
 }
 
 #[cfg(test)]
-pub(crate) mod tests {
-    use proptest::prelude::*;
-
-    use super::*;
-
-    /// Returns its bytes in pieces of the given lengths, which repeat.
-    pub(crate) struct Pieces<'a>(pub &'a [u8], pub Vec<usize>, pub usize);
-
-    impl Read for Pieces<'_> {
-        fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
-            let want = self.1.get(self.2 % self.1.len().max(1)).copied().unwrap_or(1).max(1);
-            self.2 += 1;
-            let n = want.min(out.len()).min(self.0.len());
-            out[..n].copy_from_slice(&self.0[..n]);
-            self.0 = &self.0[n..];
-            Ok(n)
-        }
-    }
-
-    fn all(input: impl Read, framing: Framing) -> Result<Vec<Vec<u8>>, SplitError> {
-        let mut splitter = Splitter::new(input, framing);
-        let mut records = Vec::new();
-        while let Some(record) = splitter.peek()? {
-            records.push(record.to_vec());
-            splitter.advance();
-        }
-        Ok(records)
-    }
-
-    #[test]
-    fn lines() {
-        let table: [(&[u8], &[&[u8]]); 6] = [
-            (b"", &[]),
-            (b"\n", &[b""]),
-            (b"a\nb\n", &[b"a", b"b"]),
-            (b"a\nb", &[b"a", b"b"]),
-            (b"a\r\n\n\xff\0", &[b"a\r", b"", b"\xff\0"]),
-            (b"\n\nx", &[b"", b"", b"x"]),
-        ];
-        for (input, want) in table {
-            assert_eq!(all(input, Framing::Lines).unwrap(), want, "{input:?}");
-        }
-    }
-
-    #[test]
-    fn other_framings() {
-        assert_eq!(
-            all(&b"a\nb\0c\0"[..], Framing::Null).unwrap(),
-            [b"a\nb".to_vec(), b"c".to_vec()]
-        );
-        assert_eq!(all(&b"a\nb\0c\n"[..], Framing::Whole).unwrap(), [b"a\nb\0c\n".to_vec()]);
-        assert_eq!(all(&b""[..], Framing::Whole).unwrap(), Vec::<Vec<u8>>::new());
-        let framed = b"\0\0\0\x02ab\0\0\0\0\0\0\0\x01\n";
-        assert_eq!(
-            all(&framed[..], Framing::LenPrefixed).unwrap(),
-            [b"ab".to_vec(), vec![], b"\n".to_vec()]
-        );
-    }
-
-    #[test]
-    fn an_incomplete_record_with_a_length_is_an_error() {
-        for cut in 1..6 {
-            let err = all(&b"\0\0\0\x02ab"[..cut], Framing::LenPrefixed).unwrap_err();
-            assert!(matches!(err, SplitError::Cut { number: 1, have, .. } if have == cut), "{err}");
-        }
-    }
-
-    #[test]
-    fn an_endless_record_does_not_fill_the_memory() {
-        let endless = io::repeat(b'x');
-        let err = all(endless, Framing::Lines).unwrap_err();
-        assert!(matches!(err, SplitError::TooLong { number: 1, .. }), "{err}");
-        // A length over the limit is refused before anything is read.
-        let err = all(&b"\xff\xff\xff\xff...."[..], Framing::LenPrefixed).unwrap_err();
-        assert!(matches!(err, SplitError::TooLong { number: 1, .. }), "{err}");
-    }
-
-    proptest! {
-        /// However the operating system delivers the input, the records are the same.
-        #[test]
-        fn pieces_do_not_matter(
-            input in proptest::collection::vec(prop_oneof![Just(b'\n'), Just(0u8), any::<u8>()], 0..400),
-            cuts in proptest::collection::vec(1usize..20, 1..8),
-        ) {
-            for framing in [Framing::Lines, Framing::Null, Framing::Whole] {
-                let whole = all(&input[..], framing).unwrap();
-                let pieces = all(Pieces(&input, cuts.clone(), 0), framing).unwrap();
-                prop_assert_eq!(&whole, &pieces);
-            }
-            // Joined with line feeds, the lines are the input again.
-            let mut joined = all(&input[..], Framing::Lines).unwrap().join(&b'\n');
-            if input.last() == Some(&b'\n') {
-                joined.push(b'\n');
-            }
-            prop_assert_eq!(joined, input);
-        }
-
-        #[test]
-        fn has_buffered_is_true_only_if_no_read_follows(
-            input in proptest::collection::vec(prop_oneof![Just(b'\n'), any::<u8>()], 0..200),
-            cuts in proptest::collection::vec(1usize..20, 1..8),
-        ) {
-            let mut splitter = Splitter::new(Pieces(&input, cuts, 0), Framing::Lines);
-            loop {
-                let ready = splitter.has_buffered();
-                let reads_before = splitter.input.2;
-                if splitter.peek().unwrap().is_none() {
-                    break;
-                }
-                splitter.advance();
-                prop_assert_eq!(ready, splitter.input.2 == reads_before);
-            }
-            prop_assert_eq!(splitter.consumed_bytes(), input.len() as u64);
-        }
-    }
-}
+#[path = "split_tests.rs"]
+pub(crate) mod tests;

@@ -132,3 +132,79 @@ fn a_log_can_be_copied() {
     let both = ["append", "b", "--format", "json", "--key-separator", ","];
     assert_eq!(cluster.quorate(&both).status.code(), Some(2));
 }
+
+/// Appends to the log `l`, and returns the exit code and the messages.
+fn append(cluster: &Cluster, options: &[&str], input: &[u8]) -> (Option<i32>, String) {
+    let output = cluster.quorate_with(&[&["append", "l", "--create"], options].concat(), input);
+    (output.status.code(), text(&output.stderr))
+}
+
+#[test]
+fn json_events_get_their_keys() {
+    let cluster = Cluster::of(1);
+    let pretty = "\u{feff}[\r\n  {\r\n    \"c\": {\"id\": 7}\r\n  }\r\n]\r\n";
+    let table: [(&[&str], &[u8]); 4] = [
+        (&["--format", "json"], br#"{"key": "7", "value": {"c": {"id": 7}}}"#),
+        (&["--key-field", "c.id"], b"{\"c\":{\"id\":7}}\r\n\r\n"),
+        (&["--key-field", "c.id"], pretty.as_bytes()),
+        (&["--key-field", "c.id", "--format", "json"], &utf16("{\"c\":{\"id\":7}}")),
+    ];
+    for (options, input) in table {
+        let (code, message) = append(&cluster, options, input);
+        assert_eq!(code, Some(0), "{options:?}: {message}");
+    }
+    assert_eq!(records(&cluster, "l"), vec![pair("7", "{\"c\":{\"id\":7}}"); 4]);
+
+    let table: [(&[&str], &[u8], i32, &str); 5] = [
+        (&["--key-field", "c"], b"\n\n{\"d\":1}", 1, "line 3: the key field \"c\" is missing"),
+        (&["--format", "documents"], b"{\"c\":", 1, "line 1: invalid JSON"),
+        (&["--format", "json"], b"\x1f\x8b\x08\0\0", 1, "compressed with gzip"),
+        (&["--key-field", "c", "--format", "whole"], b"", 2, "is for JSON documents"),
+        (&["--key", "k1"], b"", 2, "--key-field NAME"),
+    ];
+    for (options, input, want, why) in table {
+        let (code, message) = append(&cluster, options, input);
+        assert_eq!((code, message.contains(why)), (Some(want), true), "{message}");
+    }
+    assert_eq!(cluster.next_offset("l"), 4);
+}
+
+/// The bytes are stored unchanged, also from a pipe.
+#[test]
+fn likely_mistakes_get_a_notice() {
+    let cluster = Cluster::of(1);
+    assert_eq!(append(&cluster, &[], b"a\n"), (Some(0), "created the log l\n".to_owned()));
+    assert_eq!(append(&cluster, &[], b"b\n"), (Some(0), String::new()));
+    let table: [(&[&str], &[u8], &str); 4] = [
+        (&["--expected-offset", "2"], b"c\r\n", "Windows line ends"),
+        (&[], b"\x1f\x8b\x08\n", "compressed with gzip"),
+        (&["--key-separator", "="], b"k=d\ne\n", "line 2 lacks the separator"),
+        (&["--key-separator", "="], b"f\nk=g\nh\n", "2 records have no key"),
+    ];
+    for (options, input, why) in table {
+        let (code, message) = append(&cluster, options, input);
+        assert_eq!((code, message.contains(why)), (Some(0), true), "{message}");
+    }
+    assert_eq!(cluster.ok_bytes(&["read", "l"]), b"a\nb\nc\r\n\x1f\x8b\x08\nd\ne\nf\ng\nh\n");
+
+    let output = cluster.quorate_with(&["append", "m", "--create", "--output", "json"], b"a\r\n");
+    let summary: serde_json::Value = serde_json::from_slice(&output.stdout).expect("JSON");
+    assert_eq!(summary["created"], true);
+    assert!(summary["notices"][0].to_string().contains("Windows line ends"), "{summary}");
+}
+
+#[test]
+fn an_array_that_has_grown_can_be_resumed() {
+    let cluster = Cluster::of(1);
+    let file = cluster.path("events.json");
+    let (path, id) = (file.to_str().unwrap(), "0123456789abcdef0123456789abcdef");
+    let options = [path, "--key-field", "id", "--batch-records", "2", "--producer-id", id];
+    for count in [3, 6, 6, 7] {
+        let events: Vec<_> = (0..count).map(|id| serde_json::json!({"id": id})).collect();
+        std::fs::write(&file, serde_json::to_string_pretty(&events).unwrap()).unwrap();
+        let (code, message) = append(&cluster, &options, b"");
+        assert_eq!(code, Some(0), "{message}");
+        let want = (0..count).map(|id| pair(&id.to_string(), &format!("{{\"id\":{id}}}")));
+        assert_eq!(records(&cluster, "l"), want.collect::<Vec<_>>());
+    }
+}

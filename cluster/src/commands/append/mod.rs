@@ -6,6 +6,7 @@
 //! changed.
 
 mod compare;
+mod options;
 mod pump;
 mod resume;
 mod tally;
@@ -22,6 +23,7 @@ use std::{
 use quorate_client::{AppendOptions, Client, MAX_BATCH_RECORDS, ProducerId};
 use tokio::sync::watch;
 
+pub use self::options::check_key;
 use self::{
     pump::{Input, Pump, Sent, Stop},
     resume::Begin,
@@ -34,6 +36,7 @@ use crate::{
     input::{
         batches::{BatchRule, Batches},
         encoding::{Encoding, Text},
+        notices::Notices,
         record::Form,
         source::{self, Source},
         split::{Framing, Splitter},
@@ -58,17 +61,16 @@ const END_PRODUCER: Duration = Duration::from_secs(1);
 /// # Errors
 /// The input can't be read, or the cluster refuses it. Records that were acknowledged before stay.
 pub async fn run(args: &AppendArgs, global: &Global, output: Output) -> Result<(), Failure> {
-    if args.format == Framing::Json && args.key_separator.is_some() {
-        return Err(Failure::usage("--key-separator can't be used with --format json")
-            .advise("the JSON has the keys; leave out --key-separator"));
-    }
+    let framing = options::framing(args)?;
     let source = source::open(&args.file)?;
     let waits = Arc::<Waits>::default();
     let client = waits.clone().client(global, output)?.with_acknowledgement(args.ack.into());
-    if args.create {
-        client.create_log(&args.log, true).await?;
+    let created = args.create && client.create_log(&args.log, true).await?.created;
+    if created {
+        output.note(&format!("created the log {}", args.log));
     }
-    let run = Run { args, global, output, client, waits };
+    let run =
+        Run { args, framing, created, global, output, client, waits, notices: RefCell::default() };
     match args.expected_offset {
         Some(expected) => run.at_offset(expected, source).await,
         None => run.all(source).await,
@@ -103,10 +105,15 @@ impl Waits {
 /// What to append, and where.
 struct Run<'a> {
     args: &'a AppendArgs,
+    framing: Framing,
+    /// Whether this run created the log.
+    created: bool,
     global: &'a Global,
     output: Output,
     client: Client,
     waits: Arc<Waits>,
+    /// The notices about the input that were printed.
+    notices: RefCell<Vec<String>>,
 }
 
 impl Run<'_> {
@@ -114,9 +121,9 @@ impl Run<'_> {
     fn input(&self, source: Source, rule: BatchRule) -> Input {
         let args = self.args;
         let separator = args.key_separator.as_ref().map(|separator| separator.as_bytes());
-        let form = Form::new(args.format, separator);
-        let is_text = match args.format {
-            Framing::Lines | Framing::Null | Framing::Json => true,
+        let form = Form::new(self.framing, separator, args.key_field.clone());
+        let is_text = match self.framing {
+            Framing::Lines | Framing::Null | Framing::Json | Framing::Documents => true,
             Framing::Whole => form.is_text(),
             Framing::LenPrefixed => false,
         };
@@ -124,8 +131,26 @@ impl Run<'_> {
             Encoding::Auto if !is_text => Encoding::Raw,
             encoding => encoding,
         };
-        let text = Text::new(source.reader, encoding, form.is_text());
-        Batches::new(Splitter::new(text, args.format), form, rule).checking_encoding(encoding)
+        let text = match self.framing.is_json() {
+            true => Text::of_json(source.reader, encoding),
+            false => Text::new(source.reader, encoding, form.is_text()),
+        };
+        let notices = Notices::new(source.name, self.framing, encoding, args.key_separator.clone());
+        let batches = Batches::new(Splitter::new(text, self.framing), form, rule);
+        batches.checking_encoding(encoding).with_notices(notices)
+    }
+
+    /// Prints a notice about the input, unless an earlier pass over the input did.
+    fn notice(&self, notice: &str) {
+        let mut printed = self.notices.borrow_mut();
+        if printed.iter().any(|earlier| earlier == notice) {
+            return;
+        }
+        printed.push(notice.to_owned());
+        match self.waits.progress.get() {
+            Some(progress) => progress.note(self.output, notice),
+            None => self.output.note(notice),
+        }
     }
 
     /// Appends the whole input as one batch, but only at this offset.
@@ -147,6 +172,7 @@ impl Run<'_> {
             ));
         }
         let Some(batch) = batch else { return Err(Failure::refused(format!("{name} is empty"))) };
+        batch.notices.iter().for_each(|notice| self.notice(notice));
         let options = AppendOptions {
             expected_offset: Some(expected),
             writer_epoch: self.args.writer_epoch,
@@ -227,18 +253,9 @@ impl Run<'_> {
             let batches = if known == 1 { "batch" } else { "batches" };
             note(&format!("resuming: the log has {known} {batches} of this producer"));
         }
-        if source.keeps_mark(args.encoding)
-            && args.key_separator.is_none()
-            && args.format == Framing::Lines
-        {
-            note(&format!(
-                "{} begins with a byte order mark, which becomes a part of the first record; to remove \
-                 it, use --encoding utf-8",
-                source.name
-            ));
-        }
         if source.typed {
-            note("each line that you type becomes a record; Ctrl-D ends the input");
+            let unit = if self.framing.is_json() { "JSON value" } else { "line" };
+            note(&format!("each {unit} that you type becomes a record; Ctrl-D ends the input"));
         }
     }
 
@@ -254,14 +271,18 @@ impl Run<'_> {
     }
 
     fn sum_up(&self, tally: &Tally, id: Option<ProducerId>) -> Result<(), Failure> {
-        tally.write(&self.args.log, id, self.output)?;
-        if let Some(separator) = &self.args.key_separator
-            && tally.records() > 0
-            && tally.keyed() == 0
-        {
-            self.output.note(&format!(
+        tally.write(&self.args.log, id, self.created, &self.notices.borrow(), self.output)?;
+        let Some(separator) = &self.args.key_separator else { return Ok(()) };
+        match (tally.keyed(), tally.records() - tally.keyed()) {
+            // The notice has named the only one.
+            (_, 0) | (1.., 1) => {}
+            (0, _) => self.output.note(&format!(
                 "no record has a key: the separator \"{separator}\" does not occur in the input"
-            ));
+            )),
+            (_, without) => self.output.note(&format!(
+                "{} records have no key: they lack the separator \"{separator}\"",
+                units::grouped(without)
+            )),
         }
         Ok(())
     }
@@ -386,6 +407,7 @@ impl Work<'_> {
             rate: args.rate,
             tally: self.tally,
             progress: self.progress,
+            notice: &|notice| self.run.notice(notice),
             stopped: self.stopped.clone(),
         };
         pump.run(input, name).await

@@ -37,6 +37,8 @@ pub struct Tally {
 #[derive(Debug, Serialize)]
 struct Summary<'a> {
     log: &'a str,
+    /// Whether `--create` created it.
+    created: bool,
     producer_id: Option<String>,
     /// Records in the input, which are all in the log.
     records: u64,
@@ -52,6 +54,8 @@ struct Summary<'a> {
     records_per_s: f64,
     /// The longest time without an acknowledgement.
     longest_pause_ms: u128,
+    /// What may be a mistake in the input.
+    notices: &'a [String],
 }
 
 impl Tally {
@@ -147,10 +151,19 @@ impl Tally {
     ///
     /// # Errors
     /// Stdout can't be written to.
-    pub fn write(&self, log: &str, id: Option<ProducerId>, output: Output) -> Result<(), Failure> {
+    pub fn write(
+        &self,
+        log: &str,
+        id: Option<ProducerId>,
+        created: bool,
+        notices: &[String],
+        output: Output,
+    ) -> Result<(), Failure> {
         let elapsed = self.last_answer - self.started;
         let summary = Summary {
             log,
+            created,
+            notices,
             producer_id: id.map(|id| id.to_string()),
             records: self.records,
             already_there: self.already,

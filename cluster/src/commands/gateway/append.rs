@@ -13,8 +13,12 @@ use super::{
     content::Content,
     names::{EXPECTED_OFFSET, IDEMPOTENCY_KEY, PRODUCER, SEQUENCE, WRITER_EPOCH},
     problem::Problem,
-    upload::Upload,
+    upload::{Upload, blocking},
 };
+use crate::input::document::KeyField;
+
+/// A larger body is parsed on another thread; for a smaller one, the switch would cost more than it saves.
+const INLINE_BYTES: usize = 128 << 10;
 
 /// Whether each JSON document is a record.
 fn format(text: &str) -> Result<bool, &'static str> {
@@ -25,7 +29,8 @@ fn format(text: &str) -> Result<bool, &'static str> {
     }
 }
 
-fn ack(text: &str) -> Result<AckLevel, &'static str> {
+/// Parses the parameter `ack`.
+pub fn ack(text: &str) -> Result<AckLevel, &'static str> {
     match text {
         "quorum" => Ok(AckLevel::Quorum),
         "all" => Ok(AckLevel::All),
@@ -44,10 +49,15 @@ pub async fn append(
     headers: &HeaderMap,
     upload: &mut Upload,
 ) -> Result<Response, Problem> {
-    let mut content = Content::of(headers)?;
-    if call.query("format", format)?.unwrap_or_default() {
-        content = content.of_documents()?;
-    }
+    let content = Content::of(headers)?;
+    let content =
+        match (call.query("format", format)?, call.query("key_field", KeyField::from_str)?) {
+            (None | Some(false), None) => content,
+            (Some(false), Some(_)) => {
+                return Err(Problem::invalid("key_field is for documents, not for format=records"));
+            }
+            (_, key) => content.of_documents(key)?,
+        };
     let client = match call.query("ack", ack)?.unwrap_or_default() {
         // Another client would not share this one's producers.
         AckLevel::Quorum => client,
@@ -60,7 +70,10 @@ pub async fn append(
         incarnation: call.incarnation()?,
         producer: producer(call)?,
     };
-    let batch = content.batch(upload.read(content.limit()).await?)?;
+    let batch = match upload.read(content.limit()).await? {
+        body if body.len() <= INLINE_BYTES => content.batch(body)?,
+        body => blocking(move || content.batch(body)).await?,
+    };
     let repeatable = options.producer.is_some();
     let mut durable_on = None;
     let appended = if wants_receipt {
@@ -97,10 +110,7 @@ pub async fn append(
 
 /// By what the log recognises a repetition.
 fn producer(call: &Call) -> Result<Option<(ProducerId, u64)>, Problem> {
-    let key = call.header(IDEMPOTENCY_KEY, |text| match text.trim_matches('"') {
-        "" => Err("it is empty"),
-        key => Ok(of_key(key)),
-    })?;
+    let key = call.header(IDEMPOTENCY_KEY, key)?;
     let id = call.header(PRODUCER, ProducerId::from_str)?;
     match (key, id, call.header(SEQUENCE, number)?) {
         (None, None, None) => Ok(None),
@@ -113,6 +123,14 @@ fn producer(call: &Call) -> Result<Option<(ProducerId, u64)>, Problem> {
             let message = format!("{IDEMPOTENCY_KEY} can't be combined with {PRODUCER}");
             Err(Problem::invalid(message))
         }
+    }
+}
+
+/// The producer of an `Idempotency-Key`.
+pub fn key(text: &str) -> Result<ProducerId, &'static str> {
+    match text.trim_matches('"') {
+        "" => Err("it is empty"),
+        key => Ok(of_key(key)),
     }
 }
 

@@ -1,163 +1,14 @@
-//! Records as JSON: what callers send, and what they get. An answer can be sent back as it is.
+//! Records as JSON in answers, which can be sent back as they are. [`crate::input::json`] parses them.
 //!
 //! Bytes that are UTF-8 are strings, others are in base64, in a field of another name. That is decided for
 //! each value. `quorate read --format json` writes hexadecimal digits instead, which are accepted too.
 
-use std::fmt;
-
-use axum::body::Bytes;
 use base64::{Engine as _, engine::general_purpose::STANDARD};
-use quorate_client::{BatchBuilder, ReadBatch, Record};
-use serde::{
-    Deserialize, Deserializer, Serialize,
-    de::{self, DeserializeSeed, IgnoredAny, SeqAccess, Visitor, value::MapAccessDeserializer},
-};
+use quorate_client::ReadBatch;
+use serde::Serialize;
 
-use crate::{
-    input::record::InputRecord,
-    output::{json_text, units},
-};
-
-/// A record of a request.
-pub struct Item(pub InputRecord);
-
-impl<'de> Deserialize<'de> for Item {
-    fn deserialize<D: Deserializer<'de>>(json: D) -> Result<Self, D::Error> {
-        json.deserialize_any(ItemVisitor)
-    }
-}
-
-struct ItemVisitor;
-
-impl<'de> Visitor<'de> for ItemVisitor {
-    type Value = Item;
-
-    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("a record: a string or an object")
-    }
-
-    fn visit_str<E: de::Error>(self, text: &str) -> Result<Item, E> {
-        self.visit_string(text.to_owned())
-    }
-
-    fn visit_string<E: de::Error>(self, text: String) -> Result<Item, E> {
-        Ok(Item(Record::new(text).into()))
-    }
-
-    fn visit_map<A: de::MapAccess<'de>>(self, map: A) -> Result<Item, A::Error> {
-        let fields = Fields::deserialize(MapAccessDeserializer::new(map))?;
-        fields.record().map(Item).map_err(de::Error::custom)
-    }
-}
-
-/// Offset and time are ignored: the log assigns new ones.
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct Fields {
-    #[serde(default, rename = "offset")]
-    _offset: Option<IgnoredAny>,
-    #[serde(default, rename = "timestamp_ms")]
-    _timestamp_ms: Option<IgnoredAny>,
-    key: Option<String>,
-    key_base64: Option<String>,
-    key_hex: Option<String>,
-    value: Option<String>,
-    value_base64: Option<String>,
-    value_hex: Option<String>,
-    #[serde(default)]
-    deleted: bool,
-    #[serde(default)]
-    headers: Vec<HeaderFields>,
-}
-
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct HeaderFields {
-    name: String,
-    value: Option<String>,
-    value_base64: Option<String>,
-    value_hex: Option<String>,
-}
-
-impl Fields {
-    fn record(self) -> Result<InputRecord, String> {
-        let key = bytes("key", self.key, self.key_base64, self.key_hex)?;
-        let value = bytes("value", self.value, self.value_base64, self.value_hex)?;
-        let value = match (value, self.deleted) {
-            (Some(value), false) => value,
-            (None, false) => return Err("a record has no value".into()),
-            (_, true) if key.is_none() => return Err("a record is deleted and has no key".into()),
-            (Some(value), true) if !value.is_empty() => {
-                return Err("a record is deleted and has a value".into());
-            }
-            (_, true) => Bytes::new(),
-        };
-        let mut record = Record { key, ..Record::new(value) };
-        for header in self.headers {
-            let value = bytes("value", header.value, header.value_base64, header.value_hex)?;
-            record.headers.push((header.name, value.ok_or("a header has no value")?));
-        }
-        Ok(InputRecord { record, deletes_key: self.deleted })
-    }
-}
-
-/// The bytes of a field, which has at most one of its forms.
-fn bytes(
-    name: &str,
-    text: Option<String>,
-    base64: Option<String>,
-    hex: Option<String>,
-) -> Result<Option<Bytes>, String> {
-    match (text, base64, hex) {
-        (None, None, None) => Ok(None),
-        (Some(text), None, None) => Ok(Some(text.into())),
-        (None, Some(text), None) => match STANDARD.decode(text) {
-            Ok(bytes) => Ok(Some(bytes.into())),
-            Err(why) => Err(format!("{name}_base64 is not base64: {why}")),
-        },
-        (None, None, Some(text)) => match units::unhex(&text) {
-            Some(bytes) => Ok(Some(bytes.into())),
-            None => Err(format!("{name}_hex is not hexadecimal")),
-        },
-        _ => Err(format!("a record has its {name} more than once")),
-    }
-}
-
-/// An array of records, which are put into a batch one by one.
-pub struct Items<'a> {
-    /// The batch.
-    pub batch: &'a mut BatchBuilder,
-    /// The number of the record, from 1, that is over a limit or takes the batch over one.
-    pub over_limit: Option<(usize, quorate_client::Error)>,
-}
-
-impl<'de> DeserializeSeed<'de> for &mut Items<'_> {
-    type Value = ();
-
-    fn deserialize<D: Deserializer<'de>>(self, json: D) -> Result<(), D::Error> {
-        json.deserialize_seq(self)
-    }
-}
-
-impl<'de> Visitor<'de> for &mut Items<'_> {
-    type Value = ();
-
-    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("an array of records")
-    }
-
-    fn visit_seq<A: SeqAccess<'de>>(self, mut array: A) -> Result<(), A::Error> {
-        let mut number = 0;
-        while let Some(Item(record)) = array.next_element()? {
-            number += 1;
-            if let Err(error) = record.push_to(self.batch) {
-                self.over_limit = Some((number, error));
-                return Err(de::Error::custom("over a limit"));
-            }
-        }
-        Ok(())
-    }
-}
+pub use crate::input::json::bytes;
+use crate::output::json_text;
 
 /// A record of an answer.
 #[derive(Serialize)]
@@ -188,7 +39,7 @@ struct HeaderView<'a> {
 }
 
 /// The text, or else the bytes in base64.
-fn shown(bytes: &[u8]) -> (Option<&str>, Option<String>) {
+pub fn shown(bytes: &[u8]) -> (Option<&str>, Option<String>) {
     match std::str::from_utf8(bytes) {
         Ok(text) => (Some(text), None),
         Err(_) => (None, Some(STANDARD.encode(bytes))),

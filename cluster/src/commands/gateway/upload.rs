@@ -1,6 +1,9 @@
-//! The body of a request, which is refused as soon as it is over a limit.
+//! The body of a request, decompressed. It is refused as soon as it is over a limit.
 
-use std::{sync::Arc, time::Duration};
+mod compression;
+mod room;
+
+use std::time::Duration;
 
 use axum::{
     body::{Body, BodyDataStream, Bytes},
@@ -8,12 +11,18 @@ use axum::{
 };
 use futures::StreamExt;
 use quorate_proto::v1::ErrorKind;
-use tokio::{sync::Semaphore, time};
+use tokio::{task, time};
 
+pub use self::room::Room;
+use self::{compression::Compression, room::Share};
 use super::problem::Problem;
 
-/// How much all bodies together may occupy. Further requests wait.
-const MAX_HELD_BYTES: usize = 256 << 20;
+/// The memory for the first try at decompressing. The size of the content is not known in advance, and
+/// most bodies need far less than their limit.
+const FIRST_TRY_BYTES: usize = 64 << 10;
+
+/// Each further try has this many times the memory.
+const GROWTH: usize = 16;
 
 /// A client that sends nothing for this long has gone.
 const SILENCE: Duration = Duration::from_secs(30);
@@ -22,20 +31,10 @@ const SILENCE: Duration = Duration::from_secs(30);
 /// the answer only when they have sent everything.
 const DRAIN: (Duration, usize) = (Duration::from_secs(3), 64 << 20);
 
-/// Memory for bodies.
-#[derive(Clone)]
-pub struct Room(Arc<Semaphore>);
-
-impl Default for Room {
-    fn default() -> Self {
-        Self(Arc::new(Semaphore::new(MAX_HELD_BYTES)))
-    }
-}
-
 /// A limit on a body.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Limit {
-    /// The most bytes that are read.
+    /// The most bytes of a body, after decompression.
     pub max_bytes: usize,
     /// The limit that a larger body exceeds for certain, and its value.
     pub exceeded: (&'static str, usize),
@@ -45,7 +44,11 @@ pub struct Limit {
 pub struct Upload {
     stream: BodyDataStream,
     length: Option<usize>,
-    room: Room,
+    compression: Result<Option<Compression>, Problem>,
+    /// Whether any bytes are a valid body, including a compressed file.
+    binary: bool,
+    /// Held until the request is answered: the records take the place of the body.
+    share: Share,
     /// The client waits for a sign before it sends the body.
     waits: bool,
     ended: bool,
@@ -55,36 +58,89 @@ impl Upload {
     /// The body that belongs to these headers.
     pub fn new(body: Body, headers: &HeaderMap, room: Room) -> Self {
         let length = headers.get(header::CONTENT_LENGTH).and_then(|value| value.to_str().ok());
+        let kind = headers.get(header::CONTENT_TYPE).and_then(|value| value.to_str().ok());
+        let kind = kind.unwrap_or_default().to_ascii_lowercase();
         Self {
             ended: axum::body::HttpBody::is_end_stream(&body),
             stream: body.into_data_stream(),
             length: length.and_then(|text| text.parse().ok()),
-            room,
+            compression: Compression::of(headers),
+            binary: kind.starts_with("application/octet-stream"),
+            share: Share::new(room),
             waits: headers.contains_key(header::EXPECT),
         }
     }
 
-    /// Reads all of it.
+    /// Reads all of it, and decompresses it.
     ///
     /// # Errors
-    /// It is over the limit; if its length was announced, it is refused before it is read.
+    /// It is over the limit; if its length was announced, it is refused before it is read. It can't be
+    /// decompressed, or there is no memory for it.
     pub async fn read(&mut self, limit: Limit) -> Result<Bytes, Problem> {
-        let expected = self.length.unwrap_or(limit.max_bytes);
-        if expected > limit.max_bytes {
-            return Err(too_large(self.length, limit));
+        let Some(compression) = self.compression.clone()? else {
+            let body = self.receive(limit.max_bytes, limit).await?;
+            if !self.binary {
+                compression::refuse_undeclared(&body)?;
+            }
+            return Ok(body);
+        };
+        // Compression makes random bytes slightly longer.
+        let body = self.receive(limit.max_bytes + limit.max_bytes / 16, limit).await?;
+        if body.is_empty() {
+            return Ok(body);
         }
-        let permits = u32::try_from(expected).expect("limits are below 4 GiB");
-        let _held = self.room.0.acquire_many(permits).await.expect("it is never closed");
-        self.waits = false;
-        let mut body = Vec::with_capacity(self.length.unwrap_or(0));
+        let mut max_bytes = FIRST_TRY_BYTES.min(limit.max_bytes);
         loop {
-            match time::timeout(SILENCE, self.stream.next()).await {
-                Ok(Some(Ok(piece))) if body.len() + piece.len() > limit.max_bytes => {
-                    return Err(too_large(None, limit));
+            self.share.resize(body.len() + max_bytes).await?;
+            self.share.arrived()?;
+            let input = body.clone();
+            match blocking(move || compression.decompress(&input, max_bytes)).await? {
+                Some(mut content) => {
+                    content.shrink_to_fit();
+                    self.share.resize(content.len()).await?;
+                    return Ok(content.into());
                 }
-                Ok(Some(Ok(piece))) => body.extend_from_slice(&piece),
+                None if max_bytes == limit.max_bytes => {
+                    let size = format!("a body that decompresses to more than {max_bytes} bytes");
+                    return Err(too_large(&size, limit));
+                }
+                None => max_bytes = (max_bytes * GROWTH).min(limit.max_bytes),
+            }
+        }
+    }
+
+    /// The body as it was sent, if it has at most `max_bytes`.
+    async fn receive(&mut self, max_bytes: usize, limit: Limit) -> Result<Bytes, Problem> {
+        let expected = self.length.unwrap_or(max_bytes);
+        if expected > max_bytes {
+            return Err(too_large(&format!("a body of {expected} bytes"), limit));
+        }
+        self.waits = false;
+        let mut body = Vec::new();
+        loop {
+            let next = tokio::select! {
+                next = time::timeout(SILENCE, self.stream.next()) => next,
+                problem = self.share.ended() => return Err(problem),
+            };
+            match next {
+                Ok(Some(Ok(piece))) => {
+                    let length = body.len() + piece.len();
+                    if length > max_bytes {
+                        return Err(too_large(
+                            &format!("a body of more than {max_bytes} bytes"),
+                            limit,
+                        ));
+                    }
+                    if length > body.capacity() {
+                        let capacity = length.next_power_of_two().min(expected).max(length);
+                        self.share.resize(capacity).await?;
+                        body.reserve_exact(capacity - body.len());
+                    }
+                    body.extend_from_slice(&piece);
+                }
                 Ok(None) => {
                     self.ended = true;
+                    self.share.arrived()?;
                     return Ok(body.into());
                 }
                 Ok(Some(Err(_))) => {
@@ -120,11 +176,21 @@ impl Upload {
     }
 }
 
-fn too_large(length: Option<usize>, limit: Limit) -> Problem {
-    let size = match length {
-        Some(length) => format!("a body of {length} bytes"),
-        None => format!("a body of more than {} bytes", limit.max_bytes),
-    };
+/// Runs `work` on another thread, where it does not delay other requests.
+///
+/// # Errors
+/// Those of `work`.
+pub async fn blocking<T: Send + 'static>(
+    work: impl FnOnce() -> Result<T, Problem> + Send + 'static,
+) -> Result<T, Problem> {
+    let failed = |why| Problem::of(ErrorKind::Internal, format!("reading the body failed: {why}"));
+    task::spawn_blocking(work).await.map_err(failed)?
+}
+
+fn too_large(size: &str, limit: Limit) -> Problem {
     let (name, value) = limit.exceeded;
     Problem::too_large(format!("{size} is over the limit {name} = {value}"), name, value)
 }
+
+#[cfg(test)]
+mod tests;

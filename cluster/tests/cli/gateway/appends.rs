@@ -62,12 +62,64 @@ fn records_come_back_as_they_were_sent() {
         copy.as_array().unwrap().iter().map(|r| (&r["value"], &r["headers"])).collect();
     assert_eq!((copied.len(), &copied[..6]), (12, &copied[6..]));
 
+    let output =
+        cluster.quorate_with(&["append", "back", "--create", "--format", "json"], &answer.body);
+    assert!(output.status.success(), "{output:?}");
+    assert_eq!(cluster.ok_bytes(&["read", "back"]), cluster.ok_bytes(&["read", "l"]));
+
     let page = gateway.get("/v1/logs/l/records?last=3&limit=2");
     assert_eq!(
         (page.header("quorate-next-offset"), page.json().as_array().unwrap().len()),
         (Some("5"), 2)
     );
     assert_eq!(gateway.get("/v1/logs/l/records?from=7").with(416)["next_offset"], 6);
+}
+
+#[test]
+fn json_events_get_their_keys() {
+    let cluster = Cluster::of(1);
+    let gateway = Gateway::start(&cluster, &[]);
+    cluster.ok(&["log", "create", "l"]);
+    let post = |query: &str, encoding: &str, body: &[u8]| {
+        let headers = [("content-type", JSON), ("content-encoding", encoding)];
+        gateway.send("POST", &format!("/v1/logs/l/records?{query}"), &headers, body)
+    };
+    post("", "identity", br#"{"key": "7", "value": {"id": 7}}"#).with(200);
+    let mut gzip = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::fast());
+    gzip.write_all(br#"[{"id":7}]"#).unwrap();
+    post("key_field=id", "gzip", &gzip.finish().unwrap()).with(200);
+    let problem = post("key_field=id", "identity", b"{\"id\":7}\n{}").with(400);
+    assert!(problem["detail"].as_str().unwrap().starts_with("line 2: the key field"), "{problem}");
+    post("key_field=id&format=records", "identity", b"{\"id\":7}").with(400);
+
+    let records = gateway.get("/v1/logs/l/records").with(200);
+    let records = records.as_array().unwrap().iter().map(|r| json!([r["key"], r["value"]]));
+    assert_eq!(records.collect::<Vec<_>>(), vec![json!(["7", "{\"id\":7}"]); 2]);
+}
+
+#[test]
+fn slow_senders_do_not_block_others() {
+    let cluster = Cluster::of(1);
+    let gateway = Gateway::start(&cluster, &[]);
+    cluster.ok(&["log", "create", "l"]);
+    let start = |length: &str| {
+        let mut stream = gateway.connect();
+        let head = format!(
+            "POST /v1/logs/l/records HTTP/1.1\r\nhost: x\r\nexpect: 100-continue\r\n\
+             content-type: {JSON}\r\n{length}\r\n\r\n"
+        );
+        stream.write_all(head.as_bytes()).unwrap();
+        // The gateway sends this when it starts to read the body.
+        let mut status = [0; 12];
+        stream.read_exact(&mut status).unwrap();
+        assert_eq!(&status, b"HTTP/1.1 100");
+        stream
+    };
+    let began = Instant::now();
+    let lengths = ["transfer-encoding: chunked", "content-length: 16000000"];
+    let _slow: Vec<_> = lengths.into_iter().cycle().take(40).map(start).collect();
+    gateway.post("l", TEXT, "x".repeat(500_000)).with(200);
+    assert!(began.elapsed() < Duration::from_secs(25), "it waited for silent senders to time out");
 }
 
 #[test]
