@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"time"
 
 	"google.golang.org/grpc/codes"
@@ -170,7 +171,7 @@ func broken(effect Effect, format string, args ...any) *Error {
 func ended(ctx context.Context, effect Effect, format string, args ...any) *Error {
 	kind, cause := ErrDeadline, ctx.Err()
 	if errors.Is(cause, context.Canceled) {
-		kind = ErrCanceled
+		kind, format = ErrCanceled, strings.Replace(format, " in time", " before the context was canceled", 1)
 	}
 	err := newError(kind, format, args...).withEffect(effect)
 	err.cause = cause

@@ -205,8 +205,8 @@ fn advice(error: &Error) -> Option<String> {
         },
         ErrorKind::Corrupt => "quorate verify --deep shows which replica is damaged; the others have the data".into(),
         ErrorKind::LogFull => {
-            "raise the limit with quorate log retention LOG --update --max-records N (or --max-bytes), or add \
-             --trim-acknowledged there, so that finished work frees space"
+            "raise the limit with quorate log retention LOG --update --max-records N (or --max-bytes); a queue \
+             also needs --trim-acknowledged, and quorate cursor list LOG shows which cursor keeps it full"
                 .into()
         }
         ErrorKind::CursorNotFound => "quorate cursor list LOG shows the existing cursors".into(),

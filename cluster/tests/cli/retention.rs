@@ -80,6 +80,8 @@ fn a_full_queue_accepts_work_again_once_all_cursors_have_acknowledged() {
     cluster.quorate_with(&["append", "l"], b"a\nb\nc\n");
     let full = crate::cluster::text(&cluster.quorate_with(&["append", "l"], b"d\n").stderr);
     assert!(full.contains("3 of at most 3 records") && full.contains("--update"), "{full}");
+    let peek = cluster.fails(&["consume", "l", "--cursor", "peek", "--start", "end"], 1);
+    assert!(peek.contains("trimmed unread"), "{peek}");
     cluster.ok(&["cursor", "move", "l", "slow", "--to", "oldest"]);
     cluster.ok(&["consume", "l", "--cursor", "fast", "--shared", "--limit", "3"]);
     cluster.kill_node(1);

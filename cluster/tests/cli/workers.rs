@@ -200,3 +200,26 @@ fn a_value_inside_a_shell_script_is_refused_before_anything_is_claimed() {
     assert!(text(&refused.stderr).contains(r#"sh -c 'echo "$1"' sh {}"#), "{refused:?}");
     assert_eq!(cluster.ok(&["cursor", "list", "jobs"]), "jobs has no cursors\n");
 }
+
+#[test]
+fn a_command_does_not_outlive_a_worker_that_is_killed() {
+    let cluster = with_jobs(1);
+    let worker = worker(&cluster, "", "sleep 300 & echo $! >child; wait");
+    wait_for_lines(&cluster, "child", 1);
+    // The worker lists the command for its watchdog just after it has started it.
+    cursor(&cluster);
+    drop(worker);
+    cluster.wait("the child is gone", |c| !is_running(&lines(c, "child")[0]));
+}
+
+#[test]
+fn a_last_attempt_runs_alone() {
+    let cluster = with_jobs(3);
+    cluster.ok(&["log", "create", "dead"]);
+    let options =
+        "--shared --concurrency 3 --dead-letter dead --attempts 2 --retry-after 1ms --limit 3";
+    let script =
+        r#"[ $QUORATE_RECORD_DELIVERIES = 2 ] || exit 1; echo in >>ran; sleep .2; echo out >>ran"#;
+    assert!(worker(&cluster, options, script).0.wait().unwrap().success());
+    assert_eq!(lines(&cluster, "ran"), ["in", "out"].repeat(3));
+}

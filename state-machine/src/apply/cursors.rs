@@ -204,6 +204,16 @@ pub(super) fn run<V: View>(
             if cursor.position > log.next_offset {
                 return refuse(beyond(id, cursor.position, &log));
             }
+            // Creating a cursor by a claim needs only the permission to read.
+            if !exists
+                && log.trims_acknowledged()
+                && cursor.position > log.start_offset
+                && summary(session, of)?.cursors == 0
+            {
+                let why = "as the only cursor of a log that trims acknowledged records, it must start at the oldest \
+                           record, or the earlier ones would be trimmed unread";
+                return refuse(Refused::CursorUse { cursor: id.name.clone(), why: why.to_owned() });
+            }
             if !exists && let Err(refused) = count(session, &log, &id.log, (1, 0), None)? {
                 return refuse(refused);
             }

@@ -1,7 +1,7 @@
 //! One run of the command. It has its own process group, so that its children can be stopped with it, and so that
 //! Ctrl-C reaches only the worker.
 
-use std::{io::ErrorKind, process::Stdio, time::Duration};
+use std::{io::ErrorKind, process::Stdio, sync::Arc, time::Duration};
 
 use rustix::process::{Pid, Signal, kill_process_group, test_kill_process_group};
 use tokio::{
@@ -14,6 +14,7 @@ use tokio::{
 use super::{
     VALUE,
     variables::{self, Input},
+    watchdog::Watchdog,
 };
 use crate::{exit::Failure, output::units};
 
@@ -33,6 +34,7 @@ pub(super) async fn run(
     input: Input,
     timeout: Option<Duration>,
     mut stop: watch::Receiver<bool>,
+    watchdog: Option<Arc<Watchdog>>,
 ) -> Result<Outcome, Failure> {
     let program = &command[0];
     let mut child = match spawn(&command, &input)? {
@@ -41,6 +43,8 @@ pub(super) async fn run(
     };
     let group = child.id().and_then(|id| Pid::from_raw(id.try_into().ok()?));
     let group = group.expect("a child that was not waited for has an id");
+    let watch = |is_running| watchdog.iter().for_each(|watchdog| watchdog.set(group, is_running));
+    watch(true);
     let stdin = child.stdin.take();
     let feed = async {
         if let Some(mut stdin) = stdin {
@@ -53,7 +57,10 @@ pub(super) async fn run(
     let why = tokio::select! {
         never = feed => match never {},
         status = child.wait() => match status.map_err(|error| cannot_run(program, &error))? {
-            status if status.success() => return Ok(Ok(())),
+            status if status.success() => {
+                watch(false);
+                return Ok(Ok(()));
+            }
             status => format!("ended with {status}"),
         },
         () = time::sleep(timeout) => {
@@ -62,6 +69,7 @@ pub(super) async fn run(
         _ = stop.wait_for(|stop| *stop) => "was stopped".to_owned(),
     };
     terminate(&mut child, group).await;
+    watch(false);
     Ok(Err(format!("{program} {why}")))
 }
 

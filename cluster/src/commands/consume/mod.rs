@@ -4,12 +4,14 @@
 //! |---|---|
 //! | `worker` | which record starts when, and what its result means |
 //! | `job` | one run of the command, and stopping its process group |
+//! | `watchdog` | stops commands whose worker was killed |
 //! | `variables` | the command's environment |
 //! | `scripts` | refuses `{}` where a record would become code |
 
 mod job;
 mod scripts;
 mod variables;
+mod watchdog;
 mod worker;
 
 use std::sync::{
@@ -31,6 +33,9 @@ use crate::{
 
 /// Stands for the value in the command's arguments.
 const VALUE: &str = "{}";
+
+/// With the default grace period, a worker then exits within the 30 s that Kubernetes allows.
+const CLOSE_WITHIN: std::time::Duration = std::time::Duration::from_secs(5);
 
 /// Runs the command until it is interrupted, or `--limit` is reached.
 ///
@@ -69,17 +74,18 @@ pub async fn run(args: &ConsumeArgs, global: &Global, output: Output) -> Result<
     }
     // Other workers can continue at once.
     let closed = tokio::select! {
-        closed = consumer.close() => closed,
+        closed = tokio::time::timeout(CLOSE_WITHIN, consumer.close()) => closed.ok(),
         interrupted = super::interrupt() => return Err(interrupted),
     };
-    if let (Err(_), Err(error)) = (&ended, &closed)
-        && error.is_retryable()
-    {
-        let why = sdk::plain(error.message());
-        output.remark(&format!("the claim stays until its lease expires: {why}"));
+    match closed.filter(|closed| !closed.as_ref().is_err_and(quorate_client::Error::is_retryable)) {
+        Some(closed) => ended.and(closed.map_err(Failure::from)),
+        None => {
+            output.remark(
+                "the cluster does not answer, so other workers must wait until the lease expires",
+            );
+            ended
+        }
     }
-    ended?;
-    Ok(closed?)
 }
 
 async fn open(args: &ConsumeArgs, global: &Global, output: Output) -> Result<Consumer, Failure> {

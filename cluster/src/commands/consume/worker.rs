@@ -4,6 +4,7 @@
 use std::{
     collections::HashMap,
     iter::Peekable,
+    sync::Arc,
     time::{Duration, Instant},
 };
 
@@ -17,6 +18,7 @@ use tokio::{
 use super::{
     job::{self, Outcome},
     variables::Input,
+    watchdog::Watchdog,
 };
 use crate::{
     args::ConsumeArgs,
@@ -65,11 +67,19 @@ pub(super) struct Worker<'a> {
     job_time: Option<Duration>,
     /// How many more records have to succeed.
     left: u64,
+    /// Nothing is claimed or started until all running jobs have ended, because of a last attempt.
+    exclusive: bool,
     stop: watch::Sender<bool>,
+    watchdog: Option<Arc<Watchdog>>,
 }
 
 impl<'a> Worker<'a> {
     pub(super) fn new(args: &'a ConsumeArgs, consumer: &'a mut Consumer, output: Output) -> Self {
+        let watchdog = Watchdog::start().inspect_err(|error| {
+            output.note(&format!(
+                "commands will outlive this worker if it is killed: can't run /bin/sh: {error}"
+            ));
+        });
         Self {
             args,
             consumer,
@@ -80,7 +90,9 @@ impl<'a> Worker<'a> {
             claim: None,
             job_time: None,
             left: args.limit.unwrap_or(u64::MAX),
+            exclusive: false,
             stop: watch::Sender::new(false),
+            watchdog: watchdog.ok().map(Arc::new),
         }
     }
 
@@ -91,7 +103,11 @@ impl<'a> Worker<'a> {
             while let Some(ended) = self.jobs.try_join_next_with_id() {
                 self.settle(ended).await?;
             }
-            let free = self.left.min(self.args.concurrency.into()) - self.running.len() as u64;
+            self.exclusive &= !self.running.is_empty();
+            let free = match self.exclusive {
+                true => 0,
+                false => self.left.min(self.args.concurrency.into()) - self.running.len() as u64,
+            };
             if self.left == 0 || free > 0 && self.start().await? {
                 continue;
             }
@@ -131,19 +147,25 @@ impl<'a> Worker<'a> {
         }
         let claim = delivery.claim();
         let began = self.claim.filter(|(known, _)| *known == claim).map(|(_, began)| began);
-        if self.args.shared && began.is_some_and(|began| began.elapsed() > RELEASE_AFTER) {
+        let offset = records.peek().expect("it was checked").as_ref().map_err(Clone::clone)?.offset;
+        // A record is alone in its last attempt, so that no other one can crash the worker then.
+        let attempts = self.args.attempts;
+        self.exclusive = self.args.dead_letter.is_some()
+            && attempts > 1
+            && delivery.attempts(offset) == attempts;
+        let is_stale =
+            self.args.shared && began.is_some_and(|began| began.elapsed() > RELEASE_AFTER);
+        if is_stale || self.exclusive && !self.running.is_empty() {
             // A release ends the whole claim.
             if self.running.values().any(|job| job.delivery.claim() == claim) {
                 return Ok(false);
             }
-            let from = records.next().expect("it was peeked at")?.offset;
-            self.consumer.release(delivery, from).await?;
+            self.consumer.release(delivery, offset).await?;
             self.waiting = None;
             return Ok(true);
         }
         self.claim = Some((claim, began.unwrap_or_else(Instant::now)));
         let record = records.next().expect("it was peeked at")?;
-        let offset = record.offset;
         if deletions.is_none() && record.record.value.is_empty() {
             *deletions = Some(delivery.batch.deletions()?);
         }
@@ -151,7 +173,13 @@ impl<'a> Worker<'a> {
         let (log, deliveries) = (self.args.log.clone(), delivery.attempts(offset));
         let input = Input { log, record, deliveries, deleted };
         let (command, timeout) = (self.args.command.clone(), self.args.command_timeout);
-        let task = self.jobs.spawn(job::run(command, input, timeout, self.stop.subscribe()));
+        let task = self.jobs.spawn(job::run(
+            command,
+            input,
+            timeout,
+            self.stop.subscribe(),
+            self.watchdog.clone(),
+        ));
         let running = Running { delivery: delivery.clone(), offset, since: Instant::now() };
         self.running.insert(task.id(), running);
         Ok(true)
@@ -210,7 +238,7 @@ impl<'a> Worker<'a> {
                 Some(ended) = self.jobs.join_next_with_id() => match self.take(ended) {
                     (job, Ok(Ok(()))) => self.consumer.done_with(&job.delivery, job.offset..job.offset + 1),
                     (job, Ok(Err(why)) | Err(Failure { what: why, .. })) => {
-                        self.output.remark(&format!("offset {}: {why}; it is given back", job.offset));
+                        self.output.remark(&format!("offset {}: {why}; it will be delivered again", job.offset));
                         unfinished.push(job);
                     }
                 },

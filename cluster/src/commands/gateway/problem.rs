@@ -219,7 +219,7 @@ fn advice(kind: ErrorKind) -> Option<&'static str> {
         K::ClaimLost => "stop working on the records of this claim, and claim again",
         K::CrossGroup => "give the names of these logs a common {tag}",
         K::OutOfRange => {
-            "read up to next_offset; to wait for new records, add wait=30s or use tail"
+            "the log ends at next_offset; to wait for new records, start there, with wait=30s or with tail"
         }
         K::Unavailable | K::NotLeader | K::ShuttingDown => {
             "try again; if it persists, quorate status shows which nodes answer"
