@@ -197,3 +197,53 @@ fn the_reference_page_of_commands_is_what_help_says() {
         "docs/reference/commands.md is outdated; update it with UPDATE_GOLDEN=1"
     );
 }
+
+#[test]
+fn every_name_in_the_table_of_clients_exists_in_that_client() {
+    let interfaces = [
+        ("client/src", "rs"),
+        ("client/python/python/quorate", "py"),
+        ("client/go", "go"),
+        ("client/typescript/src", "ts"),
+        ("cluster/src/commands/gateway", "json"),
+        ("docs/reference/commands.md", "md"),
+    ];
+    let sources = interfaces.map(|(path, extension)| {
+        let (mut paths, mut text) = (vec![root().join(path)], String::new());
+        while let Some(path) = paths.pop() {
+            let name = path.file_name().expect("a name").to_string_lossy();
+            if name.contains("test") || name.contains(".pb.") {
+                continue;
+            } else if path.is_dir() {
+                paths.extend(
+                    fs::read_dir(&path)
+                        .expect("a folder")
+                        .map(|entry| entry.expect("an entry").path()),
+                );
+            } else if path.extension().is_some_and(|own| own == extension) {
+                text += &fs::read_to_string(&path).expect("text");
+            }
+        }
+        let is_comment = |line: &&str| line.trim_start().starts_with("//");
+        text.lines().filter(|line| !is_comment(line)).collect::<Vec<_>>().join("\n")
+    });
+    let page = fs::read_to_string(root().join("docs/clients.md")).expect("the page");
+    let rows: Vec<_> = page.lines().filter(|line| line.starts_with('|')).skip(2).collect();
+    assert!(rows.len() > 10, "the table was not found");
+    for row in rows {
+        let cells: Vec<_> = row.trim_matches('|').split('|').map(str::trim).skip(1).collect();
+        assert_eq!(cells.len(), sources.len(), "{row}");
+        for ((cell, source), (client, _)) in cells.iter().zip(&sources).zip(interfaces) {
+            let name = cell.trim_matches('`');
+            let is_word = |c: char| c.is_alphanumeric() || c == '_';
+            let is_whole = |(at, _)| {
+                !source[at + name.len()..].starts_with(is_word)
+                    && (name.starts_with('/') || !source[..at].ends_with(is_word))
+            };
+            assert!(
+                name == "–" || source.match_indices(name).any(is_whole),
+                "{client} has no {name}"
+            );
+        }
+    }
+}
