@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Every check of the TypeScript client. With QUORATE_BIN_DIR, the folder with `quorate-node` and `quorate`, it also tests
-# with a real gateway and three real nodes. With --browser, it also tests in Chromium.
+# with a real gateway and three real nodes. With --browser, it also tests in Chromium, and all ways to install.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")"
 
@@ -25,13 +25,8 @@ npm run --silent build
 title 'eslint'
 npm run --silent lint
 
-# As in a new program, next to a checkout in which nothing is built.
-title 'npm install of the folder'
-new=$(mktemp -d)
-trap 'rm -rf "$new"' EXIT
-mkdir "$new/checkout" "$new/program"
-cp -r package.json src tsconfig.json tsconfig.build.json "$new/checkout"
-(cd "$new/program" && npm install --silent --no-audit --no-fund ../checkout && node --input-type=module -e 'import "quorate"')
+title 'npm install'
+if [[ ${1:-} == --browser ]]; then ./install-check.sh --all; else ./install-check.sh; fi
 
 title 'tests'
 [[ -n ${QUORATE_BIN_DIR:-} ]] || skipped typescript-nodes 'QUORATE_BIN_DIR is not set'

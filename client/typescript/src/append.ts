@@ -1,4 +1,4 @@
-import { call, type Request, type Transport } from "./http.js";
+import { call, defined, logPath, query, type Request, type Transport } from "./http.js";
 
 /** Where appended records are. */
 export interface Appended {
@@ -18,6 +18,55 @@ export interface Appended {
  */
 export type AckLevel = "quorum" | "all" | "all-applied";
 
+/** If a condition does not hold, nothing is appended. */
+export interface Conditions {
+  /** The log ends at this offset. */
+  expectedOffset?: number;
+  /** This is the log's writer epoch. */
+  writerEpoch?: number;
+  /** The log is this one, and not a later one of the same name. */
+  incarnation?: string;
+}
+
+/** What an append waits for, and reports. Default: as in the client's options. */
+export interface Durability {
+  /** How many copies it waits for. */
+  ack?: AckLevel;
+  /** Report which voters have the records on disk, in {@link Appended.durableOn}. */
+  receipt?: boolean;
+}
+
+/** Settings of one append. */
+export interface AppendOptions extends Conditions, Durability {
+  /**
+   * Any text that is new for each append to this log. With the same key and records, the append can be
+   * repeated even by another process. Default: a random one for each call.
+   */
+  idempotencyKey?: string;
+  /** Stops waiting. The records may still be appended. */
+  signal?: AbortSignal;
+}
+
+export const CONDITIONS = ["expectedOffset", "writerEpoch", "incarnation"] as const;
+export const DURABILITY = ["ack", "receipt"] as const;
+
+export function conditionHeaders(conditions: Conditions): Record<string, string> {
+  return defined({
+    "Quorate-Expected-Offset": conditions.expectedOffset,
+    "Quorate-Writer-Epoch": conditions.writerEpoch,
+    "Quorate-Incarnation": conditions.incarnation,
+  });
+}
+
+export function durabilityQuery(given: Durability, defaults: Durability): string {
+  const receipt = (given.receipt ?? defaults.receipt) === true ? "true" : undefined;
+  return query({ ack: given.ack ?? defaults.ack, receipt });
+}
+
+export function appendPath(log: string, given: Durability, defaults: Durability): string {
+  return `${logPath(log)}/records${durabilityQuery(given, defaults)}`;
+}
+
 interface Answer {
   first_offset: number;
   next_offset: number;
@@ -31,6 +80,7 @@ export async function sendRecords(
   path: string,
   headers: Record<string, string>,
   records: readonly string[],
+  signal?: AbortSignal,
 ): Promise<Appended> {
   const request: Request = {
     method: "POST",
@@ -38,6 +88,8 @@ export async function sendRecords(
     headers: { "Content-Type": "application/json", ...headers },
     body: `[${records.join(",")}]`,
     repeatable: true,
+    deduplicated: true,
+    signal,
   };
   return call(transport, request, async (response) => {
     const answer = (await response.json()) as Answer;

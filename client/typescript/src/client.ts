@@ -1,107 +1,41 @@
-import { type AckLevel, type Appended, randomId, sendRecords } from "./append.js";
+import {
+  type Appended,
+  type AppendOptions,
+  appendPath,
+  conditionHeaders,
+  CONDITIONS,
+  type Conditions,
+  DURABILITY,
+  type Durability,
+  randomId,
+  sendRecords,
+} from "./append.js";
+import { type AppendMultiOptions, AtomicAppends, type Part } from "./atomic.js";
+import { checkFields } from "./checks.js";
+import { acknowledge, type Acknowledgement, claim, type Claimed, type ClaimOptions } from "./claims.js";
+import * as cursors from "./cursors.js";
 import { invalid } from "./errors.js";
-import { call, type Request, type Transport } from "./http.js";
-import { decode, encode, type LogRecord, type NewRecord, type WireRecord } from "./records.js";
+import type { Transport } from "./http.js";
+import * as logs from "./logs.js";
+import { type Page, read, type ReadOptions } from "./read.js";
+import { encodeAll, type NewRecord } from "./records.js";
 import { tail, type TailedRecord, type TailOptions } from "./tail.js";
-import { Writer } from "./writer.js";
+import { Worker } from "./worker.js";
+import type { WorkerOptions } from "./worker-options.js";
+import { type Producer, Writer } from "./writer.js";
 
-/** Settings of a client. */
-export interface Options {
+/** Settings of a client. By default, appends wait for a quorum and have no receipt. */
+export interface Options extends Durability {
   /** From `quorate access token`, or a function that returns it. Without one, the gateway decides. */
   token?: string | (() => string | Promise<string>);
   /** How long a call may take, retries included. Default: 30 s. */
   timeoutMs?: number;
-  /** How many copies appends wait for. Default: `"quorum"`. */
-  ack?: AckLevel;
   /** In place of the global `fetch`. */
   fetch?: typeof fetch;
 }
 
-/** Settings of one append. If a condition does not hold, nothing is appended. */
-export interface AppendOptions {
-  /** The log ends at this offset. */
-  expectedOffset?: number;
-  /** This is the log's writer epoch. */
-  writerEpoch?: number;
-  /** The log is this one, and not a later one of the same name. */
-  incarnation?: string;
-  /**
-   * Any text that is new for each append to this log. With the same key and records, the append can be
-   * repeated even by another process. Default: a random one for each call.
-   */
-  idempotencyKey?: string;
-  /** How many copies it waits for. Default: as the client's options say. */
-  ack?: AckLevel;
-  /** Report which voters have the records on disk, in {@link Appended.durableOn}. */
-  receipt?: boolean;
-}
-
-/** What to read. */
-export interface ReadOptions {
-  /** The first offset. Default: the first one that can be read. */
-  from?: number;
-  /** Only this many of the last records. */
-  last?: number;
-  /** The most records to return. Default: 1000. */
-  limit?: number;
-  /** If there is no record yet, wait this long for one. */
-  waitMs?: number;
-  /** How old the answer may be. 0: it has everything acknowledged before; `"any"`: no limit. */
-  maxStalenessMs?: number | "any";
-  /** The answer has to include this position, of an append or of an earlier read. */
-  position?: string;
-  /** Read only this log, and not a later one of the same name. */
-  incarnation?: string;
-  signal?: AbortSignal;
-}
-
-/** Records, and the state of the log that they show. */
-export interface Page {
-  records: LogRecord[];
-  /** Where the next read continues. */
-  nextOffset: number;
-  /** The first offset that can be read. */
-  startOffset: number;
-  /** The offset that the log's next record will get. */
-  endOffset: number;
-  position: string;
-  incarnation: string;
-  /** The answer has everything that was acknowledged longer ago than this. Missing if unknown. */
-  ageMs?: number;
-}
-
-/** Which records a log gives up by itself. */
-export interface Retention {
-  max_age_ms?: number | null;
-  max_bytes?: number | null;
-  max_records?: number | null;
-  on_full?: "trim_oldest" | "refuse_appends";
-  delete_idle_ms?: number | null;
-}
-
-/** What a log can be set to. What is missing stays as it is; `null` removes it. */
-export interface LogSettings {
-  /** How fresh reads are by default: `linearizable`, `eventual`, or such as `bounded:500ms`. */
-  read_level?: string | null;
-  retention?: Retention | null;
-}
-
-/** A log, in the gateway's own words. */
-export interface Log {
-  name: string;
-  group: number;
-  incarnation: string;
-  start_offset: number;
-  next_offset: number;
-  records: number;
-  writer_epoch: number | null;
-  created_ms: number;
-  last_timestamp_ms: number;
-  stored_bytes: number;
-  producers: number;
-  read_level: string | null;
-  retention: Retention | null;
-}
+/** Settings of a producer. */
+export type ProducerOptions = Durability & Omit<Conditions, "expectedOffset">;
 
 /**
  * A client of one gateway.
@@ -117,15 +51,23 @@ export interface Log {
  */
 export class Quorate {
   readonly #transport: Transport;
-  readonly #ack: AckLevel | undefined;
+  readonly #durability: Durability;
+  readonly #atomic: AtomicAppends;
+  /** By path, which includes the durability. */
   readonly #writers = new Map<string, Writer>();
 
   constructor(url: string | URL, options: Options = {}) {
+    checkFields("the options of a client", options, ["token", "timeoutMs", ...DURABILITY, "fetch"]);
     const { token } = options;
-    this.#ack = options.ack;
+    const timeoutMs = options.timeoutMs ?? 30_000;
+    if (typeof timeoutMs !== "number" || !(timeoutMs > 0)) {
+      throw invalid(`timeoutMs must be a positive number, not the ${typeof timeoutMs} ${timeoutMs}`);
+    }
+    this.#durability = { ...options };
+    this.#atomic = new AtomicAppends(this.#durability);
     this.#transport = {
       url: String(url).replace(/\/+$/, ""),
-      timeoutMs: options.timeoutMs ?? 30_000,
+      timeoutMs,
       token: typeof token === "string" ? () => token : token,
       // Browsers want it to be called without an object.
       fetch: options.fetch ?? ((...request) => fetch(...request)),
@@ -133,71 +75,39 @@ export class Quorate {
   }
 
   /**
-   * Appends one record or several, exactly once, and returns when they are on the disks of a majority. Calls
-   * for the same log keep their order, and those that wait travel together.
+   * Appends one record or several, exactly once, and returns when they are on the disks of a majority. Calls for the
+   * same log keep their order and are sent together, unless they have conditions, a key, a signal or another durability.
    */
-  async append(
-    log: string,
-    records: NewRecord | readonly NewRecord[],
-    options?: AppendOptions,
-  ): Promise<Appended> {
-    const encoded = (isList(records) ? records : [records]).map(encode);
-    if (encoded.length === 0) {
-      throw invalid("there is no record to append");
+  async append(log: string, records: NewRecord | readonly NewRecord[], options: AppendOptions = {}): Promise<Appended> {
+    const own = [...CONDITIONS, "idempotencyKey", "signal"] as const;
+    checkFields("the options of append", options, [...own, ...DURABILITY]);
+    const path = appendPath(log, options, this.#durability);
+    if (own.some((name) => options[name] !== undefined)) {
+      const headers = { "Idempotency-Key": options.idempotencyKey ?? randomId(), ...conditionHeaders(options) };
+      return sendRecords(this.#transport, path, headers, encodeAll(records), options.signal);
     }
-    const receipt = options?.receipt === true ? "true" : undefined;
-    const query = new URLSearchParams(defined({ ack: options?.ack ?? this.#ack, receipt })).toString();
-    const path = `${logPath(log)}/records${query === "" ? "" : "?"}${query}`;
-    if (options === undefined) {
-      let writer = this.#writers.get(log);
-      if (writer === undefined) {
-        writer = new Writer(this.#transport, path);
-        this.#writers.set(log, writer);
-      }
-      return writer.append(encoded);
-    }
-    const headers = defined({
-      "Idempotency-Key": options.idempotencyKey ?? randomId(),
-      "Quorate-Expected-Offset": options.expectedOffset,
-      "Quorate-Writer-Epoch": options.writerEpoch,
-      "Quorate-Incarnation": options.incarnation,
-    });
-    return sendRecords(this.#transport, path, headers, encoded);
+    const writer = this.#writers.get(path) ?? new Writer(this.#transport, path);
+    this.#writers.set(path, writer);
+    return writer.append(records);
+  }
+
+  /** Returns a producer, whose appends keep their order and all have these settings, such as a writer epoch. */
+  producer(log: string, options: ProducerOptions = {}): Producer {
+    checkFields("the options of producer", options, ["writerEpoch", "incarnation", ...DURABILITY]);
+    return new Writer(this.#transport, appendPath(log, options, this.#durability), conditionHeaders(options));
+  }
+
+  /**
+   * Appends to several logs exactly once: to all of them, or to none. Returns a result for each part. The logs must be
+   * in one group: put the same `{tag}` into their names.
+   */
+  appendMulti(parts: readonly Part[], options: AppendMultiOptions = {}): Promise<Appended[]> {
+    return this.#atomic.append(this.#transport, parts, options);
   }
 
   /** Reads records that the log has, or waits for the next one. */
-  async read(log: string, options: ReadOptions = {}): Promise<Page> {
-    const query = defined({
-      from: options.from,
-      last: options.last,
-      limit: options.limit,
-      wait: options.waitMs === undefined ? undefined : `${options.waitMs}ms`,
-      max_staleness: staleness(options.maxStalenessMs),
-    });
-    const request: Request = {
-      method: "GET",
-      path: `${logPath(log)}/records?${new URLSearchParams(query).toString()}`,
-      headers: defined({
-        "Quorate-Position": options.position,
-        "Quorate-Incarnation": options.incarnation,
-      }),
-      repeatable: true,
-      waitMs: options.waitMs ?? 0,
-      signal: options.signal,
-    };
-    return call(this.#transport, request, async (response) => {
-      const { headers } = response;
-      const age = headers.get("Quorate-Age-Ms");
-      return {
-        records: ((await response.json()) as WireRecord[]).map(decode),
-        nextOffset: Number(headers.get("Quorate-Next-Offset")),
-        startOffset: Number(headers.get("Quorate-Start-Offset")),
-        endOffset: Number(headers.get("Quorate-End-Offset")),
-        position: headers.get("Quorate-Position") ?? "",
-        incarnation: headers.get("Quorate-Incarnation") ?? "",
-        ...(age === null ? {} : { ageMs: Number(age) }),
-      };
-    });
+  read(log: string, options: ReadOptions = {}): Promise<Page> {
+    return read(this.#transport, log, options);
   }
 
   /**
@@ -205,70 +115,85 @@ export class Quorate {
    * ends when you leave the loop, or with the error of `signal`. Without a start, it yields only new records.
    */
   tail(log: string, options: TailOptions = {}): AsyncGenerator<TailedRecord, void, void> {
-    const query = defined({
-      from: options.from,
-      last: options.last,
-      max_staleness: staleness(options.maxStalenessMs),
-    });
-    const path = `${logPath(log)}/tail?${new URLSearchParams(query).toString()}`;
-    return tail(this.#transport, path, options);
+    return tail(this.#transport, log, options);
   }
 
-  /** Creates a log, or changes the settings of the one that exists. */
-  async putLog(log: string, settings: LogSettings = {}): Promise<Log> {
-    return this.#call({ method: "PUT", path: logPath(log), body: JSON.stringify(settings), repeatable: true });
+  /** Opens a worker on a cursor, which is created if it is missing. Each record is delivered until it is acknowledged. */
+  consume(log: string, cursor: string, options: WorkerOptions = {}): Promise<Worker> {
+    return Worker.open(this.#transport, this.#atomic, log, cursor, options);
+  }
+
+  /** Claims records of a cursor. Unlike {@link consume}, this leaves renewing and acknowledging to the caller. */
+  claim(log: string, cursor: string, options: ClaimOptions = {}): Promise<Claimed> {
+    return claim(this.#transport, log, cursor, options);
+  }
+
+  /** Acknowledges records of a claim, gives them back, or renews the lease. */
+  acknowledge(log: string, cursor: string, acknowledgement: Acknowledgement): Promise<{ cursorOffset: number }> {
+    return acknowledge(this.#transport, log, cursor, acknowledgement);
+  }
+
+  /** Returns the cursors of a log, by name. */
+  cursors(log: string): Promise<cursors.Cursor[]> {
+    return cursors.listCursors(this.#transport, log);
+  }
+
+  /** Describes a cursor. */
+  cursor(log: string, cursor: string): Promise<cursors.Cursor> {
+    return cursors.describeCursor(this.#transport, log, cursor);
+  }
+
+  /** Creates a cursor, or changes the one that exists. */
+  putCursor(log: string, cursor: string, settings: cursors.CursorSettings = {}): Promise<cursors.Cursor> {
+    return cursors.putCursor(this.#transport, log, cursor, settings);
+  }
+
+  /** Moves a cursor that exists. Its workers lose their claims. */
+  async moveCursor(log: string, cursor: string, to: cursors.Place): Promise<cursors.Cursor> {
+    if (!["string", "number"].includes(typeof to)) {
+      throw invalid('a cursor can be moved to "oldest", "end" or an offset');
+    }
+    const { mode } = await this.cursor(log, cursor);
+    return this.putCursor(log, cursor, { mode, to });
+  }
+
+  /** Deletes a cursor. Its workers end with `CURSOR_NOT_FOUND`. */
+  deleteCursor(log: string, cursor: string): Promise<void> {
+    return cursors.deleteCursor(this.#transport, log, cursor);
+  }
+
+  /** Creates a log, or changes the settings of the one that exists. `retention` replaces all limits. */
+  putLog(log: string, settings: logs.LogSettings = {}): Promise<logs.Log> {
+    return logs.putLog(this.#transport, log, settings);
+  }
+
+  /** Changes only the given retention limits of a log. `null` removes one. */
+  updateRetention(log: string, limits: logs.Retention): Promise<logs.Log> {
+    return logs.updateRetention(this.#transport, log, limits);
   }
 
   /** Describes a log. */
-  async log(log: string): Promise<Log> {
-    return this.#call({ method: "GET", path: logPath(log), repeatable: true });
+  log(log: string): Promise<logs.Log> {
+    return logs.describeLog(this.#transport, log);
   }
 
   /** Yields all logs whose names begin with `prefix`, by name. */
-  async *logs(prefix = ""): AsyncGenerator<Log, void, void> {
-    let page: string | null | undefined;
-    do {
-      const query = new URLSearchParams(defined({ prefix, page })).toString();
-      const answer = await this.#call<{ logs: Log[]; next_page: string | null }>({
-        method: "GET",
-        path: `/v1/logs?${query}`,
-        repeatable: true,
-      });
-      yield* answer.logs;
-      page = answer.next_page;
-    } while (page !== null);
+  logs(prefix = ""): AsyncGenerator<logs.Log, void, void> {
+    return logs.listLogs(this.#transport, prefix);
+  }
+
+  /** Starts a new writer epoch. From then on, the log refuses appends without it. */
+  fence(log: string, options: logs.FenceOptions = {}): Promise<logs.Fenced> {
+    return logs.fence(this.#transport, log, options);
+  }
+
+  /** Deletes the records before an offset. */
+  trim(log: string, beforeOffset: number, options: { incarnation?: string } = {}): Promise<{ startOffset: number }> {
+    return logs.trim(this.#transport, log, beforeOffset, options);
   }
 
   /** Deletes a log with all its records; with an incarnation, only that one and no later one. */
-  async deleteLog(log: string, incarnation?: string): Promise<void> {
-    const headers = defined({ "Quorate-Incarnation": incarnation });
-    const request: Request = { method: "DELETE", path: logPath(log), headers, repeatable: false };
-    await call(this.#transport, request, () => Promise.resolve());
+  deleteLog(log: string, incarnation?: string): Promise<void> {
+    return logs.deleteLog(this.#transport, log, incarnation);
   }
-
-  #call<T>(request: Request): Promise<T> {
-    return call(this.#transport, request, async (response) => (await response.json()) as T);
-  }
-}
-
-function logPath(log: string): string {
-  if (log === "" || log === "." || log === "..") {
-    // Addresses can't have such a segment, however it is written.
-    throw invalid(`a log named ${JSON.stringify(log)} can't be reached over HTTP`);
-  }
-  return `/v1/logs/${encodeURIComponent(log)}`;
-}
-
-function staleness(limit: number | "any" | undefined): string | undefined {
-  return typeof limit === "number" ? `${limit}ms` : limit;
-}
-
-/** What is there, as text. */
-function defined(values: Record<string, string | number | null | undefined>): Record<string, string> {
-  const present = Object.entries(values).filter(([, value]) => value !== undefined && value !== null);
-  return Object.fromEntries(present.map(([name, value]) => [name, String(value)]));
-}
-
-function isList(records: NewRecord | readonly NewRecord[]): records is readonly NewRecord[] {
-  return Array.isArray(records);
 }

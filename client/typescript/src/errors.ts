@@ -1,3 +1,5 @@
+import { type BothSpellings, bothSpellings } from "./spelling.js";
+
 /** What a failed request has done: nothing, what it should, or perhaps. */
 export type Effect = "NONE" | "APPLIED" | "UNKNOWN";
 
@@ -28,13 +30,12 @@ export interface Problem {
 /** Why a call failed. What is safe to repeat was already repeated. */
 export class QuorateError extends Error {
   override readonly name = "QuorateError";
+  /** Everything that is known about it. */
+  readonly problem: Readonly<BothSpellings<Problem>>;
 
-  constructor(
-    /** Everything that is known about it. */
-    readonly problem: Readonly<Problem>,
-    options?: ErrorOptions,
-  ) {
+  constructor(problem: Readonly<Problem>, options?: ErrorOptions) {
     super(problem.advice === undefined ? problem.detail : `${problem.detail} (${problem.advice})`, options);
+    this.problem = bothSpellings(problem);
   }
 
   /** What went wrong, such as `LOG_NOT_FOUND`. */
@@ -54,7 +55,18 @@ export function failure(kind: string, effect: Effect, detail: string, cause?: un
   return new QuorateError({ status: 0, title: "No answer", detail, kind, effect, retryable }, { cause });
 }
 
-/** A call that can't be right. */
+/** Whether something that was thrown is an error of this kind. */
+export function isKind(thrown: unknown, kind: string): thrown is QuorateError {
+  return thrown instanceof QuorateError && thrown.kind === kind;
+}
+
+/** The same error, for a call of which an earlier attempt may have taken effect. */
+export function inDoubt(error: QuorateError, attempts: number): QuorateError {
+  const effect = error.effect === "NONE" ? "UNKNOWN" : error.effect;
+  return new QuorateError({ ...error.problem, effect, attempts }, { cause: error });
+}
+
+/** An error for invalid arguments. */
 export function invalid(detail: string): QuorateError {
   return failure("INVALID", "NONE", detail);
 }

@@ -1,4 +1,6 @@
-import { failure, QuorateError, refusal } from "./errors.js";
+import { toJson } from "./checks.js";
+import { failure, inDoubt, invalid, QuorateError, refusal } from "./errors.js";
+import type { Outages } from "./outages.js";
 
 /** Pauses between attempts are a random part of a bound, which doubles from the first to the second. */
 const PAUSE_MS = [50, 2_000] as const;
@@ -6,15 +8,20 @@ const PAUSE_MS = [50, 2_000] as const;
 /** How long a gateway may need for an answer before another attempt is made. */
 const ATTEMPT_MS = 15_000;
 
+/** Timers with a longer delay fire at once. */
+const MAX_TIMER_MS = 2 ** 31 - 1;
+
 /** A request to the gateway. */
 export interface Request {
-  method: "GET" | "PUT" | "POST" | "DELETE";
+  method: "GET" | "PUT" | "PATCH" | "POST" | "DELETE";
   /** Below the gateway's address, with parameters. */
   path: string;
   headers?: Record<string, string>;
   body?: string;
   /** Whether sending it twice has the same effect as sending it once. */
   repeatable: boolean;
+  /** It appends under a producer or an idempotency key. */
+  deduplicated?: boolean;
   /** The gateway holds the answer back for so long on purpose. */
   waitMs?: number;
   signal?: AbortSignal | undefined;
@@ -26,64 +33,157 @@ export interface Transport {
   timeoutMs: number;
   token: (() => string | Promise<string>) | undefined;
   fetch: typeof fetch;
+  /** Set for the calls of a worker. */
+  outages?: Outages;
 }
 
-/** Sends a request until it is answered, refused for good, or the time is up. `read` gets the answer. */
+/** Sends a request until it is answered, is refused permanently, or times out. `read` gets the answer. */
 export async function call<T>(
   transport: Transport,
   request: Request,
   read: (response: Response) => Promise<T>,
 ): Promise<T> {
+  const { outages } = transport;
   const waitMs = request.waitMs ?? 0;
-  const deadline = Date.now() + transport.timeoutMs + waitMs;
+  let deadline = Date.now() + transport.timeoutMs + waitMs;
   // Whether an attempt before the last one may have taken effect.
-  let inDoubt = false;
-  for (let attempt = 0; ; attempt++) {
-    const left = Math.min(deadline - Date.now(), ATTEMPT_MS + waitMs);
-    try {
-      const response = await send(transport, request, AbortSignal.timeout(Math.max(left, 1)));
-      if (response.ok) {
-        return await read(response);
+  let doubtful = false;
+  try {
+    for (let attempt = 0; ; attempt++) {
+      const connection = new Connection(request.signal);
+      try {
+        return await connection.within(Math.min(deadline - Date.now(), ATTEMPT_MS + waitMs), async () =>
+          read(await connection.send(transport, request)),
+        );
+      } catch (thrown) {
+        request.signal?.throwIfAborted();
+        const error = judge(thrown, transport, request);
+        const safe = request.repeatable || error.effect === "NONE";
+        const pause = Math.max(backoff(attempt), error.problem.retry_after_ms ?? 0);
+        if (outages?.unlimited === true) {
+          deadline = Date.now() + pause + transport.timeoutMs + waitMs;
+        }
+        if (!error.problem.retryable || !safe || Date.now() + pause >= deadline) {
+          // A log looks for a repetition before it compares epochs, so no earlier attempt was appended.
+          const cleared = request.deduplicated === true && error.kind === "FENCED";
+          throw doubtful && !cleared ? inDoubt(error, attempt + 1) : error;
+        }
+        doubtful ||= error.effect !== "NONE";
+        outages?.retrying(request, error);
+        await sleep(pause, request.signal);
+      } finally {
+        connection.release();
       }
-      throw await refusal(response);
-    } catch (thrown) {
-      request.signal?.throwIfAborted();
-      const error = judge(thrown, transport, request);
-      const safe = request.repeatable || error.effect === "NONE";
-      const pause = Math.max(backoff(attempt), error.problem.retry_after_ms ?? 0);
-      const again = error.problem.retryable && safe && Date.now() + pause < deadline;
-      if (!again) {
-        throw inDoubt ? afterDoubt(error, attempt + 1) : error;
-      }
-      inDoubt ||= error.effect !== "NONE";
-      await sleep(pause, request.signal);
     }
+  } finally {
+    outages?.finished(request);
   }
 }
 
-/** The error of the whole call, if an earlier attempt may have taken effect. */
-function afterDoubt(error: QuorateError, attempts: number): QuorateError {
-  const effect = error.effect === "NONE" ? "UNKNOWN" : error.effect;
-  return new QuorateError({ ...error.problem, effect, attempts }, { cause: error });
+/** A call with JSON in both directions. */
+export async function callJson<T>(transport: Transport, request: Request, body?: object): Promise<T> {
+  const sent = body === undefined ? request : withJson(request, body);
+  return call(transport, sent, async (response) => (await response.json()) as T);
 }
 
-/** Sends a request once. */
-export async function send(
-  transport: Transport,
-  request: Omit<Request, "repeatable">,
-  timeout: AbortSignal,
-): Promise<Response> {
-  const headers: Record<string, string> = { ...request.headers };
-  if (transport.token !== undefined) {
-    headers["Authorization"] = `Bearer ${(await transport.token()).trim()}`;
+export function withJson(request: Request, body: object): Request {
+  return { ...request, headers: { "Content-Type": "application/json", ...request.headers }, body: toJson(body) };
+}
+
+/**
+ * One attempt at a request, which a timeout or the caller's signal aborts.
+ *
+ * It avoids `AbortSignal.any`, because Node 20 garbage-collects a timeout signal that only this refers to.
+ */
+export class Connection {
+  readonly #controller = new AbortController();
+  readonly #signal: AbortSignal | undefined;
+  readonly #forward = (): void => { this.#controller.abort(this.#signal?.reason); };
+
+  constructor(signal: AbortSignal | undefined) {
+    signal?.throwIfAborted();
+    this.#signal = signal;
+    signal?.addEventListener("abort", this.#forward);
   }
-  return transport.fetch(transport.url + request.path, {
-    method: request.method,
-    headers,
-    body: request.body ?? null,
-    signal: request.signal ? AbortSignal.any([request.signal, timeout]) : timeout,
-    cache: "no-store",
-  });
+
+  /** Returns a successful response, and throws the error in any other. */
+  async send(transport: Transport, request: Omit<Request, "repeatable">): Promise<Response> {
+    // Browsers drop this header. It tells the gateway that DNS rebinding is not a concern.
+    const headers: Record<string, string> = { "Sec-Quorate-Client": "typescript", ...request.headers };
+    if (transport.token !== undefined) {
+      headers["Authorization"] = `Bearer ${(await transport.token()).trim()}`;
+    }
+    const { signal } = this.#controller;
+    signal.throwIfAborted();
+    const { method, path, body = null } = request;
+    const response = await transport.fetch(transport.url + path, { method, headers, body, signal, cache: "no-store" });
+    if (!response.ok) {
+      throw await refusal(response);
+    }
+    return response;
+  }
+
+  /** Limits the time of `work`, even if it ignores the abort, as a program's token function does. */
+  within<T>(ms: number, work: () => Promise<T>): Promise<T> {
+    const { signal } = this.#controller;
+    return new Promise((resolve, reject) => {
+      signal.throwIfAborted();
+      const expire = (): void => { this.#controller.abort(new DOMException("timed out", "TimeoutError")); };
+      const timer = setTimeout(expire, Math.min(Math.max(ms, 1), MAX_TIMER_MS));
+      const cleanUp = (): void => {
+        clearTimeout(timer);
+        signal.removeEventListener("abort", abort);
+      };
+      const abort = (): void => {
+        cleanUp();
+        reject(signal.reason as Error);
+      };
+      signal.addEventListener("abort", abort);
+      work().finally(cleanUp).then(resolve, reject);
+    });
+  }
+
+  /** Stops listening to the caller's signal. */
+  release(): void {
+    this.#signal?.removeEventListener("abort", this.#forward);
+  }
+
+  /** Ends a response that is still streaming. */
+  close(): void {
+    this.release();
+    this.#controller.abort();
+  }
+}
+
+/** The path of a log. */
+export function logPath(log: string): string {
+  return `/v1/logs/${segment("log", log)}`;
+}
+
+/** A name as a part of a path. */
+export function segment(what: string, name: string): string {
+  if (typeof name !== "string") {
+    throw invalid(`the name of a ${what} must be a string, not ${typeof name}`);
+  }
+  if (name === "" || name === "." || name === "..") {
+    // URLs can't have such a segment, however it is written.
+    throw invalid(`a ${what} named ${JSON.stringify(name)} can't be reached over HTTP`);
+  }
+  return encodeURIComponent(name);
+}
+
+type Values = Record<string, string | number | null | undefined>;
+
+/** The values that are set, as text. */
+export function defined(values: Values): Record<string, string> {
+  const present = Object.entries(values).filter(([, value]) => value !== undefined && value !== null);
+  return Object.fromEntries(present.map(([name, value]) => [name, String(value)]));
+}
+
+/** The query of a URL with its `?`, or nothing. */
+export function query(values: Values): string {
+  const text = new URLSearchParams(defined(values)).toString();
+  return text === "" ? "" : `?${text}`;
 }
 
 /** What an attempt that failed says about the request. */
@@ -126,6 +226,7 @@ export function sleep(ms: number, signal?: AbortSignal): Promise<void> {
     }, ms);
     if (signal?.aborted === true) {
       stop();
+      return;
     }
     signal?.addEventListener("abort", stop, { once: true });
   });

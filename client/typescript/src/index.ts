@@ -2,23 +2,36 @@
  * The client of Quorate for Node and browsers. It speaks to `quorate gateway`.
  *
  * - `client.ts`: {@link Quorate}, with everything that can be called
- * - `writer.ts`: appends that concurrent calls share, in order and exactly once
- * - `tail.ts`: following a log across lost connections
- * - `append.ts`, `http.ts`: one request, and whether to send it again
- * - `records.ts`, `errors.ts`: records and failures, as programs see them and on the wire
+ * - `append.ts`, `writer.ts`, `atomic.ts`: appends, exactly once: alone, batched in order, or to several logs
+ * - `read.ts`, `tail.ts`: reading a page, and following a log across lost connections
+ * - `logs.ts`, `cursors.ts`, `claims.ts`: the single calls for logs, cursors and claims
+ * - `worker.ts`, `worker-options.ts`, `delivery.ts`: a worker, and the records that it hands to the program
+ * - `lease.ts`, `claim-size.ts`, `missed.ts`, `outages.ts`: a worker's bookkeeping
+ * - `http.ts`: one request, its timeout, and whether to send it again
+ * - `records.ts`, `errors.ts`, `checks.ts`, `spelling.ts`: data as programs see it and on the wire
  */
-export { Quorate } from "./client.js";
-export type { AckLevel, Appended } from "./append.js";
+export type { AckLevel, Appended, AppendOptions, Conditions, Durability } from "./append.js";
+export type { AppendMultiOptions, Part } from "./atomic.js";
 export type {
-  AppendOptions,
-  Log,
-  LogSettings,
-  Options,
-  Page,
-  ReadOptions,
-  Retention,
-} from "./client.js";
+  Acknowledgement,
+  Claimed,
+  ClaimOptions,
+  DeadLetter,
+  DeadLetterPolicy,
+  DeliveredRecord,
+  Missed,
+} from "./claims.js";
+export { Quorate } from "./client.js";
+export type { Options, ProducerOptions } from "./client.js";
+export type { Cursor, CursorMode, CursorSettings, Hold, Place } from "./cursors.js";
+export type { Delivery, Failed, Retry } from "./delivery.js";
 export { QuorateError } from "./errors.js";
 export type { Effect, Problem } from "./errors.js";
-export type { Content, Header, NewRecord, LogRecord } from "./records.js";
-export type { State, TailedRecord, TailOptions } from "./tail.js";
+export type { Fenced, FenceOptions, Log, LogSettings, Retention } from "./logs.js";
+export type { Page, ReadOptions, Start } from "./read.js";
+export { withKey } from "./records.js";
+export type { Content, Header, LogRecord, NewHeaders, NewRecord, Value } from "./records.js";
+export type { Span, State, TailedRecord, TailOptions } from "./tail.js";
+export type { Worker } from "./worker.js";
+export type { WorkerOptions } from "./worker-options.js";
+export type { Producer } from "./writer.js";

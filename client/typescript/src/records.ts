@@ -1,3 +1,4 @@
+import { checkFields, isObject, toJson, typeName } from "./checks.js";
 import { invalid } from "./errors.js";
 
 /** Text, or other bytes. */
@@ -9,11 +10,18 @@ export interface Header {
   value: Content;
 }
 
-/** A record to append: only a value, a value with more, or the deletion of a key. */
+/** Headers to append: a list, which may repeat a name, or a map from names to values. */
+export type NewHeaders = readonly Header[] | Readonly<Record<string, Content>> | ReadonlyMap<string, Content>;
+
+/** A value to append. Anything but text and bytes is stored as compact JSON. */
+export type Value = Content | object | number | boolean;
+
+/** A record to append: only a value, a value with more, the deletion of a key, or a record that was read. */
 export type NewRecord =
   | Content
-  | { value: Content; key?: Content; headers?: readonly Header[]; deleted?: false }
-  | { key: Content; deleted: true; value?: ""; headers?: readonly Header[] };
+  | { value: Value; key?: Content; headers?: NewHeaders; deleted?: false }
+  | { key: Content; deleted: true; value?: ""; headers?: NewHeaders }
+  | LogRecord;
 
 /** A record that was read. Values and keys that are UTF-8 are strings, others are bytes. */
 export interface LogRecord {
@@ -45,29 +53,105 @@ export interface WireRecord {
   deleted?: boolean;
 }
 
-/** A record as JSON for the gateway. */
-export function encode(record: NewRecord): string {
-  if (typeof record === "string") {
-    return JSON.stringify(record);
+/**
+ * A JSON document as a record whose key is one of its fields: a string or a number. `customer.id` names a nested one.
+ *
+ * ```ts
+ * await quorate.append("orders", orders.map((order) => withKey(order, "customer")));
+ * ```
+ */
+export function withKey<T extends object>(document: T, field: string): { key: string; value: T } {
+  const member = (parent: unknown, name: string): unknown => (isObject(parent) ? parent[name] : undefined);
+  const own = member(document, field);
+  const key = own === undefined ? field.split(".").reduce(member, document) : own;
+  if (key === undefined) {
+    throw invalid(`the document has no field ${JSON.stringify(field)} to take the key from`);
   }
-  if (record instanceof Uint8Array) {
-    return JSON.stringify(field("value", record));
+  if (typeof key !== "string" && typeof key !== "number") {
+    throw invalid(`the key field ${JSON.stringify(field)} must be a string or a number, not ${typeName(key)}`);
   }
-  return JSON.stringify({
-    ...(record.deleted === true ? { deleted: true } : field("value", record.value)),
-    ...(record.key === undefined ? {} : field("key", record.key)),
-    ...(record.headers === undefined
-      ? {}
-      : { headers: record.headers.map(({ name, value }) => ({ name, ...field("value", value) })) }),
-  });
+  return { key: typeof key === "string" ? key : toJson(key), value: document };
 }
 
-function field(name: string, content: Content): Record<string, string> {
+/** One record or several, each as JSON for the gateway. */
+export function encodeAll(records: NewRecord | readonly NewRecord[]): string[] {
+  return toWire(records).map((record) => JSON.stringify(record));
+}
+
+/** One record or several, in the gateway's form. */
+export function toWire(records: NewRecord | readonly NewRecord[]): (string | object)[] {
+  const all: readonly unknown[] = Array.isArray(records) ? records : [records];
+  if (all.length === 0) {
+    throw invalid("there is no record to append");
+  }
+  return Array.from(all, encode);
+}
+
+function encode(record: unknown): string | object {
+  if (typeof record === "string") {
+    return record;
+  }
+  if (isBytes(record)) {
+    return field("value", record);
+  }
+  const advice = "; to store a JSON document, pass { value: document }";
+  if (!isObject(record)) {
+    throw invalid(`a record must be a string, a Uint8Array or an object, not ${typeName(record)}${advice}`);
+  }
+  // A record that was read can be appended as it is, and gets a new offset and time.
+  const wasRead = typeof record["offset"] === "number" && typeof record["timestampMs"] === "number";
+  const ignored = wasRead ? ["offset", "timestampMs", "id", "deliveries"] : [];
+  checkFields("a record", record, ["value", "key", "headers", "deleted", ...ignored], advice);
+  const { value, key, headers, deleted = false } = record;
+  if (typeof deleted !== "boolean") {
+    throw invalid(`"deleted" of a record must be a boolean, not ${typeName(deleted)}`);
+  }
+  if (deleted && value !== undefined && value !== "") {
+    throw invalid("a record that deletes its key can't have a value");
+  }
+  return {
+    ...(deleted ? { deleted } : encodeValue(value)),
+    ...(key === undefined ? {} : field("key", key)),
+    ...(headers === undefined ? {} : { headers: headerList(headers).map(encodeHeader) }),
+  };
+}
+
+function encodeValue(value: unknown): Record<string, string> {
+  if (value === undefined || value === null) {
+    throw invalid("a record has no value; to delete a key, pass { key, deleted: true }");
+  }
+  const isJson = ["object", "number", "boolean"].includes(typeof value) && !isBytes(value);
+  return field("value", isJson ? toJson(value) : value);
+}
+
+/** Unlike `instanceof`, this recognizes a Buffer from another realm, as in a test sandbox or an iframe. */
+function isBytes(value: unknown): value is Uint8Array {
+  return typeName(value) === "Uint8Array";
+}
+
+function headerList(headers: unknown): readonly Header[] {
+  if (Array.isArray(headers)) {
+    return headers as Header[];
+  }
+  if (!(headers instanceof Map) && !isObject(headers)) {
+    throw invalid(`the headers of a record must be an array, an object or a Map, not ${typeName(headers)}`);
+  }
+  const pairs = (headers instanceof Map ? [...headers] : Object.entries(headers)) as [string, Content][];
+  return pairs.map(([name, value]) => ({ name, value }));
+}
+
+function encodeHeader(header: Header): object {
+  checkFields("a header", header, ["name", "value"]);
+  return { name: header.name, ...field("value", header.value, `the header ${JSON.stringify(header.name)}`) };
+}
+
+/** Text as the field `name`, or bytes as `name_base64`. */
+export function field(name: string, content: unknown, what = `the ${name}`): Record<string, string> {
   if (typeof content === "string") {
     return { [name]: content };
   }
-  if (!(content instanceof Uint8Array)) {
-    throw invalid(`the ${name} of a record is neither a string nor a Uint8Array`);
+  if (!isBytes(content)) {
+    throw invalid(`${what} must be a string or a Uint8Array, not ${typeName(content)}`);
   }
   let binary = "";
   // Functions take a limited number of arguments.
@@ -93,6 +177,7 @@ export function decode(record: WireRecord): LogRecord {
   };
 }
 
-function content(text: string | undefined, base64: string | undefined): Content | undefined {
+/** The reverse of {@link field}. */
+export function content(text: string | undefined, base64: string | undefined): Content | undefined {
   return base64 === undefined ? text : Uint8Array.from(atob(base64), (byte) => byte.charCodeAt(0));
 }

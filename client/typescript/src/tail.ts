@@ -1,6 +1,9 @@
-import { failure, QuorateError, refusal, type Problem } from "./errors.js";
-import { backoff, judge, send, sleep, type Transport } from "./http.js";
+import { checkFields } from "./checks.js";
+import { failure, QuorateError, type Problem } from "./errors.js";
+import { backoff, Connection, judge, logPath, query, sleep, type Transport } from "./http.js";
+import { readParameters, START, type Start } from "./read.js";
 import { decode, type LogRecord, type WireRecord } from "./records.js";
+import { type BothSpellings, bothSpellings, camel } from "./spelling.js";
 
 /** The gateway sends a state every 5 seconds. After this silence, the connection counts as lost. */
 const SILENCE_MS = 20_000;
@@ -11,8 +14,16 @@ export interface TailedRecord extends LogRecord {
   id: string;
 }
 
+/** The offsets from `fromOffset` up to, but not including, `toOffset`. */
+export interface Span {
+  fromOffset: number;
+  toOffset: number;
+}
+
 /** How fresh a tail is. */
-export interface State {
+export type State = BothSpellings<WireState>;
+
+interface WireState {
   /** The offset of the next record that the tail yields. */
   next_offset: number;
   /** The offset that the log's next record will get. */
@@ -23,17 +34,15 @@ export interface State {
 }
 
 /** Where a tail starts, and when it ends. */
-export interface TailOptions {
-  /** Start at this offset. */
-  from?: number;
-  /** Start with this many of the last records. */
-  last?: number;
+export interface TailOptions extends Start {
   /** Continue after the record with this id. */
   after?: string;
   /** How fresh the gateway has to prove its view to be. Default: `"any"`. */
   maxStalenessMs?: number | "any";
   /** Called every few seconds, also while nothing is appended. */
   onState?: (state: State) => void;
+  /** With `onTrimmed: "skip"`: called with the offsets that were skipped. */
+  onGap?: (gap: Span) => void;
   signal?: AbortSignal;
 }
 
@@ -44,104 +53,76 @@ interface ServerEvent {
   data: string;
 }
 
-/**
- * Yields the records of `path`. When the first connection has worked, it connects again until that is refused for
- * good.
- */
-export async function* tail(
-  transport: Transport,
-  path: string,
-  options: TailOptions,
-): AsyncGenerator<TailedRecord, void, void> {
+/** Returns the records of a log. Once the first connection has worked, it reconnects without a time limit. */
+export function tail(transport: Transport, log: string, options: TailOptions): AsyncGenerator<TailedRecord, void, void> {
+  checkFields("the options of tail", options, [...START, "after", "maxStalenessMs", "onState", "onGap", "signal"]);
+  return follow(transport, `${logPath(log)}/tail${query(readParameters(options))}`, options);
+}
+
+async function* follow(transport: Transport, path: string, options: TailOptions): AsyncGenerator<TailedRecord, void, void> {
   let id = options.after;
   let deadline = Date.now() + transport.timeoutMs;
   for (let attempt = 0; ; attempt++) {
     const connection = new Connection(options.signal);
+    // Only errors from here are the connection's. Others may come from the caller's callbacks.
+    const watch = <T>(wait: () => Promise<T>): Promise<T> =>
+      connection.within(Math.min(SILENCE_MS, deadline - Date.now()), wait).catch((thrown: unknown) => {
+        throw judge(thrown, transport, { method: "GET" });
+      });
+    let error = failure("UNAVAILABLE", "NONE", "the gateway ended the tail before its first event");
     try {
-      for await (const event of connection.open(transport, path, id)) {
+      const headers = { Accept: "text/event-stream", ...(id === undefined ? {} : { "Last-Event-ID": id }) };
+      const response = await watch(() => connection.send(transport, { method: "GET", path, headers }));
+      for await (const event of events(response, watch)) {
         if (event.name === "problem") {
           throw new QuorateError(JSON.parse(event.data) as Problem);
         }
         [attempt, deadline] = [0, Infinity];
-        // Also that of a state: before the first record, it says where to start again.
+        // States and gaps have ids too, so that a reconnection before the next record starts in the right place.
         id = event.id ?? id;
         if (event.name === "state") {
-          options.onState?.(JSON.parse(event.data) as State);
+          options.onState?.(bothSpellings(JSON.parse(event.data) as WireState));
+        } else if (event.name === "gap") {
+          options.onGap?.(camel(JSON.parse(event.data)) as Span);
         } else if (event.name === "message") {
           yield { ...decode(JSON.parse(event.data) as WireRecord), id: id ?? "" };
         }
       }
-    } catch (error) {
+    } catch (thrown) {
       options.signal?.throwIfAborted();
-      const retryable = connection.lost || (error instanceof QuorateError && error.problem.retryable);
-      if (!retryable) {
-        // Perhaps from the caller's own function.
-        throw error;
+      if (!(thrown instanceof QuorateError && thrown.problem.retryable)) {
+        throw thrown;
       }
-      if (Date.now() > deadline) {
-        throw judge(error, transport, { method: "GET" });
-      }
+      error = thrown;
     } finally {
       connection.close();
     }
-    await sleep(backoff(attempt), options.signal);
+    const pause = backoff(attempt);
+    if (Date.now() + pause >= deadline) {
+      throw error;
+    }
+    await sleep(pause, options.signal);
   }
 }
 
-/** One connection, which ends when it is silent for too long. */
-class Connection {
-  /** Whether it was lost, and not refused. */
-  lost = false;
-  readonly #end = new AbortController();
-  readonly #signal: AbortSignal | undefined;
-  #timer: ReturnType<typeof setTimeout> | undefined;
-
-  constructor(signal: AbortSignal | undefined) {
-    this.#signal = signal;
+/** The events of a response. `watch` limits each wait for the gateway. */
+async function* events(
+  response: Response,
+  watch: <T>(wait: () => Promise<T>) => Promise<T>,
+): AsyncGenerator<ServerEvent, void, void> {
+  const reader = response.body?.pipeThrough(new TextDecoderStream()).getReader();
+  if (reader === undefined) {
+    throw failure("UNAVAILABLE", "NONE", "the answer has no body");
   }
-
-  async *open(transport: Transport, path: string, id: string | undefined): AsyncGenerator<ServerEvent, void, void> {
-    const headers = { Accept: "text/event-stream", ...(id === undefined ? {} : { "Last-Event-ID": id }) };
-    const response = await this.#watch(() =>
-      send(transport, { method: "GET", path, headers, signal: this.#signal }, this.#end.signal),
-    );
-    if (!response.ok) {
-      throw await refusal(response);
+  let text = "";
+  for (;;) {
+    const { done, value } = await watch(() => reader.read());
+    if (done) {
+      return;
     }
-    const reader = response.body?.pipeThrough(new TextDecoderStream()).getReader();
-    if (reader === undefined) {
-      throw failure("UNAVAILABLE", "NONE", "the answer has no body");
-    }
-    let text = "";
-    for (;;) {
-      const { done, value } = await this.#watch(() => reader.read());
-      if (done) {
-        return;
-      }
-      const events = (text + value).split("\n\n");
-      // The last one is not complete.
-      text = events.pop() ?? "";
-      yield* events.map(parse);
-    }
-  }
-
-  /** Waits for something from the gateway. */
-  async #watch<T>(wait: () => Promise<T>): Promise<T> {
-    clearTimeout(this.#timer);
-    this.#timer = setTimeout(() => { this.#end.abort(); }, SILENCE_MS);
-    try {
-      return await wait();
-    } catch (error) {
-      this.lost = true;
-      throw error;
-    } finally {
-      clearTimeout(this.#timer);
-    }
-  }
-
-  close(): void {
-    clearTimeout(this.#timer);
-    this.#end.abort();
+    const complete = (text + value).split("\n\n");
+    text = complete.pop() ?? "";
+    yield* complete.map(parse);
   }
 }
 

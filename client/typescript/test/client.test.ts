@@ -3,11 +3,15 @@ import { after, before, describe, it } from "node:test";
 
 import { EventSource } from "undici";
 
-import { type NewRecord, Quorate, QuorateError } from "../src/index.js";
+import { type NewRecord, Quorate } from "../src/index.js";
+import { calls } from "./calls.js";
+import { rejects } from "./expect.js";
 import { fakeGateway } from "./fake.js";
 import { unreliable } from "./network.js";
 import { programs } from "./programs.js";
+import { queue } from "./queue.js";
 import { RealGateway } from "./real.js";
+import { workers } from "./workers.js";
 
 const binaries = process.env["QUORATE_BIN_DIR"] ?? "";
 const real = new RealGateway(binaries);
@@ -24,19 +28,12 @@ for (const kind of ["fake", "real"] as const) {
       resumes(quorate, url);
       copies(quorate, url);
       programs(real);
+      calls(quorate, url);
+      workers(real);
+      queue(real);
     }
     suite(quorate, url, network, kind === "real" ? () => real.replaceLeader() : () => Promise.resolve());
   });
-}
-
-async function rejects(work: Promise<unknown>, kind: string, effect = "NONE"): Promise<QuorateError> {
-  const error: unknown = await work.then(
-    () => undefined,
-    (error: unknown) => error,
-  );
-  assert.ok(error instanceof QuorateError, `expected ${kind}, got ${String(error)}`);
-  assert.deepEqual([error.kind, error.effect], [kind, effect], error.message);
-  return error;
 }
 
 function copies(quorate: Quorate, url: string): void {
@@ -93,15 +90,7 @@ function suite(quorate: Quorate, url: string, network: typeof fetch, disturb: ()
       { value: "v", key: "k", headers: [{ name: "h", value: bytes }] },
       { key: bytes, deleted: true },
     ];
-    // A cluster that has just started does not know deletions yet.
-    let appended = await quorate.append(log, records).catch(() => undefined);
-    while (appended === undefined) {
-      await new Promise((resolve) => setTimeout(resolve, 100));
-      appended = await quorate.append(log, records).catch((error: unknown) => {
-        assert.equal((error as QuorateError).kind, "UNSUPPORTED");
-        return undefined;
-      });
-    }
+    const appended = await quorate.append(log, records);
     assert.deepEqual([appended.firstOffset, appended.nextOffset], [0, 4]);
     const page = await quorate.read(log, { position: appended.position, maxStalenessMs: "any" });
     const seen = page.records.map(({ value, key, headers, deleted }) => ({ value, key, headers, deleted }));

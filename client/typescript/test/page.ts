@@ -70,6 +70,48 @@ export async function writeAndFollow(gateway: string, restart: () => Promise<unk
   return { sent, read: records.map(({ value }) => value), nextOffset, tailed, events, missing };
 }
 
+/** Follows a log with nothing but an `EventSource`. `restart` trims records that it has not seen. */
+export function followPastGaps(gateway: string, restart: () => Promise<unknown>): Promise<string[]> {
+  const seen: string[] = [];
+  const source = new EventSource(`${gateway}/v1/logs/gaps/tail?from=0&on_trimmed=skip`);
+  source.addEventListener("gap", ({ data }: MessageEvent<string>) => {
+    const gap = JSON.parse(data) as { from_offset: number; to_offset: number };
+    seen.push(`gap ${gap.from_offset}..${gap.to_offset}`);
+  });
+  return new Promise((resolve, reject) => {
+    source.onerror = () => {
+      if (source.readyState === EventSource.CLOSED) {
+        reject(new Error(`the EventSource closed after: ${seen.join(", ")}`));
+      }
+    };
+    source.onmessage = ({ data }: MessageEvent<string>) => {
+      const { offset, value } = JSON.parse(data) as { offset: number; value: string };
+      seen.push(`${offset} ${value}`);
+      if (value === "end") {
+        source.close();
+        resolve(seen);
+      } else {
+        restart().catch(reject);
+      }
+    };
+  });
+}
+
+/** Uses the routes that need their own methods and headers across origins. */
+export async function work(gateway: string): Promise<unknown[]> {
+  const quorate = new Quorate(gateway);
+  const [jobs, results] = ["{page}/jobs", "{page}/results"];
+  await Promise.all([quorate.putLog(jobs), quorate.putLog(results)]);
+  await quorate.append(jobs, "job");
+  for await (const delivery of await quorate.consume(jobs, "page", { shared: true })) {
+    await delivery.append([{ log: results, records: [...delivery].map(({ value }) => String(value).toUpperCase()) }]);
+    break;
+  }
+  const { records } = await quorate.read(results, { maxStalenessMs: 0 });
+  const { retention } = await quorate.updateRetention(jobs, { maxRecords: 5 });
+  return [records.map(({ value }) => value), (await quorate.cursor(jobs, "page")).offset, retention?.maxRecords];
+}
+
 /** What a page is told that the gateway does not accept. */
 export async function writeInVain(gateway: string): Promise<string> {
   return failure(new Quorate(gateway, { timeoutMs: 500 }).putLog("vain"));

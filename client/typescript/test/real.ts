@@ -4,8 +4,11 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { createInterface } from "node:readline";
 
+import { Quorate, QuorateError } from "../src/index.js";
+import { until } from "./expect.js";
+
 /** The first node's port. Others are up to 202 higher. */
-const PORT = 23_600;
+const PORT = Number(process.env["QUORATE_BASE_PORT"] ?? 23_600);
 const GATEWAY = `127.0.0.1:${PORT + 90}`;
 /** Web pages from here may use the gateway. */
 export const ORIGIN = `http://127.0.0.1:${PORT + 91}`;
@@ -30,6 +33,19 @@ export class RealGateway {
     this.#quorate(["config", "local", "--dir", this.#dir, "--base-port", String(PORT)]);
     [1, 2, 3].forEach((node) => { this.startNode(node); });
     await this.startGateway();
+    // A new cluster raises its format level once the nodes have heard from each other.
+    const newest = { retention: { trimAcknowledged: true } };
+    await until("the cluster has all features", () =>
+      new Quorate(this.url).putLog("ready", newest).then(
+        () => true,
+        (error: unknown) => {
+          if (error instanceof QuorateError && (error.kind === "UNSUPPORTED" || error.problem.retryable)) {
+            return false;
+          }
+          throw error;
+        },
+      ),
+    );
   }
 
   async startGateway(): Promise<void> {
@@ -70,6 +86,11 @@ export class RealGateway {
     this.#quorate(["append", log], value);
   }
 
+  /** Trims without the gateway. */
+  trim(log: string, before: number): void {
+    this.#quorate(["log", "trim", log, "--before", String(before)]);
+  }
+
   /** Ends the gateway, with all its connections. */
   async endGateway(): Promise<void> {
     await end(this.#gateway);
@@ -81,7 +102,8 @@ export class RealGateway {
   }
 }
 
-async function end(process: ChildProcess | undefined): Promise<void> {
+/** Kills a process, and waits for it to exit. */
+export async function end(process: ChildProcess | undefined): Promise<void> {
   if (process !== undefined && process.exitCode === null && process.signalCode === null) {
     const ended = new Promise((resolve) => process.once("exit", resolve));
     process.kill("SIGKILL");

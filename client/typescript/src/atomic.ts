@@ -1,0 +1,144 @@
+import {
+  type Appended,
+  CONDITIONS,
+  type Conditions,
+  DURABILITY,
+  type Durability,
+  durabilityQuery,
+  randomId,
+} from "./append.js";
+import { checkFields } from "./checks.js";
+import { type Acknowledgement, encodeAcknowledgement } from "./claims.js";
+import { inDoubt, invalid, isKind, QuorateError } from "./errors.js";
+import { call, defined, type Request, type Transport, withJson } from "./http.js";
+import { type NewRecord, toWire } from "./records.js";
+
+/** The records of an atomic append for one log. */
+export interface Part extends Conditions {
+  log: string;
+  records: NewRecord | readonly NewRecord[];
+}
+
+/** Settings of an atomic append. */
+export interface AppendMultiOptions extends Durability {
+  /** They take effect together with the append. If a claim is lost, nothing is appended. */
+  acknowledgements?: readonly (Acknowledgement & { log: string; cursor: string })[];
+  /** With the same key and parts, the append can be repeated even by another process. */
+  idempotencyKey?: string;
+  /** Stops waiting. The records may still be appended. */
+  signal?: AbortSignal;
+}
+
+interface Answer {
+  parts: { first_offset: number; next_offset: number; timestamp_ms: number; incarnation: string }[];
+  durable_on?: number[];
+}
+
+interface Sequence {
+  producer: string;
+  sequence: number;
+}
+
+/** Sends atomic appends exactly once. It reuses producers, because a log remembers only a limited number of them. */
+export class AtomicAppends {
+  /** By log: the producers that no call is using, and whose next sequence is certain. */
+  readonly #idle = new Map<string, Sequence[]>();
+
+  constructor(readonly defaults: Durability) {}
+
+  async append(transport: Transport, parts: readonly Part[], options: AppendMultiOptions): Promise<Appended[]> {
+    checkFields("the options of appendMulti", options, [...DURABILITY, "acknowledgements", "idempotencyKey", "signal"]);
+    const encoded = encodeParts(parts);
+    if (options.idempotencyKey !== undefined) {
+      return this.#send(transport, encoded, options);
+    }
+    const numbered = encoded.map((part) => ({ ...part, ...(this.#idle.get(part.log)?.pop() ?? newSequence()) }));
+    try {
+      return await this.#sendNumbered(transport, numbered, options);
+    } catch (error) {
+      if (!isKind(error, "PRODUCER_UNKNOWN")) {
+        throw error;
+      }
+      // A log has forgotten a producer. Starting over is safe if this was the only copy of the request, or if an
+      // acknowledgement of records makes a second copy fail.
+      const wasSentOnce = error.problem.attempts === 1;
+      if (!wasSentOnce && options.acknowledgements?.some(({ done = [] }) => done.length > 0) !== true) {
+        throw error;
+      }
+      const renewed = encoded.map((part) => ({ ...part, ...newSequence() }));
+      return this.#sendNumbered(transport, renewed, options).catch((again: unknown) => {
+        throw again instanceof QuorateError && !wasSentOnce ? inDoubt(again, 2) : again;
+      });
+    }
+  }
+
+  async #sendNumbered(
+    transport: Transport,
+    parts: (Sequence & { log: string })[],
+    options: AppendMultiOptions,
+  ): Promise<Appended[]> {
+    const putBack = (used: number): void => {
+      for (const { log, producer, sequence } of parts) {
+        this.#idle.set(log, [...(this.#idle.get(log) ?? []), { producer, sequence: sequence + used }]);
+      }
+    };
+    try {
+      const appended = await this.#send(transport, parts, options);
+      putBack(1);
+      return appended;
+    } catch (error) {
+      if (error instanceof QuorateError && error.effect === "NONE" && error.kind !== "PRODUCER_UNKNOWN") {
+        putBack(0);
+      }
+      throw error;
+    }
+  }
+
+  #send(transport: Transport, parts: object[], options: AppendMultiOptions): Promise<Appended[]> {
+    const request: Request = {
+      method: "POST",
+      path: `/v1/appends${durabilityQuery(options, this.defaults)}`,
+      headers: defined({ "Idempotency-Key": options.idempotencyKey }),
+      repeatable: true,
+      deduplicated: true,
+      signal: options.signal,
+    };
+    const acknowledgements = options.acknowledgements?.map(({ log, cursor, ...rest }) => ({
+      log,
+      cursor,
+      ...encodeAcknowledgement(rest),
+    }));
+    return call(transport, withJson(request, { parts, acknowledgements }), async (response) => {
+      const answer = (await response.json()) as Answer;
+      return answer.parts.map((part) => ({
+        firstOffset: part.first_offset,
+        nextOffset: part.next_offset,
+        timestampMs: part.timestamp_ms,
+        position: response.headers.get("Quorate-Position") ?? "",
+        incarnation: part.incarnation,
+        ...(answer.durable_on === undefined ? {} : { durableOn: answer.durable_on }),
+      }));
+    });
+  }
+}
+
+function newSequence(): Sequence {
+  return { producer: randomId(), sequence: 0 };
+}
+
+function encodeParts(parts: readonly Part[]): { log: string }[] {
+  const given: unknown = parts;
+  if (!Array.isArray(given) || parts.length === 0) {
+    throw invalid("an atomic append needs an array with at least one part, such as [{ log, records }]");
+  }
+  return parts.map((part) => {
+    checkFields("a part", part, ["log", "records", ...CONDITIONS]);
+    return {
+      log: part.log,
+      records: toWire(part.records),
+      expected_offset: part.expectedOffset,
+      writer_epoch: part.writerEpoch,
+      incarnation: part.incarnation,
+    };
+  });
+}

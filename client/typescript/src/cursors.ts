@@ -1,0 +1,94 @@
+import { checkFields } from "./checks.js";
+import { call, callJson, logPath, type Request, segment, type Transport } from "./http.js";
+import type { Content } from "./records.js";
+import { camel } from "./spelling.js";
+
+/** On an ordered cursor, one worker at a time gets all records in order. On a shared one, each gets some. */
+export type CursorMode = "ordered" | "shared";
+
+/** The oldest record, the end of the log, or an offset. */
+export type Place = "oldest" | "end" | number;
+
+/** Within these limits, a cursor keeps unacknowledged records from the log's retention. */
+export interface Hold {
+  maxBytes?: number | null;
+  maxAgeMs?: number | null;
+}
+
+/** A named position in a log. */
+export interface Cursor {
+  name: string;
+  mode: CursorMode;
+  /** All records before this offset are acknowledged. */
+  offset: number;
+  /** The number of unacknowledged records. */
+  behindRecords: number;
+  behindBytes: number;
+  /** When the oldest unacknowledged record was appended. */
+  oldestMs: number | null;
+  /** The number of records that were trimmed before they were acknowledged. */
+  missedRecords: number;
+  claims: { claim: number; worker: string; leaseLeftMs: number }[];
+  /** What workers have stored with the cursor. */
+  state: Content;
+  hold: Hold | null;
+  /** The number of records that were moved to a dead-letter log. */
+  deadLetters: number;
+  /** The log to which the last one was moved. */
+  deadLetterLog: string | null;
+  /** After `putCursor`: the limits that the hold had, and the new one lacks. */
+  removedLimits?: string[];
+}
+
+/** Settings of a cursor. */
+export interface CursorSettings {
+  /** A cursor's mode is fixed when it is created. Default: `"ordered"`. */
+  mode?: CursorMode;
+  /** Moves the cursor. Its workers lose their claims. */
+  to?: Place;
+  /** Replaces the hold; `{}` removes it. */
+  hold?: Hold;
+}
+
+export function cursorPath(log: string, cursor: string): string {
+  return `${logPath(log)}/cursors/${segment("cursor", cursor)}`;
+}
+
+export async function listCursors(transport: Transport, log: string): Promise<Cursor[]> {
+  const request: Request = { method: "GET", path: `${logPath(log)}/cursors`, repeatable: true };
+  return (await callJson<{ cursors: unknown[] }>(transport, request)).cursors.map(toCursor);
+}
+
+export async function describeCursor(transport: Transport, log: string, cursor: string): Promise<Cursor> {
+  return toCursor(await callJson(transport, { method: "GET", path: cursorPath(log, cursor), repeatable: true }));
+}
+
+export async function putCursor(
+  transport: Transport,
+  log: string,
+  cursor: string,
+  settings: CursorSettings,
+): Promise<Cursor> {
+  checkFields("the settings of a cursor", settings, ["mode", "to", "hold"]);
+  const { mode, to, hold } = settings;
+  if (hold !== undefined) {
+    checkFields("the hold", hold, ["maxBytes", "maxAgeMs"]);
+  }
+  const body = { mode, to, hold: hold && { max_bytes: hold.maxBytes, max_age_ms: hold.maxAgeMs } };
+  return toCursor(await callJson(transport, { method: "PUT", path: cursorPath(log, cursor), repeatable: true }, body));
+}
+
+export async function deleteCursor(transport: Transport, log: string, cursor: string): Promise<void> {
+  await call(transport, { method: "DELETE", path: cursorPath(log, cursor), repeatable: false }, () => Promise.resolve());
+}
+
+function toCursor(json: unknown): Cursor {
+  const { stateHex, ...cursor } = camel(json) as Omit<Cursor, "state"> & { stateHex: string };
+  const bytes = Uint8Array.from(stateHex.match(/../g) ?? [], (byte) => parseInt(byte, 16));
+  try {
+    return { ...cursor, state: new TextDecoder("utf-8", { fatal: true, ignoreBOM: true }).decode(bytes) };
+  } catch {
+    // As with values, a state that is not UTF-8 stays bytes.
+    return { ...cursor, state: bytes };
+  }
+}

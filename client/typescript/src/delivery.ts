@@ -1,0 +1,179 @@
+import type { Appended } from "./append.js";
+import type { Part } from "./atomic.js";
+import { checkFields } from "./checks.js";
+import type { Acknowledgement, DeliveredRecord } from "./claims.js";
+import { failure, invalid } from "./errors.js";
+import { addOffset, isLoss, type Lease } from "./lease.js";
+import { type Content, field } from "./records.js";
+import type { Span } from "./tail.js";
+
+/** What became of a failed record: it is a dead letter, it will be delivered again, or its claim was already lost. */
+export type Failed = "moved" | "returned" | "lost";
+
+/** When records that are given back are delivered again. */
+export interface Retry {
+  /** Default: at once. */
+  delayMs?: number;
+}
+
+/** What a delivery needs from its worker. */
+export interface Source {
+  leaseMs: number;
+  /** How often a record is delivered at most. */
+  attempts: number;
+  stopping: AbortSignal;
+  append: (parts: readonly Part[], acknowledgement: Acknowledgement) => Promise<Appended[]>;
+  /** Moves a record to the dead-letter log. */
+  move: (lease: Lease, offset: number, attempts: number, error: string) => Promise<Failed>;
+  stateChanged: (state: Content) => void;
+}
+
+/**
+ * Records to work on. Iterating stops before the next record once the claim is lost, the worker is stopping, or a
+ * record of an ordered cursor was given back.
+ */
+export class Delivery implements Iterable<DeliveredRecord> {
+  readonly #source: Source;
+  readonly #lease: Lease;
+  readonly #records: readonly DeliveredRecord[];
+  /** Set once iterating has stopped early: the program has not seen the records from this offset on. */
+  #skippedFrom = Infinity;
+
+  /** @internal */
+  constructor(source: Source, lease: Lease, records: readonly DeliveredRecord[]) {
+    this.#source = source;
+    this.#lease = lease;
+    this.#records = records;
+  }
+
+  /** The number of records. */
+  get size(): number {
+    return this.#records.length;
+  }
+
+  /** Whether another worker has taken over, or the cursor was moved or deleted. Acknowledging has no effect then. */
+  get lost(): boolean {
+    return this.#lease.lost !== undefined;
+  }
+
+  *[Symbol.iterator](): Generator<DeliveredRecord, void, void> {
+    const lease = this.#lease;
+    for (const record of this.#records) {
+      const comesAgain = lease.isOrdered && lease.over.aborted;
+      const isNew = record.offset >= lease.untriedFrom;
+      if (this.lost || comesAgain || (isNew && this.#source.stopping.aborted)) {
+        this.#skippedFrom = record.offset;
+        return;
+      }
+      lease.untriedFrom = Math.max(lease.untriedFrom, record.offset + 1);
+      yield record;
+    }
+  }
+
+  /**
+   * Acknowledges a record in the background. On an ordered cursor, all earlier ones are acknowledged too. Without a
+   * record: all that were neither given back nor skipped by an iteration that stopped.
+   */
+  done(...record: [] | [DeliveredRecord]): void {
+    this.#offsets(record).forEach((offset) => { this.#lease.done(offset); });
+  }
+
+  /** Gives a record back, or all that are left. On an ordered cursor, all later ones are delivered again too. */
+  giveBack(record?: DeliveredRecord, options: Retry = {}): void {
+    const delayMs = delay(options);
+    if (record !== undefined) {
+      this.#checkUnsettled(record);
+    }
+    this.#offsets(record === undefined ? [] : [record]).forEach((offset) => { this.#lease.giveBack(offset, delayMs); });
+  }
+
+  /** Reports a failed record. After its last attempt it is moved to the dead-letter log; before, it is given back. */
+  async fail(record: DeliveredRecord, error: unknown, options: Retry = {}): Promise<Failed> {
+    const delayMs = delay(options);
+    const { offset, deliveries } = this.#checkUnsettled(record);
+    if (this.lost) {
+      return "lost";
+    }
+    if (deliveries < this.#source.attempts || this.#lease.over.aborted) {
+      this.#lease.giveBack(offset, delayMs);
+      return "returned";
+    }
+    const message = error instanceof Error ? error.message : String(error);
+    return this.#source.move(this.#lease, offset, deliveries, message);
+  }
+
+  /**
+   * Appends results and acknowledges in one atomic step, so that each result is appended exactly once. It acknowledges
+   * the same records as {@link done}. If the claim is lost, it appends nothing and throws `CLAIM_LOST`.
+   */
+  async append(parts: readonly Part[], ...record: [] | [DeliveredRecord]): Promise<Appended[]> {
+    const lease = this.#lease;
+    await lease.flush();
+    const offsets = this.#offsets(record).filter((offset) => lease.holds(offset));
+    if (offsets.length === 0) {
+      const kind = lease.isOrdered && lease.over.aborted ? "CLAIM_LOST" : "ALREADY_ACKNOWLEDGED";
+      throw lease.lost ?? failure(kind, "NONE", "these records were already acknowledged or given back");
+    }
+    const done: Span[] = [];
+    offsets.forEach((offset) => { addOffset(done, offset); });
+    const state = lease.nextState;
+    const { leaseMs } = this.#source;
+    const acknowledgement = { ...lease.id, done, leaseMs, ...(state === undefined ? {} : { state }) };
+    try {
+      const appended = await this.#source.append(parts, acknowledgement);
+      if (lease.nextState === state) {
+        lease.nextState = undefined;
+      }
+      lease.settled(offsets);
+      return appended;
+    } catch (error) {
+      if (isLoss(error)) {
+        lease.end(error);
+      }
+      throw error;
+    }
+  }
+
+  /** Stores up to 4 KiB with the cursor, together with the next acknowledgement. */
+  setState(state: Content): void {
+    field("state", state);
+    this.#lease.nextState = state;
+    this.#source.stateChanged(state);
+  }
+
+  /** The offset of the given record, or those of all. An argument that is `undefined` by mistake is refused. */
+  #offsets(given: [] | [DeliveredRecord]): number[] {
+    if (given.length === 1) {
+      return [this.#find(given[0]).offset];
+    }
+    return this.#records.map(({ offset }) => offset).filter((offset) => offset < this.#skippedFrom);
+  }
+
+  #find(record: Partial<DeliveredRecord> | undefined): DeliveredRecord {
+    const offset = record?.offset ?? NaN;
+    // Offsets are usually consecutive.
+    const guess = this.#records[offset - (this.#records[0]?.offset ?? 0)];
+    const found = guess?.offset === offset ? guess : this.#records.find((own) => own.offset === offset);
+    if (found === undefined) {
+      throw invalid("the argument is not a record of this delivery");
+    }
+    return found;
+  }
+
+  #checkUnsettled(record: DeliveredRecord): DeliveredRecord {
+    const found = this.#find(record);
+    if (!this.#lease.over.aborted && !this.#lease.holds(found.offset)) {
+      throw failure("ALREADY_ACKNOWLEDGED", "NONE", `record ${found.offset} was already acknowledged or given back`);
+    }
+    return found;
+  }
+}
+
+function delay(options: Retry): number {
+  checkFields("the options for giving back", options, ["delayMs"]);
+  const { delayMs = 0 } = options;
+  if (!Number.isFinite(delayMs) || delayMs < 0) {
+    throw invalid(`delayMs must be a number that is not negative, not ${delayMs}`);
+  }
+  return Math.ceil(delayMs);
+}

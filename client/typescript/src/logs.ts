@@ -1,0 +1,142 @@
+import { checkFields } from "./checks.js";
+import { call, callJson, defined, logPath, query, type Request, type Transport } from "./http.js";
+import { type BothSpellings, bothSpellings, type Camel, camel, camelName, snakeName } from "./spelling.js";
+
+interface WireRetention {
+  max_age_ms?: number | null;
+  max_bytes?: number | null;
+  max_records?: number | null;
+  on_full?: "trim_oldest" | "refuse_appends";
+  delete_idle_ms?: number | null;
+  /** Trim the records that all cursors have acknowledged. */
+  trim_acknowledged?: boolean;
+}
+
+/** Which records a log trims automatically. If a limit is given in both spellings, camelCase wins. */
+export type Retention = BothSpellings<WireRetention>;
+
+const LIMITS = ["maxAgeMs", "maxBytes", "maxRecords", "onFull", "deleteIdleMs", "trimAcknowledged"];
+
+/** Settings of a log. A missing one stays as it is; `null` removes it. */
+export type LogSettings = BothSpellings<{
+  /** How fresh reads are by default: `linearizable`, `eventual`, or such as `bounded:500ms`. */
+  read_level?: string | null;
+  /** Replaces all limits. */
+  retention?: Retention | null;
+}>;
+
+interface WireLog {
+  name: string;
+  group: number;
+  incarnation: string;
+  start_offset: number;
+  next_offset: number;
+  records: number;
+  writer_epoch: number | null;
+  created_ms: number;
+  last_timestamp_ms: number;
+  stored_bytes: number;
+  producers: number;
+  read_level: string | null;
+  retention: Retention | null;
+  /** After `putLog`: the limits that the log had, and the new retention lacks. */
+  removed_limits?: string[];
+}
+
+/** A description of a log. Each field is there in camelCase and in snake_case. */
+export type Log = BothSpellings<WireLog>;
+
+/** Settings of a fence. */
+export interface FenceOptions {
+  /** The new epoch is at least this. */
+  minEpoch?: number;
+  /** Fence only this log, and not a later one of the same name. */
+  incarnation?: string;
+}
+
+/** The result of a fence. */
+export interface Fenced {
+  /** Appends with a lower epoch, or without one, are refused. */
+  writerEpoch: number;
+  /** All records of earlier writers are before this offset. */
+  nextOffset: number;
+  incarnation: string;
+}
+
+export async function describeLog(transport: Transport, log: string): Promise<Log> {
+  return toLog(await callJson(transport, { method: "GET", path: logPath(log), repeatable: true }));
+}
+
+export async function* listLogs(transport: Transport, prefix: string): AsyncGenerator<Log, void, void> {
+  let page: string | null | undefined;
+  do {
+    const request: Request = { method: "GET", path: `/v1/logs${query({ prefix, page })}`, repeatable: true };
+    const answer = await callJson<{ logs: WireLog[]; next_page: string | null }>(transport, request);
+    yield* answer.logs.map(toLog);
+    page = answer.next_page;
+  } while (page !== null);
+}
+
+export async function putLog(transport: Transport, log: string, settings: LogSettings): Promise<Log> {
+  const body = toSnake("the settings of a log", settings, ["readLevel", "retention"]);
+  if (settings.retention !== undefined && settings.retention !== null) {
+    body["retention"] = toSnake("the retention", settings.retention, LIMITS);
+  }
+  return toLog(await callJson(transport, { method: "PUT", path: logPath(log), repeatable: true }, body));
+}
+
+export async function updateRetention(transport: Transport, log: string, limits: Retention): Promise<Log> {
+  const body = { retention: toSnake("the retention", limits, LIMITS) };
+  return toLog(await callJson(transport, { method: "PATCH", path: logPath(log), repeatable: true }, body));
+}
+
+export async function deleteLog(transport: Transport, log: string, incarnation: string | undefined): Promise<void> {
+  const headers = defined({ "Quorate-Incarnation": incarnation });
+  await call(transport, { method: "DELETE", path: logPath(log), headers, repeatable: false }, () => Promise.resolve());
+}
+
+export async function fence(transport: Transport, log: string, options: FenceOptions): Promise<Fenced> {
+  checkFields("the options of fence", options, ["minEpoch", "incarnation"]);
+  const request = post(`${logPath(log)}/fence`, options.incarnation);
+  return camel(await callJson(transport, request, { min_epoch: options.minEpoch })) as Fenced;
+}
+
+export async function trim(
+  transport: Transport,
+  log: string,
+  beforeOffset: number,
+  options: { incarnation?: string },
+): Promise<{ startOffset: number }> {
+  checkFields("the options of trim", options, ["incarnation"]);
+  const request = post(`${logPath(log)}/trim`, options.incarnation);
+  return camel(await callJson(transport, request, { before_offset: beforeOffset })) as Camel<{ start_offset: number }>;
+}
+
+function post(path: string, incarnation: string | undefined): Request {
+  return { method: "POST", path, headers: defined({ "Quorate-Incarnation": incarnation }), repeatable: true };
+}
+
+/** Settings in either spelling, in the gateway's. */
+function toSnake(what: string, settings: object, names: readonly string[]): Record<string, unknown> {
+  const given = settings as Record<string, unknown>;
+  checkFields(what, given, [...new Set([...names, ...names.map(snakeName)])]);
+  const value = (name: string): unknown => given[given[name] === undefined ? snakeName(name) : name];
+  return Object.fromEntries(names.map((name) => [snakeName(name), value(name)]));
+}
+
+function toLog(log: WireLog): Log {
+  // These aliases are not enumerable, so that in `{ ...log.retention, max_records: 5 }` no old value overrides the 5.
+  for (const name of Object.keys(log.retention ?? {})) {
+    if (camelName(name) !== name) {
+      Object.defineProperty(log.retention, camelName(name), {
+        get(this: Record<string, unknown>): unknown {
+          return this[name];
+        },
+        set(this: Record<string, unknown>, value: unknown) {
+          this[name] = value;
+        },
+      });
+    }
+  }
+  return bothSpellings(log);
+}

@@ -1,0 +1,90 @@
+import { checkFields } from "./checks.js";
+import { invalid } from "./errors.js";
+import { call, defined, logPath, query, type Request, type Transport } from "./http.js";
+import { decode, type LogRecord, type WireRecord } from "./records.js";
+
+/** Where a read or a tail starts. At most one of `from`, `last` and `since` can be set. */
+export interface Start {
+  /** Start at this offset. */
+  from?: number;
+  /** Start with this many of the last records. */
+  last?: number;
+  /** Start at this time: a `Date`, milliseconds since 1970, RFC 3339 text, or an age such as `"10m"`. */
+  since?: Date | number | string;
+  /** What to do if the next records were trimmed: fail with `TRIMMED` (the default), or continue after them. */
+  onTrimmed?: "fail" | "skip";
+}
+
+export const START = ["from", "last", "since", "onTrimmed"] as const;
+
+/** What to read. The default start is the oldest record. */
+export interface ReadOptions extends Start {
+  /** The most records to return. Default: 1000. */
+  limit?: number;
+  /** If there is no record yet, wait this long for one. */
+  waitMs?: number;
+  /** How old the answer may be. 0: it has everything acknowledged before; `"any"`: no limit. */
+  maxStalenessMs?: number | "any";
+  /** The answer has to include this position, of an append or of an earlier read. */
+  position?: string;
+  /** Read only this log, and not a later one of the same name. */
+  incarnation?: string;
+  signal?: AbortSignal;
+}
+
+/** Records, and the state of the log that they show. */
+export interface Page {
+  records: LogRecord[];
+  /** Where the next read continues. */
+  nextOffset: number;
+  /** The first offset that can be read. */
+  startOffset: number;
+  /** The offset that the log's next record will get. */
+  endOffset: number;
+  position: string;
+  incarnation: string;
+  /** The answer has everything that was acknowledged longer ago than this. Missing if unknown. */
+  ageMs?: number;
+}
+
+/** The parameters that reads and tails have in common. */
+export function readParameters(options: Start & Pick<ReadOptions, "maxStalenessMs">): Record<string, string> {
+  const { from, last, since, onTrimmed, maxStalenessMs } = options;
+  if (since instanceof Date && Number.isNaN(since.getTime())) {
+    throw invalid("since is an invalid Date");
+  }
+  return defined({
+    from,
+    last,
+    since: since instanceof Date ? since.getTime() : since,
+    on_trimmed: onTrimmed === "fail" ? undefined : onTrimmed,
+    max_staleness: typeof maxStalenessMs === "number" ? `${maxStalenessMs}ms` : maxStalenessMs,
+  });
+}
+
+export async function read(transport: Transport, log: string, options: ReadOptions): Promise<Page> {
+  const known = [...START, "limit", "waitMs", "maxStalenessMs", "position", "incarnation", "signal"] as const;
+  checkFields("the options of read", options, known);
+  const wait = options.waitMs === undefined ? undefined : `${options.waitMs}ms`;
+  const request: Request = {
+    method: "GET",
+    path: `${logPath(log)}/records${query({ ...readParameters(options), limit: options.limit, wait })}`,
+    headers: defined({ "Quorate-Position": options.position, "Quorate-Incarnation": options.incarnation }),
+    repeatable: true,
+    waitMs: options.waitMs ?? 0,
+    signal: options.signal,
+  };
+  return call(transport, request, async (response) => {
+    const { headers } = response;
+    const age = headers.get("Quorate-Age-Ms");
+    return {
+      records: ((await response.json()) as WireRecord[]).map(decode),
+      nextOffset: Number(headers.get("Quorate-Next-Offset")),
+      startOffset: Number(headers.get("Quorate-Start-Offset")),
+      endOffset: Number(headers.get("Quorate-End-Offset")),
+      position: headers.get("Quorate-Position") ?? "",
+      incarnation: headers.get("Quorate-Incarnation") ?? "",
+      ...(age === null ? {} : { ageMs: Number(age) }),
+    };
+  });
+}

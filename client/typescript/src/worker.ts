@@ -1,0 +1,398 @@
+import { randomId } from "./append.js";
+import type { AtomicAppends } from "./atomic.js";
+import { ClaimSize } from "./claim-size.js";
+import {
+  acknowledge,
+  claim,
+  type Claimed,
+  type ClaimOptions,
+  type DeadLetter,
+  type DeliveredRecord,
+  moveToDeadLetters,
+} from "./claims.js";
+import { Delivery, type Failed, type Source } from "./delivery.js";
+import { isKind, QuorateError } from "./errors.js";
+import { sleep, type Transport } from "./http.js";
+import { type Holder, isLoss, Lease } from "./lease.js";
+import { MissedRecords } from "./missed.js";
+import { Outages } from "./outages.js";
+import { read, type ReadOptions } from "./read.js";
+import type { Content } from "./records.js";
+import { checkOptions, type WorkerOptions } from "./worker-options.js";
+
+/** The longest that one request waits for records. */
+const WAIT_MS = 5_000;
+
+/** The shortest time between two claims that wait, in case the gateway answers early. */
+const POLL_MS = 100;
+
+/**
+ * The number of records of an ordered cursor that are delivered one by one, starting with a record's last attempt. A
+ * crash counts against the first unacknowledged record, but a later one may have caused it.
+ */
+const SUSPECTS = 1000;
+
+/** The gateway keeps 1,024 bytes of an error. This only keeps the request small. */
+const MAX_ERROR_LENGTH = 2048;
+
+/** Works on the records of a cursor. It waits out outages of any length. Leaving a loop over it closes it. */
+export class Worker implements AsyncIterable<Delivery> {
+  readonly #transport: Transport;
+  readonly #log: string;
+  readonly #cursor: string;
+  readonly #options: WorkerOptions;
+  readonly #leaseMs: number;
+  readonly #outages: Outages;
+  readonly #missed: MissedRecords;
+  readonly #source: Source;
+  readonly #holder: Holder;
+  readonly #size = new ClaimSize();
+  readonly #leases = new Set<Lease>();
+  readonly #stopping = new AbortController();
+  #deliveries: AsyncGenerator<Delivery, void, void> | undefined;
+  #attempt = randomId();
+  /** The last claim has no answer, so the cluster may have handed out records. */
+  #claiming = false;
+  /** A loss that `flush` has not reported yet. */
+  #lost: QuorateError | undefined;
+  /** An error in the background, which ends the worker. */
+  #failed: { error: unknown } | undefined;
+  #closed: Promise<void> | undefined;
+  #deadLetters = 0;
+  #state: Content = "";
+
+  private constructor(transport: Transport, atomic: AtomicAppends, log: string, cursor: string, options: WorkerOptions) {
+    this.#outages = new Outages((error) => { this.#notify(options.onOutage, error); });
+    this.#missed = new MissedRecords((missed) => { this.#notify(options.onMissed, missed); });
+    this.#transport = { ...transport, outages: this.#outages };
+    this.#log = log;
+    this.#cursor = cursor;
+    this.#options = options;
+    this.#leaseMs = options.leaseMs ?? 30_000;
+    this.#holder = {
+      leaseMs: this.#leaseMs,
+      acknowledge: (acknowledgement) => acknowledge(this.#transport, log, cursor, acknowledgement),
+      ended: (lease, error) => { this.#ended(lease, error); },
+    };
+    this.#source = {
+      leaseMs: this.#leaseMs,
+      attempts: options.deadLetter?.attempts ?? Infinity,
+      stopping: this.#stopping.signal,
+      append: (parts, done) => atomic.append(this.#transport, parts, { acknowledgements: [{ log, cursor, ...done }] }),
+      move: (lease, offset, attempts, error) => this.#move(lease, offset, attempts, error),
+      stateChanged: (state) => { this.#state = state; },
+    };
+  }
+
+  /** @internal */
+  static async open(
+    transport: Transport,
+    atomic: AtomicAppends,
+    log: string,
+    cursor: string,
+    options: WorkerOptions,
+  ): Promise<Worker> {
+    checkOptions(options);
+    const { shared, start = "oldest", signal } = options;
+    const worker = new Worker(transport, atomic, log, cursor, options);
+    const create = { mode: shared === true ? "shared" : "ordered", start } as const;
+    worker.#deliveries = worker.#run(await worker.#claim({ create, ...(signal && { signal }) }));
+    worker.#outages.unlimited = !worker.#stopping.signal.aborted;
+    signal?.addEventListener("abort", worker.#stop);
+    if (signal?.aborted === true) {
+      worker.#stop();
+    }
+    return worker;
+  }
+
+  /** The number of records that this worker has moved to the dead-letter log. */
+  get deadLetters(): number {
+    return this.#deadLetters;
+  }
+
+  /** What {@link Delivery.setState} has stored with the cursor, also in another worker. */
+  get state(): Content {
+    return this.#state;
+  }
+
+  /**
+   * Waits for the next records, or returns `undefined` once the worker is stopping. Records that are neither
+   * acknowledged nor given back stay with this worker until it is closed.
+   */
+  async next(): Promise<Delivery | undefined> {
+    let delivery: Delivery | undefined;
+    try {
+      if (!this.#stopping.signal.aborted) {
+        delivery = (await this.#deliveries?.next())?.value ?? undefined;
+      }
+    } catch (error) {
+      if (error !== this.#stopping.signal.reason) {
+        this.#fail(error);
+      }
+    }
+    this.#throwIfFailed();
+    return delivery;
+  }
+
+  async *[Symbol.asyncIterator](): AsyncGenerator<Delivery, void, void> {
+    try {
+      for (let delivery = await this.next(); delivery !== undefined; delivery = await this.next()) {
+        yield delivery;
+      }
+    } finally {
+      await this.close();
+    }
+  }
+
+  /** Waits until the cluster has all acknowledgements. Throws if a claim was lost since the last call. */
+  async flush(): Promise<void> {
+    await this.#flushAll();
+    this.#throwIfFailed();
+    const lost = this.#lost;
+    this.#lost = undefined;
+    if (lost !== undefined) {
+      throw lost;
+    }
+  }
+
+  /** Sends the last acknowledgements and gives back the other records. Those not tried don't count as delivered. */
+  close(): Promise<void> {
+    this.#closed ??= this.#close();
+    return this.#closed;
+  }
+
+  async #close(): Promise<void> {
+    this.#stop();
+    this.#options.signal?.removeEventListener("abort", this.#stop);
+    await this.#deliveries?.return();
+    try {
+      await Promise.all([...this.#leases].map((lease) => lease.release()));
+      if (this.#claiming && this.#failed === undefined) {
+        await this.#releaseUnanswered();
+      }
+    } catch (error) {
+      this.#fail(error);
+    }
+    this.#throwIfFailed();
+  }
+
+  /** Repeats a claim that has no answer, to give it back. */
+  async #releaseUnanswered(): Promise<void> {
+    try {
+      const [, lease] = await this.#claim({});
+      await lease?.release();
+    } catch (error) {
+      // No work is lost: if there is such a claim, its lease expires.
+      if (!isLoss(error) && !(error instanceof QuorateError && error.problem.retryable)) {
+        throw error;
+      }
+    }
+  }
+
+  readonly #stop = (): void => {
+    this.#outages.unlimited = false;
+    this.#stopping.abort();
+  };
+
+  #fail(error: unknown): void {
+    this.#failed ??= { error };
+    this.#stop();
+  }
+
+  #throwIfFailed(): void {
+    if (this.#failed !== undefined) {
+      throw this.#failed.error;
+    }
+  }
+
+  /** Calls one of the program's callbacks. If it throws, the worker ends with that error. */
+  #notify<T>(callback: ((event: T) => void) | undefined, event: T): void {
+    try {
+      callback?.(event);
+    } catch (error) {
+      this.#fail(error);
+    }
+  }
+
+  #ended(lease: Lease, error: unknown): void {
+    this.#leases.delete(lease);
+    if (isKind(error, "CLAIM_LOST")) {
+      this.#lost = error;
+      this.#notify(this.#options.onLost, error);
+    } else if (error !== undefined) {
+      this.#fail(error);
+    }
+  }
+
+  async #flushAll(): Promise<void> {
+    await Promise.all([...this.#leases].map((lease) => lease.flush()));
+  }
+
+  async #claim(how: Pick<ClaimOptions, "create" | "waitMs" | "signal">): Promise<[Claimed, Lease | undefined]> {
+    const { shared, worker, deadLetter, maxRecords = shared === true ? this.#size.size : undefined } = this.#options;
+    this.#claiming = true;
+    const claimed = await claim(this.#transport, this.#log, this.#cursor, {
+      ...how,
+      attempt: this.#attempt,
+      leaseMs: this.#leaseMs,
+      ...(worker === undefined ? {} : { worker }),
+      ...(maxRecords === undefined ? {} : { maxRecords }),
+      ...(deadLetter && { deadLetter: { ...deadLetter, check: how.create !== undefined } }),
+    });
+    this.#claiming = false;
+    this.#state = claimed.state;
+    this.#missed.claimed(claimed.missed);
+    claimed.deadLetters.forEach((moved) => { this.#moved(moved); });
+    if (claimed.claim === null) {
+      return [claimed, undefined];
+    }
+    this.#attempt = randomId();
+    const lease = new Lease(this.#holder, claimed.claim, claimed);
+    this.#leases.add(lease);
+    lease.settled(claimed.deadLetters.map(({ offset }) => offset));
+    return [claimed, lease];
+  }
+
+  async *#run([claimed, lease]: [Claimed, Lease | undefined]): AsyncGenerator<Delivery, void, void> {
+    const { signal } = this.#stopping;
+    for (;;) {
+      if (lease === undefined) {
+        this.#size.idle();
+      } else {
+        yield* lease.isOrdered ? this.#ordered(lease, claimed) : this.#shared(lease, claimed);
+      }
+      // Finished records must not be handed out again.
+      await this.#flushAll();
+      signal.throwIfAborted();
+      // Only a claim after an empty one waits, because only then is the size small enough for records that may be slow.
+      const waitMs = lease === undefined ? Math.floor(Math.min(WAIT_MS, this.#leaseMs / 4)) : 0;
+      const began = Date.now();
+      [claimed, lease] = await this.#claim({ waitMs, signal });
+      if (lease === undefined && waitMs > 0) {
+        await sleep(Math.max(0, began + POLL_MS - Date.now()), signal);
+      }
+    }
+  }
+
+  async *#ordered(lease: Lease, claimed: Claimed): AsyncGenerator<Delivery, void, void> {
+    const { fromOffset = claimed.nextOffset, deliveries = 1 } = claimed.handed[0] ?? {};
+    const suspectsEnd = deliveries > 1 && deliveries >= this.#source.attempts ? fromOffset + SUSPECTS : 0;
+    let next = Math.max(fromOffset, claimed.missed?.toOffset ?? 0, ...claimed.deadLetters.map(({ offset }) => offset + 1));
+    let { records } = claimed;
+    while (!lease.over.aborted) {
+      const [first] = records;
+      if (first === undefined) {
+        const { maxRecords } = this.#options;
+        const page = await this.#read(lease, { from: next, waitMs: WAIT_MS, ...(maxRecords && { limit: maxRecords }) });
+        records = page.map((record) => ({ ...record, deliveries: record.offset === fromOffset ? deliveries : 1 }));
+        continue;
+      }
+      if (first.offset > next) {
+        this.#missed.skipped(next, first.offset);
+      }
+      const taken = records.splice(0, first.offset < suspectsEnd ? 1 : records.length);
+      next = first.offset + taken.length;
+      yield* this.#deliver(lease, taken);
+      if (next < suspectsEnd) {
+        await lease.flush();
+      }
+    }
+  }
+
+  async *#shared(lease: Lease, claimed: Claimed): AsyncGenerator<Delivery, void, void> {
+    const began = performance.now();
+    const delivered = new Set<number>();
+    const deliver = (records: DeliveredRecord[]): AsyncGenerator<Delivery, void, void> => {
+      records.forEach(({ offset }) => delivered.add(offset));
+      return this.#deliver(lease, records);
+    };
+    yield* deliver(claimed.records);
+    // The rest did not fit into the answer, or was trimmed.
+    for (const { fromOffset, toOffset, deliveries } of claimed.handed) {
+      const end = toOffset ?? fromOffset;
+      for (let from = fromOffset; from < end; from++) {
+        if (delivered.has(from) || !lease.holds(from)) {
+          continue;
+        }
+        const page = await this.#read(lease, { from, limit: end - from });
+        for (let trimmed = from; trimmed < Math.min(page[0]?.offset ?? end, end); trimmed++) {
+          // The next claim reports it as missed.
+          lease.giveBack(trimmed, 0);
+        }
+        const own = page.filter(({ offset }) => offset < end && !delivered.has(offset) && lease.holds(offset));
+        yield* deliver(own.map((record) => ({ ...record, deliveries })));
+      }
+    }
+    if (delivered.size > 0) {
+      this.#size.worked(delivered.size, performance.now() - began);
+    }
+  }
+
+  /** Yields the records, except those that have used up their attempts. */
+  async *#deliver(lease: Lease, records: DeliveredRecord[]): AsyncGenerator<Delivery, void, void> {
+    const { attempts } = this.#source;
+    for (const { offset, deliveries } of records.filter((record) => record.deliveries > attempts)) {
+      await this.#move(lease, offset, deliveries - 1, "it was not acknowledged");
+    }
+    const live = records.filter(({ offset }) => lease.holds(offset));
+    if (live.length > 0) {
+      this.#stopping.signal.throwIfAborted();
+      yield new Delivery(this.#source, lease, live);
+    }
+  }
+
+  /** Reads records of a claim. Returns none if the claim ends first. */
+  async #read(lease: Lease, options: ReadOptions): Promise<Omit<DeliveredRecord, "deliveries">[]> {
+    const stopping = this.#stopping.signal;
+    stopping.throwIfAborted();
+    const either = new AbortController();
+    const abort = (): void => { either.abort(); };
+    [stopping, lease.over].forEach((signal) => { signal.addEventListener("abort", abort); });
+    try {
+      const { incarnation } = lease.id;
+      const how = { ...options, incarnation, onTrimmed: "skip", maxStalenessMs: 0, signal: either.signal } as const;
+      return (await read(this.#transport, this.#log, how)).records;
+    } catch (error) {
+      if (!either.signal.aborted) {
+        throw error;
+      }
+      stopping.throwIfAborted();
+      return [];
+    } finally {
+      [stopping, lease.over].forEach((signal) => { signal.removeEventListener("abort", abort); });
+    }
+  }
+
+  async #move(lease: Lease, offset: number, attempts: number, message: string): Promise<Failed> {
+    await lease.flush();
+    const log = this.#options.deadLetter?.log;
+    if (log === undefined || !lease.holds(offset)) {
+      return lease.lost === undefined ? "returned" : "lost";
+    }
+    // Encoding replaces lone surrogates, which the gateway would refuse.
+    const error = new TextDecoder().decode(new TextEncoder().encode(message.slice(0, MAX_ERROR_LENGTH)));
+    try {
+      const move = { ...lease.id, offset, log, attempts, error };
+      const moved = await moveToDeadLetters(this.#transport, this.#log, this.#cursor, move);
+      lease.settled([offset]);
+      this.#moved(moved);
+      return "moved";
+    } catch (thrown) {
+      if (isKind(thrown, "TRIMMED")) {
+        // There is nothing left to move. The next claim reports the record as missed.
+        lease.giveBack(offset, 0);
+        return "returned";
+      }
+      if (!isLoss(thrown)) {
+        throw thrown;
+      }
+      lease.end(thrown);
+      return "lost";
+    }
+  }
+
+  #moved(moved: DeadLetter): void {
+    this.#deadLetters++;
+    this.#notify(this.#options.onDeadLetter, moved);
+  }
+}
