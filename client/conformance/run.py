@@ -15,7 +15,7 @@ from functools import partial
 from pathlib import Path
 
 from harness.cluster import PORTS, Cluster
-from harness.play import Sdk, Unsupported, play
+from harness.play import Sdk, play
 from harness.runner import Silent
 from harness.scenario import Scenario, load
 
@@ -78,9 +78,6 @@ def _plays(cluster: Cluster, sdk: Sdk, scenario: Scenario) -> bool:
     began = time.monotonic()
     try:
         problems = play(cluster, sdk, scenario)
-    except Unsupported as call:
-        print(f"SKIPPED {sdk.name}-{scenario.name}: the SDK has no {call}", flush=True)
-        return True
     except Silent as silent:
         problems = [str(silent)]
     took = f"{time.monotonic() - began:.1f} s"

@@ -3,11 +3,12 @@
 //!
 //! With the argument `careless` it uses the SDK wrongly, so that judges can show that they notice.
 
-use std::{error::Error as StdError, io, time::Duration};
+use std::{collections::BTreeMap, error::Error as StdError, io, sync::mpsc, time::Duration};
 
 use futures::future::join_all;
 use quorate_client::{
-    AppendOptions, AppendPart, Appended, Batch, Client, Effect, Error, Result, TailEvent,
+    AppendOptions, AppendPart, Appended, Batch, Client, Effect, Error, OnTrimmed, ProducerId,
+    Result, TailEvent,
 };
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -21,21 +22,36 @@ enum Command {
     },
     Append(Append),
     AppendEach(Append),
+    AppendMulti {
+        log: String,
+        to: String,
+        records: Vec<String>,
+        expected_offset: Option<u64>,
+    },
     Produce(Append),
+    Fence {
+        log: String,
+    },
+    Trim {
+        log: String,
+        before: u64,
+    },
     Read {
         log: String,
         #[serde(default)]
         from: u64,
+        since_ms: Option<u64>,
     },
     Tail {
         log: String,
         #[serde(default)]
         from: u64,
         count: usize,
+        #[serde(default)]
+        skip_trimmed: bool,
     },
-    Consume(Work),
-    #[serde(other)]
-    Other,
+    Consume(Consume),
+    Work(Work),
 }
 
 #[derive(Clone, Deserialize)]
@@ -51,12 +67,24 @@ struct Append {
 }
 
 #[derive(Deserialize)]
-struct Work {
+struct Consume {
     log: String,
     cursor: String,
     to: String,
     until: String,
     lease_ms: Option<u64>,
+}
+
+#[derive(Deserialize)]
+struct Work {
+    log: String,
+    cursor: String,
+    to: String,
+    attempts: u32,
+    #[serde(default)]
+    shared: bool,
+    fail: Vec<String>,
+    count: usize,
 }
 
 fn failure(error: &Error) -> Value {
@@ -90,17 +118,41 @@ async fn run(client: &Client, command: Command, careless: bool) -> Result<Value>
             json!({"results": join_all(each).await.into_iter().map(result).collect::<Vec<_>>()})
         }
         Command::Produce(append) => produce(client, append).await?,
-        Command::Read { log, from } => {
-            let records = client.read(&log).from_offset(from).open().await?.collect().await?;
+        Command::AppendMulti { log, to, records, expected_offset } => {
+            let copies = records.iter().map(|record| format!("{record} copy")).collect();
+            let parts = vec![part(log, records, None)?, part(to, copies, expected_offset)?];
+            json!({"offset": client.append_multi(parts).await?[0].first_offset})
+        }
+        Command::Fence { log } => {
+            json!({"epoch": client.fence(&log, None, None).await?.writer_epoch})
+        }
+        Command::Trim { log, before } => {
+            json!({"start": client.trim_log(&log, before, None).await?.start_offset})
+        }
+        Command::Read { log, from, since_ms } => {
+            let read = match since_ms {
+                Some(ms) => client.read(&log).from_timestamp_ms(ms),
+                None => client.read(&log).from_offset(from),
+            };
+            let records = read.open().await?.collect().await?;
             json!({"records": records.iter().map(|read| text(&read.record.value)).collect::<Vec<_>>()})
         }
-        Command::Tail { log, from, count } => tail(client, &log, from, count).await?,
+        Command::Tail { log, from, count, skip_trimmed } => {
+            tail(client, &log, from, count, skip_trimmed).await?
+        }
         Command::Consume(work) => {
             consume(client, work).await?;
             json!({})
         }
-        Command::Other => json!({"unsupported": "such call"}),
+        Command::Work(command) => work(client, command).await?,
     })
+}
+
+/// A part with its own producer, so that the call is retried after a lost answer.
+fn part(log: String, records: Vec<String>, expected_offset: Option<u64>) -> Result<AppendPart> {
+    let producer = Some((ProducerId::random(), 0));
+    let options = AppendOptions { expected_offset, producer, ..AppendOptions::default() };
+    Ok(AppendPart { log, batch: Batch::of(records)?, options })
 }
 
 fn text(value: &[u8]) -> String {
@@ -171,22 +223,27 @@ async fn produce(client: &Client, append: Append) -> Result<Value> {
     Ok(json!({"results": results}))
 }
 
-async fn tail(client: &Client, log: &str, from: u64, count: usize) -> Result<Value> {
-    let mut tailer = client.tail(log).from_offset(from).open().await?;
-    let mut found = Vec::new();
+async fn tail(client: &Client, log: &str, from: u64, count: usize, skip: bool) -> Result<Value> {
+    let on_trimmed = if skip { OnTrimmed::Skip } else { OnTrimmed::default() };
+    let mut tailer = client.tail(log).from_offset(from).on_trimmed(on_trimmed).open().await?;
+    let (mut found, mut gaps) = (Vec::new(), Vec::new());
     while found.len() < count {
-        if let TailEvent::Batch(batch) = tailer.next().await? {
-            for record in batch.records() {
-                found.push(text(&record?.record.value));
+        match tailer.next().await? {
+            TailEvent::Batch(batch) => {
+                for record in batch.records() {
+                    found.push(text(&record?.record.value));
+                }
             }
+            TailEvent::Gap(gap) => gaps.push([gap.start, gap.end]),
+            _ => {}
         }
     }
     found.truncate(count);
-    Ok(json!({"records": found}))
+    Ok(json!({"records": found, "gaps": gaps}))
 }
 
 /// Works on all records up to one with the value `until`, and appends a result for each.
-async fn consume(client: &Client, work: Work) -> Result<()> {
+async fn consume(client: &Client, work: Consume) -> Result<()> {
     let lease = Duration::from_millis(work.lease_ms.unwrap_or(30_000));
     let mut consumer = client.consume(&work.log, &work.cursor).lease(lease).open().await?;
     let mut last = String::new();
@@ -205,6 +262,49 @@ async fn consume(client: &Client, work: Work) -> Result<()> {
         consumer.append(&delivery, vec![part]).await?;
     }
     consumer.close().await
+}
+
+/// Handles `count` records, and fails those in `fail` until they are dead letters.
+async fn work(client: &Client, work: Work) -> Result<Value> {
+    let (report, reported) = mpsc::channel();
+    let mut settings = client
+        .consume(&work.log, &work.cursor)
+        .dead_letter(work.attempts, &work.to)
+        .on_dead_letter(move |dead| {
+            let dead =
+                json!({"offset": dead.offset, "attempts": dead.attempts, "error": dead.error});
+            report.send(dead).expect("the receiver outlives the consumer");
+        });
+    if work.shared {
+        settings = settings.shared();
+    }
+    let mut consumer = settings.open().await?;
+    let (mut done, mut dead) = (Vec::new(), Vec::new());
+    while done.len() + dead.len() < work.count {
+        let delivery = consumer.next().await?;
+        for record in delivery.records() {
+            let record = record?;
+            let (offset, value) = (record.offset, text(&record.record.value));
+            if work.fail.contains(&value) {
+                let error = format!("cannot process {value}");
+                let moved = consumer.fail(&delivery, offset, &error, Duration::ZERO).await?;
+                if moved.is_none() && !work.shared {
+                    break;
+                }
+            } else {
+                consumer.done_with(&delivery, offset..offset + 1);
+                done.push(value);
+            }
+        }
+        dead.extend(reported.try_iter());
+    }
+    consumer.close().await?;
+    let mut letters: Vec<BTreeMap<_, _>> = Vec::new();
+    for letter in client.read(&work.to).from_offset(0).open().await?.collect().await? {
+        let headers = letter.record.headers.iter();
+        letters.push(headers.map(|(name, value)| (name.clone(), text(value))).collect());
+    }
+    Ok(json!({"done": done, "dead": dead, "letters": letters}))
 }
 
 #[tokio::main]

@@ -40,7 +40,7 @@ def run(command: dict[str, Any]) -> dict[str, Any]:
             records = send("GET", f"{log}/records?max_staleness=0")
             return {"records": [record["value"] for record in records]}
         case other:
-            return {"unsupported": other}
+            raise ValueError(f"unknown command {other}")
 
 
 for line in sys.stdin:

@@ -35,6 +35,7 @@ class Cluster:
         self._running: dict[str, subprocess.Popen[bytes]] = {}
         self._paused: subprocess.Popen[bytes] | None = None
         self._readers = cycle(_NODES)
+        self._before_trim: dict[str, list[str]] = {}
         # Several faults can happen at the same time.
         self._change = threading.RLock()
         self.at_nodes = Faults()
@@ -176,8 +177,20 @@ class Cluster:
     def _command(self, *arguments: str) -> list[str]:
         return [str(self._programs / "quorate"), "--profile", "/dev/null", *arguments]
 
+    def remember(self, log: str) -> None:
+        """Saves the values of a log before it is trimmed, so that `values` still returns all of them."""
+        self._before_trim[log] = self.values(log)
+
     def values(self, log: str) -> list[str]:
-        """Reads the values of a log from one of the nodes, each time another. No log has no values."""
+        """Returns the values of a log from offset 0 on. A missing log has none."""
+        records, saved = self.records(log), self._before_trim.get(log, [])
+        trimmed = saved[: records[0]["offset"]] if records else saved
+        offsets = range(len(trimmed), len(trimmed) + len(records))
+        assert [record["offset"] for record in records] == list(offsets), "the log has gaps"
+        return trimmed + [record["value"] for record in records]
+
+    def records(self, log: str) -> list[Json]:
+        """Reads a log, from a different node each time."""
         records: list[Json] = []
 
         def read() -> bool:
@@ -189,8 +202,7 @@ class Cluster:
             return ran.returncode == 0 or "LOG_NOT_FOUND" in ran.stderr
 
         _until(read, f"{log} can't be read")
-        assert [record["offset"] for record in records] == list(range(len(records))), "the log has gaps"
-        return [record["value"] for record in records]
+        return records
 
     def _get(self, port: int, path: str) -> tuple[int, str]:
         connection = http.client.HTTPConnection("127.0.0.1", port, timeout=10)

@@ -24,10 +24,20 @@ class History:
             case "append" | "append_each" | "produce" as kind:
                 outcomes = _outcomes(answer, command)
                 self._appended[log].append(Appended(command["records"], outcomes, kind != "append_each", step))
+            case "append_multi":
+                self._appended[log].append(Appended(command["records"], _outcomes(answer, command), step=step))
+                copies = [f"{record} copy" for record in command["records"]]
+                effect: Outcome = answer["error"]["effect"] if "error" in answer else "APPLIED"
+                self._appended[command["to"]].append(Appended(copies, [effect] * len(copies), step=step))
+            case "work" if "error" not in answer:
+                self._appended[command["to"]].append(Appended(command["fail"], ["APPLIED"] * len(command["fail"])))
             case "consume" if "error" not in answer:
                 self._consumed.append((log, command["to"]))
             case "read" | "tail" if "error" not in answer:
-                self._seen[log].append(Seen(command.get("from", 0), answer["records"], step, command.get("count")))
+                gaps = answer.get("gaps")
+                start = command["since"] if "since" in command else command.get("from", 0)
+                first = gaps[-1][1] if gaps else start
+                self._seen[log].append(Seen(first, answer["records"], step, command.get("count")))
 
     def note_other(self, log: str, record: str) -> None:
         """Adds a record that was appended past the SDK."""

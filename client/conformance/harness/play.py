@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from itertools import count
@@ -12,10 +13,6 @@ from .faults import Plan
 from .history import History
 from .runner import Runner
 from .scenario import Call, Json, Scenario, Step
-
-
-class Unsupported(Exception):
-    """The SDK has no such call."""
 
 
 @dataclass(frozen=True)
@@ -32,7 +29,7 @@ _numbers = count(1)
 
 
 def play(cluster: Cluster, sdk: Sdk, scenario: Scenario) -> list[str]:
-    """Returns what is wrong. Raises `Unsupported` if the SDK lacks a call of the scenario."""
+    """Returns what is wrong."""
     cluster.start_missing()
     # With a common tag, all logs are in one group.
     game = _Game(cluster, sdk, f"{{{sdk.name}-{scenario.name}-{next(_numbers)}}}/")
@@ -63,6 +60,9 @@ class _Game:
         self._runners[:] = [runner for runner in self._runners if not runner.killed]
         while len(self._runners) < len(step.calls):
             self._runners.append(Runner(self._sdk.command, self._addresses()))
+        for call in step.calls:
+            if call.command["do"] == "trim":
+                self._cluster.remember(self._command(call)["log"])
         self._faults.delay = step.delay_ms / 1000
         sent = [self._plan(call) for call in step.calls]
         with ThreadPoolExecutor() as pool:
@@ -70,12 +70,21 @@ class _Game:
         problems = [f"nothing has happened to {text!r}" for text in self._end_faults()]
         self._cluster.resume()
         for call, answer, plans in zip(step.calls, answers, sent, strict=True):
-            if "unsupported" in answer:
-                raise Unsupported(answer["unsupported"])
+            if "epoch" in answer:
+                self._events.epochs.append(answer["epoch"])
             repeated = any(plan.passed > 1 for plan in plans)
-            problems += _unexpected(call, answer, repeated=repeated)
+            problems += _unexpected(call, answer, repeated=repeated) + self._differences(call, answer)
             self.history.note(number, call.command, answer)
         self.problems += [f"step {number}: {problem}" for problem in problems]
+
+    def _differences(self, call: Call, answer: Json) -> list[str]:
+        """Compares an answer with the fields that the scenario gives, in which log names have no prefix."""
+        actual = json.loads(json.dumps(answer).replace(self.prefix, ""))
+        return [
+            f"{call.command['do']} returned {key} {actual.get(key)}, not {expected}"
+            for key, expected in call.answer.items()
+            if actual.get(key) != expected
+        ]
 
     def _addresses(self) -> dict[str, str]:
         if self._sdk.http:
@@ -88,6 +97,9 @@ class _Game:
         epoch = command.get("writer_epoch", 0)
         if 0 < epoch <= len(self._events.epochs):
             command["writer_epoch"] = self._events.epochs[epoch - 1]
+        if "since" in command:
+            record = self._cluster.records(self.prefix + command["log"])[command.pop("since")]
+            command["since_ms"] = record["timestamp_ms"]
         return {key: self.prefix + value if key in ("log", "to") else value for key, value in command.items()}
 
     def _plan(self, call: Call) -> list[Plan]:

@@ -10,7 +10,19 @@ from typing import Any
 
 Json = dict[str, Any]
 
-COMMANDS = {"create", "append", "append_each", "produce", "read", "tail", "consume"}
+COMMANDS = {
+    "create",
+    "append",
+    "append_each",
+    "append_multi",
+    "produce",
+    "fence",
+    "trim",
+    "read",
+    "tail",
+    "consume",
+    "work",
+}
 
 
 @dataclass(frozen=True)
@@ -24,6 +36,8 @@ class Call:
     """The same, for each time."""
     error: Json | None = None
     """What the answer must be, if it is an error. Texts in a list are alternatives."""
+    answer: Json = field(default_factory=dict)
+    """Fields that the answer must have."""
 
 
 @dataclass(frozen=True)
@@ -60,10 +74,11 @@ def _step(step: Json) -> Step:
 def _call(step: Json) -> Call:
     step.pop("delay_ms", None)
     faults, always, error = step.pop("faults", {}), step.pop("always", {}), step.pop("error", None)
+    answer = step.pop("answer", {})
     assert step.get("do") in COMMANDS, f"no command: {step}"
     if isinstance(step.get("records"), str):
         step["records"] = _range(step["records"])
-    return Call(step, faults, always, error)
+    return Call(step, faults, always, error, answer)
 
 
 def _range(text: str) -> list[str]:

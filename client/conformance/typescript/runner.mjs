@@ -10,6 +10,8 @@ import { Quorate, QuorateError } from "../../typescript/dist/index.js";
  * @typedef {{
  *   do: string, log: string, records: string[], expected_offset?: number, writer_epoch?: number,
  *   batch?: number, flush_every?: number, producer?: string, from?: number, count: number, timeout_ms?: number,
+ *   to: string, before: number, since_ms?: number, skip_trimmed?: boolean, cursor: string, until: string,
+ *   lease_ms?: number, attempts: number, shared?: boolean, fail: string[],
  * }} Command
  */
 
@@ -42,66 +44,139 @@ function result(appended) {
  * @returns {Promise<object>}
  */
 async function run(quorate, command) {
-  const { log, records } = command;
+  const { log, records, expected_offset: expectedOffset } = command;
   switch (command.do) {
     case "create":
       await quorate.putLog(log);
       return {};
-    case "append": {
-      const { expected_offset: expectedOffset, writer_epoch: writerEpoch } = command;
-      /** @type {import("../../typescript/dist/index.js").AppendOptions} */
-      const conditions = {};
-      if (expectedOffset !== undefined) {
-        conditions.expectedOffset = expectedOffset;
-      }
-      if (writerEpoch !== undefined) {
-        conditions.writerEpoch = writerEpoch;
-      }
-      return result(quorate.append(log, records, Object.keys(conditions).length > 0 ? conditions : undefined));
-    }
+    case "append":
+      return result(quorate.append(log, records, { expectedOffset, writerEpoch: command.writer_epoch }));
     case "append_each":
+      return { results: await Promise.all(records.map((record) => result(quorate.append(log, record)))) };
+    case "append_multi": {
+      const copies = { log: command.to, records: records.map((record) => `${record} copy`), expectedOffset };
+      return result(quorate.appendMulti([{ log, records }, copies]).then(([first]) => first));
+    }
     case "produce":
-      if (command.writer_epoch !== undefined) {
-        return { unsupported: "producer with a writer epoch" };
-      }
       return { results: await produce(quorate, command) };
+    case "fence":
+      return { epoch: (await quorate.fence(log)).writerEpoch };
+    case "trim":
+      return { start: (await quorate.trim(log, command.before)).startOffset };
     case "read": {
-      const found = [];
-      for (let next = command.from ?? 0; ; ) {
-        const page = await quorate.read(log, { from: next, maxStalenessMs: 0 });
-        found.push(...page.records.map(({ value }) => value));
-        next = page.nextOffset;
-        if (next >= page.endOffset) {
-          return { records: found };
-        }
-      }
+      const start = command.since_ms === undefined ? { from: command.from ?? 0 } : { since: command.since_ms };
+      return { records: (await readAll(quorate, log, start)).map(({ value }) => value) };
     }
-    case "tail": {
-      const found = [];
-      for await (const { value } of quorate.tail(log, { from: command.from ?? 0 })) {
-        if (found.push(value) === command.count) {
-          break;
-        }
-      }
-      return { records: found };
-    }
+    case "tail":
+      return tail(quorate, command);
+    case "consume":
+      return consume(quorate, command);
+    case "work":
+      return work(quorate, command);
     default:
-      return { unsupported: command.do };
+      throw new Error(`unknown command ${command.do}`);
   }
 }
 
 /**
- * Calls without options keep their order, so this is a producer, too.
+ * @param {Quorate} quorate
+ * @param {string} log
+ * @param {import("../../typescript/dist/index.js").Start} start
+ * @returns {Promise<import("../../typescript/dist/index.js").LogRecord[]>}
+ */
+async function readAll(quorate, log, start) {
+  const page = await quorate.read(log, { ...start, maxStalenessMs: 0 });
+  const rest = page.nextOffset < page.endOffset ? await readAll(quorate, log, { from: page.nextOffset }) : [];
+  return [...page.records, ...rest];
+}
+
+/**
+ * @param {Quorate} quorate
+ * @param {Command} command
+ * @returns {Promise<object>}
+ */
+async function tail(quorate, { log, from = 0, count, skip_trimmed: skip }) {
+  const records = [];
+  /** @type {number[][]} */
+  const gaps = [];
+  const all = quorate.tail(log, {
+    from,
+    onTrimmed: skip ? "skip" : "fail",
+    onGap: ({ fromOffset, toOffset }) => gaps.push([fromOffset, toOffset]),
+  });
+  for await (const { value } of all) {
+    if (records.push(value) === count) {
+      break;
+    }
+  }
+  return { records, gaps };
+}
+
+/**
+ * Works on all records up to one with the value `until`, and appends a result for each.
+ * @param {Quorate} quorate
+ * @param {Command} command
+ * @returns {Promise<object>}
+ */
+async function consume(quorate, { log, cursor, to, until, lease_ms: leaseMs }) {
+  for await (const delivery of await quorate.consume(log, cursor, { leaseMs })) {
+    const values = [...delivery].map(({ value }) => value);
+    await delivery.append([{ log: to, records: values.map((value) => `${value} done`) }]);
+    if (values.at(-1) === until) {
+      break;
+    }
+  }
+  return {};
+}
+
+/**
+ * Handles `count` records, and fails those in `fail` until they are dead letters.
+ * @param {Quorate} quorate
+ * @param {Command} command
+ * @returns {Promise<object>}
+ */
+async function work(quorate, { log, cursor, to, attempts, shared, fail, count }) {
+  const done = [];
+  /** @type {object[]} */
+  const dead = [];
+  const worker = await quorate.consume(log, cursor, {
+    shared,
+    deadLetter: { log: to, attempts },
+    onDeadLetter: ({ offset, attempts, error }) => dead.push({ offset, attempts, error }),
+  });
+  for await (const delivery of worker) {
+    for (const record of delivery) {
+      if (fail.includes(String(record.value))) {
+        await delivery.fail(record, `cannot process ${record.value}`);
+      } else {
+        delivery.done(record);
+        done.push(record.value);
+      }
+    }
+    if (done.length + dead.length >= count) {
+      break;
+    }
+  }
+  const moved = await readAll(quorate, to, { from: 0 });
+  const letters = moved.map(({ headers }) => Object.fromEntries(headers.map(({ name, value }) => [name, value])));
+  return { done, dead, letters };
+}
+
+/**
+ * Appends without waiting for each answer. A producer that is resumed is a series of idempotency keys here.
  * @param {Quorate} quorate
  * @param {Command} command
  * @returns {Promise<object[]>}
  */
-async function produce(quorate, { log, records, batch = 1, flush_every: flushEvery = Infinity, producer }) {
+async function produce(quorate, command) {
+  const { log, records, batch = 1, flush_every: flushEvery = Infinity, producer: id } = command;
+  const producer = quorate.producer(log, { writerEpoch: command.writer_epoch });
   const results = [];
   for (let first = 0; first < records.length; first += batch) {
-    const options = producer === undefined ? undefined : { idempotencyKey: `${producer} ${first}` };
-    results.push(result(quorate.append(log, records.slice(first, first + batch), options)));
-    if (options !== undefined || results.length % flushEvery === 0) {
+    const next = records.slice(first, first + batch);
+    const options = { idempotencyKey: `${id} ${first}` };
+    results.push(result(id === undefined ? producer.append(next) : quorate.append(log, next, options)));
+    if (id !== undefined || results.length % flushEvery === 0) {
       await Promise.all(results);
     }
   }
