@@ -11,8 +11,8 @@ ON_REQUEST=(repeat)
 # If one of these fails, the run ends.
 BLOCKING=(format lints build)
 
-# Skips that no machine can avoid: scenarios with calls that the TypeScript client lacks.
-DECLARED_SKIPS=(typescript-consuming typescript-overtaken)
+# Skips that no machine can avoid.
+DECLARED_SKIPS=()
 
 RELEASES=(bcff238 09aeacc)
 WORKSPACES=(. jepsen/sim client/python)
@@ -142,7 +142,7 @@ stage_sdk_faults() {
 }
 
 stage_browser() {
-  cluster/observe/page/check.sh --install --optional
+  with_programs cluster/observe/page/check.sh --install --optional
   with_programs client/typescript/check.sh --browser
 }
 
