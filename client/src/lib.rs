@@ -90,6 +90,8 @@
 //! | `cursors`, `consumer` | places that the cluster remembers; working on records |
 //! | `session` | positions that a user has seen, and their text form |
 
+#![warn(missing_docs)]
+
 mod access;
 mod admin;
 mod append;

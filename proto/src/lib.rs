@@ -3,17 +3,20 @@
 //! [`v1`] is the API for clients, [`admin`] the API for operators, and [`raft`] the protocol between
 //! nodes. They are documented in the `.proto` files in `proto/proto/`. [`refusals`] has, for each kind of
 //! error, its gRPC code, whether to retry, and its effect.
-#![allow(missing_docs, clippy::doc_lazy_continuation, clippy::large_enum_variant)]
+#![warn(missing_docs)]
+#![allow(clippy::doc_lazy_continuation, clippy::large_enum_variant)]
 
 pub mod alarms;
 pub mod refusals;
 
 /// `quorate.v1`: the client API.
+#[allow(missing_docs, reason = "generated")]
 pub mod v1 {
     tonic::include_proto!("quorate.v1");
 }
 
 /// `quorate.admin.v1`: the operators' API.
+#[allow(missing_docs, reason = "generated")]
 pub mod admin {
     /// First version.
     pub mod v1 {
@@ -22,6 +25,7 @@ pub mod admin {
 }
 
 /// `quorate.raft.v1`: between nodes.
+#[allow(missing_docs, reason = "generated")]
 pub mod raft {
     /// First version.
     pub mod v1 {
