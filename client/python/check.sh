@@ -1,14 +1,37 @@
 #!/usr/bin/env bash
 # Tests the Python SDK: builds the wheel, installs it into an empty environment, and tests it there. With
 # QUORATE_BIN_DIR, the folder with `quorate-node` and `quorate`, it also tests with real nodes. lint.sh has the lints.
+#
+# With --install, it follows the manual instead: it installs a release wheel, and the last commit from a git URL.
+# That takes ten minutes or more.
 set -euo pipefail
 if [[ -n ${QUORATE_BIN_DIR:-} ]]; then QUORATE_BIN_DIR=$(cd "$QUORATE_BIN_DIR" && pwd); fi
 cd "$(dirname "${BASH_SOURCE[0]}")"
 source ./tools.sh
 export CARGO_TERM_PROGRESS_WHEN=never
-use_test_flags
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
+
+# install NAME SOURCE: installs the package into a new environment, and uses it there.
+install() {
+  "$python" -m venv "$work/$1"
+  "$work/$1/bin/pip" install --quiet "$2"
+  "$work/$1/bin/python" -I -c 'import quorate; quorate.sync.connect(["127.0.0.1:7101"]).close()'
+}
+
+if [[ $* == --install ]]; then
+  # A user has none of this repository's tools. Both builds share the compiled dependencies.
+  unset PYTHONPATH
+  export CARGO_TARGET_DIR=$TARGET_DIR
+  title 'from a wheel'
+  "$python" -m pip wheel --quiet --no-deps --wheel-dir "$work" "$ROOT/client/python"
+  install wheel "$work"/quorate-*.whl
+  title 'from a git URL'
+  install git "git+file://$ROOT#subdirectory=client/python"
+  exit
+fi
+(($# == 0)) || die 'usage: check.sh [--install]'
+use_test_flags
 
 title 'the binding'
 cargo metadata --locked --format-version 1 >/dev/null ||

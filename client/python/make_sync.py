@@ -36,7 +36,7 @@ def made_from(source: str) -> str:
     """Returns the blocking form of a module."""
     for old, new in CHANGES:
         source = re.sub(old, new, source)
-    for command in ["check", "--quiet", "--fix", "--unsafe-fixes", "--select=F401,I,UP028"], ["format", "--quiet"]:
+    for command in ["check", "--quiet", "--fix", "--unsafe-fixes", "--select=F401,F841,I,UP028"], ["format", "--quiet"]:
         ruff = ["ruff", *command, "--no-cache", "--stdin-filename", str(PACKAGE / "sync" / "made.py"), "-"]
         source = subprocess.run(ruff, input=source, stdout=subprocess.PIPE, text=True, check=True).stdout
     return source

@@ -6,6 +6,7 @@ import asyncio
 import json
 import logging
 import sys
+import uuid
 from collections.abc import Awaitable
 from contextlib import suppress
 from typing import Any
@@ -29,7 +30,7 @@ async def result(appended: Awaitable[quorate.Appended]) -> Json:
         return failure(error)
 
 
-async def run(client: quorate.Client, command: Json) -> Json:  # noqa: PLR0911 - a table of commands
+async def run(client: quorate.Client, command: Json) -> Json:  # noqa: PLR0911, PLR0912 - a table of commands
     """Carries out a command. The README lists them."""
     log = command["log"]
     if "timeout_ms" in command:
@@ -47,14 +48,36 @@ async def run(client: quorate.Client, command: Json) -> Json:  # noqa: PLR0911 -
         case "produce":
             return await produce(client, command)
         case "read":
-            read = client.read(log, from_offset=command.get("from", 0))
+            since = command.get("since_ms")
+            first = command.get("from", 0) if since is None else None
+            read = client.read(log, from_offset=first, from_timestamp_ms=since)
             return {"records": [record.value.decode() async for record in read]}
         case "tail":
-            return {"records": await take(client.tail(log, from_offset=command.get("from", 0)), command["count"])}
+            tail = client.tail(log, from_offset=command.get("from", 0), skip_trimmed=command.get("skip_trimmed", False))
+            return {"records": await take(tail, command["count"]), "gaps": [[gap.start, gap.stop] for gap in tail.gaps]}
         case "consume":
             return await consume(client, command)
+        case "work":
+            return await work(client, command)
+        case "fence":
+            return {"epoch": (await client.fence(log)).writer_epoch}
+        case "trim":
+            return {"start": (await client.trim_log(log, command["before"])).start_offset}
+        case "append_multi":
+            return await append_multi(client, command)
         case other:
             return {"unsupported": other}
+
+
+async def append_multi(client: quorate.Client, command: Json) -> Json:
+    """Appends records to one log and copies of them to another, in one step."""
+    records, expected = command["records"], command.get("expected_offset")
+    copies = [record + " copy" for record in records]
+    parts = [
+        quorate.Part(command["log"], records, producer=(uuid.uuid4().hex, 0)),
+        quorate.Part(command["to"], copies, producer=(uuid.uuid4().hex, 0), expected_offset=expected),
+    ]
+    return {"offset": (await client.append_multi(parts))[0].first_offset}
 
 
 async def produce(client: quorate.Client, command: Json) -> Json:
@@ -106,6 +129,34 @@ async def consume(client: quorate.Client, command: Json) -> Json:
             if values[-1].decode() == command["until"]:
                 break
     return {}
+
+
+async def work(client: quorate.Client, command: Json) -> Json:
+    """Acknowledges or fails each record, until `count` of them are done or dead letters."""
+    done: list[str] = []
+    dead: list[quorate.DeadLetter] = []
+    async with client.consume(
+        command["log"],
+        command["cursor"],
+        shared=command.get("shared", False),
+        dead_letter=(command["attempts"], command["to"]),
+        on_dead_letter=dead.append,
+    ) as deliveries:
+        while len(done) + len(dead) < command["count"]:
+            delivery = await anext(deliveries)
+            for record in delivery:
+                value = record.value.decode()
+                if value in command.get("fail", []):
+                    await delivery.fail(record, f"cannot process {value}")
+                else:
+                    delivery.done(record)
+                    done.append(value)
+    letters = await client.read(command["to"]).collect()
+    return {
+        "done": done,
+        "dead": [{"offset": letter.offset, "attempts": letter.attempts, "error": letter.error} for letter in dead],
+        "letters": [{name: value.decode() for name, value in letter.headers} for letter in letters],
+    }
 
 
 async def main() -> None:

@@ -9,12 +9,12 @@ use pyo3::{
 };
 use quorate_client::{
     AckLevel, AppendOptions, Consistency, CursorMode, CursorPlace, Level, NotHex, OnFull, OnUnmet,
-    ProducerId, Retention, Route,
+    ProducerId, Retention, RetentionPolicy, Route,
 };
 
 use crate::{failure::Failure, results::Position};
 
-fn invalid(message: impl Into<String>) -> PyErr {
+pub fn invalid(message: impl Into<String>) -> PyErr {
     Failure::Invalid(message.into()).into()
 }
 
@@ -39,6 +39,14 @@ impl<'a, 'py> FromPyObject<'a, 'py> for Number {
 
 pub fn plain(number: Option<Number>) -> Option<u64> {
     number.map(|Number(number)| number)
+}
+
+/// A number of records or attempts.
+pub fn count(name: &str, Number(count): Number) -> PyResult<u32> {
+    match u32::try_from(count) {
+        Ok(count @ 1..) => Ok(count),
+        _ => Err(invalid(format!("{name} is from 1 to 2**32 - 1, not {count}"))),
+    }
 }
 
 /// A time span in seconds.
@@ -193,7 +201,7 @@ pub fn mode(shared: bool) -> CursorMode {
 }
 
 /// A `quorate.Retention`.
-pub struct Limits(pub Retention);
+pub struct Limits(pub RetentionPolicy);
 
 impl<'a, 'py> FromPyObject<'a, 'py> for Limits {
     type Error = PyErr;
@@ -206,12 +214,14 @@ impl<'a, 'py> FromPyObject<'a, 'py> for Limits {
             Ok(plain(object.getattr(name)?.extract::<Option<Number>>()?))
         };
         let refuses = object.getattr("refuse_when_full")?.is_truthy()?;
-        Ok(Self(Retention {
+        let limits = Retention {
             max_age: span("max_age")?,
             max_bytes: number("max_bytes")?,
             max_records: number("max_records")?,
             on_full: if refuses { OnFull::RefuseAppends } else { OnFull::TrimOldest },
             delete_idle: span("delete_idle")?,
-        }))
+        };
+        let trim_acknowledged = object.getattr("trim_acknowledged")?.is_truthy()?;
+        Ok(Self(RetentionPolicy { limits, trim_acknowledged }))
     }
 }

@@ -21,9 +21,10 @@ use tokio::sync::watch;
 
 use crate::{
     arguments::{
-        Id, Limits, Number, Place, ReadLevel, Seconds, ack, conditions, consistency, mode, plain,
-        route,
+        Id, Limits, Number, Place, ReadLevel, Seconds, ack, conditions, consistency, count, mode,
+        plain, route,
     },
+    claims::{self, Claimed},
     consumer::{self, Consumer},
     failure::Failure,
     feed::{Feed, Plan},
@@ -72,6 +73,11 @@ impl Drop for Append {
 }
 
 impl Work {
+    fn consumers(&self) -> Vec<Arc<consumer::Shared>> {
+        let consumers = self.consumers.lock().expect("nothing panics while holding it");
+        consumers.iter().filter_map(Weak::upgrade).collect()
+    }
+
     async fn deliver(&self) {
         // It fails only without a sender, and `self` is one.
         let _ = self.appends.subscribe().wait_for(|appends| *appends == 0).await;
@@ -80,8 +86,7 @@ impl Work {
             // The tickets have the errors.
             let _ = producer.close().await;
         }
-        let consumers = self.consumers.lock().expect("nothing panics while holding it").clone();
-        for consumer in consumers.iter().filter_map(Weak::upgrade) {
+        for consumer in self.consumers() {
             // What does not arrive is delivered again.
             let _ = consumer.close().await;
         }
@@ -221,6 +226,8 @@ impl Client {
         work.closed.store(true, Ordering::Release);
         Ok(Pending::spawn(py, async move {
             let _ = tokio::time::timeout(client.timeout(), work.deliver()).await;
+            // Consumers that the time was too short for would wait out the outage.
+            work.consumers().iter().for_each(|consumer| consumer.stop());
             client.close().await;
             Ok::<_, Failure>(())
         }))
@@ -273,6 +280,7 @@ impl Client {
         &self,
         py: Python<'_>,
         parts: Vec<Bound<'_, PyAny>>,
+        acknowledgements: Vec<Bound<'_, PyAny>>,
         receipt: bool,
     ) -> PyResult<Pending> {
         let each = |part: &Bound<'_, PyAny>| -> PyResult<AppendPart> {
@@ -289,13 +297,17 @@ impl Client {
             })
         };
         let parts = parts.iter().map(each).collect::<PyResult<Vec<_>>>()?;
+        let acknowledgements =
+            acknowledgements.iter().map(claims::acknowledgement).collect::<PyResult<Vec<_>>>()?;
         let append = Append::begin(self.work.get()?);
         self.call(py, |client| async move {
             let appended = if receipt {
-                let answer = client.append_multi_with_receipt(parts).await;
+                let answer =
+                    client.append_and_acknowledge_with_receipt(parts, &acknowledgements).await;
                 answer.map(|(appended, receipt)| (appended, Some(receipt)))
             } else {
-                client.append_multi(parts).await.map(|appended| (appended, None))
+                let answer = client.append_and_acknowledge(parts, &acknowledgements).await;
+                answer.map(|appended| (appended, None))
             };
             drop(append);
             appended
@@ -424,28 +436,60 @@ impl Client {
         shared: bool,
         worker: &str,
         lease: Seconds,
-        max_records: Number,
+        max_records: Option<Number>,
         dead_letter: Option<(Number, String)>,
         start: Place,
     ) -> PyResult<Consumer> {
-        let count = |name: &str, Number(count): Number| match u32::try_from(count) {
-            Ok(count @ 1..) => Ok(count),
-            _ => Err(Failure::Invalid(format!("{name} is from 1 to 2**32 - 1, not {count}"))),
-        };
         if lease.0 < MIN_LEASE {
             return Err(Failure::Invalid("a lease is at least a second".to_owned()).into());
         }
         let mut consume = self.sdk()?.consume(log, cursor).worker(worker).lease(lease.0);
-        consume = consume.max_records(count("max_records", max_records)?).start_at(start.0);
+        consume = consume.start_at(start.0);
+        if let Some(records) = max_records {
+            consume = consume.max_records(count("max_records", records)?);
+        }
         if shared {
             consume = consume.shared();
         }
         if let Some((after, log)) = dead_letter {
             consume = consume.dead_letter(count("the number of deliveries", after)?, &log);
         }
-        let (consumer, shared) = Consumer::new(consume, !shared);
+        let (consumer, shared) = Consumer::new(consume, !shared, self.sdk()?.timeout());
         add(&self.work.get()?.consumers, &shared);
         Ok(consumer)
+    }
+
+    fn claim(
+        &self,
+        py: Python<'_>,
+        log: String,
+        cursor: String,
+        attempt: Option<&Bound<'_, PyAny>>,
+        worker: String,
+        lease: Seconds,
+        max_records: Number,
+        max_deliveries: Option<Number>,
+        create: Option<&str>,
+        start: Place,
+    ) -> PyResult<Pending> {
+        let options = claims::options(attempt, worker, lease, max_records, create, start)?;
+        let limit = max_deliveries.map_or(Ok(0), |limit| count("max_deliveries", limit))?;
+        self.call(py, |client| async move {
+            let answer = client.claim_limited(&log, &cursor, &options, limit).await?;
+            Ok(Claimed { log, cursor, attempt: options.attempt, answer })
+        })
+    }
+
+    fn acknowledge(
+        &self,
+        acknowledgement: &Bound<'_, PyAny>,
+        untried_from: Option<Number>,
+    ) -> PyResult<Pending> {
+        let (py, acknowledgement) =
+            (acknowledgement.py(), claims::acknowledgement(acknowledgement)?);
+        self.call(py, |client| async move {
+            client.acknowledge_untried(&acknowledgement, plain(untried_from)).await
+        })
     }
 
     fn cursors(&self, py: Python<'_>, log: String) -> PyResult<Pending> {
@@ -504,9 +548,12 @@ impl Client {
         let options = LogOptions {
             if_absent,
             read_level: level.map_or(Level::OfLog, |level| level.0),
-            retention: retention.map(|limits| limits.0),
+            retention: None,
         };
-        self.call(py, |client| async move { client.create_log_from(&name, &options).await })
+        let policy = retention.map(|limits| limits.0);
+        self.call(py, |client| async move {
+            client.create_log_with_policy(&name, &options, policy.as_ref()).await
+        })
     }
 
     fn describe_log(
@@ -594,11 +641,12 @@ impl Client {
         if dry_run {
             let message = "without a retention, nothing goes: there is nothing to try";
             let limits = limits.ok_or_else(|| Failure::Invalid(message.to_owned()))?;
-            return self
-                .call(py, |client| async move { client.preview_retention(&name, &limits).await });
+            return self.call(py, |client| async move {
+                client.preview_retention_policy(&name, &limits).await
+            });
         }
         self.call(py, |client| async move {
-            client.set_retention(&name, limits.as_ref(), plain(incarnation)).await
+            client.set_retention_policy(&name, limits.as_ref(), plain(incarnation)).await
         })
     }
 }

@@ -16,6 +16,8 @@ pub enum Failure {
     Forked,
     /// The results of a delivery were appended before.
     Repeated,
+    /// The consumer was closed while the call was still waiting for the cluster.
+    Abandoned,
     /// The task behind a call is gone: a bug.
     Lost,
 }
@@ -44,7 +46,18 @@ impl Failure {
                 "this was opened before a fork, in the parent process, and works only there; \
                  connect again in this process",
             ),
-            Self::Repeated => repeated(py),
+            Self::Repeated => refusal(
+                py,
+                ErrorKind::AlreadyAcknowledged,
+                "APPLIED",
+                "the results of this delivery were appended before, so nothing was appended now",
+            ),
+            Self::Abandoned => refusal(
+                py,
+                ErrorKind::ShuttingDown,
+                "UNKNOWN",
+                "the consumer was closed before the cluster answered",
+            ),
             Self::Lost => {
                 of_binding(py, "Lost", "the task behind this call has ended without a result")
             }
@@ -59,13 +72,12 @@ fn of_binding(py: Python<'_>, class: &str, message: &str) -> PyResult<PyErr> {
     Ok(PyErr::from_value(errors.getattr(class)?.call1((message,))?))
 }
 
-/// As the cluster answers a repetition.
-fn repeated(py: Python<'_>) -> PyResult<PyErr> {
+/// An error of the binding that has a kind in the protocol.
+fn refusal(py: Python<'_>, kind: ErrorKind, effect: &str, message: &str) -> PyResult<PyErr> {
     let fields = PyDict::new(py);
-    fields.set_item("effect", "APPLIED")?;
+    fields.set_item("effect", effect)?;
     fields.set_item("retryable", false)?;
-    let message = "the results of this delivery were appended before, so nothing was appended now";
-    from_sdk(py, message, ErrorKind::AlreadyAcknowledged, &fields)
+    from_sdk(py, message, kind, &fields)
 }
 
 fn from_sdk(

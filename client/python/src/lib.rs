@@ -10,6 +10,7 @@
 //! | `process` | the runtime; what becomes of it after a fork |
 //! | `pending`, `event_loop` | results on their way, to threads that block and to asyncio |
 //! | `client` | the client and its single calls |
+//! | `claims` | plain claims and acknowledgements |
 //! | `producer`, `feed`, `consumer`, `session` | what a client opens |
 //! | `record`, `packing`, `arguments` | from Python's values to the SDK's |
 //! | `results`, `batch`, `failure` | from the SDK's values and errors to Python's |
@@ -17,6 +18,7 @@
 
 mod arguments;
 mod batch;
+mod claims;
 mod client;
 mod consumer;
 mod event_loop;
@@ -50,8 +52,8 @@ mod _native {
     };
 
     #[pymodule_init]
-    fn init(py: pyo3::Python<'_>) -> pyo3::PyResult<()> {
+    fn init(_py: pyo3::Python<'_>) -> pyo3::PyResult<()> {
         super::log::begin();
-        super::process::begin(py)
+        Ok(super::process::begin()?)
     }
 }

@@ -7,7 +7,7 @@ use bytes::{Bytes, BytesMut};
 use pyo3::{
     exceptions::PyTypeError,
     prelude::*,
-    types::{PyByteArray, PyBytes, PyDict, PyMemoryView, PyString},
+    types::{PyByteArray, PyBytes, PyList, PyMapping, PyMemoryView, PyString},
 };
 use quorate_client::{Batch, BatchBuilder, MAX_BATCH_BYTES, MAX_BATCH_RECORDS};
 
@@ -50,6 +50,11 @@ impl Copied {
         } else if object.is_instance_of::<PyByteArray>() || object.is_instance_of::<PyMemoryView>()
         {
             self.plain(&bytes(object)?);
+        } else if object.is_instance_of::<PyList>() {
+            // The usual container: spares it the slow test for a mapping.
+            return Ok(false);
+        } else if let Ok(fields) = object.cast::<PyMapping>() {
+            self.full(Record::from_fields(fields)?);
         } else {
             return Ok(false);
         }
@@ -97,10 +102,6 @@ impl Copied {
 pub fn pack(records: &Bound<'_, PyAny>) -> PyResult<Batch> {
     let mut copied = Copied::default();
     if !copied.add(records)? {
-        // It would yield its keys.
-        if records.is_instance_of::<PyDict>() {
-            return Err(no_record(records));
-        }
         let several = records.try_iter().map_err(|_| no_record(records))?;
         for record in several {
             let record = record?;
@@ -121,5 +122,7 @@ pub fn pack(records: &Bound<'_, PyAny>) -> PyResult<Batch> {
 
 fn no_record(object: &Bound<'_, PyAny>) -> PyErr {
     let name = object.get_type().name().map_or_else(|_| "?".to_owned(), |name| name.to_string());
-    PyTypeError::new_err(format!("a record is str, bytes or quorate.Record, not {name}"))
+    PyTypeError::new_err(format!(
+        "a record is a dict with a 'value', str, bytes or quorate.Record, not {name}"
+    ))
 }

@@ -108,6 +108,10 @@ impl Pending {
         pending
     }
 
+    pub fn is_ready(&self) -> Result<bool, Failure> {
+        Ok(self.0.get()?.outcome().is_some())
+    }
+
     /// Another one for the same result.
     pub fn again(&self) -> Result<Self, Failure> {
         Ok(Self(Owned::new(self.0.get()?.clone())))

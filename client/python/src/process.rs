@@ -5,7 +5,7 @@
 //! gets a runtime of its own, and never touches, nor drops, what the parent had open.
 
 use std::{
-    mem,
+    io, mem,
     pin::Pin,
     sync::{
         OnceLock,
@@ -13,7 +13,7 @@ use std::{
     },
 };
 
-use pyo3::{prelude::*, types::PyDict};
+use pyo3::prelude::*;
 use tokio::{
     runtime::{Builder, Runtime},
     task::AbortHandle,
@@ -25,25 +25,26 @@ use crate::{failure::Failure, log::Log};
 /// thread to wake up.
 const THREADS: usize = 1;
 
-/// The id of this process: asking the system for every record would take as long as the record.
+/// The number of forks between the process that loaded this module and this one. It tells a process
+/// from all its ancestors, without a system call for every record.
 static ID: AtomicU32 = AtomicU32::new(0);
 
 fn id() -> u32 {
     ID.load(Ordering::Relaxed)
 }
 
-#[pyfunction]
-fn note_id() {
-    ID.store(std::process::id(), Ordering::Relaxed);
+extern "C" fn forked() {
+    ID.fetch_add(1, Ordering::Relaxed);
 }
 
-/// Notes which process this is, now and after each fork.
-pub fn begin(py: Python<'_>) -> PyResult<()> {
-    note_id();
-    let hook = PyDict::new(py);
-    hook.set_item("after_in_child", wrap_pyfunction!(note_id, py)?)?;
-    py.import("os")?.call_method("register_at_fork", (), Some(&hook))?;
-    Ok(())
+/// Starts to count forks. Python's own hooks would miss those made in C, as by uWSGI.
+pub fn begin() -> io::Result<()> {
+    // SAFETY: the handler only changes an atomic, which is allowed in the child of a process with
+    // threads, and Python never unloads an extension module.
+    match unsafe { libc::pthread_atfork(None, None, Some(forked)) } {
+        0 => Ok(()),
+        code => Err(io::Error::from_raw_os_error(code)),
+    }
 }
 
 /// The runtime and the log of one process.

@@ -1,13 +1,13 @@
 //! A producer of one's own, and the tickets of its appends.
 
 use std::{
-    pin::pin,
+    pin::{Pin, pin},
     sync::{Arc, Mutex, OnceLock},
     task::{Context, Poll, Waker},
 };
 
 use pyo3::{IntoPyObjectExt, prelude::*};
-use quorate_client::{AppendTicket, Batch, ProducerBuilder};
+use quorate_client::{AppendTicket, Batch, ProducerBuilder, Receipt, ReceiptTicket};
 use tokio::sync::OnceCell;
 
 use crate::{
@@ -37,8 +37,36 @@ impl Opening {
         }
     }
 
-    async fn append(&self, batch: Batch, alone: bool) -> quorate_client::Result<AppendTicket> {
-        submit(self.open().await?, batch, alone).await
+    async fn append(
+        &self,
+        batch: Batch,
+        alone: bool,
+        receipt: bool,
+    ) -> quorate_client::Result<Answer> {
+        submit(self.open().await?, batch, alone, receipt).await
+    }
+}
+
+/// The SDK's ticket, with or without a receipt.
+enum Answer {
+    Plain(AppendTicket),
+    WithReceipt(ReceiptTicket),
+}
+
+type Answered = quorate_client::Result<(quorate_client::Appended, Option<Receipt>)>;
+
+impl Future for Answer {
+    type Output = Answered;
+
+    fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Answered> {
+        match self.get_mut() {
+            Self::Plain(ticket) => {
+                Pin::new(ticket).poll(context).map_ok(|appended| (appended, None))
+            }
+            Self::WithReceipt(ticket) => Pin::new(ticket)
+                .poll(context)
+                .map_ok(|(appended, receipt)| (appended, Some(receipt))),
+        }
     }
 }
 
@@ -47,10 +75,13 @@ async fn submit(
     producer: &quorate_client::Producer,
     batch: Batch,
     alone: bool,
-) -> quorate_client::Result<AppendTicket> {
-    match alone {
-        true => producer.append_batch(batch).await,
-        false => producer.append(batch).await,
+    receipt: bool,
+) -> quorate_client::Result<Answer> {
+    match (alone, receipt) {
+        (true, false) => producer.append_batch(batch).await.map(Answer::Plain),
+        (false, false) => producer.append(batch).await.map(Answer::Plain),
+        (true, true) => producer.append_batch_with_receipt(batch).await.map(Answer::WithReceipt),
+        (false, true) => producer.append_with_receipt(batch).await.map(Answer::WithReceipt),
     }
 }
 
@@ -89,11 +120,16 @@ impl Producer {
     }
 
     /// Returns a `Ticket`, or a `Pending` for one if there is no room for the records yet.
-    fn append(&self, records: &Bound<'_, PyAny>, alone: bool) -> PyResult<Py<PyAny>> {
+    fn append(
+        &self,
+        records: &Bound<'_, PyAny>,
+        alone: bool,
+        receipt: bool,
+    ) -> PyResult<Py<PyAny>> {
         let (py, batch) = (records.py(), pack(records)?);
         let opening = self.0.get()?;
         if let Some(producer) = opening.opened.get() {
-            let attempt = pin!(submit(producer, batch.clone(), alone));
+            let attempt = pin!(submit(producer, batch.clone(), alone, receipt));
             // If it is not ready, nothing was appended.
             if let Poll::Ready(ticket) = attempt.poll(&mut Context::from_waker(Waker::noop())) {
                 return Ticket::new(ticket.map_err(Failure::Sdk)?).into_py_any(py);
@@ -101,7 +137,7 @@ impl Producer {
         }
         let opening = opening.clone();
         let ticket = async move {
-            opening.append(batch, alone).await.map(|ticket| Mutex::new(Some(ticket)))
+            opening.append(batch, alone, receipt).await.map(|ticket| Mutex::new(Some(ticket)))
         };
         Pending::spawn(py, ticket).into_py_any(py)
     }
@@ -142,7 +178,7 @@ impl Producer {
 }
 
 /// An append that was accepted. The first one who asks takes it.
-type Accepted = Mutex<Option<AppendTicket>>;
+type Accepted = Mutex<Option<Answer>>;
 
 impl ToPython for Accepted {
     fn to_python(&self, py: Python<'_>) -> PyResult<Py<PyAny>> {
@@ -159,7 +195,7 @@ pub struct Ticket {
 }
 
 impl Ticket {
-    fn new(ticket: AppendTicket) -> Self {
+    fn new(ticket: Answer) -> Self {
         Self { accepted: Owned::new(Mutex::new(Some(ticket))), asked: OnceLock::new() }
     }
 }
@@ -183,6 +219,6 @@ impl Ticket {
     }
 }
 
-fn keep(promise: Promise, result: quorate_client::Result<quorate_client::Appended>) {
+fn keep(promise: Promise, result: Answered) {
     promise.keep(result.map(|appended| Box::new(appended) as _).map_err(Failure::Sdk));
 }

@@ -4,7 +4,11 @@ use bytes::Bytes;
 use pyo3::{
     exceptions::PyTypeError,
     prelude::*,
-    types::{PyByteArray, PyBytes, PyMemoryView, PyString},
+    sync::PyOnceLock,
+    types::{
+        PyByteArray, PyBytes, PyDict, PyFloat, PyInt, PyList, PyMapping, PyMemoryView, PyString,
+        PyTuple,
+    },
 };
 
 use crate::{batch::ReadRecord, failure::Failure};
@@ -38,7 +42,7 @@ impl Record {
             }
             return Self::of(Bytes::new(), key, headers, deleted);
         };
-        Self::of(bytes(value)?, key, headers, deleted)
+        Self::of(encode(value)?, key, headers, deleted)
     }
 
     #[getter]
@@ -100,6 +104,27 @@ impl Record {
         Ok(Self { record, deleted })
     }
 
+    /// The record that a mapping such as `{"key": "k", "value": {"id": 1}}` describes.
+    pub fn from_fields(fields: &Bound<'_, PyMapping>) -> PyResult<Self> {
+        let (mut value, mut key, mut headers, mut deleted) = (None, None, None, None);
+        for item in fields.items()? {
+            let (name, field) = item.extract::<(Bound<'_, PyAny>, Option<Bound<'_, PyAny>>)>()?;
+            match name.extract::<&str>() {
+                Ok("value") => value = field,
+                Ok("key") => key = field,
+                Ok("headers") => headers = field,
+                Ok("deleted") => deleted = field.map(|field| field.extract()).transpose()?,
+                _ => {
+                    return Err(PyTypeError::new_err(format!(
+                        "a record has no field {name:?}, only 'value', 'key', 'headers' and 'deleted'; \
+                         to store a document, pass {{'value': document}}"
+                    )));
+                }
+            }
+        }
+        Self::new(value.as_ref(), key.as_ref(), headers.as_ref(), deleted.unwrap_or(false))
+    }
+
     /// The same record, to be appended again.
     pub fn from_read(read: &ReadRecord, py: Python<'_>) -> Self {
         let copy = |bytes: &Py<PyBytes>| Bytes::copy_from_slice(bytes.as_bytes(py));
@@ -110,7 +135,31 @@ impl Record {
     }
 }
 
-/// Copies a value or a key.
+/// Copies a value. A dictionary, list, number or boolean becomes compact JSON.
+fn encode(value: &Bound<'_, PyAny>) -> PyResult<Bytes> {
+    static ENCODE: PyOnceLock<Py<PyAny>> = PyOnceLock::new();
+    let is_json = value.is_instance_of::<PyDict>()
+        || value.is_instance_of::<PyList>()
+        || value.is_instance_of::<PyTuple>()
+        || value.is_instance_of::<PyInt>()
+        || value.is_instance_of::<PyFloat>();
+    if !is_json {
+        return bytes(value);
+    }
+    let py = value.py();
+    let encode = ENCODE.get_or_try_init(py, || -> PyResult<_> {
+        let options = PyDict::new(py);
+        options.set_item("separators", (",", ":"))?;
+        options.set_item("ensure_ascii", false)?;
+        // JSON has no NaN and no infinity.
+        options.set_item("allow_nan", false)?;
+        let encoder = py.import("json")?.call_method("JSONEncoder", (), Some(&options))?;
+        Ok(encoder.getattr("encode")?.unbind())
+    })?;
+    bytes(&encode.bind(py).call1((value,))?)
+}
+
+/// Copies text or bytes.
 pub fn bytes(object: &Bound<'_, PyAny>) -> PyResult<Bytes> {
     if let Ok(text) = object.cast::<PyString>() {
         return Ok(Bytes::copy_from_slice(text.to_str()?.as_bytes()));

@@ -1,4 +1,4 @@
-//! What calls return. The classes of rare results are dataclasses in `quorate/results.py`.
+//! What calls return. The classes of rare results are dataclasses that `quorate` exports.
 
 use pyo3::{
     IntoPyObjectExt,
@@ -6,8 +6,8 @@ use pyo3::{
     types::{PyBytes, PyDict, PyList},
 };
 use quorate_client::{
-    CreatedLog, CursorInfo, CursorMode, Fenced, LogInfo, LogsPage, Missed, OnFull, ReadHeader,
-    Receipt, Retained, Retention, Trimmed,
+    CreatedLog, CursorInfo, CursorMode, DeadLetter, Fenced, LogInfo, LogsPage, Missed, OnFull,
+    ReadHeader, Receipt, Retained, RetentionPolicy, Trimmed,
 };
 use quorate_proto::v1 as wire;
 
@@ -27,6 +27,18 @@ impl ToPython for () {
 impl ToPython for bool {
     fn to_python(&self, py: Python<'_>) -> PyResult<Py<PyAny>> {
         self.into_py_any(py)
+    }
+}
+
+impl ToPython for u64 {
+    fn to_python(&self, py: Python<'_>) -> PyResult<Py<PyAny>> {
+        self.into_py_any(py)
+    }
+}
+
+impl<T: ToPython> ToPython for Option<T> {
+    fn to_python(&self, py: Python<'_>) -> PyResult<Py<PyAny>> {
+        self.as_ref().map_or_else(|| Ok(py.None()), |value| value.to_python(py))
     }
 }
 
@@ -142,9 +154,10 @@ macro_rules! dataclass {
     ($py:expr, $name:ident { $($field:ident: $value:expr),+ $(,)? }) => {{
         let fields = PyDict::new($py);
         $(fields.set_item(stringify!($field), $value)?;)+
-        $py.import("quorate.results")?.getattr(stringify!($name))?.call((), Some(&fields))?.into_py_any($py)
+        $py.import("quorate")?.getattr(stringify!($name))?.call((), Some(&fields))?.into_py_any($py)
     }};
 }
+pub(crate) use dataclass;
 
 /// A level as nodes send it. `None` for none, and for one that a newer release has added.
 fn level(py: Python<'_>, level: Option<&wire::ReadLevel>) -> PyResult<Option<Py<PyAny>>> {
@@ -165,18 +178,20 @@ fn seconds(ms: Option<u64>) -> Option<f64> {
 
 impl ToPython for LogInfo {
     fn to_python(&self, py: Python<'_>) -> PyResult<Py<PyAny>> {
-        let retention = Retention::of(self).map(|limits| {
-            dataclass!(
-                py,
-                Retention {
-                    max_age: limits.max_age.map(|age| age.as_secs_f64()),
-                    max_bytes: limits.max_bytes,
-                    max_records: limits.max_records,
-                    refuse_when_full: limits.on_full == OnFull::RefuseAppends,
-                    delete_idle: limits.delete_idle.map(|idle| idle.as_secs_f64()),
-                }
-            )
-        });
+        let retention =
+            RetentionPolicy::of(self).map(|RetentionPolicy { limits, trim_acknowledged }| {
+                dataclass!(
+                    py,
+                    Retention {
+                        max_age: limits.max_age.map(|age| age.as_secs_f64()),
+                        max_bytes: limits.max_bytes,
+                        max_records: limits.max_records,
+                        refuse_when_full: limits.on_full == OnFull::RefuseAppends,
+                        delete_idle: limits.delete_idle.map(|idle| idle.as_secs_f64()),
+                        trim_acknowledged: trim_acknowledged,
+                    }
+                )
+            });
         dataclass!(
             py,
             LogInfo {
@@ -312,6 +327,8 @@ impl ToPython for CursorInfo {
                 state: PyBytes::new(py, &self.state),
                 hold: hold.transpose()?,
                 missed_records: self.missed_records,
+                dead_letters: self.dead_letters,
+                dead_letter_log: Some(&self.dead_letter_log).filter(|log| !log.is_empty()),
             }
         )
     }
@@ -323,6 +340,20 @@ impl ToPython for Vec<CursorInfo> {
             .map(|cursor| cursor.to_python(py))
             .collect::<PyResult<Vec<_>>>()?
             .into_py_any(py)
+    }
+}
+
+impl ToPython for DeadLetter {
+    fn to_python(&self, py: Python<'_>) -> PyResult<Py<PyAny>> {
+        dataclass!(
+            py,
+            DeadLetter {
+                offset: self.offset,
+                log: &self.log,
+                attempts: self.attempts,
+                error: &self.error,
+            }
+        )
     }
 }
 

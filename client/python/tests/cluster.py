@@ -6,6 +6,7 @@ import os
 import signal
 import subprocess
 import time
+from collections.abc import Callable
 from pathlib import Path
 
 import pytest
@@ -13,6 +14,14 @@ import pytest
 import quorate
 
 CLUSTER_ID = "6a5f0c44-93a1-4a5e-9d5a-0a2b3c4d5e6f"
+
+
+def until(condition: Callable[[], bool]) -> None:
+    """Waits for a condition."""
+    deadline = time.monotonic() + 60
+    while not condition():
+        assert time.monotonic() < deadline, "the condition was not met within a minute"
+        time.sleep(0.02)
 
 
 class Cluster:

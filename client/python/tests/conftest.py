@@ -54,3 +54,12 @@ _numbers = count()
 def log(client: quorate.sync.Client) -> str:
     """A new log."""
     return client.create_log(f"log-{os.getpid()}-{next(_numbers)}").log.name
+
+
+@pytest.fixture
+def pair(client: quorate.sync.Client, log: str) -> tuple[str, str]:
+    """Two new logs of one group."""
+    names = f"{{{log}}}in", f"{{{log}}}out"
+    for name in names:
+        client.create_log(name)
+    return names

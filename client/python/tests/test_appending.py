@@ -131,3 +131,14 @@ def test_a_receipt_names_the_voters_that_have_the_records(client: quorate.sync.C
     assert everywhere.append(log, "a").durable_on is None
     assert everywhere.append(log, "b", producer=("ab" * 16, 0), receipt=True).durable_on == [1, 2, 3]
     assert everywhere.append_multi([quorate.Part(log, "c")], receipt=True)[0].durable_on == [1, 2, 3]
+
+
+def test_a_producer_returns_receipts_only_when_asked(client: quorate.sync.Client, log: str) -> None:
+    with client.with_ack("all").producer(log) as producer:
+        tickets = [
+            producer.append("0", receipt=True),
+            producer.append("1"),
+            producer.append_batch("2", receipt=True),
+        ]
+    results = [(ticket.result().first_offset, ticket.result().durable_on) for ticket in tickets]
+    assert results == [(0, [1, 2, 3]), (1, None), (2, [1, 2, 3])]

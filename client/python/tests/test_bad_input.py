@@ -18,7 +18,11 @@ NOWHERE = "127.0.0.1:23498"
 CASES: dict[str, tuple[Callable[[Any], object], type[Exception], str]] = {
     "a number as a record": (lambda c: c.append("l", [1]), TypeError, "str, bytes or quorate.Record, not int"),
     "a number for records": (lambda c: c.append("l", 1), TypeError, "str, bytes or quorate.Record, not int"),
-    "a dictionary": (lambda c: c.append("l", {"a": 1}), TypeError, "str, bytes or quorate.Record, not dict"),
+    "a dictionary": (lambda c: c.append("l", {"a": 1}), TypeError, "no field 'a'"),
+    "a field too many": (lambda c: c.append("l", [{"value": 1, "unit": "C"}]), TypeError, "no field 'unit'"),
+    "a key alone": (lambda c: c.append("l", {"key": "k"}), TypeError, "needs a value"),
+    "NaN": (lambda c: c.append("l", {"value": [float("nan")]}), ValueError, "not JSON compliant"),
+    "bytes in JSON": (lambda c: c.append("l", {"value": {"a": b""}}), TypeError, "not JSON serializable"),
     "None among records": (lambda c: c.append("l", ["a", None]), TypeError, "not NoneType"),
     "no record": (lambda c: c.append("l", []), quorate.Invalid, "at least one record"),
     "a large record": (lambda c: c.append("l", bytes(1 << 21)), quorate.Invalid, "MAX_RECORD_BYTES"),
@@ -37,6 +41,14 @@ CASES: dict[str, tuple[Callable[[Any], object], type[Exception], str]] = {
     "no time to work": (lambda c: c.consume("l", "c", lease=0), quorate.Invalid, "at least a second"),
     "no records to work on": (lambda c: c.consume("l", "c", max_records=0), quorate.Invalid, "max_records is from 1"),
     "a dead letter at once": (lambda c: c.consume("l", "c", dead_letter=(0, "d")), quorate.Invalid, "from 1"),
+    "a list as a callback": (lambda c: c.consume("l", "c", on_missed=[]), TypeError, "on_missed must be a function"),
+    "an unknown mode": (lambda c: c.claim("l", "c", create="both"), quorate.Invalid, "'ordered', 'shared' or None"),
+    "a short attempt": (lambda c: c.claim("l", "c", attempt="ab"), quorate.Invalid, "an attempt has 32 hex digits"),
+    "every other offset": (
+        lambda c: c.acknowledge(quorate.Acknowledgement("l", "c", 1, done=range(0, 9, 2))),
+        quorate.Invalid,
+        "the step 1",
+    ),
     "an unknown place": (lambda c: c.move_cursor("l", "c", "start"), quorate.Invalid, "'oldest', 'end' or an offset"),
     "a place before the log": (lambda c: c.move_cursor("l", "c", -1), quorate.Invalid, "-1 is not from 0"),
     "a timeout in the past": (lambda c: c.with_timeout(-1), quorate.Invalid, "time span"),
@@ -47,6 +59,8 @@ CASES: dict[str, tuple[Callable[[Any], object], type[Exception], str]] = {
     "a dry run of nothing": (lambda c: c.set_retention("l", None, dry_run=True), quorate.Invalid, "nothing to try"),
     "no address": (lambda c: connect("a b"), quorate.Invalid, "not the address of a node"),
     "an empty address": (lambda c: connect(""), quorate.Invalid, "at least one node"),
+    "an empty list of addresses": (lambda c: connect([]), quorate.Invalid, "at least one node"),
+    "a client as an address": (lambda c: connect([NOWHERE, c]), TypeError, "an address is a str"),
     "a certificate without a key": (lambda c: connect(NOWHERE, certificate_file="x"), quorate.Invalid, "need each"),
     "a token in plaintext": (lambda c: connect("http://node:1", token="x"), quorate.Invalid, "token"),
     "no such file": (lambda c: connect(NOWHERE, ca_file=Path("missing")), quorate.Invalid, "missing"),
@@ -60,6 +74,12 @@ def test_bad_input(call: Callable[[Any], object], error: type[Exception], messag
     assert message in "\n".join([str(raised.value), *getattr(raised.value, "__notes__", [])])
     if isinstance(raised.value, quorate.Error):
         assert (raised.value.kind, raised.value.effect, raised.value.retryable) == ("INVALID", "NONE", False)
+
+
+def test_addresses_may_be_in_a_list() -> None:
+    with connect(["127.0.0.1:23497", NOWHERE]) as listed, connect("127.0.0.1:23497", NOWHERE) as separate:
+        assert listed.endpoints == separate.endpoints
+        assert len(listed.endpoints) == 2
 
 
 def test_a_closed_client_says_so() -> None:

@@ -36,15 +36,6 @@ with quorate.sync.connect(endpoint) as client:
 """
 
 
-@pytest.fixture
-def pair(client: Client, log: str) -> tuple[str, str]:
-    """Two new logs of one group."""
-    names = f"{{{log}}}in", f"{{{log}}}out"
-    for name in names:
-        client.create_log(name)
-    return names
-
-
 def start(cluster: Cluster, pair: tuple[str, str], name: str) -> subprocess.Popen[str]:
     command = [sys.executable, "-c", WORKER, *pair, name, cluster.endpoints[0]]
     return subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)

@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import ctypes
 import gc
 import os
 import pickle
 import select
 import signal
 from collections.abc import Callable
+from functools import partial
 from typing import Any
 
 import pytest
@@ -16,11 +18,21 @@ import quorate
 from cluster import Cluster
 from quorate.sync import Client
 
+InChild = Callable[[Callable[[], object]], Any]
 
-def in_child(run: Callable[[], object]) -> Any:
+
+@pytest.fixture(params=["os.fork", "fork in C"])
+def in_child(request: pytest.FixtureRequest) -> InChild:
+    """Forks with Python's hooks, and without them, as uWSGI does."""
+    if request.param == "os.fork":
+        return partial(forked, os.fork)
+    return partial(forked, ctypes.PyDLL(None).fork)
+
+
+def forked(fork: Callable[[], int], run: Callable[[], object]) -> Any:
     """Returns what `run` returns in a forked process."""
     reader, writer = os.pipe()
-    child = os.fork()
+    child = fork()
     if child == 0:
         try:
             result: object = run()
@@ -39,7 +51,7 @@ def in_child(run: Callable[[], object]) -> Any:
         os.waitpid(child, 0)
 
 
-def test_a_child_connects_anew(cluster: Cluster, client: Client, log: str) -> None:
+def test_a_child_connects_anew(cluster: Cluster, client: Client, log: str, in_child: InChild) -> None:
     client.append(log, "parent")
 
     def run() -> list[bytes]:
@@ -52,7 +64,7 @@ def test_a_child_connects_anew(cluster: Cluster, client: Client, log: str) -> No
     assert len(client.read(log).collect()) == 3
 
 
-def test_what_was_open_before_the_fork_says_so_in_the_child(client: Client, log: str) -> None:
+def test_what_was_open_before_the_fork_says_so_in_the_child(client: Client, log: str, in_child: InChild) -> None:
     producer, records, session = client.producer(log), client.tail(log, from_offset=0), client.session()
     ticket = producer.append("0")
     assert next(records).value == b"0"
@@ -67,6 +79,8 @@ def test_what_was_open_before_the_fork_says_so_in_the_child(client: Client, log:
         lambda: next(records),
         lambda: next(consumer),
         lambda: delivery.done(),
+        lambda: delivery.lost,
+        lambda: client.claim(log, "c"),
         lambda: delivery.append({log: "child"}),
         lambda: session.token,
         lambda: client.close(),
@@ -81,13 +95,14 @@ def test_what_was_open_before_the_fork_says_so_in_the_child(client: Client, log:
         return errors
 
     assert in_child(run) == ["NONE"] * len(calls)
+    assert in_child(lambda: [record.value for record in delivery]) == [b"0"]
     # The parent is not disturbed.
     producer.append("1").result()
     assert next(records).value == b"1"
     assert [record.value for record in client.read(log)] == [b"0", b"1"]
 
 
-def test_a_child_can_drop_what_its_parent_has_open(cluster: Cluster, log: str) -> None:
+def test_a_child_can_drop_what_its_parent_has_open(cluster: Cluster, log: str, in_child: InChild) -> None:
     held: list[object] = []
     with cluster.connect() as client:
         producer = client.producer(log)
@@ -104,7 +119,9 @@ def test_a_child_can_drop_what_its_parent_has_open(cluster: Cluster, log: str) -
         producer.append("y").result()
 
 
-def test_producers_of_parent_and_child_have_ids_of_their_own(cluster: Cluster, client: Client, log: str) -> None:
+def test_producers_of_parent_and_child_have_ids_of_their_own(
+    cluster: Cluster, client: Client, log: str, in_child: InChild
+) -> None:
     def ids(client: Client) -> list[str | None]:
         found = []
         for _ in range(3):

@@ -14,6 +14,7 @@ async with quorate.connect("127.0.0.1:7101") as client:
 from . import sync
 from ._native import Appended, Batch, Position, ReadRecord, Record
 from .aio import Client, Consumer, Delivery, Producer, Reader, Session, Ticket, connect
+from .claims import Acknowledgement, Claimed, Handed
 from .errors import (
     ClaimLost,
     Closed,
@@ -36,6 +37,7 @@ from .results import (
     CursorClaim,
     CursorHold,
     CursorInfo,
+    DeadLetter,
     Description,
     Fence,
     LogInfo,
@@ -48,10 +50,12 @@ from .results import (
 )
 
 __all__ = [
+    "Acknowledgement",
     "Appended",
     "Batch",
     "Bounded",
     "ClaimLost",
+    "Claimed",
     "Client",
     "Closed",
     "Consumer",
@@ -60,6 +64,7 @@ __all__ = [
     "CursorHold",
     "CursorInfo",
     "CursorNotFound",
+    "DeadLetter",
     "DeadlineExceeded",
     "Delivery",
     "Description",
@@ -67,6 +72,7 @@ __all__ = [
     "Fence",
     "Fenced",
     "Forked",
+    "Handed",
     "Invalid",
     "LogExists",
     "LogInfo",

@@ -11,8 +11,8 @@ from . import _native
 
 _LOGGER = logging.getLogger("quorate")
 
-_lock = threading.Lock()
-_thread: tuple[int, threading.Thread] | None = None
+# By process id. There is no lock, because a fork could leave it locked in the child.
+_threads: dict[int, threading.Thread] = {}
 
 
 def _forward() -> None:
@@ -29,18 +29,7 @@ def _end(process: int, thread: threading.Thread) -> None:
 
 def begin() -> None:
     """Begins, unless it has begun in this process."""
-    global _thread
-    with _lock:
-        if _thread is None or _thread[0] != os.getpid():
-            thread = threading.Thread(target=_forward, name="quorate-log", daemon=True)
-            _thread = (os.getpid(), thread)
-            thread.start()
-            atexit.register(_end, *_thread)
-
-
-def _forked() -> None:
-    global _lock
-    _lock = threading.Lock()
-
-
-os.register_at_fork(after_in_child=_forked)
+    thread = threading.Thread(target=_forward, name="quorate-log", daemon=True)
+    if _threads.setdefault(os.getpid(), thread) is thread:
+        thread.start()
+        atexit.register(_end, os.getpid(), thread)

@@ -26,13 +26,28 @@ def environment() -> Environment:
     def variable(name: str) -> str | None:
         return os.environ.get(name, "").strip() or None
 
+    # `quorate consume` gives its command the record's key in QUORATE_KEY, and the key file in QUORATE_KEY_FILE.
+    record_key = os.environ.get("QUORATE_RECORD_KEY")
+    is_record_key = record_key is not None and record_key == os.environ.get("QUORATE_KEY")
     return Environment(
         variable("QUORATE_ENDPOINTS") or _LOCAL,
         variable("QUORATE_CA"),
         variable("QUORATE_CERTIFICATE"),
-        variable("QUORATE_KEY"),
+        variable("QUORATE_KEY_FILE" if is_record_key else "QUORATE_KEY"),
         variable("QUORATE_TOKEN_FILE"),
     )
+
+
+def flatten(arguments: Iterable[str | Iterable[str]]) -> list[str]:
+    """Returns the strings among the arguments of `connect`, and those in lists."""
+    found: list[str] = []
+    for argument in arguments:
+        several = isinstance(argument, Iterable) and not isinstance(argument, (str, bytes))
+        for endpoint in argument if several else [argument]:
+            if not isinstance(endpoint, str):
+                raise TypeError(f"an address is a str such as 'host:7101', not {type(endpoint).__name__}")
+            found.append(endpoint)
+    return found
 
 
 def split(endpoints: Iterable[str]) -> list[str]:

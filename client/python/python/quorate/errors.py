@@ -164,7 +164,7 @@ class Invalid(Error, ValueError):
 
 
 class Closed(Error):
-    """The client, the producer or the consumer was closed by this program. The call did nothing."""
+    """The client, the producer or the consumer was closed by this program. A call made after that does nothing."""
 
     def __init__(
         self,

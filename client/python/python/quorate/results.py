@@ -3,9 +3,9 @@ they are moments."""
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
-from typing import Literal
+from typing import Any, Literal
 
 from ._native import Position, ReadRecord, Record
 
@@ -39,8 +39,9 @@ member, read replicas included, shows it to readers.
 Place = Literal["oldest", "end"] | int
 """A place in a log: its oldest record, after its newest one, or an offset."""
 
-AnyRecord = str | bytes | bytearray | memoryview | Record | ReadRecord
-"""A record to append. Text is encoded as UTF-8."""
+AnyRecord = str | bytes | bytearray | memoryview | Record | ReadRecord | Mapping[str, Any]
+"""A record to append. Text is encoded as UTF-8. A mapping has the arguments of `Record`, such as
+`{"key": "k", "value": {"id": 1}}`."""
 
 Records = AnyRecord | Iterable[AnyRecord]
 """One record to append, or several."""
@@ -70,6 +71,8 @@ class Retention:
     """For `max_bytes` and `max_records`: appends fail, and the old records stay."""
     delete_idle: float | None = None
     """A log without records is deleted when nothing was appended for so many seconds."""
+    trim_acknowledged: bool = False
+    """Records are trimmed within seconds once all cursors have acknowledged them. No effect without cursors."""
 
 
 @dataclass(frozen=True)
@@ -175,6 +178,19 @@ class Missed:
 
 
 @dataclass(frozen=True)
+class DeadLetter:
+    """A record that a worker has moved to its dead-letter log."""
+
+    offset: int
+    """In the log that it came from."""
+    log: str
+    """The dead-letter log."""
+    attempts: int
+    error: str
+    """Why the last attempt failed."""
+
+
+@dataclass(frozen=True)
 class CursorClaim:
     """Records of a cursor that a worker has."""
 
@@ -215,3 +231,7 @@ class CursorInfo:
     hold: CursorHold | None
     missed_records: int
     """The number of records that went before anybody acknowledged them."""
+    dead_letters: int = 0
+    """The number of records that workers have moved to a dead-letter log."""
+    dead_letter_log: str | None = None
+    """Where the last one was moved."""

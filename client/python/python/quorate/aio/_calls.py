@@ -6,6 +6,7 @@ from collections.abc import AsyncIterator, Iterable
 
 from .. import _native
 from .._native import Appended, Position
+from ..claims import Acknowledgement
 from ..results import (
     CreatedLog,
     Description,
@@ -53,6 +54,12 @@ class Calls:
         >>> await client.append("orders", ["first", b"second"])
         Appended(first_offset=0, next_offset=2)
 
+        A dictionary is a record with the arguments of `quorate.Record`. Its value may be a JSON document.
+
+        >>> created = await client.create_log("events")
+        >>> await client.append("events", {"key": "k", "value": {"id": 1}})
+        Appended(first_offset=0, next_offset=1)
+
         With conditions, the records are appended only if all of them hold at that moment: the log ends at
         `expected_offset`, `writer_epoch` is its current one (see `fence`), `incarnation` is its own.
 
@@ -77,11 +84,16 @@ class Calls:
             )
         )
 
-    async def append_multi(self, parts: Iterable[Part], *, receipt: bool = False) -> list[Appended]:
+    async def append_multi(
+        self, parts: Iterable[Part], *, acknowledgements: Iterable[Acknowledgement] = (), receipt: bool = False
+    ) -> list[Appended]:
         """Appends to several logs: to all of them, or to none. Returns a result for each part.
 
         The logs must be in one group, as those are that have the same `{tag}` in their names. An error with the effect
         `"UNKNOWN"` is possible, unless every part has a `producer`. `receipt` is as in `append`.
+
+        `acknowledgements` of plain claims (see `Client.claim`) take effect in the same step. If a claim is lost, the
+        call raises `ClaimLost` and appends nothing.
 
         >>> for log in "{7}/orders", "{7}/payments":
         ...     created = await client.create_log(log)
@@ -90,7 +102,7 @@ class Calls:
         [Appended(first_offset=0, next_offset=1), Appended(first_offset=0, next_offset=2)]
         """
         parts = list(parts)
-        appended = await wait(self._client.append_multi(parts, receipt))
+        appended = await wait(self._client.append_multi(parts, list(acknowledgements), receipt))
         if self._session is not None:
             for part, result in zip(parts, appended, strict=True):
                 self._session.observe(part.log, result)
@@ -304,5 +316,14 @@ class Calls:
         incarnation: int | None = None,
         dry_run: bool = False,
     ) -> Retained:
-        """Changes which records a log gives up by itself. `None`: none. With `dry_run`, only says what would go."""
+        """Replaces a log's whole retention. `None`: it keeps everything. `dry_run` only reports what would be trimmed.
+
+        To change one limit and keep the others, start from the current retention:
+
+        >>> from dataclasses import replace
+        >>> done = await client.set_retention("orders", quorate.Retention(max_records=100, refuse_when_full=True))
+        >>> current = (await client.describe_log("orders")).log.retention
+        >>> (await client.set_retention("orders", replace(current, max_records=200))).log.retention.refuse_when_full
+        True
+        """
         return await wait(self._client.set_retention(name, retention, incarnation, dry_run))

@@ -2,14 +2,19 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable, Iterable
 from os import PathLike
 from types import TracebackType
+from typing import Literal
 
 from .. import _log, _native
-from .._settings import environment, split
-from ..results import Ack, CursorInfo, Place, Route
+from .._settings import environment, flatten, split
+from ..claims import Acknowledgement, Claimed
+from ..errors import Error
+from ..results import Ack, CursorInfo, DeadLetter, Missed, Place, Route
 from ._calls import Calls
 from ._consumer import Consumer
+from ._reports import Reports
 from ._session import Session
 from ._wait import settle, wait
 
@@ -77,15 +82,18 @@ class Client(Calls):
         shared: bool = False,
         worker: str = "",
         lease: float = 30.0,
-        max_records: int = 1000,
+        max_records: int | None = None,
         dead_letter: tuple[int, str] | None = None,
         start: Place = "oldest",
+        on_dead_letter: Callable[[DeadLetter], object] | None = None,
+        on_missed: Callable[[Missed], object] | None = None,
+        on_outage: Callable[[Error | None], object] | None = None,
     ) -> Consumer:
         """Works on the records of a log and remembers the place, under the name of a cursor.
 
         One worker at a time gets everything in order, and others take over when it stops. With `shared`, each of many
-        workers gets some records, at most `max_records` at a time. Every record is delivered until somebody
-        acknowledges it, so it may come twice if a worker dies. `Delivery.append` appends results exactly once.
+        workers gets some records. Every record is delivered until somebody acknowledges it, so it may come twice if a
+        worker dies. `Delivery.append` appends results exactly once.
 
         >>> await client.append("orders", ["tea", "cake"])
         Appended(first_offset=0, next_offset=2)
@@ -101,11 +109,64 @@ class Client(Calls):
 
         - `worker`: what this one is called in `quorate cursor show`, at most 64 bytes
         - `lease`: others may take over when a worker has said nothing for so many seconds
-        - `dead_letter=(5, "failed")`: moves a record that was delivered 5 times, and never acknowledged, to this log,
-          which must be in the same group
+        - `max_records`: how many records of a shared cursor a worker claims at a time. By default, that adapts to how
+          long they take, from 1 to 1000.
+        - `dead_letter=(5, "failed")`: moves a record to this log after 5 attempts: see `Delivery.fail`. A log that
+          can't be used, such as one in another group, is refused when the consumer opens.
         - `start`: where a new cursor begins
+        - `on_dead_letter`: called for each record that this worker has moved
+        - `on_missed`: called for records that were trimmed before anybody acknowledged them, even if no others follow
+        - `on_outage`: called with the first error of an outage, and with `None` at its end
+
+        Callbacks run in the thread or task that waits for the consumer or for a call of a delivery, and their
+        exceptions are raised there.
         """
-        return Consumer(self._client.consume(log, cursor, shared, worker, lease, max_records, dead_letter, start))
+        consumer = self._client.consume(log, cursor, shared, worker, lease, max_records, dead_letter, start)
+        callbacks = Reports(consumer, on_dead_letter=on_dead_letter, on_missed=on_missed, on_outage=on_outage)
+        return Consumer(consumer, callbacks)
+
+    async def claim(
+        self,
+        log: str,
+        cursor: str,
+        *,
+        attempt: str | None = None,
+        worker: str = "",
+        lease: float = 30.0,
+        max_records: int = 1000,
+        max_deliveries: int | None = None,
+        create: Literal["ordered", "shared"] | None = None,
+        start: Place = "oldest",
+    ) -> Claimed:
+        """Claims records of a cursor, once and without waiting for any. Reading them, acknowledging them and renewing
+        the lease is up to the program; `consume` does all that.
+
+        >>> done = await client.append("orders", ["tea", "cake"])
+        >>> claimed = await client.claim("orders", "billing", create="shared", max_records=1)
+        >>> claimed.handed
+        [Handed(from_offset=0, to_offset=1, deliveries=1)]
+        >>> await client.read("orders", from_offset=0, to_offset=1, at_least=claimed.position).collect()
+        [ReadRecord(offset=0, value=b'tea')]
+        >>> await client.acknowledge(claimed.acknowledgement(done=[0]))
+        1
+
+        - `attempt`: 32 hex digits, random by default. The same attempt gets the same claim, with a new lease.
+        - `max_records`: for a shared cursor
+        - `max_deliveries`: on a shared cursor, a record that is delivered for this last time gets a claim of its own
+        - `create`: creates the cursor at `start` if there is none; without it, that raises `CursorNotFound`
+        """
+        return await wait(
+            self._client.claim(log, cursor, attempt, worker, lease, max_records, max_deliveries, create, start)
+        )
+
+    async def acknowledge(self, acknowledgement: Acknowledgement, *, untried_from: int | None = None) -> int:
+        """Acknowledges records of a plain claim, gives them back, or renews the lease. Returns the offset before which
+        everything is acknowledged. It is safe to repeat, and raises `ClaimLost` if others have taken over.
+
+        With `untried_from`, a release does not count as a delivery of the records from that offset on. The
+        acknowledgement must then have only `release`.
+        """
+        return await wait(self._client.acknowledge(acknowledgement, untried_from))
 
     async def cursors(self, log: str) -> list[CursorInfo]:
         """Returns the cursors of a log, sorted by name."""
@@ -164,7 +225,7 @@ class Client(Calls):
 
 
 def connect(
-    *endpoints: str,
+    *endpoints: str | Iterable[str],
     timeout: float = 10.0,
     connect_timeout: float = 2.0,
     route: Route | None = None,
@@ -178,9 +239,9 @@ def connect(
 ) -> Client:
     """Returns a client of the cluster to which these nodes belong. It connects when the first call needs a node.
 
-    One address that works is enough, but with several, a program can start while a node is down. Without any, the
-    client takes its settings from the variables that the command line `quorate` uses, too (`QUORATE_ENDPOINTS` and the
-    others), or else looks for a cluster on this machine.
+    One address that works is enough, but with several, as arguments or in a list, a program can start while a node is
+    down. Without any argument, the client takes its settings from the variables that the command line `quorate` uses,
+    too (`QUORATE_ENDPOINTS` and the others), or else looks for a cluster on this machine.
 
     - `timeout`: how many seconds a call may take, with its retries
     - `route`: which replicas reads go to; by default, the leader if they are linearizable, else all in turn
@@ -200,7 +261,7 @@ def connect(
         if token is None and token_file is None:
             token_file = found.token_file
     client = _native.Client(
-        split(endpoints),
+        split(flatten(endpoints)),
         timeout,
         connect_timeout,
         route,

@@ -3,28 +3,46 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
+from functools import partial
+from itertools import takewhile
 from types import TracebackType
 
 from .. import _native
 from .._native import Appended, Batch, ReadRecord
-from ..results import Missed, Records
+from ..results import DeadLetter, Missed, Records
+from ._reports import Reports
 from ._wait import settle, wait
 
 
 class Delivery:
-    """Records to work on, from a `Consumer`. Iterate over it, or take its `batch`."""
+    """Records to work on, from a `Consumer`. Iterate over it, or take its `batch`.
 
-    __slots__ = ("_delivery",)
+    A loop over it stops before the next record when the claim is `lost`. On an ordered cursor, it also stops when a
+    record is given back, because the later ones come again.
+    """
 
-    def __init__(self, delivery: _native.Delivery) -> None:
+    __slots__ = ("_delivery", "_reports")
+
+    def __init__(self, delivery: _native.Delivery, reports: Reports) -> None:
         self._delivery = delivery
+        self._reports = reports
 
     def __iter__(self) -> Iterator[ReadRecord]:
-        return iter(self._delivery.batch)
+        if (began := self._delivery.round) is None:
+            return iter(self._delivery.batch)
+        return takewhile(partial(self._delivery.goes_on, began), self._delivery.batch)
+
+    @property
+    def lost(self) -> bool:
+        """Whether others have taken over, or the cursor was moved or deleted. Check it during long work.
+
+        The worker finds out with its next acknowledgement, or when it renews the lease, after a third of it.
+        """
+        return self._delivery.lost
 
     @property
     def batch(self) -> Batch:
-        """The records."""
+        """All the records, even if the claim is lost."""
         return self._delivery.batch
 
     @property
@@ -36,6 +54,10 @@ class Delivery:
     def missed(self) -> Missed | None:
         """Records that went before anybody has worked on them, and would have come before these."""
         return self._delivery.missed
+
+    def attempts(self, record: ReadRecord) -> int:
+        """Returns how often a record was tried, this time included."""
+        return self._delivery.attempts(record)
 
     def done(self, record: ReadRecord | None = None) -> None:
         """Acknowledges all records that were not given back, or a single one.
@@ -52,7 +74,7 @@ class Delivery:
 
         >>> await client.append("orders", ["tea", "soup", "cake"])
         Appended(first_offset=0, next_offset=3)
-        >>> async with client.consume("orders", "kitchen", shared=True) as deliveries:
+        >>> async with client.consume("orders", "kitchen", shared=True, max_records=10) as deliveries:
         ...     delivery = await anext(deliveries)
         ...     for record in delivery:
         ...         if record.value == b"soup":
@@ -64,6 +86,34 @@ class Delivery:
         [b'soup'] 2
         """
         self._delivery.give_back(record, delay)
+
+    async def fail(self, record: ReadRecord, error: str | BaseException, *, delay: float = 0.0) -> DeadLetter | None:
+        """Reports that a record has failed. After its last attempt, it is moved to the dead-letter log at once, with
+        `error` in a header, and the move is returned. Otherwise it is given back, as by `give_back`.
+
+        If the cursor is not shared, a move acknowledges all earlier records, too.
+
+        >>> for log in "{7}/orders", "{7}/failed":
+        ...     created = await client.create_log(log)
+        >>> done = await client.append("{7}/orders", "soup")
+        >>> async with client.consume("{7}/orders", "kitchen", dead_letter=(2, "{7}/failed")) as deliveries:
+        ...     for attempt in range(2):
+        ...         delivery = await anext(deliveries)
+        ...         for record in delivery:
+        ...             print(await delivery.fail(record, ValueError("sold out")))
+        None
+        DeadLetter(offset=0, log='{7}/failed', attempts=2, error='ValueError: sold out')
+        """
+        if isinstance(error, BaseException):
+            error = f"{type(error).__name__}: {error}".removesuffix(": ")
+        # A message may quote a file name or an input that is not valid Unicode.
+        text = str(error).encode(errors="backslashreplace").decode()
+        return await self._reports.during(self._delivery.fail(record, text, delay))
+
+    def untried(self) -> None:
+        """Declares that the program has not tried the rest of this delivery, which must be its newest. Closing the
+        consumer then gives the records back without counting an attempt."""
+        self._delivery.untried()
 
     def set_state(self, state: str | bytes | bytearray | memoryview) -> None:
         """Leaves up to 4 KiB with the cursor for whoever works on it next: see `Consumer.state`.
@@ -88,7 +138,7 @@ class Delivery:
         ...     await delivery.append({"{7}/bills": [b"pay for " + record.value for record in delivery]})
         {'{7}/bills': Appended(first_offset=0, next_offset=2)}
         """
-        appended = await wait(self._delivery.append(list(results.items())))
+        appended = await self._reports.during(self._delivery.append(list(results.items())))
         return dict(zip(results, appended, strict=True))
 
 
@@ -99,16 +149,20 @@ class Consumer:
     the rest. The lease is renewed in the background. No record is lost when a wait is cancelled.
 
     The loop raises `ClaimLost` if others have taken over, because the program stood still for longer than its lease.
-    After this error, and after any that is `retryable`, the program can iterate again.
+    After this error, the program can iterate again. It raises `CursorNotFound` if the cursor was deleted.
+
+    Once the consumer is open, the loop, `Delivery.append` and `Delivery.fail` wait out an outage of any length. Opening
+    and closing have a time limit.
     """
 
-    __slots__ = ("_consumer",)
+    __slots__ = ("_consumer", "_reports")
 
-    def __init__(self, consumer: _native.Consumer) -> None:
+    def __init__(self, consumer: _native.Consumer, reports: Reports) -> None:
         self._consumer = consumer
+        self._reports = reports
 
     async def __aenter__(self) -> Consumer:
-        await wait(self._consumer.open())
+        await self._reports.during(self._consumer.open())
         return self
 
     async def __aexit__(
@@ -127,11 +181,17 @@ class Consumer:
 
     async def __anext__(self) -> Delivery:
         while (delivery := self._consumer.take()) is None:
+            await self._reports.deliver()
             more = self._consumer.more()
             if more is None:
                 raise StopAsyncIteration
             await wait(more)
-        return Delivery(delivery)
+        return Delivery(delivery, self._reports)
+
+    @property
+    def dead_letters(self) -> int:
+        """The number of records that this worker has moved to its dead-letter log."""
+        return self._consumer.dead_letters
 
     @property
     def state(self) -> bytes:
@@ -152,4 +212,4 @@ class Consumer:
     async def close(self) -> None:
         """Acknowledges what is done and gives back the rest, so that others can go on at once. Ends all loops over the
         consumer."""
-        await wait(self._consumer.close())
+        await self._reports.during(self._consumer.close())

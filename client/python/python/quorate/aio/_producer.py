@@ -67,17 +67,23 @@ class Producer:
         else:
             await settle(self._producer.close(), kind)
 
-    async def append(self, records: Records) -> Ticket:
+    async def append(self, records: Records, *, receipt: bool = False) -> Ticket:
         """Accepts one record or several, which get consecutive offsets, and returns a ticket for the result.
 
-        Waits only if too many bytes are on their way.
+        Waits only if too many bytes are on their way. With `receipt`, the result names the voters that have the records
+        on disk.
+
+        >>> async with client.with_ack("all").producer("orders") as producer:
+        ...     ticket = await producer.append("tea", receipt=True)
+        >>> (await ticket.result()).durable_on
+        [1, 2, 3]
         """
-        ticket = self._producer.append(records, False)
+        ticket = self._producer.append(records, False, receipt)
         if isinstance(ticket, _native.Pending):
             ticket = await wait(ticket)
         return Ticket(ticket)
 
-    async def append_batch(self, records: Records) -> Ticket:
+    async def append_batch(self, records: Records, *, receipt: bool = False) -> Ticket:
         """Accepts records as a batch with the next sequence for itself.
 
         With this, a program can copy an input exactly once, even if it crashes and runs again: it divides the input
@@ -97,7 +103,7 @@ class Producer:
         A batch so old that the log has forgotten its offsets raises an error with the kind `"SEQUENCE_STALE"` and the
         effect `"APPLIED"`. The producer continues.
         """
-        ticket = self._producer.append(records, True)
+        ticket = self._producer.append(records, True, receipt)
         if isinstance(ticket, _native.Pending):
             ticket = await wait(ticket)
         return Ticket(ticket)

@@ -59,17 +59,23 @@ class Producer:
         else:
             settle(self._producer.close(), kind)
 
-    def append(self, records: Records) -> Ticket:
+    def append(self, records: Records, *, receipt: bool = False) -> Ticket:
         """Accepts one record or several, which get consecutive offsets, and returns a ticket for the result.
 
-        Waits only if too many bytes are on their way.
+        Waits only if too many bytes are on their way. With `receipt`, the result names the voters that have the records
+        on disk.
+
+        >>> with client.with_ack("all").producer("orders") as producer:
+        ...     ticket = producer.append("tea", receipt=True)
+        >>> (ticket.result()).durable_on
+        [1, 2, 3]
         """
-        ticket = self._producer.append(records, False)
+        ticket = self._producer.append(records, False, receipt)
         if isinstance(ticket, _native.Pending):
             ticket = wait(ticket)
         return Ticket(ticket)
 
-    def append_batch(self, records: Records) -> Ticket:
+    def append_batch(self, records: Records, *, receipt: bool = False) -> Ticket:
         """Accepts records as a batch with the next sequence for itself.
 
         With this, a program can copy an input exactly once, even if it crashes and runs again: it divides the input
@@ -89,7 +95,7 @@ class Producer:
         A batch so old that the log has forgotten its offsets raises an error with the kind `"SEQUENCE_STALE"` and the
         effect `"APPLIED"`. The producer continues.
         """
-        ticket = self._producer.append(records, True)
+        ticket = self._producer.append(records, True, receipt)
         if isinstance(ticket, _native.Pending):
             ticket = wait(ticket)
         return Ticket(ticket)

@@ -1,0 +1,184 @@
+//! A delivery, as Python sees it.
+
+use std::{ops::Range, sync::Arc, time::Duration};
+
+use pyo3::prelude::*;
+use quorate_client::{AppendOptions, AppendPart, Missed};
+
+use super::{
+    Consumer, Shared,
+    state::{Arrived, Word, Work},
+};
+use crate::{
+    arguments::Seconds,
+    batch::{Batch, ReadRecord},
+    failure::Failure,
+    packing::pack,
+    pending::Pending,
+    record::bytes,
+    results::ToPython,
+};
+
+/// The cluster refuses more, and a worker whose acknowledgement is refused loses its claim.
+const MAX_STATE_BYTES: usize = 4096;
+
+/// The same.
+const MAX_DELAY: Duration = Duration::from_secs(24 * 60 * 60);
+
+fn checked_delay(Seconds(delay): Seconds) -> Result<Duration, Failure> {
+    match delay <= MAX_DELAY {
+        true => Ok(delay),
+        false => Err(Failure::Invalid("a delay is at most a day".to_owned())),
+    }
+}
+
+/// Records to work on.
+#[pyclass(frozen, module = "quorate._native")]
+pub struct Delivery {
+    /// Not dropped, and so not closed, before its deliveries.
+    consumer: Py<Consumer>,
+    work: Arc<Work>,
+    #[pyo3(get)]
+    batch: Py<Batch>,
+    #[pyo3(get)]
+    deliveries: u32,
+    missed: Option<Missed>,
+}
+
+impl Delivery {
+    pub(super) fn new(
+        consumer: &Bound<'_, Consumer>,
+        Arrived { work, records }: Arrived,
+        missed: Option<Missed>,
+    ) -> PyResult<Self> {
+        Ok(Self {
+            consumer: consumer.clone().unbind(),
+            deliveries: work.delivery.deliveries,
+            work: Arc::new(work),
+            batch: Py::new(consumer.py(), Batch::from(records))?,
+            missed,
+        })
+    }
+
+    fn shared(&self) -> Result<&Arc<Shared>, Failure> {
+        self.consumer.get().0.get()
+    }
+
+    /// The offset of one record, or the offsets of all.
+    fn offsets(&self, record: Option<&Bound<'_, ReadRecord>>) -> PyResult<Range<u64>> {
+        let all = self.work.delivery.batch.offsets();
+        let Some(record) = record else { return Ok(all) };
+        let offset = record.get().offset();
+        if !all.contains(&offset) {
+            let message = format!("the record at offset {offset} is not one of this delivery");
+            return Err(Failure::Invalid(message).into());
+        }
+        Ok(offset..offset + 1)
+    }
+}
+
+#[pymethods]
+impl Delivery {
+    #[getter]
+    fn missed(&self, py: Python<'_>) -> PyResult<Py<PyAny>> {
+        self.missed.to_python(py)
+    }
+
+    #[getter]
+    fn lost(&self) -> PyResult<bool> {
+        self.shared()?;
+        Ok(self.work.delivery.is_lost())
+    }
+
+    /// Counts the returns to an ordered cursor, for `goes_on`. `None` if the records are mere data:
+    /// the consumer is closed, or belongs to the parent of this process.
+    #[getter]
+    fn round(&self) -> Option<u64> {
+        let state = self.shared().ok()?.state();
+        (!state.closed).then_some(state.round)
+    }
+
+    /// Whether a loop over the records that began in `round` may go on with `record`.
+    fn goes_on(&self, round: u64, record: &Bound<'_, ReadRecord>) -> bool {
+        // A forked child can still read the records, but knows nothing about the claim.
+        let Ok(shared) = self.shared() else { return true };
+        let lost = self.work.delivery.is_lost();
+        let state = shared.state();
+        !lost && (state.round == round || record.get().offset() < state.returned)
+    }
+
+    fn attempts(&self, record: &Bound<'_, ReadRecord>) -> PyResult<u32> {
+        Ok(self.work.delivery.attempts(self.offsets(Some(record))?.start))
+    }
+
+    fn untried(&self) -> PyResult<()> {
+        let mut state = self.shared()?.state();
+        if state.closed {
+            return Err(Failure::Closed("consumer").into());
+        }
+        state.untried = Some(self.work.clone());
+        Ok(())
+    }
+
+    fn fail(
+        &self,
+        record: &Bound<'_, ReadRecord>,
+        error: String,
+        delay: Seconds,
+    ) -> PyResult<Pending> {
+        let (offset, delay) = (self.offsets(Some(record))?.start, checked_delay(delay)?);
+        let work = self.work.clone();
+        Ok(self.shared()?.spawn(record.py(), |shared| async move {
+            shared.fail(&work, offset, &error, delay).await
+        }))
+    }
+
+    fn done(&self, py: Python<'_>, record: Option<&Bound<'_, ReadRecord>>) -> PyResult<()> {
+        let mut offsets = self.offsets(record)?;
+        if self.shared()?.ordered {
+            offsets.start = 0;
+        }
+        let done = self.work.settle(&offsets).into_iter().map(Word::Done).collect();
+        Ok(self.consumer.get().say(py, &self.work, done)?)
+    }
+
+    fn give_back(
+        &self,
+        py: Python<'_>,
+        record: Option<&Bound<'_, ReadRecord>>,
+        delay: Seconds,
+    ) -> PyResult<()> {
+        let delay = checked_delay(delay)?;
+        let mut offsets = self.offsets(record)?;
+        if self.shared()?.ordered {
+            offsets.end = u64::MAX;
+        }
+        let back = self.work.settle(&offsets).into_iter().map(|span| Word::Back(span, delay));
+        Ok(self.consumer.get().say(py, &self.work, back.collect())?)
+    }
+
+    fn set_state(&self, py: Python<'_>, state: &Bound<'_, PyAny>) -> PyResult<()> {
+        let state = bytes(state)?;
+        if state.len() > MAX_STATE_BYTES {
+            let message =
+                format!("a state has at most {MAX_STATE_BYTES} bytes, not {}", state.len());
+            return Err(Failure::Invalid(message).into());
+        }
+        let consumer = self.consumer.get();
+        consumer.say(py, &self.work, vec![Word::State(state.clone())])?;
+        consumer.0.get()?.state().left = state;
+        Ok(())
+    }
+
+    /// `parts`: the names of logs, with records for each.
+    fn append(&self, py: Python<'_>, parts: Vec<(String, Bound<'_, PyAny>)>) -> PyResult<Pending> {
+        let part = |(log, records): (String, Bound<'_, PyAny>)| -> PyResult<AppendPart> {
+            Ok(AppendPart { log, batch: pack(&records)?, options: AppendOptions::default() })
+        };
+        let parts = parts.into_iter().map(part).collect::<PyResult<Vec<_>>>();
+        // A loop over a lost delivery stops early and may produce no records. The SDK reports the loss.
+        let parts = if self.lost()? { Vec::new() } else { parts? };
+        let work = self.work.clone();
+        Ok(self.shared()?.spawn(py, |shared| async move { shared.append(&work, parts).await }))
+    }
+}
