@@ -155,7 +155,7 @@ class Cluster:
 
             def moved() -> bool:
                 # Again and again: on a busy machine, an election may undo it at once.
-                self._try("member", "lead", str(after))
+                self._run("member", "lead", str(after), timeout="5s")
                 return self.leader() != before
 
             _until(moved, f"node {before} still leads")
@@ -169,9 +169,9 @@ class Cluster:
     def _try(self, *arguments: str) -> bool:
         return self._run(*arguments).returncode == 0
 
-    def _run(self, *arguments: str, stdin: str = "") -> subprocess.CompletedProcess[str]:
+    def _run(self, *arguments: str, stdin: str = "", timeout: str = "60s") -> subprocess.CompletedProcess[str]:
         nodes = ",".join(f"127.0.0.1:{self._base + node}" for node in _NODES)
-        command = [*self._command(*arguments), "--endpoints", nodes, "--timeout", "60s"]
+        command = [*self._command(*arguments), "--endpoints", nodes, "--timeout", timeout]
         return subprocess.run(command, input=stdin, capture_output=True, text=True, check=False)
 
     def _command(self, *arguments: str) -> list[str]:

@@ -63,6 +63,10 @@ export class Quorate {
     if (typeof timeoutMs !== "number" || !(timeoutMs > 0)) {
       throw invalid(`timeoutMs must be a positive number, not the ${typeof timeoutMs} ${timeoutMs}`);
     }
+    // A page may also name a path of its own origin.
+    if (/^[\w.-]+:\d+(\/|$)/.test(String(url))) {
+      throw invalid(`the gateway's address needs a scheme: http://${String(url)}`);
+    }
     this.#durability = { ...options };
     this.#atomic = new AtomicAppends(this.#durability);
     this.#transport = {

@@ -70,6 +70,9 @@ export function withKey<T extends object>(document: T, field: string): { key: st
   if (typeof key !== "string" && typeof key !== "number") {
     throw invalid(`the key field ${JSON.stringify(field)} must be a string or a number, not ${typeName(key)}`);
   }
+  if (typeof key === "number" && Math.abs(key) > Number.MAX_SAFE_INTEGER) {
+    throw invalid(`the key field ${JSON.stringify(field)} is too large for a JavaScript number to hold exactly; use a string`);
+  }
   return { key: typeof key === "string" ? key : toJson(key), value: document };
 }
 
