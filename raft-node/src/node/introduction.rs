@@ -12,8 +12,9 @@ use quorate_proto::admin::v1::{
     join_by_name_response::Answer as Wire,
     join_service_server::{JoinService, JoinServiceServer},
 };
+use quorate_proto::v1::ErrorKind;
 use tokio_util::sync::CancellationToken;
-use tonic::{Request, Response, Status, transport::Server};
+use tonic::{Request, Response, Status, service::Routes, transport::Server};
 
 use super::{
     Fatal,
@@ -21,6 +22,7 @@ use super::{
     listen::{Place as Port, Places},
 };
 use crate::{
+    api::errors::ApiError,
     connections::{Acceptor, Protocol, descriptors, secure::PortSecurity},
     membership::founder::Waiting,
     observe::{
@@ -110,9 +112,17 @@ fn serve(
     let listener = port.open()?;
     let incoming = Acceptor::new(listener, name, Protocol::Http2, security, descriptors::HTTP);
     let stopped = stop.clone().cancelled_owned();
+    // Without this route, clients would get UNIMPLEMENTED, and would not try another node.
+    let not_yet = axum::routing::post(async || {
+        let refusal =
+            ApiError::of(ErrorKind::Unavailable, "this node has not joined its cluster yet");
+        refusal.into_status().into_http::<axum::body::Body>()
+    });
+    let routes = Routes::new(JoinServiceServer::new(answers)).into_axum_router();
+    let routes = routes.route("/quorate.v1.LogService/{method}", not_yet);
     Ok(runtime::spawn(async move {
         let served = Server::builder()
-            .add_service(JoinServiceServer::new(answers))
+            .add_routes(routes.into())
             .serve_with_incoming_shutdown(incoming.into_stream(), stopped)
             .await;
         if let Err(error) = served {

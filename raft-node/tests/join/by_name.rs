@@ -273,6 +273,10 @@ async fn nobody_creates_a_cluster_while_a_listed_node_is_missing() {
             .await;
             assert!(!nodes.data(*n).join("identity.json").exists(), "{}", process.last_lines(9));
         }
+        let client = Client::builder().endpoints([nodes.address(there[0], 0)]);
+        let client = client.request_timeout(std::time::Duration::from_millis(500)).build().unwrap();
+        let refused = client.create_log("l", true).await.expect_err("no cluster");
+        assert!(refused.is_retryable(), "a client tries other nodes after: {refused}");
     }
     let all = [0, 1, 2].map(|n| nodes.start(n));
     let ids =

@@ -38,7 +38,7 @@ pub struct ApiError(pub Box<ErrorDetail>);
 
 impl ApiError {
     /// A refusal with the meaning that the table gives to its kind.
-    pub(super) fn of(kind: ErrorKind, message: impl Into<String>) -> Self {
+    pub(crate) fn of(kind: ErrorKind, message: impl Into<String>) -> Self {
         Self(Box::new(Refusal::of(kind).detail(message)))
     }
 
