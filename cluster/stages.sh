@@ -200,6 +200,7 @@ stage_install() {
   QUORATE_BIN_DIR=$work/bin QUORATE_RUN_DIR=$work/run QUORATE_BASE_PORT=11501 cluster/quickstart.sh
   [[ $(uname -m) != x86_64 ]] || grep -qa crc32c_3way "$work/bin/quorate-node" ||
     die "RocksDB computes its checksums in software"
+  with_programs client/python/check.sh --install
 }
 
 # ---- on request ---------------------------------------------------------------------------------
