@@ -109,16 +109,22 @@ make_debian() {
   completions "$root/usr/share"
   manual_pages "$root/usr/share"
   install -D "$stage/bin/quorate" "$root/usr/bin/quorate"
+  debian_unit "$root" quorate-gateway.service
+  install -Dm644 "$ROOT/cluster/systemd/quorate-gateway.env" "$root/etc/default/quorate-gateway"
   debian_package quorate
 
   root=$stage/debian/quorate-server
   install -D "$stage/bin/quorate-node" "$root/usr/bin/quorate-node"
-  install -d "$root/usr/lib/systemd/system"
-  sed 's:/usr/local/bin/:/usr/bin/:' "$ROOT/cluster/systemd/quorate-node@.service" \
-    >"$root/usr/lib/systemd/system/quorate-node@.service"
+  debian_unit "$root" quorate-node@.service
   install -Dm644 "$PACKAGES/debian/needrestart.conf" "$root/etc/needrestart/conf.d/quorate.conf"
   install -Dm644 -t "$root/usr/share/quorate" "$ROOT"/cluster/observe/{quorate.rules.yml,grafana.json}
   debian_package quorate-server
+}
+
+# debian_unit ROOT NAME
+debian_unit() {
+  install -d "$1/usr/lib/systemd/system"
+  sed 's:/usr/local/bin/:/usr/bin/:' "$ROOT/cluster/systemd/$2" >"$1/usr/lib/systemd/system/$2"
 }
 
 # debian_package NAME: packs $stage/debian/NAME with the control files of this name.
@@ -150,7 +156,8 @@ make_tarball() {
   install -Dt "$root/bin" "$stage/bin/"*
   completions "$root/share"
   manual_pages "$root/share"
-  install -Dm644 -t "$root/systemd" "$ROOT/cluster/systemd/quorate-node@.service"
+  install -Dm644 -t "$root/systemd" "$ROOT"/cluster/systemd/*.service
+  install -Dm644 "$ROOT/cluster/systemd/quorate-gateway.env" "$root/default/quorate-gateway"
   install -Dm644 -t "$root/observe" "$ROOT"/cluster/observe/{quorate.rules.yml,grafana.json}
   install -Dm644 -t "$root/compose" "$PACKAGES"/compose/*
   sed -i 's:\.\./\.\./observe/:../observe/:' "$root/compose/compose.yaml"

@@ -10,9 +10,9 @@ usage() {
 Usage: cluster/packages/check.sh [--full]
 
 Packs quorate and quorate-node from target/release, or from QUORATE_BIN_DIR; target/dist has those of a release.
-Boots a bare Debian in a folder, installs the Debian packages there, runs a node, upgrades, purges and installs
-them again. Runs the container image as the pods of the Helm chart, and checks the chart, the systemd unit and
-what the programs need of a system.
+Boots a bare Debian in a folder, installs the Debian packages there, runs a node and the gateway, upgrades, purges
+and installs them again. Runs the container image as the pods of the Helm chart and as the services of the Compose
+file. Checks the chart, the systemd units and what the programs need of a system.
 
 Needs root on Debian. Installs the tools that are missing, changes nothing else on this machine, and says what could
 not be tested.
@@ -50,7 +50,7 @@ quietly() { "$@" >"$work/log" 2>&1 || { tail -n 40 "$work/log" >&2; die "failed:
 
 install_tools() {
   local missing=() tool
-  for tool in binutils:readelf iproute2:ip mmdebstrap runc skopeo umoci unzip; do
+  for tool in binutils:readelf iproute2:ip mmdebstrap openssl runc skopeo umoci unzip; do
     command -v "${tool#*:}" >/dev/null || missing+=("${tool%:*}")
   done
   python3 -c 'import ensurepip' 2>/dev/null || missing+=(python3-venv)
@@ -65,7 +65,7 @@ install_tools() {
 make_tree() {
   local sources=(/etc/apt/sources.list /etc/apt/sources.list.d/{debian,ubuntu}.sources) file found=()
   for file in "${sources[@]}"; do [[ ! -s $file ]] || found+=("$file"); done
-  mmdebstrap --quiet --variant=essential --include="adduser,libstdc++6,systemd-sysv,dbus${full:+,curl,prometheus}" \
+  mmdebstrap --quiet --variant=essential --include="adduser,libstdc++6,systemd-sysv,dbus,curl${full:+,prometheus}" \
     --dpkgopt=force-unsafe-io "$(. /etc/os-release && echo "$VERSION_CODENAME")" "$work/tree" "${found[@]}"
 }
 
@@ -100,7 +100,7 @@ check_debian() {
     cp "$package" "$tree/packages"
     newer "$package" "$tree/packages/newer/${package##*/}"
   done
-  cp "$HERE"/check/{debian,debian-cluster}.sh "$tree/packages"
+  cp "$HERE"/check/debian*.sh "$tree/packages"
   cat >"$tree/etc/systemd/system/check.service" <<UNIT
 [Unit]
 After=dbus.service
@@ -133,6 +133,8 @@ check_tarball() {
   local needed newest
   mkdir "$work/tarball"
   tar -C "$work/tarball" --strip-components 1 -xzf "$out"/quorate-*-linux-*.tar.gz
+  [[ -s $work/tarball/systemd/quorate-gateway.service && -s $work/tarball/default/quorate-gateway ]] ||
+    die "the tarball lacks the gateway's unit or its settings"
   needed=$(readelf -V "$work"/tarball/bin/* | grep -oP 'Name: \K\w+_[0-9.]+' | sort -Vu)
   newest=$(grep -oP '^GLIBC_\K.*' <<<"$needed" | tail -n 1)
   if grep -q '^GLIBCXX_' <<<"$needed"; then
@@ -169,37 +171,63 @@ can_run_containers() (
     runc run --bundle bundle quorate-probe-$$" </dev/null
 )
 
+# render OPTION...: writes the chart's manifest.
+render() { "$helm" template quorate "$@" "$out"/quorate-chart-*.tgz >"$manifest"; }
+
 check_chart() {
-  local helm manifest=$work/chart.yaml variant
+  local variant
+  # The first has everything that is optional.
+  for variant in "$HERE/check/values.yaml" /dev/null; do
+    quietly "$helm" lint --strict --values "$variant" "$out"/quorate-chart-*.tgz
+    render --values "$variant"
+    quietly "$work/python/bin/kubernetes-validate" --strict "$manifest"
+  done
+  ! grep -q quorate-gateway "$manifest" || die "the chart has the gateway by default"
+  render --set gateway=null || die "the chart needs values that older releases lack"
+  render --set gateway.enabled=true,gateway.requireToken=false,tls.secret=certificates
+  ! grep -q -e --require-token "$manifest" || die "the chart ignores gateway.requireToken"
+  if render --set gateway.enabled=true,gateway.requireToken=true 2>"$work/log" ||
+    ! grep -q 'needs tls.secret' "$work/log"; then
+    die "the chart accepts a gateway that requires tokens and can't send them"
+  fi
+  render --set settings.upgrade.hold=true --set 'settings.auth.administrators={a,b}'
+  { grep -q 'QUORATE_UPGRADE_HOLD, value: "true"' "$manifest" &&
+    grep -q 'QUORATE_AUTH_ADMINISTRATORS, value: "a,b"' "$manifest"; } || die "the chart loses nested settings or lists"
+  good "Helm chart: valid for Kubernetes"
+}
+
+# with_image SCRIPT ARGUMENT...
+with_image() { isolated "$work/python/bin/python" -B "$HERE/check/$1" "${@:2}" "$work/image/bundle"; }
+
+check_image() {
+  if ! can_run_containers >"$work/log" 2>&1; then
+    untested "container image" "containers can't run here: $(tail -n 1 "$work/log")"
+    return
+  fi
+  mkdir "$work/image"
+  gzip -dc "$out"/quorate-image-*.tar.gz >"$work/image/archive"
+  skopeo --insecure-policy copy --quiet "docker-archive:$work/image/archive" "oci:$work/image/layout:check"
+  umoci unpack --image "$work/image/layout:check" "$work/image/bundle"
+  # A pod that has lost its volume would wait for ten minutes.
+  render --set gateway.enabled=true --set 'settings.membership\.replace_after_s=2'
+  with_image pods.py open "$manifest"
+  good "container image, as the chart runs it"
+  render --set 'gateway.enabled=true,tls.secret=certificates,tls.administrators={ann}'
+  with_image pods.py secured "$manifest"
+  good "container image, as the chart runs it with TLS"
+  with_image compose.py "$work/tarball/compose/compose.yaml"
+  good "container image, as the Compose file runs it"
+}
+
+check_chart_and_image() {
+  local helm manifest=$work/chart.yaml
   python3 -m venv "$work/python"
   if ! { "$work/python/bin/pip" install --quiet kubernetes-validate==1.37.0 && get_helm; } >"$work/log" 2>&1; then
     untested "Helm chart and container image" "Helm or kubernetes-validate is missing: $(tail -n 1 "$work/log")"
     return
   fi
-  # The first has everything that is optional.
-  for variant in "$HERE/check/values.yaml" /dev/null; do
-    quietly "$helm" lint --strict --values "$variant" "$out"/quorate-chart-*.tgz
-    "$helm" template quorate --values "$variant" "$out"/quorate-chart-*.tgz >"$manifest"
-    quietly "$work/python/bin/kubernetes-validate" --strict "$manifest"
-  done
-  "$helm" template quorate --set settings.upgrade.hold=true --set 'settings.auth.administrators={a,b}' \
-    "$out"/quorate-chart-*.tgz >"$manifest"
-  { grep -q 'QUORATE_UPGRADE_HOLD, value: "true"' "$manifest" &&
-    grep -q 'QUORATE_AUTH_ADMINISTRATORS, value: "a,b"' "$manifest"; } || die "the chart loses nested settings or lists"
-  good "Helm chart: valid for Kubernetes"
-
-  if ! can_run_containers >"$work/log" 2>&1; then
-    untested "container image" "containers can't run here: $(tail -n 1 "$work/log")"
-    return
-  fi
-  # A pod that has lost its volume would wait for ten minutes.
-  "$helm" template quorate --set 'settings.membership\.replace_after_s=2' "$out"/quorate-chart-*.tgz >"$manifest"
-  mkdir "$work/image"
-  gzip -dc "$out"/quorate-image-*.tar.gz >"$work/image/archive"
-  skopeo --insecure-policy copy --quiet "docker-archive:$work/image/archive" "oci:$work/image/layout:check"
-  umoci unpack --image "$work/image/layout:check" "$work/image/bundle"
-  isolated "$work/python/bin/python" "$HERE/check/pods.py" "$manifest" "$work/image/bundle"
-  good "container image, as the chart runs it"
+  check_chart
+  check_image
 }
 
 # ---- all of it ----------------------------------------------------------------------------------
@@ -214,7 +242,7 @@ tree=$!
 "$ROOT/cluster/package.sh" --bin-dir "$BIN_DIR" --out "$out" --fast
 title "Using them"
 check_tarball
-check_chart
+check_chart_and_image
 wait "$tree" && made=yes || made=no
 tree=''
 if [[ $made == yes ]]; then

@@ -1,13 +1,6 @@
 # shellcheck shell=bash
 # The slow part of debian.sh: from its one node to a cluster that is watched, and loses nodes.
 
-eventually() {
-  local end=$((SECONDS + 60))
-  until "$@" >/tmp/try.log 2>&1; do
-    ((SECONDS < end)) || fail "not within a minute: $*: $(cat /tmp/try.log)"
-    sleep 0.5
-  done
-}
 # page PATH TEXT
 page() { [[ $(curl -sS --cacert /etc/quorate/ca.pem "https://127.0.0.1:7301$1") == *"$2"* ]]; }
 # query EXPRESSION: whether Prometheus finds anything.
@@ -19,8 +12,8 @@ override() {
   printf '%s\n' '[Service]' "${@:2}" >"$dir/check.conf"
   systemctl daemon-reload
 }
-restarts() { [[ $(systemctl show --property NRestarts --value "quorate-node@$1") == "$2" ]]; }
-well='All is well. One more node may fail.'
+restarts() { restarts_of "quorate-node@$1" "$2"; }
+well='All is well. The cluster can survive the loss of one node.'
 
 step "two more nodes join, and the status page says that all is well"
 token=$(grep -om1 'quorate-join\.v1\.[^ ]*' /tmp/init.log)
@@ -57,7 +50,7 @@ eventually query 'absent(ALERTS{alertstate="firing"})'
 step "a node is killed: the page names it, an alert fires, and appends go on"
 override n3 Restart=no
 kill -KILL "$(pid n3)"
-eventually page /overview 'one more loss stops them: node 3 is down'
+eventually page /overview 'Node 3 has been down'
 eventually query 'ALERTS{alertname="QuorateNodeDown", alertstate="firing", instance="127.0.0.1:7303"}'
 apply quorate append orders <<<'third order'
 

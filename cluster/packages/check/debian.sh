@@ -8,18 +8,20 @@ export HOME=/root PAGER=cat
 step() { echo "  - $*"; }
 fail() {
   echo "failed: $*"
-  journalctl --no-pager --quiet --lines 40 --output cat --unit 'quorate-node@*'
+  journalctl --no-pager --quiet --lines 40 --output cat --unit 'quorate-*'
   exit 1
 }
 apply() { "$@" >/tmp/dpkg.log 2>&1 || { cat /tmp/dpkg.log; fail "$*"; }; }
 pid() { systemctl show --property MainPID --value "quorate-node@${1:-node}"; }
-answers() {
-  for _ in {1..100}; do
-    ! quorate --timeout 2s status >/dev/null 2>&1 || return 0
-    sleep 0.2
+restarts_of() { [[ $(systemctl show --property NRestarts --value "$1") == "$2" ]]; }
+eventually() {
+  local end=$((SECONDS + 60))
+  until "$@" >/tmp/try.log 2>&1; do
+    ((SECONDS < end)) || fail "not within a minute: $*: $(cat /tmp/try.log)"
+    sleep 0.5
   done
-  fail "the node does not answer"
 }
+answers() { eventually quorate --timeout 2s status; }
 has_both_records() {
   [[ $(quorate read orders) == $'first order\nsecond order' ]] || fail "the records are not there"
 }
@@ -37,9 +39,12 @@ dpkg --verify quorate quorate-server || fail "installed files differ from the pa
   fail "wrong owners: $(stat --format '%n %U:%G %a' /var/lib/quorate /etc/quorate)"
 [[ -s /usr/share/bash-completion/completions/quorate ]] || fail "no completions"
 [[ -s /usr/share/man/man1/quorate-log-create.1.gz ]] || fail "no manual pages"
-systemd-analyze security --offline=true --threshold=20 /usr/lib/systemd/system/quorate-node@.service >/tmp/unit.log ||
-  fail "the unit allows too much: $(tail -n 1 /tmp/unit.log)"
-[[ -z $(systemctl list-units --plain --no-legend 'quorate-node@*') ]] || fail "something was started"
+for unit in quorate-node@ quorate-gateway; do
+  systemd-analyze security --offline=true --threshold=20 "/usr/lib/systemd/system/$unit.service" >/tmp/unit.log ||
+    fail "$unit allows too much: $(tail -n 1 /tmp/unit.log)"
+done
+[[ -z $(systemctl list-units --plain --no-legend 'quorate-*') ]] || fail "something was started"
+[[ $(systemctl is-enabled quorate-gateway) == disabled ]] || fail "the gateway was enabled"
 
 step "first node, first record"
 quorate-node init --address 127.0.0.1 --no-start >/tmp/init.log
@@ -51,10 +56,13 @@ quorate log create orders >/dev/null
 echo 'first order' | quorate append orders >/dev/null
 systemctl reload quorate-node@node || fail "reload"
 
-step "an upgrade leaves the node running"
-before=$(pid)
+# shellcheck source=cluster/packages/check/debian-gateway.sh
+source /packages/debian-gateway.sh
+
+step "an upgrade leaves the node and the gateway running, and keeps the gateway's settings"
+before=$(pid; gateway_pid; cat "$settings")
 apply dpkg --install /packages/newer/*.deb
-[[ $before != 0 && $(pid) == "$before" ]] || fail "it was restarted"
+[[ $(pid) != 0 && $(pid; gateway_pid; cat "$settings") == "$before" ]] || fail "one was restarted or changed"
 echo 'second order' | quorate append orders >/dev/null
 
 step "the new release starts on the same data"
@@ -62,9 +70,12 @@ systemctl restart quorate-node@node
 answers
 has_both_records
 
-step "a purge stops the node, and keeps its data and keys"
+step "a purge stops both, and keeps the node's data and keys"
 apply dpkg --purge quorate-server quorate
-[[ ! -e /proc/$(pid) || $(pid) == 0 ]] || fail "it still runs"
+[[ ! -e /proc/$(pid) || $(pid) == 0 ]] || fail "the node still runs"
+[[ $(gateway_pid) == 0 ]] || fail "the gateway still runs"
+[[ ! -e $settings && ! -L /etc/systemd/system/multi-user.target.wants/quorate-gateway.service ]] ||
+  fail "files of the gateway are left"
 [[ ! -e /usr/bin/quorate-node && -s /etc/quorate/ca.key && -d /var/lib/quorate/node ]] || fail "wrong files are left"
 apply dpkg --install /packages/*.deb
 apply systemctl enable --now quorate-node@node

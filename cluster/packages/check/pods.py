@@ -1,8 +1,7 @@
-"""Runs the pods of a StatefulSet on this machine, without Kubernetes: the image with the environment, the user and
-the probes that the chart gives it, each pod in a network of its own, and a file for the names that a headless service
-would give them.
+"""Runs the pods of the chart on this machine, without Kubernetes: the image with the command, the environment, the
+user, the volumes and the probes that the chart gives it.
 
-Usage: pods.py MANIFEST BUNDLE    in a network and mount namespace made for this; BUNDLE is from `umoci unpack`
+Usage: pods.py open|secured MANIFEST BUNDLE    see containers.py; the manifest must have the gateway
 """
 
 import json
@@ -10,62 +9,35 @@ import os
 import pathlib
 import re
 import shutil
-import subprocess
 import sys
-import time
-import urllib.error
-import urllib.request
-from collections.abc import Callable
 from typing import Any
 
 import yaml
+from containers import Container, Network, network, run, wait_for
 
-NETWORK = "192.0.2"
-
-
-def run(*command: str, input: str | None = None) -> str:
-    return subprocess.run(command, check=True, text=True, capture_output=True, input=input).stdout
+Document = dict[str, Any]
 
 
-class Pod:
-    def __init__(self, stateful_set: dict[str, Any], number: int, bundle: pathlib.Path, hosts: pathlib.Path) -> None:
-        spec = stateful_set["spec"]["template"]["spec"]
-        self.name = f"{stateful_set['metadata']['name']}-{number}"
-        self.address = f"{NETWORK}.{number + 10}"
-        self.id = f"quorate-check-{os.getpid()}-{number}"
-        self.container: dict[str, Any] = spec["containers"][0]
-        self.dir = bundle.parent / self.name
-        self.data = self.dir / "data"
-        self.data.mkdir(parents=True)
-        user = spec["securityContext"]["runAsUser"]
-        os.chown(self.data, 0, spec["securityContext"]["fsGroup"])
-        self.data.chmod(0o2770)
-        self._connect()
-
-        config = json.loads((bundle / "config.json").read_text())
-        config["root"] = {"path": str(bundle / "rootfs"), "readonly": True}
-        process = config["process"]
-        process["terminal"] = False
-        process["user"] = {"uid": user, "gid": spec["securityContext"]["runAsGroup"]}
-        process["capabilities"] = {}
-        process["env"] += [f"{key}={value}" for key, value in self._environment().items()]
-        mounts = {mount["destination"]: mount for mount in config["mounts"]}
-        mounts["/etc/hosts"] = bound("/etc/hosts", hosts, "ro")
-        [volume] = self.container["volumeMounts"]
-        mounts[volume["mountPath"]] = bound(volume["mountPath"], self.data, "rw")
-        config["mounts"] = list(mounts.values())
-        for namespace in config["linux"]["namespaces"]:
-            if namespace["type"] == "network":
-                namespace["path"] = f"/run/netns/{self.name}"
-        (self.dir / "config.json").write_text(json.dumps(config))
-
-    def _connect(self) -> None:
-        run("ip", "netns", "add", self.name)
-        run("ip", "link", "add", self.name, "type", "veth", "peer", "name", "eth0", "netns", self.name)
-        run("ip", "link", "set", self.name, "master", "pods", "up")
-        run("ip", "-n", self.name, "address", "add", f"{self.address}/24", "dev", "eth0")
-        for device in ("lo", "eth0"):
-            run("ip", "-n", self.name, "link", "set", device, "up")
+class Pod(Container):
+    def __init__(self, network: Network, owner: Document, name: str, host_name: str) -> None:
+        super().__init__(network, name, host_name)
+        spec = owner["spec"]["template"]["spec"]
+        security = spec["securityContext"]
+        [self.container] = spec["containers"]
+        self.ports = {port["name"]: port["containerPort"] for port in self.container["ports"]}
+        self.config["process"]["user"] = {"uid": security["runAsUser"], "gid": security["runAsGroup"]}
+        self.configure(self.container.get("command"), self.container.get("args", []), self._environment())
+        secrets = {volume["name"]: volume["secret"] for volume in spec.get("volumes", [])}
+        group = security.get("fsGroup", 0)
+        for mount in self.container.get("volumeMounts", []):
+            volume = self.dir / mount["name"]
+            volume.mkdir()
+            os.chown(volume, 0, group)
+            if secret := secrets.get(mount["name"]):
+                copy_secret(network.dir / secret["secretName"], secret, volume, group)
+            else:
+                volume.chmod(0o2770)
+            self.mount(mount["mountPath"], volume, "ro" if mount.get("readOnly") else "rw")
 
     def _environment(self) -> dict[str, str]:
         """As Kubernetes makes it: a variable can refer to those before it."""
@@ -79,20 +51,9 @@ class Pod:
             values[variable["name"]] = value
         return values
 
-    def start(self) -> None:
-        with open(self.dir / "log", "a") as log:
-            self.process = subprocess.Popen(
-                ["runc", "run", "--bundle", self.dir, self.id], stdin=subprocess.DEVNULL, stdout=log, stderr=log
-            )
-
-    def stop(self) -> int:
-        subprocess.run(["runc", "kill", self.id, "TERM"], check=False, capture_output=True)
-        return self.process.wait(timeout=30)
-
     def lose_volume(self) -> None:
-        run("runc", "kill", self.id, "KILL")
-        self.process.wait(timeout=30)
-        for entry in self.data.iterdir():
+        self.stop("KILL")
+        for entry in (self.dir / "data").iterdir():
             shutil.rmtree(entry)
 
     def voters(self) -> set[int]:
@@ -100,86 +61,130 @@ class Pod:
         return {member["node"] for member in members if member["voter"]}
 
     def probe(self, name: str) -> int | None:
-        """The answer to one of the container's probes."""
+        """The status that one of the container's probes gets."""
         get = self.container[name]["httpGet"]
-        ports = {port["name"]: port["containerPort"] for port in self.container["ports"]}
-        url = f"{get['scheme'].lower()}://{self.address}:{ports[get['port']]}{get['path']}"
-        try:
-            status: int = urllib.request.urlopen(url, timeout=2).status
-            return status
-        except urllib.error.HTTPError as answer:
-            return answer.code
-        except OSError:
-            return None
-
-    def execute(self, *command: str, input: str | None = None) -> str:
-        return run("runc", "exec", self.id, *command, input=input)
+        return self.request(self.ports[get["port"]], "GET", get["path"], tls=get["scheme"] == "HTTPS")[0]
 
 
-def bound(destination: str, source: pathlib.Path, mode: str) -> dict[str, str | list[str]]:
-    return {"destination": destination, "type": "bind", "source": str(source), "options": ["bind", mode]}
+def copy_secret(source: pathlib.Path, secret: Document, volume: pathlib.Path, group: int) -> None:
+    everything = [{"key": file.name, "path": file.name} for file in source.iterdir()]
+    for item in secret.get("items", everything):
+        file = volume / item["path"]
+        shutil.copyfile(source / item["key"], file)
+        os.chown(file, 0, group)
+        file.chmod(secret.get("defaultMode", 0o644))
 
 
-def wait_for(what: str, condition: Callable[[], bool]) -> None:
-    end = time.monotonic() + 60
-    while not condition():
-        assert time.monotonic() < end, f"not within a minute: {what}"
-        time.sleep(0.1)
-    print(f"  - {what}", flush=True)
+def issue_certificates(dir: pathlib.Path, nodes: str) -> None:
+    """Makes the secret `certificates` as cert-manager would, and the certificate of the administrator `ann`."""
+
+    def issue(name: str, subject: str, *options: str) -> None:
+        key = ("-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-noenc", "-keyout", f"{dir}/{name}.key")
+        run("openssl", "req", "-x509", *key, "-out", f"{dir}/{name}.crt", "-subj", f"/CN={subject}", *options)
+
+    (dir / "certificates").mkdir()
+    issue("ca", "authority")
+    shutil.copy(dir / "ca.crt", dir / "certificates")
+    leaf = ("-CA", f"{dir}/ca.crt", "-CAkey", f"{dir}/ca.key", "-addext", "basicConstraints=critical,CA:FALSE")
+    names, usage = f"subjectAltName=DNS:{nodes}", "extendedKeyUsage=serverAuth,clientAuth"
+    issue("certificates/tls", "nodes", *leaf, "-addext", names, "-addext", usage)
+    issue("ann", "ann", *leaf, "-addext", "extendedKeyUsage=clientAuth")
 
 
-def main(manifest: pathlib.Path, bundle: pathlib.Path) -> None:
-    documents = {document["kind"]: document for document in yaml.safe_load_all(manifest.read_text()) if document}
-    stateful_set, service = documents["StatefulSet"], documents["Service"]
-    assert stateful_set["spec"]["serviceName"] == service["metadata"]["name"]
+def check_selectors(documents: list[Document], nodes: Document, gateway: Document) -> None:
+    """Each service, budget, workload and scheduling rule selects either the nodes or the gateway."""
 
-    # The names of networks and containers are files in /run, and others' are not touched.
-    run("mount", "-t", "tmpfs", "tmpfs", "/run")
-    os.mkdir("/run/netns")
-    run("ip", "link", "add", "pods", "type", "bridge")
-    run("ip", "address", "add", f"{NETWORK}.1/24", "dev", "pods")
-    run("ip", "link", "set", "pods", "up")
-    numbers = range(stateful_set["spec"]["replicas"])
-    name, domain = stateful_set["metadata"]["name"], f"{service['metadata']['name']}.default.svc"
-    hosts = bundle.parent / "hosts"
-    hosts.write_text("".join(f"{NETWORK}.{n + 10} {name}-{n}.{domain}\n" for n in numbers))
-    pods = [Pod(stateful_set, n, bundle, hosts) for n in numbers]
+    def selectors(part: Any) -> list[dict[str, str]]:
+        if isinstance(part, list):
+            return [found for item in part for found in selectors(item)]
+        if not isinstance(part, dict):
+            return []
+        own = [part[key].get("matchLabels", part[key]) for key in ("selector", "labelSelector") if key in part]
+        return own + selectors(list(part.values()))
 
-    try:
-        pods[0].start()
-        wait_for("a pod that waits for the others is alive", lambda: pods[0].probe("livenessProbe") == 200)
-        assert pods[0].probe("readinessProbe") == 503, "it can't be ready alone"
-        for pod in pods[1:]:
-            pod.start()
-        wait_for("all pods are ready", lambda: all(pod.probe("readinessProbe") == 200 for pod in pods))
-        pods[0].execute("quorate", "log", "create", "orders")
-        pods[1].execute("quorate", "append", "orders", input="first order\n")
-        assert pods[2].execute("quorate", "read", "orders") == "first order\n"
-        wait_for(
-            "all nodes answer the command line", lambda: "did not answer" not in pods[2].execute("quorate", "status")
-        )
-        wait_for("all pods vote", lambda: len(pods[1].voters()) == len(pods))
-
-        # The first pod created the cluster, and must not create another one.
-        before = pods[1].voters()
-        pods[0].lose_volume()
-        pods[0].start()
-        pods[1].execute("quorate", "append", "orders", input="second order\n")
-        wait_for("a pod that has lost its volume is ready again", lambda: pods[0].probe("readinessProbe") == 200)
-        wait_for("it votes under a new id, in place of its old one", lambda: len(pods[1].voters() ^ before) == 2)
-        own = pods[0].execute("quorate", "read", "orders", "--node", "http://127.0.0.1:7101")
-        assert own == "first order\nsecond order\n", own
-
-        codes = [pod.stop() for pod in pods]
-        assert codes == [0] * len(pods), f"exit codes: {codes}"
-    except BaseException:
-        for pod in pods:
-            if (pod.dir / "log").exists():
-                print(f"{pod.name}:\n{(pod.dir / 'log').read_text()[-3000:]}", file=sys.stderr)
-        raise
-    finally:
-        for pod in pods:
-            subprocess.run(["runc", "delete", "--force", pod.id], check=False, capture_output=True)
+    labels = {owner["metadata"]["name"]: owner["spec"]["template"]["metadata"]["labels"] for owner in (nodes, gateway)}
+    for document in documents:
+        name, found = document["metadata"]["name"], selectors(document)
+        assert found, f"{document['kind']} {name} has no selector"
+        for selector in found:
+            selected = [owner for owner, pod in labels.items() if selector.items() <= pod.items()]
+            assert selected == [name], f"{document['kind']} {name} selects the pods of {selected}"
 
 
-main(pathlib.Path(sys.argv[1]), pathlib.Path(sys.argv[2]).resolve())
+def start(pods: list[Pod], gateway: Pod) -> None:
+    gateway.start()
+    probes = ("livenessProbe", "readinessProbe")
+    wait_for("the gateway starts before the nodes", lambda: all(gateway.probe(name) == 200 for name in probes))
+    pods[0].start()
+    wait_for("a pod that waits for the others is alive", lambda: pods[0].probe("livenessProbe") == 200)
+    assert pods[0].probe("readinessProbe") == 503, "it can't be ready alone"
+    for pod in pods[1:]:
+        pod.start()
+    wait_for("all pods are ready", lambda: all(pod.probe("readinessProbe") == 200 for pod in pods))
+
+
+def use_open_cluster(pods: list[Pod], gateway: Pod, port: int) -> None:
+    pods[0].execute("quorate", "log", "create", "orders")
+    pods[1].execute("quorate", "append", "orders", input="first order\n")
+    assert pods[2].execute("quorate", "read", "orders") == "first order\n"
+    wait_for("all nodes answer the command line", lambda: "did not answer" not in pods[2].execute("quorate", "status"))
+    wait_for("all pods vote", lambda: len(pods[1].voters()) == len(pods))
+
+    # The first pod created the cluster, and must not create another one.
+    before = pods[1].voters()
+    pods[0].lose_volume()
+    pods[0].start()
+    wait_for("the gateway appends without that pod", lambda: gateway.append_over_http(port, "second order")[0] == 200)
+    wait_for("a pod that has lost its volume is ready again", lambda: pods[0].probe("readinessProbe") == 200)
+    wait_for("it votes under a new id, in place of its old one", lambda: len(pods[1].voters() ^ before) == 2)
+    own = pods[0].execute("quorate", "read", "orders", "--node", "http://127.0.0.1:7101")
+    assert own == "first order\nsecond order\n", own
+
+
+def use_secured_cluster(pods: list[Pod], gateway: Pod, port: int, certificates: pathlib.Path) -> None:
+    for name in ("ann.crt", "ann.key"):
+        shutil.copyfile(certificates / name, pods[0].dir / "data" / name)
+    ann = ("quorate", "--certificate", "/var/lib/quorate/ann.crt", "--key", "/var/lib/quorate/ann.key")
+    pods[0].execute(*ann, "log", "create", "orders")
+    pods[0].execute(*ann, "access", "add", "shop", "--allow", "append:orders")
+    token = pods[0].execute(*ann, "access", "token", "shop").strip()
+
+    status, problem = gateway.append_over_http(port, "no token")
+    assert status == 401, (status, problem)
+    assert "only callers that send a token" in problem, "the gateway itself requires no token"
+    wait_for("the gateway appends with a token", lambda: gateway.append_over_http(port, "an order", token)[0] == 200)
+    status, problem = gateway.request(port, "DELETE", "/v1/logs/orders", headers={"Authorization": f"Bearer {token}"})
+    assert status == 403, (status, problem)
+    assert pods[0].execute(*ann, "read", "orders") == "an order\n"
+    files = [file.name for file in (gateway.dir / "tls").iterdir()]
+    assert files == ["ca.crt"], f"the gateway can read {files}"
+
+
+def main(mode: str, manifest: pathlib.Path, bundle: pathlib.Path) -> None:
+    documents = [document for document in yaml.safe_load_all(manifest.read_text()) if document]
+    [stateful_set] = [document for document in documents if document["kind"] == "StatefulSet"]
+    [deployment] = [document for document in documents if document["kind"] == "Deployment"]
+    services = {document["metadata"]["name"]: document for document in documents if document["kind"] == "Service"}
+    assert stateful_set["spec"]["serviceName"] in services
+    check_selectors(documents, stateful_set, deployment)
+
+    with network(bundle) as net:
+        domain = f"{stateful_set['spec']['serviceName']}.default.svc"
+        issue_certificates(net.dir, f"*.{domain}")
+        names = [f"{stateful_set['metadata']['name']}-{n}" for n in range(stateful_set["spec"]["replicas"])]
+        pods = [Pod(net, stateful_set, name, f"{name}.{domain}") for name in names]
+        name = deployment["metadata"]["name"]
+        gateway = Pod(net, deployment, name, f"{name}.default.svc")
+        [service_port] = services[name]["spec"]["ports"]
+        port = gateway.ports[service_port["targetPort"]]
+
+        start(pods, gateway)
+        if mode == "secured":
+            use_secured_cluster(pods, gateway, port, net.dir)
+        else:
+            use_open_cluster(pods, gateway, port)
+        codes = [pod.stop() for pod in (gateway, *pods)]
+        assert set(codes) == {0}, f"exit codes: {codes}"
+
+
+main(sys.argv[1], pathlib.Path(sys.argv[2]), pathlib.Path(sys.argv[3]))

@@ -9,3 +9,9 @@ podAnnotations: {a: b}
 nodeSelector: {disk: fast}
 tolerations: [{operator: Exists}]
 priorityClassName: high
+gateway:
+  enabled: true
+  extraArgs: [--timeout, 30]
+  podAnnotations: {a: b}
+  nodeSelector: {disk: any}
+  tolerations: [{operator: Exists}]

@@ -1,12 +1,13 @@
-# Three nodes on one machine, Prometheus and the board in Grafana: for a first look, and for the tests of
-# programs. The nodes speak plaintext and ask nobody who they are; only the containers here reach them.
+# Three nodes on one machine, the HTTP gateway, Prometheus and the board in Grafana: for a first look, and for the
+# tests of programs. There is no TLS and no authentication: the containers here can use the nodes, and every user of
+# this machine can use the gateway.
 # See docs/installing.md.
 name: quorate
 
-x-node: &node
+x-quorate: &quorate
   image: quorate:${QUORATE_VERSION:-latest}
   restart: on-failure:5
-  # A node hands over its leaderships and flushes.
+  # A node hands over its leaderships and flushes; the gateway finishes its requests.
   stop_grace_period: 60s
   read_only: true
   cap_drop: [ALL]
@@ -19,11 +20,11 @@ x-settings: &settings
   QUORATE_LISTEN_PEER: 0.0.0.0:7201
   QUORATE_LISTEN_HTTP: 0.0.0.0:7301
   # For the command line in the container.
-  QUORATE_ENDPOINTS: http://node1:7101,http://node2:7101,http://node3:7101
+  QUORATE_ENDPOINTS: &endpoints http://node1:7101,http://node2:7101,http://node3:7101
 
 services:
   node1:
-    <<: *node
+    <<: *quorate
     environment:
       <<: *settings
       QUORATE_NAME: node1
@@ -32,7 +33,7 @@ services:
     volumes: ["node1:/var/lib/quorate"]
 
   node2:
-    <<: *node
+    <<: *quorate
     environment:
       <<: *settings
       QUORATE_NAME: node2
@@ -41,13 +42,22 @@ services:
     volumes: ["node2:/var/lib/quorate"]
 
   node3:
-    <<: *node
+    <<: *quorate
     environment:
       <<: *settings
       QUORATE_NAME: node3
       QUORATE_LISTEN_ADVERTISE_CLIENT: node3:7101
       QUORATE_LISTEN_ADVERTISE_PEER: node3:7201
     volumes: ["node3:/var/lib/quorate"]
+
+  gateway:
+    <<: *quorate
+    entrypoint: [/usr/bin/quorate, gateway]
+    command: [--listen, "0.0.0.0:7180"]
+    environment:
+      QUORATE_ENDPOINTS: *endpoints
+    ports: ["127.0.0.1:7180:7180"]
+    depends_on: [node1, node2, node3]
 
   prometheus:
     image: prom/prometheus:v3.5.0

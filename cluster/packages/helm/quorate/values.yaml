@@ -42,3 +42,20 @@ podAnnotations: {}
 nodeSelector: {}
 tolerations: []
 priorityClassName: ""
+
+# The HTTP gateway, as the service RELEASE-gateway at port 7180. It speaks no TLS to its callers, and has no
+# credentials of its own. Of the values above, only `image` and `tls.secret` apply to its pods.
+gateway:
+  enabled: false
+  replicas: 2
+  # Whether callers without a token are refused. If null, they are when tls.secret is set; tokens need TLS.
+  requireToken: null
+  # More options of `quorate gateway`, for example: ["--allow-origin=https://app.example.com", "--timeout=30s"]
+  extraArgs: []
+  resources:
+    requests:
+      cpu: 100m
+      memory: 256Mi
+  podAnnotations: {}
+  nodeSelector: {}
+  tolerations: []

@@ -8,11 +8,30 @@ app.kubernetes.io/name: quorate
 app.kubernetes.io/instance: {{ .Release.Name }}
 {{- end -}}
 
-{{- define "quorate.labels" -}}
-{{ include "quorate.selector" . }}
+{{- define "quorate.release" -}}
 app.kubernetes.io/version: {{ .Chart.AppVersion | quote }}
 app.kubernetes.io/managed-by: {{ .Release.Service }}
 helm.sh/chart: {{ .Chart.Name }}-{{ .Chart.Version }}
+{{- end -}}
+
+{{- define "quorate.labels" -}}
+{{ include "quorate.selector" . }}
+{{ include "quorate.release" . }}
+{{- end -}}
+
+{{- define "quorate.gateway.name" -}}
+{{ include "quorate.name" . }}-gateway
+{{- end -}}
+
+{{- /* Its own name keeps the gateway out of the nodes' service, anti-affinity and disruption budget. */ -}}
+{{- define "quorate.gateway.selector" -}}
+app.kubernetes.io/name: quorate-gateway
+app.kubernetes.io/instance: {{ .Release.Name }}
+{{- end -}}
+
+{{- define "quorate.gateway.labels" -}}
+{{ include "quorate.gateway.selector" . }}
+{{ include "quorate.release" . }}
 {{- end -}}
 
 {{- /* What follows the name of a pod in its address, from every namespace. */ -}}
@@ -29,4 +48,14 @@ helm.sh/chart: {{ .Chart.Name }}-{{ .Chart.Version }}
 {{- $all = append $all (printf "%s%s-%d.%s:7101" $prefix (include "quorate.name" $root) $n (include "quorate.domain" $root)) -}}
 {{- end -}}
 {{- join "," $all -}}
+{{- end -}}
+
+{{- /* The variables with which the program `quorate` finds and trusts the nodes. */ -}}
+{{- define "quorate.clientEnvironment" -}}
+{{- if .Values.tls.secret -}}
+- { name: QUORATE_ENDPOINTS, value: {{ include "quorate.addresses" (dict "root" . "prefix" "") | quote }} }
+- { name: QUORATE_CA, value: /etc/quorate/tls/ca.crt }
+{{- else -}}
+- { name: QUORATE_ENDPOINTS, value: {{ include "quorate.addresses" (dict "root" . "prefix" "http://") | quote }} }
+{{- end -}}
 {{- end -}}

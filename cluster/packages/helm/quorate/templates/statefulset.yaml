@@ -79,12 +79,7 @@ spec:
             {{- end }}
             {{- include "quorate.settings" (dict "prefix" "QUORATE" "settings" .Values.settings) | trim | nindent 12 }}
             # For the command line: kubectl exec POD -- quorate status
-            {{- if .Values.tls.secret }}
-            - { name: QUORATE_ENDPOINTS, value: {{ include "quorate.addresses" (dict "root" . "prefix" "") | quote }} }
-            - { name: QUORATE_CA, value: /etc/quorate/tls/ca.crt }
-            {{- else }}
-            - { name: QUORATE_ENDPOINTS, value: {{ include "quorate.addresses" (dict "root" . "prefix" "http://") | quote }} }
-            {{- end }}
+            {{- include "quorate.clientEnvironment" . | nindent 12 }}
           ports:
             - { name: client, containerPort: 7101 }
             - { name: peer, containerPort: 7201 }
