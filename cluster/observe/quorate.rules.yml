@@ -17,7 +17,7 @@ groups:
           description: >-
             Prometheus can't reach any node. Either all of them have stopped, and nobody can append or read,
             or the network between them and Prometheus is interrupted. Start the nodes again: nothing that was
-            acknowledged is lost. See docs/operating.md#when-something-is-lost.
+            acknowledged is lost. See docs/recovery.md#when-something-is-lost.
 
       # A leader that can't be scraped still commits: as long as the commit index rises, there is one.
       - alert: QuorateNoLeader
@@ -33,7 +33,7 @@ groups:
           description: >-
             Appends and linearizable reads of this group fail, because a majority of its voters is stopped or
             can't reach each other. Start the missing nodes, or repair the network between them; `quorate
-            status` names who is missing. See docs/operating.md#when-something-is-lost.
+            status` names who is missing. See docs/recovery.md#when-something-is-lost.
 
       # The leader knows how far each replica's log matches its own. Learners have no vote.
       - alert: QuorateNoSpareNode
@@ -64,7 +64,7 @@ groups:
           description: >-
             Only {{ $value }} replicas keep up with the leader, which is just enough for a majority. Start the
             missing node again, or replace it if its disk is lost; `quorate status` names it. See
-            docs/operating.md#when-something-is-lost.
+            docs/recovery.md#when-something-is-lost.
 
       - alert: QuorateNodeDown
         expr: up{job="quorate"} == 0
@@ -98,7 +98,7 @@ groups:
           description: >-
             Appends pause at each election. The network between the nodes loses messages, or their machines
             stand still for longer than followers wait for a heartbeat. Look for overloaded machines first; if
-            they can't be helped, let followers wait longer. See docs/operating.md#failover-time.
+            they can't be helped, let followers wait longer. See docs/sizing.md#failover-time.
 
       - alert: QuorateMixedVersions
         expr: count by (cluster) (count by (cluster, version) (quorate_build_info)) > 1
@@ -137,7 +137,7 @@ groups:
           description: >-
             Clients send more than the cluster can write, and have to try again. Refused appends had no
             effect. Find out whether a disk has become slow, or a client sends more than usual and needs a
-            limit. See docs/operating.md#overload.
+            limit. See docs/sizing.md#overload.
 
       - alert: QuorateSlowSyncs
         expr: histogram_quantile(0.99, rate(quorate_log_store_sync_duration_seconds_bucket[5m])) > 0.1
@@ -149,7 +149,7 @@ groups:
             One in a hundred writes to the Raft log takes longer than that. If this is the leader or happens
             on a majority of the nodes, every append waits for it. Look for other programs that use the disk,
             for a file system mounted with `discard`, and for errors of the disk. See
-            docs/operating.md#disk-space.
+            docs/sizing.md#disk-space.
 
   - name: quorate-replicas
     interval: 15s
@@ -168,7 +168,7 @@ groups:
             The node runs, but lacks entries that the others committed over two minutes ago. A new node, or
             one that was away for long, first has to copy the state: then wait. Otherwise its disk or its
             processors can't keep up, or the leader can't reach it; the node's log and `quorate status` say
-            which. See docs/operating.md#watch.
+            which. See docs/monitoring.md#the-status-page.
 
       # Not the age itself: that also rises while nobody reads, because nobody needs a proof then.
       - alert: QuorateReadsStale
@@ -198,7 +198,7 @@ groups:
           description: >-
             Node {{ $labels.instance }}, the leader, found that the disk of another node has lost what was
             written to it, so a later failure could lose acknowledged records. The leader's log names the
-            node. Stop that node and rebuild it. See docs/operating.md#rebuild-a-node.
+            node. Stop that node and rebuild it. See docs/recovery.md#rebuild-a-node.
 
       - alert: QuorateNodeRefused
         expr: sum by (cluster) (increase(quorate_peer_refused_callers_total[15m])) > 0
@@ -208,7 +208,7 @@ groups:
           description: >-
             A node was started with a copied, restored or emptied data directory, after it was removed, or
             with the configuration of another cluster. It stays out, and the last line of its log says what to
-            do. See docs/operating.md#when-something-is-lost.
+            do. See docs/recovery.md#when-something-is-lost.
 
   - name: quorate-access
     interval: 15s

@@ -195,7 +195,7 @@ The endpoint at `listen.http`, for scrapers, probes and load balancers. It revea
 nothing. It speaks TLS if the node has certificates, asks nobody who they are, and belongs on the operators'
 network. A path with parameters refuses unknown ones with 400.
 
-[Operating](../operating.md#watch) explains which path a load balancer should use. This page is generated from
+[Monitoring](../monitoring.md#load-balancers) explains which path a load balancer should use. This page is generated from
 `raft-node/src/observe/http/mod.rs` ([how](../developing.md#the-manual)).
 
 "

@@ -11,7 +11,7 @@ use serde_json::Value;
 const RULES: &str = include_str!("../../cluster/observe/quorate.rules.yml");
 const RULES_TEST: &str = include_str!("../../cluster/observe/rules_test.yml");
 const BOARD: &str = include_str!("../../cluster/observe/grafana.json");
-const PAGE: &str = include_str!("../../docs/monitoring.md");
+const PAGE: &str = include_str!("../../docs/reference/alerts.md");
 
 /// Made by Prometheus itself.
 const OF_PROMETHEUS: [&str; 2] = ["up", "ALERTS"];
@@ -281,7 +281,10 @@ fn every_alert_says_where_the_manual_helps_and_has_a_test() {
         let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs").join(page);
         let page = fs::read_to_string(&path).unwrap_or_else(|e| panic!("{name}: {link}: {e}"));
         assert!(anchors(&page).iter().any(|known| known == anchor), "{name}: no section {link}");
-        assert!(PAGE.contains(&format!("| `{name}` |")), "{name} is not in docs/monitoring.md");
+        assert!(
+            PAGE.contains(&format!("| `{name}` |")),
+            "{name} is not in docs/reference/alerts.md"
+        );
         let fires = format!("alertname=\"{name}\",alertstate=\"firing\"");
         assert!(RULES_TEST.contains(&fires), "rules_test.yml never expects {name} to fire");
     }
