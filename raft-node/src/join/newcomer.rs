@@ -1,108 +1,169 @@
-//! Asks a node of the cluster for an id and a certificate.
+//! Decides about a node that joins by its name: whether it gets an id, and whose place it takes. Pure:
+//! from what the leader of group 0 knows.
+//!
+//! A node that comes back without its data has forgotten its votes, so it never gets its old id again. It
+//! gets a new one, and the old one leaves the groups. That must not happen to a node that still runs:
+//! somebody may have given two nodes one name. So the old one has to be silent for long; or its operator gives
+//! up its data, and the new one answers at its addresses.
 
-use std::{error::Error, io, sync::Arc, time::Duration};
+use std::time::Duration;
 
-use quorate_proto::admin::v1::{
-    JoinRequest, JoinResponse, admin_service_client::AdminServiceClient,
-};
-use quorate_tls::{connector::Connector, pinned};
-use tokio_rustls::rustls;
-use tonic::{
-    Code, Request,
-    transport::{self, Endpoint},
-};
+use uuid::Uuid;
 
-use super::{Failed, token::JoinToken};
-use crate::{observe::exit::ExitCode, runtime};
+use super::change::{Members, Refusal};
+use crate::member::{Joined, NodeAddress, NodeId};
 
-/// For a cluster whose first node is still starting.
-const WAIT: Duration = Duration::from_secs(15);
-const PAUSE: Duration = Duration::from_millis(300);
-
-const CONNECT: Duration = Duration::from_secs(5);
-
-/// Contains the time in which the cluster's node calls back.
-const ANSWER: Duration = Duration::from_secs(30);
-
-/// Whether the server's certificate was refused, somewhere in the reasons of a failed connection.
-fn is_stranger(error: &transport::Error) -> bool {
-    let mut reason: Option<&(dyn Error + 'static)> = error.source();
-    while let Some(error) = reason {
-        let inner = error.downcast_ref::<io::Error>().and_then(io::Error::get_ref);
-        let refused = inner.and_then(|inner| inner.downcast_ref::<rustls::Error>());
-        if matches!(refused, Some(rustls::Error::InvalidCertificate(_))) {
-            return true;
-        }
-        reason = error.source();
-    }
-    false
+/// A node without data that asks for its place.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Newcomer {
+    /// Its setting `name`.
+    pub name: String,
+    /// Chosen by it for this request and its repetitions.
+    pub nonce: Uuid,
+    /// Where it answers.
+    pub address: NodeAddress,
+    /// The operator gives up the data of the node whose place it takes.
+    pub rebuild: bool,
+    /// The id of that node, if it is known.
+    pub old: Option<NodeId>,
 }
 
-/// The innermost reason, which names the problem.
-pub(super) fn reason(error: &dyn Error) -> String {
-    let mut reason = error;
-    while let Some(next) = reason.source() {
-        reason = next;
-    }
-    reason.to_string()
+/// What the newcomer gets.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Place {
+    /// The id that it has got already: the answer was lost.
+    Same(NodeId),
+    /// An id that was never used.
+    New {
+        /// The node whose place it takes. It has to leave all groups.
+        instead_of: Option<NodeId>,
+    },
 }
 
-/// Sends the request to the first node of the token that can be reached. The secret is sent only to a
-/// node with a certificate of the token's authority.
+/// What the leader of group 0 knows of other nodes.
+pub trait Witness {
+    /// For how long a member has been silent, as far as this leader can tell.
+    fn silence(&self, node: NodeId) -> Duration;
+    /// Whether a node ever ran under this id.
+    fn has_run(&self, node: NodeId) -> bool;
+}
+
+/// Why the newcomer has to wait. It had no effect.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum NotYet {
+    /// The node of this name was heard too recently.
+    #[error(
+        "node {node} has the name {name:?} and was heard {} s ago. If its disk is lost, this node takes \
+         its place in {} s (membership.replace_after_s). If it still runs, give this node another name",
+        silence.as_secs(),
+        left.as_secs() + 1
+    )]
+    Heard {
+        /// The member.
+        node: NodeId,
+        /// Its name.
+        name: String,
+        /// Since when nobody has heard it.
+        silence: Duration,
+        /// How much longer that has to last.
+        left: Duration,
+    },
+    /// No node is replaced without its operator.
+    #[error(
+        "node {node} has the name {name:?}, and membership.replace_after_s is 0. If its disk is lost, \
+         replace it (quorate member replace {node}); then this node joins"
+    )]
+    ByHand {
+        /// The member.
+        node: NodeId,
+        /// Its name.
+        name: String,
+    },
+    /// One replacement at a time.
+    #[error(
+        "node {other} is on its way into the cluster. Until it has a vote in all groups, no other node is \
+         replaced"
+    )]
+    Another {
+        /// The newcomer before this one.
+        other: NodeId,
+    },
+    /// The address is taken.
+    #[error(transparent)]
+    Address(#[from] Refusal),
+}
+
+/// Whether a member that joined by its name is not in all groups with a vote yet, or one whose place it
+/// takes is still in one.
+#[must_use]
+pub fn is_arriving(groups: &[Members], node: NodeId, joined: &Joined) -> bool {
+    groups.iter().any(|group| {
+        let votes = group.nodes.get(&node).is_some_and(|member| member.voter);
+        !votes || joined.replaces.iter().any(|old| group.nodes.contains_key(old))
+    })
+}
+
+/// Decides. `groups` are the members of all groups, those of group 0 first. `replace_after`: how long a
+/// node has to be silent before it is replaced; zero: for ever.
 ///
 /// # Errors
-/// No node can be reached in time, the cluster is another one, or it refuses.
-pub async fn ask(token: &JoinToken, request: JoinRequest) -> Result<JoinResponse, Failed> {
-    let (began, mut said) = (runtime::now(), String::new());
-    loop {
-        match ask_once(token, request.clone()).await {
-            Err(failed) if failed.code == ExitCode::NotYet && began.elapsed() < WAIT => {
-                if std::mem::replace(&mut said, failed.message) != said {
-                    eprintln!("trying for {} s: {said}", WAIT.as_secs());
-                }
-                runtime::sleep(PAUSE).await;
-            }
-            answer => return answer,
+/// [`NotYet`]
+///
+/// # Panics
+/// If there are no groups.
+pub fn judge(
+    newcomer: &Newcomer,
+    groups: &[Members],
+    witness: &impl Witness,
+    replace_after: Duration,
+) -> Result<Place, NotYet> {
+    let members = groups.first().expect("invariant: there is a group 0");
+    let named = |joined: &Joined| joined.name == newcomer.name;
+    let before = newcomer.old.and_then(|old| members.nodes.get_key_value(&old));
+    let before = before.or_else(|| {
+        members.nodes.iter().find(|(_, member)| match &member.joined {
+            Some(joined) => named(joined),
+            // It has joined in another way, and nobody knows its name.
+            None => member.address == newcomer.address,
+        })
+    });
+    let mut others = members.clone();
+    others.nodes.retain(|other, _| before.is_none_or(|(node, _)| node != other));
+    others.learner(NodeId::MAX, &newcomer.address)?;
+    let Some((&node, member)) = before else { return Ok(Place::New { instead_of: None }) };
+    if !member.voter {
+        if member.joined.as_ref().is_some_and(|joined| joined.nonce == newcomer.nonce) {
+            return Ok(Place::Same(node));
         }
+        // It got an id and was lost before it used it.
+        if member.address == newcomer.address && !witness.has_run(node) {
+            return Ok(Place::New { instead_of: Some(node) });
+        }
+    }
+    // The newcomer answers at both addresses, so the old node does not run there.
+    let is_given_up = newcomer.rebuild && member.address == newcomer.address;
+    if !is_given_up {
+        let name = newcomer.name.clone();
+        if replace_after.is_zero() {
+            return Err(NotYet::ByHand { node, name });
+        }
+        let silence = witness.silence(node);
+        if silence < replace_after {
+            return Err(NotYet::Heard { node, name, silence, left: replace_after - silence });
+        }
+    }
+    let arriving = others.nodes.iter().find(|(other, member)| {
+        let arriving = |joined| is_arriving(groups, **other, joined);
+        // One that was lost on its way keeps no other out.
+        let is_lost = !replace_after.is_zero() && witness.silence(**other) >= replace_after;
+        member.joined.as_ref().is_some_and(arriving) && !is_lost
+    });
+    match arriving {
+        Some((&other, _)) => Err(NotYet::Another { other }),
+        None => Ok(Place::New { instead_of: Some(node) }),
     }
 }
 
-async fn ask_once(token: &JoinToken, request: JoinRequest) -> Result<JoinResponse, Failed> {
-    let config = pinned::client(token.authority).map(Arc::new).map_err(Failed::wrong)?;
-    let mut failures = Vec::new();
-    for address in &token.addresses {
-        let endpoint = Endpoint::from_shared(format!("https://{address}"))
-            .map_err(|why| Failed::wrong(format!("the join token names {address}: {why}")))?
-            .connect_timeout(CONNECT);
-        let config = config.clone();
-        let connector = Connector::new(Some(Arc::new(move || Ok(config.clone()))));
-        let channel = match endpoint.connect_with_connector(connector).await {
-            Ok(channel) => channel,
-            Err(error) if is_stranger(&error) => {
-                return Err(Failed::wrong(format!(
-                    "the node at {address} is not of the cluster that the join token comes from \
-                     ({}). Nothing secret was sent. Check that no other machine has this address, \
-                     and use a new token (quorate-node join-token)",
-                    reason(&error)
-                )));
-            }
-            Err(error) => {
-                failures.push(format!("{address} ({})", reason(&error)));
-                continue;
-            }
-        };
-        let mut request = Request::new(request);
-        request.set_timeout(ANSWER);
-        let answer = AdminServiceClient::new(channel).join(request).await;
-        return answer.map(tonic::Response::into_inner).map_err(|status| match status.code() {
-            Code::Unavailable | Code::DeadlineExceeded | Code::Cancelled | Code::Unknown => {
-                Failed::not_yet(format!("the node at {address}: {}", status.message()))
-            }
-            _ => Failed::wrong(format!("the node at {address} refuses: {}", status.message())),
-        });
-    }
-    Err(Failed::not_yet(format!(
-        "no node of the cluster can be reached at {}. Start it, and let this machine connect to it",
-        failures.join(", ")
-    )))
-}
+#[cfg(test)]
+#[path = "newcomer_tests.rs"]
+mod tests;
