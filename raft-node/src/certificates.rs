@@ -16,7 +16,6 @@ use quorate_tls::{
 };
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
-use super::Fatal;
 use crate::{
     config::{ClientCertificates, Config, Plaintext, TlsVersion},
     connections::{
@@ -24,10 +23,9 @@ use crate::{
         secure::{PortSecurity, Tls},
     },
     durable,
-    join::host_of,
-    member::NodeId,
+    member::{NodeId, host_of},
     observe::{
-        exit::ExitCode,
+        exit::{ExitCode, Fatal},
         metrics::{Collect, Name, Scrape},
     },
     runtime,
@@ -44,7 +42,7 @@ const REMIND: Duration = Duration::from_secs(86_400);
 
 /// How the node's ports are secured, and its calls to others.
 #[derive(Clone)]
-pub(super) struct Security {
+pub(crate) struct Security {
     pub clients: PortSecurity,
     pub peers: PortSecurity,
     pub http: PortSecurity,
@@ -53,12 +51,12 @@ pub(super) struct Security {
 
 impl Security {
     /// Why the files are not in force, if so.
-    pub(super) fn refused_files(&self) -> Option<String> {
+    pub(crate) fn refused_files(&self) -> Option<String> {
         self.clients.tls.as_ref()?.material.refused().map(|why| why.to_string())
     }
 
     /// How long this node's certificate and its authorities are still valid, nothing once it has ended; `None` without one.
-    pub(super) fn certificate_left(&self) -> Option<Duration> {
+    pub(crate) fn certificate_left(&self) -> Option<Duration> {
         let material = self.clients.tls.as_ref().map(|tls| tls.material.current())?;
         let own = material.own.as_ref()?;
         Some(own.valid_for(UnixTime::now()).unwrap_or_default())
@@ -82,7 +80,7 @@ impl Collect for Security {
 ///
 /// # Errors
 /// A file can't be used.
-pub(super) fn open(config: &Config) -> Result<Security, Fatal> {
+pub(crate) fn open(config: &Config) -> Result<Security, Fatal> {
     let plaintext = config.listen.plaintext == Plaintext::Allow;
     let tls = &config.tls;
     let hang_ups = signal(SignalKind::hangup()).map_err(|why| {

@@ -99,6 +99,7 @@ impl Clock for SystemClock {
     }
 
     fn boot(&self) -> BootInstant {
+        // Through libc, not rustix: the fault suite skews clocks with LD_PRELOAD.
         let mut now = libc::timespec { tv_sec: 0, tv_nsec: 0 };
         // SAFETY: `now` is a valid timespec for the call to fill.
         let failed = unsafe { libc::clock_gettime(libc::CLOCK_BOOTTIME, &mut now) };

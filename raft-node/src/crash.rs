@@ -10,6 +10,8 @@ use std::sync::{
     atomic::{AtomicBool, AtomicU64, Ordering},
 };
 
+use rustix::process::{Signal, getpid, kill_process};
+
 /// The environment variable.
 pub const VARIABLE: &str = "QUORATE_CRASH_AT";
 
@@ -97,8 +99,7 @@ pub fn pass(point: &'static str) {
     }
     let Some((target, left)) = TARGET.get() else { return };
     if target == point && left.fetch_sub(1, Ordering::AcqRel) == 1 {
-        // SAFETY: kill and getpid have no memory effects; SIGKILL leaves nothing to unwind.
-        unsafe { libc::kill(libc::getpid(), libc::SIGKILL) };
+        kill_process(getpid(), Signal::KILL).expect("a process may signal itself");
         // The signal also ends this thread.
         loop {
             std::thread::park();

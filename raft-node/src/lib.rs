@@ -12,26 +12,30 @@
 //! | `node` | puts a node together, runs it and stops it |
 //! | `api` | the services for clients and operators |
 //! | `read`, `write` | how fresh an answer is, and what proves it; how a command gets into the log |
-//! | `condition` | how this node has been doing: alarms, the last 15 minutes, changes of leader |
-//! | `peer` | calls between nodes |
+//! | `alarms` | alarms, the last 15 minutes, changes of leader |
+//! | `join`, `peer` | how a node becomes part of a cluster; calls between nodes |
 //! | `raft` | consensus, with openraft: log entries, state, snapshots, members |
-//! | `join` | a new cluster, and new nodes: tokens, certificates and files |
 //! | `membership` | the identity of a data directory; the rules for the first and later members |
-//! | `config`, `shutdown` | the settings; signals, and a limit for each step of the end |
+//! | `certificates`, `listen` | TLS at the node's ports; binding them |
+//! | `config`, `shutdown` | the settings; signals, and a timeout for each step of a shutdown |
 //! | `observe` | metrics, log lines, exit codes, and the HTTP port |
-//! | `connections`, `log_store`, `reserve` | incoming connections and their bounds; the Raft log on the disk; room there |
-//! | `clock`, `crash`, `durable`, `member`, `remove`, `runtime`, `volume` | what many modules need |
+//! | `connections`, `log_store` | incoming connections and their limits; the Raft log on disk |
+//! | `disk` | free space, the reserve, and what happens when a disk is full |
+//! | `clock`, `crash`, `durable`, `member`, `runtime` | what many modules need |
+pub mod alarms;
 pub mod api;
+mod certificates;
 pub mod cli;
 pub mod clock;
-pub mod condition;
 pub mod config;
 mod connections;
 pub mod crash;
+pub mod disk;
 mod durable;
 pub mod join;
 #[cfg(test)]
 mod layers;
+mod listen;
 pub mod log_store;
 pub mod member;
 pub mod membership;
@@ -43,9 +47,6 @@ pub mod raft;
 pub mod read;
 #[cfg(test)]
 mod reference;
-mod remove;
-pub mod reserve;
 pub mod runtime;
 pub mod shutdown;
-pub mod volume;
 pub mod write;

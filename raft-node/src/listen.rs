@@ -6,12 +6,15 @@ use std::{io, net::SocketAddr, time::Duration};
 
 use tokio::net::{TcpListener, TcpSocket, lookup_host};
 
-use super::Fatal;
-use crate::{config::Listen, observe::exit::ExitCode, runtime};
+use crate::{
+    config::Listen,
+    observe::exit::{ExitCode, Fatal},
+    runtime,
+};
 
 /// Longest wait for all addresses together: enough for a port that the previous run of this node is
 /// releasing. For longer delays the exit code tells a supervisor to restart the node.
-pub(super) const PATIENCE: Duration = Duration::from_secs(1);
+pub(crate) const BIND_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Pause between two attempts.
 const PAUSE: Duration = Duration::from_millis(250);
@@ -19,40 +22,40 @@ const PAUSE: Duration = Duration::from_millis(250);
 /// Connections that may wait to be accepted; the system has its own limit, too.
 const BACKLOG: u32 = 1024;
 
-/// The node's reserved addresses. Callers are refused until [`Place::open`].
+/// The node's reserved addresses. Callers are refused until [`Port::open`].
 #[derive(Debug)]
-pub(super) struct Places {
-    pub peer: Place,
-    pub client: Place,
-    pub http: Place,
+pub(crate) struct ReservedPorts {
+    pub peer: Port,
+    pub client: Port,
+    pub http: Port,
 }
 
 /// A reserved address.
 #[derive(Debug)]
-pub(super) struct Place {
+pub(crate) struct Port {
     /// Its key in `[listen]`.
     what: &'static str,
     address: String,
     socket: TcpSocket,
 }
 
-impl Places {
+impl ReservedPorts {
     /// Reserves all addresses, or none: a node that answers peers but no clients would hide the
     /// mistake.
     ///
     /// # Errors
-    /// One is not available within `patience`.
-    pub(super) async fn reserve(listen: &Listen, patience: Duration) -> Result<Self, Fatal> {
-        let end = runtime::now() + patience;
+    /// One is not available within `timeout`.
+    pub(crate) async fn reserve(listen: &Listen, timeout: Duration) -> Result<Self, Fatal> {
+        let end = runtime::now() + timeout;
         Ok(Self {
-            peer: Place::reserve("peer", &listen.peer, end).await?,
-            client: Place::reserve("client", &listen.client, end).await?,
-            http: Place::reserve("http", &listen.http, end).await?,
+            peer: Port::reserve("peer", &listen.peer, end).await?,
+            client: Port::reserve("client", &listen.client, end).await?,
+            http: Port::reserve("http", &listen.http, end).await?,
         })
     }
 }
 
-impl Place {
+impl Port {
     async fn reserve(
         what: &'static str,
         address: &str,
@@ -85,7 +88,7 @@ impl Place {
     ///
     /// # Errors
     /// Another program has started to listen on the same address at the same time.
-    pub(super) fn open(self) -> Result<TcpListener, Fatal> {
+    pub(crate) fn open(self) -> Result<TcpListener, Fatal> {
         let Self { what, address, socket } = self;
         socket.listen(BACKLOG).map_err(|e| failed(what, &address, &e, ExitCode::NotYet))
     }
@@ -152,15 +155,16 @@ mod tests {
         let listen = listen(owner.local_addr().expect("its address").to_string());
         let began = runtime::now();
         runtime::spawn(async move {
-            runtime::sleep(PATIENCE / 2).await;
+            runtime::sleep(BIND_TIMEOUT / 2).await;
             drop(owner);
         });
-        let places =
-            Places::reserve(&listen, PATIENCE).await.expect("the port was released in time");
-        assert!(began.elapsed() >= PATIENCE / 2, "the port was free all the time");
+        let ports = ReservedPorts::reserve(&listen, BIND_TIMEOUT)
+            .await
+            .expect("the port was released in time");
+        assert!(began.elapsed() >= BIND_TIMEOUT / 2, "the port was free all the time");
         let address = &listen.peer;
         TcpStream::connect(address).expect_err("callers are refused until the node is ready");
-        let open = places.peer.open().expect("the port is reserved");
+        let open = ports.peer.open().expect("the port is reserved");
         TcpStream::connect(address).expect("it listens");
         drop(open);
     }
@@ -170,8 +174,9 @@ mod tests {
         // For documentation (RFC 5737): no machine has it.
         let listen = listen("192.0.2.1:7201".to_owned());
         let began = runtime::now();
-        let fatal = Places::reserve(&listen, PATIENCE).await.expect_err("no machine has it");
-        assert!(began.elapsed() >= PATIENCE, "it gave up early");
+        let fatal =
+            ReservedPorts::reserve(&listen, BIND_TIMEOUT).await.expect_err("no machine has it");
+        assert!(began.elapsed() >= BIND_TIMEOUT, "it gave up early");
         assert_eq!(fatal.code, ExitCode::NotYet);
         for part in ["listen.peer = 192.0.2.1:7201", "start this node again"] {
             assert!(fatal.message.contains(part), "no {part:?} in {fatal}");

@@ -61,6 +61,18 @@ impl From<NodeAddress> for Listed {
     }
 }
 
+/// Without the brackets of an IPv6 address.
+#[must_use]
+pub fn host(address: &str) -> String {
+    address.trim_start_matches('[').trim_end_matches(']').to_owned()
+}
+
+/// The host in `host:port`, as a certificate names it.
+#[must_use]
+pub fn host_of(address: &str) -> String {
+    host(address.rsplit_once(':').map_or(address, |(host, _)| host))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

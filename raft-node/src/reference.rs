@@ -8,7 +8,7 @@ use quorate_proto::{
 };
 use quorate_state_machine::limits::{LIMITS, Scope};
 
-use crate::condition::alarm::AlarmKind;
+use crate::alarms::alarm::AlarmKind;
 
 const PROTOCOL: &str = include_str!("../../proto/proto/quorate/v1/log.proto");
 
@@ -218,7 +218,7 @@ fn the_reference_page_of_alarms_is_the_table() {
 What an operator should look at. The same list is on the status page (`http://NODE/`), in `quorate status`, at \
                     `/alarms`, in the `Status` call and in the metric `quorate_alarm`. An alarm begins when its cause has \
                     lasted for the time in the table, and goes by itself when the cause is gone. This page is generated \
-                    from `raft-node/src/condition/alarm.rs` ([how](../developing.md#the-manual)).
+                    from `raft-node/src/alarms/alarm.rs` ([how](../developing.md#the-manual)).
 
 | alarm | level | after | when | what to do |
 |---|---|--:|---|---|

@@ -5,6 +5,7 @@
 use std::{io, time::Duration};
 
 use futures::future::BoxFuture;
+use rustix::{io::Errno, termios::tcgetattr};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use crate::{observe::exit::ExitCode, runtime};
@@ -49,13 +50,11 @@ impl Signals {
     }
 }
 
-/// Any other SIGHUP asks for new certificates (`node::certificates`).
+/// Any other SIGHUP asks for new certificates (`crate::certificates`).
 async fn terminal_closed(hang_ups: &mut Signal) {
     while hang_ups.recv().await.is_some() {
-        // SAFETY: isatty only answers.
-        let is_terminal = unsafe { libc::isatty(libc::STDERR_FILENO) } == 1;
-        // Of a file or a pipe it is ENOTTY.
-        if !is_terminal && io::Error::last_os_error().raw_os_error() == Some(libc::EIO) {
+        // A terminal that has hung up fails with EIO; a file or a pipe with ENOTTY.
+        if matches!(tcgetattr(io::stderr()), Err(Errno::IO)) {
             return;
         }
     }

@@ -21,7 +21,7 @@ const OF_TARGETS: [&str; 3] = ["cluster", "instance", "job"];
 
 /// Where the values of labels are set that the help of their metrics doesn't list.
 const SOURCES: [&str; 2] =
-    [include_str!("../src/api/append.rs"), include_str!("../src/node/certificates.rs")];
+    [include_str!("../src/api/append.rs"), include_str!("../src/certificates.rs")];
 
 /// Words of PromQL that are followed by a list of labels.
 const LISTS: [&str; 4] = ["by", "on", "group_left", "group_right"];

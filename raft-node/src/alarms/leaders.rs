@@ -1,12 +1,9 @@
 //! When the groups of this node got new leaders. Only the new leader knows how long appends had stood still; the
 //! others record the change as well, because that leader may be the next one to be lost.
 
-use std::{
-    collections::VecDeque,
-    sync::{Arc, Mutex, PoisonError},
-    time::Duration,
-};
+use std::{collections::VecDeque, sync::Arc, time::Duration};
 
+use parking_lot::Mutex;
 use quorate_state_machine::types::{GroupId, Term};
 
 use crate::{clock::Clock, member::NodeId, peer::contact::Contact, raft::group::Group};
@@ -66,7 +63,7 @@ impl Leaders {
     }
 
     fn add(&self, change: LeaderChange) {
-        let mut changes = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut changes = self.0.lock();
         changes.push_back(change);
         if changes.len() > KEPT {
             changes.pop_front();
@@ -76,6 +73,6 @@ impl Leaders {
     /// The newest last.
     #[must_use]
     pub fn changes(&self) -> Vec<LeaderChange> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).iter().cloned().collect()
+        self.0.lock().iter().cloned().collect()
     }
 }

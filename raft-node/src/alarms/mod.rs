@@ -2,7 +2,7 @@
 //! leader.
 //!
 //! - `alarm`: every alarm there is, declared once.
-//! - `judge`: which of them apply now, from plain facts.
+//! - `rules`: which of them apply now, from plain facts.
 //! - `history`: one value a second for each of a few series.
 //! - `leaders`: when groups got new leaders, and how long appends had stood still.
 //! - `silent`: which nodes don't answer this one.
@@ -11,34 +11,34 @@
 //! the answers (`node::overview`, `quorate status`).
 pub mod alarm;
 pub mod history;
-pub mod judge;
 pub mod leaders;
+pub mod rules;
 pub mod silent;
 
 use std::{
-    sync::{Arc, Mutex, PoisonError, atomic::Ordering},
+    sync::{Arc, atomic::Ordering},
     time::Duration,
 };
 
+use parking_lot::Mutex;
 use quorate_state_machine::types::LogIndex;
 
 use self::{
     alarm::Alarm,
     history::{History, Totals},
-    judge::{Alarms, Facts, GroupFacts},
     leaders::{LeaderChange, Leaders},
+    rules::{Alarms, Facts, GroupFacts},
     silent::Silent,
 };
 use crate::{
     clock::Clock,
+    disk::{reserve::Reserve, volume::Volume},
     log_store::LogStore,
     membership::caught_up,
     observe::Metrics,
     peer::contact::Contact,
     raft::group::{Group, Role},
-    reserve::Reserve,
     runtime,
-    volume::Volume,
 };
 
 /// Between two looks.
@@ -89,7 +89,7 @@ pub struct Sources {
 }
 
 /// See the module. One per node.
-pub struct Condition {
+pub struct Monitor {
     sources: Sources,
     /// Nodes that don't answer.
     pub silent: Silent,
@@ -97,7 +97,7 @@ pub struct Condition {
     state: Mutex<(Alarms, History)>,
 }
 
-impl Condition {
+impl Monitor {
     /// Begins to watch, until the process ends.
     #[must_use]
     pub fn watch(sources: Sources) -> Arc<Self> {
@@ -113,11 +113,11 @@ impl Condition {
         }
         let this =
             Arc::new(Self { sources, silent: Silent::default(), leaders, state: Mutex::default() });
-        let condition = this.clone();
+        let monitor = this.clone();
         runtime::spawn(async move {
-            let mut committed = vec![LogIndex(0); condition.sources.groups.len()];
+            let mut committed = vec![LogIndex(0); monitor.sources.groups.len()];
             loop {
-                condition.look(&mut committed).await;
+                monitor.look(&mut committed).await;
                 runtime::next_beat(EVERY).await;
             }
         });
@@ -130,7 +130,7 @@ impl Condition {
         let volume = runtime::blocking(move || Volume::of(&dir)).await;
         let now_ms = self.sources.clock.wall_ms();
         let totals = self.totals();
-        let (alarms, history) = &mut *self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let (alarms, history) = &mut *self.state.lock();
         history.add(now_ms, runtime::now(), totals);
         let facts = Facts {
             groups: self
@@ -211,7 +211,7 @@ impl Condition {
     /// The alarms that this node sees, the critical ones first.
     #[must_use]
     pub fn alarms(&self) -> Vec<Alarm> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner).0.current()
+        self.state.lock().0.current()
     }
 
     /// When this node's certificate ends, milliseconds since the Unix epoch; `None` without one.
@@ -224,7 +224,7 @@ impl Condition {
     /// The last 15 minutes.
     #[must_use]
     pub fn history(&self) -> History {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner).1.clone()
+        self.state.lock().1.clone()
     }
 
     /// The new leaders of this node's groups, the newest last.

@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, time::Duration};
 use quorate_state_machine::types::GroupId;
 
 use super::alarm::{Alarm, AlarmKind};
-use crate::{member::NodeId, volume::Volume};
+use crate::{disk::volume::Volume, member::NodeId};
 
 const GIB: u64 = 1 << 30;
 

@@ -1,9 +1,8 @@
 //! Which nodes don't answer this one.
 
-use std::{
-    collections::BTreeSet,
-    sync::{Mutex, PoisonError},
-};
+use std::collections::BTreeSet;
+
+use parking_lot::Mutex;
 
 use crate::member::NodeId;
 
@@ -14,7 +13,7 @@ pub struct Silent(Mutex<BTreeSet<NodeId>>);
 impl Silent {
     /// A node was called, and answered or did not.
     pub fn called(&self, node: NodeId, answered: bool) {
-        let mut silent = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut silent = self.0.lock();
         match answered {
             true => silent.remove(&node),
             false => silent.insert(node),
@@ -23,12 +22,12 @@ impl Silent {
 
     /// Forgets all others: they are no members any more.
     pub fn keep(&self, members: impl Fn(NodeId) -> bool) {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).retain(|node| members(*node));
+        self.0.lock().retain(|node| members(*node));
     }
 
     /// Those that did not answer the last call.
     #[must_use]
     pub fn nodes(&self) -> Vec<NodeId> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).iter().copied().collect()
+        self.0.lock().iter().copied().collect()
     }
 }

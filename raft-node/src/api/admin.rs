@@ -17,7 +17,7 @@ use super::{
     join::{Joining, ids},
 };
 use crate::{
-    condition::Condition,
+    alarms::Monitor,
     join::invitations::NotInvited,
     membership::past::PastMembers,
     peer::client::PeerClient,
@@ -57,7 +57,7 @@ pub struct Admin {
     /// Takes new nodes in; `None`: no node can join here.
     pub joining: Option<Arc<Joining>>,
     /// How the node has been doing; `None`: nobody watches it.
-    pub condition: Option<Arc<Condition>>,
+    pub monitor: Option<Arc<Monitor>>,
     /// Fixed facts.
     pub facts: NodeFacts,
 }

@@ -32,10 +32,9 @@ use crate::{
     read::reader::Reader,
     runtime,
     write::{
-        admission::{Admission, Permit},
+        admission::{Admission, DiskAdmission, Permit},
         levels::Levels,
         proposer::{Answer, Proposer},
-        room::RoomForAppends,
     },
 };
 
@@ -122,7 +121,7 @@ pub struct Context {
     /// Whether this node is out of use.
     pub drained: Drained,
     /// Refuses appends while disks are nearly full.
-    pub room: RoomForAppends,
+    pub room: DiskAdmission,
     /// Forwards reads to leaders.
     pub forwarder: Forwarder,
     /// The operator's minimum: every read satisfies at least this level.

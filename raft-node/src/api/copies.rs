@@ -9,13 +9,10 @@
 //! Below format level 8 there are no seals. An entry that changes nothing follows when all members have just reported
 //! the records as applied, and takes their commit index to the disk. A member that crashes in between can miss it.
 
-use std::{
-    collections::BTreeSet,
-    sync::{Mutex, PoisonError, atomic::Ordering},
-    time::Duration,
-};
+use std::{collections::BTreeSet, sync::atomic::Ordering, time::Duration};
 
 use futures::future::join_all;
+use parking_lot::Mutex;
 use quorate_proto::v1::{Ack, Effect, ErrorKind};
 use quorate_state_machine::{
     command::Command,
@@ -127,7 +124,7 @@ impl Wait<'_> {
             return Missing::Nothing;
         }
         let members = [&vitals.voters[..], &vitals.learners].concat();
-        let applied = self.applied.lock().unwrap_or_else(PoisonError::into_inner);
+        let applied = self.applied.lock();
         let is_late = |node: &NodeId| *node != self.context.node_id && !applied.contains(node);
         let late: Vec<NodeId> = members.iter().copied().filter(is_late).collect();
         let Some(seal) = self.seal else {
@@ -155,7 +152,7 @@ impl Wait<'_> {
     async fn ask(&self, node: NodeId) {
         for pause in pauses() {
             if self.context.levels.has_applied(self.sides.reader.group(), node, self.index).await {
-                self.applied.lock().unwrap_or_else(PoisonError::into_inner).insert(node);
+                self.applied.lock().insert(node);
                 return;
             }
             runtime::sleep(pause).await;
@@ -170,7 +167,7 @@ impl Wait<'_> {
         };
         let permit = self.context.admission.admit(seal.encoded_len()).ok()?;
         let outcome = self.sides.proposer.submit(seal, permit).await.ok()?.ok()?;
-        self.applied.lock().unwrap_or_else(PoisonError::into_inner).clear();
+        self.applied.lock().clear();
         Some(outcome.at.index)
     }
 

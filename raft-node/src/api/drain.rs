@@ -5,12 +5,9 @@
 //!
 //! Appends matter more than that: a drained node does lead a group that no other node can lead.
 
-use std::{
-    collections::BTreeSet,
-    sync::{Arc, Mutex, PoisonError},
-    time::Duration,
-};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
+use parking_lot::Mutex;
 use quorate_proto::{
     admin::v1::{DrainRequest, DrainResponse, MembersResponse, RecordDrainRequest},
     refusals,
@@ -30,7 +27,7 @@ use super::{
     levels, members,
 };
 use crate::{
-    condition::Condition,
+    alarms::Monitor,
     connections::dial::Dialer,
     member::NodeId,
     membership::{caught_up, change::Members},
@@ -74,11 +71,11 @@ pub struct Drained {
 
 impl Drained {
     fn until(&self) -> Option<Until> {
-        *self.until.lock().unwrap_or_else(PoisonError::into_inner)
+        *self.until.lock()
     }
 
     fn set(&self, until: Option<Until>) {
-        *self.until.lock().unwrap_or_else(PoisonError::into_inner) = until;
+        *self.until.lock() = until;
     }
 
     /// Until when the node is out of use, milliseconds since the Unix epoch; `None`: it is not.
@@ -113,12 +110,12 @@ async fn successor(context: &Context, group: &Group, index: LogIndex) -> Option<
 }
 
 /// Leaves the leadership of a group to the others, as far as they can take it, while this drain lasts.
-async fn stand_back(context: &Context, condition: Option<&Condition>, group: &Group, mine: Until) {
+async fn stand_back(context: &Context, monitor: Option<&Monitor>, group: &Group, mine: Until) {
     let mut last_led = runtime::now();
     // Of the previous look: under load, a healthy follower may never have the very latest entry.
     let mut committed = group.standing().commit_index;
     while context.drained.until() == Some(mine) && runtime::now() < mine.at {
-        if !condition.is_some_and(|condition| condition.is_leaderless(group)) {
+        if !monitor.is_some_and(|monitor| monitor.is_leaderless(group)) {
             last_led = runtime::now();
         }
         group.stand_for_election(last_led.elapsed() > group.leader_lease() * HEAD_START);
@@ -133,9 +130,9 @@ async fn stand_back(context: &Context, condition: Option<&Condition>, group: &Gr
 }
 
 /// Keeps leaderships away until the time is over or somebody ends it.
-async fn keep_away(context: Arc<Context>, condition: Option<Arc<Condition>>, mine: Until) {
+async fn keep_away(context: Arc<Context>, monitor: Option<Arc<Monitor>>, mine: Until) {
     let groups = groups(&context);
-    let each = groups.iter().map(|group| stand_back(&context, condition.as_deref(), group, mine));
+    let each = groups.iter().map(|group| stand_back(&context, monitor.as_deref(), group, mine));
     futures::future::join_all(each).await;
     // A later request has a task of its own.
     if context.drained.until().is_none_or(|until| until == mine) {
@@ -324,7 +321,7 @@ impl Admin {
             return Err(ApiError::invalid(format!("for_ms is {for_ms}, and at most {LONGEST_MS}")));
         }
         // In a task, so that a caller that goes away leaves nothing half done.
-        let (owned, condition) = (context.clone(), self.condition.clone());
+        let (owned, monitor) = (context.clone(), self.monitor.clone());
         let begun = runtime::spawn(async move {
             let context = &owned;
             let _one = context.drained.asking.lock().await;
@@ -336,7 +333,7 @@ impl Admin {
             set(context, Some(until));
             context.groups.iter().for_each(|s| s.reader.group().stand_for_election(false));
             tracing::info!(for_ms, "this node is drained");
-            runtime::spawn(keep_away(context.clone(), condition, until));
+            runtime::spawn(keep_away(context.clone(), monitor, until));
             Ok::<_, ApiError>(until)
         });
         let until = begun.await.map_err(|_| ApiError::shutting_down())??;

@@ -1,13 +1,10 @@
 //! `ON_UNMET_FORWARD`: this node sends a read on to the leader, within the limits of
 //! [`crate::read::forward`]. The answer is the leader's own, including its header.
 
-use std::{
-    collections::HashMap,
-    sync::{Mutex, PoisonError},
-    time::Duration,
-};
+use std::{collections::HashMap, time::Duration};
 
 use futures::StreamExt;
+use parking_lot::Mutex;
 use quorate_proto::v1::{
     Consistency, DescribeLogRequest, DescribeLogResponse, ErrorKind, OnUnmet, ReadHeader,
     ReadRequest, log_service_client::LogServiceClient,
@@ -54,7 +51,7 @@ impl Forwarder {
     }
 
     fn client(&self, address: &str) -> Result<LogServiceClient<Channel>, ApiError> {
-        let mut channels = self.channels.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut channels = self.channels.lock();
         let channel = match channels.get(address) {
             Some(channel) => channel.clone(),
             None => {

@@ -36,10 +36,10 @@ use crate::{
     config::Config,
     connections::dial::Dialer,
     join::{
-        NODE_DAYS, host_of,
+        NODE_DAYS,
         invitations::{Invitations, Newcomer, NotInvited},
     },
-    member::{NodeAddress, NodeId},
+    member::{NodeAddress, NodeId, host_of},
     membership::past::PastMembers,
     peer::book::PeerBook,
     raft::group::Group,

@@ -12,7 +12,7 @@ use quorate_state_machine::{
 
 use super::{access::Caller, admin::Admin, errors::ApiError, logs};
 use crate::{
-    condition::{alarm::Alarm, leaders::LeaderChange},
+    alarms::{alarm::Alarm, leaders::LeaderChange},
     raft::group::{Group, Role},
     runtime,
 };
@@ -83,7 +83,7 @@ fn logs_of(group: &Group) -> Result<Vec<(LogDescription, usize)>, ApiError> {
 impl Admin {
     /// What an operator should look at.
     pub(super) fn alarms(&self) -> Vec<wire::Alarm> {
-        let alarms = self.condition.iter().flat_map(|condition| condition.alarms());
+        let alarms = self.monitor.iter().flat_map(|monitor| monitor.alarms());
         // What concerns no node in particular concerns this one, if it is about its own disk, say.
         let named = alarms.map(|alarm| match (alarm.node, alarm.group) {
             (None, None) => Alarm { node: Some(self.context.node_id), ..alarm },
@@ -93,8 +93,8 @@ impl Admin {
     }
 
     pub(super) async fn recent(&self, caller: &Caller) -> Result<RecentResponse, ApiError> {
-        let Some(condition) = &self.condition else { return Ok(RecentResponse::default()) };
-        let history = condition.history();
+        let Some(monitor) = &self.monitor else { return Ok(RecentResponse::default()) };
+        let history = monitor.history();
         let groups = self.context.groups.iter().map(|sides| sides.reader.group());
         let led: Vec<Group> =
             groups.filter(|group| group.role() == Role::Leader).cloned().collect();
@@ -116,7 +116,7 @@ impl Admin {
                 .series()
                 .map(|(name, values)| wire::Series { name: name.to_owned(), values })
                 .collect(),
-            leader_changes: condition.leader_changes().into_iter().map(leader_change).collect(),
+            leader_changes: monitor.leader_changes().into_iter().map(leader_change).collect(),
             logs: activity,
             cursors,
         })

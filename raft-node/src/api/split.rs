@@ -1,10 +1,8 @@
 //! A planted fault: a batch that is sent again is stored as two. Compiled only for planted faults.
 
-use std::{
-    collections::BTreeSet,
-    sync::{Mutex, PoisonError},
-};
+use std::collections::BTreeSet;
 
+use parking_lot::Mutex;
 use quorate_state_machine::{
     batch::{self, RecordRef},
     command::{AppendPart, Command},
@@ -22,7 +20,7 @@ use super::{
 static SEEN: Mutex<BTreeSet<([u8; 16], u64)>> = Mutex::new(BTreeSet::new());
 
 fn seen_before((ProducerId(id), Sequence(sequence)): (ProducerId, Sequence)) -> bool {
-    !SEEN.lock().unwrap_or_else(PoisonError::into_inner).insert((id, sequence))
+    !SEEN.lock().insert((id, sequence))
 }
 
 /// The answer to both halves of a batch that was sent before; `None` for any other.

@@ -13,7 +13,7 @@ use super::{
     errors::{self, ApiError},
     levels, members, read,
 };
-use crate::{read::forward::MAX_FORWARDED, volume::Volume};
+use crate::{disk::volume::Volume, read::forward::MAX_FORWARDED};
 
 /// A proof of a replica's age that is younger than this is not renewed.
 const PROOF_AGE: Duration = Duration::from_millis(100);
@@ -59,7 +59,7 @@ impl Admin {
             supported_level: Level::HIGHEST.0,
             open_ports: open_ports.map(Port::wire).collect(),
             alarms: self.alarms(),
-            certificate_ends_ms: self.condition.as_ref().and_then(|c| c.certificate_ends_ms()),
+            certificate_ends_ms: self.monitor.as_ref().and_then(|c| c.certificate_ends_ms()),
             zone: context.zone.clone(),
         })
     }

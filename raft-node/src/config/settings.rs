@@ -1,45 +1,15 @@
-//! The node's configuration, read from a file, the environment and flags, and checked before
-//! anything starts.
-//!
-//! - `schema`: every key in one table, with its kind and bounds.
-//! - `layers`: defaults, then the file, then the environment, then flags; remembers where each
-//!   value was set.
-//! - `variables`: recognises mistyped environment variables.
-//! - `values`: checks one value against its key's kind and bounds.
-//! - `relations`: checks what must hold between keys.
-//! - `render`: writes the configuration in force as a file.
-//! - `problem`: reports what is wrong, where, and what is allowed; all problems at once.
-//!
-//! Sizes are configured in MiB (`_mb`), times in milliseconds (`_ms`) or seconds (`_s`). Only the
-//! accessors here convert sizes to bytes.
-
-mod layers;
-mod problem;
-mod relations;
-mod render;
-pub mod schema;
-mod values;
-mod variables;
-
-#[cfg(test)]
-mod tests;
+//! The settings as Rust types, with their defaults.
 
 use std::path::PathBuf;
 
-pub use quorate_state_machine::store::Compression;
 use quorate_state_machine::{access::PrincipalName, types::ReadLevel};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-pub use self::{
-    layers::{ENVIRONMENT_PREFIX, Loaded, Origin, Override, Sources, load},
-    problem::{ConfigError, Problem},
-    values::{is_name, is_zone},
-};
+use super::{Compression, ConfigFile, Durability, LogFormat};
 use crate::member::NodeId;
-pub use crate::{log_store::Durability, observe::logging::Format as LogFormat};
 
-/// The configuration in force. Outside of tests only [`load`] creates one, after all checks.
+/// The configuration in force. Outside of tests only [`super::load`] creates one, after all checks.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Config {
@@ -108,40 +78,6 @@ pub struct Config {
     /// The file that it was read from. No setting.
     #[serde(skip)]
     pub file: Option<ConfigFile>,
-}
-
-/// A configuration file.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ConfigFile {
-    /// Where it is.
-    pub path: PathBuf,
-    /// What has written it, by its comments.
-    pub author: Author,
-}
-
-/// What has written a configuration file.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Author {
-    /// `quorate-node init` or `join`.
-    SetUp,
-    /// The same commands of 0.7.0.
-    OldSetUp,
-    /// Anything else.
-    Other,
-}
-
-impl Author {
-    /// The first line of the files of [`Self::SetUp`].
-    pub const LINE: &str = "# Written by quorate-node init or join.";
-
-    fn of(text: &str) -> Self {
-        const OLD: &str = "# All settings, with their defaults: quorate-node --config FILE";
-        match (text.contains(Self::LINE), text.contains(OLD)) {
-            (true, _) => Self::SetUp,
-            (false, true) => Self::OldSetUp,
-            (false, false) => Self::Other,
-        }
-    }
 }
 
 fn one() -> u32 {

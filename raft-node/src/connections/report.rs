@@ -1,13 +1,9 @@
 //! Logs problems with connections: the first at once, then a line a minute with their number. A
 //! problem of one connection usually is that of thousands.
 
-use std::{
-    fmt,
-    net::SocketAddr,
-    sync::{Mutex, PoisonError},
-    time::Duration,
-};
+use std::{fmt, net::SocketAddr, time::Duration};
 
+use parking_lot::Mutex;
 use quorate_tls::{certificate::Certificate, material::date};
 
 use super::dial::GRACE;
@@ -75,7 +71,7 @@ impl Report {
     }
 
     fn note(&self, what: What, last: &dyn fmt::Display) {
-        let mut lines = self.lines.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut lines = self.lines.lock();
         let line = &mut lines[what as usize];
         line.count += 1;
         line.last = last.to_string();
@@ -84,7 +80,7 @@ impl Report {
 
     /// Logs what has become due.
     pub(super) fn catch_up(&self) {
-        let mut lines = self.lines.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut lines = self.lines.lock();
         for what in ALL {
             self.log_if_due(what, &mut lines[what as usize]);
         }

@@ -1,68 +1,44 @@
-//! What a full disk means for a node that runs. It refuses appends early (`crate::reserve`), and what can't be
-//! written waits for room. A node that can't go on all the same ends with a message that says how to get room,
-//! whichever file noticed it.
+//! What follows from a full disk: when a leader refuses appends, and what the operator is told.
 
-use std::{
-    path::{Path, PathBuf},
-    time::Duration,
-};
+use std::path::{Path, PathBuf};
 
-use super::{CHECK_THE_DISK, Fatal};
-use crate::{
-    membership::identity::{GROUPS_DIR, LOG_DIR},
-    observe::exit::ExitCode,
-    raft::group::Group,
-    runtime,
+use super::{
+    GROUPS_DIR, LOG_DIR,
     volume::{self, Volume},
 };
+use crate::member::NodeId;
 
-/// Pause between checks.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+/// Appends are refused because these nodes have no room for them.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "the disks of these nodes are nearly full: {}. Trim or delete logs, or enlarge the disks; appends are \
+     taken again as soon as there is room",
+    .0.iter().map(NodeId::to_string).collect::<Vec<_>>().join(", ")
+)]
+pub struct DisksFull(pub Vec<NodeId>);
 
-/// Resolves when a group's state accepts no writes because it can't be flushed, and room on the disk would
-/// not help. RocksDB would silently wait, and every append with it.
-pub(super) async fn until_stuck(groups: Vec<Group>) -> Fatal {
-    loop {
-        runtime::next_beat(LOOK_EVERY).await;
-        for group in &groups {
-            let store = group.store();
-            if !store.is_stopped() {
-                continue;
-            }
-            // If flushes are only slow, this waits for one.
-            if let Err(why) = runtime::blocking(move || store.flush()).await {
-                if volume::reports_full_disk(&why.to_string()) {
-                    tracing::error!(group = group.id.0, %why, "the state waits for room");
-                    continue;
-                }
-                let message = format!("the state of group {} accepts no writes: {why}", group.id);
-                return Fatal::new(ExitCode::Io, message);
-            }
-        }
-    }
+/// Whether a leader refuses appends while `full` of its group's voters have full disks.
+#[must_use]
+pub fn refuses_appends(leader_is_full: bool, full: usize, voters: usize) -> bool {
+    leader_is_full || full > (voters - 1) / 2
 }
 
-/// Explains an end that was caused by a full disk: which file system is full, and how to make room.
-/// Any other stays as it is.
-pub(super) fn explained(fatal: Fatal, data_dir: &Path) -> Fatal {
-    // After a configuration error the message may quote a peer about its own disk.
-    if fatal.code == ExitCode::Config || !volume::reports_full_disk(&fatal.message) {
-        return fatal;
+/// If `error` reports a full disk: a message that names the file system and says how to free space.
+#[must_use]
+pub fn explain(error: &str, data_dir: &Path) -> Option<String> {
+    if !volume::reports_full_disk(error) {
+        return None;
     }
-    let dir = concerned(&fatal.message, data_dir);
+    let dir = concerned(error, data_dir);
     let volume = match Volume::of(&dir) {
         Ok(volume) => volume.to_string(),
         Err(error) => format!("the free space at {} is unknown ({error})", dir.display()),
     };
-    Fatal::new(
-        ExitCode::Io,
-        format!(
-            "not enough room: {volume}. Make it (or its quota) larger, move the data directory to \
-             a larger one, or remove files that are not Quorate's; then start this node again. \
-             Nothing that it has acknowledged is lost. The error was: {}",
-            fatal.message.trim_end_matches(CHECK_THE_DISK)
-        ),
-    )
+    Some(format!(
+        "not enough room: {volume}. Make it (or its quota) larger, move the data directory to \
+         a larger one, or remove files that are not Quorate's; then start this node again. \
+         Nothing that it has acknowledged is lost. The error was: {error}"
+    ))
 }
 
 /// The directory that the message names: the log and the groups may be on different volumes.
@@ -77,58 +53,7 @@ fn concerned(message: &str, data_dir: &Path) -> PathBuf {
 
 #[cfg(test)]
 mod tests {
-    use super::{super::group_stopped, *};
-    use crate::raft::group::Stopped;
-
-    #[test]
-    fn a_full_disk_is_explained_whatever_noticed_it() {
-        let dir = tempfile::tempdir().unwrap();
-        let data = dir.path();
-        for (code, what) in [
-            // From consensus, the log and the identity.
-            (
-                ExitCode::Software,
-                "group 0 stopped: when Write None: IO error: No space left on device",
-            ),
-            (
-                ExitCode::Io,
-                "the Raft log could not be written: No space left on device (os error 28)",
-            ),
-            (ExitCode::Io, "identity.json: Disk quota exceeded (os error 122)"),
-        ] {
-            let end = explained(Fatal::new(code, what), data);
-            assert_eq!(end.code, ExitCode::Io, "{what}");
-            let volume = Volume::of(data).unwrap().mount_point;
-            for part in
-                [what, "Make it (or its quota) larger", &format!("at {} has", volume.display())]
-            {
-                assert!(end.message.contains(part), "{part}: {}", end.message);
-            }
-        }
-        for (code, what) in [
-            (ExitCode::Software, "group 0 stopped: panicked"),
-            (ExitCode::Config, "node 2 refuses this node: its disk has No space left on device"),
-        ] {
-            let end = explained(Fatal::new(code, what), data);
-            assert_eq!((end.code, end.message.as_str()), (code, what));
-        }
-    }
-
-    #[test]
-    fn failed_storage_needs_a_check_before_the_next_start() {
-        let storage = "when Write Apply: IO error: No space left on device".to_owned();
-        let end = group_stopped(0, &Stopped::Storage(storage));
-        assert_eq!(end.code, ExitCode::Io);
-        assert!(end.message.contains("Check the disk"), "{}", end.message);
-        let dir = tempfile::tempdir().unwrap();
-        let end = explained(end, dir.path());
-        assert!(
-            !end.message.contains("Check the disk"),
-            "only one piece of advice: {}",
-            end.message
-        );
-        assert_eq!(group_stopped(0, &Stopped::Other("panicked".into())).code, ExitCode::Software);
-    }
+    use super::*;
 
     #[test]
     fn the_log_and_the_groups_may_be_elsewhere() {

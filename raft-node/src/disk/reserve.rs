@@ -17,10 +17,11 @@ use std::{
 
 use tokio::sync::watch;
 
-use crate::{
-    runtime,
+use super::{
+    GROUPS_DIR, LOG_DIR,
     volume::{self, Volume},
 };
+use crate::runtime;
 
 /// The name of the file in the data directory.
 pub const FILE: &str = "reserve";
@@ -34,16 +35,16 @@ const NEAR: u64 = 16;
 const PART: u64 = 10;
 
 /// Directories in the data directory that may be elsewhere.
-const PARTS: [&str; 2] = ["log", "groups"];
+const PARTS: [&str; 2] = [LOG_DIR, GROUPS_DIR];
 
 /// How much room there is.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Room {
+pub enum Space {
     /// Enough.
     #[default]
     Enough,
     /// Only for what has to go on. No appends.
-    Little,
+    Low,
     /// Hardly any: this replica takes no entries from its leader either.
     None,
 }
@@ -51,7 +52,7 @@ pub enum Room {
 /// See the module. One per node.
 #[derive(Debug)]
 pub struct Reserve {
-    room: watch::Sender<Room>,
+    room: watch::Sender<Space>,
     is_full: AtomicBool,
     /// On the disk with the groups' states.
     free_bytes: AtomicU64,
@@ -60,7 +61,7 @@ pub struct Reserve {
 impl Default for Reserve {
     fn default() -> Self {
         Self {
-            room: watch::Sender::new(Room::Enough),
+            room: watch::Sender::new(Space::Enough),
             is_full: AtomicBool::new(false),
             free_bytes: AtomicU64::new(u64::MAX),
         }
@@ -74,14 +75,14 @@ pub fn bytes_on(volume: &Volume, wanted: u64) -> u64 {
 }
 
 /// What follows from the free space. `kept`: the file is there, and `free` does not count it.
-fn judge(before: Room, free: u64, reserve: u64, kept: bool) -> Room {
+fn judge(before: Space, free: u64, reserve: u64, kept: bool) -> Space {
     let back = reserve + reserve / 2 + if kept { 0 } else { reserve };
     match before {
-        Room::Enough if free >= reserve => Room::Enough,
-        _ if free >= back => Room::Enough,
-        Room::None if free < reserve / 2 => Room::None,
-        _ if !kept && free < reserve / 4 => Room::None,
-        _ => Room::Little,
+        Space::Enough if free >= reserve => Space::Enough,
+        _ if free >= back => Space::Enough,
+        Space::None if free < reserve / 2 => Space::None,
+        _ if !kept && free < reserve / 4 => Space::None,
+        _ => Space::Low,
     }
 }
 
@@ -111,21 +112,21 @@ impl Reserve {
     }
 
     /// Waits while there is no room for entries of a leader.
-    pub async fn room_for_entries(&self) {
+    pub async fn space_for_entries(&self) {
         if self.is_full() {
             // The sender is here.
-            let _ = self.room.subscribe().wait_for(|room| *room != Room::None).await;
+            let _ = self.room.subscribe().wait_for(|room| *room != Space::None).await;
         }
     }
 
     /// Waits until [`Self::is_full`] changes.
     pub async fn changed(&self) {
         let (before, mut room) = (self.is_full(), self.room.subscribe());
-        let _ = room.wait_for(|room| (*room != Room::Enough) != before).await;
+        let _ = room.wait_for(|room| (*room != Space::Enough) != before).await;
     }
 
-    fn set(&self, room: Room) {
-        self.is_full.store(room != Room::Enough, Ordering::Release);
+    fn set(&self, room: Space) {
+        self.is_full.store(room != Space::Enough, Ordering::Release);
         self.room.send_if_modified(|before| std::mem::replace(before, room) != room);
     }
 
@@ -160,27 +161,27 @@ impl Reserve {
         }
     }
 
-    fn report(&self, before: Room, now: Room, data_dir: &Path) {
+    fn report(&self, before: Space, now: Space, data_dir: &Path) {
         if before == now {
             return;
         }
         let dir = data_dir.display();
         match now {
-            Room::Enough => {
+            Space::Enough => {
                 tracing::info!(%dir, "there is room on the disk again: appends are taken")
             }
-            Room::Little => tracing::error!(
+            Space::Low => tracing::error!(
                 %dir,
                 "the disk is nearly full: no appends are taken until there is room. Trim or delete logs, \
                  or enlarge the disk"
             ),
-            Room::None => tracing::error!(%dir, "the disk is full: this replica waits for room"),
+            Space::None => tracing::error!(%dir, "the disk is full: this replica waits for room"),
         }
     }
 }
 
 struct Found {
-    room: Room,
+    room: Space,
     /// Where the groups' states are.
     free_bytes: u64,
     /// It may soon be less.
@@ -194,7 +195,7 @@ fn look(
     dir: &Path,
     path: &Path,
     wanted: u64,
-    before: Room,
+    before: Space,
     mut can_allocate: bool,
 ) -> io::Result<Found> {
     let volume = Volume::of(dir)?;
@@ -210,7 +211,7 @@ fn look(
         near |= part.free_bytes < reserve.saturating_mul(NEAR);
     }
     match room {
-        Room::Enough if !kept && can_allocate && volume.free_bytes > 2 * reserve => {
+        Space::Enough if !kept && can_allocate && volume.free_bytes > 2 * reserve => {
             if let Err(error) = allocate(path, reserve) {
                 remove(path)?;
                 // Such a file system can't set space aside. The limits hold without it.
@@ -218,10 +219,10 @@ fn look(
             }
         }
         // Before everything else fails.
-        Room::Little | Room::None if kept && volume.free_bytes < reserve / 2 => remove(path)?,
+        Space::Low | Space::None if kept && volume.free_bytes < reserve / 2 => remove(path)?,
         _ => {}
     }
-    let free_bytes = volume::free_bytes(&dir.join("groups")).unwrap_or(volume.free_bytes);
+    let free_bytes = volume::free_bytes(&dir.join(GROUPS_DIR)).unwrap_or(volume.free_bytes);
     Ok(Found { room, free_bytes, near, can_allocate })
 }
 
@@ -231,21 +232,21 @@ mod tests {
 
     #[test]
     fn appends_end_early_and_come_back_late() {
-        use Room::{Enough, Little, None};
+        use Space::{Enough, Low, None};
         let table = [
             // before, free, the file is there => now
             (Enough, 100, true, Enough),
-            (Enough, 99, true, Little),
-            (Little, 149, true, Little),
-            (Little, 150, true, Enough),
+            (Enough, 99, true, Low),
+            (Low, 149, true, Low),
+            (Low, 150, true, Enough),
             // The file was given back, and has to come back as well.
-            (Little, 249, false, Little),
-            (Little, 250, false, Enough),
+            (Low, 249, false, Low),
+            (Low, 250, false, Enough),
             // As long as the file is there, there is more.
-            (Little, 10, true, Little),
-            (Little, 24, false, None),
+            (Low, 10, true, Low),
+            (Low, 24, false, None),
             (None, 49, false, None),
-            (None, 50, false, Little),
+            (None, 50, false, Low),
             (Enough, 3, false, None),
         ];
         for (before, free, kept, now) in table {
@@ -256,18 +257,18 @@ mod tests {
     #[tokio::test]
     async fn entries_wait_for_room() {
         let reserve = Arc::new(Reserve::default());
-        reserve.room_for_entries().await;
-        reserve.set(Room::Little);
+        reserve.space_for_entries().await;
+        reserve.set(Space::Low);
         assert!(reserve.is_full());
-        reserve.room_for_entries().await;
-        reserve.set(Room::None);
+        reserve.space_for_entries().await;
+        reserve.set(Space::None);
         let waiting = runtime::spawn({
             let reserve = reserve.clone();
-            async move { reserve.room_for_entries().await }
+            async move { reserve.space_for_entries().await }
         });
         runtime::sleep(Duration::from_millis(20)).await;
         assert!(!waiting.is_finished());
-        reserve.set(Room::Little);
+        reserve.set(Space::Low);
         waiting.await.unwrap();
     }
 
@@ -275,8 +276,8 @@ mod tests {
     fn the_reserve_takes_up_space_and_gives_it_back() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join(FILE);
-        let found = look(dir.path(), &path, 1 << 20, Room::Enough, true).unwrap();
-        assert_eq!(found.room, Room::Enough);
+        let found = look(dir.path(), &path, 1 << 20, Space::Enough, true).unwrap();
+        assert_eq!(found.room, Space::Enough);
         assert!(!found.can_allocate || fs::metadata(&path).unwrap().len() == 1 << 20);
         remove(&path).unwrap();
         remove(&path).unwrap();

@@ -2,17 +2,14 @@
 //! full.
 
 use std::{
-    ffi::CString,
     fmt,
     fs::{self, DirEntry, File},
     io,
-    mem::MaybeUninit,
-    os::{
-        fd::AsRawFd,
-        unix::{ffi::OsStrExt, fs::MetadataExt},
-    },
+    os::unix::fs::MetadataExt,
     path::{Path, PathBuf},
 };
+
+use rustix::fs::{FallocateFlags, SeekFrom, fallocate, seek, statvfs};
 
 const MIB: u64 = 1 << 20;
 
@@ -66,7 +63,8 @@ impl fmt::Display for Volume {
 /// # Errors
 /// Whatever `statvfs` reports.
 pub fn free_bytes(path: &Path) -> io::Result<u64> {
-    statvfs(path).map(|stat| stat.f_bavail.saturating_mul(stat.f_frsize))
+    let stat = statvfs(path)?;
+    Ok(stat.f_bavail.saturating_mul(stat.f_frsize))
 }
 
 /// Allocates the first `bytes` of a file without writing them.
@@ -74,12 +72,7 @@ pub fn free_bytes(path: &Path) -> io::Result<u64> {
 /// # Errors
 /// The disk is full, or the file system can't do this.
 pub fn allocate(file: &File, bytes: u64) -> io::Result<()> {
-    let length = libc::off_t::try_from(bytes).map_err(io::Error::other)?;
-    // SAFETY: the descriptor is open, and the call reads no memory.
-    match unsafe { libc::fallocate(file.as_raw_fd(), 0, 0, length) } {
-        0 => Ok(()),
-        _ => Err(io::Error::last_os_error()),
-    }
+    Ok(fallocate(file, FallocateFlags::empty(), 0, bytes)?)
 }
 
 /// Where the first block that was never written begins, or the end of the file.
@@ -87,22 +80,7 @@ pub fn allocate(file: &File, bytes: u64) -> io::Result<()> {
 /// # Errors
 /// Whatever `lseek` reports.
 pub fn first_hole(file: &File) -> io::Result<u64> {
-    // SAFETY: the descriptor is open, and the call reads no memory.
-    let at = unsafe { libc::lseek(file.as_raw_fd(), 0, libc::SEEK_HOLE) };
-    u64::try_from(at).map_err(|_| io::Error::last_os_error())
-}
-
-fn statvfs(path: &Path) -> io::Result<libc::statvfs> {
-    let path = CString::new(path.as_os_str().as_bytes())?;
-    let mut stat = MaybeUninit::<libc::statvfs>::uninit();
-    // SAFETY: `path` is a NUL-terminated string and `stat` is writable memory of the right type;
-    // both outlive the call.
-    let result = unsafe { libc::statvfs(path.as_ptr(), stat.as_mut_ptr()) };
-    if result != 0 {
-        return Err(io::Error::last_os_error());
-    }
-    // SAFETY: statvfs returned 0, so it has filled the structure in.
-    Ok(unsafe { stat.assume_init() })
+    Ok(seek(file, SeekFrom::Hole(0))?)
 }
 
 /// The highest ancestor of `path` (an absolute one) on the same device.

@@ -11,7 +11,7 @@ const PAUSE: Duration = Duration::from_millis(500);
 const REMIND: Duration = Duration::from_secs(10);
 
 /// Ends when the node has a vote in all groups.
-pub(super) async fn report(me: NodeId, groups: Vec<Group>) {
+pub(crate) async fn report(me: NodeId, groups: Vec<Group>) {
     let (mut before, mut logged) = ((0, 0), runtime::now());
     loop {
         let (mut learner, mut voter, mut missing) = (0, 0, 0);

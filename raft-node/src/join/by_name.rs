@@ -11,15 +11,11 @@ use sha2::{Digest, Sha256};
 use tonic::{Code, Request};
 use uuid::Uuid;
 
-use super::newcomer;
-use crate::{
-    config::Node,
-    connections::dial::Dialer,
-    membership::{
-        founder::{Answer, Waiting},
-        place::Place,
-    },
+use super::{
+    by_token,
+    founder::{Answer, Waiting},
 };
+use crate::{config::Node, connections::dial::Dialer, membership::place::Place};
 
 /// For a connection. A machine that is off does not refuse it.
 const CONNECT: Duration = Duration::from_secs(2);
@@ -100,7 +96,7 @@ pub async fn ask(
     };
     let channel = match endpoint.connect_with_connector(connector).await {
         Ok(channel) => channel,
-        Err(why) => return no_place(newcomer::reason(&why)),
+        Err(why) => return no_place(by_token::reason(&why)),
     };
     let mut request = Request::new(request);
     request.set_timeout(ANSWER);

@@ -13,18 +13,19 @@ use uuid::Uuid;
 use super::{
     Failed,
     args::{Command, InitArgs, JoinArgs, TokenArgs, Validity},
+    by_token,
     files::{
-        AUTHORITY, AUTHORITY_KEY, CERTIFICATE, CONFIGURATION, Folder, KEY, PROFILE, Place, REVOKED,
+        AUTHORITY, AUTHORITY_KEY, CERTIFICATE, CONFIGURATION, Folder, KEY, PROFILE, REVOKED, Setup,
         Unfinished,
     },
     invitations::Invitations,
-    newcomer,
     ports::Ports,
     token::JoinToken,
 };
 use crate::{
     clock::{Clock, SystemClock},
     config::{self, Node, Sources},
+    member::host,
     membership::founding,
 };
 
@@ -92,7 +93,7 @@ fn init(args: &InitArgs) -> Result<Done, Failed> {
     let client_key = folder.write(&name("key"), &administrator.key, true)?;
     let client = folder.write(&name("pem"), &administrator.certificate, false)?;
     let profile = folder.profile(&ports.address.client, [&client, &client_key])?;
-    let place = Place {
+    let place = Setup {
         cluster,
         id: 1,
         groups: 1,
@@ -133,17 +134,6 @@ fn init(args: &InitArgs) -> Result<Done, Failed> {
         run: (!args.node.no_start).then_some(configuration),
         unfinished: Some(unfinished),
     })
-}
-
-/// Without the brackets of an IPv6 address.
-fn host(address: &str) -> String {
-    address.trim_start_matches('[').trim_end_matches(']').to_owned()
-}
-
-/// The host in `host:port`, as a certificate names it.
-#[must_use]
-pub fn host_of(address: &str) -> String {
-    host(address.rsplit_once(':').map_or(address, |(host, _)| host))
 }
 
 /// What is in the file with a node's certificate. A node shows its authority as well: by that a newcomer recognises the cluster.
@@ -246,7 +236,7 @@ async fn join(args: &JoinArgs) -> Result<Done, Failed> {
     let others = joined.nodes.into_iter();
     let others =
         others.map(|n| Node { id: n.node_id, peer: n.peer_address, client: n.client_address });
-    let place = Place {
+    let place = Setup {
         cluster,
         id: joined.node_id,
         groups: joined.groups,
@@ -277,7 +267,7 @@ async fn ask(args: &JoinArgs, ports: &Ports, request: String) -> Result<JoinResp
         peer_address: ports.address.peer.clone(),
         client_address: ports.address.client.clone(),
     };
-    let joined = newcomer::ask(&args.token, request).await?;
+    let joined = by_token::ask(&args.token, request).await?;
     if !pinned::fingerprints(&joined.authority).contains(&args.token.authority) {
         return Err(Failed::wrong("the cluster's answer names another authority than the token"));
     }

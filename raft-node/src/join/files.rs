@@ -62,7 +62,7 @@ impl Unfinished {
 }
 
 /// What a configuration says about the cluster and the node's place in it.
-pub struct Place {
+pub struct Setup {
     pub cluster: Uuid,
     pub id: NodeId,
     pub groups: u32,
@@ -190,8 +190,8 @@ impl Folder {
     ///
     /// # Errors
     /// As [`Self::write`].
-    pub fn configure(&self, place: &Place, ports: &Ports) -> Result<PathBuf, Failed> {
-        let Place { cluster, id, groups, others, administrators, has_revoked, zone } = place;
+    pub fn configure(&self, place: &Setup, ports: &Ports) -> Result<PathBuf, Failed> {
+        let Setup { cluster, id, groups, others, administrators, has_revoked, zone } = place;
         let own = Node {
             id: *id,
             peer: ports.address.peer.clone(),

@@ -2,31 +2,25 @@
 //! a place, and nodes that are in the same position decide by it which of them creates the cluster. Probes get
 //! the reason why it is not ready.
 
-use std::{
-    sync::{Arc, Mutex, PoisonError},
-    time::Duration,
-};
+use std::{sync::Arc, time::Duration};
 
+use parking_lot::Mutex;
 use quorate_proto::admin::v1::{
     JoinByNameRequest, JoinByNameResponse, WaitingNode,
     join_by_name_response::Answer as Wire,
     join_service_server::{JoinService, JoinServiceServer},
 };
-use quorate_proto::v1::ErrorKind;
 use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status, service::Routes, transport::Server};
 
-use super::{
-    Fatal,
-    certificates::Security,
-    listen::{Place as Port, Places},
-};
+use super::founder::Waiting;
 use crate::{
-    api::errors::ApiError,
+    certificates::Security,
     connections::{Acceptor, Protocol, descriptors, secure::PortSecurity},
-    membership::founder::Waiting,
+    listen::{Port, ReservedPorts},
     observe::{
         Metrics,
+        exit::Fatal,
         health::{GroupLag, GroupLeader, Health, NotReady, ShownAlarm},
         http,
         metrics::{Collect, Scrape},
@@ -38,25 +32,30 @@ use crate::{
 const CLOSE: Duration = Duration::from_secs(2);
 
 /// The open ports.
-pub(super) struct Introduction {
+pub(crate) struct Introduction {
     vitals: Arc<Vitals>,
     stop: CancellationToken,
     tasks: [Task<()>; 3],
 }
 
 impl Introduction {
-    /// Opens all ports.
-    pub(super) fn begin(me: &Waiting, places: Places, security: &Security) -> Result<Self, Fatal> {
+    /// Opens all ports. Calls of the log service are answered with `refusal`.
+    pub(crate) fn begin(
+        me: &Waiting,
+        ports: ReservedPorts,
+        security: &Security,
+        refusal: fn() -> Status,
+    ) -> Result<Self, Fatal> {
         let vitals = Arc::new(Vitals {
             waits_for: Mutex::new("no place in a cluster yet".to_owned()),
             security: security.clone(),
         });
         let stop = CancellationToken::new();
         let tasks = [
-            serve(me, "client", places.client, security.clients.clone(), &stop)?,
-            serve(me, "peer", places.peer, security.peers.clone(), &stop)?,
+            serve(me, "client", ports.client, security.clients.clone(), refusal, &stop)?,
+            serve(me, "peer", ports.peer, security.peers.clone(), refusal, &stop)?,
             runtime::spawn(http::serve(
-                (places.http.open()?, security.http.clone()),
+                (ports.http.open()?, security.http.clone()),
                 Arc::new(Metrics::new()),
                 vitals.clone(),
                 stop.clone().cancelled_owned(),
@@ -66,12 +65,12 @@ impl Introduction {
     }
 
     /// Tells probes why there is no place yet.
-    pub(super) fn waits_for(&self, why: String) {
-        *self.vitals.waits_for.lock().unwrap_or_else(PoisonError::into_inner) = why;
+    pub(crate) fn waits_for(&self, why: String) {
+        *self.vitals.waits_for.lock() = why;
     }
 
     /// Closes all ports.
-    pub(super) async fn end(self) {
+    pub(crate) async fn end(self) {
         self.stop.cancel();
         for task in self.tasks {
             // A caller that keeps its connection open does not keep the node from starting.
@@ -101,6 +100,7 @@ fn serve(
     name: &'static str,
     port: Port,
     security: PortSecurity,
+    refusal: fn() -> Status,
     stop: &CancellationToken,
 ) -> Result<Task<()>, Fatal> {
     let answers = Answers(WaitingNode {
@@ -113,11 +113,7 @@ fn serve(
     let incoming = Acceptor::new(listener, name, Protocol::Http2, security, descriptors::HTTP);
     let stopped = stop.clone().cancelled_owned();
     // Without this route, clients would get UNIMPLEMENTED, and would not try another node.
-    let not_yet = axum::routing::post(async || {
-        let refusal =
-            ApiError::of(ErrorKind::Unavailable, "this node has not joined its cluster yet");
-        refusal.into_status().into_http::<axum::body::Body>()
-    });
+    let not_yet = axum::routing::post(move || async move { refusal().into_http::<axum::body::Body>() });
     let routes = Routes::new(JoinServiceServer::new(answers)).into_axum_router();
     let routes = routes.route("/quorate.v1.LogService/{method}", not_yet);
     Ok(runtime::spawn(async move {
@@ -140,7 +136,7 @@ struct Vitals {
 
 impl Health for Vitals {
     fn not_ready(&self) -> Vec<NotReady> {
-        let why = self.waits_for.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let why = self.waits_for.lock().clone();
         vec![NotReady { group: None, why }]
     }
 
@@ -157,7 +153,7 @@ impl Health for Vitals {
     }
 
     async fn overview(&self, _: Option<u64>) -> String {
-        let why = self.waits_for.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let why = self.waits_for.lock().clone();
         let text = format!("This node is in no cluster yet: {why}.");
         serde_json::json!({ "verdict": { "level": "warning", "text": text } }).to_string()
     }

@@ -7,10 +7,10 @@ use std::{
     fs, io,
     os::unix::fs::{MetadataExt, chown},
     path::{Path, PathBuf},
-    sync::{Mutex, PoisonError},
     time::Duration,
 };
 
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use sha2::{Digest, Sha256};
 
@@ -162,7 +162,7 @@ impl Invitations {
         address: NodeAddress,
         id: NodeId,
     ) -> Result<Newcomer, NotInvited> {
-        let _changing = self.changing.lock().unwrap_or_else(PoisonError::into_inner);
+        let _changing = self.changing.lock();
         let (invitation, mut all) = self.find((secret, now_ms), &address)?;
         if all.iter().any(|earlier| earlier.id == id) {
             return Err(io::Error::other("another node has just got the same id; try again").into());
@@ -189,7 +189,7 @@ impl Invitations {
     /// # Errors
     /// The file can't be written.
     pub fn settle(&self, id: NodeId) -> io::Result<()> {
-        let _changing = self.changing.lock().unwrap_or_else(PoisonError::into_inner);
+        let _changing = self.changing.lock();
         let mut all = self.newcomers()?;
         all.iter_mut().filter(|newcomer| newcomer.id == id).for_each(|n| n.settled = true);
         write(&self.dir.join(NEWCOMERS), &all)

@@ -1,29 +1,37 @@
-//! A secured cluster in three commands: `quorate-node init` on the first machine, `quorate-node join` on
-//! the others.
+//! How a node becomes part of a cluster. `crate::api::join` serves the calls that are made here.
 //!
-//! - `args`: the command lines.
-//! - `token`: tells a new node where the cluster is, how to recognise it, and a secret.
-//! - `invitations`: the tokens that a node accepts, and the ids that it has given to new nodes.
-//! - `ports`: where a new node listens.
-//! - `files`: certificates, configuration and profile of a new node.
-//! - `newcomer`: asks a node of the cluster for an id and a certificate.
-//! - `command`: runs the commands.
+//! With a token: `quorate-node init` on the first machine, `quorate-node join` on the others.
+//! - `args`, `command`: parse and run the commands.
+//! - `token`: the cluster's address, its fingerprint and a secret.
+//! - `invitations`: the tokens that a node accepts, and the ids that it has assigned.
+//! - `by_token`: asks a member for an id and a certificate.
+//! - `ports`, `files`: the new node's addresses, certificates, configuration and profile.
 //!
-//! The other end of `newcomer` is `crate::api::join`.
+//! By name, when a node starts with `name` and `join` in its configuration:
+//! - `startup`: asks the listed nodes until it is assigned an id, or has to create the cluster.
+//! - `by_name`: one such request.
+//! - `introduction`: answers callers in the meantime.
+//! - `founder`: the rule for which node creates the cluster.
+//! - `newcomer`: the leader's rule for which id a node gets, and which member it replaces.
 //!
-//! - `by_name`: asks for the place of a node that has a name and addresses in its configuration
-//!   (`crate::node::joining`).
+//! In both cases `arrival` logs the new node's progress.
+
 pub mod args;
+pub(crate) mod arrival;
 pub mod by_name;
+mod by_token;
 mod command;
 mod files;
+pub mod founder;
+pub(crate) mod introduction;
 pub mod invitations;
-mod newcomer;
+pub mod newcomer;
 mod ports;
+pub(crate) mod startup;
 pub mod token;
 
 pub use self::{
-    command::{Done, NODE_DAYS, chain, host_of, run},
+    command::{Done, NODE_DAYS, chain, run},
     files::Unfinished,
 };
 

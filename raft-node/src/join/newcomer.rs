@@ -10,8 +10,10 @@ use std::time::Duration;
 
 use uuid::Uuid;
 
-use super::change::{Members, Refusal};
-use crate::member::{Joined, NodeAddress, NodeId};
+use crate::{
+    member::{Joined, NodeAddress, NodeId},
+    membership::change::{Members, Refusal},
+};
 
 /// A node without data that asks for its place.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -30,7 +32,7 @@ pub struct Newcomer {
 
 /// What the newcomer gets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Place {
+pub enum Decision {
     /// The id that it has got already: the answer was lost.
     Same(NodeId),
     /// An id that was never used.
@@ -116,7 +118,7 @@ pub fn judge(
     groups: &[Members],
     witness: &impl Witness,
     replace_after: Duration,
-) -> Result<Place, NotYet> {
+) -> Result<Decision, NotYet> {
     let members = groups.first().expect("invariant: there is a group 0");
     let named = |joined: &Joined| joined.name == newcomer.name;
     let before = newcomer.old.and_then(|old| members.nodes.get_key_value(&old));
@@ -130,14 +132,14 @@ pub fn judge(
     let mut others = members.clone();
     others.nodes.retain(|other, _| before.is_none_or(|(node, _)| node != other));
     others.learner(NodeId::MAX, &newcomer.address)?;
-    let Some((&node, member)) = before else { return Ok(Place::New { instead_of: None }) };
+    let Some((&node, member)) = before else { return Ok(Decision::New { instead_of: None }) };
     if !member.voter {
         if member.joined.as_ref().is_some_and(|joined| joined.nonce == newcomer.nonce) {
-            return Ok(Place::Same(node));
+            return Ok(Decision::Same(node));
         }
         // It got an id and was lost before it used it.
         if member.address == newcomer.address && !witness.has_run(node) {
-            return Ok(Place::New { instead_of: Some(node) });
+            return Ok(Decision::New { instead_of: Some(node) });
         }
     }
     // The newcomer answers at both addresses, so the old node does not run there.
@@ -160,7 +162,7 @@ pub fn judge(
     });
     match arriving {
         Some((&other, _)) => Err(NotYet::Another { other }),
-        None => Ok(Place::New { instead_of: Some(node) }),
+        None => Ok(Decision::New { instead_of: Some(node) }),
     }
 }
 

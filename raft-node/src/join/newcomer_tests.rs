@@ -43,10 +43,10 @@ impl Witness for Known {
 }
 
 const THREE: &[(NodeId, &str, bool)] = &[(1, "a", true), (2, "b", true), (3, "c", true)];
-const NEW: Result<Place, NotYet> = Ok(Place::New { instead_of: None });
+const NEW: Result<Decision, NotYet> = Ok(Decision::New { instead_of: None });
 
-fn instead_of(node: NodeId) -> Result<Place, NotYet> {
-    Ok(Place::New { instead_of: Some(node) })
+fn instead_of(node: NodeId) -> Result<Decision, NotYet> {
+    Ok(Decision::New { instead_of: Some(node) })
 }
 
 #[test]
@@ -54,7 +54,7 @@ fn a_new_name_gets_a_new_id_and_a_repetition_the_same() {
     let groups = [members(&[THREE, &[(4, "d", false)]].concat())];
     let judge = |newcomer| judge(&newcomer, &groups, &Known(&[], &[]), PATIENCE);
     assert_eq!(judge(newcomer("e", 9)), NEW);
-    assert_eq!(judge(newcomer("d", 4)), Ok(Place::Same(4)));
+    assert_eq!(judge(newcomer("d", 4)), Ok(Decision::Same(4)));
     let taken = Newcomer { address: address("b"), ..newcomer("e", 9) };
     assert!(matches!(judge(taken), Err(NotYet::Address(_))));
 }

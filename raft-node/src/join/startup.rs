@@ -8,25 +8,25 @@ use std::{
 };
 
 use quorate_proto::admin::v1::JoinByNameRequest;
+use tonic::Status;
 use uuid::Uuid;
 
 use super::{
-    Fatal,
-    certificates::{self, Security},
+    by_name::{Asked, ask},
+    founder::{Waiting, creates},
     introduction::Introduction,
-    listen::{self, Places},
 };
 use crate::{
+    certificates::{self, Security},
     config::{Config, Node},
-    join::by_name::{Asked, ask},
+    listen::{self, ReservedPorts},
     membership::{
-        founder::{Waiting, creates},
         founding,
         identity::{self, IdentityError, Vacant},
         place::{self, Place},
         remembered,
     },
-    observe::exit::ExitCode,
+    observe::exit::{ExitCode, Fatal},
     runtime,
 };
 
@@ -37,7 +37,7 @@ const PAUSES: [Duration; 2] = [Duration::from_millis(200), Duration::from_secs(2
 const REMIND: Duration = Duration::from_secs(60);
 
 /// Where a node belongs.
-pub(super) struct Settled {
+pub(crate) struct Settled {
     /// With everything that the node needs.
     pub config: Config,
     /// Its certificates, if they have been read already.
@@ -55,12 +55,12 @@ impl Settled {
     }
 }
 
-pub(super) fn refused(why: IdentityError) -> Fatal {
+pub(crate) fn refused(why: IdentityError) -> Fatal {
     Fatal::new(why.exit_code(), why.to_string())
 }
 
 /// Finds the node's place, and waits for it if necessary.
-pub(super) async fn settle(config: Config) -> Result<Settled, Fatal> {
+pub(crate) async fn settle(config: Config, refusal: fn() -> Status) -> Result<Settled, Fatal> {
     let (dir, configured) = (config.data_dir.clone(), config.node_id);
     let known = runtime::blocking(move || place::find(&dir, configured)).await.map_err(refused)?;
     if let Some(place) = known {
@@ -82,7 +82,7 @@ pub(super) async fn settle(config: Config) -> Result<Settled, Fatal> {
     let dir = config.data_dir.clone();
     let vacant = runtime::blocking(move || Vacant::open(&dir)).await.map_err(refused)?;
     let mut security = certificates::open(&config)?;
-    let place = wait(&config, &security, creates).await?;
+    let place = wait(&config, &security, creates, refusal).await?;
     let (kept, dir) = (place.clone(), config.data_dir.clone());
     runtime::blocking(move || kept.keep(&dir)).await.map_err(refused)?;
     // The identity takes the lock anew.
@@ -96,6 +96,7 @@ async fn wait(
     config: &Config,
     security: &Security,
     may_create: Result<(), String>,
+    refusal: fn() -> Status,
 ) -> Result<Place, Fatal> {
     let me = Waiting {
         name: config.name.clone().expect("invariant: a node that joins has a name"),
@@ -103,8 +104,8 @@ async fn wait(
         client: config.advertise_client().to_owned(),
         join: config.join.iter().cloned().collect(),
     };
-    let places = Places::reserve(&config.listen, listen::PATIENCE).await?;
-    let introduction = Introduction::begin(&me, places, security)?;
+    let ports = ReservedPorts::reserve(&config.listen, listen::BIND_TIMEOUT).await?;
+    let introduction = Introduction::begin(&me, ports, security, refusal)?;
     tracing::info!(name = me.name, join = ?me.join, "this node has no data, and asks for its place");
     let place = search(config, security, &me, &introduction, may_create).await;
     introduction.end().await;
@@ -112,7 +113,7 @@ async fn wait(
 }
 
 /// Asks for a place in `cluster`; nil: in any.
-pub(super) fn request(config: &Config, me: &Waiting, cluster: Uuid) -> JoinByNameRequest {
+pub(crate) fn request(config: &Config, me: &Waiting, cluster: Uuid) -> JoinByNameRequest {
     let cluster = if cluster.is_nil() { Vec::new() } else { cluster.as_bytes().to_vec() };
     JoinByNameRequest {
         name: me.name.clone(),

@@ -25,7 +25,7 @@ use super::{
     shared::{Counters, Op, Shared},
     spare::{Spare, ZeroPace},
 };
-use crate::volume;
+use crate::disk::volume;
 
 /// Between two attempts to allocate a segment on a full disk.
 const LOOK_FOR_ROOM: Duration = Duration::from_millis(100);

@@ -15,7 +15,7 @@ use super::{
     frame::blocks,
     state::{GroupLogState, Point, VoteRecord},
 };
-use crate::volume::is_lost_and_found;
+use crate::disk::volume::is_lost_and_found;
 
 const MAGIC: &[u8; 8] = b"QRTLOGS1";
 

@@ -17,7 +17,7 @@ use super::{
     durability::Method,
     frame::{BLOCK, blocks},
 };
-use crate::volume;
+use crate::disk::volume;
 
 /// Most zeros in one write. The log's next write may have to queue after it.
 const CHUNK_BYTES: u64 = 1 << 20;

@@ -15,9 +15,11 @@ use super::{
 };
 use crate::{
     config::Config,
+    disk::{
+        reserve,
+        volume::{free_bytes, is_lost_and_found},
+    },
     durable::{staged, sync_dir},
-    reserve,
-    volume::{free_bytes, is_lost_and_found},
 };
 
 /// What is to become of the old data.

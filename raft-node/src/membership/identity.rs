@@ -14,20 +14,24 @@ mod layout;
 use std::{
     fs::{self, File, OpenOptions},
     io,
-    os::fd::AsRawFd,
     path::Path,
     sync::Arc,
 };
 
+use rustix::{
+    fs::{FlockOperation, flock},
+    io::Errno,
+};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 use self::layout::{directories, make_directories, sync_ancestors};
 pub use self::{
     error::IdentityError,
-    layout::{GROUPS_DIR, JOIN_TOKENS, LOG_DIR, NEWCOMERS, group_dir, something_in},
+    layout::{JOIN_TOKENS, NEWCOMERS, group_dir, something_in},
 };
 use super::start::{self, Start};
+pub use crate::disk::{GROUPS_DIR, LOG_DIR};
 use crate::{config::Config, durable, log_store, member::NodeId};
 
 /// File name inside the data directory.
@@ -304,15 +308,11 @@ fn lock(dir: &Path) -> Result<File, IdentityError> {
         .write(true)
         .open(&path)
         .map_err(|source| IdentityError::Io { path: path.clone(), source })?;
-    // SAFETY: flock on a descriptor that is open for the length of the call.
-    if unsafe { libc::flock(file.as_raw_fd(), libc::LOCK_EX | libc::LOCK_NB) } == 0 {
-        return Ok(file);
+    match flock(&file, FlockOperation::NonBlockingLockExclusive) {
+        Ok(()) => Ok(file),
+        Err(Errno::WOULDBLOCK) => Err(IdentityError::InUse { dir: dir.to_owned() }),
+        Err(errno) => Err(IdentityError::Io { path, source: errno.into() }),
     }
-    let source = io::Error::last_os_error();
-    if source.kind() == io::ErrorKind::WouldBlock {
-        return Err(IdentityError::InUse { dir: dir.to_owned() });
-    }
-    Err(IdentityError::Io { path, source })
 }
 
 #[cfg(test)]

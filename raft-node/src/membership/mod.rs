@@ -4,8 +4,6 @@
 //!   that ties it to one process.
 //! - `start`: the number of each start, which distinguishes a disk from its copies.
 //! - `bootstrap`: when a node creates the cluster.
-//! - `founder`: the same for nodes that join by their names.
-//! - `newcomer`: which id a node gets that joins by its name, and whose place it takes.
 //! - `place`: what a node keeps of the answer.
 //! - `founding`: keeps a node that has lost its disk from creating its cluster again.
 //! - `remembered`: the current members, where they outlast the data directory.
@@ -16,11 +14,9 @@
 pub mod bootstrap;
 pub mod caught_up;
 pub mod change;
-pub mod founder;
 pub mod founding;
 pub mod given_up;
 pub mod identity;
-pub mod newcomer;
 pub mod past;
 pub mod place;
 pub mod remembered;

@@ -6,9 +6,9 @@ use std::{
     collections::BTreeSet,
     fs, io,
     path::{Path, PathBuf},
-    sync::{Mutex, MutexGuard, PoisonError},
 };
 
+use parking_lot::{Mutex, MutexGuard};
 use serde::{Deserialize, Serialize};
 
 use crate::{durable, member::NodeId};
@@ -45,7 +45,7 @@ impl PastMembers {
 
     fn members(&self) -> MutexGuard<'_, BTreeSet<NodeId>> {
         // Changed only after the file was written, so it is intact even after a panic.
-        self.members.lock().unwrap_or_else(PoisonError::into_inner)
+        self.members.lock()
     }
 
     /// Whether `node` ever was a member, as far as this node knows.

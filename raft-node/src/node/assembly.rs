@@ -28,23 +28,15 @@ use crate::{
         forward::Forwarder,
     },
     clock::Clock,
+    disk::reserve::Reserve,
     log_store::GroupLog,
     member::{NodeAddress, NodeId},
     membership::{identity, past::PastMembers},
     observe::{Metrics, exit::ExitCode},
     peer::{
-        book::PeerBook,
-        client::PeerClient,
-        contact::{Contact, Watched},
-        endpoint::PeerEndpoint,
-        gate::Gated,
-        handler::PeerHandler,
-        host::HostTable,
-        identity::LocalIdentity,
-        network::NetworkFactory,
-        options::PeerOptions,
-        snapshot_receive::SnapshotReceiver,
-        stats::PeerStats,
+        book::PeerBook, client::PeerClient, contact::Contact, endpoint::PeerEndpoint, gate::Gated,
+        handler::PeerHandler, host::HostTable, identity::LocalIdentity, network::NetworkFactory,
+        options::PeerOptions, snapshot_receive::SnapshotReceiver, stats::PeerStats,
         transport::PeerTransport,
     },
     raft::{
@@ -58,10 +50,12 @@ use crate::{
         tail_cache::TailCache,
     },
     read::{read_index::ReadIndexer, reader::Reader, replica_freshness::ReplicaFreshness},
-    reserve::Reserve,
     runtime::{self, Edge},
     write::{
-        admission::Admission, levels::Levels, proposer::Proposer, retention, room::RoomForAppends,
+        admission::{Admission, DiskAdmission},
+        levels::Levels,
+        proposer::Proposer,
+        retention,
     },
 };
 
@@ -189,9 +183,8 @@ pub async fn assemble<L: RaftLog + LogSize>(
     for (id, log) in (0..).zip(logs) {
         let group = open_group(&settings, GroupId(id), log.clone(), &peer_client, &metrics).await?;
         let contact = Contact::default();
-        let gated = Gated::new(group.raft().clone(), settings.reserve.clone());
-        let watched = Watched::new(gated, contact.clone());
-        host.set_group(id, Some(handler(Arc::new(watched))));
+        let gated = Gated::new(group.raft().clone(), settings.reserve.clone(), contact.clone());
+        host.set_group(id, Some(handler(Arc::new(gated))));
         host.builds().follow(group.state().clone());
         let heard = contact.clone();
         let heard = move || heard.age().is_some();
@@ -227,7 +220,7 @@ pub async fn assemble<L: RaftLog + LogSize>(
         admission: Admission::new(settings.inflight_bytes),
         stop: CancellationToken::new(),
         drained: Drained::default(),
-        room: RoomForAppends { reserve: settings.reserve.clone(), builds: host.builds().clone() },
+        room: DiskAdmission { reserve: settings.reserve.clone(), builds: host.builds().clone() },
         levels: Arc::new(Levels::new(peer_client.clone(), host.builds().clone())),
         forwarder: Forwarder::new(settings.peer_options.dialer.clone()),
         floor: settings.read_floor,

@@ -3,10 +3,11 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::{Arc, Mutex, PoisonError},
+    sync::Arc,
     time::Duration,
 };
 
+use parking_lot::Mutex;
 use quorate_proto::raft::v1::IdentityReason;
 use quorate_state_machine::types::GroupId;
 use uuid::Uuid;
@@ -88,7 +89,7 @@ impl Facts {
     }
 
     fn set_waits_for(&self, waits_for: Option<String>) {
-        *self.waits_for.lock().unwrap_or_else(PoisonError::into_inner) = waits_for;
+        *self.waits_for.lock() = waits_for;
     }
 
     async fn create(&self, groups: &BTreeSet<GroupId>) -> Result<(), String> {

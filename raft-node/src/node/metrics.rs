@@ -9,8 +9,8 @@ use quorate_state_machine::types::GroupId;
 
 use super::vitals::NodeVitals;
 use crate::{
+    alarms::alarm::AlarmKind,
     api::context::Context,
-    condition::alarm::AlarmKind,
     log_store::{LogStore, SYNC_BUCKETS_US},
     observe::metrics::{Collect, HistogramSample, Name, Scrape},
     peer::stats::PeerStats,
@@ -50,7 +50,7 @@ impl Collect for NodeVitals {
         log_store(&self.log_store, scrape);
         peers(&self.peer_stats, scrape);
         self.security.collect(scrape);
-        let alarms = self.condition.alarms();
+        let alarms = self.monitor.alarms();
         for kind in AlarmKind::ALL {
             let applies = alarms.iter().any(|alarm| alarm.kind == *kind);
             scrape.set(Name::Alarm, &[&kind.name()], u64::from(applies));

@@ -2,84 +2,41 @@
 //!
 //! - `running_node`: opens the node's files, in order: identity and lock, Raft log, states.
 //! - `assembly`: joins the parts of a node; the simulation of whole clusters uses it as well.
-//! - `arrival`: logs how far a new node is on its way into the cluster.
 //! - `bootstrap`: creates the cluster at its first start.
-//! - `certificates`: TLS at all ports.
-//! - `joining`: finds the place of a node that has a name and no id.
-//! - `introduction`: answers callers while there is no place.
 //! - `rebuild`: gives up the node's data, and gets a new place.
 //! - `compare`: compares this replica with the others, and stops it if it differs.
 //! - `leader_zones`: moves leaderships into the zones that the cluster prefers.
-//! - `listen`: reserves the node's addresses, and waits for them if necessary.
 //! - `neighbours`: keeps in touch with the other nodes, also when they move.
 //! - `other_nodes`: calls their services for operators.
 //! - `overview`: asks all nodes how they are, for the status page.
-//! - `room`: ends the node when its disk is full.
 //! - `serve`: the listeners.
+//! - `stalled`: detects a state that has stopped accepting writes.
 //! - `stop`: the shutdown: refuse, drain, hand leaderships over, stop the cores, flush, close.
 //! - `systemd`: reports the start and the stop, and feeds the watchdog.
 //! - `vitals`, `readiness`, `metrics`: the state of the node, for probes and scrapes.
-mod arrival;
 pub mod assembly;
 mod bootstrap;
-mod certificates;
 mod compare;
-mod introduction;
-mod joining;
 mod leader_zones;
-mod listen;
 mod metrics;
 mod neighbours;
 mod other_nodes;
 mod overview;
 mod readiness;
 pub mod rebuild;
-mod room;
 mod running_node;
 mod serve;
+mod stalled;
 mod stop;
 mod systemd;
 mod vitals;
 
-use quorate_proto::raft::v1::IdentityReason;
+use std::path::Path;
 
-use self::{listen::Places, running_node::RunningNode, systemd::Systemd};
-use crate::{
-    api::{access, drain},
-    config::Config,
-    connections::descriptors,
-    membership::start,
-    observe::exit::ExitCode,
-    peer::refusals::Refusal,
-    raft::group::Stopped,
-    runtime::{self, Edge},
-    shutdown::Signals,
-};
+use quorate_proto::{raft::v1::IdentityReason, v1::ErrorKind};
 
-/// Why a node has ended. The message is its last log line.
-#[derive(Debug, thiserror::Error)]
-#[error("{message}")]
-pub struct Fatal {
-    /// Exit code of the process.
-    pub code: ExitCode,
-    /// What has happened, and what to do.
-    pub message: String,
-    /// It is certain that the data of this node is wrong: a majority has another state, or a checksum says so.
-    proven: bool,
-    /// The process has to start anew at once, with the same arguments.
-    pub start_again: bool,
-}
-
-impl Fatal {
-    fn new(code: ExitCode, message: impl Into<String>) -> Self {
-        Self { code, message: message.into(), proven: false, start_again: false }
-    }
-
-    /// The same, if the data of this node is certainly wrong.
-    fn proven_if(self, proven: bool) -> Self {
-        Self { proven, ..self }
-    }
-}
+use self::{running_node::RunningNode, systemd::Systemd};
+use crate::{api::{access, drain, errors::ApiError}, config::Config, connections::descriptors, disk::full, join::{arrival, startup}, listen::{self, ReservedPorts}, membership::start, observe::exit::{ExitCode, Fatal}, peer::refusals::Refusal, raft::group::Stopped, runtime::{self, Edge}, shutdown::Signals};
 
 /// Runs a node until a signal stops it or it can't continue.
 ///
@@ -87,7 +44,7 @@ impl Fatal {
 /// [`Fatal`] if it can't continue.
 pub async fn run(config: Config, edge: Edge) -> Result<(), Fatal> {
     let (data_dir, auto_replace) = (config.data_dir.clone(), config.membership.auto_replace);
-    let ended = live(config, edge).await.map_err(|fatal| room::explained(fatal, &data_dir));
+    let ended = live(config, edge).await.map_err(|fatal| explain_full_disk(fatal, &data_dir));
     ended.map_err(|fatal| match auto_replace && fatal.proven {
         true => rebuild::automatic::prepare(fatal, &data_dir),
         false => fatal,
@@ -107,11 +64,11 @@ async fn live(config: Config, edge: Edge) -> Result<(), Fatal> {
         if config.membership.auto_replace {
             rebuild::automatic::run(&config).await?;
         }
-        let settled = joining::settle(config).await?;
-        let places = Places::reserve(&settled.config.listen, listen::PATIENCE).await?;
-        Ok::<_, Fatal>((settled, places))
+        let settled = startup::settle(config, not_joined).await?;
+        let ports = ReservedPorts::reserve(&settled.config.listen, listen::BIND_TIMEOUT).await?;
+        Ok::<_, Fatal>((settled, ports))
     };
-    let (settled, places) = tokio::select! {
+    let (settled, ports) = tokio::select! {
         signal = signals.first() => {
             tracing::info!(signal = signal.map_err(no_signals)?, "stopped before it had started");
             return Ok(());
@@ -122,7 +79,7 @@ async fn live(config: Config, edge: Edge) -> Result<(), Fatal> {
     let parts = RunningNode::open(settled, edge.clone()).await?;
     rebuild::automatic::forget(&parts.config.data_dir);
     let config = parts.config.clone();
-    let servers = serve::start(&parts, &edge, places).await?;
+    let servers = serve::start(&parts, &edge, ports).await?;
     tracing::info!(
         node = config.node_id,
         client = %config.listen.client,
@@ -241,7 +198,7 @@ async fn watch(parts: &RunningNode) -> Fatal {
             groups,
         )
     };
-    let stuck = room::until_stuck(parts.groups.iter().map(|g| g.group.clone()).collect());
+    let stuck = stalled::until_stalled(parts.groups.iter().map(|g| g.group.clone()).collect());
     tokio::select! {
         biased;
         why = log => log_failed(&why),
@@ -254,6 +211,23 @@ async fn watch(parts: &RunningNode) -> Fatal {
             group_stopped(group, &why)
         }
         fatal = stuck => fatal,
+    }
+}
+
+/// The answer to clients while this node has no place in a cluster.
+fn not_joined() -> tonic::Status {
+    ApiError::of(ErrorKind::Unavailable, "this node has not joined its cluster yet").into_status()
+}
+
+/// Adds the operator's next steps if a full disk caused the exit.
+fn explain_full_disk(fatal: Fatal, data_dir: &Path) -> Fatal {
+    // A configuration error may quote a peer's message about its own disk.
+    if fatal.code == ExitCode::Config {
+        return fatal;
+    }
+    match full::explain(fatal.message.trim_end_matches(CHECK_THE_DISK), data_dir) {
+        Some(message) => Fatal::new(ExitCode::Io, message),
+        None => fatal,
     }
 }
 
@@ -284,5 +258,55 @@ mod tests {
             learners: vec![],
             stopped: None,
         }
+    }
+
+    #[test]
+    fn a_full_disk_is_explained_whatever_noticed_it() {
+        let dir = tempfile::tempdir().unwrap();
+        let data = dir.path();
+        for (code, what) in [
+            // From consensus, the log and the identity.
+            (
+                ExitCode::Software,
+                "group 0 stopped: when Write None: IO error: No space left on device",
+            ),
+            (
+                ExitCode::Io,
+                "the Raft log could not be written: No space left on device (os error 28)",
+            ),
+            (ExitCode::Io, "identity.json: Disk quota exceeded (os error 122)"),
+        ] {
+            let end = explain_full_disk(Fatal::new(code, what), data);
+            assert_eq!(end.code, ExitCode::Io, "{what}");
+            let volume = crate::disk::volume::Volume::of(data).unwrap().mount_point;
+            for part in
+                [what, "Make it (or its quota) larger", &format!("at {} has", volume.display())]
+            {
+                assert!(end.message.contains(part), "{part}: {}", end.message);
+            }
+        }
+        for (code, what) in [
+            (ExitCode::Software, "group 0 stopped: panicked"),
+            (ExitCode::Config, "node 2 refuses this node: its disk has No space left on device"),
+        ] {
+            let end = explain_full_disk(Fatal::new(code, what), data);
+            assert_eq!((end.code, end.message.as_str()), (code, what));
+        }
+    }
+
+    #[test]
+    fn failed_storage_needs_a_check_before_the_next_start() {
+        let storage = "when Write Apply: IO error: No space left on device".to_owned();
+        let end = group_stopped(0, &Stopped::Storage(storage));
+        assert_eq!(end.code, ExitCode::Io);
+        assert!(end.message.contains("Check the disk"), "{}", end.message);
+        let dir = tempfile::tempdir().unwrap();
+        let end = explain_full_disk(end, dir.path());
+        assert!(
+            !end.message.contains("Check the disk"),
+            "only one piece of advice: {}",
+            end.message
+        );
+        assert_eq!(group_stopped(0, &Stopped::Other("panicked".into())).code, ExitCode::Software);
     }
 }

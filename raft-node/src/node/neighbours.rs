@@ -21,8 +21,9 @@ use quorate_proto::admin::v1::{StatusRequest, admin_service_client::AdminService
 use tonic::Request;
 
 use crate::{
-    condition::Condition,
+    alarms::Monitor,
     config::{Config, Node},
+    disk::reserve::Reserve,
     member::{NodeAddress, NodeId},
     membership::{
         change::{Member, Members},
@@ -39,7 +40,6 @@ use crate::{
         group::{Group, Role},
         members::ChangeFailure,
     },
-    reserve::Reserve,
     runtime,
 };
 
@@ -62,7 +62,7 @@ pub(super) struct Neighbours {
     pub client: Arc<PeerClient>,
     pub book: Arc<PeerBook>,
     pub groups: Vec<Group>,
-    pub condition: Arc<Condition>,
+    pub monitor: Arc<Monitor>,
     pub reserve: Arc<Reserve>,
 }
 
@@ -169,10 +169,10 @@ impl Neighbours {
 
     async fn round(&self, reported: &BTreeMap<NodeId, String>) -> Round {
         let listed = self.listed();
-        self.condition.silent.keep(|node| listed.contains_key(&node));
+        self.monitor.silent.keep(|node| listed.contains_key(&node));
         let visits = listed.into_iter().map(|(node, listed)| async move {
             let answer = self.visit(node, listed, reported.get(&node)).await;
-            self.condition.silent.called(node, answer.is_some());
+            self.monitor.silent.called(node, answer.is_some());
             (node, answer)
         });
         let mut round = Round::default();

@@ -8,16 +8,17 @@ use super::{
     Fatal,
     assembly::{Assembly, GroupParts, Seams, Settings, assemble, storage},
     bootstrap::{self, WaitsFor},
-    certificates::{self, Security},
     compare,
-    joining::Settled,
     neighbours::Neighbours,
 };
 use crate::{
+    alarms::{Monitor, Sources, Watched},
     api::{access::AccessSettings, context::Context},
+    certificates::{self, Security},
     clock::SystemClock,
-    condition::{Condition, Sources, Watched},
     config::Config,
+    disk::{reserve, volume::Volume},
+    join::startup::Settled,
     log_store::{Durability, LogStore, OpenError, Options as LogOptions},
     member::{NodeAddress, NodeId},
     membership::{
@@ -31,9 +32,7 @@ use crate::{
         host::HostTable, identity::LocalIdentity, options::PeerOptions, stats::PeerStats,
     },
     raft::{compaction::Rule, group::Group, settings::Timing},
-    reserve,
     runtime::{self, Edge},
-    volume::Volume,
 };
 
 /// Bytes that stay free after a snapshot was received, whatever is configured: installing it takes some.
@@ -58,7 +57,7 @@ pub(super) struct RunningNode {
     pub metrics: Arc<Metrics>,
     pub waits_for: WaitsFor,
     pub security: Security,
-    pub condition: Arc<Condition>,
+    pub monitor: Arc<Monitor>,
     pub started: runtime::Instant,
 }
 
@@ -116,7 +115,7 @@ impl RunningNode {
             let noted = runtime::blocking(move || past.note(&place.past_members)).await;
             noted.map_err(|e| storage("the list of past members", e))?;
         }
-        let condition = watch(&config, &log_store, &groups, &context, &security, rebuilt_ms);
+        let monitor = watch(&config, &log_store, &groups, &context, &security, rebuilt_ms);
         Ok(Self {
             config,
             identity,
@@ -133,7 +132,7 @@ impl RunningNode {
             context,
             waits_for: WaitsFor::default(),
             security,
-            condition,
+            monitor,
             started,
         })
     }
@@ -145,7 +144,7 @@ impl RunningNode {
             client: self.peer_client.clone(),
             book: self.book.clone(),
             groups: self.groups.iter().map(|parts| parts.group.clone()).collect(),
-            condition: self.condition.clone(),
+            monitor: self.monitor.clone(),
             reserve: self.context.room.reserve.clone(),
         }
     }
@@ -170,10 +169,10 @@ fn watch(
     context: &Arc<Context>,
     security: &Security,
     rebuilt_ms: Option<u64>,
-) -> Arc<Condition> {
+) -> Arc<Monitor> {
     let election_max = Duration::from_millis(config.raft.election_max_ms);
     let (security, reads, drained) = (security.clone(), context.clone(), context.clone());
-    Condition::watch(Sources {
+    Monitor::watch(Sources {
         groups: groups
             .iter()
             .map(|parts| Watched { group: parts.group.clone(), contact: parts.contact.clone() })

@@ -12,12 +12,7 @@ use tokio_util::sync::CancellationToken;
 use tonic::transport::{Server, server::Router};
 use tower_layer::{Identity, Stack};
 
-use super::{
-    Fatal,
-    listen::{Place, Places},
-    running_node::RunningNode,
-    vitals::NodeVitals,
-};
+use super::{Fatal, running_node::RunningNode, vitals::NodeVitals};
 use crate::{
     api::{
         admin::{Admin, NodeFacts},
@@ -30,6 +25,7 @@ use crate::{
         Acceptor, ClientConnection, Protocol,
         descriptors::{self, Shares},
     },
+    listen::{Port, ReservedPorts},
     observe::{exit::ExitCode, http},
     peer::{options::PeerOptions, service as peer_service},
     runtime::{self, Edge, Task},
@@ -82,7 +78,7 @@ impl Servers {
 }
 
 /// Opens a listener on the runtime of `edge`, whose threads will then serve it.
-async fn open_on(edge: &Edge, place: Place) -> Result<TcpListener, Fatal> {
+async fn open_on(edge: &Edge, place: Port) -> Result<TcpListener, Fatal> {
     let opened = edge.spawn(async move { place.open() }).await;
     opened.expect("opening does not panic, and nothing cancels it")
 }
@@ -90,14 +86,14 @@ async fn open_on(edge: &Edge, place: Place) -> Result<TcpListener, Fatal> {
 pub(super) async fn start(
     parts: &RunningNode,
     edge: &Edge,
-    places: Places,
+    ports: ReservedPorts,
 ) -> Result<Servers, Fatal> {
     let open_files = descriptors::raise();
     let shares = Shares::of(open_files, parts.config.groups);
     tracing::info!(open_files, clients = shares.clients, peers = shares.peers, "connections");
-    let peer_listener = places.peer.open()?;
-    let client_listener = open_on(edge, places.client).await?;
-    let http_listener = open_on(edge, places.http).await?;
+    let peer_listener = ports.peer.open()?;
+    let client_listener = open_on(edge, ports.client).await?;
+    let http_listener = open_on(edge, ports.http).await?;
     let (report, failure) = tokio::sync::watch::channel(None::<String>);
     let report = Arc::new(report);
     let failed = |what: &'static str, report: &Arc<tokio::sync::watch::Sender<Option<String>>>| {
@@ -173,7 +169,7 @@ fn client_router(parts: &RunningNode, vitals: Arc<NodeVitals>) -> Result<ClientR
         peers: parts.peer_client.clone(),
         past_members: parts.past_members.clone(),
         joining: Some(joining.clone()),
-        condition: Some(parts.condition.clone()),
+        monitor: Some(parts.monitor.clone()),
         facts: NodeFacts {
             node_uuid: parts.identity.node_uuid,
             client_address: config.advertise_client().to_owned(),

@@ -15,10 +15,10 @@ use super::running_node::RunningNode;
 use crate::{
     api::context::Context,
     config::Config,
+    disk::volume::Volume,
     membership::identity::{GROUPS_DIR, LOG_DIR},
     raft::group::Group,
     runtime::{self, Edge, Task},
-    volume::Volume,
 };
 
 /// Longest time that `systemctl start` is kept waiting. Most failures of a start show within it, while waiting for

@@ -1,19 +1,17 @@
 //! The state of a running node, for probes (here) and metrics (`metrics`).
 
-use std::{
-    sync::{Arc, PoisonError},
-    time::Duration,
-};
+use std::{sync::Arc, time::Duration};
 
 use quorate_state_machine::planted;
 
 use super::{
-    assembly::GroupParts, bootstrap::WaitsFor, certificates::Security, metrics::LeaderChanges,
-    overview::Overview, readiness, running_node::RunningNode,
+    assembly::GroupParts, bootstrap::WaitsFor, metrics::LeaderChanges, overview::Overview,
+    readiness, running_node::RunningNode,
 };
 use crate::{
+    alarms::Monitor,
     api::context::Context,
-    condition::Condition,
+    certificates::Security,
     log_store::LogStore,
     membership::{caught_up, founding},
     observe::health::{GroupLag, GroupLeader, Health, NotReady, ShownAlarm},
@@ -36,7 +34,7 @@ pub(super) struct NodeVitals {
     pub log_store: LogStore,
     pub peer_stats: Arc<PeerStats>,
     pub security: Security,
-    pub condition: Arc<Condition>,
+    pub monitor: Arc<Monitor>,
     overview: Overview,
     waits_for: WaitsFor,
     /// A replica is not ready when its last contact with its leader is older.
@@ -57,7 +55,7 @@ impl NodeVitals {
             log_store: parts.log_store.clone(),
             peer_stats: parts.peer_stats.clone(),
             security: parts.security.clone(),
-            condition: parts.condition.clone(),
+            monitor: parts.monitor.clone(),
             overview: Overview::new(parts.context.clone(), parts.peer_options.dialer.clone()),
             waits_for: parts.waits_for.clone(),
             max_contact_age: election * 2,
@@ -96,7 +94,7 @@ impl Health for NodeVitals {
         if self.context.drained.until_ms().is_some() {
             return vec![NotReady { group: None, why: "drained".to_owned() }];
         }
-        if let Some(why) = &*self.waits_for.lock().unwrap_or_else(PoisonError::into_inner) {
+        if let Some(why) = &*self.waits_for.lock() {
             return vec![NotReady { group: None, why: why.clone() }];
         }
         let reasons = self.groups.iter().filter_map(|parts| {

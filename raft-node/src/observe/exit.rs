@@ -64,6 +64,31 @@ impl From<ExitCode> for std::process::ExitCode {
     }
 }
 
+/// Why a node has ended. The message is its last log line.
+#[derive(Debug, thiserror::Error)]
+#[error("{message}")]
+pub struct Fatal {
+    /// Exit code of the process.
+    pub code: ExitCode,
+    /// What has happened, and what to do.
+    pub message: String,
+    /// It is certain that the data of this node is wrong: a majority has another state, or a checksum says so.
+    pub(crate) proven: bool,
+    /// The process has to start anew at once, with the same arguments.
+    pub start_again: bool,
+}
+
+impl Fatal {
+    pub(crate) fn new(code: ExitCode, message: impl Into<String>) -> Self {
+        Self { code, message: message.into(), proven: false, start_again: false }
+    }
+
+    /// The same, if the data of this node is certainly wrong.
+    pub(crate) fn proven_if(self, proven: bool) -> Self {
+        Self { proven, ..self }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -13,10 +13,10 @@ use std::{
     env,
     io::{self, IsTerminal, Write},
     str::FromStr,
-    sync::{Mutex, PoisonError},
     thread::{self, ThreadId},
 };
 
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tracing_subscriber::{EnvFilter, filter::LevelFilter, fmt, fmt::format::JsonFields};
 
@@ -110,7 +110,7 @@ static LAST_LOGGER: Mutex<Option<ThreadId>> = Mutex::new(None);
 /// Silences all other threads, so that the last line of a process that ends with an error gives the
 /// cause, not what other threads notice of its end.
 pub fn silence_other_threads() {
-    *LAST_LOGGER.lock().unwrap_or_else(PoisonError::into_inner) = Some(thread::current().id());
+    *LAST_LOGGER.lock() = Some(thread::current().id());
 }
 
 /// stderr, unless another thread has silenced this one.
@@ -119,7 +119,7 @@ struct Lines;
 impl Write for Lines {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         // Held while writing, so that no other line ends after the last one.
-        let logger = LAST_LOGGER.lock().unwrap_or_else(PoisonError::into_inner);
+        let logger = LAST_LOGGER.lock();
         if logger.is_some_and(|logger| logger != thread::current().id()) {
             return Ok(bytes.len());
         }

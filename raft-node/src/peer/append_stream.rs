@@ -15,7 +15,7 @@
 use std::{
     collections::VecDeque,
     pin::Pin,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::Arc,
     task::{Context, Poll},
     time::Duration,
 };
@@ -26,6 +26,7 @@ use futures::{
     stream::{self, BoxStream},
 };
 use openraft::errors::RPCError;
+use parking_lot::{Mutex, MutexGuard};
 use quorate_proto::raft::v1 as pb;
 use quorate_state_machine::planted;
 
@@ -60,7 +61,7 @@ struct InFlight(Arc<Mutex<VecDeque<Sent>>>);
 
 impl InFlight {
     fn lock(&self) -> MutexGuard<'_, VecDeque<Sent>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     fn push(&self, part: &AppendRequest) {

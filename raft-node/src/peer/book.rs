@@ -7,9 +7,9 @@ use std::{
     collections::BTreeMap,
     fs, io,
     path::{Path, PathBuf},
-    sync::{Mutex, PoisonError, RwLock},
 };
 
+use parking_lot::{Mutex, RwLock};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
@@ -126,7 +126,7 @@ impl PeerBook {
     #[must_use]
     pub fn known(&self, node: NodeId) -> Option<[u8; 16]> {
         // Replaced in one piece after the write, so it is intact even if a writer has panicked.
-        self.pinned.read().unwrap_or_else(PoisonError::into_inner).get(&node).copied()
+        self.pinned.read().get(&node).copied()
     }
 
     /// Records permanently that `node` has disk `uuid`; durable on return. Blocks on an fsync
@@ -136,8 +136,8 @@ impl PeerBook {
     /// [`BookError::Mismatch`] if another disk is pinned for the node or the book is full,
     /// [`BookError::Io`] if it can't be written. Nothing is recorded then.
     pub fn pin(&self, node: NodeId, uuid: [u8; 16], me: NodeId) -> Result<(), BookError> {
-        let _one = self.writing.lock().unwrap_or_else(PoisonError::into_inner);
-        let mut next = self.pinned.read().unwrap_or_else(PoisonError::into_inner).clone();
+        let _one = self.writing.lock();
+        let mut next = self.pinned.read().clone();
         match next.get(&node) {
             Some(known) if *known == uuid => return Ok(()),
             Some(known) => {
@@ -156,7 +156,7 @@ impl PeerBook {
         if let Some(path) = &self.path {
             write(path, &next).map_err(|source| BookError::Io { path: path.clone(), source })?;
         }
-        *self.pinned.write().unwrap_or_else(PoisonError::into_inner) = next;
+        *self.pinned.write() = next;
         Ok(())
     }
 }

@@ -8,11 +8,12 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::{
-        Arc, OnceLock, PoisonError, RwLock,
+        Arc, OnceLock,
         atomic::{AtomicBool, Ordering},
     },
 };
 
+use parking_lot::RwLock;
 use quorate_proto::raft::v1 as pb;
 use quorate_state_machine::{
     level::Level,
@@ -21,7 +22,7 @@ use quorate_state_machine::{
 };
 
 use super::identity::Mismatch;
-use crate::{member::NodeId, raft::state_machine::GroupState, reserve::Reserve};
+use crate::{disk::reserve::Reserve, member::NodeId, raft::state_machine::GroupState};
 
 /// A node's build.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -117,12 +118,12 @@ impl Builds {
 
     /// Adds a replica of this node.
     pub fn follow(&self, group: Arc<GroupState>) {
-        self.groups.write().unwrap_or_else(PoisonError::into_inner).push(group);
+        self.groups.write().push(group);
     }
 
     /// The highest level of this node's groups.
     fn in_force(&self) -> Level {
-        let groups = self.groups.read().unwrap_or_else(PoisonError::into_inner);
+        let groups = self.groups.read();
         groups.iter().map(|group| group.level()).max().unwrap_or_default()
     }
 
@@ -140,7 +141,7 @@ impl Builds {
                 false => Level::HIGHEST,
             },
             access: {
-                let groups = self.groups.read().unwrap_or_else(PoisonError::into_inner);
+                let groups = self.groups.read();
                 groups.iter().map(|group| group.access_revision()).min().unwrap_or_default()
             },
             zone: self.zone.get().cloned().unwrap_or_default(),
@@ -154,7 +155,7 @@ impl Builds {
         if planted::first_release() {
             return None;
         }
-        let groups = self.groups.read().unwrap_or_else(PoisonError::into_inner);
+        let groups = self.groups.read();
         let applied = groups.iter().map(|group| group.watch_applied().borrow().index.0).collect();
         drop(groups);
         let storage_full = self.reserve.get().is_some_and(|reserve| reserve.is_full());
@@ -178,11 +179,11 @@ impl Builds {
     /// Whether the disk of `node` was nearly full at its last Hello.
     #[must_use]
     pub fn is_full(&self, node: NodeId) -> bool {
-        self.full.read().unwrap_or_else(PoisonError::into_inner).contains(&node)
+        self.full.read().contains(&node)
     }
 
     fn note_disk(&self, node: NodeId, is_full: bool) {
-        let mut full = self.full.write().unwrap_or_else(PoisonError::into_inner);
+        let mut full = self.full.write();
         match is_full {
             true => full.insert(node),
             false => full.remove(&node),
@@ -193,20 +194,20 @@ impl Builds {
     /// The last entry of a group that `node` had applied at its last Hello.
     #[must_use]
     pub fn applied(&self, node: NodeId, group: GroupId) -> Option<LogIndex> {
-        let applied = self.applied.read().unwrap_or_else(PoisonError::into_inner);
+        let applied = self.applied.read();
         applied.get(&node)?.get(group.0 as usize).copied().map(LogIndex)
     }
 
     /// The build of `node`; `None` if it has sent no Hello since [`Self::forget`].
     #[must_use]
     pub fn of(&self, node: NodeId) -> Option<Build> {
-        self.known.read().unwrap_or_else(PoisonError::into_inner).get(&node).cloned()
+        self.known.read().get(&node).cloned()
     }
 
     /// To be called when `node` does not answer: it may come back with another build.
     pub fn forget(&self, node: NodeId) {
         self.note_disk(node, false);
-        self.known.write().unwrap_or_else(PoisonError::into_inner).remove(&node);
+        self.known.write().remove(&node);
     }
 
     /// Records the build of `node` from a Hello.
@@ -216,11 +217,11 @@ impl Builds {
     pub fn record(&self, node: NodeId, frame: Option<&pb::Build>) -> Result<(), Mismatch> {
         let build = Build::of(frame);
         let applied = frame.map(|frame| frame.applied_index.clone()).unwrap_or_default();
-        self.applied.write().unwrap_or_else(PoisonError::into_inner).insert(node, applied);
+        self.applied.write().insert(node, applied);
         self.note_disk(node, frame.is_some_and(|frame| frame.storage_full));
         let needed = self.in_force();
         let (runs, supported) = (build.version.clone(), build.supported);
-        let mut known = self.known.write().unwrap_or_else(PoisonError::into_inner);
+        let mut known = self.known.write();
         let before = known.insert(node, build.clone());
         drop(known);
         if supported >= needed {

@@ -7,12 +7,13 @@ mod hello;
 use std::{
     collections::HashMap,
     sync::{
-        Arc, Mutex, PoisonError,
+        Arc,
         atomic::{AtomicBool, AtomicU64, Ordering},
     },
     time::Duration,
 };
 
+use parking_lot::Mutex;
 use quorate_proto::raft::v1 as pb;
 
 pub use self::{
@@ -117,7 +118,7 @@ impl PeerClient {
 
     /// The addresses at which `node` has answered.
     pub(super) fn addresses_of(&self, node: NodeId) -> Vec<String> {
-        let peers = self.peers.lock().unwrap_or_else(PoisonError::into_inner);
+        let peers = self.peers.lock();
         let of_node = peers
             .iter()
             .filter(|(to, peer)| to.node_id == node && peer.greeted.load(Ordering::Acquire));
@@ -275,7 +276,7 @@ impl PeerClient {
 
     fn peer(&self, to: &PeerAddress) -> Arc<Peer> {
         let to = &self.route(to);
-        let mut peers = self.peers.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut peers = self.peers.lock();
         if let Some(peer) = peers.get(to) {
             return peer.clone();
         }

@@ -5,7 +5,9 @@
 //! then send the same entries again without a pause, on the thread that all groups share; and
 //! filling the gap would hide that a voter may have lost votes.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
+
+use parking_lot::{Mutex, MutexGuard};
 
 #[derive(Debug, Default)]
 struct State {
@@ -32,7 +34,7 @@ pub(super) struct Lost {
 
 impl Confirmed {
     fn state(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// To be called when a request is sent. Between two terms the peer may have followed another

@@ -1,5 +1,5 @@
-//! Holds a leader's entries back while this node's disk has no room for them. Heartbeats, votes and reads go
-//! on, so that the leader stays the leader.
+//! Stands between a leader's messages and a group. It records contact with the leader, and holds
+//! entries back while the disk is full. Heartbeats, votes and reads pass, so the leader keeps its role.
 
 use std::sync::Arc;
 
@@ -7,30 +7,30 @@ use async_trait::async_trait;
 use futures::{StreamExt, stream::BoxStream};
 
 use super::{
+    contact::Contact,
     handler::{HandlerError, PeerHandler, ReadIndex, ReadRefusal, SnapshotVerdict},
     wire::{
         AppendRequest, AppendResult, TransferRequest, TransferResponse, VoteRequest, VoteResponse,
     },
 };
 use crate::{
+    disk::reserve::Reserve,
     raft::{
         snapshot_data::SnapshotDir,
         types::alias::{SnapshotMeta, Vote},
     },
-    reserve::Reserve,
 };
 
-/// See the module.
 pub struct Gated<H> {
     inner: H,
     reserve: Arc<Reserve>,
+    contact: Contact,
 }
 
 impl<H> Gated<H> {
-    /// Holds back what `inner` would write.
     #[must_use]
-    pub fn new(inner: H, reserve: Arc<Reserve>) -> Self {
-        Self { inner, reserve }
+    pub fn new(inner: H, reserve: Arc<Reserve>, contact: Contact) -> Self {
+        Self { inner, reserve, contact }
     }
 }
 
@@ -45,16 +45,26 @@ impl<H: PeerHandler> PeerHandler for Gated<H> {
             let reserve = reserve.clone();
             async move {
                 if !request.entries.is_empty() {
-                    reserve.room_for_entries().await;
+                    reserve.space_for_entries().await;
                 }
                 request
             }
         });
-        self.inner.append_stream(held.boxed())
+        let contact = self.contact.clone();
+        let note = move |result: &Result<AppendResult, HandlerError>| {
+            if matches!(result, Ok(Ok(_))) {
+                contact.note();
+            }
+        };
+        self.inner.append_stream(held.boxed()).inspect(note).boxed()
     }
 
     async fn heartbeat(&self, request: AppendRequest) -> Result<AppendResult, HandlerError> {
-        self.inner.heartbeat(request).await
+        let result = self.inner.heartbeat(request).await?;
+        if result.is_ok() {
+            self.contact.note();
+        }
+        Ok(result)
     }
 
     async fn vote(&self, request: VoteRequest) -> Result<VoteResponse, HandlerError> {
@@ -81,7 +91,7 @@ impl<H: PeerHandler> PeerHandler for Gated<H> {
         vote: Vote,
         meta: &SnapshotMeta,
     ) -> Result<SnapshotVerdict, HandlerError> {
-        self.reserve.room_for_entries().await;
+        self.reserve.space_for_entries().await;
         self.inner.judge_snapshot(vote, meta).await
     }
 

@@ -4,7 +4,7 @@
 use std::{
     collections::HashMap,
     pin::Pin,
-    sync::{Arc, Mutex, PoisonError},
+    sync::Arc,
     task::{Context, Poll},
     time::Duration,
 };
@@ -15,6 +15,7 @@ use futures::{
     future::BoxFuture,
     stream::{self, BoxStream},
 };
+use parking_lot::Mutex;
 use quorate_proto::raft::v1 as pb;
 use tokio::sync::{Semaphore, oneshot};
 use tokio_stream::wrappers::UnboundedReceiverStream;
@@ -104,7 +105,7 @@ impl GrpcTransport {
     }
 
     fn links(&self, to: &PeerAddress) -> Result<Arc<Links>, TransportError> {
-        let mut all = self.links.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut all = self.links.lock();
         if let Some(links) = all.get(&to.node_id)
             && links.address == to.address
         {
@@ -185,7 +186,6 @@ impl PeerTransport for GrpcTransport {
         let window = links
             .windows
             .lock()
-            .unwrap_or_else(PoisonError::into_inner)
             .entry(group)
             .or_insert_with(|| Arc::new(Semaphore::new(self.group_window_bytes)))
             .clone();

@@ -3,10 +3,11 @@
 
 use std::{
     future::ready,
-    sync::{Arc, OnceLock, PoisonError, RwLock},
+    sync::{Arc, OnceLock},
 };
 
 use futures::{FutureExt, future::BoxFuture};
+use parking_lot::RwLock;
 
 use super::{builds::Builds, handler::PeerHandler};
 use crate::member::NodeId;
@@ -53,7 +54,7 @@ impl HostTable {
     /// # Panics
     /// If there is no such group.
     pub fn set_group(&self, group: u32, handler: Option<Arc<dyn PeerHandler>>) {
-        let mut groups = self.groups.write().unwrap_or_else(PoisonError::into_inner);
+        let mut groups = self.groups.write();
         let place = groups.get_mut(group as usize).expect("invariant: the group exists");
         *place = handler;
     }
@@ -61,7 +62,7 @@ impl HostTable {
     /// Sets the ids of the nodes in the configuration.
     pub fn set_nodes(&self, nodes: impl IntoIterator<Item = NodeId>) {
         let nodes = nodes.into_iter().collect();
-        *self.nodes.write().unwrap_or_else(PoisonError::into_inner) = nodes;
+        *self.nodes.write() = nodes;
     }
 
     /// Sets how to look up whether a node was removed.
@@ -89,30 +90,30 @@ impl HostTable {
     /// Sets the groups of which the disk holds neither vote nor entry.
     pub fn set_fresh_groups(&self, fresh: impl IntoIterator<Item = u32>) {
         let fresh = fresh.into_iter().collect();
-        *self.fresh.write().unwrap_or_else(PoisonError::into_inner) = fresh;
+        *self.fresh.write() = fresh;
     }
 
     /// A group, or `None` while it is not running.
     pub(super) fn group(&self, group: u32) -> Option<Arc<dyn PeerHandler>> {
-        let groups = self.groups.read().unwrap_or_else(PoisonError::into_inner);
+        let groups = self.groups.read();
         groups.get(group as usize).cloned().flatten()
     }
 
     /// Whether the disk holds neither vote nor entry of any group.
     pub(super) fn fresh(&self) -> bool {
-        let groups = self.groups.read().unwrap_or_else(PoisonError::into_inner).len();
-        self.fresh.read().unwrap_or_else(PoisonError::into_inner).len() == groups
+        let groups = self.groups.read().len();
+        self.fresh.read().len() == groups
     }
 
     /// The groups of which the disk holds neither vote nor entry.
     pub(super) fn fresh_groups(&self) -> Vec<u32> {
-        self.fresh.read().unwrap_or_else(PoisonError::into_inner).clone()
+        self.fresh.read().clone()
     }
 
     /// The node ids of the first membership, as configured here. With an empty list no cluster is
     /// created.
     pub(super) fn nodes(&self) -> Vec<NodeId> {
-        self.nodes.read().unwrap_or_else(PoisonError::into_inner).clone()
+        self.nodes.read().clone()
     }
 
     /// Whether `node` was removed from the cluster: it was a member and is on no committed members

@@ -9,12 +9,10 @@ use std::{
     collections::BTreeMap,
     fs, io,
     path::{Path, PathBuf},
-    sync::{
-        Mutex, PoisonError, RwLock,
-        atomic::{AtomicBool, Ordering},
-    },
+    sync::atomic::{AtomicBool, Ordering},
 };
 
+use parking_lot::{Mutex, RwLock};
 use serde::{Deserialize, Serialize};
 
 use crate::{
@@ -104,26 +102,26 @@ impl KnownStarts {
     /// The newest start of `node`.
     #[must_use]
     pub fn newest(&self, node: NodeId) -> Option<KnownStart> {
-        self.newest.read().unwrap_or_else(PoisonError::into_inner).get(&node).cloned()
+        self.newest.read().get(&node).cloned()
     }
 
     /// The tag of its newest start in frames.
     #[must_use]
     pub fn tag(&self, node: NodeId) -> Option<u64> {
-        let met = self.newest.read().unwrap_or_else(PoisonError::into_inner);
+        let met = self.newest.read();
         met.get(&node).map(|met| met.start.tag())
     }
 
     /// The newest start of every known node.
     #[must_use]
     pub fn all(&self) -> BTreeMap<NodeId, KnownStart> {
-        self.newest.read().unwrap_or_else(PoisonError::into_inner).clone()
+        self.newest.read().clone()
     }
 
     /// Whether this is the newest start of `node` and is durable.
     #[must_use]
     pub fn has(&self, node: NodeId, start: &Start) -> bool {
-        let known = self.newest.read().unwrap_or_else(PoisonError::into_inner);
+        let known = self.newest.read();
         known.get(&node).is_some_and(|met| met.start == *start)
             && !self.unwritten.load(Ordering::Acquire)
     }
@@ -132,7 +130,7 @@ impl KnownStarts {
     /// counts all the same, and the next Hello writes it: a full disk on this node must not keep
     /// other nodes out.
     pub fn record(&self, node: NodeId, new: KnownStart) -> StartAge {
-        let _one = self.writing.lock().unwrap_or_else(PoisonError::into_inner);
+        let _one = self.writing.lock();
         let unwritten = self.unwritten.load(Ordering::Acquire);
         let mut next = self.all();
         let age = age(next.get(&node).map(|met| &met.start), &new.start);
@@ -154,7 +152,7 @@ impl KnownStarts {
             );
         }
         self.unwritten.store(written.is_err(), Ordering::Release);
-        *self.newest.write().unwrap_or_else(PoisonError::into_inner) = next;
+        *self.newest.write() = next;
         age
     }
 }

@@ -8,13 +8,10 @@
 //! The queue of frames has no bound of its own. Callers limit what they send: on the append lane by
 //! permits ([`Waiter::Stream`]), on the control lane by the number of requests in flight.
 
-use std::{
-    collections::HashMap,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-    time::Duration,
-};
+use std::{collections::HashMap, sync::Arc, time::Duration};
 
 use futures::{StreamExt, future::BoxFuture};
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::{OwnedSemaphorePermit, mpsc, oneshot};
 use tokio_stream::wrappers::UnboundedReceiverStream;
 use tokio_util::sync::CancellationToken;
@@ -166,7 +163,7 @@ impl<K: LaneKind> Drop for Lane<K> {
 impl<K: LaneKind> Shared<K> {
     fn link(&self) -> MutexGuard<'_, Link<K>> {
         // Held for a few map operations only; a panic ends the process anyway.
-        self.link.lock().unwrap_or_else(PoisonError::into_inner)
+        self.link.lock()
     }
 
     /// Connects and passes on replies. Returns why the connection ended.

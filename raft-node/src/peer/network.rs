@@ -1,12 +1,7 @@
 //! openraft's network traits on top of [`PeerClient`]: the lane and the deadline of each message,
 //! and how openraft sees its failure.
 
-use std::{
-    collections::BTreeMap,
-    future::Future,
-    sync::{Arc, Mutex, PoisonError},
-    time::Duration,
-};
+use std::{collections::BTreeMap, future::Future, sync::Arc, time::Duration};
 
 use futures::{
     Stream, StreamExt,
@@ -22,6 +17,7 @@ use openraft::{
     },
     raft::SnapshotResponse,
 };
+use parking_lot::Mutex;
 use quorate_proto::raft::v1::{control_frame::Request, control_reply_frame::Reply};
 
 use super::{
@@ -81,7 +77,7 @@ impl NetworkFactory {
     }
 
     fn network(&self, target: NodeId, node: &Listed, heartbeats: bool) -> Network {
-        let mut confirmed = self.confirmed.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut confirmed = self.confirmed.lock();
         Network {
             client: self.client.clone(),
             group: self.group,

@@ -3,14 +3,11 @@
 //! The members list gets the new address only once there is a leader to write it, and a leader
 //! needs votes from nodes that may have moved as well.
 
-use std::{
-    collections::HashMap,
-    sync::{Arc, PoisonError, RwLock},
-    time::Duration,
-};
+use std::{collections::HashMap, sync::Arc, time::Duration};
 
 use async_trait::async_trait;
 use futures::stream::BoxStream;
+use parking_lot::RwLock;
 use quorate_proto::raft::v1 as pb;
 
 use super::transport::{PeerAddress, PeerTransport, TransportError};
@@ -23,7 +20,7 @@ pub(super) struct Routes(RwLock<HashMap<NodeId, String>>);
 impl Routes {
     /// Where to call a node whose address in the members list is `to`.
     pub fn of(&self, to: &PeerAddress) -> PeerAddress {
-        let found = self.0.read().unwrap_or_else(PoisonError::into_inner);
+        let found = self.0.read();
         match found.get(&to.node_id) {
             Some(address) => PeerAddress { node_id: to.node_id, address: address.clone() },
             None => to.clone(),
@@ -31,7 +28,7 @@ impl Routes {
     }
 
     pub fn set(&self, to: PeerAddress) {
-        let mut routes = self.0.write().unwrap_or_else(PoisonError::into_inner);
+        let mut routes = self.0.write();
         routes.insert(to.node_id, to.address);
     }
 }

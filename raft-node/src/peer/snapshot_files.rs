@@ -21,9 +21,9 @@ use quorate_proto::raft::v1 as pb;
 use tokio::sync::OwnedMutexGuard;
 
 use crate::{
+    disk::volume::{free_bytes, reports_full_disk},
     log_store::Disk,
     raft::snapshot_data::SnapshotDir,
-    volume::{free_bytes, reports_full_disk},
 };
 
 const COMPLETE_PREFIX: &str = "complete-";

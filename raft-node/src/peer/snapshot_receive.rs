@@ -3,14 +3,10 @@
 //! Each chunk is written to the disk as it arrives. After a broken transfer, the next one continues
 //! where it ended. A group receives one snapshot at a time: a newer transfer replaces an older one.
 
-use std::{
-    collections::HashMap,
-    path::PathBuf,
-    sync::{Arc, Mutex, PoisonError},
-    time::Duration,
-};
+use std::{collections::HashMap, path::PathBuf, sync::Arc, time::Duration};
 
 use futures::{FutureExt, Stream, StreamExt, future::BoxFuture, stream::BoxStream};
+use parking_lot::Mutex;
 use quorate_proto::raft::v1::{
     self as pb, peer_error::Kind, snapshot_frame::Body, snapshot_reply_frame::Body as Reply,
 };
@@ -69,7 +65,7 @@ impl SnapshotReceiver {
 
     fn slot(&self, group: u32) -> Arc<Slot> {
         let new = || Arc::new(Slot { newest: watch::Sender::new(0), busy: Arc::default() });
-        let mut slots = self.slots.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut slots = self.slots.lock();
         slots.entry(group).or_insert_with(new).clone()
     }
 }

@@ -1,10 +1,9 @@
 //! Decides when to log that a peer does not answer: once, then as a reminder, and when it is back.
 //! Otherwise every failed call would be a line.
 
-use std::{
-    sync::{Mutex, PoisonError},
-    time::Duration,
-};
+use std::time::Duration;
+
+use parking_lot::Mutex;
 
 use crate::runtime::{self, Instant};
 
@@ -36,7 +35,7 @@ impl UnreachableSince {
     /// to be logged now.
     pub fn failed(&self) -> Option<Duration> {
         let now = runtime::now();
-        let mut current = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut current = self.0.lock();
         let new = Unanswered { since: now, last: now, logged: None };
         let unanswered = current.get_or_insert(new);
         if now.duration_since(unanswered.last) > NOT_CALLED {
@@ -56,12 +55,12 @@ impl UnreachableSince {
 
     /// Whether the last call failed.
     pub fn lasts(&self) -> bool {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).is_some()
+        self.0.lock().is_some()
     }
 
     /// To be called when the peer has answered. Returns how long it had not, if that was logged.
     pub fn answered(&self) -> Option<Duration> {
-        let ended = self.0.lock().unwrap_or_else(PoisonError::into_inner).take()?;
+        let ended = self.0.lock().take()?;
         let now = runtime::now();
         // Nobody knows when it came back if it was not called for a while.
         let until = if now.duration_since(ended.last) > NOT_CALLED { ended.last } else { now };

@@ -4,11 +4,9 @@
 //! Otherwise a replica might never catch up under a steady load: while it gets a snapshot, the
 //! entries after that snapshot would be purged, and it would need the next snapshot.
 
-use std::{
-    collections::BTreeMap,
-    sync::{Arc, Mutex, PoisonError},
-    time::Duration,
-};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
+
+use parking_lot::Mutex;
 
 use crate::{
     member::NodeId,
@@ -45,7 +43,7 @@ impl CatchingUp {
     /// Notes that a snapshot up to `index` is being sent to `to`, until the guard is dropped.
     #[must_use]
     pub fn begin(&self, to: NodeId, index: u64) -> TransferGuard {
-        let mut transfers = self.transfers.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut transfers = self.transfers.lock();
         transfers.insert(to, Transfer { index, ended: None });
         TransferGuard { of: self.clone(), to }
     }
@@ -53,7 +51,7 @@ impl CatchingUp {
     /// The lowest index of a snapshot that is being sent, or has just arrived.
     #[must_use]
     pub fn lowest_transfer(&self) -> Option<u64> {
-        let mut transfers = self.transfers.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut transfers = self.transfers.lock();
         transfers.retain(|_, t| t.ended.is_none_or(|ended| ended.elapsed() < GRACE));
         transfers.values().map(|t| t.index).min()
     }
@@ -61,7 +59,7 @@ impl CatchingUp {
 
 impl Drop for TransferGuard {
     fn drop(&mut self) {
-        let mut transfers = self.of.transfers.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut transfers = self.of.transfers.lock();
         if let Some(transfer) = transfers.get_mut(&self.to) {
             transfer.ended = Some(runtime::now());
         }

@@ -10,7 +10,7 @@ use std::{
     },
 };
 
-use crate::remove;
+use crate::disk::remove;
 
 /// One file of a snapshot.
 #[derive(Clone, Debug, PartialEq, Eq)]

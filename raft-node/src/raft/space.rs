@@ -6,7 +6,7 @@
 use std::{sync::Arc, time::Duration};
 
 use super::{compaction::LogSize, group::Group};
-use crate::{reserve::Reserve, runtime};
+use crate::{disk::reserve::Reserve, runtime};
 
 /// Between two rounds while there is more to do, or the disk is full.
 const SOON: Duration = Duration::from_secs(1);

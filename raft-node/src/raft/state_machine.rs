@@ -13,7 +13,7 @@ use std::{
     ops::Deref,
     path::{Path, PathBuf},
     sync::{
-        Arc, Mutex, PoisonError, RwLock,
+        Arc,
         atomic::{AtomicU32, AtomicU64, Ordering},
     },
     time::{Duration, Instant},
@@ -25,6 +25,7 @@ use openraft::{
     entry::RaftEntry,
     storage::{EntryResponder, RaftStateMachine},
 };
+use parking_lot::{Mutex, RwLock};
 use quorate_state_machine::{
     apply::ApplyItem,
     level::Level,
@@ -44,7 +45,7 @@ use super::{
         alias::{RaftLogId, SnapshotMeta, StoredMembership},
     },
 };
-use crate::{observe::Metrics, raft::tail_cache::TailCache, runtime, volume};
+use crate::{disk::volume, observe::Metrics, raft::tail_cache::TailCache, runtime};
 
 /// Payload bytes applied in one RocksDB write. Larger writes cost less per byte, but block the
 /// memtable for longer and delay the first answer.
@@ -150,7 +151,7 @@ impl GroupState {
     /// The current store.
     #[must_use]
     pub fn store(&self) -> Arc<OpenState> {
-        self.store.read().unwrap_or_else(PoisonError::into_inner).clone()
+        self.store.read().clone()
     }
 
     /// Follows the applied point. [`Self::store`] always has at least that state.
@@ -174,14 +175,14 @@ impl GroupState {
     /// Why this node has to stop, if what is to be applied takes a later build.
     #[must_use]
     pub fn newer(&self) -> Option<String> {
-        self.newer.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.newer.lock().clone()
     }
 
     /// The I/O error for a failure of the store. It stops the core.
     fn failed(&self, error: StoreError) -> io::Error {
         if let Some(newer) = error.newer() {
             let why = format!("group {}: {newer}", self.group);
-            self.newer.lock().unwrap_or_else(PoisonError::into_inner).get_or_insert(why);
+            self.newer.lock().get_or_insert(why);
         }
         io::Error::other(error)
     }
@@ -206,7 +207,7 @@ impl GroupState {
     /// Log index of the newest snapshot, 0 if none.
     #[must_use]
     pub fn snapshot_index(&self) -> u64 {
-        let snapshot = self.snapshot.lock().unwrap_or_else(PoisonError::into_inner);
+        let snapshot = self.snapshot.lock();
         snapshot.as_ref().and_then(|s| s.meta.last_log_id.as_ref()).map_or(0, RaftLogId::index)
     }
 
@@ -420,7 +421,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     async fn get_current_snapshot(
         &mut self,
     ) -> io::Result<Option<openraft::alias::SnapshotOf<TypeConfig, SnapshotDir>>> {
-        let slot = self.state.snapshot.lock().unwrap_or_else(PoisonError::into_inner);
+        let slot = self.state.snapshot.lock();
         Ok(slot.clone().map(|s| openraft::Snapshot { meta: s.meta, snapshot: s.dir }))
     }
 }

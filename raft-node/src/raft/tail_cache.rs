@@ -15,9 +15,10 @@
 use std::{
     collections::{HashMap, VecDeque},
     mem::size_of,
-    sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard},
+    sync::Arc,
 };
 
+use parking_lot::{RwLock, RwLockReadGuard, RwLockWriteGuard};
 use quorate_state_machine::{
     apply::ApplyItem,
     change::Change,
@@ -115,11 +116,11 @@ impl TailCache {
     }
 
     fn read(&self) -> RwLockReadGuard<'_, Inner> {
-        self.inner.read().unwrap_or_else(PoisonError::into_inner)
+        self.inner.read()
     }
 
     fn write(&self) -> RwLockWriteGuard<'_, Inner> {
-        self.inner.write().unwrap_or_else(PoisonError::into_inner)
+        self.inner.write()
     }
 
     /// Adds entries that were applied. Must be called for all entries in order, when their writes

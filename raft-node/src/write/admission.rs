@@ -1,8 +1,18 @@
-//! Limits the bytes of commands that were admitted and not yet answered.
+//! Admission control: commands need a share of the memory budget, and appends need disk space.
 
 use std::sync::Arc;
 
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+
+use crate::{
+    disk::{
+        full::{DisksFull, refuses_appends},
+        reserve::Reserve,
+    },
+    member::NodeId,
+    peer::builds::Builds,
+    raft::group::{Group, Role},
+};
 
 /// What a queued command costs in addition to its payload: its struct, channel slots and index
 /// entries. With it the limit holds for a flood of empty commands as well.
@@ -67,6 +77,38 @@ impl Admission {
     #[must_use]
     pub fn limit_bytes(&self) -> u64 {
         self.limit_bytes as u64
+    }
+}
+
+/// Refuses appends while the disks of too many voters are nearly full. One per node.
+pub struct DiskAdmission {
+    /// This node's disk.
+    pub reserve: Arc<Reserve>,
+    /// What the others reported.
+    pub builds: Arc<Builds>,
+}
+
+impl DiskAdmission {
+    /// Whether a leader may take appends for this group: it has room, and so has a majority of the voters.
+    ///
+    /// # Errors
+    /// [`DisksFull`].
+    pub fn check(&self, group: &Group) -> Result<(), DisksFull> {
+        let here = self.reserve.is_full();
+        if !here && !self.builds.any_full() {
+            return Ok(());
+        }
+        // The others say themselves that they don't lead.
+        if group.role() != Role::Leader {
+            return Ok(());
+        }
+        let (me, voters) = (group.node_id(), group.vitals().voters);
+        let is_full = |node: &NodeId| if *node == me { here } else { self.builds.is_full(*node) };
+        let full: Vec<NodeId> = voters.iter().copied().filter(|node| is_full(node)).collect();
+        match refuses_appends(here, full.len(), voters.len()) {
+            true => Err(DisksFull(full)),
+            false => Ok(()),
+        }
     }
 }
 

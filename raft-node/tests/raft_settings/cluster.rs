@@ -26,7 +26,7 @@ use tokio::sync::oneshot;
 use crate::raft_settings::{
     disk::TestDisk,
     network::Network,
-    node::{Node, Place},
+    node::{Node, Setup},
 };
 
 /// Much longer than anything takes, because a busy machine is no failure.
@@ -51,7 +51,7 @@ pub async fn eventually<T>(what: &str, mut condition: impl FnMut() -> Option<T>)
 
 pub struct Cluster {
     pub network: Network,
-    places: BTreeMap<NodeId, Place>,
+    places: BTreeMap<NodeId, Setup>,
     nodes: BTreeMap<NodeId, Node>,
     /// The acknowledged writes, and where they are.
     acknowledged: Vec<(String, LogPoint)>,
@@ -85,7 +85,7 @@ impl Cluster {
             listeners.insert(id, listener);
             let (network, raft_config) = (network.clone(), raft_config.clone());
             let dir = dir.path().join(format!("n{id}"));
-            places.insert(id, Place { id, dir, address, network, raft_config });
+            places.insert(id, Setup { id, dir, address, network, raft_config });
         }
         let mut nodes = BTreeMap::new();
         for (id, place) in &places {

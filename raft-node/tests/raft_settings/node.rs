@@ -49,7 +49,7 @@ const SEGMENT_BYTES: u64 = 256 * 1024;
 
 /// What stays the same when a node restarts.
 #[derive(Clone)]
-pub struct Place {
+pub struct Setup {
     pub id: NodeId,
     pub dir: PathBuf,
     pub address: SocketAddr,
@@ -66,7 +66,7 @@ pub struct Node {
     running: Running,
     /// Dropped after `running`: its end waits for the log's thread.
     log_store: LogStore,
-    place: Place,
+    place: Setup,
 }
 
 /// The node's tasks.
@@ -100,7 +100,7 @@ impl Drop for Running {
 
 impl Node {
     /// Starts a node on the data in its directory. `listener` is already bound at the first start.
-    pub async fn start(place: Place, listener: Option<std::net::TcpListener>) -> Self {
+    pub async fn start(place: Setup, listener: Option<std::net::TcpListener>) -> Self {
         let runtime =
             Builder::new_multi_thread().worker_threads(2).enable_all().build().expect("a runtime");
         let disk = Arc::new(TestDisk::default());
@@ -157,12 +157,12 @@ fn copy(from: &Path, to: &Path) -> io::Result<()> {
 
 /// Opens a node without services for clients and operators, and without compaction.
 async fn open(
-    place: Place,
+    place: Setup,
     disk: Arc<TestDisk>,
     stats: Arc<PeerStats>,
     listener: Option<std::net::TcpListener>,
 ) -> (Group, LogStore) {
-    let Place { id, dir, address, network, raft_config } = place;
+    let Setup { id, dir, address, network, raft_config } = place;
     fs::create_dir_all(&dir).expect("the data directory");
     let book = Arc::new(PeerBook::open(&dir).expect("the peer book"));
     let options = Options {

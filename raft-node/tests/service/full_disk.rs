@@ -13,7 +13,7 @@ use quorate_proto::{
 };
 use quorate_raft_node::runtime;
 
-use super::{all, append, cluster::Cluster, condition, create, read, refused};
+use super::{alarms, all, append, cluster::Cluster, create, read, refused};
 use crate::service::append_if;
 
 /// Small files, so that a small disk holds them.
@@ -117,7 +117,7 @@ async fn append_until_full(cluster: &Cluster) -> usize {
 
 /// Waits until the status page has the alarm of a full disk, and a verdict that contains this text.
 async fn page_says(cluster: &Cluster, verdict: &str) {
-    condition::until(cluster, 0, verdict, |page| {
+    alarms::until(cluster, 0, verdict, |page| {
         page["alarms"][0]["name"] == "disk_full"
             && page["verdict"]["text"].as_str().is_some_and(|text| text.contains(verdict))
     })

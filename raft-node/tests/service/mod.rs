@@ -1,12 +1,12 @@
 //! The services for clients and operators, tested against real nodes.
 
 mod access;
+mod alarms;
 mod answers;
 mod append_limit;
 mod appends;
 mod callers;
 pub mod cluster;
-mod condition;
 mod connections;
 mod copies;
 mod cursors;

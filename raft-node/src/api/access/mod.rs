@@ -25,7 +25,7 @@ mod table;
 
 use std::{
     sync::{
-        Arc, OnceLock, PoisonError, RwLock,
+        Arc, OnceLock,
         atomic::{AtomicU64, Ordering},
     },
     time::Duration,
@@ -39,6 +39,7 @@ use quorate_state_machine::{
 };
 
 use self::{quota::Spent, table::Table};
+use parking_lot::RwLock;
 use tonic::Request;
 
 pub use self::{
@@ -141,12 +142,12 @@ impl Access {
     fn table(&self, context: &Context) -> Result<Arc<Table>, ApiError> {
         let group = context.sides(GroupId(0)).reader.group();
         let revision = group.state().access_revision();
-        let current = self.table.read().unwrap_or_else(PoisonError::into_inner).clone();
+        let current = self.table.read().clone();
         if current.revision == revision {
             return Ok(current);
         }
         let read = Arc::new(Table::read(&group.view()?)?);
-        *self.table.write().unwrap_or_else(PoisonError::into_inner) = read.clone();
+        *self.table.write() = read.clone();
         Ok(read)
     }
 

@@ -1,11 +1,8 @@
 //! Limits on how much a principal appends at this node.
 
-use std::{
-    collections::HashMap,
-    sync::{Mutex, PoisonError},
-    time::Duration,
-};
+use std::{collections::HashMap, time::Duration};
 
+use parking_lot::Mutex;
 use quorate_proto::v1::ErrorKind;
 use quorate_state_machine::access::{PrincipalName, Quotas};
 
@@ -37,7 +34,7 @@ impl Spent {
         if appends.is_infinite() && per_byte.is_infinite() {
             return Ok(());
         }
-        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut all = self.0.lock();
         let whole = || Rest { appends, bytes: per_byte, at: now };
         let rest = all.entry(principal.clone()).or_insert_with(whole);
         let passed = now.since(rest.at).as_secs_f64();

@@ -5,9 +5,8 @@ use quorate_state_machine::{batch::BatchError, limits::LimitExceeded, view::View
 
 use super::ApiError;
 use crate::{
-    raft::group::WriteFailure,
-    read::ReadFailure,
-    write::{admission::Overloaded, room::NoRoom},
+    disk::full::DisksFull, raft::group::WriteFailure, read::ReadFailure,
+    write::admission::Overloaded,
 };
 
 impl From<LimitExceeded> for ApiError {
@@ -25,8 +24,8 @@ impl From<BatchError> for ApiError {
     }
 }
 
-impl From<NoRoom> for ApiError {
-    fn from(why: NoRoom) -> Self {
+impl From<DisksFull> for ApiError {
+    fn from(why: DisksFull) -> Self {
         Self::of(ErrorKind::StorageFull, format!("{why}. The append had no effect"))
     }
 }

@@ -1,15 +1,16 @@
 //! Nodes that join by their name. The leader of group 0 decides
-//! (`crate::membership::newcomer`) and adds the new node to group 0 before it answers: a
+//! (`crate::join::newcomer`) and adds the new node to group 0 before it answers: a
 //! change of the members can't be made by two leaders, so no id is given twice. In the same step the node
 //! whose place it takes leaves. From then on the members list of group 0 says what remains to be done, and
 //! whoever leads group 0 does it.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::{Arc, Mutex, PoisonError},
+    sync::Arc,
     time::Duration,
 };
 
+use parking_lot::Mutex;
 use quorate_proto::{
     admin::v1::{
         ChangeMembersRequest, JoinByNameRequest, JoinByNameResponse, NodePlace,
@@ -27,13 +28,13 @@ use super::{CONNECT, Joining, REMIND, Target, ids};
 use crate::{
     api::{context::Deadline, errors::ApiError, members},
     config::{Config, is_name},
-    join::by_name::{Asked, ask, nonce_of},
-    member::{Joined, NodeAddress, NodeId},
-    membership::{
-        change::{Change, Member, Members},
+    join::{
+        by_name::{Asked, ask, nonce_of},
         founder::Answer,
-        newcomer::{Newcomer, NotYet, Place, Witness, is_arriving, judge},
+        newcomer::{Decision, Newcomer, NotYet, Witness, is_arriving, judge},
     },
+    member::{Joined, NodeAddress, NodeId},
+    membership::change::{Change, Member, Members},
     peer::book::PeerBook,
     raft::group::{Group, Role},
     runtime,
@@ -232,9 +233,9 @@ impl Joining {
         let groups: Vec<Members> = self.groups().map(Group::members).collect();
         let witness = Seen { joining: self, group, members: &groups[0] };
         let instead_of = match judge(newcomer, &groups, &witness, self.rules.replace_after)? {
-            Place::Same(node) if group.has_member(node) == Some(true) => return Ok(node),
-            Place::Same(_) => return Err(not_now("the node is being added; ask again")),
-            Place::New { instead_of } => instead_of,
+            Decision::Same(node) if group.has_member(node) == Some(true) => return Ok(node),
+            Decision::Same(_) => return Err(not_now("the node is being added; ask again")),
+            Decision::New { instead_of } => instead_of,
         };
         let mut replaces: BTreeSet<NodeId> = instead_of.into_iter().collect();
         let old = instead_of.and_then(|old| groups[0].nodes.get(&old)?.joined.as_ref());
@@ -363,7 +364,7 @@ struct Seen<'a> {
 
 impl Witness for Seen<'_> {
     fn silence(&self, node: NodeId) -> Duration {
-        let mut unheard = self.joining.rules.unheard.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut unheard = self.joining.rules.unheard.lock();
         if node == self.group.node_id() {
             return Duration::ZERO;
         }

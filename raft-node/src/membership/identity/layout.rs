@@ -11,19 +11,16 @@ use super::{
     super::{founding::PERMIT, place, remembered},
     FILE, LOCK,
 };
-use crate::{durable::sync_dir, volume::is_lost_and_found};
-
-/// The Raft log's directory inside the data directory.
-pub const LOG_DIR: &str = "log";
+use crate::{
+    disk::{GROUPS_DIR, LOG_DIR, volume::is_lost_and_found},
+    durable::sync_dir,
+};
 
 /// Contains the join tokens that this node accepts, and the ids that it gave to new nodes.
 pub const JOIN_TOKENS: &str = "join-tokens";
 
 /// The file in there with the new nodes.
 pub const NEWCOMERS: &str = "newcomers.json";
-
-/// Contains a directory for the state of each group.
-pub const GROUPS_DIR: &str = "groups";
 
 /// The directory of a group's state inside the data directory.
 #[must_use]

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use quorate_proto::admin::v1::RecentResponse;
 use serde::Serialize;
 
-use crate::condition::history::{GROUPS_LED, NODES_SILENT};
+use crate::alarms::history::{GROUPS_LED, NODES_SILENT};
 
 const STEP_MS: u64 = 1000;
 

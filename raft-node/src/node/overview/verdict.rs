@@ -4,9 +4,7 @@ use std::collections::BTreeSet;
 
 use serde::Serialize;
 
-use crate::{
-    condition::alarm::AlarmKind, member::NodeId, observe::health::ShownAlarm, write::room,
-};
+use crate::{alarms::alarm::AlarmKind, disk::full, member::NodeId, observe::health::ShownAlarm};
 
 /// The answer.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -33,7 +31,7 @@ pub(super) struct Group {
 
 impl Group {
     fn lacks_room(self) -> bool {
-        room::refuses(self.leader_is_full, self.full, self.voters)
+        full::refuses_appends(self.leader_is_full, self.full, self.voters)
     }
 
     /// Voters that may still fail; `None`: too many are missing already.

@@ -11,8 +11,9 @@ use crate::{
     clock::{Clock, SystemClock},
     config::Config,
     durable,
+    join::startup::refused,
     membership::{given_up::Fate, place},
-    node::{Fatal, compare, joining::refused},
+    node::{Fatal, compare},
     observe::exit::ExitCode,
     runtime,
 };

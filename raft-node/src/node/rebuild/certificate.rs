@@ -2,7 +2,7 @@
 //! it if it has the authority's key, otherwise the cluster does with the place. Its key is made here and stays here.
 //!
 //! Both new files are complete before the data is moved, so a start can finish what a kill has interrupted
-//! (`crate::node::certificates`).
+//! (`crate::certificates`).
 
 use std::{
     collections::BTreeSet,
@@ -20,16 +20,17 @@ use quorate_tls::{
 use uuid::Uuid;
 
 use crate::{
+    certificates::Security,
     config::Config,
     durable::{staged, sync_dir},
     join::{
         NODE_DAYS,
         by_name::{Certificate, nonce_of},
-        chain, host_of,
+        chain,
     },
-    member::NodeId,
+    member::{NodeId, host_of},
     membership::{identity::IdentityError, place::Place},
-    node::{Fatal, certificates::Security},
+    node::Fatal,
     observe::exit::ExitCode,
 };
 

@@ -25,19 +25,19 @@ use quorate_tls::{UnixTime, material::date};
 use uuid::Uuid;
 
 use self::certificate::{NewCertificate, Staged};
-use super::{
-    Fatal,
-    certificates::{self, Security},
-    introduction::Introduction,
-    joining::{refused, request},
-    listen::{self, Places},
-};
+use super::Fatal;
 use crate::{
+    certificates::{self, Security},
     config::Config,
-    join::by_name::{Asked, Certificate, ask},
+    join::{
+        by_name::{Asked, Certificate, ask},
+        founder::{Answer, Waiting},
+        introduction::Introduction,
+        startup::{refused, request},
+    },
+    listen::{self, ReservedPorts},
     member::NodeId,
     membership::{
-        founder::{Answer, Waiting},
         given_up::{Fate, GivenUp, Stuck},
         identity::IdentityError,
         place::{self, Place},
@@ -135,8 +135,8 @@ pub async fn rebuild(
         // So that nobody takes this node for one without data, and creates a cluster.
         join: BTreeSet::new(),
     };
-    let places = Places::reserve(&config.listen, listen::PATIENCE).await?;
-    let introduction = Introduction::begin(&me, places, &security)?;
+    let ports = ReservedPorts::reserve(&config.listen, listen::BIND_TIMEOUT).await?;
+    let introduction = Introduction::begin(&me, ports, &security, super::not_joined)?;
     let mut request = request(&config, &me, config.cluster_id);
     request.rebuild = true;
     request.old_node_id = old.unwrap_or_default();

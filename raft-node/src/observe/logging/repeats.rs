@@ -8,10 +8,10 @@ use std::{
     collections::HashMap,
     fmt::{self, Debug, Write as _},
     hash::{DefaultHasher, Hasher},
-    sync::{Mutex, PoisonError},
     time::Duration,
 };
 
+use parking_lot::Mutex;
 use tracing::{
     Event, Level, Subscriber,
     callsite::Identifier,
@@ -28,15 +28,15 @@ use crate::runtime::{self, Instant};
 /// The same line is written at most once in this time.
 const AGAIN: Duration = Duration::from_secs(60);
 
-/// How many different lines one place in the code may write at once. When all leaders change, there
+/// How many different lines one site in the code may write at once. When all leaders change, there
 /// is one for each group.
 const AT_ONCE: u32 = 1024;
 
-/// After that, the place may write one more line each time this has passed.
+/// After that, the site may write one more line each time this has passed.
 const ONE_MORE: Duration = Duration::from_secs(10);
 
-/// The lines that one place in the code has written.
-struct Place {
+/// The lines that one site in the code has written.
+struct CallSite {
     /// Hash of each line of the last minute, and when it was written.
     written: HashMap<u64, Instant>,
     /// How many different lines may still be written at once.
@@ -46,12 +46,12 @@ struct Place {
     left_out: u64,
 }
 
-impl Place {
+impl CallSite {
     fn new(now: Instant) -> Self {
         Self { written: HashMap::new(), room: AT_ONCE, filled: now, left_out: 0 }
     }
 
-    /// Decides whether `line` is written. If so, returns how many lines of this place were left out
+    /// Decides whether `line` is written. If so, returns how many lines of this site were left out
     /// before it.
     fn admit(&mut self, line: u64, now: Instant) -> Option<u64> {
         let more = (now.duration_since(self.filled).as_secs() / ONE_MORE.as_secs()) as u32;
@@ -77,12 +77,12 @@ impl Place {
 pub(super) struct WithoutRepeats<F> {
     lines: F,
     format: Format,
-    places: Mutex<HashMap<Identifier, Place>>,
+    sites: Mutex<HashMap<Identifier, CallSite>>,
 }
 
 impl<F> WithoutRepeats<F> {
     pub(super) fn new(lines: F, format: Format) -> Self {
-        Self { lines, format, places: Mutex::default() }
+        Self { lines, format, sites: Mutex::default() }
     }
 
     fn admit(&self, event: &Event<'_>) -> Option<u64> {
@@ -92,9 +92,9 @@ impl<F> WithoutRepeats<F> {
         let mut line = Line(DefaultHasher::new());
         event.record(&mut line);
         let now = runtime::now();
-        let mut places = self.places.lock().unwrap_or_else(PoisonError::into_inner);
-        let place = places.entry(event.metadata().callsite()).or_insert_with(|| Place::new(now));
-        place.admit(line.0.finish(), now)
+        let mut sites = self.sites.lock();
+        let site = sites.entry(event.metadata().callsite()).or_insert_with(|| CallSite::new(now));
+        site.admit(line.0.finish(), now)
     }
 }
 
@@ -152,21 +152,21 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn the_same_line_is_written_once_a_minute() {
-        let mut place = Place::new(runtime::now());
+        let mut site = CallSite::new(runtime::now());
         let mut written = Vec::new();
         for _ in 0..1250 {
-            written.extend(place.admit(7, runtime::now()));
+            written.extend(site.admit(7, runtime::now()));
             runtime::sleep(Duration::from_millis(100)).await;
         }
         assert_eq!(written, [0, 599, 599], "in 125 s");
-        assert_eq!(place.admit(8, runtime::now()), Some(49), "another line is written at once");
+        assert_eq!(site.admit(8, runtime::now()), Some(49), "another line is written at once");
     }
 
     #[tokio::test(start_paused = true)]
     async fn lines_that_always_differ_are_bounded_too() {
-        let mut place = Place::new(runtime::now());
+        let mut site = CallSite::new(runtime::now());
         let mut admitted = |lines: std::ops::Range<u64>| {
-            lines.filter(|line| place.admit(*line, runtime::now()).is_some()).count()
+            lines.filter(|line| site.admit(*line, runtime::now()).is_some()).count()
         };
         assert_eq!(admitted(0..5000), AT_ONCE as usize);
         runtime::sleep(ONE_MORE * 3).await;

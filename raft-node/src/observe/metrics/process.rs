@@ -2,6 +2,8 @@
 
 use std::fs;
 
+use rustix::param::{clock_ticks_per_second, page_size};
+
 use super::{scrape::Scrape, table::Name};
 
 /// One sample. A value that can't be read is left out of the scrape.
@@ -23,12 +25,10 @@ impl ProcessSample {
         Self {
             cpu_seconds: read("/proc/self/stat")
                 .and_then(|stat| cpu_ticks(&stat))
-                .zip(sysconf(libc::_SC_CLK_TCK))
-                .map(|(ticks, per_second)| ticks as f64 / per_second as f64),
+                .map(|ticks| ticks as f64 / clock_ticks_per_second() as f64),
             resident_bytes: read("/proc/self/statm")
                 .and_then(|statm| resident_pages(&statm))
-                .zip(sysconf(libc::_SC_PAGESIZE))
-                .and_then(|(pages, size)| pages.checked_mul(size)),
+                .and_then(|pages| pages.checked_mul(page_size() as u64)),
             open_fds: fs::read_dir("/proc/self/fd")
                 .ok()
                 .map(|entries| (entries.count() as u64).saturating_sub(1)),
@@ -46,12 +46,6 @@ impl ProcessSample {
             scrape.set(Name::ProcessOpenFds, &[], open);
         }
     }
-}
-
-fn sysconf(name: libc::c_int) -> Option<u64> {
-    // SAFETY: takes a number, returns a number.
-    let value = unsafe { libc::sysconf(name) };
-    u64::try_from(value).ok().filter(|v| *v > 0)
 }
 
 /// utime + stime (proc_pid_stat(5), fields 14 and 15). The second field, the command, may contain

@@ -3,7 +3,7 @@
 use std::{
     io,
     path::Path,
-    sync::{Arc, PoisonError, atomic::Ordering},
+    sync::{Arc, atomic::Ordering},
     time::Instant,
 };
 
@@ -11,12 +11,12 @@ use quorate_state_machine::store::Store;
 
 use super::{GroupState, OpenState, access_revision_of, last_term, level_of, to_log_id};
 use crate::{
+    disk::remove,
     raft::{
         generations,
         snapshot_data::SnapshotDir,
         types::alias::{RaftLogId, SnapshotMeta},
     },
-    remove,
 };
 
 #[derive(Clone)]
@@ -30,7 +30,7 @@ impl GroupState {
         let (path, index) = (new.dir.path().to_owned(), new.meta.last_log_id);
         // Consensus needs this lock for the snapshot's index, so it is not held during disk
         // operations.
-        let old = self.snapshot.lock().unwrap_or_else(PoisonError::into_inner).replace(new);
+        let old = self.snapshot.lock().replace(new);
         assert!(
             old.as_ref().is_none_or(|old| old.meta.last_log_id <= index),
             "no snapshot takes the place of a newer one"
@@ -44,7 +44,7 @@ impl GroupState {
     /// Bytes in files of the snapshot that the state no longer has. Asks the file system.
     #[must_use]
     pub fn kept_by_snapshot(&self) -> u64 {
-        let snapshot = self.snapshot.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let snapshot = self.snapshot.lock().clone();
         let Some(Snapshot { dir, .. }) = snapshot else { return 0 };
         let state = self.store();
         let data =
@@ -54,7 +54,7 @@ impl GroupState {
 
     /// Makes a checkpoint of the applied state, and makes that the current snapshot.
     pub(super) fn build_snapshot(&self) -> io::Result<Snapshot> {
-        let _alone = self.one_at_a_time.lock().unwrap_or_else(PoisonError::into_inner);
+        let _alone = self.one_at_a_time.lock();
         let target = generations::new_snapshot_dir(&self.dir)?;
         // Its hard links would keep files that the state gives up.
         self.build_in(&target).inspect_err(|_| remove::at_once(&target))
@@ -91,7 +91,7 @@ impl GroupState {
     /// Replaces the state by a received snapshot, atomically.
     pub(super) fn install(&self, meta: &SnapshotMeta, received: &SnapshotDir) -> io::Result<()> {
         let started = Instant::now();
-        let _alone = self.one_at_a_time.lock().unwrap_or_else(PoisonError::into_inner);
+        let _alone = self.one_at_a_time.lock();
         self.break_evidence();
         let next = generations::prepare_next(&self.dir, received)?;
         crate::crash_point!("snapshot.install.prepared");
@@ -114,10 +114,8 @@ impl GroupState {
         crate::crash_point!("snapshot.install.switched");
         let applied = store.applied().unwrap_or_default();
         let term = last_term(&store)?;
-        let old = std::mem::replace(
-            &mut *self.store.write().unwrap_or_else(PoisonError::into_inner),
-            Arc::new(OpenState::new(store, next)),
-        );
+        let old =
+            std::mem::replace(&mut *self.store.write(), Arc::new(OpenState::new(store, next)));
         // Removed when the last read of the old state is done.
         old.dir.retire();
         self.level.store(level.0, Ordering::Release);

@@ -1,0 +1,17 @@
+//! Disk space: how much is free, and how a node behaves when it runs out.
+//!
+//! - `volume`: the free space of a file system, and allocation of files.
+//! - `reserve`: space that is set aside so that a full node can still flush, trim and vote.
+//! - `full`: when appends are refused, and what the operator is told.
+//! - `remove`: frees large files without stalling the log's writes.
+
+pub mod full;
+pub mod remove;
+pub mod reserve;
+pub mod volume;
+
+/// The Raft log's directory inside the data directory.
+pub const LOG_DIR: &str = "log";
+
+/// Contains a directory for the state of each group.
+pub const GROUPS_DIR: &str = "groups";

@@ -1,0 +1,35 @@
+//! Detects a group's state that has stopped accepting writes.
+
+use std::time::Duration;
+
+use crate::{
+    disk::volume,
+    observe::exit::{ExitCode, Fatal},
+    raft::group::Group,
+    runtime,
+};
+
+const CHECK_EVERY: Duration = Duration::from_secs(1);
+
+/// Resolves when a group's state accepts no writes because it can't be flushed, and room on the disk would
+/// not help. RocksDB would silently wait, and every append with it.
+pub(super) async fn until_stalled(groups: Vec<Group>) -> Fatal {
+    loop {
+        runtime::next_beat(CHECK_EVERY).await;
+        for group in &groups {
+            let store = group.store();
+            if !store.is_stopped() {
+                continue;
+            }
+            // If flushes are only slow, this waits for one.
+            if let Err(why) = runtime::blocking(move || store.flush()).await {
+                if volume::reports_full_disk(&why.to_string()) {
+                    tracing::error!(group = group.id.0, %why, "the state waits for room");
+                    continue;
+                }
+                let message = format!("the state of group {} accepts no writes: {why}", group.id);
+                return Fatal::new(ExitCode::Io, message);
+            }
+        }
+    }
+}
