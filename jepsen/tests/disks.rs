@@ -84,7 +84,7 @@ async fn failing(run: &mut Run, fault: Fault, durability: &str, leads: bool) -> 
     run.recorder.fault(format!("n{node} ended by {status}: {message}"));
     ensure!(disk.done()? > 0, "the fault did not affect n{node}");
     let advice = match fault {
-        Fault::WriteError(libc::ENOSPC) => "not enough room: the file system at ",
+        Fault::WriteError(libc::ENOSPC) => "out of disk space: the file system at ",
         _ => "Check the disk",
     };
     ensure!(message.contains(advice), "the last line does not say what to do: {message}");

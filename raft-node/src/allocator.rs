@@ -7,8 +7,9 @@ use tikv_jemallocator::Jemalloc;
 #[global_allocator]
 static ALLOCATOR: Jemalloc = Jemalloc;
 
-/// Freed memory is kept for 30 s, also blocks of 8 MiB and more: memtables and buffers come and go
-/// by the second. It is set here because `cargo install` reads no configuration of the repository.
+/// Freed memory is kept for 30 s, including blocks of 8 MiB and more: memtables and buffers are
+/// allocated and freed every second. It is set here because `cargo install` reads no configuration
+/// of the repository.
 #[unsafe(export_name = "malloc_conf")]
 #[used]
 static SETTINGS: &u8 = &b"oversize_threshold:0,dirty_decay_ms:30000\0"[0];

@@ -31,13 +31,13 @@ use crate::{
     runtime,
 };
 
-/// Between two looks at the files.
+/// Time between checks of the files.
 const CHECK_EVERY: Duration = Duration::from_secs(10);
 
 /// A certificate that is valid for less than this is mentioned in the log.
 const SOON: Duration = Duration::from_secs(14 * 86_400);
 
-/// Between two log lines about it.
+/// Time between reminders in the log.
 const REMIND: Duration = Duration::from_secs(86_400);
 
 /// How the node's ports are secured, and its calls to others.
@@ -55,7 +55,8 @@ impl Security {
         self.clients.tls.as_ref()?.material.refused().map(|why| why.to_string())
     }
 
-    /// How long this node's certificate and its authorities are still valid, nothing once it has ended; `None` without one.
+    /// How long this node's certificate and its authorities are still valid, zero once expired;
+    /// `None` without one.
     pub(crate) fn certificate_left(&self) -> Option<Duration> {
         let material = self.clients.tls.as_ref().map(|tls| tls.material.current())?;
         let own = material.own.as_ref()?;
@@ -84,7 +85,7 @@ pub(crate) fn open(config: &Config) -> Result<Security, Fatal> {
     let plaintext = config.listen.plaintext == Plaintext::Allow;
     let tls = &config.tls;
     let hang_ups = signal(SignalKind::hangup()).map_err(|why| {
-        Fatal::new(ExitCode::Software, format!("can't install the handler of SIGHUP: {why}"))
+        Fatal::new(ExitCode::Software, format!("can't install the SIGHUP handler: {why}"))
     })?;
     let (Some(certificate), Some(key), Some(ca)) = (&tls.certificate, &tls.key, &tls.ca) else {
         runtime::spawn(without(hang_ups));
@@ -107,7 +108,7 @@ pub(crate) fn open(config: &Config) -> Result<Security, Fatal> {
         && let Some(why) = job(own)
     {
         let why = format!("{}: {why}", certificate.display());
-        // The peers say what else is wrong. A node without any needs no more than to serve.
+        // Peers report any other problem. A node without peers only needs to serve clients.
         if own.unfit_for.is_some() && (config.nodes.len() > 1 || !config.join.is_empty()) {
             return Err(unusable(why));
         }
@@ -152,8 +153,8 @@ fn job(config: &Config) -> Job {
     })
 }
 
-/// A certificate and its key are replaced one after the other. If `quorate-node rebuild` or `quorate cert renew` was
-/// killed in between, this puts the rest into place.
+/// A certificate and its key are replaced one after the other. If `quorate-node rebuild` or
+/// `quorate cert renew` was killed in between, this completes the replacement.
 fn finish_replacing(files: &Files, node: NodeId) -> io::Result<()> {
     let Some((certificate, key)) = &files.own else { return Ok(()) };
     let works = |certificate: &Path, key: &Path| {
@@ -203,23 +204,26 @@ fn remind(material: &Renewal, file: &Path) {
         _ if end < own.certificate.not_after => tracing::warn!(
             %file,
             until = date(end),
-            "an authority of the certificate ends soon, and many clients refuse this node from then on: replace it"
+            "an issuer of the certificate expires soon, after which many clients will refuse this \
+             node: replace it"
         ),
-        Some(_) => tracing::warn!(%file, until = date(end), "the certificate ends soon: renew it"),
+        Some(_) => {
+            tracing::warn!(%file, until = date(end), "the certificate expires soon: renew it")
+        }
         None => tracing::error!(
             %file,
             until = date(end),
-            "the certificate has expired: clients refuse it, and the other nodes accept it until {} \
-             only. Renew it",
+            "the certificate has expired: clients refuse it, and the other nodes accept it only \
+             until {}. Renew it",
             date(end.saturating_add_unsigned(GRACE.as_secs()))
         ),
     }
 }
 
-/// Follows the files. SIGHUP asks for a look at once, whose result is in the log in any case.
+/// Watches the files. SIGHUP triggers an immediate check, whose result is always logged.
 async fn renew(material: Weak<Renewal>, file: PathBuf, mut hang_ups: Signal) {
     let mut reminded = runtime::now();
-    // In the log lines, because a line that repeats is written once a minute.
+    // Included in the log lines, because identical lines are written only once a minute.
     let (mut hang_up, mut change) = (0_u64, 0_u64);
     loop {
         let asked = tokio::select! {
@@ -258,6 +262,6 @@ async fn renew(material: Weak<Renewal>, file: PathBuf, mut hang_ups: Signal) {
 /// Without certificates, SIGHUP changes nothing.
 async fn without(mut hang_ups: Signal) {
     while hang_ups.recv().await.is_some() {
-        tracing::info!("SIGHUP: this node has no certificates that could be read again");
+        tracing::info!("SIGHUP: this node has no certificates to reload");
     }
 }

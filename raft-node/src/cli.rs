@@ -69,11 +69,10 @@ struct Args {
     /// Check the configuration and exit: 0 if it is valid, 78 if not
     #[arg(long)]
     check_config: bool,
-    /// Print the configuration in force, with where each setting was set, and exit
+    /// Print the effective configuration, with the source of each setting, and exit
     #[arg(long)]
     print_config: bool,
-    /// Make ID an administrator at the next start, if all administrators are lost, and print a token
-    /// for it
+    /// Recover from losing all administrators: make ID one at the next start, and print its token
     #[arg(long, value_name = "ID", value_parser = PrincipalName::new)]
     grant_admin: Option<PrincipalName>,
     /// Print the names of the crash points for fault tests and exit
@@ -85,7 +84,7 @@ struct Args {
 enum Commands {
     #[command(flatten)]
     SetUp(Command),
-    /// Get everything on this node anew from the others, after its disk was lost or damaged
+    /// Rebuild this node from the others after its disk was lost or damaged
     Rebuild(RebuildArgs),
 }
 
@@ -108,7 +107,7 @@ pub enum Action {
     },
     /// Run this command. A node that it has set up runs afterwards.
     SetUp(Box<Command>),
-    /// Rebuild this node, which does not run.
+    /// Rebuild this node, which must be stopped.
     Rebuild {
         /// Has passed all checks.
         config: Box<Config>,
@@ -205,7 +204,7 @@ fn named(environment: &[(OsString, OsString)]) -> Option<PathBuf> {
     named.map(|(_, file)| PathBuf::from(file)).filter(|f| !f.as_os_str().is_empty())
 }
 
-/// What `--set` says.
+/// Parses the `--set` flags.
 fn set(pairs: &[String]) -> Result<Vec<Override>, String> {
     let mut overrides = Vec::new();
     for pair in pairs {

@@ -1,4 +1,4 @@
-//! The clocks, behind a trait: simulations and tests have their own.
+//! The clocks, behind a trait: simulations and tests provide their own.
 //!
 //! The wall clock stamps records. Ages are proven on CLOCK_BOOTTIME, which keeps running while the
 //! machine is suspended: with a clock that stops, an old answer would look young.
@@ -63,16 +63,16 @@ pub struct ClockOffset {
     most_ms: i64,
 }
 
-/// A wall clock that is put forward by no more than this was only corrected. So a suspension of
+/// A wall clock that moves forward by no more than this counts as corrected. So a suspension of
 /// this length may go unnoticed.
 pub const CORRECTION: Duration = Duration::from_millis(100);
 
 /// Notices that a virtual machine was suspended: its boot clock missed that time, and its wall
-/// clock is put forward afterwards.
+/// clock jumps forward afterwards.
 #[derive(Debug, Default)]
 pub struct SuspendDetector {
     /// An upper bound of the lowest offset since the last suspension. The lowest, because a wall
-    /// clock that is put back must not hide a later suspension, and small steps have to add up.
+    /// clock that is set back must not hide a later suspension, and small steps have to add up.
     offset_ms: Option<i64>,
 }
 

@@ -7,14 +7,11 @@ use std::{
 };
 
 /// Makes the names in `dir` durable.
-///
-/// # Errors
-/// The file system's.
 pub fn sync_dir(dir: &Path) -> io::Result<()> {
     File::open(dir)?.sync_all()
 }
 
-/// Where the next content of a file is written before it takes the file's place.
+/// Where the next content of a file is written before it replaces the file.
 #[must_use]
 pub fn staged(path: &Path) -> PathBuf {
     let mut new = path.as_os_str().to_owned();
@@ -39,7 +36,7 @@ pub fn replace(path: &Path, content: &[u8]) -> io::Result<()> {
 }
 
 /// Writes a file in place; durable on return. For files whose existence is the message: on a full
-/// disk there is often still room for the name.
+/// disk there is often still space for the name.
 ///
 /// # Errors
 /// The file system's. The file may exist then, with a part of the content.
@@ -70,7 +67,7 @@ mod tests {
         replace(&path, b"new").unwrap();
         assert_eq!(fs::read(&path).unwrap(), b"new");
         assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 1);
-        // A file can't take the place of a directory.
+        // A file can't replace a directory.
         let taken = dir.path().join("taken");
         fs::create_dir(&taken).unwrap();
         replace(&taken, b"new").unwrap_err();

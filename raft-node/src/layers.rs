@@ -1,4 +1,4 @@
-//! Holds the order of modules that `lib.rs` states.
+//! Enforces the order of modules that `lib.rs` states.
 
 use std::{collections::BTreeMap, fs, path::Path};
 

@@ -3,7 +3,7 @@
 //! What an entry of the log *means* is decided in `quorate_state_machine`. This crate brings the same
 //! entries in the same order to every node, and makes them durable there.
 //!
-//! A module uses only modules in rows below its own; a test holds it to that.
+//! A module uses only modules in rows below its own; a test enforces this.
 //!
 //! | modules | what they are for |
 //! |---|---|

@@ -96,7 +96,7 @@ impl Port {
 
 fn failed(what: &str, address: &str, error: &io::Error, code: ExitCode) -> Fatal {
     let advice = match code {
-        ExitCode::NotYet => "If the address was only late, start this node again",
+        ExitCode::NotYet => "If the address just came up late, start this node again",
         _ => "Ports below 1024 need the capability CAP_NET_BIND_SERVICE",
     };
     let message = format!(

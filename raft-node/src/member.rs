@@ -23,13 +23,12 @@ impl fmt::Display for NodeAddress {
     }
 }
 
-/// A member in the members list. Builds that know no names read the addresses.
+/// A member in the members list. Builds without support for names read only the addresses.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Listed {
-    /// Its addresses.
     #[serde(flatten)]
     pub address: NodeAddress,
-    /// How it joined, if that was by its name.
+    /// How it joined, if it joined by name.
     #[serde(flatten, skip_serializing_if = "Option::is_none")]
     pub joined: Option<Joined>,
     /// Zones where leaders should be, the best first. The same for all members of group 0, and only there.
@@ -46,11 +45,11 @@ pub struct Listed {
 /// How a node joined by its name.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Joined {
-    /// Its name. Another node that has it later takes this one's place.
+    /// Its name. A later node with the same name replaces this one.
     pub name: String,
     /// Random, chosen by the node for its request: the same request gets the same id.
     pub nonce: Uuid,
-    /// The nodes whose place it takes. They have to leave all groups.
+    /// The nodes that it replaces. They have to leave all groups.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub replaces: BTreeSet<NodeId>,
 }

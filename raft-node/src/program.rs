@@ -21,7 +21,7 @@ use crate::{
 };
 use tokio::runtime::Runtime;
 
-/// Ends at once, without waiting for threads that a step of the shutdown has given up on.
+/// Exits at once, without waiting for threads that a shutdown phase left behind when it timed out.
 fn end(code: ExitCode) -> ! {
     process::exit(i32::from(code.code()))
 }
@@ -49,8 +49,8 @@ fn grant_admin(data_dir: &Path, principal: PrincipalName) -> ! {
     match grant::prepare(data_dir, principal, SystemClock.wall_ms()) {
         Ok(token) => {
             eprintln!(
-                "at its next start, this node makes {name} an administrator of the cluster. The token \
-                 stands for {name}; it is valid for a day, and shown only now"
+                "at its next start, this node makes {name} an administrator of the cluster. The \
+                 token authenticates as {name}; it is valid for a day, and shown only once"
             );
             // The reader may have closed the pipe.
             let _ = writeln!(std::io::stdout(), "{token}");
@@ -67,7 +67,6 @@ fn grant_admin(data_dir: &Path, principal: PrincipalName) -> ! {
     }
 }
 
-/// This program.
 fn itself() -> process::Command {
     let mut program = process::Command::new("/proc/self/exe");
     program.arg0("quorate-node");
@@ -109,10 +108,10 @@ fn rebuild_node(config: &Config, ask: &[String], delete_old_data: bool) -> ! {
         Ok(done) => {
             let mut output = format!("{done}\n");
             if let Some((old, _)) = &done.old_data {
-                output += &format!("\nWhen the node is whole again:  rm -r {}\n", old.display());
+                output += &format!("\nWhen the node has caught up:  rm -r {}\n", old.display());
             }
-            output += "\nStart the node now. It gets everything from the others, and then a vote; its log and \
-                       `quorate status` say how far it is.\n";
+            output += "\nStart the node now. It copies all data from the others and becomes a \
+                       voter; its log and `quorate status` show its progress.\n";
             // The reader may have closed the pipe.
             let _ = std::io::stdout().write_all(output.as_bytes());
             end(ExitCode::Ok)

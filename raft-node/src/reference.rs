@@ -77,7 +77,7 @@ This page is generated from `state-machine/src/limits.rs` ([how](../developing.m
         let value = amount(limit.value, &limit.about.join(" "));
         let about = about.replace(", milliseconds.", ".");
         writeln!(page, "| `{}` | {value} | {reported} | {replicated} | {about} |", limit.name)
-            .expect("a String takes everything");
+            .expect("writing to a String does not fail");
     }
     hold("limits.md", &page);
 }
@@ -101,7 +101,7 @@ fn advice(kind: ErrorKind) -> &'static str {
         ErrorKind::LogNotFound => "create the log, or check its name",
         ErrorKind::LogExists => "choose another name, or set `if_absent`",
         ErrorKind::LogRecreated => {
-            "forget offsets, epochs and positions of the old log, and start anew"
+            "forget offsets, epochs and positions of the old log, and start over"
         }
         ErrorKind::OffsetMismatch => {
             "read the records that were added, decide again, and append at `next_offset`"
@@ -129,7 +129,7 @@ fn advice(kind: ErrorKind) -> &'static str {
         ErrorKind::ResourceExhausted => "try again after `retry_after_ms`",
         ErrorKind::TooStale => "allow an older answer, wait (`ON_UNMET_WAIT`), or ask the leader",
         ErrorKind::BadPosition => "discard the position",
-        ErrorKind::Deadline => "allow more time, or look at `quorate status`",
+        ErrorKind::Deadline => "allow more time, or check `quorate status`",
         ErrorKind::ShuttingDown => "ask another node",
         ErrorKind::Corrupt => "ask another node; an operator replaces this replica",
         ErrorKind::Unsupported => "upgrade the node that the message names",
@@ -140,11 +140,11 @@ fn advice(kind: ErrorKind) -> &'static str {
             "trim the log, or raise one limit: `quorate log retention LOG --update --max-records N`"
         }
         ErrorKind::CursorNotFound => "check its name, or set `create` in the claim",
-        ErrorKind::ClaimLost => "throw away what you have not finished, and claim again",
+        ErrorKind::ClaimLost => "discard unfinished work, and claim again",
         ErrorKind::AlreadyAcknowledged => "do nothing: an earlier attempt did both",
         ErrorKind::StorageFull => "trim or delete logs, or enlarge the disks; then append again",
         ErrorKind::QuotaExceeded => {
-            "trim or delete logs of the one who created this one, or have its limit raised"
+            "trim or delete logs of this log's creator, or have the creator's limit raised"
         }
         ErrorKind::Conflict => "read it again, and repeat the change if it is still needed",
     }
@@ -155,7 +155,7 @@ fn the_reference_page_of_errors_is_the_table() {
     let mut page = "\
 # Errors
 
-Every failed call carries an `ErrorDetail` (in `grpc-status-details-bin`) with a kind, a message for people,
+Every failed call carries an `ErrorDetail` (in `grpc-status-details-bin`) with a kind, a human-readable message,
 whether to retry, and the *effect*: `NONE` (the call changed nothing and never will), `APPLIED` (it took
 effect) or `UNKNOWN`. [Appending](../appending.md#retries) explains when a retry is safe.
 
@@ -192,7 +192,7 @@ fn the_reference_page_of_http_is_the_table() {
 # HTTP
 
 The endpoint at `listen.http`, for scrapers, probes and load balancers. It reveals nothing secret and changes
-nothing. It speaks TLS if the node has certificates, asks nobody who they are, and belongs on the operators'
+nothing. It speaks TLS if the node has certificates, does not authenticate callers, and belongs on the operators'
 network. A path with parameters refuses unknown ones with 400.
 
 [Monitoring](../monitoring.md#load-balancers) explains which path a load balancer should use. This page is generated from
@@ -215,9 +215,9 @@ network. A path with parameters refuses unknown ones with 400.
 fn the_reference_page_of_alarms_is_the_table() {
     let mut page = "# Alarms
 
-What an operator should look at. The same list is on the status page (`http://NODE/`), in `quorate status`, at \
-                    `/alarms`, in the `Status` call and in the metric `quorate_alarm`. An alarm begins when its cause has \
-                    lasted for the time in the table, and goes by itself when the cause is gone. This page is generated \
+Conditions that need an operator's attention. The same list is on the status page (`http://NODE/`), in `quorate status`, at \
+                    `/alarms`, in the `Status` call and in the metric `quorate_alarm`. An alarm is raised when its cause has \
+                    lasted for the time in the table, and clears automatically when the cause is gone. This page is generated \
                     from `raft-node/src/alarms/alarm.rs` ([how](../developing.md#the-manual)).
 
 | alarm | level | after | when | what to do |
@@ -233,7 +233,7 @@ What an operator should look at. The same list is on the status page (`http://NO
             kind.meaning(),
             kind.action()
         )
-        .expect("a String takes all");
+        .expect("writing to a String does not fail");
     }
     hold("alarms.md", &page);
 }

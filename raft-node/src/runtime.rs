@@ -46,7 +46,6 @@ impl Edge {
     }
 }
 
-/// Sleeps.
 pub async fn sleep(duration: Duration) {
     #[expect(clippy::disallowed_methods, reason = "this is the seam")]
     tokio::time::sleep(duration).await;

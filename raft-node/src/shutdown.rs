@@ -141,7 +141,7 @@ impl<'a> Phases<'a> {
                 }
                 Err(_) => {
                     let limit_ms = limit.as_millis() as u64;
-                    tracing::warn!(phase = name, limit_ms, "shutdown phase reached its limit");
+                    tracing::warn!(phase = name, limit_ms, "shutdown phase timed out");
                     report.late.push(name);
                 }
             }

@@ -148,7 +148,7 @@ async fn three_commands_make_a_secured_cluster() {
         assert!(!String::from_utf8(arguments).unwrap().contains("quorate-join"), "node {node}");
     }
     until("each node reports that it has joined", &nodes, async || {
-        nodes.iter().all(|node| node.output().unwrap().contains("a vote in all groups"))
+        nodes.iter().all(|node| node.output().unwrap().contains("a voter in all groups"))
     })
     .await;
     certificates_follow_the_id(&machines, &client, [first, second, third]).await;
@@ -206,7 +206,7 @@ async fn what_is_refused_says_what_to_do() {
     };
 
     let foreign = JoinToken { authority: [7; 32], ..good.clone() }.to_string();
-    refused(&mut machines.node(2, &["join", &foreign]), "is not of the cluster");
+    refused(&mut machines.node(2, &["join", &foreign]), "does not belong to the cluster");
     let mistyped = JoinToken { secret: [7; 16], ..good.clone() }.to_string();
     refused(&mut machines.node(2, &["join", &mistyped]), "quorate-node join-token");
     let nobody = vec![format!("127.0.0.1:{}", machines.ports.first() + 50)];
@@ -246,7 +246,7 @@ async fn what_is_refused_says_what_to_do() {
     let key = machines.dir(1).join("ca.key");
     fs::rename(&key, key.with_extension("moved")).unwrap();
     refused(&mut machines.node(2, &["join", &token]), "Put the authority's key there");
-    refused(&mut machines.command(&["join-token"], &machines.dir(1)), "is not there");
+    refused(&mut machines.command(&["join-token"], &machines.dir(1)), "does not exist");
     fs::rename(key.with_extension("moved"), &key).unwrap();
 
     // All of this has used up nothing, and left nothing behind.

@@ -25,6 +25,7 @@ use quorate_raft_node::{
     runtime,
     shutdown::{Phases, Signals},
 };
+use rustix::process::{Pid, Signal, kill_process};
 
 const PART: &str = "QUORATE_TEST_PART";
 
@@ -212,8 +213,7 @@ fn a_node_ends_with_its_terminal() {
     let lines = BufReader::new(child.stdout.take().unwrap()).lines();
     assert!(lines.map_while(Result::ok).any(|line| line.ends_with("ready")), "it has ended");
     drop(person);
-    // SAFETY: signals a child that was not waited for yet, so the number is still its own.
-    assert_eq!(unsafe { libc::kill(child.id() as libc::pid_t, libc::SIGHUP) }, 0);
+    kill_process(Pid::from_child(&child), Signal::HUP).unwrap();
     assert_eq!(child.wait().unwrap().code(), Some(3));
 }
 
@@ -224,16 +224,13 @@ fn a_second_signal_ends_a_shutdown_that_hangs() {
     }
     let this = "a_second_signal_ends_a_shutdown_that_hangs";
     for (first, second, name) in [
-        (libc::SIGTERM, libc::SIGTERM, "SIGTERM"),
-        (libc::SIGINT, libc::SIGTERM, "SIGINT"),
-        (libc::SIGTERM, libc::SIGINT, "SIGTERM"),
+        (Signal::TERM, Signal::TERM, "SIGTERM"),
+        (Signal::INT, Signal::TERM, "SIGINT"),
+        (Signal::TERM, Signal::INT, "SIGTERM"),
     ] {
         let mut child = child(this, "hang").spawn().unwrap();
-        let pid = libc::pid_t::try_from(child.id()).unwrap();
-        let send = |signal| {
-            // SAFETY: signals a child that was not waited for yet, so the number is still its own.
-            assert_eq!(unsafe { libc::kill(pid, signal) }, 0);
-        };
+        let pid = Pid::from_child(&child);
+        let send = |signal| kill_process(pid, signal).unwrap();
         let mut said = BufReader::new(child.stderr.take().unwrap());
         let mut wait_for = |wanted: &str| {
             let mut line = String::new();

@@ -1,5 +1,5 @@
-//! Every alarm there is, declared once: the page `docs/reference/alarms.md`, the metric
-//! `quorate_alarm` and the tests follow this table.
+//! Every alarm, declared once: the page `docs/reference/alarms.md`, the metric `quorate_alarm` and
+//! the tests follow this table.
 
 use std::time::Duration;
 
@@ -17,7 +17,7 @@ macro_rules! alarms {
             /// All of them, the most urgent first.
             pub const ALL: &[Self] = &[$(Self::$id,)*];
 
-            /// For programs; it stays the same.
+            /// The stable name, for programs.
             #[must_use]
             pub const fn name(self) -> &'static str {
                 match self { $(Self::$id => $name,)* }
@@ -29,7 +29,7 @@ macro_rules! alarms {
                 match self { $(Self::$id => $critical,)* }
             }
 
-            /// How long the cause has to last before it is an alarm.
+            /// How long the cause has to last before the alarm is raised.
             #[must_use]
             pub const fn patience(self) -> Duration {
                 Duration::from_secs(match self { $(Self::$id => $patience_s,)* })
@@ -53,53 +53,53 @@ macro_rules! alarms {
 alarms! {
     NoLeader: "no_leader" true 3
         "A group has no leader, so its appends fail."
-        "Start the nodes that are missing: a majority of the voters has to run and to reach each other.";
+        "Start the nodes that are down. A majority of the voters must be up and able to reach each other.";
     DiskFull: "disk_full" true 0
-        "Less than `disk.reserve_mb` is free on the disk with the data: this node takes no appends."
-        "Trim or delete logs, or enlarge the disk; appends are taken again as soon as there is room.";
+        "The data disk has less than `disk.reserve_mb` free, so this node refuses appends."
+        "Trim or delete logs, or enlarge the disk; appends resume as soon as there is space.";
     CertificateEnded: "certificate_ended" true 0
-        "The node's certificate, or an authority above it, has ended, and clients refuse it."
-        "Put a new certificate into the same files; the node reads it by itself.";
+        "The node's certificate or one of its issuers has expired, and clients refuse it."
+        "Write a new certificate to the same files; the node reloads them automatically.";
     NodeDown: "node_down" false 3
         "A member does not answer."
         "Start it again. If its disk is lost, rebuild it (`quorate-node rebuild` on its machine).";
     ReplicaBehind: "replica_behind" false 10
-        "A replica has not caught up: it lacks what its leader had committed a second ago."
-        "Wait while the number falls; otherwise look at that node's disk and its connection.";
+        "A replica is behind: it lacks entries that its leader committed a second ago."
+        "If the lag is shrinking, wait. Otherwise check that node's disk and network.";
     DiskFilling: "disk_filling" false 0
-        "Less than 10 % and less than 20 GiB of the disk with the data are free."
-        "Give logs a retention, trim them, or enlarge the disk.";
+        "The data disk has less than 10 % and less than 20 GiB free."
+        "Set a retention on logs, trim them, or enlarge the disk.";
     SlowDisk: "slow_disk" false 30
-        "A write to the disk took more than 100 ms on average in the last minute."
-        "See what else uses this disk, and whether it reports errors.";
+        "Disk writes took more than 100 ms on average in the last minute."
+        "Check what else uses this disk, and whether it reports errors.";
     Overloaded: "overloaded" false 0
-        "Appends were refused in the last minute because too many were under way."
-        "Let clients send less at a time, or spread the logs over more groups and machines.";
+        "Appends were refused in the last minute because too many were in flight."
+        "Reduce the clients' concurrency, or spread the logs over more groups and machines.";
     Rebuilt: "rebuilt" false 0
-        "The node's data was damaged or differed from the others', and it was rebuilt by itself less than a day \
-         ago (`membership.auto_replace`)."
-        "Look for the cause: a disk or memory that changes bits. The old data is next to the data directory.";
+        "The node's data was damaged or differed from the others', and it was rebuilt \
+         automatically less than a day ago (`membership.auto_replace`)."
+        "Look for the cause, such as a faulty disk or memory. The old data is kept next to the data directory.";
     Drained: "drained" false 0
-        "The node was taken out of use for a while (`quorate node drain`)."
-        "When the work on it is done: `quorate node drain ID --end`.";
+        "The node is drained for maintenance (`quorate node drain`)."
+        "When maintenance is done, run `quorate node drain ID --end`.";
     CertificateRefused: "certificate_refused" false 0
-        "The node's certificate files have changed and can't be used. The old ones stay in force until it restarts."
-        "Correct the files before the next restart; the node reads them by itself.";
+        "The node's certificate files have changed and are invalid. It keeps using the old ones \
+         until it restarts."
+        "Fix the files before the next restart; the node reloads them automatically.";
     CertificateEnds: "certificate_ends" false 0
-        "The node's certificate, or an authority above it, ends within 14 days."
-        "Put a new certificate into the same files; the node reads it by itself.";
+        "The node's certificate or one of its issuers expires within 14 days."
+        "Write a new certificate to the same files; the node reloads them automatically.";
 }
 
-/// An alarm that applies.
+/// An active alarm.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Alarm {
-    /// Which one.
     pub kind: AlarmKind,
-    /// Since when its cause has lasted, milliseconds since the Unix epoch.
+    /// When its cause began, milliseconds since the Unix epoch.
     pub since_ms: u64,
-    /// The node that is concerned; `None`: the one that says so.
+    /// The affected node; `None`: the reporting node.
     pub node: Option<NodeId>,
-    /// The group that is concerned.
+    /// The affected group.
     pub group: Option<GroupId>,
     /// One sentence.
     pub text: String,

@@ -4,7 +4,7 @@ use std::{collections::VecDeque, time::Duration};
 
 use crate::{observe::metrics::HistogramSample, runtime::Instant};
 
-/// Seconds that are kept.
+/// Seconds of history.
 pub const KEPT: usize = 900;
 
 /// Names of the series, in the order of the values.
@@ -27,7 +27,7 @@ pub const GROUPS_LED: &str = "groups_led";
 /// The series of [`Totals::nodes_silent`].
 pub const NODES_SILENT: &str = "nodes_silent";
 
-/// Values of one second. Not a number: nothing was measured.
+/// Values of one second. NaN: nothing was measured.
 type Second = [f32; SERIES.len()];
 
 /// What was counted since the start of the process.
@@ -37,7 +37,7 @@ pub struct Totals {
     pub records: u64,
     /// Their bytes.
     pub bytes: u64,
-    /// Commands refused because too many were under way.
+    /// Commands refused because too many were in flight.
     pub refused: u64,
     /// Durations of appends, seconds.
     pub durations: HistogramSample,
@@ -45,17 +45,16 @@ pub struct Totals {
     pub syncs: u64,
     /// Microseconds.
     pub sync_us: u64,
-    /// The worst age that an answer reported lately; no total.
+    /// The highest age that an answer reported recently. A gauge.
     pub worst_age: Option<Duration>,
     /// Reads that were answered.
     pub reads: u64,
-    /// Groups that this node leads at the moment; no total.
+    /// Groups that this node leads now. A gauge.
     pub groups_led: usize,
-    /// Other nodes that don't answer at the moment; no total.
+    /// Other nodes that don't answer now. A gauge.
     pub nodes_silent: usize,
 }
 
-/// See the module.
 #[derive(Clone, Debug, Default)]
 pub struct History {
     seconds: VecDeque<Second>,
@@ -70,7 +69,7 @@ impl History {
         self.until_ms = now_ms;
         let Some((then, before)) = self.last.replace((now, totals.clone())) else { return };
         let elapsed = now.duration_since(then).as_secs_f32().max(0.001);
-        // The process or the machine stood still.
+        // The process or the machine was paused.
         let missed = (elapsed.round() as usize).saturating_sub(1).min(KEPT);
         self.seconds.extend(std::iter::repeat_n([f32::NAN; SERIES.len()], missed));
         self.seconds.push_back(between(&before, &totals, elapsed));
@@ -117,7 +116,7 @@ fn between(before: &Totals, after: &Totals, elapsed: f32) -> Second {
         quantile(&durations, 0.5) * 1e3,
         quantile(&durations, 0.99) * 1e3,
         after.worst_age.map_or(f32::NAN, |age| age.as_secs_f32() * 1e3),
-        // Not a number without a sync.
+        // NaN if there was no sync.
         sync_us as f32 / syncs as f32 / 1e3,
         rate(before.reads, after.reads),
         after.groups_led as f32,
@@ -125,8 +124,7 @@ fn between(before: &Totals, after: &Totals, elapsed: f32) -> Second {
     ]
 }
 
-/// A quantile of what fell into the buckets, as if it were spread evenly in each. Not a number if nothing
-/// did.
+/// Estimates a quantile, assuming that values are spread evenly in each bucket. NaN without values.
 fn quantile(buckets: &[(f64, u64)], of: f64) -> f32 {
     let count: u64 = buckets.iter().map(|(_, n)| n).sum();
     let rank = count as f64 * of;

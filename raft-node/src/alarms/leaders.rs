@@ -1,5 +1,5 @@
-//! When the groups of this node got new leaders. Only the new leader knows how long appends had stood still; the
-//! others record the change as well, because that leader may be the next one to be lost.
+//! Records the leader changes of this node's groups. Only the new leader knows how long appends
+//! were stalled; the others record the change too, because that leader may be the next to fail.
 
 use std::{collections::VecDeque, sync::Arc, time::Duration};
 
@@ -8,7 +8,7 @@ use quorate_state_machine::types::{GroupId, Term};
 
 use crate::{clock::Clock, member::NodeId, peer::contact::Contact, raft::group::Group};
 
-/// Changes that are kept.
+/// How many changes are kept.
 const KEPT: usize = 50;
 
 /// A group got a new leader.
@@ -16,21 +16,20 @@ const KEPT: usize = 50;
 pub struct LeaderChange {
     /// Milliseconds since the Unix epoch.
     pub at_ms: u64,
-    /// Which group.
     pub group: GroupId,
     /// The term of the new leader.
     pub term: Term,
-    /// The leader before; `None`: this node knew of none.
+    /// The previous leader; `None`: this node knew of none.
     pub from: Option<NodeId>,
     /// The new leader.
     pub to: NodeId,
     /// Since the last message of the old leader; `None`: not known.
     pub stood_still: Option<Duration>,
-    /// The old leader handed the group over. Otherwise it was not heard any more.
+    /// The old leader handed the group over. Otherwise it went silent.
     pub handed_over: bool,
 }
 
-/// See the module. Cheap to clone.
+/// Cheap to clone.
 #[derive(Clone, Debug, Default)]
 pub struct Leaders(Arc<Mutex<VecDeque<LeaderChange>>>);
 
@@ -47,7 +46,7 @@ impl Leaders {
         let mut leaders = group.leaders();
         while let Some((term, to)) = leaders.next().await {
             let from = before.replace(to);
-            // A leader that is elected once more had lost its followers, not they it.
+            // If the same leader is elected again, it had lost contact with its followers.
             let stood_still = contact.age().filter(|_| to == me && from != Some(me));
             self.add(LeaderChange {
                 at_ms: clock.wall_ms(),
@@ -56,7 +55,7 @@ impl Leaders {
                 from,
                 to,
                 stood_still,
-                // Without a request, no election begins as soon as that.
+                // Only a hand-over starts an election this early.
                 handed_over: stood_still.is_some_and(|age| age < election_min),
             });
         }

@@ -1,14 +1,13 @@
-//! How this node has been doing: what an operator should look at, the last 15 minutes, and changes of
-//! leader.
+//! Monitors this node: alarms, the last 15 minutes of activity, and leader changes.
 //!
-//! - `alarm`: every alarm there is, declared once.
+//! - `alarm`: every alarm, declared once.
 //! - `rules`: which of them apply now, from plain facts.
 //! - `history`: one value a second for each of a few series.
-//! - `leaders`: when groups got new leaders, and how long appends had stood still.
+//! - `leaders`: when groups got new leaders, and how long appends were stalled.
 //! - `silent`: which nodes don't answer this one.
 //!
-//! A node speaks only of what it sees itself. Whoever shows the whole cluster asks every node, and joins
-//! the answers (`node::overview`, `quorate status`).
+//! A node reports only what it sees itself. To show the whole cluster, `node::overview` and
+//! `quorate status` ask every node and merge the answers.
 pub mod alarm;
 pub mod history;
 pub mod leaders;
@@ -41,36 +40,32 @@ use crate::{
     runtime,
 };
 
-/// Between two looks.
+/// Time between checks.
 const EVERY: Duration = caught_up::WITHIN;
 
-/// For so long it is an alarm that the node was rebuilt by itself.
+/// How long the alarm stays raised after an automatic rebuild.
 const DAY_MS: u64 = 86_400_000;
 
 /// A group that is watched, and when its leader was last heard.
 pub struct Watched {
-    /// The group.
     pub group: Group,
-    /// Calls of its leader.
+    /// When its leader last called.
     pub contact: Contact,
 }
 
-/// A duration that is known elsewhere.
+/// A duration that another module provides.
 pub type Known = Box<dyn Fn() -> Option<Duration> + Send + Sync>;
 
 /// Where the facts come from.
 pub struct Sources {
     /// All groups of this node.
     pub groups: Vec<Watched>,
-    /// What it counts.
     pub metrics: Arc<Metrics>,
     /// Its Raft log.
     pub log: LogStore,
-    /// Where its data is.
     pub data_dir: std::path::PathBuf,
-    /// Its room.
     pub reserve: Arc<Reserve>,
-    /// Stamps everything here.
+    /// Provides all timestamps here.
     pub clock: Arc<dyn Clock>,
     /// How long this node's certificate is still valid; `None` without one.
     pub certificate_left: Known,
@@ -78,17 +73,17 @@ pub struct Sources {
     pub refused_files: Box<dyn Fn() -> Option<String> + Send + Sync>,
     /// The worst age that an answer to a read reported in the last minute.
     pub worst_age: Known,
-    /// Whether somebody has taken this node out of use.
+    /// Whether this node is drained.
     pub is_drained: Box<dyn Fn() -> bool + Send + Sync>,
-    /// When this node was rebuilt by itself, milliseconds since the Unix epoch.
+    /// When this node was rebuilt automatically, milliseconds since the Unix epoch.
     pub rebuilt_ms: Option<u64>,
-    /// A leader that was not heard for so long is lost.
+    /// A leader that has been silent for this long counts as lost.
     pub max_contact_age: Duration,
-    /// An election begins after this time without a leader at the earliest.
+    /// The minimum time without a leader before an election begins.
     pub election_min: Duration,
 }
 
-/// See the module. One per node.
+/// One per node.
 pub struct Monitor {
     sources: Sources,
     /// Nodes that don't answer.
@@ -98,7 +93,7 @@ pub struct Monitor {
 }
 
 impl Monitor {
-    /// Begins to watch, until the process ends.
+    /// Starts monitoring, until the process exits.
     #[must_use]
     pub fn watch(sources: Sources) -> Arc<Self> {
         let leaders = Leaders::default();
@@ -124,7 +119,7 @@ impl Monitor {
         this
     }
 
-    /// `committed`: the groups' commit indexes at the previous look.
+    /// `committed`: the groups' commit indexes at the previous check.
     async fn look(&self, committed: &mut [LogIndex]) {
         let dir = self.sources.data_dir.clone();
         let volume = runtime::blocking(move || Volume::of(&dir)).await;
@@ -151,7 +146,7 @@ impl Monitor {
                 .sources
                 .rebuilt_ms
                 .is_some_and(|at| now_ms.saturating_sub(at) < DAY_MS),
-            // A disk that can't be asked is no full one.
+            // A disk that can't be queried doesn't count as full.
             volume: volume.ok(),
             is_full: self.sources.reserve.is_full(),
             certificate_left: (self.sources.certificate_left)(),
@@ -214,7 +209,7 @@ impl Monitor {
         self.state.lock().0.current()
     }
 
-    /// When this node's certificate ends, milliseconds since the Unix epoch; `None` without one.
+    /// When this node's certificate expires, milliseconds since the Unix epoch; `None` without one.
     #[must_use]
     pub fn certificate_ends_ms(&self) -> Option<u64> {
         let left = (self.sources.certificate_left)()?;

@@ -9,16 +9,15 @@ use crate::{disk::volume::Volume, member::NodeId};
 
 const GIB: u64 = 1 << 30;
 
-/// A certificate that is valid for less than this is an alarm.
+/// A certificate that expires within this time raises an alarm.
 const SOON: Duration = Duration::from_secs(14 * 86_400);
 
-/// A disk whose syncs take longer on average is slow, milliseconds.
+/// A disk is slow if its syncs take longer than this on average, in milliseconds.
 const SLOW_SYNC_MS: f32 = 100.0;
 
 /// What a node knows about one of its groups.
 #[derive(Clone, Debug)]
 pub struct GroupFacts {
-    /// Which one.
     pub group: GroupId,
     /// This replica should have a leader, and has none.
     pub leaderless: bool,
@@ -29,29 +28,28 @@ pub struct GroupFacts {
 /// What a node knows at one moment.
 #[derive(Clone, Debug, Default)]
 pub struct Facts {
-    /// Its groups.
     pub groups: Vec<GroupFacts>,
     /// Members that don't answer.
     pub silent: Vec<NodeId>,
-    /// The file system with its data; `None` if it can't be asked.
+    /// The file system with its data; `None` if it can't be queried.
     pub volume: Option<Volume>,
-    /// Somebody has taken this node out of use.
+    /// This node is drained.
     pub is_drained: bool,
-    /// It was rebuilt by itself lately.
+    /// It was recently rebuilt automatically.
     pub is_rebuilt: bool,
-    /// There is too little room for appends.
+    /// There is too little disk space for appends.
     pub is_full: bool,
     /// How long its certificate is still valid; `None` without one.
     pub certificate_left: Option<Duration>,
     /// Why its certificate files are not in force.
     pub refused_files: Option<String>,
-    /// Appends refused because too many were under way, a second, in the last minute.
+    /// Appends refused per second in the last minute because too many were in flight.
     pub refused_per_s: Option<f32>,
     /// Mean time of a sync in the last minute.
     pub sync_ms: Option<f32>,
 }
 
-/// What an alarm is about. The same alarm about the same thing is one alarm.
+/// What an alarm is about. Alarms with the same kind and subject are the same alarm.
 type About = (AlarmKind, Option<NodeId>, Option<GroupId>);
 
 fn grouped(n: u64) -> String {
@@ -66,7 +64,7 @@ fn grouped(n: u64) -> String {
 }
 
 impl Facts {
-    /// Everything that is not as it should be.
+    /// Every alarm whose cause is present.
     #[must_use]
     pub fn judge(&self) -> Vec<(About, String)> {
         let mut found = Vec::new();
@@ -101,14 +99,14 @@ impl Facts {
         }
         match self.certificate_left {
             Some(Duration::ZERO) => {
-                let text = "The certificate has ended, and clients refuse it.".to_owned();
+                let text = "The certificate has expired, and clients refuse it.".to_owned();
                 found.push((here(AlarmKind::CertificateEnded), text));
             }
             Some(left) if left < SOON => {
                 let text = match left.as_secs() / 86_400 {
-                    0 => "The certificate ends within a day.".to_owned(),
-                    1 => "The certificate ends in 1 day.".to_owned(),
-                    days => format!("The certificate ends in {days} days."),
+                    0 => "The certificate expires within a day.".to_owned(),
+                    1 => "The certificate expires in 1 day.".to_owned(),
+                    days => format!("The certificate expires in {days} days."),
                 };
                 found.push((here(AlarmKind::CertificateEnds), text));
             }
@@ -121,15 +119,17 @@ impl Facts {
             ));
         }
         if self.is_drained {
-            found
-                .push((here(AlarmKind::Drained), "The node is out of use for a while.".to_owned()));
+            found.push((
+                here(AlarmKind::Drained),
+                "The node is drained for maintenance.".to_owned(),
+            ));
         }
         if self.is_rebuilt {
-            let text = "The node's data was damaged, and it got everything anew from the others.";
+            let text = "The node's data was damaged, and was rebuilt from the other nodes.";
             found.push((here(AlarmKind::Rebuilt), text.to_owned()));
         }
         if self.refused_per_s.is_some_and(|refused| refused > 0.0) {
-            let text = "Appends were refused because too many were under way.".to_owned();
+            let text = "Appends were refused because too many were in flight.".to_owned();
             found.push((here(AlarmKind::Overloaded), text));
         }
         if let Some(ms) = self.sync_ms.filter(|ms| *ms > SLOW_SYNC_MS) {
@@ -145,7 +145,7 @@ fn capitalised(text: &str) -> String {
     chars.next().map_or_else(String::new, |first| first.to_uppercase().chain(chars).collect())
 }
 
-/// The alarms, and since when their causes have lasted.
+/// The alarms, and when their causes began.
 #[derive(Clone, Debug, Default)]
 pub struct Alarms {
     causes: BTreeMap<About, (u64, String)>,
@@ -153,7 +153,7 @@ pub struct Alarms {
 }
 
 impl Alarms {
-    /// Everything that is not as it should be now. What is not among it any more has ended.
+    /// Updates the alarms from the current facts. An alarm whose cause is gone is cleared.
     pub fn update(&mut self, now_ms: u64, found: Vec<(About, String)>) {
         let before = std::mem::take(&mut self.causes);
         self.now_ms = now_ms;
@@ -166,7 +166,7 @@ impl Alarms {
             .collect();
     }
 
-    /// Those whose cause has lasted for long enough, the most urgent first.
+    /// The alarms whose cause has lasted long enough, the most urgent first.
     #[must_use]
     pub fn current(&self) -> Vec<Alarm> {
         let lasted = |since_ms: u64, kind: AlarmKind| {
@@ -214,14 +214,14 @@ mod tests {
             (Facts { groups: vec![group(false, 0)], ..Facts::default() }, &[]),
             (Facts { groups: vec![group(true, 0)], ..Facts::default() }, &["no_leader"]),
             (Facts { groups: vec![group(false, 1)], ..Facts::default() }, &["replica_behind"]),
-            // Why it is behind is clear.
+            // The reason why it is behind is obvious.
             (
                 Facts { groups: vec![group(false, 1)], silent: vec![3], ..Facts::default() },
                 &["node_down"],
             ),
             (Facts { volume: volume(4, 100), is_full: true, ..Facts::default() }, &["disk_full"]),
             (Facts { volume: volume(9, 100), ..Facts::default() }, &["disk_filling"]),
-            // There is enough room, though it is a small part.
+            // A small fraction is free, but that is enough space.
             (Facts { volume: volume(21, 1000), ..Facts::default() }, &[]),
             // A small disk with much of it free.
             (Facts { volume: volume(1, 4), ..Facts::default() }, &[]),

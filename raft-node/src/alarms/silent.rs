@@ -6,12 +6,11 @@ use parking_lot::Mutex;
 
 use crate::member::NodeId;
 
-/// See the module.
 #[derive(Debug, Default)]
 pub struct Silent(Mutex<BTreeSet<NodeId>>);
 
 impl Silent {
-    /// A node was called, and answered or did not.
+    /// Records whether a node answered a call.
     pub fn called(&self, node: NodeId, answered: bool) {
         let mut silent = self.0.lock();
         match answered {
@@ -20,12 +19,12 @@ impl Silent {
         };
     }
 
-    /// Forgets all others: they are no members any more.
+    /// Forgets nodes that are no longer members.
     pub fn keep(&self, members: impl Fn(NodeId) -> bool) {
         self.0.lock().retain(|node| members(*node));
     }
 
-    /// Those that did not answer the last call.
+    /// The nodes that did not answer the last call.
     #[must_use]
     pub fn nodes(&self) -> Vec<NodeId> {
         self.0.lock().iter().copied().collect()

@@ -7,18 +7,17 @@ use std::path::PathBuf;
 pub struct ConfigFile {
     /// Where it is.
     pub path: PathBuf,
-    /// What has written it, by its comments.
+    /// Which command wrote it, according to its comments.
     pub author: Author,
 }
 
-/// What has written a configuration file.
+/// Which command wrote a configuration file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Author {
     /// `quorate-node init` or `join`.
     SetUp,
     /// The same commands of 0.7.0.
     OldSetUp,
-    /// Anything else.
     Other,
 }
 

@@ -21,18 +21,14 @@ pub const ENVIRONMENT_PREFIX: &str = "QUORATE_";
 /// Where a value was set.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Origin {
-    /// Nowhere.
     Default,
-    /// A file.
     File {
-        /// Its path.
         path: PathBuf,
         /// Line, from 1; 0 for the whole file.
         line: usize,
     },
     /// An environment variable.
     Environment(String),
-    /// A flag.
     Flag(String),
 }
 
@@ -73,7 +69,7 @@ pub struct Sources {
 /// A configuration that passed all checks.
 #[derive(Clone, Debug)]
 pub struct Loaded {
-    /// The configuration in force.
+    /// The effective configuration.
     pub config: Config,
     /// Settings that are allowed but probably not intended.
     pub warnings: Vec<String>,
@@ -121,7 +117,7 @@ pub fn load(sources: &Sources) -> Result<Loaded, ConfigError> {
     Ok(loaded)
 }
 
-/// The values set so far, each checked by itself.
+/// The values set so far, each checked individually.
 #[derive(Default)]
 pub(super) struct Layers {
     set: BTreeMap<&'static str, (Value, Origin)>,
@@ -133,7 +129,7 @@ impl Layers {
         self.problems.push(Problem::at(origin, message));
     }
 
-    /// Takes a whole file.
+    /// Applies a whole file.
     pub(super) fn file(&mut self, path: &Path, text: &str) {
         let line = |offset: usize| Origin::File {
             path: path.to_owned(),
@@ -175,12 +171,12 @@ impl Layers {
         }
     }
 
-    /// Takes an environment variable, if it has our prefix.
+    /// Applies an environment variable, if it has our prefix.
     pub(super) fn variable(&mut self, name: &std::ffi::OsStr, value: &std::ffi::OsStr) {
         let Some(name) = name.to_str().filter(|name| name.starts_with(ENVIRONMENT_PREFIX)) else {
             return;
         };
-        // A compose file sets a variable without a value to an empty one.
+        // A compose file passes an unset variable as an empty one.
         if value.is_empty() {
             return;
         }
@@ -197,7 +193,7 @@ impl Layers {
         }
     }
 
-    /// Takes a flag.
+    /// Applies a flag.
     pub(super) fn flag(&mut self, flag: &Override) {
         let origin = Origin::Flag(flag.flag.clone());
         match schema::find(&flag.key) {
@@ -305,7 +301,7 @@ fn missing(key: &Key, file: Option<&Path>) -> String {
 
 fn unknown(path: &str) -> String {
     match schema::nearest(path) {
-        // A key of no section, written below the heading of one.
+        // A top-level key that was written under a section heading.
         Some(meant) if path.ends_with(&format!(".{meant}")) => format!(
             "unknown key {path}; {meant} is in no section: write it above the first [section]"
         ),

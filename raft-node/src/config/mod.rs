@@ -9,7 +9,7 @@
 //! - `variables`: recognises mistyped environment variables.
 //! - `values`: checks one value against its key's kind and bounds.
 //! - `relations`: checks what must hold between keys.
-//! - `render`: writes the configuration in force as a file.
+//! - `render`: writes the effective configuration as a file.
 //! - `problem`: reports what is wrong, where, and what is allowed; all problems at once.
 //!
 //! Sizes are configured in MiB (`_mb`), times in milliseconds (`_ms`) or seconds (`_s`). Only the

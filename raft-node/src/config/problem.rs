@@ -32,7 +32,7 @@ impl fmt::Display for Problem {
     }
 }
 
-/// All problems of a configuration, one line each. The process ends with
+/// All problems of a configuration, one line each. The process exits with
 /// [`crate::observe::exit::ExitCode::Config`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConfigError {

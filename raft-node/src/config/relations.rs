@@ -145,8 +145,8 @@ impl Relations<'_> {
         if self.config.name.is_none() {
             let join = self.show("join", &self.config.join);
             self.problem(format!(
-                "{join} needs a name: the cluster knows this node by it when its disk was lost. Set \
-                 name, for example to the name of this machine"
+                "{join} needs a name: the cluster uses it to recognize this node after a lost \
+                 disk. Set name, for example to the host name"
             ));
         }
         if self.config.join.is_empty() {
@@ -154,8 +154,8 @@ impl Relations<'_> {
         }
         if !self.config.nodes.is_empty() {
             self.problem(
-                "nodes is of no use without node_id: with join, the cluster knows its members. Remove \
-                 nodes, or set node_id"
+                "nodes has no effect without node_id: with join, the cluster knows its members. \
+                 Remove nodes, or set node_id"
                     .to_owned(),
             );
         }
@@ -203,13 +203,13 @@ impl Relations<'_> {
 fn warnings(config: &Config) -> Vec<String> {
     let mut warnings = Vec::new();
     let nodes = config.nodes.len();
-    // The one with the lowest id creates the cluster from its list. That of a node that joins later
-    // does not say how many there are.
+    // The node with the lowest id creates the cluster from its list. The list of a node that joins
+    // later doesn't show the cluster's size.
     let creates = nodes > 0 && config.nodes.iter().all(|node| node.id >= config.node_id);
     if creates && nodes.is_multiple_of(2) {
         warnings.push(format!(
             "nodes has {nodes} entries: {nodes} nodes tolerate no more failures than {} do, and \
-             every commit waits for one node more",
+             every commit waits for one more node",
             nodes - 1
         ));
     }

@@ -1,4 +1,4 @@
-//! Writes the configuration in force as a file.
+//! Writes the effective configuration as a file.
 
 use std::fmt::{self, Write as _};
 

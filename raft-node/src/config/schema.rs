@@ -7,11 +7,8 @@
 pub enum Kind {
     /// A whole number within bounds, both included, in a unit ("" for a count).
     Number {
-        /// Smallest.
         min: i64,
-        /// Largest.
         max: i64,
-        /// For messages.
         unit: &'static str,
     },
     /// `true` or `false`.
@@ -20,7 +17,6 @@ pub enum Kind {
     Choice(&'static [&'static str]),
     /// A UUID that is not all zeros.
     Uuid,
-    /// A directory.
     Path,
     /// `host:port` to listen on.
     Listen,
@@ -34,13 +30,12 @@ pub enum Kind {
     Addresses,
     /// A node's name.
     Name,
-    /// The name of a place with nodes.
+    /// A zone's name.
     Zone,
     /// A list of principals' names.
     Principals,
 }
 
-/// A key.
 #[derive(Clone, Copy, Debug)]
 pub struct Key {
     /// `section.key`, or the key alone outside of sections.
@@ -71,7 +66,7 @@ const MAX_NODE_ID: i64 = u32::MAX as i64;
 /// Largest number of nodes in a cluster. Each voter is one more fsync that a commit may wait for.
 pub const MAX_NODES: usize = 99;
 
-/// Required keys that a node does without if it joins by its name (`join`): its cluster gives it these.
+/// Required keys that a node may omit if it joins by name (`join`), because the cluster provides them.
 pub const GIVEN_BY_CLUSTER: [&str; 3] = ["cluster_id", "node_id", "nodes"];
 
 /// In the order in which they are rendered: keys outside of sections first.
@@ -98,17 +93,21 @@ pub const KEYS: &[Key] = &[
         Kind::Nodes,
         "the members that the cluster is created with; the same list on every node",
     ),
-    optional("name", Kind::Name, "name under which this node joins; stays when its disk is lost"),
+    optional(
+        "name",
+        Kind::Name,
+        "name under which this node joins; identifies it after a lost disk",
+    ),
     optional(
         "join",
         Kind::Addresses,
-        "client addresses of all nodes with a name, this one included; without node_id, the node gets \
-         its id and everything else from them",
+        "client addresses of all named nodes, including this one; a node without node_id gets its \
+         id and data from them",
     ),
     optional(
         "zone",
         Kind::Zone,
-        "where this node is, such as a data centre; readers and leaders can be kept to some zones",
+        "this node's location, such as a data centre; readers and leaders can be restricted to zones",
     ),
     required("listen.client", Kind::Listen, "address for clients and operators (gRPC)"),
     required("listen.peer", Kind::Listen, "address for the other nodes (gRPC)"),
@@ -116,12 +115,12 @@ pub const KEYS: &[Key] = &[
     optional(
         "listen.advertise_client",
         Kind::Address,
-        "address that clients call, if it differs from listen.client",
+        "address advertised to clients, if it differs from listen.client",
     ),
     optional(
         "listen.advertise_peer",
         Kind::Address,
-        "address that other nodes call, if it differs from listen.peer",
+        "address advertised to other nodes, if it differs from listen.peer",
     ),
     optional(
         "listen.plaintext",
@@ -131,19 +130,19 @@ pub const KEYS: &[Key] = &[
     ),
     optional("tls.certificate", Kind::Path, "file with this node's certificate (PEM)"),
     optional("tls.key", Kind::Path, "file with the certificate's key (PEM)"),
-    optional("tls.ca", Kind::Path, "file with the authorities that nodes trust (PEM)"),
+    optional("tls.ca", Kind::Path, "file with the certificate authorities that nodes trust (PEM)"),
     optional(
         "tls.client_ca",
         Kind::Path,
-        "file with the authorities of clients, if they are others",
+        "file with the certificate authorities for clients, if they differ from tls.ca",
     ),
-    optional("tls.crl", Kind::Path, "file with lists of revoked certificates (PEM)"),
+    optional("tls.crl", Kind::Path, "file with certificate revocation lists (PEM)"),
     optional(
         "tls.client_certificates",
         Kind::Choice(&["off", "optional", "required"]),
-        "which certificates clients have to show",
+        "whether clients must present a certificate",
     ),
-    optional("tls.min_version", Kind::Choice(&["1.2", "1.3"]), "oldest version of TLS"),
+    optional("tls.min_version", Kind::Choice(&["1.2", "1.3"]), "minimum TLS version"),
     // Below 10 ms a heartbeat is due before the previous one is on a slow disk.
     optional("raft.heartbeat_ms", number(10, 60_000, "ms"), "time between a leader's heartbeats"),
     optional(
@@ -155,14 +154,14 @@ pub const KEYS: &[Key] = &[
     optional(
         "raft.election_max_ms",
         number(31, 600_000, "ms"),
-        "longest such time; also the length of the leader's lease",
+        "longest time that a follower waits before it starts an election; also the length of the leader's lease",
     ),
     // A segment holds at least one entry of the largest size (8 MiB) and its frames.
-    optional("log.segment_mb", number(16, 1024, "MiB"), "size of one file of the Raft log"),
+    optional("log.segment_mb", number(16, 1024, "MiB"), "size of one Raft log segment"),
     optional(
         "log.cache_mb",
         number(1, 1_048_576, "MiB"),
-        "recent Raft log entries kept in memory, all groups together",
+        "recent Raft log entries kept in memory, across all groups",
     ),
     optional(
         "log.durability",
@@ -173,7 +172,7 @@ pub const KEYS: &[Key] = &[
     optional(
         "log.retain_mb",
         number(1, 1_048_576, "MiB"),
-        "Raft log kept for slow followers; one that needs older entries gets a snapshot",
+        "Raft log kept for slow followers; a follower that needs older entries gets a snapshot",
     ),
     optional(
         "state.memtable_mb",
@@ -203,20 +202,19 @@ pub const KEYS: &[Key] = &[
     optional(
         "limits.inflight_mb",
         number(5, 65_536, "MiB"),
-        "appends that may wait for their answer; further ones are refused",
+        "total size of appends in flight; further appends are refused",
     ),
     optional(
         "limits.inflight_appends",
         number(1, 1_000_000, ""),
-        "single appends (not in a stream) that are served at the same time; further ones are \
-         refused",
+        "number of concurrent unary appends (not in a stream); further appends are refused",
     ),
     // The largest batch (4 MiB) and its frame have to fit.
-    optional("limits.max_request_mb", number(5, 64, "MiB"), "largest request of a client"),
+    optional("limits.max_request_mb", number(5, 64, "MiB"), "maximum size of a client request"),
     optional(
         "limits.streams_per_connection",
         number(1, 1_000_000, ""),
-        "requests and streams that may be open on one client connection",
+        "concurrent requests and streams per client connection",
     ),
     optional(
         "reads.floor",
@@ -237,47 +235,47 @@ pub const KEYS: &[Key] = &[
     optional(
         "reads.cache_mb",
         number(0, 1_048_576, "MiB"),
-        "recently applied batches kept in memory for tails, all groups together",
+        "recently applied batches kept in memory for tails, across all groups",
     ),
     optional(
         "upgrade.hold",
         Kind::Flag,
-        "keep the current format level, so that the previous release can still be started again",
+        "keep the current format level, so that you can still roll back to the previous release",
     ),
     optional(
         "disk.reserve_mb",
         number(0, 1_048_576, "MiB"),
-        "room that is kept on the disk, at most a tenth of it; with less than that free, appends are \
-         refused and everything else goes on; 0: none",
+        "disk space held in reserve, at most a tenth of the disk; with less free, appends are \
+         refused and everything else keeps working; 0: none",
     ),
     optional(
         "membership.replace_after_s",
         number(0, 30 * 86_400, "s"),
-        "a node that comes back under its name without its data takes its own place after it was \
-         silent for this long; 0: never by itself",
+        "how long a member must be silent before a node with its name and an empty disk replaces \
+         it; 0: never automatically",
     ),
     optional(
         "membership.auto_replace",
         Kind::Flag,
-        "a node whose state was proved to differ from a majority, or whose data is damaged, is rebuilt by \
-         itself, at most once a day",
+        "automatically rebuild a node whose data is damaged or provably differs from the \
+         majority's, at most once a day",
     ),
     optional(
         "auth.administrators",
         Kind::Principals,
-        "principals that may do everything in a cluster without principals; the first of them turns \
+        "principals with full access while the cluster has no principals; the first one turns \
          authentication on",
     ),
     optional(
         "auth.max_rules_age_s",
         number(5, 86_400, "s"),
-        "calls are refused when this node's rules may be older than this",
+        "calls are refused when this node's access rules may be older than this",
     ),
     optional("log_output.format", Kind::Choice(&["text", "json"]), "format of log lines"),
     optional(
         "log_output.level",
         Kind::LogLevel,
-        "what is logged: a level, or a level and others for single modules \
+        "log level, optionally with overrides for single modules \
          (info,quorate_raft_node::peer=debug)",
     ),
 ];
@@ -327,7 +325,6 @@ pub(super) fn nearest_of<'a>(
 }
 
 impl Key {
-    /// Its section.
     #[must_use]
     pub fn section(&self) -> Option<&'static str> {
         self.path.split_once('.').map(|(section, _)| section)

@@ -9,7 +9,7 @@ use uuid::Uuid;
 use super::{Compression, ConfigFile, Durability, LogFormat};
 use crate::member::NodeId;
 
-/// The configuration in force. Outside of tests only [`super::load`] creates one, after all checks.
+/// The effective configuration. Outside of tests only [`super::load`] creates one, after all checks.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Config {
@@ -39,13 +39,11 @@ pub struct Config {
     /// Where the nodes with a name serve clients.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub join: Vec<String>,
-    /// Where this node is.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub zone: Option<String>,
     /// Timing of Raft.
     #[serde(default)]
     pub raft: Raft,
-    /// Raft log.
     #[serde(default)]
     pub log: Log,
     /// The state machine's store.
@@ -54,28 +52,21 @@ pub struct Config {
     /// Limits on the load of this node.
     #[serde(default)]
     pub limits: Limits,
-    /// Reads.
     #[serde(default)]
     pub reads: Reads,
-    /// Upgrades.
     #[serde(default)]
     pub upgrade: Upgrade,
-    /// The disk.
     #[serde(default)]
     pub disk: Disk,
-    /// Members.
     #[serde(default)]
     pub membership: Membership,
-    /// Certificates.
     #[serde(default)]
     pub tls: Tls,
-    /// Who may do what.
     #[serde(default)]
     pub auth: Auth,
-    /// Log lines.
     #[serde(default)]
     pub log_output: LogOutput,
-    /// The file that it was read from. No setting.
+    /// The file that it was read from. Not a setting.
     #[serde(skip)]
     pub file: Option<ConfigFile>,
 }
@@ -126,58 +117,53 @@ impl Listen {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Plaintext {
-    /// Yes, next to TLS if there are certificates.
+    /// Yes, in addition to TLS if there are certificates.
     #[default]
     Allow,
-    /// No.
     Forbid,
 }
 
-/// Certificates.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Tls {
     /// This node's certificate.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub certificate: Option<PathBuf>,
-    /// Its key.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub key: Option<PathBuf>,
     /// Authorities that nodes trust.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ca: Option<PathBuf>,
-    /// Authorities of clients, if they are others.
+    /// Authorities for clients, if they differ from `ca`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub client_ca: Option<PathBuf>,
     /// Revoked certificates.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub crl: Option<PathBuf>,
-    /// Which certificates clients have to show.
+    /// Whether clients must present a certificate.
     pub client_certificates: ClientCertificates,
     /// Oldest version of TLS.
     pub min_version: TlsVersion,
 }
 
-/// Which certificates clients have to show.
+/// Whether clients must present a certificate.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum ClientCertificates {
-    /// None; they are not asked for one.
+    /// Clients are not asked for one.
     Off,
-    /// They may show one.
+    /// Clients may present one.
     #[default]
     Optional,
-    /// Without one there is no connection.
+    /// Connections without one are refused.
     Required,
 }
 
 /// A version of TLS.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum TlsVersion {
-    /// 1.2
     #[serde(rename = "1.2")]
     V12,
-    /// 1.3
     #[default]
     #[serde(rename = "1.3")]
     V13,
@@ -187,7 +173,6 @@ pub enum TlsVersion {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Node {
-    /// Its id.
     pub id: NodeId,
     /// `host:port` for peers.
     pub peer: String,
@@ -271,7 +256,7 @@ impl Default for State {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Limits {
-    /// Appends that may wait for their answer, MiB.
+    /// Total size of appends in flight, MiB.
     pub inflight_mb: u64,
     /// Single appends (not in a stream) that are served at the same time.
     pub inflight_appends: u32,
@@ -307,7 +292,6 @@ pub enum Floor {
     Linearizable,
 }
 
-/// Reads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Reads {
@@ -328,7 +312,6 @@ impl Default for Reads {
     }
 }
 
-/// Upgrades.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Upgrade {
@@ -337,14 +320,13 @@ pub struct Upgrade {
     pub hold: bool,
 }
 
-/// Members.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Membership {
-    /// How long a node must have been silent before one with its name and an empty disk takes its place,
-    /// seconds; 0: never by itself.
+    /// How long a node must have been silent before a node with its name and an empty disk replaces
+    /// it, seconds; 0: never automatically.
     pub replace_after_s: u64,
-    /// Whether a node whose data was proved to be wrong is rebuilt by itself.
+    /// Whether a node whose data was proved to be wrong is rebuilt automatically.
     pub auto_replace: bool,
 }
 
@@ -358,7 +340,7 @@ impl Default for Membership {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Disk {
-    /// Room that is kept for what has to go on when the disk is full.
+    /// Disk space held in reserve for flushes, trims and elections, MiB.
     pub reserve_mb: u64,
 }
 
@@ -376,7 +358,6 @@ impl Disk {
     }
 }
 
-/// Who may do what.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Auth {
@@ -393,7 +374,6 @@ impl Default for Auth {
     }
 }
 
-/// Log lines.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct LogOutput {
@@ -502,7 +482,7 @@ impl Reads {
 }
 
 impl Limits {
-    /// Appends that may wait for their answer, bytes.
+    /// Total size of appends in flight, bytes.
     #[must_use]
     pub fn inflight_bytes(&self) -> u64 {
         mib(self.inflight_mb)

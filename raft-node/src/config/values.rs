@@ -119,7 +119,7 @@ pub(super) fn expected(kind: Kind) -> String {
         Kind::Flag => "true or false".to_owned(),
         Kind::Choice(words) => {
             let quoted: Vec<String> = words.iter().map(|word| format!("{word:?}")).collect();
-            let (last, others) = quoted.split_last().expect("a choice has words");
+            let (last, others) = quoted.split_last().expect("a choice has at least one value");
             format!("{} or {last}", others.join(", "))
         }
         Kind::Uuid => "a UUID in quotes, not all zeros".to_owned(),
@@ -141,7 +141,7 @@ pub(super) fn expected(kind: Kind) -> String {
     }
 }
 
-/// Longest name of a zone: it stands in tables.
+/// Longest name of a zone: it appears in tables.
 const MAX_ZONE: usize = 32;
 
 /// Whether this can be the name of a zone. Lists of zones are written with commas.
@@ -151,8 +151,8 @@ pub fn is_zone(text: &str) -> bool {
     (1..=MAX_ZONE).contains(&text.len()) && text.bytes().all(is_plain)
 }
 
-/// Whether this can be a node's name: labels as in DNS (RFC 1123, 2.1), so that the name of a machine
-/// or of a pod is one.
+/// Whether this can be a node's name: labels as in DNS (RFC 1123, 2.1), so that any host or pod
+/// name is valid.
 #[must_use]
 pub fn is_name(text: &str) -> bool {
     let is_inner = |b: u8| b.is_ascii_lowercase() || b.is_ascii_digit() || b == b'-';

@@ -16,7 +16,7 @@ pub(super) fn meant(name: &str, value: &str) -> Option<String> {
     if describes_a_service(name, value) {
         return None;
     }
-    // What a template makes of a nested setting. Other values may be meant for another program.
+    // A template may turn a nested setting into this. Other values may be meant for another program.
     let mut keys = KEYS.iter();
     let of_section = keys.find(|key| key.section().is_some_and(|name| name.to_uppercase() == rest));
     if let Some(key) = of_section.filter(|_| value.starts_with("map[") || value.starts_with('{')) {

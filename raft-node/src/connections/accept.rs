@@ -30,7 +30,7 @@ pub struct Acceptor {
     security: PortSecurity,
     limit: usize,
     places: Arc<Semaphore>,
-    /// The connections that may still be without a request, the oldest first.
+    /// Connections that may not have sent a request yet, oldest first.
     idle: VecDeque<mpsc::Sender<()>>,
     report: Arc<Report>,
 }
@@ -101,15 +101,14 @@ impl Acceptor {
 
     async fn accept_failed(&self, error: &io::Error) {
         use io::ErrorKind::{ConnectionAborted, ConnectionReset, Interrupted};
-        // Otherwise only this client was gone before it was accepted.
+        // Otherwise the error only means that this client disconnected before it was accepted.
         if !matches!(error.kind(), ConnectionAborted | ConnectionReset | Interrupted) {
             self.report.failed(error);
             runtime::sleep(OUT_OF_RESOURCES).await;
         }
     }
 
-    /// A free place. If there is none, closes the connection that has been idle for the longest
-    /// time.
+    /// A free slot. If there is none, closes the connection that has been idle longest.
     async fn place(&mut self) -> Option<OwnedSemaphorePermit> {
         let places = self.places.clone();
         if let Ok(place) = places.clone().try_acquire_owned() {
@@ -119,7 +118,7 @@ impl Acceptor {
             if oldest.try_send(()).is_err() {
                 continue;
             }
-            // It is closed after that, or a request has just arrived on it.
+            // By then it is closed, unless a request has just arrived on it.
             let _ = runtime::timeout(CLOSING, oldest.closed()).await;
             if let Ok(place) = places.clone().try_acquire_owned() {
                 return Some(place);
@@ -158,7 +157,7 @@ mod tests {
         (Acceptor::new(listener, "test", Protocol::Http2, PortSecurity::none(), limit), address)
     }
 
-    /// A client that has sent this, and its connection at the point after that.
+    /// A client that has sent these bytes, and the server's end after reading them.
     async fn sent(
         acceptor: &mut Acceptor,
         to: SocketAddr,
@@ -205,7 +204,7 @@ mod tests {
         let first = runtime::spawn(async move { first.read(&mut [0; 9]).await.unwrap() });
         let (_next, next) = sent(&mut acceptor, address, b"").await;
         assert_eq!(first.await.unwrap(), 0);
-        // Without an idle one there is no room, and a new connection is closed at once.
+        // With no idle connection to close, a new one is closed at once.
         drop(next);
         let (_last, _served_too) = sent(&mut acceptor, address, request).await;
         let mut refused = TcpStream::connect(address).await.unwrap();

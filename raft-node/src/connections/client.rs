@@ -17,8 +17,8 @@ use tonic::transport::server::Connected;
 
 use super::{merge::MergedReads, secure::Peer};
 
-/// Counts the streams of a connection whose requests the node does not read at the moment. While
-/// there are any, small frames are delayed a little, so that they can be merged.
+/// Counts the streams of a connection whose requests the node isn't currently reading. While there
+/// are any, small frames are delayed a little, so that they can be merged.
 #[derive(Clone, Debug, Default)]
 pub struct Backlog(Arc<AtomicUsize>);
 
@@ -39,7 +39,6 @@ impl Backlog {
     }
 }
 
-/// See the module.
 pub struct ClientConnection<C> {
     connection: Coalesced<C>,
     pub(super) reads: MergedReads,
@@ -81,16 +80,16 @@ impl<C: AsyncWrite + Unpin> AsyncWrite for ClientConnection<C> {
         Pin::new(&mut self.connection).poll_shutdown(cx)
     }
 
-    /// This makes HTTP/2 put small things into its buffer (see [`quorate_tls::coalesce`]).
+    /// Makes HTTP/2 copy small writes into its buffer (see [`quorate_tls::coalesce`]).
     fn is_write_vectored(&self) -> bool {
         false
     }
 }
 
-/// What requests know of their connection.
+/// What a request can learn about its connection.
 #[derive(Clone, Debug, Default)]
 pub struct ClientInfo {
-    /// Its streams count themselves there.
+    /// The connection's streams register here while they aren't being read.
     pub backlog: Backlog,
     /// Who is at the other end.
     pub peer: Peer,

@@ -10,7 +10,7 @@ const OF_A_GROUP: u64 = 512;
 /// Open files of the Raft log, snapshot transfers, connections to other nodes, and the runtime.
 const OF_THE_NODE: u64 = 256;
 
-/// Most connections at the HTTP port, which are from probes and scrapers. More have to wait.
+/// Maximum connections at the HTTP port, from probes and scrapers. Further ones wait.
 pub const HTTP: usize = 64;
 
 /// The highest limit of a process, by default (`fs.nr_open` of the kernel).
@@ -20,7 +20,7 @@ const MOST: u64 = 1 << 20;
 const USUAL: u64 = 1024;
 
 /// Raises the soft limit of open files to the hard one, and returns it. The soft limit is usually
-/// 1,024, only for programs that use `select`.
+/// 1,024, for the sake of programs that use `select`.
 pub fn raise() -> u64 {
     match raised() {
         Ok(limit) => limit,
@@ -39,7 +39,7 @@ fn raised() -> io::Result<u64> {
     Ok(maximum.unwrap_or(u64::MAX))
 }
 
-/// The most connections at each port.
+/// The connection limit of each port.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Shares {
     /// Clients and operators.
@@ -49,9 +49,9 @@ pub struct Shares {
 }
 
 impl Shares {
-    /// What `limit` open files leave for connections, besides the files of a node with `groups`
-    /// groups. Those are rarely all open, so clients get a share even if the limit is too low for
-    /// them.
+    /// Divides `limit` open files between the ports, after subtracting the files of a node with
+    /// `groups` groups. Those files are rarely all open, so clients get a share even if the limit
+    /// is too low.
     #[must_use]
     pub fn of(limit: u64, groups: u32) -> Self {
         let limit = limit.min(MOST);

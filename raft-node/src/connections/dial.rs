@@ -10,8 +10,8 @@ use quorate_tls::{
 use tonic::transport::{Channel, Endpoint};
 use uuid::Uuid;
 
-/// An expired certificate of a known peer is accepted for this long, so that one forgotten date does
-/// not end the quorum.
+/// An expired certificate of a known peer is accepted for this long, so that one missed renewal
+/// doesn't cost the quorum.
 pub const GRACE: Duration = Duration::from_secs(7 * 86_400);
 
 /// Calls nodes of the cluster, with TLS if this node has certificates.
@@ -40,7 +40,7 @@ impl Dialer {
         Self { tls: Some(DialTls { material, cluster, oldest }) }
     }
 
-    /// The same for a node that has just got its place in `cluster`.
+    /// The same for a node that has just joined `cluster`.
     #[must_use]
     pub fn of(self, cluster: Uuid) -> Self {
         Self { tls: self.tls.map(|tls| DialTls { cluster, ..tls }) }
@@ -49,7 +49,7 @@ impl Dialer {
     /// An endpoint for `host:port`.
     ///
     /// # Errors
-    /// It is no address.
+    /// `address` is invalid.
     pub fn endpoint(&self, address: &str) -> Result<Endpoint, tonic::transport::Error> {
         let scheme = if self.tls.is_some() { "https" } else { "http" };
         Endpoint::from_shared(format!("{scheme}://{address}"))
@@ -73,10 +73,10 @@ impl Dialer {
         .until_revoked(renewal)
     }
 
-    /// A channel to the clients' port at `host:port`, connected when it is used.
+    /// A channel to the clients' port at `host:port`, connected on first use.
     ///
     /// # Errors
-    /// It is no address.
+    /// `address` is invalid.
     pub fn channel(
         &self,
         address: &str,

@@ -1,4 +1,4 @@
-//! Finds the frames in the bytes of an HTTP/2 connection, however they are cut (RFC 9113).
+//! Finds the frames in the bytes of an HTTP/2 connection, however they are split (RFC 9113).
 
 /// What a client sends first (section 3.4).
 pub(super) const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
@@ -35,8 +35,8 @@ impl Position {
     /// Between two frames.
     pub const FRAME: Self = Self::Header([0; HEADER_BYTES], 0);
 
-    /// Passes over `bytes` as far as they belong to the current preface, header or payload. Returns
-    /// how many that are, and the type of a frame whose header they complete.
+    /// Skips the bytes that belong to the current preface, header or payload. Returns their number,
+    /// and the type of a frame whose header they complete.
     pub fn advance(&mut self, bytes: &[u8]) -> (usize, Option<u8>) {
         match self {
             Self::Preface(at) => {
@@ -76,8 +76,8 @@ impl Position {
         if missing == 0 { Self::FRAME } else { Self::Payload(missing) }
     }
 
-    /// Passes over `bytes`, and returns whether a request begins in them. Bytes that are not HTTP/2
-    /// count as one: the server answers them.
+    /// Skips `bytes`, and returns whether a request begins in them. Bytes that are not HTTP/2 count
+    /// as one: the server answers them.
     pub fn reaches_request(&mut self, mut bytes: &[u8]) -> bool {
         while !bytes.is_empty() {
             let (count, frame) = self.advance(bytes);

@@ -43,15 +43,14 @@ struct Idle {
     position: Position,
     since: runtime::Instant,
     alarm: Alarm,
-    /// Gets a message if another connection needs the place.
+    /// Gets a message if another connection needs the slot.
     close: mpsc::Receiver<()>,
     from: SocketAddr,
     report: Arc<Report>,
 }
 
 impl Idle {
-    /// Ready when the connection has to be closed: it was idle for too long, or its place is
-    /// needed.
+    /// Ready when the connection has to be closed: it was idle for too long, or its slot is needed.
     fn poll_close(&mut self, waker: &mut Context<'_>) -> Poll<()> {
         let patience = match self.position {
             Position::Preface(_) => FIRST_BYTES,
@@ -74,13 +73,12 @@ impl Idle {
     }
 }
 
-/// See the module. When it has to be closed, reading from it reports the end, as if the client had
-/// closed it.
+/// When the connection has to be closed, reads report end of file, as if the client had closed it.
 pub struct IncomingConnection<C> {
     connection: C,
     /// It has to be closed.
     over: bool,
-    /// Dropped before `idle`, which tells the acceptor that there is a free place.
+    /// Dropped before `idle`, which tells the acceptor that there is a free slot.
     _place: OwnedSemaphorePermit,
     /// `None` after the first request.
     idle: Option<Box<Idle>>,

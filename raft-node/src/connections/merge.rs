@@ -36,7 +36,7 @@ const MERGED_BYTES: usize = 16 * 1024;
 /// budget. So a short wait has no effect.
 const BEFORE_PAUSE: usize = 8 * 1024;
 
-/// The pause after a small read, once there were more.
+/// The pause after a small read, once that allowance is used up.
 const PAUSE: Duration = Duration::from_millis(5);
 
 /// A read of fewer bytes is small.
@@ -122,7 +122,7 @@ impl Merger {
     }
 
     /// Writes the frames of the run, which are at `from`, to `done`, and returns where the result
-    /// ends. Those of a stream are merged in their order; the order of streams does not matter.
+    /// ends. A stream's frames are merged in order; the order of streams does not matter.
     fn end_run(&mut self, bytes: &mut [u8], from: std::ops::Range<usize>, done: usize) -> usize {
         if self.run.len() < 2 {
             self.small += self.run.len();
@@ -160,7 +160,7 @@ impl Merger {
     }
 }
 
-/// The reads of a connection, with small frames put together.
+/// The reads of a connection, with small frames merged.
 #[derive(Default)]
 pub(super) struct MergedReads {
     merger: Merger,

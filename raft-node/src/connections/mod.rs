@@ -3,7 +3,7 @@
 //! Each connection needs a file descriptor, and a node without free descriptors can open neither
 //! its log nor its state. So the limit of open files determines how many connections there may be
 //! (`descriptors`). A connection without a request is closed after a while, or earlier if another
-//! one needs its place (`incoming`). After a failed accept, a listener pauses and continues
+//! one needs its slot (`incoming`). After a failed accept, a listener pauses and continues
 //! (`accept`). So a client that leaks connections harms no other client, and the log mentions it
 //! (`report`).
 //!

@@ -1,5 +1,5 @@
 //! Logs problems with connections: the first at once, then a line a minute with their number. A
-//! problem of one connection usually is that of thousands.
+//! problem usually affects thousands of connections at once.
 
 use std::{fmt, net::SocketAddr, time::Duration};
 
@@ -9,7 +9,7 @@ use quorate_tls::{certificate::Certificate, material::date};
 use super::dial::GRACE;
 use crate::runtime;
 
-/// Between two lines about the same problem.
+/// Minimum time between two lines about the same problem.
 pub(super) const PAUSE: Duration = Duration::from_secs(60);
 
 /// What is reported.
@@ -35,7 +35,7 @@ const ALL: [What; 6] =
 #[derive(Default)]
 struct Line {
     logged: Option<runtime::Instant>,
-    /// Since the last line.
+    /// Occurrences since the last line.
     count: u64,
     /// The last connection's address, or the last error.
     last: String,
@@ -78,7 +78,7 @@ impl Report {
         self.log_if_due(what, line);
     }
 
-    /// Logs what has become due.
+    /// Logs the lines that are due.
     pub(super) fn catch_up(&self) {
         let mut lines = self.lines.lock();
         for what in ALL {
@@ -94,16 +94,15 @@ impl Report {
                 port,
                 connections,
                 last,
-                "closed connections that had asked for nothing; does a client open connections \
-                 and forget them?"
+                "closed connections that sent no request; is a client leaking connections?"
             ),
             What::NoPlace => tracing::warn!(
                 port,
                 connections,
                 last,
                 limit,
-                "refused connections: as many are open as the limit of open files (ulimit -Hn, \
-                 LimitNOFILE) leaves for this port"
+                "refused connections: this port has used its share of the limit of open files \
+                 (ulimit -Hn, LimitNOFILE)"
             ),
             What::Failed => tracing::warn!(
                 port,
@@ -115,7 +114,7 @@ impl Report {
                 port,
                 connections,
                 last,
-                "refused connections whose TLS handshake failed or did not end in time"
+                "refused connections whose TLS handshake failed or timed out"
             ),
             What::Plaintext => tracing::warn!(
                 port,
@@ -127,7 +126,7 @@ impl Report {
                 port,
                 connections,
                 last,
-                "a node's certificate has expired. It is accepted for {} days after its end: renew it",
+                "a node's certificate has expired. It is accepted for {} days after expiry: renew it",
                 GRACE.as_secs() / 86_400
             ),
         }

@@ -1,8 +1,8 @@
 //! TLS on accepted connections, and plaintext where it is allowed.
 //!
 //! The first byte tells the two apart, so a cluster can be secured node by node without a second
-//! port. A handshake happens while the connection is read for the first time: it takes part in the
-//! limits of idle connections, and has a time limit and a number limit of its own.
+//! port. The handshake happens during the first read. It counts towards the limits on idle
+//! connections, and has its own timeout and concurrency limit.
 
 use std::{
     io,
@@ -42,7 +42,7 @@ use crate::runtime::{self, Alarm};
 /// Longest handshake.
 const HANDSHAKE: Duration = Duration::from_secs(5);
 
-/// Most unfinished handshakes of a port: each costs a processor some tenths of a millisecond.
+/// Maximum unfinished handshakes per port: each costs a few tenths of a millisecond of CPU.
 const HANDSHAKES: usize = 256;
 
 /// First byte of a TLS record with a handshake (RFC 8446, 5.1).
@@ -53,7 +53,7 @@ const TLS_HANDSHAKE: u8 = 22;
 pub struct PortSecurity {
     /// Certificates; `None`: plaintext only.
     pub tls: Option<Tls>,
-    /// Whether plaintext is taken as well.
+    /// Whether plaintext is also accepted.
     pub plaintext: bool,
     handshakes: Arc<Semaphore>,
     failed: Arc<AtomicU64>,
@@ -64,9 +64,9 @@ pub struct PortSecurity {
 pub struct Tls {
     /// The node's certificate, and whom it trusts.
     pub material: Arc<Renewal>,
-    /// Which certificates callers have to show.
+    /// Which certificates callers must present.
     pub callers: Callers,
-    /// The oldest version that is spoken.
+    /// The minimum protocol version.
     pub oldest: Oldest,
 }
 
@@ -89,7 +89,7 @@ impl PortSecurity {
         }
     }
 
-    /// Handshakes that failed or did not end in time.
+    /// Handshakes that failed or timed out.
     #[must_use]
     pub fn failed_handshakes(&self) -> u64 {
         self.failed.load(Ordering::Relaxed)
@@ -102,7 +102,7 @@ impl PortSecurity {
     }
 }
 
-/// The certificate that the other end of a connection has shown, once the handshake is over.
+/// The certificate that the other end of a connection presented, once the handshake is over.
 #[derive(Clone, Debug, Default)]
 pub struct Peer(Arc<OnceLock<(Certificate, CertificateDer<'static>)>>);
 
@@ -135,7 +135,7 @@ impl Peer {
         self.0.get().zip(name.ok()).is_some_and(|((_, shown), name)| is_for(shown, &name))
     }
 
-    /// Whether a certificate was shown.
+    /// Whether a certificate was presented.
     #[must_use]
     pub fn has_certificate(&self) -> bool {
         self.0.get().is_some()
@@ -152,7 +152,7 @@ enum State {
     },
     Tls(Box<TlsStream<TcpStream>>),
     Plain(TcpStream),
-    /// Refused, or over.
+    /// Refused or closed.
     Closed,
 }
 
@@ -164,10 +164,10 @@ pub struct SecuredConnection {
     peer: Peer,
     from: SocketAddr,
     report: Arc<Report>,
-    /// The end of the handshake's time, later that of the shown certificate's validity.
+    /// The handshake's deadline at first, then the expiry of the caller's certificate.
     until: Option<runtime::Instant>,
     alarm: Alarm,
-    /// For a connection that has shown a certificate.
+    /// For a connection that presented a certificate.
     revocation: Option<Revocation>,
 }
 
@@ -207,11 +207,11 @@ impl SecuredConnection {
         self.peer.clone()
     }
 
-    /// Ready when it is known what is spoken, and the handshake is over.
+    /// Ready when the protocol is known and the handshake is complete.
     fn poll_secured(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         loop {
             match &mut self.state {
-                // Before each read and each write: an idle connection ends when it is used.
+                // Called before each read and write, so an idle connection is closed at its next use.
                 State::Tls(stream) => {
                     if !is_revoked(&mut self.revocation, stream) {
                         return Poll::Ready(Ok(()));
@@ -278,7 +278,7 @@ impl SecuredConnection {
             Protocol::Http1 => session::Protocol::Http1,
             Protocol::Http2 => session::Protocol::Http2,
         };
-        // Made anew for each connection, with the certificates that are in force now.
+        // Built for each connection from the current certificates.
         let config = session::server(&tls.material.current(), tls.callers, protocol, tls.oldest)
             .map_err(io::Error::other)?;
         let accept = TlsAcceptor::from(Arc::new(config)).accept(stream);
@@ -286,7 +286,7 @@ impl SecuredConnection {
         Ok(())
     }
 
-    /// For how long after its end a certificate is accepted here.
+    /// How long after its expiry a certificate is still accepted here.
     fn grace(&self) -> Duration {
         match self.security.tls.as_ref().map(|tls| tls.callers) {
             Some(Callers::Peers(grace)) => grace,
@@ -327,7 +327,7 @@ impl AsyncRead for SecuredConnection {
             State::Plain(stream) => Pin::new(stream).poll_read(cx, buffer),
             State::Tls(stream) => {
                 let read = Pin::new(&mut **stream).poll_read(cx, buffer);
-                // A connection ends with the certificate that opened it.
+                // A connection is closed when its certificate expires.
                 if let (true, Some(until)) = (read.is_pending(), this.until) {
                     return this.alarm.poll_until(until, cx).map(Ok);
                 }

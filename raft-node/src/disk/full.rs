@@ -8,11 +8,11 @@ use super::{
 };
 use crate::member::NodeId;
 
-/// Appends are refused because these nodes have no room for them.
+/// Appends are refused because these nodes are out of disk space.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "the disks of these nodes are nearly full: {}. Trim or delete logs, or enlarge the disks; appends are \
-     taken again as soon as there is room",
+    "the disks of these nodes are nearly full: {}. Trim or delete logs, or enlarge the disks; \
+     appends resume as soon as there is space",
     .0.iter().map(NodeId::to_string).collect::<Vec<_>>().join(", ")
 )]
 pub struct DisksFull(pub Vec<NodeId>);
@@ -35,9 +35,9 @@ pub fn explain(error: &str, data_dir: &Path) -> Option<String> {
         Err(error) => format!("the free space at {} is unknown ({error})", dir.display()),
     };
     Some(format!(
-        "not enough room: {volume}. Make it (or its quota) larger, move the data directory to \
-         a larger one, or remove files that are not Quorate's; then start this node again. \
-         Nothing that it has acknowledged is lost. The error was: {error}"
+        "out of disk space: {volume}. Make it (or its quota) larger, move the data directory to a \
+         larger one, or remove files that are not Quorate's; then start this node again. Nothing \
+         that it has acknowledged is lost. The error was: {error}"
     ))
 }
 

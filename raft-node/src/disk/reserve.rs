@@ -1,8 +1,8 @@
-//! Room on the disk for what has to go on when it is full.
+//! Keeps disk space in reserve, so that a node with a full disk can still operate.
 //!
-//! A file in the data directory takes up space that nobody needs. When the disk is nearly full, the node
-//! takes no more appends, and gives that space back to everything else: flushes, trims, deletions,
-//! elections. Once there is room again, the file comes back, and then appends are taken again.
+//! A placeholder file in the data directory holds the space. When the disk is nearly full, the node
+//! refuses appends and deletes the file, which leaves space for flushes, trims, deletions and
+//! elections. Once there is enough space again, the file is recreated and appends resume.
 
 use std::{
     fs::{self, OpenOptions},
@@ -26,30 +26,30 @@ use crate::runtime;
 /// The name of the file in the data directory.
 pub const FILE: &str = "reserve";
 
-/// Between two looks at the disk, far from its end and near it. A fast disk takes 300 MB in a second.
+/// Time between checks of the disk: normally, and when it is close to full. A fast disk fills 300
+/// MB in a second.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 const LOOK_OFTEN: Duration = Duration::from_millis(100);
 const NEAR: u64 = 16;
 
-/// No more than this part of a small file system is kept.
+/// At most one part in this many of a file system is reserved.
 const PART: u64 = 10;
 
-/// Directories in the data directory that may be elsewhere.
+/// Directories in the data directory that may be on other volumes.
 const PARTS: [&str; 2] = [LOG_DIR, GROUPS_DIR];
 
-/// How much room there is.
+/// How much disk space is left.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Space {
-    /// Enough.
     #[default]
     Enough,
-    /// Only for what has to go on. No appends.
+    /// Enough for flushes, trims and elections. Appends are refused.
     Low,
-    /// Hardly any: this replica takes no entries from its leader either.
+    /// Hardly any: this replica accepts no entries from its leader either.
     None,
 }
 
-/// See the module. One per node.
+/// One per node.
 #[derive(Debug)]
 pub struct Reserve {
     room: watch::Sender<Space>,
@@ -74,7 +74,7 @@ pub fn bytes_on(volume: &Volume, wanted: u64) -> u64 {
     wanted.min(volume.total_bytes / PART)
 }
 
-/// What follows from the free space. `kept`: the file is there, and `free` does not count it.
+/// Classifies the free space. `kept`: the file exists, so `free` excludes it.
 fn judge(before: Space, free: u64, reserve: u64, kept: bool) -> Space {
     let back = reserve + reserve / 2 + if kept { 0 } else { reserve };
     match before {
@@ -105,16 +105,16 @@ impl Reserve {
         self.is_full.load(Ordering::Acquire)
     }
 
-    /// Free bytes on the disk with the groups' states; the most there can be if nobody looks.
+    /// Free bytes on the disk with the groups' states; `u64::MAX` if the disk isn't monitored.
     #[must_use]
     pub fn free_bytes(&self) -> u64 {
         self.free_bytes.load(Ordering::Acquire)
     }
 
-    /// Waits while there is no room for entries of a leader.
+    /// Waits until there is space for a leader's entries.
     pub async fn space_for_entries(&self) {
         if self.is_full() {
-            // The sender is here.
+            // Can't fail: `self` owns the sender.
             let _ = self.room.subscribe().wait_for(|room| *room != Space::None).await;
         }
     }
@@ -130,12 +130,12 @@ impl Reserve {
         self.room.send_if_modified(|before| std::mem::replace(before, room) != room);
     }
 
-    /// Looks after the reserve of a data directory until the process ends. 0 bytes: there is none.
+    /// Maintains the reserve of a data directory until the process exits. 0 bytes disables it.
     pub async fn keep(self: Arc<Self>, data_dir: PathBuf, bytes: u64) {
         let path = data_dir.join(FILE);
         if bytes == 0 {
             if let Err(error) = runtime::blocking(move || remove(&path)).await {
-                tracing::warn!(%error, "can't remove a reserve that the configuration does not want");
+                tracing::warn!(%error, "can't remove the reserve file, although disk.reserve_mb is 0");
             }
             return;
         }
@@ -153,7 +153,7 @@ impl Reserve {
                     found.near
                 }
                 Err(error) => {
-                    tracing::warn!(%error, "can't see how much room the disk has");
+                    tracing::warn!(%error, "can't check free disk space");
                     false
                 }
             };
@@ -168,29 +168,31 @@ impl Reserve {
         let dir = data_dir.display();
         match now {
             Space::Enough => {
-                tracing::info!(%dir, "there is room on the disk again: appends are taken")
+                tracing::info!(%dir, "there is disk space again: accepting appends")
             }
             Space::Low => tracing::error!(
                 %dir,
-                "the disk is nearly full: no appends are taken until there is room. Trim or delete logs, \
-                 or enlarge the disk"
+                "the disk is nearly full: appends are refused until there is space. Trim or \
+                 delete logs, or enlarge the disk"
             ),
-            Space::None => tracing::error!(%dir, "the disk is full: this replica waits for room"),
+            Space::None => {
+                tracing::error!(%dir, "the disk is full: this replica is waiting for space")
+            }
         }
     }
 }
 
 struct Found {
     room: Space,
-    /// Where the groups' states are.
+    /// On the disk with the groups' states.
     free_bytes: u64,
-    /// It may soon be less.
+    /// The disk is close to full.
     near: bool,
     /// The file system can set space aside.
     can_allocate: bool,
 }
 
-/// Judges the disk, and takes the reserve or gives it back.
+/// Checks the free space, and creates or deletes the reserve file.
 fn look(
     dir: &Path,
     path: &Path,
@@ -203,7 +205,8 @@ fn look(
     let kept = fs::metadata(path).is_ok_and(|file| file.len() >= reserve);
     let mut room = judge(before, volume.free_bytes, reserve, kept);
     let mut near = volume.free_bytes < reserve.saturating_mul(NEAR);
-    // They may be volumes of their own, which have limits and no file. Missing ones are about to be made.
+    // These may be separate volumes, with the same thresholds but no reserve file. Missing
+    // directories are about to be created.
     let parts = PARTS.iter().filter_map(|part| Volume::of(&dir.join(part)).ok());
     for part in parts.filter(|part| part.mount_point != volume.mount_point) {
         let reserve = bytes_on(&part, wanted);
@@ -214,11 +217,11 @@ fn look(
         Space::Enough if !kept && can_allocate && volume.free_bytes > 2 * reserve => {
             if let Err(error) = allocate(path, reserve) {
                 remove(path)?;
-                // Such a file system can't set space aside. The limits hold without it.
+                // Such a file system can't set space aside. The thresholds still apply.
                 can_allocate = volume::reports_full_disk(&error.to_string());
             }
         }
-        // Before everything else fails.
+        // Free the reserve before other writes fail.
         Space::Low | Space::None if kept && volume.free_bytes < reserve / 2 => remove(path)?,
         _ => {}
     }
@@ -239,10 +242,10 @@ mod tests {
             (Enough, 99, true, Low),
             (Low, 149, true, Low),
             (Low, 150, true, Enough),
-            // The file was given back, and has to come back as well.
+            // The file was deleted, and there must be space to recreate it.
             (Low, 249, false, Low),
             (Low, 250, false, Enough),
-            // As long as the file is there, there is more.
+            // While the file exists, deleting it frees more.
             (Low, 10, true, Low),
             (Low, 24, false, None),
             (None, 49, false, None),

@@ -28,9 +28,6 @@ pub struct Volume {
 
 impl Volume {
     /// The file system of `path`.
-    ///
-    /// # Errors
-    /// Whatever the operating system reports.
     pub fn of(path: &Path) -> io::Result<Self> {
         let path = fs::canonicalize(path)?;
         let stat = statvfs(&path)?;
@@ -52,16 +49,13 @@ impl fmt::Display for Volume {
             self.mount_point.display()
         )?;
         match self.free_files {
-            Some(0) => f.write_str(", and takes no more files"),
+            Some(0) => f.write_str(", and has no free inodes"),
             _ => Ok(()),
         }
     }
 }
 
 /// Bytes that this process can still write to the file system of `path`.
-///
-/// # Errors
-/// Whatever `statvfs` reports.
 pub fn free_bytes(path: &Path) -> io::Result<u64> {
     let stat = statvfs(path)?;
     Ok(stat.f_bavail.saturating_mul(stat.f_frsize))
@@ -76,9 +70,6 @@ pub fn allocate(file: &File, bytes: u64) -> io::Result<()> {
 }
 
 /// Where the first block that was never written begins, or the end of the file.
-///
-/// # Errors
-/// Whatever `lseek` reports.
 pub fn first_hole(file: &File) -> io::Result<u64> {
     Ok(seek(file, SeekFrom::Hole(0))?)
 }
@@ -104,11 +95,8 @@ pub fn reports_full_disk(error: &str) -> bool {
     ["No space left on device", "Disk quota exceeded"].iter().any(|said| error.contains(said))
 }
 
-/// Whether an entry is the directory in which some file systems keep the files that a repair finds.
-/// It may exist in any directory that is a mount point. A file with that name is data.
-///
-/// # Errors
-/// The file system's.
+/// Whether an entry is `lost+found`, where fsck puts recovered files. It may exist at any mount
+/// point. A regular file with that name is data.
 pub fn is_lost_and_found(entry: &DirEntry) -> io::Result<bool> {
     Ok(entry.file_name() == "lost+found" && entry.file_type()?.is_dir())
 }
@@ -144,7 +132,7 @@ mod tests {
         assert_eq!(volume(31 * MIB, Some(7)).to_string(), said);
         assert_eq!(
             volume(31 * MIB, Some(0)).to_string(),
-            format!("{said}, and takes no more files")
+            format!("{said}, and has no free inodes")
         );
     }
 

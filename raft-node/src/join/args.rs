@@ -18,9 +18,9 @@ const LAST_BASE_PORT: i64 = u16::MAX as i64 - 200;
 pub enum Command {
     /// Create a secured cluster, with this machine as its first node, and run the node
     Init(InitArgs),
-    /// Make this machine a node of the cluster that a join token comes from, and run the node
+    /// Add this machine to the cluster that issued a join token, and run the node
     Join(JoinArgs),
-    /// Make another join token, on the machine where the cluster was created
+    /// Create another join token, on the machine where the cluster was created
     JoinToken(TokenArgs),
 }
 
@@ -31,15 +31,15 @@ Examples:
   quorate-node rebuild --config /etc/quorate/node1.toml
   quorate-node rebuild --config /etc/quorate/node1.toml --delete-old-data
 
-For a node whose disk was lost or is damaged, or whose state differs from the others'. Stop the
-node first, and start it afterwards: it gets everything from the others, and then a vote. It has a
-new id then; its configuration stays as it is.
+Use this when a node's disk is lost or damaged, or its state differs from the others'. Stop the
+node first, and start it afterwards: it copies all data from the others and becomes a voter
+with a new id. Its configuration doesn't change.
 
-The other nodes allow it only if a majority works and is up to date without this node, and no other
-node is on its way into the cluster. Otherwise the data is not touched. The old data is kept next
+The other nodes allow it only if a majority is up and current without this node, and no other
+node is joining the cluster. Otherwise the data is not touched. The old data is kept next
 to the data directory.
 
-If the node's certificate names its id, it gets another one. For that, this node or one of the
+If the node's certificate names its id, it gets a new one. To issue it, this node or one of the
 others needs the authority's key next to tls.ca, as for `quorate-node join`.
 
 Exit codes:
@@ -54,7 +54,7 @@ pub struct RebuildArgs {
     /// Set one key, as when the node is started; may be repeated
     #[arg(long, value_name = "SECTION.KEY=VALUE")]
     pub set: Vec<String>,
-    /// Where another node serves clients, if this one doesn't know any; may be repeated
+    /// Client address of another node, if this node knows none; may be repeated
     #[arg(long, value_name = "HOST:PORT")]
     pub ask: Vec<String>,
     /// Delete the old data instead of keeping it next to the data directory
@@ -65,31 +65,31 @@ pub struct RebuildArgs {
 /// Where a new node is reached, and where its files are.
 #[derive(Clone, Debug, Args)]
 pub struct NodeArgs {
-    /// IP address or DNS name by which the other nodes and the clients call this machine
+    /// IP address or DNS name that other nodes and clients use to reach this machine
     #[arg(long, value_name = "HOST")]
     pub address: String,
-    /// The port for clients; those for peers and for HTTP are 100 and 200 higher
+    /// Client port; the peer and HTTP ports are 100 and 200 higher
     #[arg(long, value_name = "PORT", default_value = BASE_PORT, value_parser = value_parser!(u16).range(1..=LAST_BASE_PORT))]
     pub base_port: u16,
-    /// Where this machine is, for example a data centre
+    /// This machine's zone, for example a data centre
     #[arg(long, value_name = "NAME", value_parser = zone)]
     pub zone: Option<String>,
     /// A directory for all files [default: /etc/quorate and /var/lib/quorate for root, else
     /// ~/.quorate]
     #[arg(long, value_name = "DIR")]
     pub dir: Option<PathBuf>,
-    /// Write the files only, for example for systemd
+    /// Only write the files, for example to run the node under systemd
     #[arg(long)]
     pub no_start: bool,
 }
 
-/// What a new join token is good for.
+/// The limits of a new join token.
 #[derive(Clone, Debug, Args)]
 pub struct Validity {
     /// How long the join token is valid, for example 30m, 1h or 2d
     #[arg(long, value_name = "TIME", default_value = "1h", value_parser = duration)]
     pub valid: Duration,
-    /// How many nodes can join with it
+    /// How many nodes can join with the token
     #[arg(long, value_name = "N", default_value_t = 2, value_parser = value_parser!(u32).range(1..=98))]
     pub nodes: u32,
 }
@@ -102,8 +102,8 @@ Examples:
   quorate-node init --address db1.example --nodes 4 --valid 1d
   quorate-node init --address 127.0.0.1 --base-port 8101 --dir /tmp/quorate-1
 
-Makes the cluster's certificate authority, the certificates of this node and of the administrator
-\"root\", a configuration, and a profile with which `quorate status` works at once. No existing file is
+Creates the cluster's certificate authority, the certificates of this node and of the administrator
+\"root\", a configuration, and a profile for `quorate status` and other commands. No existing file is
 overwritten. Then it prints the command for the other machines and runs the node, until Ctrl-C stops
 it. To start it again: quorate-node --config DIR/node.toml")]
 pub struct InitArgs {
@@ -122,8 +122,8 @@ Example:
   quorate-node join quorate-join.v1.… --address 10.0.0.2
 
 The token is in the output of `quorate-node init`. The cluster gives this node an id and a certificate;
-the key of the certificate never leaves this machine. Then the node runs, until Ctrl-C stops it, gets
-everything that the others have, and then a vote. To start it again: quorate-node --config DIR/node.toml")]
+the key of the certificate never leaves this machine. The node then copies all data, becomes a voter,
+and runs until Ctrl-C stops it. To start it again: quorate-node --config DIR/node.toml")]
 pub struct JoinArgs {
     /// The join token
     pub token: JoinToken,
@@ -139,7 +139,7 @@ Examples:
   quorate-node join-token
   quorate-node join-token --nodes 1 --valid 10m
 
-The node on this machine has to run when others join with the token, and the authority's key has to be
+The node on this machine must be running when others join with the token, and the authority's key must be
 next to tls.ca of its configuration.")]
 pub struct TokenArgs {
     /// The --dir of `quorate-node init`

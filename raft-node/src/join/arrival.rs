@@ -1,16 +1,16 @@
-//! Logs how far a new node is on its way into the cluster.
+//! Logs a new node's progress in joining the cluster.
 
 use std::time::Duration;
 
 use crate::{member::NodeId, raft::group::Group, runtime};
 
-/// Between two looks.
+/// Time between checks.
 const PAUSE: Duration = Duration::from_millis(500);
 
-/// Between two log lines while nothing but the amount of data changes.
+/// Time between log lines while only the amount of data changes.
 const REMIND: Duration = Duration::from_secs(10);
 
-/// Ends when the node has a vote in all groups.
+/// Returns when the node is a voter in all groups.
 pub(crate) async fn report(me: NodeId, groups: Vec<Group>) {
     let (mut before, mut logged) = ((0, 0), runtime::now());
     loop {
@@ -25,7 +25,7 @@ pub(crate) async fn report(me: NodeId, groups: Vec<Group>) {
             missing += vitals.commit_index.0.saturating_sub(vitals.applied_index.0);
         }
         if voter == groups.len() {
-            tracing::info!("this node is a full member: it has a vote in all groups");
+            tracing::info!("this node is a full member: it is a voter in all groups");
             return;
         }
         let now = (learner, voter);
@@ -35,7 +35,7 @@ pub(crate) async fn report(me: NodeId, groups: Vec<Group>) {
                 learner,
                 voter,
                 missing_entries = missing,
-                "this node is on its way into the cluster"
+                "this node is joining the cluster"
             );
             (before, logged) = (now, runtime::now());
         }

@@ -1,4 +1,4 @@
-//! Asks another node for a place in its cluster, or whether it waits for one itself.
+//! Asks another node for a place in its cluster, or learns that it is waiting for one too.
 
 use std::time::Duration;
 
@@ -17,35 +17,33 @@ use super::{
 };
 use crate::{config::Node, connections::dial::Dialer, membership::place::Place};
 
-/// For a connection. A machine that is off does not refuse it.
+/// Connect timeout. A machine that is switched off doesn't refuse connections.
 const CONNECT: Duration = Duration::from_secs(2);
 
-/// Contains the time in which the cluster calls this node back, and a change of its members.
+/// Includes the cluster's call back to this node, and a membership change.
 const ANSWER: Duration = Duration::from_secs(15);
 
 /// A new certificate, and those of the authorities, as PEM.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Certificate {
-    /// The node's.
     pub own: String,
-    /// The authorities'.
     pub authority: String,
 }
 
-/// What came of a question.
+/// The result of a request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Asked {
     /// A place in a cluster, with a certificate if one was asked for.
     Place(Place, Option<Certificate>),
-    /// None there.
+    /// The other node has no place to offer.
     Other(Answer),
 }
 
-/// An answer that can't be used, in words.
-const UNUSABLE: &str = "its answer can't be understood; is it of a newer version?";
+/// An unusable answer, with the reason.
+const UNUSABLE: &str = "can't decode its answer; is it running a newer version?";
 
-/// The nonce of a node that asks for a certificate. When the cluster calls it back, the node shows by it that the
-/// request is its own.
+/// The nonce of a node that asks for a certificate. When the cluster calls it back, the nonce
+/// proves that the request came from this node.
 #[must_use]
 pub fn nonce_of(certificate_request: &str) -> Uuid {
     let digest = Sha256::digest(certificate_request);
@@ -68,7 +66,7 @@ fn place(wire: NodePlace) -> Option<(Place, Option<Certificate>)> {
         configured_id: None,
         rebuilt_by_itself_ms: None,
     };
-    // Alone in its list, it would create a cluster.
+    // If it were alone in its list, it would create a cluster.
     let has_others = place.nodes.iter().any(|node| node.id != place.node_id);
     (place.node_id > 0 && place.groups > 0 && has_others).then_some((place, certificate))
 }
@@ -82,7 +80,7 @@ fn waiting(wire: WaitingNode) -> Option<Waiting> {
     })
 }
 
-/// Sends the request to `address`, whose name is resolved anew for each call.
+/// Sends the request to `address`, whose name is resolved again for each call.
 pub async fn ask(
     dialer: &Dialer,
     connector: Connector,
@@ -103,7 +101,7 @@ pub async fn ask(
     let answer = match JoinServiceClient::new(channel).join_by_name(request).await {
         Ok(answer) => answer.into_inner().answer,
         Err(status) if status.code() == Code::Unimplemented => {
-            return no_place("its version knows no names; upgrade it".to_owned());
+            return no_place("its version doesn't support joining by name; upgrade it".to_owned());
         }
         Err(status) => return no_place(status.message().to_owned()),
     };

@@ -15,13 +15,13 @@ use tonic::{
 use super::{Failed, token::JoinToken};
 use crate::{observe::exit::ExitCode, runtime};
 
-/// For a cluster whose first node is still starting.
+/// How long to retry while the cluster's first node is still starting.
 const WAIT: Duration = Duration::from_secs(15);
 const PAUSE: Duration = Duration::from_millis(300);
 
 const CONNECT: Duration = Duration::from_secs(5);
 
-/// Contains the time in which the cluster's node calls back.
+/// Includes the cluster's call back to this node.
 const ANSWER: Duration = Duration::from_secs(30);
 
 /// Whether the server's certificate was refused, somewhere in the reasons of a failed connection.
@@ -51,7 +51,7 @@ pub(super) fn reason(error: &dyn Error) -> String {
 /// node with a certificate of the token's authority.
 ///
 /// # Errors
-/// No node can be reached in time, the cluster is another one, or it refuses.
+/// No node can be reached in time, it is the wrong cluster, or it refuses.
 pub async fn ask(token: &JoinToken, request: JoinRequest) -> Result<JoinResponse, Failed> {
     let (began, mut said) = (runtime::now(), String::new());
     loop {
@@ -80,9 +80,9 @@ async fn ask_once(token: &JoinToken, request: JoinRequest) -> Result<JoinRespons
             Ok(channel) => channel,
             Err(error) if is_stranger(&error) => {
                 return Err(Failed::wrong(format!(
-                    "the node at {address} is not of the cluster that the join token comes from \
-                     ({}). Nothing secret was sent. Check that no other machine has this address, \
-                     and use a new token (quorate-node join-token)",
+                    "the node at {address} does not belong to the cluster that issued the join \
+                     token ({}). Nothing secret was sent. Check that no other machine has this \
+                     address, and use a new token (quorate-node join-token)",
                     reason(&error)
                 )));
             }
@@ -102,7 +102,7 @@ async fn ask_once(token: &JoinToken, request: JoinRequest) -> Result<JoinRespons
         });
     }
     Err(Failed::not_yet(format!(
-        "no node of the cluster can be reached at {}. Start it, and let this machine connect to it",
+        "no node of the cluster can be reached at {}. Start it, and check that this machine can connect to it",
         failures.join(", ")
     )))
 }

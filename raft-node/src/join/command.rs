@@ -29,14 +29,15 @@ use crate::{
     membership::founding,
 };
 
-/// Of the authority: the cluster's life, as a new one has to be brought to every node and client.
+/// The authority lasts as long as the cluster, because a new one has to be distributed to every
+/// node and client.
 const AUTHORITY_DAYS: u32 = 3650;
 
-/// Of a node. Nobody renews it automatically, and a node without a valid certificate is no part of the
-/// cluster any more.
+/// A node's certificate. Nothing renews it automatically, and a node without a valid one drops out
+/// of the cluster.
 pub const NODE_DAYS: u32 = 1825;
 
-/// Of the administrator, who can do everything.
+/// The administrator's certificate, which allows everything.
 const ADMINISTRATOR_DAYS: u32 = 365;
 
 /// The first principal.
@@ -117,11 +118,12 @@ fn init(args: &InitArgs) -> Result<Done, Failed> {
     let page = format!("{}:{http}", ports.address.client.rsplit_once(':').unwrap_or_default().0);
     let output = format!(
         "made cluster {cluster}; this is node 1\n\n\
-         configuration   {}\nadministrator   {}; look at the cluster with: {status}\n\
+         configuration   {}\n\
+         administrator   {}; check the cluster with: {status}\n\
          status page     https://{page}/, with {AUTHORITY} as the authority\n\n\
-         ! The key of the cluster's authority is {}. Whoever has it can be any node and any\n  \
+         ! The key of the cluster's authority is {}. Anyone who has it can act as any node or\n  \
          client: move it to a safe place when all nodes have joined.\n\n\
-         On each further machine ({}), with its own address:\n\n  \
+         On each additional machine ({}), with its own address:\n\n  \
          quorate-node join {token} --address ADDRESS\n\n{}",
         configuration.display(),
         client.display(),
@@ -136,7 +138,8 @@ fn init(args: &InitArgs) -> Result<Done, Failed> {
     })
 }
 
-/// What is in the file with a node's certificate. A node shows its authority as well: by that a newcomer recognises the cluster.
+/// The content of a node's certificate file. It includes the authority, which is how a new node
+/// recognises the cluster.
 pub fn chain(certificate: &str, authority: &str) -> String {
     format!("{}\n{authority}", certificate.trim_end())
 }
@@ -155,7 +158,7 @@ fn start(no_start: bool, configuration: &Path) -> String {
     if no_start {
         format!("Start this node first: quorate-node --config {}\n", configuration.display())
     } else {
-        "The node runs now, and logs here. Ctrl-C stops it.\n".to_owned()
+        "The node is running and logs here. Ctrl-C stops it.\n".to_owned()
     }
 }
 
@@ -190,20 +193,20 @@ fn another_token(args: &TokenArgs) -> Result<Done, Failed> {
     let ca = config.tls.ca.as_ref().ok_or_else(|| no_authority(&"there is no tls.ca"))?;
     let key = ca.with_extension("key");
     if !key.exists() {
-        return Err(no_authority(&format!("{} is not there", key.display())));
+        return Err(no_authority(&format!("{} does not exist", key.display())));
     }
     let read = |file: &Path| {
         material::text(file).map_err(|why| no_authority(&format!("{}: {why}", file.display())))
     };
     let issued = Issued { certificate: read(ca)?, key: read(&key)? };
     Authority::open(&issued).map_err(|why| no_authority(&format!("{}: {why}", key.display())))?;
-    // A new node recognises this one by the authority that it shows and that has issued its certificate.
+    // A new node recognises this one by the authority that issued its certificate.
     let own = config.tls.certificate.as_deref().map(read).transpose()?.unwrap_or_default();
     let authority = authority::issuer_of(&own, &issued.certificate).unwrap_or(issued.certificate);
     let token = invite(&config.data_dir, &args.validity, &authority, config.advertise_client())?;
     let output = format!(
-        "On each further machine ({}), with its own address:\n\n  \
-         quorate-node join {token} --address ADDRESS\n",
+        "On each additional machine ({}), with its own address:\n\n  quorate-node join {token} \
+         --address ADDRESS\n",
         offer(&args.validity)
     );
     Ok(Done { output, run: None, unfinished: None })
@@ -211,7 +214,7 @@ fn another_token(args: &TokenArgs) -> Result<Done, Failed> {
 
 async fn join(args: &JoinArgs) -> Result<Done, Failed> {
     let folder = Folder::choose(args.node.dir.as_deref())?;
-    // Occupied while the cluster tries whether it can call this machine back.
+    // The ports stay bound while the cluster checks that it can reach this machine.
     let ports = Ports::reserve(&args.node.address, args.node.base_port)?;
     let Issued { certificate: request, key } = authority::request().map_err(cannot_issue)?;
     folder.check()?;
@@ -247,8 +250,8 @@ async fn join(args: &JoinArgs) -> Result<Done, Failed> {
     };
     let configuration = folder.configure(&place, &ports)?;
     let output = format!(
-        "this is node {} of cluster {cluster}\n\nconfiguration   {}\n\n\
-         The cluster adds the node as soon as it runs, and gives it a vote when it has everything.\n{}",
+        "this is node {} of cluster {cluster}\n\nconfiguration   {}\n\nThe cluster adds the node \
+         as soon as it runs, and makes it a voter when it has caught up.\n{}",
         joined.node_id,
         configuration.display(),
         start(args.node.no_start, &configuration),
@@ -269,7 +272,9 @@ async fn ask(args: &JoinArgs, ports: &Ports, request: String) -> Result<JoinResp
     };
     let joined = by_token::ask(&args.token, request).await?;
     if !pinned::fingerprints(&joined.authority).contains(&args.token.authority) {
-        return Err(Failed::wrong("the cluster's answer names another authority than the token"));
+        return Err(Failed::wrong(
+            "the cluster's answer names a different authority than the token",
+        ));
     }
     if authority::issuer_of(&joined.certificate, &joined.authority).is_none() {
         return Err(Failed::wrong(

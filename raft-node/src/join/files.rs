@@ -1,5 +1,5 @@
-//! The files of a new node. None that exists is overwritten, except those of a command that was interrupted: a marker
-//! is written before the first of them, and removed after the last.
+//! The files of a new node. No existing file is overwritten, except those of a command that was
+//! interrupted: a marker is written before the first of them, and removed after the last.
 
 use std::{
     env,
@@ -31,7 +31,6 @@ pub const REVOKED: &str = "revoked.crl";
 pub const CONFIGURATION: &str = "node.toml";
 pub const PROFILE: &str = "profile.toml";
 
-/// See the module.
 const UNFINISHED: &str = "unfinished";
 
 /// Below the home directory; the CLI looks there.
@@ -56,7 +55,7 @@ impl Unfinished {
     /// # Errors
     /// The marker can't be removed.
     pub fn finish(self) -> Result<(), Failed> {
-        // If a power cut brings it back, the node's data is protected all the same.
+        // If a power cut brings it back, the node's data is protected anyway.
         fs::remove_file(&self.0).map_err(|why| cannot_write(&self.0, &why))
     }
 }
@@ -81,7 +80,7 @@ fn home() -> Option<PathBuf> {
 
 fn cannot_write(path: &Path, why: &std::io::Error) -> Failed {
     Failed::wrong(format!(
-        "can't write {}: {why}. Run this as a user who may, or choose another directory with --dir",
+        "can't write {}: {why}. Run this as a user with write access, or choose another directory with --dir",
         path.display()
     ))
 }
@@ -91,10 +90,10 @@ fn text(path: &Path) -> String {
 }
 
 impl Folder {
-    /// The one that was given, or the usual one of this user.
+    /// The given directory, or this user's default.
     ///
     /// # Errors
-    /// There is none.
+    /// There is no default.
     pub fn choose(given: Option<&Path>) -> Result<Self, Failed> {
         let is_root = fs::metadata("/proc/self").is_ok_and(|this| this.uid() == 0);
         let (dir, data) = match (given, home()) {
@@ -120,7 +119,7 @@ impl Folder {
     /// Checks that there is no node yet. Changes nothing.
     ///
     /// # Errors
-    /// There is one.
+    /// A node exists.
     pub fn check(&self) -> Result<(), Failed> {
         let stored = identity::something_in(&self.data_dir);
         let has_data = stored.is_ok_and(|file| file.is_some());
@@ -187,9 +186,6 @@ impl Folder {
     }
 
     /// Writes the configuration.
-    ///
-    /// # Errors
-    /// As [`Self::write`].
     pub fn configure(&self, place: &Setup, ports: &Ports) -> Result<PathBuf, Failed> {
         let Setup { cluster, id, groups, others, administrators, has_revoked, zone } = place;
         let own = Node {
@@ -201,7 +197,7 @@ impl Folder {
         for Node { id, peer, client } in others.iter().chain([&own]) {
             let (peer, client) = (Value::from(peer.as_str()), Value::from(client.as_str()));
             writeln!(nodes, "    {{ id = {id}, peer = {peer}, client = {client} }},")
-                .expect("a String takes everything");
+                .expect("writing to a String does not fail");
         }
         let [client, peer, http] = &ports.listen;
         let advertise = match (&own.client != client, &own.client, &own.peer) {
@@ -232,11 +228,8 @@ impl Folder {
         self.write(CONFIGURATION, &text, false)
     }
 
-    /// Writes a profile for the CLI, and a copy where the CLI looks for one. Returns the copy's place;
-    /// `None` if this user has another profile already.
-    ///
-    /// # Errors
-    /// As [`Self::write`].
+    /// Writes a profile for the CLI, and a copy where the CLI looks for one. Returns the copy's
+    /// path; `None` if this user has another profile already.
     pub fn profile(
         &self,
         endpoint: &str,

@@ -1,15 +1,15 @@
-//! Decides which of several nodes without data creates their cluster. Pure: from what they answer.
+//! Decides which of several nodes without data creates their cluster. A pure function of their answers.
 //!
 //! All of them have the same list of addresses (`join`). The one with the lowest name creates the cluster,
 //! and only if each address of the list was answered by a node that waits as well. The others join it.
 //!
 //! Why there is never a second cluster:
-//! - Whoever has data does not answer as waiting. So as long as one of the listed nodes has data, or does
-//!   not answer, nobody creates anything.
+//! - A node with data does not answer as waiting. So as long as one of the listed nodes has data,
+//!   or does not answer, nobody creates anything.
 //! - Two nodes that both see all addresses waiting have the same list, and see the same names. Only one of
 //!   them has the lowest.
-//! - An address has to be the one that the answering node calls its own. A name that stands for several
-//!   machines would let each of them see only itself.
+//! - An address has to be the one that the answering node advertises. A name that stands for
+//!   several machines would let each of them see only itself.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,7 +18,6 @@ use uuid::Uuid;
 /// A node without data.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Waiting {
-    /// Its name.
     pub name: String,
     /// Distinguishes it from another node of this name.
     pub nonce: Uuid,
@@ -33,7 +32,7 @@ pub struct Waiting {
 pub enum Answer {
     /// A node waits there, perhaps this one.
     Waiting(Waiting),
-    /// No answer, or that of a node with data: the reason why it gives no place.
+    /// No answer, or an answer from a node with data: the reason why it offers no place.
     NoPlace(String),
 }
 
@@ -49,15 +48,15 @@ pub fn creates(me: &Waiting, answers: &BTreeMap<String, Answer>) -> Result<(), S
             None => "not asked yet".to_owned(),
             Some(Answer::NoPlace(why)) => why.clone(),
             Some(Answer::Waiting(other)) if other.client != *address => format!(
-                "the node there is reached at {} by its own settings; join has to name it like that",
+                "the node there advertises itself as {}; join must use that address",
                 other.client
             ),
             Some(Answer::Waiting(other)) if other.join != me.join => {
-                "its setting join differs from this node's".to_owned()
+                "its join setting differs from this node's".to_owned()
             }
             Some(Answer::Waiting(other)) => match names.insert(&other.name, other) {
                 Some(before) => {
-                    format!("its name is {:?}, as that of {}", other.name, before.client)
+                    format!("its name is {:?}, the same as that of {}", other.name, before.client)
                 }
                 None => continue,
             },
@@ -116,9 +115,9 @@ mod tests {
             decide(&me, &answers).expect_err("c does not wait like the others")
         };
         assert_eq!(with(Answer::NoPlace("no route".to_owned())), "c:1: no route");
-        assert!(with(Answer::Waiting(waiting("c:1", &ALL[1..]))).contains("join differs"));
+        assert!(with(Answer::Waiting(waiting("c:1", &ALL[1..]))).contains("join setting differs"));
         let twin = Waiting { name: "b".to_owned(), ..waiting("c:1", &ALL) };
-        assert!(with(Answer::Waiting(twin)).contains("its name is \"b\", as that of b:1"));
+        assert!(with(Answer::Waiting(twin)).contains("its name is \"b\", the same as that of b:1"));
         assert_eq!(decide(&me, &good[..2]).unwrap_err(), "c:1: not asked yet");
     }
 
@@ -127,7 +126,7 @@ mod tests {
     fn a_name_for_several_machines_creates_nothing() {
         let me = waiting("a:1", &["all:1"]);
         let refused = decide(&me, &[("all:1", Answer::Waiting(me.clone()))]).unwrap_err();
-        assert!(refused.contains("is reached at a:1"), "{refused}");
+        assert!(refused.contains("advertises itself as a:1"), "{refused}");
     }
 
     /// All worlds of three nodes: each has one of several lists, and waits or has data.

@@ -1,6 +1,6 @@
-//! A node without a place answers at its ports who it is. The cluster's leader calls it back before it gives it
-//! a place, and nodes that are in the same position decide by it which of them creates the cluster. Probes get
-//! the reason why it is not ready.
+//! Answers at the node's ports until it has a place in a cluster. The cluster's leader calls back
+//! before it assigns one, and other waiting nodes use the answer to decide which of them creates
+//! the cluster. Probes get the reason why the node is not ready.
 
 use std::{sync::Arc, time::Duration};
 
@@ -28,7 +28,7 @@ use crate::{
     runtime::{self, Task},
 };
 
-/// For the end of the listeners. Their calls take milliseconds.
+/// Timeout for closing the listeners. Their calls take milliseconds.
 const CLOSE: Duration = Duration::from_secs(2);
 
 /// The open ports.
@@ -113,7 +113,8 @@ fn serve(
     let incoming = Acceptor::new(listener, name, Protocol::Http2, security, descriptors::HTTP);
     let stopped = stop.clone().cancelled_owned();
     // Without this route, clients would get UNIMPLEMENTED, and would not try another node.
-    let not_yet = axum::routing::post(move || async move { refusal().into_http::<axum::body::Body>() });
+    let not_yet =
+        axum::routing::post(move || async move { refusal().into_http::<axum::body::Body>() });
     let routes = Routes::new(JoinServiceServer::new(answers)).into_axum_router();
     let routes = routes.route("/quorate.v1.LogService/{method}", not_yet);
     Ok(runtime::spawn(async move {
@@ -128,7 +129,6 @@ fn serve(
     }))
 }
 
-/// For probes.
 struct Vitals {
     waits_for: Mutex<String>,
     security: Security,

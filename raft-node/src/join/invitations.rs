@@ -1,7 +1,7 @@
 //! The join tokens that a node accepts, and the ids that it has given to new nodes.
 //!
-//! Each token has a file of its own, named by the hash of its secret: `quorate-node join-token` adds
-//! one while the node runs. Only the node changes the other files.
+//! Each token has its own file, named by the hash of its secret: `quorate-node join-token` adds one
+//! while the node runs. Only the node changes the other files.
 
 use std::{
     fs, io,
@@ -35,33 +35,32 @@ pub struct Newcomer {
     pub id: NodeId,
     /// Where it will be reached.
     pub address: NodeAddress,
-    /// Since when it has its id, milliseconds since the Unix epoch.
+    /// When it got its id, milliseconds since the Unix epoch.
     pub since_ms: u64,
-    /// Nothing remains to be done: it is a voter, or was given up.
+    /// Nothing remains to be done: it is a voter, or was abandoned.
     pub settled: bool,
     /// The name of its token's file.
     #[serde(default)]
     token: String,
 }
 
-/// Why a token lets no node join.
+/// Why a token is refused.
 #[derive(Debug, thiserror::Error)]
 pub enum NotInvited {
-    /// The secret is another one.
+    /// The secret is unknown.
     #[error("this node knows no such join token")]
     Unknown,
-    /// Too late.
+    /// The token has expired.
     #[error("the join token has expired")]
     Expired,
-    /// Too many.
-    #[error("as many nodes as it was made for have joined with this token")]
+    /// The token is used up.
+    #[error("this token has been used by as many nodes as it allows")]
     UsedUp,
     /// The files can't be read or written.
     #[error("the join tokens of this node can't be used: {0}")]
     Io(#[from] io::Error),
 }
 
-/// See the module.
 #[derive(Debug)]
 pub struct Invitations {
     dir: PathBuf,
@@ -93,7 +92,7 @@ impl Newcomer {
 }
 
 impl Invitations {
-    /// Those of the node with this data directory.
+    /// The invitations of the node with this data directory.
     #[must_use]
     pub fn of(data_dir: &Path) -> Self {
         Self { dir: data_dir.join(JOIN_TOKENS), changing: Mutex::default() }
@@ -103,7 +102,7 @@ impl Invitations {
         self.dir.join(file_name(secret))
     }
 
-    /// Invites `nodes` nodes, and returns the secret that they have to show.
+    /// Invites `nodes` nodes, and returns the secret that they must present.
     ///
     /// # Errors
     /// The file can't be written.
@@ -140,9 +139,6 @@ impl Invitations {
     }
 
     /// Checks that a node with this secret may join now. Returns an id above all that were given here.
-    ///
-    /// # Errors
-    /// Why not.
     pub fn check(
         &self,
         invited: (&[u8], u64),
@@ -152,10 +148,7 @@ impl Invitations {
         Ok(all.iter().map(|newcomer| newcomer.id + 1).fold(1, NodeId::max))
     }
 
-    /// Notes that a node has got this id. It takes the place of one at the same address that has not arrived.
-    ///
-    /// # Errors
-    /// Those of [`Self::check`].
+    /// Notes that a node has got this id. It replaces a node at the same address that never arrived.
     pub fn welcome(
         &self,
         (secret, now_ms): (&[u8], u64),

@@ -1,10 +1,11 @@
-//! Decides about a node that joins by its name: whether it gets an id, and whose place it takes. Pure:
-//! from what the leader of group 0 knows.
+//! Decides whether a node that joins by name gets an id, and which member it replaces. A pure
+//! function of what the leader of group 0 knows.
 //!
-//! A node that comes back without its data has forgotten its votes, so it never gets its old id again. It
-//! gets a new one, and the old one leaves the groups. That must not happen to a node that still runs:
-//! somebody may have given two nodes one name. So the old one has to be silent for long; or its operator gives
-//! up its data, and the new one answers at its addresses.
+//! A node that comes back without its data has forgotten its votes, so it never gets its old id
+//! again. It gets a new one, and the old one leaves the groups. That must not happen to a node that
+//! still runs: somebody may have given two nodes one name. So either the old node must have been
+//! silent for a long time, or its operator discards its data and the new node answers at its
+//! addresses.
 
 use std::time::Duration;
 
@@ -20,11 +21,11 @@ use crate::{
 pub struct Newcomer {
     /// Its setting `name`.
     pub name: String,
-    /// Chosen by it for this request and its repetitions.
+    /// Chosen by the node for this request and its retries.
     pub nonce: Uuid,
     /// Where it answers.
     pub address: NodeAddress,
-    /// The operator gives up the data of the node whose place it takes.
+    /// The operator is discarding the data of the node that this one replaces.
     pub rebuild: bool,
     /// The id of that node, if it is known.
     pub old: Option<NodeId>,
@@ -33,11 +34,11 @@ pub struct Newcomer {
 /// What the newcomer gets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Decision {
-    /// The id that it has got already: the answer was lost.
+    /// The id that it was already assigned: the answer was lost.
     Same(NodeId),
     /// An id that was never used.
     New {
-        /// The node whose place it takes. It has to leave all groups.
+        /// The node that it replaces. It has to leave all groups.
         instead_of: Option<NodeId>,
     },
 }
@@ -53,38 +54,32 @@ pub trait Witness {
 /// Why the newcomer has to wait. It had no effect.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum NotYet {
-    /// The node of this name was heard too recently.
+    /// The node of this name was heard from too recently.
     #[error(
-        "node {node} has the name {name:?} and was heard {} s ago. If its disk is lost, this node takes \
-         its place in {} s (membership.replace_after_s). If it still runs, give this node another name",
+        "node {node} has the name {name:?} and was last heard from {} s ago. If its disk is lost, \
+         this node replaces it in {} s (membership.replace_after_s). If it is still running, give \
+         this node another name",
         silence.as_secs(),
         left.as_secs() + 1
     )]
     Heard {
-        /// The member.
         node: NodeId,
-        /// Its name.
         name: String,
-        /// Since when nobody has heard it.
+        /// How long it has been silent.
         silence: Duration,
-        /// How much longer that has to last.
+        /// How much longer it has to stay silent.
         left: Duration,
     },
-    /// No node is replaced without its operator.
+    /// Automatic replacement is turned off.
     #[error(
         "node {node} has the name {name:?}, and membership.replace_after_s is 0. If its disk is lost, \
          replace it (quorate member replace {node}); then this node joins"
     )]
-    ByHand {
-        /// The member.
-        node: NodeId,
-        /// Its name.
-        name: String,
-    },
+    ByHand { node: NodeId, name: String },
     /// One replacement at a time.
     #[error(
-        "node {other} is on its way into the cluster. Until it has a vote in all groups, no other node is \
-         replaced"
+        "node {other} is joining the cluster. No other node is replaced until it is a voter in \
+         all groups"
     )]
     Another {
         /// The newcomer before this one.
@@ -95,8 +90,8 @@ pub enum NotYet {
     Address(#[from] Refusal),
 }
 
-/// Whether a member that joined by its name is not in all groups with a vote yet, or one whose place it
-/// takes is still in one.
+/// Whether a member that joined by name is not yet a voter in all groups, or a node that it
+/// replaces is still in one.
 #[must_use]
 pub fn is_arriving(groups: &[Members], node: NodeId, joined: &Joined) -> bool {
     groups.iter().any(|group| {
@@ -105,8 +100,8 @@ pub fn is_arriving(groups: &[Members], node: NodeId, joined: &Joined) -> bool {
     })
 }
 
-/// Decides. `groups` are the members of all groups, those of group 0 first. `replace_after`: how long a
-/// node has to be silent before it is replaced; zero: for ever.
+/// Decides. `groups` are the members of all groups, those of group 0 first. `replace_after`: how
+/// long a node has to be silent before it is replaced; zero: never replace it.
 ///
 /// # Errors
 /// [`NotYet`]
@@ -156,7 +151,7 @@ pub fn judge(
     }
     let arriving = others.nodes.iter().find(|(other, member)| {
         let arriving = |joined| is_arriving(groups, **other, joined);
-        // One that was lost on its way keeps no other out.
+        // A newcomer that was lost while joining doesn't block others.
         let is_lost = !replace_after.is_zero() && witness.silence(**other) >= replace_after;
         member.joined.as_ref().is_some_and(arriving) && !is_lost
     });

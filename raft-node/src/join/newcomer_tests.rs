@@ -1,4 +1,4 @@
-//! Who gets an id, whose place it takes, and who has to wait.
+//! Which node gets an id, which member it replaces, and when it has to wait.
 
 use std::collections::BTreeSet;
 
@@ -82,7 +82,7 @@ fn a_node_without_a_name_is_known_by_its_addresses() {
     assert_eq!(judge(elsewhere, &[]), NEW);
 }
 
-/// Its operator gives up the data of node 3.
+/// Its operator discards the data of node 3.
 #[test]
 fn a_node_that_is_rebuilt_takes_its_own_place_at_once_and_no_other() {
     let rebuilt = |name, old| Newcomer { rebuild: true, old, ..newcomer(name, 9) };

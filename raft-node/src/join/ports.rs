@@ -12,7 +12,7 @@ use crate::member::NodeAddress;
 const PEER: u16 = 100;
 const HTTP: u16 = 200;
 
-/// The three ports of a node. They are occupied until this is dropped.
+/// The three ports of a node. They stay bound until this is dropped.
 #[derive(Debug)]
 pub struct Ports {
     /// In `[listen]`: clients, peers, HTTP.
@@ -26,8 +26,8 @@ fn join(host: &str, port: u16) -> String {
     if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
 }
 
-/// The address to listen on: that of the node if this machine has it, else all. A name may stand for
-/// another address on this machine than elsewhere, and an address may be one of a gateway.
+/// The address to listen on: the node's own if this machine has it, else the wildcard. A name may
+/// resolve differently on this machine, and an address may belong to a gateway.
 fn interface(host: &str) -> io::Result<String> {
     let ip: IpAddr = match host.parse() {
         Ok(ip) => ip,
@@ -43,10 +43,10 @@ fn interface(host: &str) -> io::Result<String> {
 }
 
 impl Ports {
-    /// Occupies the ports of a node that others call at `host`.
+    /// Binds the ports of a node that others call at `host`.
     ///
     /// # Errors
-    /// `host` is no address that others can call, or a port is in use.
+    /// `host` is not an address that others can call, or a port is in use.
     pub fn reserve(host: &str, base: u16) -> Result<Self, Failed> {
         let host = host.trim_start_matches('[').trim_end_matches(']');
         let ip: Option<IpAddr> = host.parse().ok();
@@ -55,7 +55,7 @@ impl Ports {
         if ip.is_some_and(|ip| ip.is_unspecified()) || (ip.is_none() && !is_name) {
             return Err(Failed::wrong(format!(
                 "--address {host}: give the IP address or the DNS name of this machine, without a \
-                 port, as the other nodes call it"
+                 port, that the other nodes use to reach it"
             )));
         }
         let interface = interface(host).map_err(|why| Failed::wrong(format!("{host}: {why}")))?;

@@ -1,6 +1,6 @@
-//! The time before a node that joins by its name has a place: it asks the addresses in `join` in turn,
-//! until one of them gives it a place or it is clear that this node creates the cluster. Meanwhile it
-//! answers who it is (`super::introduction`).
+//! Finds the place of a node that joins by name. It asks the addresses in `join` in turn, until one
+//! assigns it a place or it is clear that this node creates the cluster. Meanwhile
+//! `super::introduction` answers callers.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -30,10 +30,10 @@ use crate::{
     runtime,
 };
 
-/// Between two rounds at first and at last; it doubles.
+/// The first and the longest pause between rounds; it doubles each time.
 const PAUSES: [Duration; 2] = [Duration::from_millis(200), Duration::from_secs(2)];
 
-/// Between two log lines while the reason stays the same.
+/// Time between log lines while the reason stays the same.
 const REMIND: Duration = Duration::from_secs(60);
 
 /// Where a node belongs.
@@ -85,13 +85,13 @@ pub(crate) async fn settle(config: Config, refusal: fn() -> Status) -> Result<Se
     let place = wait(&config, &security, creates, refusal).await?;
     let (kept, dir) = (place.clone(), config.data_dir.clone());
     runtime::blocking(move || kept.keep(&dir)).await.map_err(refused)?;
-    // The identity takes the lock anew.
+    // The identity takes the lock again.
     drop(vacant);
     security.dialer = security.dialer.of(place.cluster_id);
     Ok(Settled::at(place, config, Some(security)))
 }
 
-/// Until there is a place. All ports are closed again then.
+/// Asks until it has a place, then closes all ports again.
 async fn wait(
     config: &Config,
     security: &Security,
@@ -106,7 +106,7 @@ async fn wait(
     };
     let ports = ReservedPorts::reserve(&config.listen, listen::BIND_TIMEOUT).await?;
     let introduction = Introduction::begin(&me, ports, security, refusal)?;
-    tracing::info!(name = me.name, join = ?me.join, "this node has no data, and asks for its place");
+    tracing::info!(name = me.name, join = ?me.join, "this node has no data, and is asking to join");
     let place = search(config, security, &me, &introduction, may_create).await;
     introduction.end().await;
     Ok(place)
@@ -180,7 +180,7 @@ fn first(config: &Config) -> Place {
         true => Uuid::new_v4(),
         false => config.cluster_id,
     };
-    tracing::info!(cluster = %cluster_id, "all nodes wait, and this one creates the cluster");
+    tracing::info!(cluster = %cluster_id, "all nodes are waiting, so this one creates the cluster");
     let own = Node {
         id: 1,
         peer: config.advertise_peer().to_owned(),

@@ -18,14 +18,13 @@ pub struct JoinToken {
     pub secret: [u8; 16],
 }
 
-/// A text is no join token.
+/// The text is not a valid join token.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum NoToken {
-    /// Something else.
     #[error("a join token begins with {PREFIX}; `quorate-node init` prints it")]
     Other,
     /// A part is missing or differs.
-    #[error("the join token is incomplete or mistyped: copy it as a whole")]
+    #[error("the join token is incomplete or mistyped: copy all of it")]
     Damaged,
 }
 

@@ -1,4 +1,4 @@
-//! Decides when a node creates the cluster. Pure: from what this node knows to its next step.
+//! Decides when a node creates the cluster. A pure function of what this node knows.
 //!
 //! Only the configured node with the lowest id creates a group, and only if every other configured
 //! node has just answered its Hello, lists the same nodes, and like itself has neither vote nor
@@ -7,8 +7,8 @@
 //! Why each group gets at most one history:
 //! - Different lists could have different lowest ids. So all lists must be equal.
 //! - A node that has lost its disk has no history, but the others do, so it creates nothing. (They
-//!   also refuse its new disk, and it stops: `crate::peer`.) That the others know its new disk is
-//!   no evidence: the first Hello pins it.
+//!   also refuse its new disk, and it stops: `crate::peer`.) It proves nothing that the others know
+//!   its new disk: the first Hello pins it.
 //! - A node that creates a group writes it to its own disk before it calls any other. So if it dies
 //!   half-way, it finds the group there, and continues with those that no node has.
 
@@ -116,7 +116,7 @@ pub fn step(
     if fresh.is_empty() {
         return Step::Done;
     }
-    // First, whichever node creates the cluster: this one must not take part.
+    // Checked first: whichever node creates the cluster, this one must not take part.
     if let Some(why) = answers.values().find_map(replaced) {
         return Step::Refuse(why.to_owned());
     }

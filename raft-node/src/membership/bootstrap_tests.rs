@@ -1,4 +1,5 @@
-//! Whoever starts, in whatever state: who creates, who waits, who is refused, and the words for it.
+//! For every starting state: which node creates the cluster, which waits, which is refused, and
+//! with what message.
 
 use super::*;
 

@@ -1,12 +1,13 @@
-//! What "caught up" and "safe to stop" mean (guarantee G15). Readiness, drains, alarms, the status page, rebuilds and
-//! changes of members all go by this.
+//! What "caught up" and "safe to stop" mean (guarantee G15). Readiness, drains, alarms, the status
+//! page, rebuilds and changes of members all use these definitions.
 //!
 //! A replica has **caught up** if it has everything that its leader had committed [`WITHIN`] ago. Counting entries
 //! would not do: one entry can be 8 MiB, and a replica that needs a snapshot may lack only a few. A replica proves it
 //! for itself by the age of its state ([`by_age`]). Another node notes the commit index, and sees whether the replica
 //! reaches it in that time ([`lacks`]).
 //!
-//! A node is **safe to stop** if in each group all other voters have caught up and are in use, and are a majority.
+//! A node is **safe to stop** if in each group all other voters have caught up and are not drained,
+//! and are a majority.
 
 use std::{collections::BTreeSet, time::Duration};
 
@@ -14,13 +15,9 @@ use quorate_state_machine::types::LogIndex;
 
 use crate::member::NodeId;
 
-/// See the module.
 pub const WITHIN: Duration = Duration::from_secs(1);
 
 /// Checks that a replica has caught up, by the proven age of its state.
-///
-/// # Errors
-/// Why not.
 pub fn by_age(age: Option<Duration>) -> Result<(), String> {
     match age {
         Some(age) if age <= WITHIN => Ok(()),
@@ -34,16 +31,13 @@ pub fn by_age(age: Option<Duration>) -> Result<(), String> {
     }
 }
 
-/// The entries that a replica which `has` so many lacks of what was `committed`; `None` if it has caught up.
+/// How many of the `committed` entries a replica at index `has` lacks; `None` if it has caught up.
 #[must_use]
 pub fn lacks(has: LogIndex, committed: LogIndex) -> Option<u64> {
     committed.0.checked_sub(has.0).filter(|entries| *entries > 0)
 }
 
 /// Checks that `node` is safe to stop for a group with these `voters`. `problem`: why a voter doesn't count.
-///
-/// # Errors
-/// The reasons.
 pub fn safe_to_stop(
     node: NodeId,
     voters: &[NodeId],

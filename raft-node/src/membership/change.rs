@@ -1,9 +1,9 @@
-//! Decides whether a change of a group's members is safe. Pure: from what the leader knows.
+//! Decides whether a change of a group's members is safe. A pure function of what the leader knows.
 //!
 //! openraft carries the change out with joint consensus, which preserves a single history in any
 //! case. But it does not check whether the new voters can form a majority. A voter that is dead or
 //! has an empty log counts from the moment the change is appended, and a group without a majority
-//! can't undo the change. So here only voters count that are up to date and answer.
+//! can't undo the change. So only voters that are up to date and responding count here.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -18,9 +18,8 @@ use crate::member::{Joined, Listed, NodeAddress, NodeId};
 /// One node of a group.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Member {
-    /// Its addresses.
     pub address: NodeAddress,
-    /// How it joined, if that was by its name. Known to group 0 only.
+    /// How it joined, if it joined by name. Known to group 0 only.
     pub joined: Option<Joined>,
     /// Otherwise a learner.
     pub voter: bool,
@@ -50,7 +49,6 @@ pub struct Members {
 /// The state of the leader that decides.
 #[derive(Clone, Copy, Debug)]
 pub struct Leading {
-    /// Its id.
     pub me: NodeId,
     /// Its commit index a moment ago, which a replica has to have ([`caught_up`]).
     pub committed: LogIndex,
@@ -76,11 +74,8 @@ pub enum Step {
     Nothing,
     /// These changes; also completes a change that is half done.
     Go {
-        /// Learners.
         promote: BTreeSet<NodeId>,
-        /// Voters.
         remove_voters: BTreeSet<NodeId>,
-        /// Learners.
         remove_learners: BTreeSet<NodeId>,
     },
 }
@@ -103,7 +98,9 @@ pub enum Refusal {
     #[error("node {0} can't both become a voter and be removed")]
     Both(NodeId),
     /// Not a member.
-    #[error("node {0} is no member of the group: add it as a learner first (quorate member add)")]
+    #[error(
+        "node {0} is not a member of the group: add it as a learner first (quorate member add)"
+    )]
     Unknown(NodeId),
     /// The leader can't remove itself.
     #[error(
@@ -116,7 +113,6 @@ pub enum Refusal {
         "node {node} is not up to date yet ({how}): wait until it has caught up, then ask again"
     )]
     Lagging {
-        /// The learner.
         node: NodeId,
         /// What it lacks.
         how: String,
@@ -128,13 +124,11 @@ pub enum Refusal {
          remove them first"
     )]
     NoQuorum {
-        /// After the change.
+        /// Voters after the change.
         voters: usize,
-        /// Of these.
+        /// Voters that are up to date and responding.
         ready: usize,
-        /// A majority.
         needed: usize,
-        /// Node ids.
         lacking: String,
     },
     /// No voter would be left.
@@ -146,12 +140,7 @@ pub enum Refusal {
          was never used: an id belongs to one disk. If node {node} has moved, start it with its \
          new addresses: the members list is updated when the old ones no longer answer"
     )]
-    OtherAddress {
-        /// The id.
-        node: NodeId,
-        /// Its addresses.
-        known: NodeAddress,
-    },
+    OtherAddress { node: NodeId, known: NodeAddress },
     /// It was a member once.
     #[error(
         "node {0} was a member and was removed: its id and its disk can't be used again. Nothing \
@@ -172,17 +161,13 @@ pub enum Refusal {
         why: String,
     },
     /// Another member has this address.
-    #[error("node {other} is a member at {address} already: each node has addresses of its own")]
-    SameAddress {
-        /// The member.
-        other: NodeId,
-        /// The address.
-        address: String,
-    },
+    #[error("node {other} is a member at {address} already: each node needs its own addresses")]
+    SameAddress { other: NodeId, address: String },
 }
 
 impl Members {
-    /// A member as the members list has it. Each carries what concerns all, so that this stays whoever is removed.
+    /// A member as the members list has it. Every entry carries the group-wide fields, so that they
+    /// survive the removal of any member.
     #[must_use]
     pub fn listed(&self, member: Member) -> Listed {
         let Member { address, joined, drained, .. } = member;
@@ -196,9 +181,6 @@ impl Members {
     }
 
     /// Whether `node` has to be added as a learner at `address`; `false` if it is a member there.
-    ///
-    /// # Errors
-    /// [`Refusal::OtherAddress`], [`Refusal::SameAddress`].
     pub fn learner(&self, node: NodeId, address: &NodeAddress) -> Result<bool, Refusal> {
         if let Some(member) = self.nodes.get(&node) {
             return if member.address == *address {
@@ -218,9 +200,6 @@ impl Members {
     }
 
     /// Decides about `change`.
-    ///
-    /// # Errors
-    /// See [`Refusal`].
     pub fn judge(&self, change: &Change, leading: Leading) -> Result<Step, Refusal> {
         if let Some(asked) = change.if_log_index.filter(|asked| *asked != self.log_index) {
             return Err(Refusal::Outdated { asked, now: self.log_index });

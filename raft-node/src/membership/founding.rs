@@ -22,17 +22,11 @@ use crate::{
 pub const PERMIT: &str = "create-cluster";
 
 /// Lets the node with this data directory create its cluster once.
-///
-/// # Errors
-/// The file system's.
 pub fn permit(data_dir: &Path) -> io::Result<()> {
     durable::write(&data_dir.join(PERMIT), &[])
 }
 
 /// The cluster exists: removes what would permit creating it. Durable on return.
-///
-/// # Errors
-/// The file system's.
 pub fn use_up(data_dir: &Path) -> io::Result<()> {
     let tokens = data_dir.join(JOIN_TOKENS);
     if tokens.is_dir() && !tokens.join(NEWCOMERS).exists() {
@@ -44,8 +38,8 @@ pub fn use_up(data_dir: &Path) -> io::Result<()> {
     }
 }
 
-/// Whether `init` or `join` has made this node. If the comments of its configuration are gone, its certificate tells:
-/// only these commands put the authority into a file of that name.
+/// Whether `init` or `join` has made this node. If its configuration has lost its comments, the
+/// certificate shows it: only these commands put the authority into a file of that name.
 #[must_use]
 pub fn is_set_up(config: &Config) -> bool {
     let has_authority = |path: &Path| {
@@ -80,9 +74,10 @@ pub fn check(config: &Config) -> Result<(), String> {
     let refuse = |why: String, otherwise: String| {
         let file = config.file.as_ref().map_or("FILE".into(), |file| file.path.to_string_lossy());
         Err(format!(
-            "{} has no data, but {why}, so this node does not create the cluster again. If its disk is not \
-             mounted, mount it. If the disk was lost, get the data from the other nodes: quorate-node rebuild \
-             --config {file}. Only if no other node of this cluster is left, {otherwise} to begin an empty one",
+            "{} has no data, but {why}, so this node does not create the cluster again. If its \
+             disk is not mounted, mount it. If the disk was lost, get the data from the other \
+             nodes: quorate-node rebuild --config {file}. Only if no other node of this cluster \
+             is left, {otherwise} to start an empty one",
             config.data_dir.display()
         ))
     };
@@ -99,7 +94,7 @@ pub fn check(config: &Config) -> Result<(), String> {
     }
     let permit = config.data_dir.join(PERMIT);
     if config.nodes.len() == 1 && is_set_up(config) && !permit.exists() && !has_old_permit(config) {
-        let why = "`quorate-node init` has made its cluster before".to_owned();
+        let why = "`quorate-node init` has already created its cluster".to_owned();
         return refuse(why, format!("create the empty file {}", permit.display()));
     }
     Ok(())

@@ -1,5 +1,5 @@
-//! The data directory of a node that is rebuilt. Its content makes room for the node's new place: it is moved next
-//! to the directory, or deleted.
+//! Clears the data directory of a node that is being rebuilt: the old data is moved next to the
+//! directory, or deleted.
 
 use std::{
     collections::BTreeSet,
@@ -22,7 +22,7 @@ use crate::{
     durable::{staged, sync_dir},
 };
 
-/// What is to become of the old data.
+/// What happens to the old data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fate {
     /// It is moved next to the data directory.
@@ -31,7 +31,7 @@ pub enum Fate {
     Delete,
 }
 
-/// Why the content can't make room. Nothing was changed.
+/// Why the directory can't be cleared. Nothing was changed.
 #[derive(Debug, thiserror::Error)]
 pub enum Stuck {
     /// It is not this node's, or is in use.
@@ -46,19 +46,18 @@ pub enum Stuck {
     NoRoom {
         /// The data directory.
         dir: PathBuf,
-        /// The reason.
         why: String,
     },
 }
 
-/// See the module. Other processes are kept out until this is dropped.
+/// Other processes are kept out until this is dropped.
 #[derive(Debug)]
 pub struct GivenUp {
     /// Without symbolic links.
     dir: PathBuf,
     owner: Metadata,
     has_data: bool,
-    /// Takes the place of the directory when that is moved.
+    /// Replaces the directory when that is moved.
     new: Option<PathBuf>,
     /// What the old data occupies.
     pub bytes: u64,
@@ -66,10 +65,7 @@ pub struct GivenUp {
 }
 
 impl GivenUp {
-    /// Prepares everything, so that only a failing disk can keep the data from making room.
-    ///
-    /// # Errors
-    /// [`Stuck`]
+    /// Prepares everything, so that only a failing disk can prevent clearing the directory.
     pub fn open(config: &Config, fate: Fate) -> Result<Self, Stuck> {
         let io = |source| IdentityError::Io { path: config.data_dir.clone(), source };
         make(&config.data_dir).map_err(io)?;
@@ -77,7 +73,7 @@ impl GivenUp {
         let owner = fs::metadata(&dir).map_err(io)?;
         let (lock, has_data) = identity::give_up(config)?;
         give(&dir.join(identity::LOCK), &owner).map_err(io)?;
-        // It holds nothing, and a start makes it anew.
+        // It holds no data, and the next start recreates it.
         reserve::remove(&dir.join(reserve::FILE)).map_err(io)?;
         let bytes = if has_data { size(&dir) } else { 0 };
         let mut this = Self { dir, owner, has_data, new: None, bytes, _lock: lock };
@@ -99,13 +95,13 @@ impl GivenUp {
         for path in [parent.to_owned()].into_iter().chain(inside) {
             if device(&path).map_err(text)? != self.owner.dev() {
                 let mounted = if path == parent { &self.dir } else { &path };
-                return Err(format!("{} is a file system of its own", mounted.display()));
+                return Err(format!("{} is a separate file system", mounted.display()));
             }
         }
         let free = free_bytes(&self.dir).map_err(text)?;
         if free < self.bytes {
             return Err(format!(
-                "it has {} MiB, and only {} MiB are free for what the other nodes send",
+                "it has {} MiB, and only {} MiB are free for the data from the other nodes",
                 self.bytes >> 20,
                 free >> 20
             ));
@@ -118,8 +114,8 @@ impl GivenUp {
         give(&new, &self.owner).map_err(text)
     }
 
-    /// Puts the new place where the old data was. Returns where that is now; `None` if there is none any more.
-    /// `today` is for its name.
+    /// Replaces the old data with the new place. Returns the old data's new path; `None` if it is
+    /// gone. `today` becomes part of that path.
     ///
     /// # Errors
     /// The file system's. The command can be repeated.
@@ -164,7 +160,7 @@ impl Drop for GivenUp {
     }
 }
 
-/// The name of the directory with an end.
+/// The directory's name with a suffix.
 fn sibling(dir: &Path, end: &str) -> PathBuf {
     let mut name = dir.as_os_str().to_owned();
     name.push(format!(".{end}"));
@@ -181,7 +177,7 @@ fn make(dir: &Path) -> io::Result<()> {
     give(dir, &fs::metadata(dir.join(".."))?)
 }
 
-/// Lets the owner of the data directory have this as well.
+/// Gives this path to the owner of the data directory.
 fn give(path: &Path, owner: &Metadata) -> io::Result<()> {
     let now = fs::metadata(path)?;
     if (now.uid(), now.gid()) == (owner.uid(), owner.gid()) {
@@ -196,7 +192,7 @@ fn keep(place: &Place, dir: &Path, owner: &Metadata) -> Result<(), IdentityError
     give(&path, owner).map_err(|source| IdentityError::Io { path, source })
 }
 
-/// Removes a prepared directory, of this attempt or an earlier one. There is at most a place in it.
+/// Removes a prepared directory, of this attempt or an earlier one. It contains at most a place file.
 fn discard(dir: &Path) -> io::Result<()> {
     let missing = |removed: io::Result<()>| match removed {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
@@ -248,7 +244,7 @@ fn delete(entry: &fs::DirEntry) -> io::Result<()> {
     }
 }
 
-/// Bytes on the disk. Snapshots are hard links, which count once. What a damaged disk can't show counts nothing.
+/// Bytes on the disk. Snapshots are hard links, which count once. Unreadable files count as zero.
 fn size(dir: &Path) -> u64 {
     fn add(dir: &Path, seen: &mut BTreeSet<(u64, u64)>) -> u64 {
         let Ok(entries) = fs::read_dir(dir) else { return 0 };

@@ -1,4 +1,4 @@
-//! What becomes of the old data, and whose data is left alone.
+//! What happens to the old data, and whose data is left alone.
 
 use std::os::unix::fs::PermissionsExt as _;
 

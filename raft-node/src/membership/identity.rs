@@ -58,13 +58,9 @@ struct Stored {
 /// The identity of an open data directory, with the lock on it.
 #[derive(Clone, Debug)]
 pub struct NodeIdentity {
-    /// The cluster.
     pub cluster_id: [u8; 16],
-    /// This replica.
     pub node_id: NodeId,
-    /// This disk.
     pub node_uuid: [u8; 16],
-    /// This start.
     pub start: Start,
     _lock: Arc<File>,
 }
@@ -81,9 +77,6 @@ impl NodeIdentity {
 
 /// Records durably that the data directory has a log: from here on, an empty one is refused. To be
 /// called before the first vote or entry is written.
-///
-/// # Errors
-/// The file system's.
 pub fn note_log(dir: &Path) -> io::Result<()> {
     let path = dir.join(LOG_BEGUN);
     if path.try_exists()? {
@@ -96,8 +89,8 @@ pub fn note_log(dir: &Path) -> io::Result<()> {
     noted
 }
 
-/// Removes a file after a failed sync. The next start would take it for durable, and repeating the
-/// sync would prove nothing.
+/// Removes a file after a failed sync. The next start would assume that it is durable, and
+/// repeating the sync would prove nothing.
 fn forget(path: &Path) {
     if let Err(error) = fs::remove_file(path)
         && error.kind() != io::ErrorKind::NotFound

@@ -4,7 +4,7 @@
 //!   that ties it to one process.
 //! - `start`: the number of each start, which distinguishes a disk from its copies.
 //! - `bootstrap`: when a node creates the cluster.
-//! - `place`: what a node keeps of the answer.
+//! - `place`: the id and members that a node got when it joined by name or was rebuilt.
 //! - `founding`: keeps a node that has lost its disk from creating its cluster again.
 //! - `remembered`: the current members, where they outlast the data directory.
 //! - `given_up`: the old data of a node that is rebuilt.

@@ -21,7 +21,7 @@ struct Stored {
     members: BTreeSet<NodeId>,
 }
 
-/// See the module. Only grows.
+/// Only grows.
 #[derive(Debug)]
 pub struct PastMembers {
     path: PathBuf,
@@ -44,7 +44,6 @@ impl PastMembers {
     }
 
     fn members(&self) -> MutexGuard<'_, BTreeSet<NodeId>> {
-        // Changed only after the file was written, so it is intact even after a panic.
         self.members.lock()
     }
 

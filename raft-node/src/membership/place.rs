@@ -4,8 +4,8 @@
 //! The file with the place is written before the identity, and counts only together with it: without an
 //! identity a node has never run, and asks for a place again.
 //!
-//! A node that is rebuilt (`crate::node::rebuild`) gets its place before its next start. It has a new id, also
-//! if its configuration has the old one.
+//! A node that is rebuilt (`crate::node::rebuild`) gets its place before its next start. It has a
+//! new id, even if its configuration has the old one.
 
 use std::{collections::BTreeSet, fs, io, path::Path};
 
@@ -27,7 +27,6 @@ const FORMAT: u32 = 1;
 /// What the configuration leaves open.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Place {
-    /// The cluster.
     pub cluster_id: Uuid,
     /// The node's id there.
     pub node_id: NodeId,
@@ -37,10 +36,10 @@ pub struct Place {
     pub nodes: Vec<Node>,
     /// Those that had been removed by then.
     pub past_members: BTreeSet<NodeId>,
-    /// If the node was rebuilt: `node_id` in its configuration, or 0. Its id is another one.
+    /// If the node was rebuilt: `node_id` in its configuration, or 0. Its actual id differs.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub configured_id: Option<NodeId>,
-    /// If it was rebuilt by itself: when, milliseconds since the Unix epoch.
+    /// If it was rebuilt automatically: when, in milliseconds since the Unix epoch.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rebuilt_by_itself_ms: Option<u64>,
 }
@@ -96,7 +95,7 @@ fn read(path: &Path) -> Result<Option<Place>, IdentityError> {
 }
 
 impl Place {
-    /// Keeps it in `dir`; durable on return.
+    /// Saves it in `dir`; durable on return.
     ///
     /// # Errors
     /// The file can't be written.

@@ -91,9 +91,6 @@ pub fn renew(dir: &Path, start: Start) -> io::Result<Start> {
 
 /// Prevents further starts from this disk, which is a copy. The next one could have a higher number
 /// than the original, and would be accepted.
-///
-/// # Errors
-/// The file system's.
 pub fn bar(dir: &Path, why: &str) -> io::Result<()> {
     durable::write(&dir.join(BARRED), format!("{why}\n").as_bytes())
 }

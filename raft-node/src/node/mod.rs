@@ -36,7 +36,20 @@ use std::path::Path;
 use quorate_proto::{raft::v1::IdentityReason, v1::ErrorKind};
 
 use self::{running_node::RunningNode, systemd::Systemd};
-use crate::{api::{access, drain, errors::ApiError}, config::Config, connections::descriptors, disk::full, join::{arrival, startup}, listen::{self, ReservedPorts}, membership::start, observe::exit::{ExitCode, Fatal}, peer::refusals::Refusal, raft::group::Stopped, runtime::{self, Edge}, shutdown::Signals};
+use crate::{
+    api::{access, drain, errors::ApiError},
+    config::Config,
+    connections::descriptors,
+    disk::full,
+    join::{arrival, startup},
+    listen::{self, ReservedPorts},
+    membership::start,
+    observe::exit::{ExitCode, Fatal},
+    peer::refusals::Refusal,
+    raft::group::Stopped,
+    runtime::{self, Edge},
+    shutdown::Signals,
+};
 
 /// Runs a node until a signal stops it or it can't continue.
 ///

@@ -24,7 +24,7 @@ pub(super) async fn until_stalled(groups: Vec<Group>) -> Fatal {
             // If flushes are only slow, this waits for one.
             if let Err(why) = runtime::blocking(move || store.flush()).await {
                 if volume::reports_full_disk(&why.to_string()) {
-                    tracing::error!(group = group.id.0, %why, "the state waits for room");
+                    tracing::error!(group = group.id.0, %why, "the state is waiting for disk space");
                     continue;
                 }
                 let message = format!("the state of group {} accepts no writes: {why}", group.id);

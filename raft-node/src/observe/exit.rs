@@ -1,7 +1,7 @@
 //! Exit codes of a node, numbered as in sysexits.h. A supervisor decides by them whether to restart
 //! it.
 
-/// Why the process ends.
+/// Why the process exits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ExitCode {
     /// Stopped by a signal.
@@ -10,12 +10,12 @@ pub enum ExitCode {
     /// early. A restart may help, and loses nothing that was acknowledged.
     Software,
     /// The storage failed: an fsync, a write or a checksum. A restart recovers what is on the disk;
-    /// if that ends with this code too, somebody has to look at the disk.
+    /// if it exits with this code too, the disk needs to be checked.
     Io,
     /// Something that the node needs to start is not available yet, or still belongs to another
     /// process: its address, host name, port or data directory. A later start may succeed.
     NotYet,
-    /// The configuration or the identity on disk is wrong. A restart would end the same way.
+    /// The configuration or the identity on disk is wrong. A restart would fail the same way.
     Config,
 }
 
@@ -40,7 +40,7 @@ impl ExitCode {
     pub fn start_again(self) -> bool {
         match self {
             Self::Software | Self::NotYet => true,
-            // Stopped on purpose; or somebody has to look first.
+            // Stopped on purpose, or an operator has to check first.
             Self::Ok | Self::Io | Self::Config => false,
         }
     }
@@ -64,7 +64,7 @@ impl From<ExitCode> for std::process::ExitCode {
     }
 }
 
-/// Why a node has ended. The message is its last log line.
+/// Why a node exits. The message is its last log line.
 #[derive(Debug, thiserror::Error)]
 #[error("{message}")]
 pub struct Fatal {
@@ -72,9 +72,9 @@ pub struct Fatal {
     pub code: ExitCode,
     /// What has happened, and what to do.
     pub message: String,
-    /// It is certain that the data of this node is wrong: a majority has another state, or a checksum says so.
+    /// This node's data is provably wrong: it differs from a majority's, or fails a checksum.
     pub(crate) proven: bool,
-    /// The process has to start anew at once, with the same arguments.
+    /// The process must restart at once, with the same arguments.
     pub start_again: bool,
 }
 

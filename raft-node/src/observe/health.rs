@@ -1,4 +1,4 @@
-//! What probes ask a running node, and how its answers read.
+//! What probes ask a running node, and how its answers are worded.
 
 use std::{fmt, time::Duration};
 
@@ -35,17 +35,17 @@ pub trait Health: Send + Sync + 'static {
 /// An alarm as people and programs see it.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct ShownAlarm {
-    /// A name that stays the same.
+    /// A stable name.
     pub name: String,
     /// `critical` or `warning`.
     pub level: &'static str,
     /// Milliseconds since the Unix epoch.
     pub since_ms: u64,
-    /// The node that is concerned, if it is one.
+    /// The affected node, if any.
     pub node: Option<NodeId>,
-    /// The group that is concerned, if it is one.
+    /// The affected group, if any.
     pub group: Option<u32>,
-    /// What is the matter.
+    /// What is wrong.
     pub text: String,
     /// What to do.
     pub action: String,
@@ -72,7 +72,6 @@ impl fmt::Display for NotReady {
 /// How far a replica lags in a group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct GroupLag {
-    /// Which group.
     pub group: GroupId,
     /// Now; `None`: nothing was proven since the start.
     pub now: Option<Duration>,
@@ -104,11 +103,11 @@ impl GroupLag {
             Some(worst) => {
                 Err(format!("is on probation: it recently lagged by up to {}", over(worst, bound)))
             }
-            None => Err(
-                "is on probation: the node has just started or was stopped, or nobody has asked \
-                         for a while; ask again"
-                    .to_owned(),
-            ),
+            None => {
+                Err("is on probation: the node has just started or was stopped, or has not been \
+                         probed recently; ask again"
+                    .to_owned())
+            }
         }
     }
 }
@@ -120,7 +119,6 @@ fn over(lag: Duration, bound: Duration) -> String {
 /// The leader of a group.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GroupLeader {
-    /// Which group.
     pub group: GroupId,
     /// The term this node is in.
     pub term: Term,
@@ -154,8 +152,8 @@ mod tests {
             (
                 lag(Some(ms(20)), None),
                 Ok(()),
-                no("is on probation: the node has just started or was stopped, or nobody has \
-                     asked for a while; ask again"),
+                no("is on probation: the node has just started or was stopped, or has not been \
+                     probed recently; ask again"),
             ),
             (
                 lag(None, None),

@@ -1,7 +1,7 @@
 //! Log lines. They go to stderr; a node writes no log files.
 //!
 //! The setting `log_output.level` decides what is logged, or the environment variable `QUORATE_LOG`
-//! in its place: a level for everything (`info`), and optionally others for single modules,
+//! if it is set: a level for everything (`info`), and optionally others for single modules,
 //! separated by commas (`info,quorate_raft_node::peer=debug`). Libraries log at `warn` and above
 //! unless they are named: openraft alone writes several lines for each entry at `debug`.
 //!
@@ -44,7 +44,6 @@ const CAPPED: [(&str, LevelFilter); 9] = [
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Format {
-    /// For people.
     #[default]
     Text,
     /// For machines: one JSON object a line.
@@ -161,8 +160,7 @@ fn capped(spec: &str) -> Result<String, String> {
         if part.contains(['=', '[']) {
             continue;
         }
-        // The parser would take an unknown word for a module, and log everything of it and nothing
-        // else.
+        // The parser would mistake an unknown word for a module, and log everything of it and nothing else.
         let level = LevelFilter::from_str(part).map_err(|_| {
             format!(
                 "'{part}' is not a level; use off, error, warn, info, debug, trace, or module=level"

@@ -1,5 +1,5 @@
-//! The called side of an append lane: one stream of frames for all groups, and one openraft append
-//! stream for each session of a group.
+//! The receiving side of an append lane: one stream of frames for all groups, and one openraft
+//! append stream for each session of a group.
 //!
 //! The lane never waits for a group: frames go into the queue of their session at once, and replies
 //! are sent as the groups finish. The caller's window for each group bounds the queues. If a caller
@@ -176,7 +176,7 @@ impl Stream for AppendLane {
                 lane.finish(step);
                 continue;
             }
-            // Replies first: they make room for the next frame.
+            // Replies go first: they free capacity for the next frame.
             if lane.waiting_bytes > lane.limit_bytes {
                 return Poll::Pending;
             }

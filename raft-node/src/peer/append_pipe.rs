@@ -1,6 +1,6 @@
-//! An append session on its lane: takes frames while the group's window has room, and yields the
-//! replies in order. A `Stream` without a task, so dropping it ends the session; the permits of
-//! frames that are under way are returned with their replies, or when the lane breaks.
+//! An append session on its lane: takes frames while the group's window has capacity, and yields
+//! the replies in order. A `Stream` without a task, so dropping it ends the session; the permits of
+//! frames that are in flight are returned with their replies, or when the lane breaks.
 
 use std::{
     pin::Pin,
@@ -26,7 +26,7 @@ pub(super) struct AppendPipe {
     stats: Arc<PeerStats>,
     /// `None` after the last one.
     frames: Option<BoxStream<'static, pb::AppendFrame>>,
-    /// Taken from `frames`, with its size; waits for room in the window.
+    /// Taken from `frames`, with its size; waits for capacity in the window.
     held: Option<(pb::AppendFrame, u32)>,
     window: PollSemaphore,
     window_bytes: usize,

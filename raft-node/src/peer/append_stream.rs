@@ -4,7 +4,7 @@
 //! openraft enforces no deadline here, so this does: a request without a reply within the deadline
 //! ends the stream with `Unreachable`, and openraft backs off and starts another.
 //!
-//! A result is withheld while openraft could take it for the answer to a later request. openraft
+//! A result is withheld while openraft could mistake it for the answer to a later request. openraft
 //! counts a result for every request up to its log id, so the answer to an old request would also
 //! count for a later empty one (a new commit index, no entries) with the same last log id. Suppose
 //! that a leader is suspended for a while and then finds an old answer in its socket. It would
@@ -50,7 +50,7 @@ use crate::{
 struct Sent {
     /// When it was taken from openraft.
     at: Instant,
-    /// The last log id that the peer's log has at least, once it has stored this frame.
+    /// The peer's log reaches at least this log id once it has stored this frame.
     last: Option<RaftLogId>,
 }
 

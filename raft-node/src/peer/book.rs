@@ -1,7 +1,7 @@
 //! The durable list of known nodes: the disk uuid of each replica id, pinned at the first Hello,
 //! and, in [`super::known_starts`], its newest start.
 //!
-//! Nothing is ever removed: the entry of a lost disk prevents that its node id is used again.
+//! Nothing is ever removed: the entry of a lost disk keeps its node id from being reused.
 
 use std::{
     collections::BTreeMap,
@@ -19,8 +19,8 @@ use crate::{durable, member::NodeId};
 /// File name inside the data directory.
 pub const FILE: &str = "peers.json";
 
-/// Most ids in a book, so that callers with made-up ids can't grow it without limit. A cluster uses
-/// a handful, and one more for each disk that it has lost.
+/// Maximum number of ids in a book, so that callers with made-up ids can't grow it without limit. A
+/// cluster uses a handful, and one more for each disk that it has lost.
 pub const MAX_NODES: usize = 1024;
 
 const FORMAT: u32 = 1;
@@ -37,19 +37,13 @@ struct Stored {
 pub enum BookError {
     /// Reading or writing the file.
     #[error("{path}: {source}")]
-    Io {
-        /// The file.
-        path: PathBuf,
-        /// The cause.
-        source: io::Error,
-    },
+    Io { path: PathBuf, source: io::Error },
     /// The file exists, but this version can't read it.
     #[error(
-        "{path} can't be used ({why}). It lists the disks of the other nodes. Restore it, \
-         or get everything from them with `quorate-node rebuild`"
+        "{path} can't be used ({why}). It lists the disks of the other nodes. Restore it, or copy \
+         all data from them with `quorate-node rebuild`"
     )]
     Damaged {
-        /// The file.
         path: PathBuf,
         /// What is wrong.
         why: String,
@@ -61,7 +55,6 @@ pub enum BookError {
          node: it asks them again"
     )]
     DamagedStarts {
-        /// The file.
         path: PathBuf,
         /// What is wrong.
         why: String,
@@ -71,7 +64,7 @@ pub enum BookError {
     Mismatch(#[from] Mismatch),
 }
 
-/// See the module. Lookups are cheap and never touch the disk.
+/// Lookups are cheap and never touch the disk.
 #[derive(Debug)]
 pub struct PeerBook {
     /// `None`: in memory only (tests).
@@ -85,9 +78,6 @@ pub struct PeerBook {
 
 impl PeerBook {
     /// Opens the book in `data_dir`; a missing file is an empty book.
-    ///
-    /// # Errors
-    /// [`BookError::Io`], [`BookError::Damaged`].
     pub fn open(data_dir: &Path) -> Result<Self, BookError> {
         let path = data_dir.join(FILE);
         let pinned = match fs::read(&path) {
@@ -125,7 +115,6 @@ impl PeerBook {
     /// The disk that is pinned for `node`.
     #[must_use]
     pub fn known(&self, node: NodeId) -> Option<[u8; 16]> {
-        // Replaced in one piece after the write, so it is intact even if a writer has panicked.
         self.pinned.read().get(&node).copied()
     }
 

@@ -2,8 +2,8 @@
 //!
 //! The format level of a group determines what its entries and rows may contain
 //! (`quorate_state_machine::level`). A peer whose build can't apply the level of a group here is
-//! refused: nothing is sent to it or taken from it. `crate::write::levels` decides when a level may
-//! rise.
+//! refused: nothing is sent to it or accepted from it. `crate::write::levels` decides when a level
+//! may rise.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -27,7 +27,6 @@ use crate::{disk::reserve::Reserve, member::NodeId, raft::state_machine::GroupSt
 /// A node's build.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Build {
-    /// Its version.
     pub version: String,
     /// The highest level that it can apply.
     pub supported: Level,
@@ -37,7 +36,7 @@ pub struct Build {
     pub access: AccessRevision,
     /// Its setting `zone`; empty: none.
     pub zone: String,
-    /// It is out of use, and should lead nothing.
+    /// It is drained, and should not lead.
     pub drained: bool,
 }
 
@@ -75,14 +74,14 @@ impl Build {
     }
 }
 
-/// See the module. One per node.
+/// One per node.
 #[derive(Default)]
 pub struct Builds {
     /// The setting `upgrade.hold`.
     hold: AtomicBool,
     /// The setting `zone`.
     zone: OnceLock<String>,
-    /// This node is out of use.
+    /// This node is drained.
     drained: AtomicBool,
     /// This node's replicas.
     groups: RwLock<Vec<Arc<GroupState>>>,
@@ -98,7 +97,7 @@ pub struct Builds {
 }
 
 impl Builds {
-    /// Whether this node holds the levels of its groups as they are.
+    /// Whether this node keeps its groups at their current format levels.
     pub fn hold(&self, hold: bool) {
         self.hold.store(hold, Ordering::Release);
     }
@@ -111,7 +110,7 @@ impl Builds {
         assert!(self.zone.set(zone).is_ok(), "invariant: a node is in one zone");
     }
 
-    /// Reports from now on whether this node is out of use.
+    /// Reports from now on whether this node is drained.
     pub fn set_drained(&self, drained: bool) {
         self.drained.store(drained, Ordering::Release);
     }

@@ -19,7 +19,7 @@ const FLOW_WINDOW_BYTES: u32 = 64 * 1024 * 1024;
 /// Largest HTTP/2 frame accepted. The default (16 KiB) would cut an entry of 1 MiB into 64 pieces.
 const FRAME_BYTES: u32 = 1024 * 1024;
 
-/// A peer at an address, to be connected to.
+/// A connector for one peer address.
 #[derive(Clone)]
 pub(super) struct Target {
     endpoint: Endpoint,

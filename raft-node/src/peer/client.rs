@@ -34,7 +34,7 @@ use super::{
 };
 use crate::{member::NodeId, runtime};
 
-/// See the module. One per node, shared by all groups.
+/// One per node, shared by all groups.
 pub struct PeerClient {
     transport: Routed,
     me: LocalIdentity,
@@ -199,7 +199,7 @@ impl PeerClient {
     }
 
     /// Logs when a peer stops answering and when it answers again. Heartbeats, votes and probes all
-    /// pass here, so one line stands for everything that fails in between.
+    /// pass here, so one line covers everything that fails in between.
     fn note(&self, to: &PeerAddress, error: Option<&CallError>) {
         let peer = self.peer(to);
         let (id, address) = (to.node_id, &to.address);
@@ -267,9 +267,9 @@ impl PeerClient {
     fn impostor(&self, to: &PeerAddress, mismatch: Mismatch) -> CallError {
         self.peer(to).greeted.store(false, Ordering::Release);
         let (peer, address) = (to.node_id, &to.address);
-        // The others are settled by a Hello.
+        // A Hello resolves the other errors.
         if mismatch.reason().is_some() {
-            tracing::error!(peer, %address, "another node answers than expected: {mismatch}");
+            tracing::error!(peer, %address, "the wrong node answered: {mismatch}");
         }
         CallError::Impostor { node: to.node_id, address: to.address.clone(), mismatch }
     }

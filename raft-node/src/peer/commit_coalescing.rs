@@ -6,7 +6,7 @@
 //! were asked at once, each commit index would travel in a message of its own, before the leader
 //! answers its client: half of all messages between nodes, and a third of the processor time of a
 //! sequential append. So while there are no new entries, openraft is not asked for up to
-//! [`COMMIT_LINGER`]. Usually the next entry takes the commit index along.
+//! [`COMMIT_LINGER`]. Usually the next entry carries the commit index.
 //!
 //! To openraft this looks like a peer that reads slowly. No client waits for the delayed commit
 //! index: the leader answers when it has applied the entry, and a linearizable read on a follower
@@ -64,7 +64,7 @@ pub(super) struct CoalescedCommits<S> {
     waker: Waker,
     /// The input had no request when it was last polled. It sets `input_ready` when that changes.
     idle: bool,
-    /// Until then the input is not polled for a commit index alone.
+    /// Until this deadline the input is not polled for just a commit index.
     linger: Option<Instant>,
     /// Reused for each wait. The next one usually begins before the previous would have ended, so
     /// the timer is moved, and rarely fires while appends are frequent.

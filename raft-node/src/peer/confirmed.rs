@@ -38,7 +38,7 @@ impl Confirmed {
     }
 
     /// To be called when a request is sent. Between two terms the peer may have followed another
-    /// leader, so what it confirmed in an earlier one may rightly be gone.
+    /// leader, so what it confirmed in an earlier one may legitimately be gone.
     pub fn request(&self, term: u64) {
         let mut state = self.state();
         if state.term != term {

@@ -1,5 +1,5 @@
-//! Records when a group last heard from its leader: a hint for readiness checks and timers.
-//! It is no evidence of freshness (`crate::read::proofs` says why).
+//! Records when a group last heard from its leader: a hint for readiness checks and timers. It is
+//! not evidence of freshness (`crate::read::proofs` says why).
 
 use std::{
     sync::{

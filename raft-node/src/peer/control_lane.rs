@@ -1,5 +1,5 @@
-//! The called side of a control lane: each request is answered as soon as its group has decided, so
-//! a slow group delays no heartbeat or vote of another.
+//! The receiving side of a control lane: each request is answered as soon as its group has decided,
+//! so a slow group delays no heartbeat or vote of another.
 
 use std::{
     pin::Pin,
@@ -97,7 +97,7 @@ async fn decide(shared: &Shared, frame: pb::ControlFrame) -> Result<Reply, pb::P
         }
         Some(Request::ReadProbe(probe)) => {
             if probe.groups.len() > shared.me.groups as usize {
-                return Err(error(Kind::Malformed, "a read probe for more groups than there are"));
+                return Err(error(Kind::Malformed, "a read probe for more groups than exist"));
             }
             Ok(Reply::ReadProbe(answer_probe(shared, probe).await))
         }
@@ -131,7 +131,7 @@ async fn answer_probe(shared: &Shared, probe: pb::ReadProbe) -> pb::ReadProbeRep
     pb::ReadProbeReply { nonce: probe.nonce, groups: join_all(groups).await }
 }
 
-/// One group's part of the answer. Limited in time: the answers of the other groups wait for it.
+/// One group's part of the answer. It has a timeout, because the other groups' answers wait for it.
 async fn group_read_index(
     group: u32,
     me: NodeId,

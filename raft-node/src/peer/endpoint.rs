@@ -1,4 +1,4 @@
-//! The called side: checks the caller, and passes frames to their group.
+//! The receiving side: checks the caller, and passes frames to their group.
 //!
 //! Independent of HTTP: [`super::service`], or a simulation, delivers frames and replies.
 
@@ -25,7 +25,7 @@ use super::{
 };
 use crate::{member::NodeId, runtime};
 
-/// See the module. Cheap to clone.
+/// Cheap to clone.
 #[derive(Clone)]
 pub struct PeerEndpoint {
     pub(super) shared: Arc<Shared>,
@@ -77,7 +77,7 @@ impl PeerEndpoint {
     pub async fn hello(&self, request: pb::HelloRequest) -> Result<pb::HelloResponse, BookError> {
         let shared = &self.shared;
         if shared.me.is_barred() {
-            // A caller must not take it for a running node. The connection ends with the process.
+            // A caller must not mistake it for a running node. The connection ends with the process.
             return std::future::pending().await;
         }
         let caller = request.identity.as_ref();

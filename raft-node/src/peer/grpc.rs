@@ -87,7 +87,6 @@ struct Links {
     windows: Mutex<HashMap<u32, Arc<Semaphore>>>,
 }
 
-/// See the module.
 pub struct GrpcTransport {
     options: PeerOptions,
     stats: Arc<PeerStats>,
@@ -124,7 +123,7 @@ impl GrpcTransport {
     }
 }
 
-/// Removes the waiter from the lane when its caller is dropped.
+/// Removes the waiter from the lane when the call is dropped.
 struct Forget<'a>(&'a Lane<ControlKind>, u64);
 
 impl Drop for Forget<'_> {

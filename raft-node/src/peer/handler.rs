@@ -20,13 +20,13 @@ use crate::{
 #[error("the group has stopped: {0}")]
 pub struct HandlerError(pub String);
 
-/// What to do with a snapshot that a leader offers, judged before a byte of it is sent.
+/// What to do with a snapshot that a leader offers, decided before any of it is sent.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum SnapshotVerdict {
     /// It is needed.
     Transfer,
-    /// It is not: this replica has committed all of it, or follows a later leader. Answer with this
-    /// vote.
+    /// It is not needed: this replica has committed all of it, or follows a later leader. Answer
+    /// with this vote.
     Answer(Vote),
     /// No correct leader could have sent it.
     Refuse(String),
@@ -44,7 +44,7 @@ pub struct ReadIndex {
 /// Why there is no read index.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ReadRefusal {
-    /// For people.
+    /// A human-readable reason.
     pub message: String,
     /// The node to ask instead.
     pub leader: Option<NodeId>,

@@ -15,7 +15,6 @@ use crate::member::NodeId;
 type Removed = dyn Fn(NodeId) -> BoxFuture<'static, bool> + Send + Sync;
 type Addresses = dyn Fn(NodeId) -> Vec<String> + Send + Sync;
 
-/// See the module.
 pub struct HostTable {
     client_address: String,
     peer_address: String,
@@ -25,7 +24,7 @@ pub struct HostTable {
     /// The first members, as configured.
     nodes: RwLock<Vec<NodeId>>,
     builds: Arc<Builds>,
-    /// Looks up whether a node was removed, once the groups are there.
+    /// Looks up whether a node was removed, once the groups are running.
     removed: OnceLock<Box<Removed>>,
     /// Looks up a node's peer addresses in the members lists.
     addresses: OnceLock<Box<Addresses>>,
@@ -77,8 +76,8 @@ impl HostTable {
         assert!(first, "invariant: a node puts its groups together once");
     }
 
-    /// Sets how to look up the peer addresses of a node. Certificates that name no node are judged by
-    /// them.
+    /// Sets how to look up the peer addresses of a node. Certificates that name no node are checked
+    /// against these addresses.
     ///
     /// # Panics
     /// On the second call.

@@ -27,7 +27,6 @@ use crate::{member::NodeId, membership::start::Start};
 /// This node's identity, as stored on its disk.
 #[derive(Clone, Debug)]
 pub struct LocalIdentity {
-    /// The cluster.
     pub cluster_id: [u8; 16],
     /// This replica's id.
     pub node_id: NodeId,
@@ -82,7 +81,7 @@ impl LocalIdentity {
         self.number.store(start.number, Ordering::Release);
     }
 
-    /// From here on this node calls no peer and answers none, until its process ends: it must stop.
+    /// From now on this node neither calls nor answers peers, because it must stop.
     pub fn bar(&self) {
         self.barred.store(true, Ordering::Release);
     }

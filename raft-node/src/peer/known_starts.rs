@@ -65,7 +65,7 @@ pub fn age(newest: Option<&Start>, start: &Start) -> StartAge {
     }
 }
 
-/// See the module. Lookups are cheap and never touch the disk.
+/// Lookups are cheap and never touch the disk.
 #[derive(Debug, Default)]
 pub struct KnownStarts {
     /// `None`: in memory only (tests).
@@ -126,8 +126,8 @@ impl KnownStarts {
             && !self.unwritten.load(Ordering::Acquire)
     }
 
-    /// Records a start unless it is old; blocks on an fsync if it is new. One that can't be written
-    /// counts all the same, and the next Hello writes it: a full disk on this node must not keep
+    /// Records a start unless it is old; blocks on an fsync if it is new. A start that can't be
+    /// written still counts, and the next Hello writes it: a full disk on this node must not keep
     /// other nodes out.
     pub fn record(&self, node: NodeId, new: KnownStart) -> StartAge {
         let _one = self.writing.lock();
@@ -147,7 +147,7 @@ impl KnownStarts {
             tracing::warn!(
                 peer = node,
                 %error,
-                "can't write {FILE}: if this node restarts before that succeeds, it may take a \
+                "can't write {FILE}: if this node restarts before that succeeds, it may mistake a \
                  copy of another node's disk for the original"
             );
         }

@@ -3,7 +3,7 @@
 //!
 //! Each frame gets a sequence number, by which its reply finds the caller. When the stream breaks,
 //! all callers get the error at once. The next one opens a new stream, after a pause that grows
-//! with each failure in a row.
+//! with each consecutive failure.
 //!
 //! The queue of frames has no bound of its own. Callers limit what they send: on the append lane by
 //! permits ([`Waiter::Stream`]), on the control lane by the number of requests in flight.
@@ -52,7 +52,7 @@ pub(super) enum Waiter<R> {
 }
 
 impl<R> Waiter<R> {
-    /// A caller that no longer waits is no error.
+    /// It is not an error if the caller has stopped waiting.
     fn answer(self, answer: Answer<R>) {
         match self {
             Self::One(caller) => drop(caller.send(answer)),
@@ -162,7 +162,6 @@ impl<K: LaneKind> Drop for Lane<K> {
 
 impl<K: LaneKind> Shared<K> {
     fn link(&self) -> MutexGuard<'_, Link<K>> {
-        // Held for a few map operations only; a panic ends the process anyway.
         self.link.lock()
     }
 

@@ -20,7 +20,7 @@
 //!   connection fails all requests on it at once.
 //! - Memory is bounded: in bytes for each peer and group on the append lane and for each snapshot
 //!   transfer, by the number of requests on the control lane.
-//! - A message that would make openraft panic is refused before (`wire`).
+//! - A message that would make openraft panic is rejected first (`wire`).
 //!
 //! Reading order: `options`, `identity`, `transport`, `handler`, `wire`, `client`, `network`,
 //! `append_stream`, `commit_coalescing`, `confirmed`, `endpoint`, `append_lane`, `lane`,

@@ -41,7 +41,7 @@ use crate::{
     },
 };
 
-/// Makes the connections of a group.
+/// Creates the connections of a group.
 #[derive(Clone)]
 pub struct NetworkFactory {
     client: Arc<PeerClient>,
@@ -172,7 +172,7 @@ impl Network {
 }
 
 /// The error of a call on the replication path, after which openraft backs off and tries again.
-/// Also for a timeout: the deadline is long, and the cause is unlikely to be over at once.
+/// Timeouts are treated the same: the deadline is long, and the cause is unlikely to clear at once.
 pub(super) fn rpc_error(e: &CallError) -> RPCError<TypeConfig> {
     Unreachable::from_string(e).into()
 }

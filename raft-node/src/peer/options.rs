@@ -8,7 +8,7 @@ use crate::connections::{dial::Dialer, secure::PortSecurity};
 /// entry of at most 8 MiB; the rest is reserved for framing and for larger limits.
 pub const MAX_MESSAGE_BYTES: usize = 16 * 1024 * 1024;
 
-/// Most bytes of entries in an append frame; a larger entry travels alone. The log store returns
+/// Maximum bytes of entries in an append frame; a larger entry travels alone. The log store returns
 /// fewer at a time, so this is an additional safeguard.
 pub const MAX_FRAME_ENTRY_BYTES: usize = 8 * 1024 * 1024;
 
@@ -18,8 +18,7 @@ const _: () = assert!(
     "a full append frame must fit into a message"
 );
 
-/// Smallest append window of a group, so that it has several frames under way even with many
-/// groups.
+/// Smallest append window of a group, so that it has several frames in flight even with many groups.
 const MIN_GROUP_WINDOW_BYTES: usize = 1024 * 1024;
 
 /// The settings for all peers.
@@ -32,9 +31,9 @@ pub struct PeerOptions {
     /// An AppendEntries without an answer for this long fails. Long, because it includes the
     /// follower's fsync; the keep-alive notices a dead connection earlier.
     pub append_deadline: Duration,
-    /// Most connections from other nodes.
+    /// Maximum connections from other nodes.
     pub connections: usize,
-    /// Limit for connecting and opening a stream.
+    /// Timeout for connecting and opening a stream.
     pub connect_timeout: Duration,
     /// HTTP/2 ping interval on every connection, idle ones included.
     pub keepalive_interval: Duration,
@@ -42,14 +41,13 @@ pub struct PeerOptions {
     pub keepalive_timeout: Duration,
     /// First and longest pause between attempts to reconnect a lane. It doubles with each failure.
     pub reconnect_backoff: (Duration, Duration),
-    /// Most requests on the control lane in flight to a peer.
+    /// Maximum requests on the control lane in flight to a peer.
     pub control_in_flight: usize,
     /// Bytes per snapshot chunk.
     pub snapshot_chunk_bytes: usize,
-    /// Most bytes of a snapshot sent and not yet reported as written.
+    /// Maximum bytes of a snapshot sent and not yet reported as written.
     pub snapshot_window_bytes: u64,
-    /// A transfer without progress or sign of life for this long fails. The whole transfer may take
-    /// hours.
+    /// A transfer without progress or a keep-alive for this long fails. The whole transfer may take hours.
     pub snapshot_stall: Duration,
     /// Disk space that must stay free after a snapshot was received.
     pub snapshot_reserve_bytes: u64,

@@ -14,7 +14,7 @@ use super::{
 /// How long the caller waits for the answer.
 pub const TIMEOUT: Duration = Duration::from_secs(1);
 
-/// How long the called side waits for a group's quorum. Short enough that its answer about the
+/// How long the receiving side waits for a group's quorum. Short enough that its answer about the
 /// other groups arrives in time.
 pub(super) const ROUND_WITHIN: Duration = Duration::from_millis(500);
 
@@ -24,9 +24,6 @@ pub type ProbeAnswer = (u32, Result<ReadIndex, ReadRefusal>);
 impl PeerClient {
     /// Asks `to` for read indexes. `nonce` must be new: it distinguishes the answer from older
     /// ones.
-    ///
-    /// # Errors
-    /// [`CallError`].
     pub async fn probe(
         &self,
         to: &PeerAddress,

@@ -63,7 +63,7 @@ where
     /// openraft answers a heartbeat only when everything before it is durable. While the disk is
     /// busy with the leader's own entries, the leader would lose its lease, and the group would
     /// hold a useless election. But a heartbeat only has to confirm the leader. That is done as
-    /// soon as the core has processed it, provided that something of this leader, and so the vote
+    /// soon as the core has processed it, provided that an entry from this leader, and so the vote
     /// for it, is durable here.
     async fn heartbeat(&self, request: AppendRequest) -> Result<AppendResult, HandlerError> {
         let (vote, prev) = (request.vote, request.prev_log_id);

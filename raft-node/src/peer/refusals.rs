@@ -43,7 +43,7 @@ impl Default for Refusals {
 }
 
 impl Refusals {
-    /// The refusals, with their changes.
+    /// Watches the current refusals.
     #[must_use]
     pub fn subscribe(&self) -> watch::Receiver<BTreeMap<NodeId, Refusal>> {
         self.by.subscribe()

@@ -15,7 +15,7 @@ use crate::connections::{Acceptor, Protocol, secure::Peer};
 /// The generated trait's implementation.
 pub struct PeerGrpc {
     endpoint: PeerEndpoint,
-    /// Ends every open stream: lanes never end by themselves.
+    /// Ends every open stream: lanes never end otherwise.
     closing: CancellationToken,
 }
 
@@ -23,7 +23,7 @@ pub struct PeerGrpc {
 /// connections.
 ///
 /// # Errors
-/// The server's, when it can't go on.
+/// The server has failed.
 pub async fn serve(
     listener: TcpListener,
     endpoint: PeerEndpoint,
@@ -68,9 +68,9 @@ macro_rules! sent {
 
 sent! { AppendFrame ControlFrame SnapshotFrame }
 
-/// Whether a connection may speak for the node that its frames name. One without a certificate may,
-/// where plaintext is allowed. A certificate of the cluster's own authority names its node; one of another
-/// authority has to be valid for an address at which the members lists have the node.
+/// Whether a connection may act for the node that its frames name. One without a certificate may,
+/// where plaintext is allowed. A certificate of the cluster's own authority names its node; one of
+/// another authority has to be valid for one of the node's addresses in the members lists.
 fn speaks_for(peer: &Peer, named: Option<&pb::Identity>, host: &HostTable) -> bool {
     let Some(named) = named.filter(|_| peer.has_certificate()) else {
         return !peer.has_certificate();
@@ -138,8 +138,8 @@ impl PeerService for PeerGrpc {
         let request = request.into_inner();
         if !speaks_for(&peer, request.identity.as_ref(), &self.endpoint.shared.host) {
             return Err(Status::permission_denied(
-                "the certificate neither names the calling node nor is valid for the peer address that the \
-                 members list has for it",
+                "the certificate neither names the calling node nor is valid for its peer address \
+                 in the members list",
             ));
         }
         match self.endpoint.hello(request).await {

@@ -27,7 +27,7 @@ use crate::{
 };
 
 const COMPLETE_PREFIX: &str = "complete-";
-/// Most files of one snapshot: a RocksDB instance of tens of terabytes has fewer.
+/// Maximum files in one snapshot: a RocksDB instance of tens of terabytes has fewer.
 const MAX_FILES: usize = 1_000_000;
 const MAX_NAME_BYTES: usize = 128;
 const READ_BYTES: usize = 1024 * 1024;
@@ -41,13 +41,13 @@ pub enum ReceiveError {
     /// The sender violates the protocol.
     #[error("{0}")]
     Malformed(String),
-    /// Data was damaged on its way. The rest is kept.
+    /// Data was damaged in transit. The rest is kept.
     #[error("{0}")]
     Damaged(String),
     /// Not enough disk space.
     #[error(
         "the snapshot needs {need} more bytes and {reserve} must stay free, but only {free} are \
-         free: free some space, and the transfer is repeated"
+         free: free some space, and the transfer will be retried"
     )]
     NoSpace {
         /// Bytes that are missing.
@@ -71,7 +71,7 @@ impl ReceiveError {
             Self::Malformed(_) => Kind::Malformed,
             Self::Damaged(_) => Kind::Damaged,
             Self::NoSpace { .. } => Kind::NoSpace,
-            // Other data has used the space in the meantime.
+            // Something else has used the space in the meantime.
             Self::Io(e) if reports_full_disk(&e.to_string()) => Kind::NoSpace,
             Self::Io(_) => Kind::Io,
         };
@@ -119,9 +119,6 @@ pub struct IncomingSnapshot {
 impl IncomingSnapshot {
     /// Prepares `<root>/<snapshot id>`. Reads all files of an earlier attempt to compute their
     /// checksums.
-    ///
-    /// # Errors
-    /// [`ReceiveError`].
     pub fn open(
         root: PathBuf,
         begin: &pb::SnapshotBegin,

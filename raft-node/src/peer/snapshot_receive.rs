@@ -1,4 +1,4 @@
-//! The called side of a snapshot transfer.
+//! The receiving side of a snapshot transfer.
 //!
 //! Each chunk is written to the disk as it arrives. After a broken transfer, the next one continues
 //! where it ended. A group receives one snapshot at a time: a newer transfer replaces an older one.
@@ -31,8 +31,8 @@ use crate::{
     runtime,
 };
 
-/// How often the sender gets a sign of life while there is nothing else to send. Well below the
-/// limit for stalls.
+/// How often the sender gets a keep-alive while there is nothing else to send. Well below the stall
+/// timeout.
 const TICK: Duration = Duration::from_secs(1);
 
 /// Replies that wait to be sent. A sender that does not read them stops the transfer.
@@ -114,8 +114,8 @@ impl Out {
         self.replies.send(frame).await.map_err(|_| Stop::Gone)
     }
 
-    /// Waits for slow work, and sends signs of life in the meantime. Continues if the sender is
-    /// gone: the work may be an installation, which must be completed.
+    /// Waits for slow work, and sends keep-alives in the meantime. Continues if the sender is gone:
+    /// the work may be an installation, which must be completed.
     async fn with_signs_of_life<T>(&self, work: impl Future<Output = T> + Send) -> T {
         let mut work = std::pin::pin!(work);
         loop {
@@ -210,7 +210,7 @@ fn superseded() -> Stop {
     ))
 }
 
-/// A transfer's place in the order of its group's transfers.
+/// A transfer's position among its group's transfers.
 struct Turn {
     number: u64,
     newest: watch::Receiver<u64>,

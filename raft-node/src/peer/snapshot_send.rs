@@ -154,7 +154,7 @@ impl Transfer<'_> {
             }
         };
         if resume.files.len() != dir.files.len() {
-            return Err(self.invalid("it resumes another number of files"));
+            return Err(self.invalid("it resumes a different number of files"));
         }
         for (number, (file, have)) in dir.files.iter().zip(&resume.files).enumerate() {
             let number = u32::try_from(number).map_err(|_| self.invalid("too many files"))?;
@@ -175,7 +175,7 @@ impl Transfer<'_> {
         have: &pb::FileProgress,
     ) -> Result<(), End> {
         if have.have_bytes > file.size {
-            return Err(self.invalid("it has more of a file than there is"));
+            return Err(self.invalid("it claims more bytes of a file than the file has"));
         }
         let mut reader = FileReader::open(path, have).await.map_err(local)?;
         while reader.position < file.size {
@@ -193,7 +193,7 @@ impl Transfer<'_> {
         self.push(Body::FileEnd(pb::SnapshotFileEnd { file: number, crc32c: reader.crc })).await
     }
 
-    /// Waits until the window has room for `bytes`, or is empty.
+    /// Waits until `bytes` fit into the window, or it is empty.
     async fn room_for(&mut self, bytes: u64) -> Result<(), End> {
         let window = self.client.options().snapshot_window_bytes;
         while self.sent > self.written && self.sent - self.written + bytes > window {

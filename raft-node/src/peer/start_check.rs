@@ -1,8 +1,8 @@
-//! Decides in a Hello whether the start of the other node is accepted. Both sides do.
+//! Decides during a Hello whether to accept the other node's start. Both sides run this check.
 //!
 //! An old start is refused by its number ([`super::known_starts`]). A new one usually means that
 //! the node has restarted. But a copy of a running node's disk has a new start as well, and would
-//! take the node's place. So before a new start is accepted, the addresses of the previous one are
+//! displace the node. So before a new start is accepted, the addresses of the previous one are
 //! asked: if that start still answers, the new one is refused.
 //!
 //! A node that is refused by any peer must stop ([`super::refusals`]).
@@ -62,12 +62,8 @@ impl Introduction {
     }
 }
 
-/// Does [`check_start`] in a task of its own. The caller of a Hello may give up before all
-/// addresses were asked; the check is completed nevertheless, and its next Hello is answered at
-/// once.
-///
-/// # Errors
-/// As [`check_start`].
+/// Runs [`check_start`] in its own task. The caller of a Hello may time out before all addresses
+/// were asked; the check still completes, so that its next Hello is answered at once.
 pub(super) async fn check_start_in_task(
     book: &Arc<PeerBook>,
     client: Option<&Arc<PeerClient>>,
@@ -84,9 +80,6 @@ pub(super) async fn check_start_in_task(
 }
 
 /// Accepts a start and records it; durable on return. Without a `client`, no address is asked.
-///
-/// # Errors
-/// [`Mismatch::CopiedDisk`], [`Mismatch::RunsElsewhere`].
 pub(super) async fn check_start(
     book: &Arc<PeerBook>,
     client: Option<&PeerClient>,

@@ -15,7 +15,6 @@ use crate::member::NodeId;
 /// A node, and where to call it.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct PeerAddress {
-    /// Replica id.
     pub node_id: NodeId,
     /// `host:port`.
     pub address: String,
@@ -31,7 +30,7 @@ pub enum TransportError {
     #[error("no answer within {0:?}")]
     Timeout(Duration),
     /// Too many requests to this peer wait for an answer.
-    #[error("{0} requests already wait for this peer")]
+    #[error("{0} requests are already waiting for this peer")]
     Overloaded(usize),
 }
 
@@ -55,9 +54,9 @@ pub trait PeerTransport: Send + Sync + 'static {
     ) -> Result<pb::ControlReplyFrame, TransportError>;
 
     /// Sends the frames of one session of `group` in order, without waiting for each reply, and
-    /// yields the replies in the same order. Takes a frame from `frames` only when the group's
-    /// window has room for it. Ends after the last reply or the first error. The transport sets
-    /// `seq`, and no deadline.
+    /// yields the replies in the same order. Takes a frame from `frames` only when it fits into the
+    /// group's window. Ends after the last reply or the first error. The transport sets `seq`, and
+    /// no deadline.
     fn append(
         &self,
         to: &PeerAddress,

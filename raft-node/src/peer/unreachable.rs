@@ -17,7 +17,7 @@ const NOT_CALLED: Duration = Duration::from_secs(5);
 /// The time between two reminders.
 const REMIND: Duration = Duration::from_secs(60);
 
-/// Since when all calls of a peer have failed.
+/// How long calls to a peer have been failing.
 #[derive(Debug, Default)]
 pub(super) struct UnreachableSince(Mutex<Option<Unanswered>>);
 
@@ -62,7 +62,7 @@ impl UnreachableSince {
     pub fn answered(&self) -> Option<Duration> {
         let ended = self.0.lock().take()?;
         let now = runtime::now();
-        // Nobody knows when it came back if it was not called for a while.
+        // If it was not called for a while, it is unknown when it came back.
         let until = if now.duration_since(ended.last) > NOT_CALLED { ended.last } else { now };
         ended.logged.map(|_| until.duration_since(ended.since))
     }

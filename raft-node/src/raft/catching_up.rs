@@ -22,7 +22,7 @@ const STILL: Duration = Duration::from_secs(5);
 #[derive(Debug)]
 struct Transfer {
     index: u64,
-    /// `None` while it is under way.
+    /// `None` while it is in progress.
     ended: Option<Instant>,
 }
 
@@ -32,7 +32,7 @@ pub struct CatchingUp {
     transfers: Arc<Mutex<BTreeMap<NodeId, Transfer>>>,
 }
 
-/// A transfer that is under way. It ends when this is dropped.
+/// A transfer in progress. It ends when this is dropped.
 #[derive(Debug)]
 pub struct TransferGuard {
     of: CatchingUp,
@@ -66,7 +66,7 @@ impl Drop for TransferGuard {
     }
 }
 
-/// Tells replicas that make progress from those that are unreachable.
+/// Distinguishes replicas that make progress from those that are unreachable.
 #[derive(Debug, Default)]
 pub(super) struct Progress {
     /// The last known index of each replica, and when it changed.

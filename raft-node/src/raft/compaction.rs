@@ -12,10 +12,9 @@ use super::{
 };
 use crate::{log_store::GroupLog, runtime};
 
-/// Time between two decisions. The log grows far less than any sensible `retain_bytes` in a second.
+/// Time between decisions. The log grows far less than any sensible `retain_bytes` in a second.
 const INTERVAL: Duration = Duration::from_secs(1);
 
-/// The settings.
 #[derive(Clone, Copy, Debug)]
 pub struct Rule {
     /// Bytes of log kept for slow followers. One that needs older entries gets a snapshot.

@@ -85,7 +85,7 @@ pub fn current(dir: &Path) -> io::Result<PathBuf> {
     Ok(path)
 }
 
-/// Data that proves that there was a `CURRENT`: anything but an empty directory at `first`.
+/// Data that proves there once was a `CURRENT`: anything but an empty directory at `first`.
 fn earlier_data(dir: &Path, first: &Path) -> io::Result<Option<PathBuf>> {
     for (_, state) in numbered(dir, STATE_PREFIX)? {
         if state != first || fs::read_dir(&state)?.next().is_some() {
@@ -128,9 +128,6 @@ pub fn prepare_next(dir: &Path, snapshot: &SnapshotDir) -> io::Result<PathBuf> {
 }
 
 /// The path for a new snapshot. RocksDB creates the directory itself.
-///
-/// # Errors
-/// I/O errors.
 pub fn new_snapshot_dir(dir: &Path) -> io::Result<PathBuf> {
     let all = dir.join(SNAPSHOTS);
     let last = numbered(&all, "")?.last().map_or(0, |(n, _)| *n);
@@ -152,11 +149,8 @@ pub fn seal_snapshot(path: &Path, meta: &[u8]) -> io::Result<SnapshotDir> {
     Ok(dir)
 }
 
-/// Moves a received snapshot to the group's own ones, and seals it. Does nothing if it is one of
-/// them, which openraft may install again at a start.
-///
-/// # Errors
-/// I/O errors.
+/// Moves a received snapshot to the group's own snapshots, and seals it. Does nothing if it is one
+/// of them, which openraft may install again at a start.
 pub fn adopt_snapshot(dir: &Path, received: &SnapshotDir, meta: &[u8]) -> io::Result<SnapshotDir> {
     if received.path().parent() == Some(&dir.join(SNAPSHOTS)) {
         return Ok(received.clone());
@@ -178,9 +172,6 @@ pub fn forget_snapshot(snapshot: &SnapshotDir) {
 
 /// The newest complete snapshot with its metadata. Removes everything else, including what RocksDB
 /// had not finished when the process was killed.
-///
-/// # Errors
-/// I/O errors.
 pub fn newest_snapshot(dir: &Path) -> io::Result<Option<(Vec<u8>, SnapshotDir)>> {
     let all = dir.join(SNAPSHOTS);
     let mut newest = None;
@@ -235,7 +226,7 @@ mod tests {
         assert!(next.ends_with("state-2") && next.join("1.sst").exists());
         assert_eq!(current(dir.path()).unwrap(), first);
         assert!(!next.exists());
-        // After the switch the old one goes.
+        // After the switch the old generation is removed.
         let next = prepare_next(dir.path(), &s).unwrap();
         switch_to(dir.path(), &next).unwrap();
         assert_eq!(current(dir.path()).unwrap(), next);

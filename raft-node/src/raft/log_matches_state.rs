@@ -10,7 +10,7 @@ use quorate_state_machine::types::LogPoint;
 use crate::log_store::GroupLogState;
 
 const WHAT_TO_DO: &str = "Put the whole data directory back as it was. If it is lost, \
-    `quorate-node rebuild` gets everything from the others, under a new id";
+    `quorate-node rebuild` copies all data from the others, under a new id";
 
 /// Compares the log as read at a start with the last entry that the state has applied.
 ///

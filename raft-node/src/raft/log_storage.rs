@@ -105,7 +105,7 @@ impl RaftLog for GroupLog {
     }
 
     /// Reads entries that are not cached on another thread, because heartbeats use this one.
-    /// Followers need that if their state is so late that they apply entries from the disk.
+    /// Followers need that if their state is so far behind that they apply entries from the disk.
     async fn read(&self, from: u64, to: u64, max_bytes: u64) -> io::Result<Vec<RawEntry>> {
         let found = self.find(from, to, max_bytes);
         if found.on_disk() { runtime::blocking(|| found.read()).await } else { found.read() }

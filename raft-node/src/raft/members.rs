@@ -36,7 +36,7 @@ pub enum ChangeFailure {
     NotLeader(Option<Leader>),
     /// The change is not allowed: no effect.
     Refused(Refusal),
-    /// Another change is under way, or the leader has not committed an entry in its term yet: no
+    /// Another change is in progress, or the leader has not committed an entry in its term yet: no
     /// effect. The caller can try again later.
     NotNow(String),
     /// The change may have begun, and may still take effect.
@@ -120,8 +120,9 @@ impl Group {
         }
     }
 
-    /// Checks that `node` may be added with this address: an id that `was_removed` never comes back. Returns whether the caller must contact
-    /// it before [`Self::add_learner`], which is so unless it is a voter already.
+    /// Checks that `node` may be added with this address: an id that `was_removed` never comes
+    /// back. Returns whether the caller must contact it before [`Self::add_learner`], which it must
+    /// unless it is already a voter.
     ///
     /// # Errors
     /// See [`ChangeFailure`]; never `Unknown`.
@@ -141,9 +142,6 @@ impl Group {
     }
 
     /// Adds `node` as a learner. Returns the members when that is committed.
-    ///
-    /// # Errors
-    /// See [`ChangeFailure`].
     pub async fn add_learner(
         &self,
         node: NodeId,
@@ -163,9 +161,6 @@ impl Group {
     /// Changes voters and learners in one step, with a joint configuration if voters change. Fails
     /// if the members are not those of the plan any more. Returns the members when the change is
     /// committed.
-    ///
-    /// # Errors
-    /// See [`ChangeFailure`].
     pub async fn change_members(&self, plan: Plan) -> Result<Members, ChangeFailure> {
         match plan.step {
             Step::Nothing => Ok(plan.before),
@@ -174,9 +169,6 @@ impl Group {
     }
 
     /// The same, and adds a learner in the same step.
-    ///
-    /// # Errors
-    /// See [`ChangeFailure`].
     pub async fn change_and_add(
         &self,
         plan: Plan,
@@ -204,7 +196,7 @@ impl Group {
         if !remove_learners.is_empty() {
             parts.push(ChangeMembers::RemoveNodes(remove_learners));
         }
-        // Also if there are none: this completes an unfinished change.
+        // Runs even without changes, to complete an unfinished change.
         parts.push(ChangeMembers::AddVoterIds(promote));
         if !remove_voters.is_empty() {
             parts.push(ChangeMembers::RemoveVoters(remove_voters));
@@ -218,11 +210,8 @@ impl Group {
     /// Changes the addresses of members that have moved, but no votes. Fails if the members are not
     /// `before` any more. Returns the members when the change is committed.
     ///
-    /// The caller must have checked which node is at each address. If two nodes took a third one
-    /// for a member, they could elect a second leader.
-    ///
-    /// # Errors
-    /// See [`ChangeFailure`].
+    /// The caller must have checked which node is at each address. If two nodes mistook a third for
+    /// a member, they could elect a second leader.
     pub async fn relocate(
         &self,
         before: &Members,
@@ -237,9 +226,6 @@ impl Group {
     }
 
     /// Sets the zones where leaders should be, for group 0. Returns the members when that is committed.
-    ///
-    /// # Errors
-    /// See [`ChangeFailure`].
     pub async fn prefer_leaders_in(&self, zones: &[String]) -> Result<Members, ChangeFailure> {
         self.leading(runtime::now())?;
         let before = self.members();
@@ -249,11 +235,8 @@ impl Group {
         self.amend(Members { leaders_in: zones.to_vec(), ..before }).await
     }
 
-    /// Writes the members list anew, without changing addresses or votes. Fails if the list that `amended` was made
-    /// from is not the current one. Returns the members when that is committed.
-    ///
-    /// # Errors
-    /// See [`ChangeFailure`].
+    /// Rewrites the members list, without changing addresses or votes. Fails if the list that
+    /// `amended` was made from is not the current one. Returns the members when that is committed.
     pub async fn amend(&self, amended: Members) -> Result<Members, ChangeFailure> {
         self.leading(runtime::now())?;
         let listed = amended.nodes.iter().map(|(id, member)| (*id, amended.listed(member.clone())));

@@ -52,7 +52,6 @@ impl DirLease {
         Self { path, obsolete: AtomicU8::new(KEPT) }
     }
 
-    /// The directory.
     #[must_use]
     pub fn path(&self) -> &Path {
         &self.path
@@ -103,7 +102,6 @@ impl SnapshotDir {
         Ok(Self { lease: Arc::new(DirLease::new(path.to_owned())), files })
     }
 
-    /// Its directory.
     #[must_use]
     pub fn path(&self) -> &Path {
         &self.lease.path

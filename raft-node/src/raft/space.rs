@@ -1,4 +1,4 @@
-//! Gives the space of trimmed and deleted records back to the file system.
+//! Returns the space of trimmed and deleted records to the file system.
 //!
 //! Two things hold it: the state's files until a compaction replaces them, and then the snapshot, whose files are hard
 //! links to those. So a compaction is followed by a new snapshot.
@@ -8,16 +8,16 @@ use std::{sync::Arc, time::Duration};
 use super::{compaction::LogSize, group::Group};
 use crate::{disk::reserve::Reserve, runtime};
 
-/// Between two rounds while there is more to do, or the disk is full.
+/// Pause between rounds while there is more to do, or the disk is full.
 const SOON: Duration = Duration::from_secs(1);
 
-/// Between two rounds otherwise.
+/// Pause between rounds otherwise.
 const LATER: Duration = Duration::from_secs(5);
 
-/// A group that gets fewer bytes a second has time to free everything.
+/// Below this many bytes a second, a group has time to free everything.
 const IDLE_BYTES_PER_S: u64 = 64 << 10;
 
-/// The snapshot is replaced if it alone keeps so many bytes: in an idle group, and under load.
+/// The snapshot is replaced if it alone keeps this many bytes: in an idle group, and under load.
 const KEPT_IDLE: u64 = 1 << 20;
 const KEPT_BUSY: u64 = 256 << 20;
 
@@ -45,7 +45,7 @@ pub async fn run(group: Group, log: impl LogSize, reserve: Arc<Reserve>, busy_in
         let (state, free_bytes) = (group.state().clone(), reserve.free_bytes());
         let worth = if is_idle { KEPT_IDLE } else { KEPT_BUSY };
         let (freed, kept) = runtime::blocking(move || {
-            // The previous step's files go first, or both would have to fit on the disk.
+            // The previous step's files are removed first, or both would have to fit on the disk.
             if is_full && state.kept_by_snapshot() >= worth {
                 return (Ok(true), worth);
             }

@@ -51,10 +51,10 @@ use crate::{disk::volume, observe::Metrics, raft::tail_cache::TailCache, runtime
 /// memtable for longer and delay the first answer.
 const MAX_APPLY_BYTES: usize = 4 * 1024 * 1024;
 
-/// Between two attempts to apply entries on a full disk.
+/// Pause between attempts to apply entries on a full disk.
 const LOOK_FOR_ROOM: Duration = Duration::from_millis(200);
 
-/// Between two attempts to build a snapshot on a full disk.
+/// Pause between attempts to build a snapshot on a full disk.
 const POSTPONE: Duration = Duration::from_secs(2);
 
 /// The state of a group, shared by openraft's state-machine task, snapshots and reads.
@@ -172,7 +172,7 @@ impl GroupState {
         AccessRevision(self.access_revision.load(Ordering::Acquire))
     }
 
-    /// Why this node has to stop, if what is to be applied takes a later build.
+    /// Why this node has to stop, if an entry or a snapshot needs a later build.
     #[must_use]
     pub fn newer(&self) -> Option<String> {
         self.newer.lock().clone()
@@ -319,8 +319,8 @@ impl StateMachine {
         while let Err(error) = &result
             && volume::reports_full_disk(&error.to_string())
         {
-            // Nothing was written. The store takes writes again when there is room.
-            tracing::error!(group = self.state.group.0, %error, "the state waits for room");
+            // Nothing was written. The store accepts writes again when there is space.
+            tracing::error!(group = self.state.group.0, %error, "the state is waiting for disk space");
             runtime::sleep(LOOK_FOR_ROOM).await;
             result = elsewhere().await;
         }
@@ -367,7 +367,7 @@ impl StateMachine {
                 if !volume::reports_full_disk(&error.to_string()) {
                     return Err(io::Error::other(error));
                 }
-                tracing::error!(group = self.state.group.0, %error, "the state waits for room");
+                tracing::error!(group = self.state.group.0, %error, "the state is waiting for disk space");
                 runtime::sleep(LOOK_FOR_ROOM).await;
             }
             self.state.level.store(level.0, Ordering::Release);

@@ -33,7 +33,7 @@ use tokio::sync::watch;
 /// The end of a log, as its tails see it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Head {
-    /// One past the last record appended since a tail has followed the log; 0 if there was none.
+    /// One past the last record appended since a tail began to follow the log; 0 if there was none.
     pub next: Offset,
     /// The entry with that record.
     pub at: LogPoint,
@@ -55,7 +55,7 @@ struct Log {
     /// Number of tails. The log has a head while there are any.
     followers: usize,
     head: Option<watch::Sender<Head>>,
-    /// As of [`Inner::applied`]; `None` if the log has not changed since it is in the cache.
+    /// As of [`Inner::applied`]; `None` if the log has not changed since it entered the cache.
     row: Option<LogDescription>,
 }
 
@@ -74,7 +74,7 @@ struct Inner {
     bytes: usize,
 }
 
-/// See the module. Cheap to clone.
+/// Cheap to clone.
 #[derive(Clone)]
 pub struct TailCache {
     limit_bytes: usize,
@@ -86,7 +86,6 @@ pub struct TailCache {
 pub struct CachedLog {
     /// The applied point.
     pub applied: LogPoint,
-    /// The log.
     pub log: LogDescription,
     pub(crate) term: Option<(LogIndex, Term)>,
 }
@@ -197,7 +196,7 @@ impl TailCache {
         inner.logs.retain(|_, log| log.head.is_some());
     }
 
-    /// Up to `limit` of the logs that were changed lately.
+    /// Up to `limit` of the logs that were changed recently.
     #[must_use]
     pub fn changed_lately(&self, limit: usize) -> Vec<LogDescription> {
         let inner = self.read();
@@ -361,7 +360,6 @@ impl Inner {
 }
 
 impl Following {
-    /// The log.
     #[must_use]
     pub fn incarnation(&self) -> Incarnation {
         self.incarnation

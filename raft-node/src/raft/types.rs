@@ -96,9 +96,7 @@ pub mod alias {
 
     /// Term and index of an entry.
     pub type RaftLogId = openraft::alias::LogIdOf<TypeConfig>;
-    /// Vote.
     pub type Vote = openraft::alias::VoteOf<TypeConfig>;
-    /// Log entry.
     pub type Entry = openraft::alias::EntryOf<TypeConfig>;
     /// Membership with the log id of its entry.
     pub type StoredMembership = openraft::alias::StoredMembershipOf<TypeConfig>;

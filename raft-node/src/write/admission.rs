@@ -51,9 +51,6 @@ impl Admission {
 
     /// Admits a command of `payload_bytes` now or refuses it. It never waits: callers retry,
     /// instead of queuing here.
-    ///
-    /// # Errors
-    /// [`Overloaded`].
     pub fn admit(&self, payload_bytes: usize) -> Result<Permit, Overloaded> {
         // A command larger than the whole limit may pass alone.
         let cost = (payload_bytes + OVERHEAD_BYTES).min(self.limit_bytes);
@@ -73,7 +70,6 @@ impl Admission {
         (self.limit_bytes - self.permits.available_permits()) as u64
     }
 
-    /// The limit.
     #[must_use]
     pub fn limit_bytes(&self) -> u64 {
         self.limit_bytes as u64
@@ -89,16 +85,14 @@ pub struct DiskAdmission {
 }
 
 impl DiskAdmission {
-    /// Whether a leader may take appends for this group: it has room, and so has a majority of the voters.
-    ///
-    /// # Errors
-    /// [`DisksFull`].
+    /// Checks that a leader may accept appends for this group: it and a majority of the voters must
+    /// have disk space.
     pub fn check(&self, group: &Group) -> Result<(), DisksFull> {
         let here = self.reserve.is_full();
         if !here && !self.builds.any_full() {
             return Ok(());
         }
-        // The others say themselves that they don't lead.
+        // Followers refuse appends anyway, as not the leader.
         if group.role() != Role::Leader {
             return Ok(());
         }

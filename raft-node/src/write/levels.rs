@@ -26,10 +26,10 @@ use crate::{
     runtime,
 };
 
-/// Between checks of a group that could be raised.
+/// Time between checks of a group that could be raised.
 const CHECK_EVERY: Duration = Duration::from_millis(100);
 
-/// Between questions to the members while one of them holds the group back.
+/// Time between polls of the members while one of them holds the group back.
 const ASK_AGAIN: Duration = Duration::from_secs(1);
 
 /// Longest wait for a member's answer. A slower one is asked again.
@@ -38,7 +38,6 @@ const ANSWER_WITHIN: Duration = Duration::from_secs(1);
 /// A member that keeps a group from a higher level.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HeldBack {
-    /// The member.
     pub node: NodeId,
     /// The release it runs; `None` if it does not answer.
     pub build: Option<Build>,
@@ -67,7 +66,6 @@ impl fmt::Display for HeldBack {
 /// A group's level, and how far it could rise.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GroupLevel {
-    /// The level.
     pub level: Level,
     /// The highest that every member supports; never below `level`.
     pub possible: Level,
@@ -86,7 +84,7 @@ pub enum NotRaised {
     NotNow,
 }
 
-/// See the module. One per node.
+/// One per node.
 pub struct Levels {
     client: Arc<PeerClient>,
     builds: Arc<Builds>,
@@ -125,7 +123,7 @@ impl Levels {
         let Some(member) = group.members().nodes.remove(&node_id) else { return false };
         let to = PeerAddress { node_id, address: member.address.peer };
         if let Err(error) = self.client.hello(&to, ANSWER_WITHIN).await {
-            tracing::debug!(peer = node_id, %error, "a member did not say what it has applied");
+            tracing::debug!(peer = node_id, %error, "a member did not report its applied index");
             return false;
         }
         self.builds.applied(node_id, group.id).is_some_and(|at| at >= index)
@@ -141,7 +139,7 @@ impl Levels {
         let asked = others.into_iter().map(|(node_id, member)| async move {
             let to = PeerAddress { node_id, address: member.address.peer };
             if let Err(error) = self.client.hello(&to, ANSWER_WITHIN).await {
-                tracing::debug!(peer = node_id, %error, "a member did not state its release");
+                tracing::debug!(peer = node_id, %error, "a member did not report its release");
                 self.builds.forget(node_id);
             }
         });
@@ -170,9 +168,6 @@ impl Levels {
 
     /// The command that raises the group to the highest level that all members support, regardless
     /// of `upgrade.hold`.
-    ///
-    /// # Errors
-    /// See [`NotRaised`].
     pub async fn raise(&self, group: &Group) -> Result<Command, NotRaised> {
         let standing = self.goal(group, true).await.ok_or(NotRaised::NotNow)?;
         if standing.accepted > standing.level {

@@ -1,12 +1,11 @@
 //! Merges waiting commands into Raft entries.
 //!
 //! Each group has one task for this. It proposes the waiting commands, up to about 1 MiB, as one
-//! entry without waiting for more: entries grow by themselves while [`MAX_ENTRIES_IN_FLIGHT`]
-//! others are under way. An entry has one timestamp from the leader, and each command its own
-//! outcome.
+//! entry without waiting for more: entries grow naturally while [`MAX_ENTRIES_IN_FLIGHT`] others
+//! are in flight. An entry has one timestamp from the leader, and each command its own outcome.
 //!
-//! Chores, which nobody waits for, travel with the next command of a client: an entry of their own would cost the
-//! nodes more than they do.
+//! Chores are commands that nobody waits for. They travel with the next client command, because a
+//! separate entry would cost more than the chore itself.
 //!
 //! The task runs on the threads of the callers, so consensus is woken once for an entry, not for each command.
 
@@ -34,7 +33,7 @@ use crate::{
 /// Commands in one entry. This keeps each apply short.
 const MAX_COMMANDS: usize = 4096;
 
-const _: () = assert!(MAX_COMMANDS <= MAX_ENTRY_COMMANDS, "an entry has room for all its commands");
+const _: () = assert!(MAX_COMMANDS <= MAX_ENTRY_COMMANDS, "an entry can hold all its commands");
 
 /// Entries proposed and not yet answered. Two keep the disk and the network busy at the same time,
 /// and a few more absorb jitter. With higher values entries get smaller, but throughput does not
@@ -82,7 +81,7 @@ impl Proposer {
         self.enqueue(command, permit, false)
     }
 
-    /// The same for a small command that can wait a moment for company.
+    /// The same for a small command that may wait briefly to share an entry with others.
     #[must_use]
     pub fn submit_chore(&self, command: Command, permit: Permit) -> oneshot::Receiver<Answer> {
         self.enqueue(command, permit, true)
@@ -196,7 +195,7 @@ async fn wait_for_company(
             }
         }
     };
-    // Without company, they go alone.
+    // If nothing else arrives, they are proposed alone.
     let _alone = runtime::timeout(CHORES_WAIT, company).await;
 }
 

@@ -1,10 +1,11 @@
-//! Looks after the retention of a group's logs (`quorate_state_machine::retention`).
+//! Enforces the retention of a group's logs (`quorate_state_machine::retention`).
 //!
-//! The replicated state lists the logs that are due, the most urgent first, so nothing is searched. The
-//! leader proposes that they are looked at; what goes is decided in apply.
+//! The replicated state lists the logs that are due, the most urgent first, so nothing is searched.
+//! The leader proposes a check of them; apply decides what expires.
 //!
-//! Appends wait for whatever is applied before them. So the logs that are due are spread over the second until the
-//! next look at the list, a few to an entry, and the leader reads beforehand what apply will need from its disk.
+//! Appends wait for whatever is applied before them. So the logs that are due are spread over the
+//! second until the next scan of the list, a few to an entry, and the leader reads beforehand what
+//! apply will need from its disk.
 
 use std::{collections::VecDeque, sync::Arc, time::Duration};
 
@@ -30,10 +31,10 @@ use crate::{
     runtime,
 };
 
-/// Between two looks at the list.
+/// Time between scans of the list.
 const EVERY: Duration = Duration::from_secs(1);
 
-/// Between two portions of the list.
+/// Time between portions of the list.
 const STEP: Duration = Duration::from_millis(10);
 
 /// Portions that a list is divided into. They fit into [`EVERY`] with some time to spare.
@@ -45,8 +46,8 @@ const SMALLEST_PORTION: usize = 4;
 /// Logs that are taken from the list at a time. If there are more, the next page follows at once.
 const PAGE: usize = STEPS * 256;
 
-/// Most logs that are proposed and not answered. Portions don't wait for each other, so that slow commits don't
-/// make records stay longer.
+/// Maximum logs that are proposed and not yet answered. Portions don't wait for each other, so that
+/// slow commits don't make records stay longer.
 const ON_THEIR_WAY: usize = 512;
 
 const _: () = assert!(PAGE / STEPS <= ON_THEIR_WAY, "a portion can be on its way");
@@ -94,7 +95,7 @@ impl Pace {
     }
 }
 
-/// Looks after the group until its core stops.
+/// Enforces the group's retention until its core stops.
 pub async fn run(
     group: Group,
     proposer: Proposer,
@@ -146,7 +147,7 @@ async fn read_ahead(group: &Group, logs: &[Due], wall: TimestampMs) {
     }
 }
 
-/// Has the group look at these logs, portion by portion, for as long as this node leads.
+/// Proposes a check of these logs, portion by portion, for as long as this node leads.
 async fn carry_out(
     group: &Group,
     mut logs: &[Due],
@@ -172,7 +173,7 @@ async fn carry_out(
         }
         for (_, name, incarnation) in some {
             let command = Command::Retain { name: name.clone(), incarnation: *incarnation };
-            // Clients go first: without room, the rest goes with the next portion.
+            // Clients go first: at the admission limit, the rest waits for the next portion.
             let Ok(permit) = admission.admit(command.encoded_len()) else { break };
             answers.push_back(proposer.submit_chore(command, permit));
             logs = &logs[1..];

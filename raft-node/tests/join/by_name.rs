@@ -204,7 +204,7 @@ async fn empty_nodes_become_one_cluster_and_lost_disks_are_replaced() {
         running[usize::from(*n)] = nodes.start(*n);
         let node = &running[usize::from(*n)];
         until("it has to wait, because it was just heard", &[node], async || {
-            node.output().unwrap().contains("takes its place in")
+            node.output().unwrap().contains("replaces it in")
         })
         .await;
         let now = one_cluster(&nodes, &running.each_ref(), &[0, 1, 2], &ALL).await;
@@ -299,7 +299,7 @@ async fn a_node_that_runs_keeps_its_place_and_two_newcomers_get_two_ids() {
     let mut others = [ids["node-2"], ids["node-3"]];
     others.sort_unstable();
     assert_eq!(others, [2, 3]);
-    let refused = "node 1 has the name \"node-0\" and was heard 0 s ago";
+    let refused = "node 1 has the name \"node-0\" and was last heard from 0 s ago";
     until("the twin is refused", &[&twin], async || {
         // For longer than a silent node keeps its place.
         let long = began.elapsed().as_secs() > REPLACE_AFTER_S;

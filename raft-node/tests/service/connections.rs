@@ -25,7 +25,7 @@ async fn forgotten_connections_harm_no_other_client() {
         assert_eq!(cluster.get(0, "/livez").await.0, 200);
         let open = cluster.open_files(0);
         assert!(open < FILES as usize, "{open} files are open");
-        let closed = "closed connections that had asked for nothing";
+        let closed = "closed connections that sent no request";
         assert_eq!(cluster.log(0).matches(closed).count(), n + 1, "a line for each port");
     }
     assert!(cluster.is_running(0));

@@ -230,7 +230,9 @@ async fn an_upgrade_that_finishes_on_a_full_disk_waits_for_room() {
     disk.fill();
     let mut admin = cluster.admin(0);
     runtime::spawn(async move { admin.raise_level(RaiseLevelRequest::default()).await });
-    cluster.wait_for(0, "waits", |_| cluster.log(0).contains("the state waits for room")).await;
+    cluster
+        .wait_for(0, "waits", |_| cluster.log(0).contains("the state is waiting for disk space"))
+        .await;
     disk.make_room();
     cluster.wait_for(0, "has the highest level", |group| group.level == HIGHEST).await;
     append_until_taken(&cluster, "last").await;

@@ -73,7 +73,7 @@ async fn a_copy_of_a_node_that_runs_stays_out() {
     cluster.run(copy);
     let (code, last) = cluster.ended(copy).await;
     assert_eq!(code, WRONG, "{last}");
-    assert!(last.contains("runs already, at"), "{last}");
+    assert!(last.contains("is already running, at"), "{last}");
     assert!(cluster.is_running(n));
     ready(&cluster, n).await;
 }

@@ -252,7 +252,7 @@ async fn sighup_reads_the_certificates_at_once_and_the_log_has_the_answer() {
 
     let plain = Cluster::start(1, "").await;
     plain.process(0).signal(libc::SIGHUP).expect("it runs");
-    let look = async || match plain.log(0).contains("has no certificates that could be read") {
+    let look = async || match plain.log(0).contains("has no certificates to reload") {
         true => Ok(()),
         false => Err("no answer"),
     };

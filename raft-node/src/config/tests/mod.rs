@@ -188,7 +188,7 @@ fn a_name_and_addresses_are_enough() {
         ("join", "a", "join = \"a\": the port is missing"),
         ("join", "0.0.0.0:1", "can't be called"),
         ("join", "", "join is empty"),
-        ("nodes", "[{ id = 1, peer = \"a:1\", client = \"a:2\" }]", "nodes is of no use"),
+        ("nodes", "[{ id = 1, peer = \"a:1\", client = \"a:2\" }]", "nodes has no effect"),
     ] {
         let problem = try_load(JOINS, &[], &[(key, bad)]).unwrap_err();
         assert!(problem.contains(part), "{key} = {bad}: {problem}");
@@ -235,7 +235,7 @@ fn what_is_probably_not_intended_is_a_warning() {
         loaded.warnings,
         [
             "nodes has 2 entries: 2 nodes tolerate no more failures than 1 do, and every commit \
-             waits for one node more",
+             waits for one more node",
             "log.retain_mb = 32 is less than log.segment_mb = 64: only whole segments are removed, \
              so more than log.retain_mb is kept",
         ]

@@ -13,7 +13,6 @@ pub enum IdentityError {
     Io {
         /// The file or directory.
         path: PathBuf,
-        /// The cause.
         source: io::Error,
     },
     /// Another process uses it.
@@ -22,18 +21,14 @@ pub enum IdentityError {
          a data directory",
         dir.display()
     )]
-    InUse {
-        /// The directory.
-        dir: PathBuf,
-    },
+    InUse { dir: PathBuf },
     /// The file exists but is invalid.
     #[error(
         "{} can't be used ({why}): it was changed, or the disk has damaged it. Restore the file \
-         from a copy. If there is none, `quorate-node rebuild` gets everything from the others",
+         from a copy. If there is none, `quorate-node rebuild` copies all data from the others",
         path.display()
     )]
     Damaged {
-        /// The file.
         path: PathBuf,
         /// What is wrong.
         why: String,
@@ -44,20 +39,14 @@ pub enum IdentityError {
          it",
         path.display()
     )]
-    Newer {
-        /// The file.
-        path: PathBuf,
-        /// Its format.
-        found: u32,
-    },
+    Newer { path: PathBuf, found: u32 },
     /// Data without an identity.
     #[error(
-        "{} contains data ({what}) but no {FILE}: either it is no data directory, or the file was \
-         lost. Point data_dir at an empty directory, or restore the file",
+        "{} contains data ({what}) but no {FILE}: either it is not a data directory, or the file \
+         was lost. Point data_dir at an empty directory, or restore the file",
         dir.display()
     )]
     Foreign {
-        /// The directory.
         dir: PathBuf,
         /// A file or directory in it.
         what: String,
@@ -67,19 +56,17 @@ pub enum IdentityError {
     Barred {
         /// The file that marks it.
         path: PathBuf,
-        /// Its content.
         why: String,
     },
     /// An identity without its data.
     #[error(
         "{} is the directory of a node, but {what} in it is missing: data that this node has \
          acknowledged is lost, so it must not come back under its old id. Restore the whole \
-         directory. If that is impossible, `quorate-node rebuild` gets everything from the others, \
-         under a new id",
+         directory. If that is impossible, `quorate-node rebuild` copies all data from the \
+         others, under a new id",
         dir.display()
     )]
     Incomplete {
-        /// The directory.
         dir: PathBuf,
         /// What is missing.
         what: String,
@@ -90,13 +77,10 @@ pub enum IdentityError {
         dir.display()
     )]
     Mismatch {
-        /// The directory.
         dir: PathBuf,
-        /// What differs.
         key: &'static str,
         /// On disk.
         stored: String,
-        /// As configured.
         configured: String,
         /// Advice for the operator.
         what_to_do: &'static str,
@@ -104,7 +88,7 @@ pub enum IdentityError {
 }
 
 impl IdentityError {
-    /// The exit code of the process. A failing disk needs another reaction than a wrong path.
+    /// The exit code of the process. A failing disk needs a different response from a wrong path.
     #[must_use]
     pub fn exit_code(&self) -> ExitCode {
         use io::ErrorKind::{NotADirectory, NotFound, PermissionDenied, ReadOnlyFilesystem};
@@ -115,7 +99,7 @@ impl IdentityError {
                 }
                 _ => ExitCode::Io,
             },
-            // The previous process may be about to end.
+            // The previous process may be about to exit.
             Self::InUse { .. } => ExitCode::NotYet,
             _ => ExitCode::Config,
         }

@@ -17,7 +17,7 @@
 //! than intended.
 //!
 //! The endpoint reveals nothing secret and changes nothing. It speaks TLS if the node has
-//! certificates, asks nobody who they are, and belongs on the operators' network.
+//! certificates, does not authenticate callers, and belongs on the operators' network.
 mod page;
 mod server;
 #[cfg(test)]
@@ -143,7 +143,7 @@ fn only(known: &str, Query(query): Parameters) -> Result<Option<String>, Refusal
     Ok(query.into_iter().next().map(|(_, value)| value))
 }
 
-/// A header that tells how a number without a unit was read. Health checks may compare the body.
+/// A header that explains how a number without a unit was read. Health checks may compare the body.
 const NOTE: HeaderName = HeaderName::from_static("x-quorate-note");
 
 /// The requested bound: `500ms`, `2s`, or a number of milliseconds. The answer notes how a plain

@@ -296,11 +296,11 @@ async fn anything_else_is_refused() {
 async fn many_silent_clients_do_not_keep_others_out() {
     let server = Server::start().await;
     let mut silent = Vec::new();
-    // As many as are served at the same time: the probe after them gets the place of one.
+    // As many as are served at the same time: the probe after them takes over one's slot.
     for _ in 0..descriptors::HTTP {
         silent.push(TcpStream::connect(server.address).await.unwrap());
     }
-    // The first one is being served; when it ends, it makes room.
+    // The first one is being served; when it ends, it frees its slot.
     let first = &mut silent[0];
     first.write_all(b"GET /livez HTTP/1.1\r\n").await.unwrap();
     let probe = server.get("/livez");

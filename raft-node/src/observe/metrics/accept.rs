@@ -4,7 +4,6 @@
 /// A text format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Format {
-    /// The default.
     OpenMetrics,
     /// Version 0.0.4.
     Prometheus,

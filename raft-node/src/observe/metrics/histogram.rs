@@ -59,7 +59,7 @@ const BYTES_BOUNDS: &[u64] = &[
     16 << 20,
 ];
 
-/// How many things went together: 1 to 4096.
+/// Batch sizes: 1 to 4096.
 const COUNT_BOUNDS: &[u64] = &[1, 2, 4, 8, 16, 32, 64, 128, 256, 512, 1024, 2048, 4096];
 
 const _: () = {

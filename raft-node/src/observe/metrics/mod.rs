@@ -43,8 +43,8 @@ pub struct Metrics {
 }
 
 impl Metrics {
-    /// All at zero. A rate misses the event that a series appears with, so what happens seldom is
-    /// there from the start.
+    /// All at zero. A rate misses the event that a series appears with, so series for rare events
+    /// exist from the start.
     #[must_use]
     pub fn new() -> Self {
         let metrics = Self::default();
@@ -89,7 +89,7 @@ impl Metrics {
         };
     }
 
-    /// Takes from a gauge what was added to it.
+    /// Subtracts from a gauge.
     ///
     /// # Panics
     /// The metric is a histogram.
@@ -103,7 +103,7 @@ impl Metrics {
     /// Counts one value in a histogram, in its own unit.
     ///
     /// # Panics
-    /// The metric is no histogram.
+    /// The metric is not a histogram.
     pub fn observe(&self, name: Name, labels: impl Into<Labels>, value: u64) {
         match self.series.get(name, labels.into()) {
             Cell::Histogram(histogram) => histogram.observe(value),
@@ -114,7 +114,7 @@ impl Metrics {
     /// Counts one duration in a histogram.
     ///
     /// # Panics
-    /// The metric is no histogram.
+    /// The metric is not a histogram.
     pub fn observe_duration(&self, name: Name, labels: impl Into<Labels>, elapsed: Duration) {
         self.observe(name, labels, u64::try_from(elapsed.as_nanos()).unwrap_or(u64::MAX));
     }
@@ -140,7 +140,7 @@ pub struct Appends {
     pub records: u64,
     /// Their bytes.
     pub bytes: u64,
-    /// Commands refused because too many were under way.
+    /// Commands refused because too many were in flight.
     pub refused: u64,
     /// How long the appends took.
     pub durations: HistogramSample,
@@ -184,7 +184,7 @@ impl Metrics {
         self.add(Name::AdmissionRefused, (), 1);
     }
 
-    /// An entry of `bytes` with so many commands went to the group's core.
+    /// An entry of `bytes` with this many commands went to the group's core.
     pub fn entry_proposed(&self, group: GroupId, commands: usize, bytes: usize) {
         self.observe(Name::ProposedEntryCommands, group, commands as u64);
         self.observe(Name::ProposedEntryBytes, group, bytes as u64);
@@ -224,7 +224,7 @@ impl Metrics {
         self.add(Name::ReadBatches, source, batches as u64);
     }
 
-    /// The leader asked its quorum for a read index, for so many reads at once.
+    /// The leader asked its quorum for a read index, for this many reads at once.
     pub fn read_round(&self, group: GroupId, readers: usize) {
         self.observe(Name::ReadRounds, group, readers as u64);
     }

@@ -19,7 +19,6 @@ This page is generated from `raft-node/src/observe/metrics/table.rs` ([how](../d
 |---|---|---|---|---|
 ";
 
-/// The page.
 #[must_use]
 pub fn page() -> String {
     let mut page = HEAD.to_owned();

@@ -11,7 +11,6 @@ use super::{scrape::Scrape, table::Name};
 pub struct ProcessSample {
     /// User and system time.
     pub cpu_seconds: Option<f64>,
-    /// Resident set.
     pub resident_bytes: Option<u64>,
     /// Open file descriptors, without the one used to count them.
     pub open_fds: Option<u64>,

@@ -25,7 +25,6 @@ pub enum Value {
     Whole(u64),
     /// A number with a fraction.
     Real(f64),
-    /// A distribution.
     Histogram(HistogramSample),
     /// Labels only.
     Info,

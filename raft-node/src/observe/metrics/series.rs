@@ -14,11 +14,11 @@ use super::{
     table::{Kind, Name, TABLE},
 };
 
-/// Series of one metric, within one group. Far more than the code has words for.
+/// Series of one metric, within one group. Far more than the code has label values.
 const MAX_SERIES: usize = 32;
 
-/// Groups with numbers of their own. More would make a scrape unreadable long before they make
-/// it slow; they share one set of series.
+/// Groups with their own series. More would make a scrape unreadable long before they make it slow;
+/// they share one set of series.
 const MAX_GROUPS: usize = 128;
 
 /// The label's value for everything beyond these bounds.

@@ -34,7 +34,6 @@ pub enum Unit {
     None,
     /// Bytes.
     Bytes,
-    /// Seconds.
     Seconds,
 }
 
@@ -55,7 +54,6 @@ impl Unit {
 pub struct Declared {
     /// Without the suffixes for unit and kind.
     pub base: &'static str,
-    /// Its type.
     pub kind: Kind,
     /// The unit of its values.
     pub unit: Unit,
@@ -107,7 +105,7 @@ macro_rules! table {
 
 table! {
     Alarm: Gauge "quorate_alarm" None ["name"]
-        "1 while this node sees a reason for the alarm, else 0; the reference of alarms tells what each means";
+        "1 while the alarm is raised on this node, else 0; the alarm reference describes each alarm";
     AppendDuration: Histogram "quorate_append_duration" Seconds ["outcome"]
         "Time from admitting an append to answering it, by outcome; _count is the number of appends";
     AppendRecords: Counter "quorate_append_records" None ["outcome"]
@@ -125,11 +123,13 @@ table! {
     AccessRefused: Counter "quorate_access_refused" None ["why"]
         "Requests refused because of their caller; why is not_authenticated or not_allowed";
     CursorClaims: Counter "quorate_cursor_claims" None ["outcome"]
-        "Claims of workers; outcome is handed, nothing (there was no record for them) or refused";
+        "Claims by workers; outcome is handed, nothing (no record was available) or refused";
     CursorAcknowledgements: Counter "quorate_cursor_acknowledgements" None ["outcome"]
-        "Acknowledgements of workers, without those that came with an append; outcome is done, lost (somebody else had taken over) or refused";
+        "Acknowledgements by workers, excluding those sent with an append; outcome is done, lost \
+         (another worker had taken over) or refused";
     CursorsMeasured: Gauge "quorate_cursors_measured" None ["group"]
-        "Cursors that the metrics of lag and missed records cover: all, up to 10,000 divided by the number of groups that this node leads; only on the leader";
+        "Cursors covered by the lag and missed-record metrics: all, up to 10,000 divided by the \
+         number of groups that this node leads; only on the leader";
     CursorLagRecords: Gauge "quorate_cursor_lag_records" None ["group"]
         "Most records that any cursor has yet to acknowledge; only on the leader";
     CursorLagBytes: Gauge "quorate_cursor_lag" Bytes ["group"]
@@ -139,25 +139,26 @@ table! {
     CursorMissed: Gauge "quorate_cursor_missed_records" None ["group"]
         "Records that retention or a trim removed before they were acknowledged, summed over the existing cursors; only on the leader";
     RetentionRecords: Counter "quorate_retention_removed_records" None ["group"]
-        "Records that retention removed while this node led; trims are not counted";
+        "Records that retention removed while this node was the leader; trims are not counted";
     RetentionBytes: Counter "quorate_retention_removed" Bytes ["group"]
-        "Bytes of these records";
+        "Bytes of records that retention removed while this node was the leader";
     TlsValid: Gauge "quorate_tls_certificate_valid" Seconds []
-        "Time until this node's certificate ends; absent without one";
+        "Time until this node's certificate expires; absent without one";
     TlsFailed: Counter "quorate_tls_handshakes_failed" None ["port"]
-        "TLS handshakes of callers that failed or did not end in time";
+        "Incoming TLS handshakes that failed or timed out";
     PlaintextAccepted: Gauge "quorate_plaintext_accepted" None ["port"]
         "1 while the port accepts connections without TLS (listen.plaintext)";
     PortOpen: Gauge "quorate_port_open" None ["port"]
-        "1 while the port is open to everyone who can reach it: it accepts connections without TLS, or callers that are no principal";
+        "1 while the port is open to everyone who can reach it: it accepts connections without \
+         TLS, or unauthenticated callers";
     ProposedEntryBytes: Histogram "quorate_proposed_entry" Bytes ["group"]
         "Size of the Raft entries that this node proposed; _count is the number of entries";
     ProposedEntryCommands: Histogram "quorate_proposed_entry_commands" None ["group"]
-        "Commands in each of these entries; _sum is the number of commands";
+        "Commands per proposed entry; _sum is the number of commands";
     ApplyDuration: Histogram "quorate_apply_duration" Seconds ["group"]
         "Time to apply one batch of committed entries to the state";
     ApplyBatchEntries: Histogram "quorate_apply_batch_entries" None ["group"]
-        "Committed entries in each of these batches; _sum is the number of entries";
+        "Committed entries per applied batch; _sum is the number of entries";
     ReadDuration: Histogram "quorate_read_duration" Seconds ["level" "outcome"]
         "Time to answer a read, including the wait for its consistency level; outcome is ok, marked (served although older than requested), or the reason for refusing it: too_stale, not_leader, deadline, bad_position, unavailable, failed";
     ReadBatches: Counter "quorate_read_batches" None ["source"]
@@ -189,7 +190,7 @@ table! {
     SnapshotDuration: Histogram "quorate_snapshot_duration" Seconds ["group" "action"]
         "Time to build a snapshot, or to install one from a leader; action is built or installed";
     SnapshotBytes: Counter "quorate_snapshot" Bytes ["group" "action"]
-        "Bytes of these snapshots; action is built or installed";
+        "Bytes of snapshots; action is built or installed";
     RaftTerm: Gauge "quorate_raft_term" None ["group"]
         "Current term";
     RaftRole: Gauge "quorate_raft_role" None ["group" "role"]
@@ -237,13 +238,14 @@ table! {
     PeerAppendFrames: Counter "quorate_peer_append_frames" None []
         "Messages with log entries sent to followers";
     PeerAppendBytes: Counter "quorate_peer_append" Bytes []
-        "Bytes of these messages";
+        "Bytes of messages with log entries sent to followers";
     PeerControlRequests: Counter "quorate_peer_control_requests" None []
         "Vote requests, heartbeats and other control requests sent to other nodes";
     PeerTimeouts: Counter "quorate_peer_timeouts" None []
         "Requests to other nodes that were not answered in time";
     PeerRefusedCallers: Counter "quorate_peer_refused_callers" None []
-        "Calls of other nodes refused because of the caller's identity (another cluster, a replaced disk, an unknown node)";
+        "Calls from other nodes refused because of the caller's identity (another cluster, a \
+         replaced disk, an unknown node)";
     PeerLostConfirmed: Counter "quorate_peer_lost_confirmed" None []
         "Attempts to replicate to a node that lacks entries it had confirmed, because its disk lost them; must stay 0";
     PeerSnapshotSent: Counter "quorate_peer_snapshot_sent" Bytes []
@@ -263,7 +265,6 @@ table! {
 }
 
 impl Name {
-    /// Its row.
     #[must_use]
     pub fn declared(self) -> &'static Declared {
         &TABLE[self as usize]

@@ -1,4 +1,4 @@
-//! Why a call of a peer failed.
+//! Why a call to a peer failed.
 
 use quorate_proto::raft::v1 as pb;
 
@@ -7,7 +7,7 @@ use crate::{
     peer::{book::BookError, identity::Mismatch, transport::TransportError, wire::WireError},
 };
 
-/// A call of a peer failed. Whether it took effect there is unknown, unless the variant says so.
+/// A call to a peer failed. Whether it took effect there is unknown, unless the variant says so.
 #[derive(Debug, thiserror::Error)]
 pub enum CallError {
     /// It was not delivered or not answered.
@@ -17,23 +17,20 @@ pub enum CallError {
     /// [`crate::peer::refusals`].
     #[error("node {by} at {address} refuses this node: {message}")]
     Refused {
-        /// The peer.
         by: NodeId,
         /// Where it was called.
         address: String,
         /// The peer's reason.
         reason: pb::IdentityReason,
-        /// Its message.
         message: String,
     },
-    /// Another node answered than the one that was called. Its answer was not used.
+    /// A different node answered. Its answer was not used.
     #[error("the process at {address} is not the node {node} that this node knows: {mismatch}")]
     Impostor {
         /// The node that was called.
         node: NodeId,
         /// Where it was called.
         address: String,
-        /// What differs.
         mismatch: Mismatch,
     },
     /// The peer's build can't apply what the groups here hold. Nothing is sent to it.
@@ -42,17 +39,14 @@ pub enum CallError {
     /// The peer answered with an error.
     #[error("node {by} answered: {message}")]
     Remote {
-        /// The peer.
         by: NodeId,
         /// The kind of error.
         kind: pb::peer_error::Kind,
-        /// Its message.
         message: String,
     },
     /// The peer's answer is invalid.
     #[error("node {by} sent a malformed answer: {source}")]
     Malformed {
-        /// The peer.
         by: NodeId,
         /// What is invalid.
         source: WireError,
@@ -65,9 +59,7 @@ pub enum CallError {
          and rebuild it (`quorate-node rebuild` on its machine)"
     )]
     LostEntries {
-        /// The peer.
         by: NodeId,
-        /// The group.
         group: u32,
         /// The last entry that it had confirmed.
         confirmed: u64,

@@ -1,4 +1,4 @@
-//! The calling side of a Hello, by which two nodes get to know each other.
+//! The calling side of a Hello, the handshake between two nodes.
 
 use std::{sync::atomic::Ordering, time::Duration};
 
@@ -25,7 +25,6 @@ const HELLO_PAUSE: Duration = Duration::from_millis(100);
 /// What a peer answers to a Hello.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HelloAnswer {
-    /// Its disk.
     pub node_uuid: [u8; 16],
     /// The node ids of the first membership, as configured there.
     pub nodes: Vec<NodeId>,
@@ -58,8 +57,7 @@ impl PeerClient {
         }
     }
 
-    /// Exchanges a Hello with a peer, also if there was one before. The first one pins the peer's
-    /// disk.
+    /// Exchanges a Hello with a peer, even if there was an earlier one. The first one pins the peer's disk.
     ///
     /// # Errors
     /// [`CallError`]; [`CallError::Refused`] if the peer does not accept this node.
@@ -97,7 +95,7 @@ impl PeerClient {
         let builds = self.host.builds();
         builds.record(to.node_id, answer.build.as_ref()).map_err(CallError::TooOld)?;
         self.refusals.clear(to.node_id);
-        // Frames go to the routed address. A Hello to another one only looked for the peer.
+        // Frames go to the routed address. A Hello to any other address was only a search for the peer.
         if self.transport.routes.of(to) == *to {
             self.peer(to).greeted.store(true, Ordering::Release);
         }
@@ -133,11 +131,8 @@ impl PeerClient {
         itself.then(|| Identified { start: start_of(answer.start.as_ref()).ok().flatten() })
     }
 
-    /// Exchanges a Hello with the peer unless that is done. To be called before frames are sent;
-    /// costs nothing afterwards.
-    ///
-    /// # Errors
-    /// As [`Self::hello`].
+    /// Exchanges a Hello with the peer unless that has already happened. To be called before frames
+    /// are sent; costs nothing afterwards.
     pub(in crate::peer) async fn greet(
         &self,
         to: &PeerAddress,
@@ -168,7 +163,7 @@ impl PeerClient {
             });
             answer.map(|_| ())
         };
-        // Callers queue for the lock, so each needs a limit of its own.
+        // Callers queue for the lock, so each needs its own timeout.
         match runtime::timeout(timeout, greeting).await {
             Ok(result) => result,
             Err(_) => Err(TransportError::Timeout(timeout).into()),

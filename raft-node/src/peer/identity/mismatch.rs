@@ -8,13 +8,12 @@ use crate::member::NodeId;
 /// What to do about a copy.
 const COPIES: &str = "A copy lacks what its original has voted and acknowledged since, so it must \
                       not run. If the other directory still exists, nothing is lost: delete this \
-                      data directory. If not, this replica is lost: `quorate-node rebuild` gets \
-                      everything from the others";
+                      data directory. If not, this replica is lost: `quorate-node rebuild` copies \
+                      all data from the others";
 
-/// See the module. The text is for the operator of the refused node.
+/// The text is for the operator of the refused node.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Mismatch {
-    /// Another cluster.
     #[error(
         "cluster id {theirs} differs from that of node {me}, {ours}: either cluster_id is wrong in \
          one of the two configurations, or an address in it belongs to another cluster"
@@ -22,7 +21,6 @@ pub enum Mismatch {
     ForeignCluster {
         /// In the frame.
         theirs: Uuid,
-        /// Here.
         ours: Uuid,
         /// The node that refuses.
         me: NodeId,
@@ -45,11 +43,10 @@ pub enum Mismatch {
     #[error(
         "node {node} had disk {known}, but now has disk {now}: its data directory was lost, wiped \
          or swapped. A replica that has lost its votes must not come back under its old id. Put \
-         the original data directory back. If it is gone, `quorate-node rebuild` gets everything \
+         the original data directory back. If it is gone, `quorate-node rebuild` copies all data \
          from the others, under a new id"
     )]
     ReplacedDisk {
-        /// The id.
         node: NodeId,
         /// The disk that is pinned for it.
         known: Uuid,
@@ -63,7 +60,6 @@ pub enum Mismatch {
          {newest}). {COPIES}"
     )]
     CopiedDisk {
-        /// The id.
         node: NodeId,
         /// The start that is refused.
         start: u64,
@@ -74,11 +70,10 @@ pub enum Mismatch {
     },
     /// A copy of the disk of a node that is running.
     #[error(
-        "node {node} runs already, at {address}: this data directory is a copy of that node's. \
-         {COPIES}"
+        "node {node} is already running, at {address}: this data directory is a copy of that \
+         node's. {COPIES}"
     )]
     RunsElsewhere {
-        /// The id.
         node: NodeId,
         /// Where it runs.
         address: String,
@@ -89,11 +84,9 @@ pub enum Mismatch {
          at least {install} on it (format level {level})"
     )]
     TooOld {
-        /// The node.
         node: NodeId,
-        /// Its version.
         runs: String,
-        /// The highest level of a group of the judging node.
+        /// The highest level of a group of the refusing node.
         level: u32,
         /// The first version that can apply it.
         install: &'static str,
@@ -120,9 +113,7 @@ pub enum Mismatch {
          the cluster is created and must be the same in every configuration"
     )]
     GroupCount {
-        /// The caller's.
         theirs: u32,
-        /// Here.
         ours: u32,
         /// The node that refuses.
         me: NodeId,
@@ -141,7 +132,7 @@ pub enum Mismatch {
     /// An unknown node. Not a refusal: the caller has to send a Hello first.
     #[error("node {0} has not sent a Hello yet")]
     Stranger(NodeId),
-    /// Another start than the known one. Not a refusal either: a Hello shows which one is newer.
+    /// A start other than the known one. Not a refusal either: a Hello shows which one is newer.
     #[error("node {0} has not sent a Hello since its start")]
     OtherStart(NodeId),
 }

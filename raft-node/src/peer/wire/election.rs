@@ -101,9 +101,6 @@ pub fn transfer_reply_frame(response: &TransferResponse) -> pb::TransferLeaderRe
 }
 
 /// A transfer's answer from a frame.
-///
-/// # Errors
-/// [`WireError::Missing`].
 pub fn transfer_reply(frame: &pb::TransferLeaderReply) -> Result<TransferResponse, WireError> {
     Ok(match frame.result.as_ref().ok_or(WireError::Missing("TransferLeaderReply.result"))? {
         Reply::Accepted(_) => Ok(()),

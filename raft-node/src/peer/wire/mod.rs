@@ -2,7 +2,7 @@
 //!
 //! Encoding moves the payloads ([`bytes::Bytes`]) out of openraft's message, so nothing is copied.
 //! Decoding checks everything that openraft takes for granted: a leader's vote is committed,
-//! entries are consecutive, and terms never decrease. There a violation would be a panic; here it
+//! entries are consecutive, and terms never decrease. A violation would panic in openraft; here it
 //! is a [`WireError`] for the sender.
 
 mod append;
@@ -34,11 +34,9 @@ pub type AppendResult = openraft::raft::StreamAppendResult<TypeConfig>;
 pub type AppendRefusal = openraft::raft::StreamAppendError<TypeConfig>;
 /// A candidate's request, real or pre-vote.
 pub type VoteRequest = openraft::raft::VoteRequest<TypeConfig>;
-/// Its answer.
 pub type VoteResponse = openraft::raft::VoteResponse<TypeConfig>;
 /// A leader asks another node to take over.
 pub type TransferRequest = openraft::raft::TransferLeaderRequest<TypeConfig>;
-/// Its answer.
 pub type TransferResponse = openraft::raft::TransferLeaderResponse<TypeConfig>;
 /// Why a node did not take over.
 pub type TransferRefusal = openraft::raft::TransferLeaderError<TypeConfig>;
@@ -55,7 +53,6 @@ pub enum WireError {
     /// Bytes inside a field (a membership, a snapshot's meta) do not decode.
     #[error("{what} does not decode: {why}")]
     Undecodable {
-        /// Which field.
         what: &'static str,
         /// The decoder's error.
         why: String,

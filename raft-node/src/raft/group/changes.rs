@@ -34,14 +34,14 @@ fn known_leader(metrics: &Metrics) -> Option<KnownLeader> {
     Some(KnownLeader { term: Term(metrics.vote.leader_id.term), id, address })
 }
 
-/// The leaders of a group, one after the other.
+/// The successive leaders of a group.
 pub struct LeaderWatch {
     changes: WatchReceiverOf<TypeConfig, Metrics>,
     last: Option<(Term, NodeId)>,
 }
 
 impl LeaderWatch {
-    /// Waits for the next one; `None`: the core has ended. Those that came and went meanwhile are missed.
+    /// Waits for the next leader; `None`: the core has stopped. Short-lived leaders in between are missed.
     pub async fn next(&mut self) -> Option<(Term, NodeId)> {
         loop {
             let leader = known_leader(&self.changes.borrow_and_update());
@@ -56,7 +56,7 @@ impl LeaderWatch {
 }
 
 impl Group {
-    /// Tells of each new leader, the present one first.
+    /// Yields each new leader, starting with the current one.
     #[must_use]
     pub fn leaders(&self) -> LeaderWatch {
         LeaderWatch { changes: self.raft.server_metrics(), last: None }
@@ -105,7 +105,7 @@ impl Group {
                 if let Err(error) = runtime::blocking(move || past.note(&members)).await {
                     let group = self.id.0;
                     tracing::error!(group, %error, "could not save the members: after a removal, \
-                        one of them could be taken for a new node");
+                        one of them could be mistaken for a new node");
                 }
             }
             let new = leader.filter(|leader| logged != Some((leader.term, leader.id)));

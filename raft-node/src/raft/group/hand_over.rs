@@ -7,10 +7,10 @@ use crate::{member::NodeId, runtime};
 
 const POLL: Duration = Duration::from_millis(5);
 
-/// Checks for a new leader before the hand-over is requested again.
+/// How many times to check for a new leader before requesting the hand-over again.
 const CHECKS: u32 = 40;
 
-/// Requests to one voter before another one may lead as well.
+/// How many requests go to one voter before any other may take over.
 const REQUESTS: u32 = 5;
 
 impl Group {
@@ -56,7 +56,7 @@ impl Group {
         false
     }
 
-    /// Whether this node may become the leader by itself. It votes for others in any case.
+    /// Whether this node may start elections. It votes for others either way.
     pub fn stand_for_election(&self, may: bool) {
         self.raft.runtime_config().elect(may);
     }

@@ -61,7 +61,7 @@ pub enum ReadIndexFailure {
     Stopped(String),
 }
 
-/// Why a group's core stopped by itself.
+/// Why a group's core stopped unexpectedly.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Stopped {
     /// The log, the state or a snapshot could not be written or read, because the disk is full,
@@ -85,7 +85,6 @@ impl From<&Fatal<TypeConfig>> for Stopped {
 /// One group on this node.
 #[derive(Clone)]
 pub struct Group {
-    /// Its number.
     pub id: GroupId,
     raft: RaftHandle,
     state: Arc<GroupState>,
@@ -169,9 +168,6 @@ impl Group {
     /// A read index: everything acknowledged before this call is at or below it. A quorum has to
     /// confirm the leadership by answering a message sent after this call (Raft dissertation, 6.4).
     /// Neither the core's own role nor a lease is enough.
-    ///
-    /// # Errors
-    /// See [`ReadIndexFailure`].
     pub async fn read_index(&self, timeout: Duration) -> Result<LogPoint, ReadIndexFailure> {
         let option = LinearizerOption::from(ReadPolicy::ReadIndex).with_wait_timeout(timeout);
         match self.raft.get_read_linearizer(option).await {
@@ -275,7 +271,7 @@ impl Group {
         self.raft.is_initialized().await.map_err(|fatal| fatal.to_string())
     }
 
-    /// Waits until the core stops by itself, and returns why.
+    /// Waits until the core stops unexpectedly, and returns why.
     pub async fn stopped(&self) -> Stopped {
         // This channel closes with the core, and seldom changes. The one with the reason changes several
         // times per entry.

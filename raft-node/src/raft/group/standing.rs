@@ -40,7 +40,6 @@ pub enum Role {
 /// What a replica reports with each read.
 #[derive(Clone, Debug)]
 pub struct Standing {
-    /// Its role.
     pub role: Role,
     /// The leader, as far as this node knows.
     pub leader: Option<Leader>,
@@ -53,7 +52,6 @@ pub struct Standing {
 pub struct GroupVitals {
     /// This node's role.
     pub role: Role,
-    /// Current term.
     pub term: Term,
     /// The leader, as far as this node knows.
     pub leader: Option<Leader>,
@@ -71,9 +69,7 @@ pub struct GroupVitals {
     pub quorum_ack_age: Option<Duration>,
     /// On a leader, up to where each replica's log is known to match.
     pub matched: BTreeMap<NodeId, LogIndex>,
-    /// Voters.
     pub voters: Vec<NodeId>,
-    /// Learners.
     pub learners: Vec<NodeId>,
     /// Why the group's core has stopped; `None` while it runs.
     pub stopped: Option<String>,

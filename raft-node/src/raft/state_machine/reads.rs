@@ -1,22 +1,20 @@
 //! What applying some entries will read, which decides on which thread they are applied.
 //!
-//! The state bypasses the page cache. All replicas apply a trim at about the same time, and followers that waited
-//! for the disk on the thread of consensus would answer no heartbeats. But handing entries to another thread and
-//! back takes longer than applying a few.
+//! The state bypasses the page cache. All replicas apply a trim at about the same time, and
+//! followers that waited for the disk on the consensus thread would answer no heartbeats. But
+//! handing entries to another thread and back takes longer than applying a few.
 
 use quorate_state_machine::{apply::ApplyItem, entry::EntryView};
 
-/// Most logs whose retention counts as [`Reads::Few`]: about a millisecond of work.
+/// Maximum number of logs whose retention counts as [`Reads::Few`]: about a millisecond of work.
 const FEW: usize = 32;
 
-/// See the module.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Reads {
     /// Rows that were written recently, as appends need them.
     Recent,
     /// Also the oldest batches of a few logs, which may be in memory.
     Few,
-    /// Anything.
     Any,
 }
 

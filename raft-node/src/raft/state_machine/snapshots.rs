@@ -33,7 +33,7 @@ impl GroupState {
         let old = self.snapshot.lock().replace(new);
         assert!(
             old.as_ref().is_none_or(|old| old.meta.last_log_id <= index),
-            "no snapshot takes the place of a newer one"
+            "a snapshot never replaces a newer one"
         );
         // At a start openraft may install the snapshot that is already current.
         if let Some(old) = old.filter(|old| old.dir.path() != path) {
@@ -56,7 +56,7 @@ impl GroupState {
     pub(super) fn build_snapshot(&self) -> io::Result<Snapshot> {
         let _alone = self.one_at_a_time.lock();
         let target = generations::new_snapshot_dir(&self.dir)?;
-        // Its hard links would keep files that the state gives up.
+        // Its hard links would keep files that the state deletes.
         self.build_in(&target).inspect_err(|_| remove::at_once(&target))
     }
 

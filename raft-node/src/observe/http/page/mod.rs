@@ -14,7 +14,7 @@ use crate::observe::health::ShownAlarm;
 /// Everything in one file, which asks this node for `/overview`.
 const PAGE: &str = include_str!("index.html");
 
-/// The page is the only thing that runs in it, and it can ask nobody else.
+/// The page can load no other code, and can call no other server.
 const POLICY: &str = "default-src 'none'; style-src 'unsafe-inline'; script-src 'unsafe-inline'; \
                       connect-src 'self'; img-src data:; base-uri 'none'; form-action 'none'; \
                       frame-ancestors 'none'";
