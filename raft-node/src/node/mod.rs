@@ -246,6 +246,7 @@ fn explain_full_disk(fatal: Fatal, data_dir: &Path) -> Fatal {
 
 #[cfg(test)]
 mod tests {
+    use super::{ExitCode, Fatal, Stopped, explain_full_disk, group_stopped};
     use quorate_state_machine::types::{LogIndex, Term};
 
     use crate::raft::group::{GroupVitals, Leader, Role};

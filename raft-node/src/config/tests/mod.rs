@@ -3,7 +3,12 @@
 mod bad;
 mod page;
 
-use std::{collections::BTreeSet, ffi::OsString, os::unix::ffi::OsStringExt, path::Path};
+use std::{
+    collections::BTreeSet,
+    ffi::OsString,
+    os::unix::ffi::OsStringExt,
+    path::{Path, PathBuf},
+};
 
 use quorate_state_machine::access::PrincipalName;
 
