@@ -5,7 +5,7 @@
 # machine can't run calls `skipped`. A download that fails is a failure.
 
 # The quickest failure first.
-SHORT=(format python-lints alerts lints build rust go python typescript conformance faults installed simulation)
+SHORT=(format python-lints alerts lints build rust go python typescript conformance manual faults installed simulation)
 LONG=(benchmarks cross sdk-faults browser packages ssh long-installed long-simulation mutants upgrades dist install)
 ON_REQUEST=(repeat)
 # If one of these fails, the run ends.
@@ -104,6 +104,12 @@ build_sdks() {
 stage_conformance() {
   build_sdks
   with_programs client/conformance/check.sh
+}
+
+stage_manual() {
+  apt_install python3:python3 curl:curl openssl:openssl ||
+    { skipped manual "it needs python3, curl and openssl"; return; }
+  with_programs cluster/manual.py
 }
 
 # fault_suite ARGUMENTS...: its exit code 254 means that a fault is impossible here, or that the arguments are wrong.
