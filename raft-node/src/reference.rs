@@ -54,7 +54,8 @@ fn the_reference_page_of_limits_is_the_table() {
 # Limits
 
 A request over a limit is refused with effect `NONE`, and the refusal names the limit and its value (`limit`,
-`limit_value`). These limits are fixed; others are [settings](settings.md).
+`limit_value`). These limits are fixed; others are [settings](settings.md). The gateway and the Rust SDK check
+some limits before they send a request, and then report the name in the first column.
 
 *Replicated* limits are checked when a command is applied, with the same result on every node. The others are
 checked by the node that receives the request.
