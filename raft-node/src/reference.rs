@@ -227,7 +227,7 @@ Conditions that need an operator's attention. The same list is on the status pag
     .to_owned();
     for kind in AlarmKind::ALL {
         let level = if kind.is_critical() { "critical" } else { "warning" };
-        let (name, after) = (kind.name(), kind.patience().as_secs());
+        let (name, after) = (kind.name(), kind.delay().as_secs());
         writeln!(
             page,
             "| `{name}` | {level} | {after} s | {} | {} |",

@@ -22,7 +22,7 @@ use quorate_tls::{authority, connector::Connector, pinned};
 use tempfile::TempDir;
 use tonic::transport::Endpoint;
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A home directory, with one directory for each node.
 struct Machines {
@@ -78,9 +78,9 @@ async fn until(what: &str, processes: &[&Process], mut done: impl AsyncFnMut() -
         for process in processes {
             assert_eq!(process.exited(), None, "{what}: {}", process.output().unwrap());
         }
-        if began.elapsed() > PATIENCE {
+        if began.elapsed() > TIMEOUT {
             let logs: Vec<_> = processes.iter().map(|process| process.last_lines(30)).collect();
-            panic!("not within {PATIENCE:?}: {what}\n{}", logs.join("\n---\n"));
+            panic!("not within {TIMEOUT:?}: {what}\n{}", logs.join("\n---\n"));
         }
         runtime::sleep(Duration::from_millis(50)).await;
     }

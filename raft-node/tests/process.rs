@@ -5,10 +5,7 @@
 use std::{
     io::{BufRead, BufReader, Read},
     net::TcpListener,
-    os::{
-        fd::{FromRawFd, OwnedFd},
-        unix::process::ExitStatusExt,
-    },
+    os::unix::process::ExitStatusExt,
     path::Path,
     process::{Child, Command, ExitStatus, Stdio},
     thread,
@@ -25,7 +22,11 @@ use quorate_raft_node::{
     runtime,
     shutdown::{Phases, Signals},
 };
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::{
+    fs::{Mode, OFlags, open},
+    process::{Pid, Signal, kill_process},
+    pty::{OpenptFlags, grantpt, openpt, ptsname, unlockpt},
+};
 
 const PART: &str = "QUORATE_TEST_PART";
 
@@ -197,17 +198,13 @@ fn a_node_ends_with_its_terminal() {
             std::process::exit(if name == "SIGHUP" { 3 } else { 4 });
         });
     }
-    let (mut person, mut program) = (0, 0);
-    let (name, null, size) = (std::ptr::null_mut(), std::ptr::null(), std::ptr::null());
-    // SAFETY: writes the two descriptors; the other three may be null.
-    let made = unsafe { libc::openpty(&mut person, &mut program, name, null, size) };
-    assert_eq!(made, 0, "{}", std::io::Error::last_os_error());
-    // SAFETY: both are open and nobody else's.
-    let (inherited, program) =
-        unsafe { (OwnedFd::from_raw_fd(person), OwnedFd::from_raw_fd(program)) };
-    // A copy is closed in the child, which would keep its own terminal open.
-    let person = inherited.try_clone().unwrap();
-    drop(inherited);
+    // Closed on exec, or the child would keep its own terminal open.
+    let person = openpt(OpenptFlags::RDWR | OpenptFlags::NOCTTY | OpenptFlags::CLOEXEC).unwrap();
+    grantpt(&person).unwrap();
+    unlockpt(&person).unwrap();
+    let name = ptsname(&person, Vec::new()).unwrap();
+    let flags = OFlags::RDWR | OFlags::NOCTTY | OFlags::CLOEXEC;
+    let program = open(name.as_c_str(), flags, Mode::empty()).unwrap();
     let mut command = child("a_node_ends_with_its_terminal", "wait");
     let mut child = command.stdout(Stdio::piped()).stderr(program).spawn().unwrap();
     let lines = BufReader::new(child.stdout.take().unwrap()).lines();

@@ -72,12 +72,12 @@ impl PeerHandler for EarlyAck {
         self.0.read_index().await
     }
 
-    async fn judge_snapshot(
+    async fn check_snapshot(
         &self,
         vote: Vote,
         meta: &SnapshotMeta,
     ) -> Result<SnapshotVerdict, HandlerError> {
-        self.0.judge_snapshot(vote, meta).await
+        self.0.check_snapshot(vote, meta).await
     }
 
     async fn install_snapshot(

@@ -8,7 +8,7 @@ use quorate_state_machine::types::GroupId;
 use crate::member::NodeId;
 
 macro_rules! alarms {
-    ($($id:ident: $name:literal $critical:literal $patience_s:literal $meaning:literal $action:literal;)*) => {
+    ($($id:ident: $name:literal $critical:literal $delay_s:literal $meaning:literal $action:literal;)*) => {
         /// A kind of alarm.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
         pub enum AlarmKind { $(#[doc = $meaning] $id,)* }
@@ -31,8 +31,8 @@ macro_rules! alarms {
 
             /// How long the cause has to last before the alarm is raised.
             #[must_use]
-            pub const fn patience(self) -> Duration {
-                Duration::from_secs(match self { $(Self::$id => $patience_s,)* })
+            pub const fn delay(self) -> Duration {
+                Duration::from_secs(match self { $(Self::$id => $delay_s,)* })
             }
 
             /// When it applies.

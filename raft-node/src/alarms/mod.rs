@@ -112,7 +112,7 @@ impl Monitor {
         runtime::spawn(async move {
             let mut committed = vec![LogIndex(0); monitor.sources.groups.len()];
             loop {
-                monitor.look(&mut committed).await;
+                monitor.check(&mut committed).await;
                 runtime::next_beat(EVERY).await;
             }
         });
@@ -120,7 +120,7 @@ impl Monitor {
     }
 
     /// `committed`: the groups' commit indexes at the previous check.
-    async fn look(&self, committed: &mut [LogIndex]) {
+    async fn check(&self, committed: &mut [LogIndex]) {
         let dir = self.sources.data_dir.clone();
         let volume = runtime::blocking(move || Volume::of(&dir)).await;
         let now_ms = self.sources.clock.wall_ms();
@@ -154,7 +154,7 @@ impl Monitor {
             refused_per_s: history.mean_of_last_minute("refused"),
             sync_ms: history.mean_of_last_minute("sync_ms"),
         };
-        alarms.update(now_ms, facts.judge());
+        alarms.update(now_ms, facts.evaluate());
     }
 
     fn group(&self, Watched { group, contact }: &Watched, committed: LogIndex) -> GroupFacts {

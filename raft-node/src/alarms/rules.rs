@@ -66,7 +66,7 @@ fn grouped(n: u64) -> String {
 impl Facts {
     /// Every alarm whose cause is present.
     #[must_use]
-    pub fn judge(&self) -> Vec<(About, String)> {
+    pub fn evaluate(&self) -> Vec<(About, String)> {
         let mut found = Vec::new();
         for group in &self.groups {
             let id = group.group;
@@ -170,7 +170,7 @@ impl Alarms {
     #[must_use]
     pub fn current(&self) -> Vec<Alarm> {
         let lasted = |since_ms: u64, kind: AlarmKind| {
-            u128::from(self.now_ms.saturating_sub(since_ms)) >= kind.patience().as_millis()
+            u128::from(self.now_ms.saturating_sub(since_ms)) >= kind.delay().as_millis()
         };
         let causes = self.causes.iter().filter(|((kind, ..), (since, _))| lasted(*since, *kind));
         let alarms = causes.map(|((kind, node, group), (since_ms, text))| Alarm {
@@ -198,7 +198,7 @@ mod tests {
     }
 
     fn names(facts: &Facts) -> Vec<&'static str> {
-        facts.judge().iter().map(|((kind, ..), _)| kind.name()).collect()
+        facts.evaluate().iter().map(|((kind, ..), _)| kind.name()).collect()
     }
 
     #[test]
@@ -248,15 +248,15 @@ mod tests {
     #[test]
     fn an_alarm_waits_for_its_cause_to_last_and_ends_with_it() {
         let (down, mut alarms) = (Facts { silent: vec![3], ..Facts::default() }, Alarms::default());
-        alarms.update(1_000, down.judge());
+        alarms.update(1_000, down.evaluate());
         assert!(alarms.current().is_empty(), "it may be a restart");
-        alarms.update(4_000, down.judge());
+        alarms.update(4_000, down.evaluate());
         let [alarm] = &alarms.current()[..] else { panic!("{alarms:?}") };
         assert_eq!((alarm.since_ms, alarm.node), (1_000, Some(3)));
         assert_eq!(alarm.text, "Node 3 does not answer.");
         alarms.update(5_000, Vec::new());
         assert!(alarms.current().is_empty());
-        alarms.update(6_000, down.judge());
+        alarms.update(6_000, down.evaluate());
         assert!(alarms.current().is_empty(), "it is a new one");
     }
 

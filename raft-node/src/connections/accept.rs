@@ -178,13 +178,13 @@ mod tests {
         let preface = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
         let request = [&preface[..], &[0, 0, 1, 1, 4, 0, 0, 0, 1, 9]].concat();
         // While time is paused, it jumps to the next timer when nothing else is ready.
-        for (what, patience) in [(&b"PRI"[..], FIRST_BYTES), (preface, FIRST_REQUEST)] {
+        for (what, timeout) in [(&b"PRI"[..], FIRST_BYTES), (preface, FIRST_REQUEST)] {
             let (_client, mut connection) = sent(&mut acceptor, address, what).await;
             tokio::time::pause();
             let began = runtime::now();
             assert_eq!(connection.read(&mut [0; 9]).await.unwrap(), 0, "it looks closed");
             let took = began.elapsed();
-            assert!(took > patience / 2 && took < patience + CLOSING, "{took:?}");
+            assert!(took > timeout / 2 && took < timeout + CLOSING, "{took:?}");
             tokio::time::resume();
         }
         let (client, mut connection) = sent(&mut acceptor, address, &request).await;
@@ -195,7 +195,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_oldest_idle_connection_makes_room() {
+    async fn the_oldest_idle_connection_frees_its_slot() {
         let (mut acceptor, address) = listen(2).await;
         let request = b"no HTTP/2";
         let (asked, _served) = sent(&mut acceptor, address, request).await;

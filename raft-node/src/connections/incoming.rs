@@ -52,11 +52,11 @@ struct Idle {
 impl Idle {
     /// Ready when the connection has to be closed: it was idle for too long, or its slot is needed.
     fn poll_close(&mut self, waker: &mut Context<'_>) -> Poll<()> {
-        let patience = match self.position {
+        let timeout = match self.position {
             Position::Preface(_) => FIRST_BYTES,
             _ => FIRST_REQUEST,
         };
-        let late = self.alarm.poll_until(self.since + patience, waker).is_ready();
+        let late = self.alarm.poll_until(self.since + timeout, waker).is_ready();
         if late || self.close.poll_recv(waker) == Poll::Ready(Some(())) {
             self.report.closed(What::Idle, self.from);
             return Poll::Ready(());

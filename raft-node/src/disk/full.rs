@@ -68,7 +68,7 @@ mod tests {
             ("groups/3", "groups"),
             ("peers.json", ""),
         ] {
-            let message = format!("{}: no room", data.join(file).display());
+            let message = format!("{}: no space", data.join(file).display());
             assert_eq!(concerned(&message, data), data.join(found), "{file}");
         }
         assert_eq!(concerned("no path at all", data), data);

@@ -28,8 +28,8 @@ pub const FILE: &str = "reserve";
 
 /// Time between checks of the disk: normally, and when it is close to full. A fast disk fills 300
 /// MB in a second.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
-const LOOK_OFTEN: Duration = Duration::from_millis(100);
+const CHECK_EVERY: Duration = Duration::from_secs(1);
+const CHECK_OFTEN: Duration = Duration::from_millis(100);
 const NEAR: u64 = 16;
 
 /// At most one part in this many of a file system is reserved.
@@ -52,7 +52,7 @@ pub enum Space {
 /// One per node.
 #[derive(Debug)]
 pub struct Reserve {
-    room: watch::Sender<Space>,
+    space: watch::Sender<Space>,
     is_full: AtomicBool,
     /// On the disk with the groups' states.
     free_bytes: AtomicU64,
@@ -61,7 +61,7 @@ pub struct Reserve {
 impl Default for Reserve {
     fn default() -> Self {
         Self {
-            room: watch::Sender::new(Space::Enough),
+            space: watch::Sender::new(Space::Enough),
             is_full: AtomicBool::new(false),
             free_bytes: AtomicU64::new(u64::MAX),
         }
@@ -75,7 +75,7 @@ pub fn bytes_on(volume: &Volume, wanted: u64) -> u64 {
 }
 
 /// Classifies the free space. `kept`: the file exists, so `free` excludes it.
-fn judge(before: Space, free: u64, reserve: u64, kept: bool) -> Space {
+fn classify(before: Space, free: u64, reserve: u64, kept: bool) -> Space {
     let back = reserve + reserve / 2 + if kept { 0 } else { reserve };
     match before {
         Space::Enough if free >= reserve => Space::Enough,
@@ -115,19 +115,19 @@ impl Reserve {
     pub async fn space_for_entries(&self) {
         if self.is_full() {
             // Can't fail: `self` owns the sender.
-            let _ = self.room.subscribe().wait_for(|room| *room != Space::None).await;
+            let _ = self.space.subscribe().wait_for(|space| *space != Space::None).await;
         }
     }
 
     /// Waits until [`Self::is_full`] changes.
     pub async fn changed(&self) {
-        let (before, mut room) = (self.is_full(), self.room.subscribe());
-        let _ = room.wait_for(|room| (*room != Space::Enough) != before).await;
+        let (before, mut space) = (self.is_full(), self.space.subscribe());
+        let _ = space.wait_for(|space| (*space != Space::Enough) != before).await;
     }
 
-    fn set(&self, room: Space) {
-        self.is_full.store(room != Space::Enough, Ordering::Release);
-        self.room.send_if_modified(|before| std::mem::replace(before, room) != room);
+    fn set(&self, space: Space) {
+        self.is_full.store(space != Space::Enough, Ordering::Release);
+        self.space.send_if_modified(|before| std::mem::replace(before, space) != space);
     }
 
     /// Maintains the reserve of a data directory until the process exits. 0 bytes disables it.
@@ -141,15 +141,15 @@ impl Reserve {
         }
         let mut can_allocate = true;
         loop {
-            let (dir, at, before) = (data_dir.clone(), path.clone(), *self.room.borrow());
+            let (dir, at, before) = (data_dir.clone(), path.clone(), *self.space.borrow());
             let found =
-                runtime::blocking(move || look(&dir, &at, bytes, before, can_allocate)).await;
+                runtime::blocking(move || check(&dir, &at, bytes, before, can_allocate)).await;
             let near = match found {
                 Ok(found) => {
                     can_allocate = found.can_allocate;
-                    self.report(before, found.room, &data_dir);
+                    self.report(before, found.space, &data_dir);
                     self.free_bytes.store(found.free_bytes, Ordering::Release);
-                    self.set(found.room);
+                    self.set(found.space);
                     found.near
                 }
                 Err(error) => {
@@ -157,7 +157,7 @@ impl Reserve {
                     false
                 }
             };
-            runtime::next_beat(if near { LOOK_OFTEN } else { LOOK_EVERY }).await;
+            runtime::next_beat(if near { CHECK_OFTEN } else { CHECK_EVERY }).await;
         }
     }
 
@@ -183,7 +183,7 @@ impl Reserve {
 }
 
 struct Found {
-    room: Space,
+    space: Space,
     /// On the disk with the groups' states.
     free_bytes: u64,
     /// The disk is close to full.
@@ -193,7 +193,7 @@ struct Found {
 }
 
 /// Checks the free space, and creates or deletes the reserve file.
-fn look(
+fn check(
     dir: &Path,
     path: &Path,
     wanted: u64,
@@ -203,17 +203,17 @@ fn look(
     let volume = Volume::of(dir)?;
     let reserve = bytes_on(&volume, wanted);
     let kept = fs::metadata(path).is_ok_and(|file| file.len() >= reserve);
-    let mut room = judge(before, volume.free_bytes, reserve, kept);
+    let mut space = classify(before, volume.free_bytes, reserve, kept);
     let mut near = volume.free_bytes < reserve.saturating_mul(NEAR);
     // These may be separate volumes, with the same thresholds but no reserve file. Missing
     // directories are about to be created.
     let parts = PARTS.iter().filter_map(|part| Volume::of(&dir.join(part)).ok());
     for part in parts.filter(|part| part.mount_point != volume.mount_point) {
         let reserve = bytes_on(&part, wanted);
-        room = room.max(judge(before, part.free_bytes, reserve, false));
+        space = space.max(classify(before, part.free_bytes, reserve, false));
         near |= part.free_bytes < reserve.saturating_mul(NEAR);
     }
-    match room {
+    match space {
         Space::Enough if !kept && can_allocate && volume.free_bytes > 2 * reserve => {
             if let Err(error) = allocate(path, reserve) {
                 remove(path)?;
@@ -226,7 +226,7 @@ fn look(
         _ => {}
     }
     let free_bytes = volume::free_bytes(&dir.join(GROUPS_DIR)).unwrap_or(volume.free_bytes);
-    Ok(Found { room, free_bytes, near, can_allocate })
+    Ok(Found { space, free_bytes, near, can_allocate })
 }
 
 #[cfg(test)]
@@ -253,12 +253,12 @@ mod tests {
             (Enough, 3, false, None),
         ];
         for (before, free, kept, now) in table {
-            assert_eq!(judge(before, free, 100, kept), now, "{before:?} {free} {kept}");
+            assert_eq!(classify(before, free, 100, kept), now, "{before:?} {free} {kept}");
         }
     }
 
     #[tokio::test]
-    async fn entries_wait_for_room() {
+    async fn entries_wait_for_space() {
         let reserve = Arc::new(Reserve::default());
         reserve.space_for_entries().await;
         reserve.set(Space::Low);
@@ -279,8 +279,8 @@ mod tests {
     fn the_reserve_takes_up_space_and_gives_it_back() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join(FILE);
-        let found = look(dir.path(), &path, 1 << 20, Space::Enough, true).unwrap();
-        assert_eq!(found.room, Space::Enough);
+        let found = check(dir.path(), &path, 1 << 20, Space::Enough, true).unwrap();
+        assert_eq!(found.space, Space::Enough);
         assert!(!found.can_allocate || fs::metadata(&path).unwrap().len() == 1 << 20);
         remove(&path).unwrap();
         remove(&path).unwrap();

@@ -106,7 +106,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_volume_has_a_place_and_room() {
+    fn a_volume_has_a_mount_point_and_free_space() {
         let dir = tempfile::tempdir().unwrap();
         let volume = Volume::of(dir.path()).unwrap();
         let device = |path: &Path| fs::metadata(path).unwrap().dev();

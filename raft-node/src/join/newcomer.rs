@@ -108,7 +108,7 @@ pub fn is_arriving(groups: &[Members], node: NodeId, joined: &Joined) -> bool {
 ///
 /// # Panics
 /// If there are no groups.
-pub fn judge(
+pub fn decide(
     newcomer: &Newcomer,
     groups: &[Members],
     witness: &impl Witness,
@@ -138,8 +138,8 @@ pub fn judge(
         }
     }
     // The newcomer answers at both addresses, so the old node does not run there.
-    let is_given_up = newcomer.rebuild && member.address == newcomer.address;
-    if !is_given_up {
+    let is_discarded = newcomer.rebuild && member.address == newcomer.address;
+    if !is_discarded {
         let name = newcomer.name.clone();
         if replace_after.is_zero() {
             return Err(NotYet::ByHand { node, name });

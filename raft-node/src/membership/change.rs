@@ -53,7 +53,7 @@ pub struct Leading {
     /// Its commit index a moment ago, which a replica has to have ([`caught_up`]).
     pub committed: LogIndex,
     /// Members that have not answered for this long don't count.
-    pub patience: Duration,
+    pub max_silence: Duration,
 }
 
 /// The requested change.
@@ -200,7 +200,7 @@ impl Members {
     }
 
     /// Decides about `change`.
-    pub fn judge(&self, change: &Change, leading: Leading) -> Result<Step, Refusal> {
+    pub fn check(&self, change: &Change, leading: Leading) -> Result<Step, Refusal> {
         if let Some(asked) = change.if_log_index.filter(|asked| *asked != self.log_index) {
             return Err(Refusal::Outdated { asked, now: self.log_index });
         }
@@ -274,7 +274,7 @@ impl Member {
         }
         match self.heard {
             None => Some("it has not answered this leader yet".to_owned()),
-            Some(heard) if heard > leading.patience => {
+            Some(heard) if heard > leading.max_silence => {
                 Some(format!("it has not answered for {} ms", heard.as_millis()))
             }
             Some(_) => None,

@@ -2,7 +2,7 @@ use super::*;
 
 const NOW: Duration = Duration::from_millis(50);
 const LEADING: Leading =
-    Leading { me: 1, committed: LogIndex(10_000), patience: Duration::from_millis(1000) };
+    Leading { me: 1, committed: LogIndex(10_000), max_silence: Duration::from_millis(1000) };
 
 fn address(node: NodeId) -> NodeAddress {
     NodeAddress { peer: format!("h{node}:1"), client: format!("h{node}:2") }
@@ -37,35 +37,35 @@ fn go(promote: &[NodeId], remove_voters: &[NodeId], remove_learners: &[NodeId]) 
 #[test]
 fn a_safe_change_is_made_as_requested() {
     let m = members();
-    assert_eq!(m.judge(&change(&[4], &[]), LEADING), Ok(go(&[4], &[], &[])));
-    assert_eq!(m.judge(&change(&[4], &[2]), LEADING), Ok(go(&[4], &[2], &[])));
-    assert_eq!(m.judge(&change(&[], &[2, 4]), LEADING), Ok(go(&[], &[2], &[4])));
+    assert_eq!(m.check(&change(&[4], &[]), LEADING), Ok(go(&[4], &[], &[])));
+    assert_eq!(m.check(&change(&[4], &[2]), LEADING), Ok(go(&[4], &[2], &[])));
+    assert_eq!(m.check(&change(&[], &[2, 4]), LEADING), Ok(go(&[], &[2], &[4])));
 }
 
 #[test]
 fn a_repeated_request_changes_nothing() {
     let m = members();
-    assert_eq!(m.judge(&change(&[2], &[9]), LEADING), Ok(Step::Nothing));
+    assert_eq!(m.check(&change(&[2], &[9]), LEADING), Ok(Step::Nothing));
     // But a change that is half done is completed.
     let half = Members { changing: true, ..m };
-    assert_eq!(half.judge(&change(&[2], &[9]), LEADING), Ok(go(&[], &[], &[])));
+    assert_eq!(half.check(&change(&[2], &[9]), LEADING), Ok(go(&[], &[], &[])));
 }
 
 #[test]
 fn a_request_for_outdated_members_is_refused() {
     let asked = Change { if_log_index: Some(LogIndex(6)), ..change(&[4], &[]) };
     let refused = Refusal::Outdated { asked: LogIndex(6), now: LogIndex(7) };
-    assert_eq!(members().judge(&asked, LEADING), Err(refused));
+    assert_eq!(members().check(&asked, LEADING), Err(refused));
     let asked = Change { if_log_index: Some(LogIndex(7)), ..asked };
-    assert!(members().judge(&asked, LEADING).is_ok());
+    assert!(members().check(&asked, LEADING).is_ok());
 }
 
 #[test]
 fn contradictions_are_refused() {
     let m = members();
-    assert_eq!(m.judge(&change(&[4], &[4]), LEADING), Err(Refusal::Both(4)));
-    assert_eq!(m.judge(&change(&[5], &[]), LEADING), Err(Refusal::Unknown(5)));
-    assert_eq!(m.judge(&change(&[], &[1]), LEADING), Err(Refusal::Leader(1)));
+    assert_eq!(m.check(&change(&[4], &[4]), LEADING), Err(Refusal::Both(4)));
+    assert_eq!(m.check(&change(&[5], &[]), LEADING), Err(Refusal::Unknown(5)));
+    assert_eq!(m.check(&change(&[], &[1]), LEADING), Err(Refusal::Leader(1)));
 }
 
 #[test]
@@ -76,42 +76,42 @@ fn a_learner_that_lags_or_is_silent_gets_no_vote() {
         (Some(LogIndex(edge.0 - 1)), Some(NOW), false),
         (None, Some(NOW), false),
         (Some(LEADING.committed), None, false),
-        (Some(LEADING.committed), Some(LEADING.patience + NOW), false),
+        (Some(LEADING.committed), Some(LEADING.max_silence + NOW), false),
     ];
     for (matched, heard, fine) in cases {
         let mut m = members();
         let learner = m.nodes.get_mut(&4).unwrap();
         (learner.matched, learner.heard) = (matched, heard);
-        let judged = m.judge(&change(&[4], &[]), LEADING);
-        assert_eq!(judged.is_ok(), fine, "{matched:?} {heard:?}: {judged:?}");
-        assert!(fine || matches!(judged, Err(Refusal::Lagging { node: 4, .. })), "{judged:?}");
+        let checked = m.check(&change(&[4], &[]), LEADING);
+        assert_eq!(checked.is_ok(), fine, "{matched:?} {heard:?}: {checked:?}");
+        assert!(fine || matches!(checked, Err(Refusal::Lagging { node: 4, .. })), "{checked:?}");
     }
 }
 
 #[test]
 fn the_voters_that_answer_stay_a_majority() {
     let mut m = members();
-    m.nodes.get_mut(&3).unwrap().heard = Some(LEADING.patience * 2);
+    m.nodes.get_mut(&3).unwrap().heard = Some(LEADING.max_silence * 2);
     // Of 1 and 3, only 1 answers.
-    let refused = m.judge(&change(&[], &[2]), LEADING);
+    let refused = m.check(&change(&[], &[2]), LEADING);
     let expected = Refusal::NoQuorum { voters: 2, ready: 1, needed: 2, lacking: "3".to_owned() };
     assert_eq!(refused, Err(expected));
     // The silent one can be removed, be replaced, or be compensated by another voter.
-    assert!(m.judge(&change(&[], &[3]), LEADING).is_ok());
-    assert!(m.judge(&change(&[4], &[3]), LEADING).is_ok());
-    assert!(m.judge(&change(&[4], &[]), LEADING).is_ok());
+    assert!(m.check(&change(&[], &[3]), LEADING).is_ok());
+    assert!(m.check(&change(&[4], &[3]), LEADING).is_ok());
+    assert!(m.check(&change(&[4], &[]), LEADING).is_ok());
     // The leader always counts itself.
     let me = m.nodes.get_mut(&1).unwrap();
     (me.matched, me.heard) = (None, None);
-    assert!(m.judge(&change(&[], &[3]), LEADING).is_ok());
+    assert!(m.check(&change(&[], &[3]), LEADING).is_ok());
 }
 
 #[test]
 fn a_drained_voter_does_not_count() {
     let mut m = members();
     m.nodes.get_mut(&3).unwrap().drained = true;
-    assert!(matches!(m.judge(&change(&[], &[2]), LEADING), Err(Refusal::NoQuorum { .. })));
-    assert!(m.judge(&change(&[], &[3]), LEADING).is_ok());
+    assert!(matches!(m.check(&change(&[], &[2]), LEADING), Err(Refusal::NoQuorum { .. })));
+    assert!(m.check(&change(&[], &[3]), LEADING).is_ok());
 }
 
 #[test]

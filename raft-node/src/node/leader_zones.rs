@@ -119,7 +119,7 @@ fn better(
         return None;
     }
     let me = context.node_id;
-    let leading = Leading { me, committed, patience: group.leader_lease() * 2 };
+    let leading = Leading { me, committed, max_silence: group.leader_lease() * 2 };
     let node = successor(group.id, me, zones, &voters(context, &members, leading))?;
     Some((vitals.term, node))
 }

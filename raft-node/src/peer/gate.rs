@@ -86,13 +86,13 @@ impl<H: PeerHandler> PeerHandler for Gated<H> {
         self.inner.read_index().await
     }
 
-    async fn judge_snapshot(
+    async fn check_snapshot(
         &self,
         vote: Vote,
         meta: &SnapshotMeta,
     ) -> Result<SnapshotVerdict, HandlerError> {
         self.reserve.space_for_entries().await;
-        self.inner.judge_snapshot(vote, meta).await
+        self.inner.check_snapshot(vote, meta).await
     }
 
     async fn install_snapshot(

@@ -79,7 +79,7 @@ pub trait PeerHandler: Send + Sync + 'static {
     async fn read_index(&self) -> Result<Result<ReadIndex, ReadRefusal>, HandlerError>;
 
     /// Decides about an offered snapshot. `meta` is consistent in itself and with `vote`.
-    async fn judge_snapshot(
+    async fn check_snapshot(
         &self,
         vote: Vote,
         meta: &SnapshotMeta,

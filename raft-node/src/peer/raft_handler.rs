@@ -145,7 +145,7 @@ where
         })
     }
 
-    async fn judge_snapshot(
+    async fn check_snapshot(
         &self,
         vote: Vote,
         meta: &SnapshotMeta,

@@ -168,7 +168,7 @@ async fn begin(shared: &Shared, first: pb::SnapshotFrame) -> Result<Begun, pb::P
     let vote = vote(begin.vote.as_ref(), "SnapshotBegin.vote")?;
     check_own_vote(from, vote.leader_id.voted_for)?;
     let (meta, _) = snapshot_meta(&begin.meta, &vote)?;
-    match handler.judge_snapshot(vote, &meta).await? {
+    match handler.check_snapshot(vote, &meta).await? {
         SnapshotVerdict::Answer(vote) => Ok(Begun::Answer(vote)),
         SnapshotVerdict::Refuse(why) => Err(error(Kind::Malformed, why)),
         SnapshotVerdict::Transfer => {

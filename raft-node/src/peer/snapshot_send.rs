@@ -185,7 +185,7 @@ impl Transfer<'_> {
             let offset = reader.position;
             let data;
             (reader, data) = reader.read(length).await.map_err(local)?;
-            self.room_for(data.len() as u64).await?;
+            self.wait_for_window(data.len() as u64).await?;
             let crc32c = crc32c::crc32c(&data);
             self.push(Body::Chunk(pb::SnapshotChunk { file: number, offset, data, crc32c }))
                 .await?;
@@ -194,7 +194,7 @@ impl Transfer<'_> {
     }
 
     /// Waits until `bytes` fit into the window, or it is empty.
-    async fn room_for(&mut self, bytes: u64) -> Result<(), End> {
+    async fn wait_for_window(&mut self, bytes: u64) -> Result<(), End> {
         let window = self.client.options().snapshot_window_bytes;
         while self.sent > self.written && self.sent - self.written + bytes > window {
             self.reply().await?;

@@ -91,11 +91,11 @@ impl Group {
         if vitals.role != Role::Leader {
             return Err(ChangeFailure::NotLeader(vitals.leader));
         }
-        let patience = match planted::is("quorum_by_old_answers") {
+        let max_silence = match planted::is("quorum_by_old_answers") {
             true => self.leader_lease(),
             false => began.elapsed(),
         };
-        Ok(Leading { me: self.node_id(), committed: vitals.commit_index, patience })
+        Ok(Leading { me: self.node_id(), committed: vitals.commit_index, max_silence })
     }
 
     /// Checks a change. Only members that answer a heartbeat sent after this call count as alive:
@@ -108,7 +108,7 @@ impl Group {
         loop {
             let leading = Leading { committed, ..self.leading(began)? };
             let members = self.members();
-            match members.judge(change, leading) {
+            match members.check(change, leading) {
                 Ok(step) => return Ok(Plan { before: members, step }),
                 Err(Refusal::Lagging { .. } | Refusal::NoQuorum { .. })
                     if began.elapsed() < self.leader_lease().max(caught_up::WITHIN) =>
@@ -155,7 +155,7 @@ impl Group {
         let listed = before.listed(Member { address, ..Member::default() });
         let add = ChangeMembers::AddNodes(BTreeMap::from([(node, listed)]));
         let written = self.raft().change_membership_if(add, true, self.unchanged(&before)?).await;
-        self.judged(written, &before)
+        self.result_of(written, &before)
     }
 
     /// Changes voters and learners in one step, with a joint configuration if voters change. Fails
@@ -204,7 +204,7 @@ impl Group {
         let parts = ChangeMembers::Batch(parts);
         let written =
             self.raft().change_membership_if(parts, false, self.unchanged(&before)?).await;
-        self.judged(written, &before)
+        self.result_of(written, &before)
     }
 
     /// Changes the addresses of members that have moved, but no votes. Fails if the members are not
@@ -251,7 +251,7 @@ impl Group {
     ) -> Result<Members, ChangeFailure> {
         let set = ChangeMembers::SetNodes(nodes);
         let written = self.raft().change_membership_if(set, true, self.unchanged(before)?).await;
-        self.judged(written, before)
+        self.result_of(written, before)
     }
 
     /// Whether `node` is in the newest committed membership; `None` while there is none.
@@ -284,7 +284,7 @@ impl Group {
         Ok([Precondition::LastMembershipLogId { last_membership_log_id }])
     }
 
-    fn judged(&self, written: Written, before: &Members) -> Result<Members, ChangeFailure> {
+    fn result_of(&self, written: Written, before: &Members) -> Result<Members, ChangeFailure> {
         let error = match written {
             Ok(_) => return Ok(self.members()),
             Err(error) => error,

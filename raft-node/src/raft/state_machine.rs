@@ -52,7 +52,7 @@ use crate::{disk::volume, observe::Metrics, raft::tail_cache::TailCache, runtime
 const MAX_APPLY_BYTES: usize = 4 * 1024 * 1024;
 
 /// Pause between attempts to apply entries on a full disk.
-const LOOK_FOR_ROOM: Duration = Duration::from_millis(200);
+const FULL_DISK_RETRY: Duration = Duration::from_millis(200);
 
 /// Pause between attempts to build a snapshot on a full disk.
 const POSTPONE: Duration = Duration::from_secs(2);
@@ -321,7 +321,7 @@ impl StateMachine {
         {
             // Nothing was written. The store accepts writes again when there is space.
             tracing::error!(group = self.state.group.0, %error, "the state is waiting for disk space");
-            runtime::sleep(LOOK_FOR_ROOM).await;
+            runtime::sleep(FULL_DISK_RETRY).await;
             result = elsewhere().await;
         }
         let outcomes = result.map_err(|error| self.state.failed(error))?;
@@ -368,7 +368,7 @@ impl StateMachine {
                     return Err(io::Error::other(error));
                 }
                 tracing::error!(group = self.state.group.0, %error, "the state is waiting for disk space");
-                runtime::sleep(LOOK_FOR_ROOM).await;
+                runtime::sleep(FULL_DISK_RETRY).await;
             }
             self.state.level.store(level.0, Ordering::Release);
         }

@@ -111,7 +111,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn commands_beyond_the_limit_are_refused_until_there_is_room() {
+    fn commands_beyond_the_limit_are_refused_until_others_finish() {
         let admission = Admission::new(10_000);
         let first = admission.admit(6_000).unwrap();
         let refused = admission.admit(6_000).unwrap_err();

@@ -12,7 +12,7 @@ use quorate_raft_node::{
     runtime,
 };
 
-use crate::raft_settings::cluster::{Cluster, NODES, PATIENCE, eventually};
+use crate::raft_settings::cluster::{Cluster, NODES, TIMEOUT, eventually};
 
 const TIMING: Timing = Timing { heartbeat_ms: 100, election_min_ms: 500, election_max_ms: 1000 };
 
@@ -67,7 +67,7 @@ async fn a_follower_with_a_busy_disk_refuses_an_old_leader() {
             leader_commit: None,
         };
         let answer = cluster.group(3).raft().heartbeat(request);
-        let answer = runtime::timeout(PATIENCE, answer).await.expect("it does not wait");
+        let answer = runtime::timeout(TIMEOUT, answer).await.expect("it does not wait");
         answer.expect("its core runs")
     };
     cluster.disk(3).stall();

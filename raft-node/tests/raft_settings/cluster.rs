@@ -30,7 +30,7 @@ use crate::raft_settings::{
 };
 
 /// Much longer than anything takes, because a busy machine is no failure.
-pub const PATIENCE: Duration = Duration::from_secs(60);
+pub const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Between checks of a condition.
 pub const PAUSE: Duration = Duration::from_millis(5);
@@ -44,7 +44,7 @@ pub async fn eventually<T>(what: &str, mut condition: impl FnMut() -> Option<T>)
         if let Some(found) = condition() {
             return found;
         }
-        assert!(started.elapsed() < PATIENCE, "timed out: {what}");
+        assert!(started.elapsed() < TIMEOUT, "timed out: {what}");
         runtime::sleep(PAUSE).await;
     }
 }
@@ -148,7 +148,7 @@ impl Cluster {
     pub async fn lead(&self, id: NodeId) {
         let started = Instant::now();
         while self.led_by(&[id]).is_none() {
-            assert!(started.elapsed() < PATIENCE, "node {id} leads");
+            assert!(started.elapsed() < TIMEOUT, "node {id} leads");
             for other in NODES.into_iter().filter(|other| self.led_by(&[*other]).is_some()) {
                 self.group(other).transfer_leadership(id).await.expect("its core runs");
             }
@@ -192,7 +192,7 @@ impl Cluster {
             let leader = self.leader(candidates).await;
             match self.write(leader, name).await {
                 // It leads no longer, or not yet.
-                Err(WriteFailure::NotLeader(_)) if started.elapsed() < PATIENCE => {
+                Err(WriteFailure::NotLeader(_)) if started.elapsed() < TIMEOUT => {
                     runtime::sleep(PAUSE).await;
                 }
                 answer => return answer.map(|at| (leader, at)),
@@ -203,7 +203,7 @@ impl Cluster {
     /// Waits until node `id` has applied `at` or more.
     pub async fn applied(&self, id: NodeId, at: LogPoint) {
         let applied = self.group(id).wait_applied(at.index);
-        let applied = runtime::timeout(PATIENCE, applied).await;
+        let applied = runtime::timeout(TIMEOUT, applied).await;
         assert_eq!(applied, Ok(true), "node {id} applies up to {at:?}");
     }
 

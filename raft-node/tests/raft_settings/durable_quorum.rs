@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use quorate_raft_node::{member::NodeId, raft::settings::Timing, runtime};
 
-use crate::raft_settings::cluster::{Cluster, NODES, PATIENCE, eventually};
+use crate::raft_settings::cluster::{Cluster, NODES, TIMEOUT, eventually};
 
 /// No leader is replaced while disks stall.
 const TIMING: Timing =
@@ -52,7 +52,7 @@ async fn append_while(stalled: &[NodeId], wait: Duration) -> (bool, Vec<NodeId>)
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn one_stalled_disk_holds_nothing_up() {
     for stalled in NODES {
-        let (acknowledged, durable) = append_while(&[stalled], PATIENCE).await;
+        let (acknowledged, durable) = append_while(&[stalled], TIMEOUT).await;
         assert!(acknowledged, "without node {stalled} there is a quorum");
         let others: Vec<NodeId> = NODES.into_iter().filter(|id| *id != stalled).collect();
         assert_eq!(durable, others, "acknowledged, so on the disks of a quorum");

@@ -36,7 +36,7 @@ use tokio::{
 };
 
 use crate::raft_settings::{
-    cluster::PATIENCE,
+    cluster::TIMEOUT,
     disk::TestDisk,
     network::{Network, SwitchedTransport},
 };
@@ -82,7 +82,7 @@ impl Running {
 
     fn shut_down(&mut self) {
         if let Some(runtime) = self.runtime.take() {
-            runtime.shutdown_timeout(PATIENCE);
+            runtime.shutdown_timeout(TIMEOUT);
         }
     }
 }
@@ -129,7 +129,7 @@ impl Node {
             running.end();
             let stopped = Instant::now();
             while state.strong_count() > 0 {
-                assert!(stopped.elapsed() < PATIENCE, "something still holds the state");
+                assert!(stopped.elapsed() < TIMEOUT, "something still holds the state");
                 std::thread::yield_now();
             }
             disk.die();

@@ -12,7 +12,7 @@ use quorate_raft_node::{
 use quorate_state_machine::types::LogPoint;
 
 use crate::raft_settings::{
-    cluster::{Cluster, NODES, PATIENCE, PAUSE},
+    cluster::{Cluster, NODES, PAUSE, TIMEOUT},
     network::Passes,
 };
 
@@ -55,7 +55,7 @@ async fn stand_until(cluster: &Cluster, id: NodeId, over: impl Fn() -> bool) {
     let started = Instant::now();
     while !over() {
         let ballots = || cluster.network.ballots();
-        assert!(started.elapsed() < PATIENCE, "it was not elected: {:?}", ballots());
+        assert!(started.elapsed() < TIMEOUT, "it was not elected: {:?}", ballots());
         cluster.group(id).raft().trigger().elect(true).await.expect("the core runs");
         runtime::sleep(PAUSE).await;
     }

@@ -36,7 +36,7 @@ use super::{
     part, refused,
 };
 
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 pub(super) fn principal(name: &str, rules: &[(&str, &str)]) -> Principal {
     let rule = |(actions, logs): &(&str, &str)| Rule {
@@ -100,7 +100,7 @@ pub(super) async fn closed(settings: &str) -> (Cluster, usize) {
             let request = by("root", DescribeLogRequest { name, consistency: None });
             match cluster.logs(node).describe_log(request).await {
                 Ok(_) => break,
-                Err(status) => assert!(began.elapsed() < PATIENCE, "{status}"),
+                Err(status) => assert!(began.elapsed() < TIMEOUT, "{status}"),
             }
             runtime::sleep(Duration::from_millis(20)).await;
         }
@@ -329,7 +329,7 @@ async fn a_revocation_ends_what_runs_and_holds_on_every_node() {
             while tail.message().await?.is_some() {}
             Ok::<_, Status>(())
         };
-        let end = runtime::timeout(PATIENCE, end).await.expect("the tail ends");
+        let end = runtime::timeout(TIMEOUT, end).await.expect("the tail ends");
         refused(end, ErrorKind::NotAuthenticated);
     }
 }
@@ -443,14 +443,14 @@ async fn open_ports_are_reported_for_as_long_as_they_are_open() {
     assert_eq!(cluster.metric(0, "quorate_port_open{port=\"client\"}").await, 1.0);
     let logged = async |line: &str| {
         let look = async || if cluster.log(0).contains(line) { Ok(()) } else { Err(line) };
-        until(PATIENCE, look).await.expect("a log line");
+        until(TIMEOUT, look).await.expect("a log line");
     };
     logged("client (no TLS, no principals), peer (no TLS), http (no TLS)").await;
     let root = vec![principal("root", &[("admin", "*")])];
     change(&cluster, 0, "nobody", root, &[]).await.expect("the first");
     // The node serves nobody before it has proven that its rules are the cluster's.
     let served = async || cluster.admin(0).status(by("root", StatusRequest {})).await.map(drop);
-    until(PATIENCE, served).await.expect("the administrator");
+    until(TIMEOUT, served).await.expect("the administrator");
     assert_eq!(ports(by("root", StatusRequest {})).await, wanted(false));
     logged("client (no TLS), peer (no TLS), http (no TLS)").await;
 }
@@ -495,7 +495,7 @@ async fn append_while_rules_change(changes: usize) {
     let client = Client::builder()
         .endpoints((0..3).map(|n| cluster.url(n)))
         .token(token.secret())
-        .request_timeout(PATIENCE)
+        .request_timeout(TIMEOUT)
         .build()
         .expect("good settings");
     let done = Arc::new(AtomicBool::new(false));
@@ -559,12 +559,12 @@ async fn a_node_makes_an_administrator_if_its_disk_asks_for_it() {
         request.metadata_mut().insert("authorization", header);
         cluster.admin(node).get_access(request).await.map(tonic::Response::into_inner)
     };
-    let table = until(PATIENCE, table).await.expect("it is an administrator");
+    let table = until(TIMEOUT, table).await.expect("it is an administrator");
     assert_eq!(table.caller, "rescue");
     // Everybody else is as before.
     assert_eq!(table.principals.len(), 5);
     let gone = async || if request.exists() { Err("it is there") } else { Ok(()) };
-    until(PATIENCE, gone).await.expect("the request is removed");
+    until(TIMEOUT, gone).await.expect("the request is removed");
     let read = all("_quorate/audit", Level::Linearizable);
     let mut stream = cluster.logs(node).read(by("root", read)).await.unwrap().into_inner();
     let mut last = String::new();

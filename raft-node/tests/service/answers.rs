@@ -1,7 +1,5 @@
 //! Answers state which state they show. So do refusals that follow from a log's state.
 
-use std::time::Duration;
-
 use quorate_proto::v1::{
     Consistency, DeleteLogRequest, ErrorKind, Level, ListLogsRequest, OnUnmet, ReadFrom,
     ReadHeader, ReadRequest, TailRequest, TrimLogRequest, read_from::From,
@@ -10,12 +8,10 @@ use tonic::{Code, Request, Response, Status, metadata::MetadataMap};
 
 use super::{
     append,
-    cluster::{Cluster, detail},
+    cluster::{Cluster, TIMEOUT, detail},
     create,
     levels::{consistency, describe},
 };
-
-const PATIENCE: Duration = Duration::from_secs(60);
 
 /// The metadata repeats the most important parts of the header.
 fn repeats(metadata: &MetadataMap, header: &ReadHeader) {
@@ -39,7 +35,7 @@ fn decided(status: &Status, kind: ErrorKind, node: usize) -> ReadHeader {
 
 fn timed<T>(message: T) -> Request<T> {
     let mut request = Request::new(message);
-    request.set_timeout(PATIENCE);
+    request.set_timeout(TIMEOUT);
     request
 }
 
@@ -97,7 +93,7 @@ async fn every_answer_states_which_state_it_shows() {
         // The age that could have been offered is in the metadata as well.
         let elsewhere = consistency(Level::Linearizable, None, OnUnmet::Redirect);
         if n != leader {
-            let status = describe(logs, "a", elsewhere, PATIENCE).await.expect_err("a follower");
+            let status = describe(logs, "a", elsewhere, TIMEOUT).await.expect_err("a follower");
             let age = detail(&status).age_ms.expect("a proof of a moment ago");
             assert_eq!(status.metadata().get("x-data-lag-ms").unwrap(), age.to_string().as_str());
         }
@@ -121,7 +117,7 @@ async fn a_deletion_is_seen_by_its_own_position() {
             ..consistency(Level::Eventual, None, OnUnmet::Wait)
         };
         let logs = &mut cluster.logs(n);
-        let status = describe(logs, "a", asked(), PATIENCE).await.expect_err("it is gone");
+        let status = describe(logs, "a", asked(), TIMEOUT).await.expect_err("it is gone");
         decided(&status, ErrorKind::LogNotFound, n);
         let list = ListLogsRequest { consistency: Some(asked()), ..ListLogsRequest::default() };
         assert_eq!(logs.list_logs(timed(list)).await.unwrap().into_inner().logs, []);
@@ -155,7 +151,7 @@ async fn positions_of_other_groups_are_counted() {
                 at_least: tokens,
                 ..consistency(Level::Linearizable, None, OnUnmet::Wait)
             };
-            let answer = describe(&mut cluster.logs(n), &first, asked, PATIENCE).await.unwrap();
+            let answer = describe(&mut cluster.logs(n), &first, asked, TIMEOUT).await.unwrap();
             let header = answer.header.expect("a header");
             assert_eq!(header.positions_of_other_groups, expected, "node {}", n + 1);
         }

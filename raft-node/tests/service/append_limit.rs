@@ -1,15 +1,16 @@
 //! More appends at a time than a node accepts: refused ones have no effect and state when to retry,
 //! and accepted ones are in the log.
 
-use std::{
-    sync::Arc,
-    time::{Duration, Instant},
-};
+use std::{sync::Arc, time::Instant};
 
 use quorate_proto::v1::{AppendConditions, DescribeLogRequest, Effect, ErrorKind};
 use quorate_raft_node::runtime;
 
-use super::{append_if, cluster::Cluster, cluster::detail, create};
+use super::{
+    append_if,
+    cluster::{Cluster, TIMEOUT, detail},
+    create,
+};
 
 /// Appends at a time. The node allows one.
 const CALLERS: usize = 64;
@@ -18,15 +19,13 @@ const CALLERS: usize = 64;
 const REFUSALS: u32 = 2500;
 /// Large enough for bodies to arrive in several pieces.
 const VALUE_BYTES: usize = 40_000;
-/// A refusal needs two appends at the same time, which may take long on a busy machine.
-const PATIENCE: Duration = Duration::from_secs(60);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn appends_beyond_the_limit_are_refused_without_effect() {
     let cluster = Cluster::start(1, "\n[limits]\ninflight_appends = 1\n").await;
     let mut logs = cluster.logs(0);
     create(&mut logs, "a").await;
-    let (mut accepted, mut refused, end) = (0, 0, Instant::now() + PATIENCE);
+    let (mut accepted, mut refused, end) = (0, 0, Instant::now() + TIMEOUT);
     let value = Arc::new("x".repeat(VALUE_BYTES));
     while refused < REFUSALS {
         assert!(Instant::now() < end, "{refused} refusals, {accepted} appends");

@@ -15,7 +15,7 @@ use quorate_proto::{
 use tempfile::TempDir;
 use tonic::{Request, Status, transport::Channel};
 
-const PATIENCE: Duration = Duration::from_secs(60);
+pub const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Nodes that end with this; then their folder goes.
 pub struct Cluster {
@@ -129,7 +129,7 @@ impl Cluster {
             self.write_config(n, settings);
             self.run(n);
         }
-        let leader = ready(&self.nodes, PATIENCE, || self.find_leader()).await;
+        let leader = ready(&self.nodes, TIMEOUT, || self.find_leader()).await;
         leader.unwrap_or_else(|error| panic!("no leader: {error}"));
     }
 
@@ -179,7 +179,7 @@ impl Cluster {
 
     /// Shuts a node down.
     pub async fn stop(&mut self, n: usize) {
-        let status = self.nodes[n].stop(PATIENCE).await.expect("the node runs");
+        let status = self.nodes[n].stop(TIMEOUT).await.expect("the node runs");
         assert!(status.success(), "{status}: {}", self.nodes[n].last_lines(1));
     }
 
@@ -222,7 +222,7 @@ impl Cluster {
             bytes if bytes >= appends as f64 * 500.0 => Ok(()),
             bytes => Err(format!("{bytes} bytes of appends are in flight")),
         };
-        until(PATIENCE, look).await.expect("appends in flight");
+        until(TIMEOUT, look).await.expect("appends in flight");
     }
 
     /// A node's data directory.
@@ -232,7 +232,7 @@ impl Cluster {
 
     /// Waits until a node has ended by itself. Returns its exit code and its last log line.
     pub async fn ended(&mut self, n: usize) -> (Option<i32>, String) {
-        let status = quorate_raft_node::runtime::timeout(PATIENCE, self.nodes[n].wait()).await;
+        let status = quorate_raft_node::runtime::timeout(TIMEOUT, self.nodes[n].wait()).await;
         let status = status.unwrap_or_else(|_| panic!("node {} does not end", n + 1));
         (status.expect("the node was started").code(), self.nodes[n].last_lines(1))
     }
@@ -254,7 +254,7 @@ impl Cluster {
             Some(status) if wanted(&status) => Ok(()),
             status => Err(format!("{status:?}")),
         };
-        let found = until(PATIENCE, look).await;
+        let found = until(TIMEOUT, look).await;
         found.unwrap_or_else(|error| panic!("node {} {what}: {error}", n + 1));
     }
 
@@ -316,7 +316,7 @@ impl Cluster {
 
     /// Number (from 0) of the node that leads every group.
     pub async fn leader(&self) -> usize {
-        until(PATIENCE, || self.find_leader()).await.expect("a leader")
+        until(TIMEOUT, || self.find_leader()).await.expect("a leader")
     }
 
     async fn find_leader(&self) -> Result<usize, &'static str> {

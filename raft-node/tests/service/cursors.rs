@@ -16,7 +16,7 @@ use quorate_raft_node::runtime;
 
 use crate::service::cluster::Cluster;
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 const LEASE: Duration = Duration::from_secs(1);
 
 async fn client(cluster: &Cluster) -> Client {
@@ -29,7 +29,7 @@ async fn client(cluster: &Cluster) -> Client {
     while let Err(error) =
         client.set_cursor("{t}in", "first", CursorMode::Ordered, None, None).await
     {
-        assert!(error.kind() == ErrorKind::Unsupported && began.elapsed() < PATIENCE, "{error}");
+        assert!(error.kind() == ErrorKind::Unsupported && began.elapsed() < TIMEOUT, "{error}");
         runtime::sleep(Duration::from_millis(50)).await;
     }
     client
@@ -48,7 +48,7 @@ async fn alone() -> (Cluster, Client) {
 }
 
 async fn next(consumer: &mut Consumer) -> Delivery {
-    runtime::timeout(PATIENCE / 4, consumer.next()).await.expect("in time").expect("records")
+    runtime::timeout(TIMEOUT / 4, consumer.next()).await.expect("in time").expect("records")
 }
 
 async fn append(client: &Client, values: std::ops::Range<u32>) {
@@ -132,7 +132,7 @@ async fn results_are_appended_exactly_once_whoever_works() {
     );
     moved.await.expect("all claims are lost");
     waiting.done(&later);
-    let lost = runtime::timeout(PATIENCE, async {
+    let lost = runtime::timeout(TIMEOUT, async {
         loop {
             if let Err(error) = waiting.next().await {
                 return error;
@@ -212,7 +212,7 @@ async fn a_cursor_keeps_records_within_its_limits_and_names_what_went() {
     client.set_cursor(log, "kept", CursorMode::Ordered, None, nothing).await.expect("a cursor");
     let began = Instant::now();
     while values(&client, log).await.len() > 2 {
-        assert!(began.elapsed() < PATIENCE);
+        assert!(began.elapsed() < TIMEOUT);
         runtime::sleep(Duration::from_millis(100)).await;
     }
     let mut consumer = client.consume(log, "kept").open().await.expect("a consumer");

@@ -8,14 +8,12 @@ use quorate_raft_node::runtime;
 
 use super::{
     all, append,
-    cluster::{Cluster, detail},
+    cluster::{Cluster, TIMEOUT, detail},
     create,
     levels::{consistency, describe},
     proxy::Proxy,
     read, refused,
 };
-
-const PATIENCE: Duration = Duration::from_secs(60);
 
 /// The timeout of a forwarded read that will not be answered.
 const SHORT: Duration = Duration::from_secs(4);
@@ -36,10 +34,10 @@ async fn a_replica_without_proof_asks_the_leader_within_limits() {
     let logs = &mut cluster.logs(follower);
     // The replica has a proof, which gets older from here on.
     let proven = consistency(Level::Linearizable, None, OnUnmet::Wait);
-    describe(logs, "a", proven, PATIENCE).await.expect("a probe");
+    describe(logs, "a", proven, TIMEOUT).await.expect("a probe");
     // Heartbeats and entries still arrive, on connections that the leader opened.
     proxies[leader].cut().await;
-    let answer = describe(logs, "a", forwarded(), PATIENCE).await.expect("the leader answers");
+    let answer = describe(logs, "a", forwarded(), TIMEOUT).await.expect("the leader answers");
     let header = answer.header.expect("the leader's own");
     assert_eq!((header.served_by, header.next_offset), (leader as u64 + 1, 1));
     assert!(header.age_ms.is_some(), "{header:?}");
@@ -56,7 +54,7 @@ async fn a_replica_without_proof_asks_the_leader_within_limits() {
     assert_eq!(cluster.metric(follower, answered).await, 2.0);
     // Without ON_UNMET_FORWARD the caller gets the leader's address.
     let strict = consistency(Level::Linearizable, None, OnUnmet::Fail);
-    let refusal = refused(describe(logs, "a", strict, PATIENCE).await, ErrorKind::TooStale);
+    let refusal = refused(describe(logs, "a", strict, TIMEOUT).await, ErrorKind::TooStale);
     assert_eq!(refusal.leader.expect("a hint").address, cluster.url(leader));
     let tail = TailRequest {
         log: "a".to_owned(),
@@ -103,7 +101,7 @@ async fn a_replica_without_proof_asks_the_leader_within_limits() {
     cluster.resume(leader);
     let began = runtime::now();
     while let Err(refusal) = describe(logs, "a", forwarded(), SHORT).await {
-        assert!(began.elapsed() < PATIENCE, "{refusal:?}");
+        assert!(began.elapsed() < TIMEOUT, "{refusal:?}");
     }
     assert_eq!(cluster.metric(follower, "quorate_read_forward_breaker_open").await, 0.0);
 }

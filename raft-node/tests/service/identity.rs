@@ -10,7 +10,7 @@ use quorate_raft_node::runtime;
 
 use crate::service::{all, append, cluster::Cluster, create, read};
 
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// The exit code of a node that must not be started again.
 const WRONG: Option<i32> = Some(78);
@@ -23,7 +23,7 @@ async fn ready(cluster: &Cluster, n: usize) {
         if status == 200 {
             return;
         }
-        assert!(started.elapsed() < PATIENCE, "node {}: {said}", n + 1);
+        assert!(started.elapsed() < TIMEOUT, "node {}: {said}", n + 1);
         runtime::sleep(Duration::from_millis(20)).await;
     }
 }
@@ -98,7 +98,7 @@ async fn a_backup_of_a_node_that_ran_stays_out_when_the_node_is_lost() {
         |by| json(by, "peer-starts.json")["nodes"][(n + 1).to_string()]["start"]["number"].as_u64();
     let started = Instant::now();
     while [(n + 1) % 3, (n + 2) % 3].into_iter().any(|by| known(by) <= saved) {
-        assert!(started.elapsed() < PATIENCE, "the others learn of no higher number");
+        assert!(started.elapsed() < TIMEOUT, "the others learn of no higher number");
         runtime::sleep(Duration::from_millis(100)).await;
     }
     cluster.kill(n);
@@ -209,7 +209,7 @@ async fn a_first_start_names_the_nodes_that_it_waits_for() {
                 assert!(status == 503 && said.contains("refused"), "{said}");
                 break;
             }
-            assert!(started.elapsed() < PATIENCE, "node {}: {said}", n + 1);
+            assert!(started.elapsed() < TIMEOUT, "node {}: {said}", n + 1);
             runtime::sleep(Duration::from_millis(20)).await;
         }
         assert_eq!(cluster.log(n).matches("no cluster here yet").count(), 1, "a line a minute");

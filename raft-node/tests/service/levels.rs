@@ -12,13 +12,11 @@ use tonic::{Request, Status};
 
 use super::{
     Logs, append,
-    cluster::{Cluster, detail},
+    cluster::{Cluster, TIMEOUT, detail},
     create,
     proxy::Proxy,
     refused,
 };
-
-const PATIENCE: Duration = Duration::from_secs(60);
 
 pub fn consistency(level: Level, ms: Option<u64>, on_unmet: OnUnmet) -> Consistency {
     Consistency {
@@ -53,7 +51,7 @@ async fn node_answer(
     loop {
         let answer = describe(logs, log, consistency.clone(), timeout).await;
         match &answer {
-            Err(status) if status.details().is_empty() && began.elapsed() < PATIENCE => {}
+            Err(status) if status.details().is_empty() && began.elapsed() < TIMEOUT => {}
             _ => return answer,
         }
     }
@@ -77,7 +75,7 @@ async fn all_is_well(cluster: &Cluster, leader: usize) {
         for on_unmet in UNMET {
             for n in 0..3 {
                 let asked = consistency(level, ms, on_unmet);
-                let answer = describe(&mut cluster.logs(n), "a", asked, PATIENCE).await;
+                let answer = describe(&mut cluster.logs(n), "a", asked, TIMEOUT).await;
                 if n != leader && level == Level::Linearizable && on_unmet == OnUnmet::Redirect {
                     let detail = refused(answer, ErrorKind::NotLeader);
                     assert!(detail.age_ms.is_some(), "what could be had here: {detail:?}");
@@ -111,7 +109,7 @@ async fn a_replica_without_a_quorum_answers_only_what_it_can_prove() {
     let logs = &mut cluster.logs(alone);
     // From here on its proof only gets older. Wait until it is older than the bound.
     let asked = consistency(Level::Bounded, Some(200), OnUnmet::Fail);
-    while describe(logs, "a", asked.clone(), PATIENCE).await.is_ok() {}
+    while describe(logs, "a", asked.clone(), TIMEOUT).await.is_ok() {}
     for (level, ms) in LEVELS {
         for on_unmet in UNMET {
             let asked = consistency(level, ms, on_unmet);
@@ -141,11 +139,11 @@ async fn a_replica_without_a_quorum_answers_only_what_it_can_prove() {
     let leader = cluster.leader().await;
     let asked = consistency(Level::Linearizable, None, OnUnmet::Wait);
     for n in 0..3 {
-        describe(&mut cluster.logs(n), "a", asked.clone(), PATIENCE).await.expect("it recovers");
+        describe(&mut cluster.logs(n), "a", asked.clone(), TIMEOUT).await.expect("it recovers");
     }
     if cluster.leader().await == leader {
         let asked = consistency(Level::Bounded, Some(200), OnUnmet::Wait);
-        describe(&mut cluster.logs(alone), "a", asked, PATIENCE).await.expect("it recovers");
+        describe(&mut cluster.logs(alone), "a", asked, TIMEOUT).await.expect("it recovers");
     }
 }
 
@@ -161,14 +159,14 @@ async fn a_replica_does_not_answer_before_it_has_reached_the_position() {
         ..consistency(Level::Eventual, None, on_unmet)
     };
     let logs = &mut cluster.logs(behind);
-    describe(logs, "a", at_least(OnUnmet::Wait, &seen), PATIENCE).await.expect("it comes");
+    describe(logs, "a", at_least(OnUnmet::Wait, &seen), TIMEOUT).await.expect("it comes");
     // Nothing reaches the replica any more. It asks for votes, and gets none while the others have
     // a leader.
     proxies[behind].cut().await;
     let missed = append(&mut cluster.logs(cluster.leader().await), "a", &["missed"]).await;
 
     for on_unmet in [OnUnmet::Fail, OnUnmet::Redirect] {
-        let answer = describe(logs, "a", at_least(on_unmet, &missed), PATIENCE).await;
+        let answer = describe(logs, "a", at_least(on_unmet, &missed), TIMEOUT).await;
         let detail = refused(answer, ErrorKind::TooStale);
         assert!(detail.message.contains("position"), "{detail:?}");
     }
@@ -183,10 +181,10 @@ async fn a_replica_does_not_answer_before_it_has_reached_the_position() {
         let detail = refused(node_answer(logs, "a", &asked, short).await, ErrorKind::Deadline);
         assert_eq!(detail.age_ms.is_some(), says_age, "{detail:?}");
     }
-    let marked = describe(logs, "a", at_least(OnUnmet::ServeAndMark, &missed), PATIENCE).await;
+    let marked = describe(logs, "a", at_least(OnUnmet::ServeAndMark, &missed), TIMEOUT).await;
     let header = marked.expect("an old answer").header.expect("a header");
     assert!(header.position_unmet && header.next_offset == 1, "{header:?}");
-    let fine = describe(logs, "a", at_least(OnUnmet::ServeAndMark, &seen), PATIENCE).await;
+    let fine = describe(logs, "a", at_least(OnUnmet::ServeAndMark, &seen), TIMEOUT).await;
     assert!(!fine.expect("an answer").header.expect("a header").position_unmet);
 }
 
@@ -223,13 +221,13 @@ async fn every_replica_applies_the_logs_own_level() {
                 at_least: vec![done.position.clone()],
                 ..Consistency::default()
             };
-            describe(&mut cluster.logs(n), "a", applied, PATIENCE).await.unwrap();
+            describe(&mut cluster.logs(n), "a", applied, TIMEOUT).await.unwrap();
             let asked = Consistency::default();
-            let answer = describe(&mut cluster.logs(n), "a", asked, PATIENCE).await.unwrap();
+            let answer = describe(&mut cluster.logs(n), "a", asked, TIMEOUT).await.unwrap();
             assert_eq!(given(&answer), expected, "node {}", n + 1);
             // A level in the request takes precedence.
             let asked = consistency(Level::Bounded, Some(9_000), OnUnmet::Wait);
-            let answer = describe(&mut cluster.logs(n), "a", asked, PATIENCE).await.unwrap();
+            let answer = describe(&mut cluster.logs(n), "a", asked, TIMEOUT).await.unwrap();
             assert_eq!(given(&answer), (Level::Bounded, Some(9_000)));
         }
         assert_ne!(done.position, position);
@@ -258,11 +256,11 @@ async fn no_read_goes_below_the_operators_floor() {
     let follower = (leader + 1) % 3;
     // Without this, a state from before the log's creation could be fresh enough.
     let asked = consistency(Level::Linearizable, None, OnUnmet::Wait);
-    describe(&mut cluster.logs(follower), "a", asked, PATIENCE).await.unwrap();
+    describe(&mut cluster.logs(follower), "a", asked, TIMEOUT).await.unwrap();
     for ((level, ms), want) in cases {
         for n in [leader, follower] {
             let asked = consistency(level, ms, OnUnmet::Wait);
-            let answer = describe(&mut cluster.logs(n), "a", asked, PATIENCE).await.unwrap();
+            let answer = describe(&mut cluster.logs(n), "a", asked, TIMEOUT).await.unwrap();
             assert_eq!(given(&answer), want);
         }
     }
@@ -271,7 +269,7 @@ async fn no_read_goes_below_the_operators_floor() {
     // A marked answer may be older than requested, but not older than the floor allows.
     let strict = consistency(Level::Linearizable, None, OnUnmet::ServeAndMark);
     let refusal = loop {
-        match describe(logs, "a", strict.clone(), PATIENCE).await {
+        match describe(logs, "a", strict.clone(), TIMEOUT).await {
             Ok(answer) => assert_ne!(given(&answer).0, Level::Eventual),
             Err(status) => break detail(&status),
         }
@@ -279,7 +277,7 @@ async fn no_read_goes_below_the_operators_floor() {
     assert_eq!(refusal.kind(), ErrorKind::TooStale);
     assert!(refusal.age_ms.is_none_or(|age| age > 300), "{refusal:?}");
     let lax = consistency(Level::Eventual, None, OnUnmet::ServeAndMark);
-    refused(describe(logs, "a", lax, PATIENCE).await, ErrorKind::TooStale);
+    refused(describe(logs, "a", lax, TIMEOUT).await, ErrorKind::TooStale);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -291,7 +289,7 @@ async fn a_tail_of_a_quiet_log_proves_that_it_is_quiet() {
     let follower = (leader + 1) % 3;
     // After this, a bounded read can't miss the record.
     let strict = consistency(Level::Linearizable, None, OnUnmet::Wait);
-    describe(&mut cluster.logs(follower), "a", strict, PATIENCE).await.unwrap();
+    describe(&mut cluster.logs(follower), "a", strict, TIMEOUT).await.unwrap();
     let tail = |level, ms, on_unmet| TailRequest {
         log: "a".to_owned(),
         from: Some(ReadFrom { from: Some(From::Offset(0)) }),
@@ -302,7 +300,7 @@ async fn a_tail_of_a_quiet_log_proves_that_it_is_quiet() {
     let open = async |request| cluster.logs(follower).tail(request).await.unwrap().into_inner();
     let mut eventual = open(tail(Level::Eventual, None, OnUnmet::Wait)).await;
     let next = async |stream: &mut tonic::Streaming<quorate_proto::v1::ReadResponse>| {
-        let message = runtime::timeout(PATIENCE, stream.message()).await.expect("in time");
+        let message = runtime::timeout(TIMEOUT, stream.message()).await.expect("in time");
         message.map(|message| message.expect("a tail does not end by itself"))
     };
     for (level, ms) in [(Level::Bounded, Some(400)), (Level::Linearizable, None)] {
@@ -348,7 +346,7 @@ async fn concurrent_linearizable_reads_share_rounds() {
     let reads = (0..READS).map(|_| {
         let mut logs = logs.clone();
         let asked = consistency(Level::Linearizable, None, OnUnmet::Wait);
-        async move { describe(&mut logs, "a", asked, PATIENCE).await.map(drop) }
+        async move { describe(&mut logs, "a", asked, TIMEOUT).await.map(drop) }
     });
     for read in futures::future::join_all(reads).await {
         read.unwrap();
@@ -364,7 +362,7 @@ async fn concurrent_linearizable_reads_share_rounds() {
     let before = cluster.metric(leader, rounds_of).await;
     for _ in 0..20 {
         let asked = consistency(Level::Linearizable, None, OnUnmet::Wait);
-        let answer = describe(&mut logs.clone(), "a", asked, PATIENCE).await.unwrap();
+        let answer = describe(&mut logs.clone(), "a", asked, TIMEOUT).await.unwrap();
         // A deposed leader uses probes, as any other replica.
         let method = answer.header.expect("a header").method();
         assert!(matches!(method, ReadMethod::ReadIndex | ReadMethod::Probe), "{method:?}");

@@ -1,6 +1,6 @@
 //! Reads that share a stream get the same answers as separate calls.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::collections::BTreeMap;
 
 use quorate_proto::v1::{
     CallRead, Consistency, ErrorKind, Level, OnUnmet, ReadAnswer, ReadManyRequest,
@@ -12,10 +12,12 @@ use tokio_stream::wrappers::UnboundedReceiverStream;
 use tonic::{Status, Streaming};
 
 use super::{
-    Logs, all, append, cluster::Cluster, create, from, levels::consistency, read, visible,
+    Logs, all, append,
+    cluster::{Cluster, TIMEOUT},
+    create, from,
+    levels::consistency,
+    read, visible,
 };
-
-const PATIENCE: Duration = Duration::from_secs(60);
 
 /// A stream of reads.
 struct Lane {
@@ -34,7 +36,7 @@ impl Lane {
 
     /// Sends reads in one request, tagged with their positions in it.
     fn ask(&self, reads: impl IntoIterator<Item = ReadRequest>) {
-        let timeout_ms = PATIENCE.as_millis() as u64;
+        let timeout_ms = TIMEOUT.as_millis() as u64;
         let tagged = (0..).zip(reads);
         let reads = tagged.map(|(tag, read)| TaggedRead { tag, read: Some(read), timeout_ms });
         self.requests.send(ReadManyRequest { reads: reads.collect() }).expect("the stream is open");
@@ -62,7 +64,7 @@ impl Lane {
 
 /// One read on its own stream.
 pub async fn alone(logs: &mut Logs, read: ReadRequest) -> Result<Answer, Status> {
-    let timeout_ms = PATIENCE.as_millis() as u64;
+    let timeout_ms = TIMEOUT.as_millis() as u64;
     let reads = vec![TaggedRead { tag: 7, read: Some(read), timeout_ms }];
     let request = futures::stream::iter([ReadManyRequest { reads }]);
     let mut answers = logs.read_many(request).await?.into_inner();
@@ -232,7 +234,7 @@ async fn a_client_that_reads_no_answers_takes_no_memory() {
         assert_eq!(values(&answer)[0].len(), LARGE);
     }
     // A stopping node does not wait for open streams.
-    let stopped = quorate_raft_node::runtime::timeout(PATIENCE, cluster.stop(0));
+    let stopped = quorate_raft_node::runtime::timeout(TIMEOUT, cluster.stop(0));
     let (stopped, ended) = tokio::join!(stopped, lane.answers.message());
     stopped.expect("it stops though the stream is open");
     super::refused(ended, ErrorKind::ShuttingDown);

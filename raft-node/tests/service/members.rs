@@ -7,7 +7,7 @@ use quorate_raft_node::runtime;
 
 use crate::service::{append, cluster::Cluster, create};
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 async fn until(what: &str, holds: impl AsyncFn() -> bool) {
     let waited = async {
@@ -15,7 +15,7 @@ async fn until(what: &str, holds: impl AsyncFn() -> bool) {
             runtime::sleep(Duration::from_millis(20)).await;
         }
     };
-    assert!(runtime::timeout(PATIENCE, waited).await.is_ok(), "timed out: {what}");
+    assert!(runtime::timeout(TIMEOUT, waited).await.is_ok(), "timed out: {what}");
 }
 
 #[tokio::test]

@@ -8,7 +8,7 @@ use quorate_proto::v1::{ErrorKind, Level, Retention, SetRetentionRequest, read_f
 
 use super::{all, append, cluster::Cluster, create, from, read, refused};
 
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Names and types, without the suffixes that only the series have.
 fn documented() -> BTreeSet<(String, String)> {
@@ -60,7 +60,7 @@ async fn retention_cursors_and_ack_levels_are_measured() {
     let client = Client::builder().endpoints([cluster.addresses(0).1]).build().expect("a client");
     let logs = &mut cluster.logs(0);
     let has = async |series: &str, wanted: f64| {
-        let found = until(PATIENCE, || async {
+        let found = until(TIMEOUT, || async {
             let value = cluster.metric(0, series).await;
             if value == wanted { Ok(()) } else { Err(value) }
         });
@@ -70,7 +70,7 @@ async fn retention_cursors_and_ack_levels_are_measured() {
         create(logs, log).await;
         // A new cluster may not have reached the level yet.
         let set = || client.set_cursor(log, "c", CursorMode::Ordered, None, None);
-        until(PATIENCE, set).await.expect("a cursor");
+        until(TIMEOUT, set).await.expect("a cursor");
     }
     let delete = quorate_proto::v1::DeleteLogRequest { name: "deleted".into(), incarnation: None };
     logs.delete_log(delete).await.expect("it is there");

@@ -10,9 +10,13 @@ use quorate_proto::v1::{
 };
 use tonic::Status;
 
-use super::{Logs, append, append_if, cluster::Cluster, detail, levels::describe, part, refused};
-
-const PATIENCE: Duration = Duration::from_secs(60);
+use super::{
+    Logs, append, append_if,
+    cluster::{Cluster, TIMEOUT},
+    detail,
+    levels::describe,
+    part, refused,
+};
 
 async fn create(logs: &mut Logs, name: &str, retention: Retention) -> LogInfo {
     let request = CreateLogRequest {
@@ -26,7 +30,7 @@ async fn create(logs: &mut Logs, name: &str, retention: Retention) -> LogInfo {
         match logs.create_log(request.clone()).await {
             Ok(created) => return created.into_inner().log.expect("a log"),
             Err(status) if detail(&status).kind() == ErrorKind::Unsupported => {
-                assert!(began.elapsed() < PATIENCE, "{status}");
+                assert!(began.elapsed() < TIMEOUT, "{status}");
                 quorate_raft_node::runtime::sleep(Duration::from_millis(50)).await;
             }
             Err(status) => panic!("{status}"),
@@ -55,7 +59,7 @@ async fn everywhere(cluster: &Cluster, name: &str, wanted: impl Fn(Option<&LogIn
                 None,
                 quorate_proto::v1::OnUnmet::Wait,
             );
-            let answer = describe(&mut cluster.logs(n), name, asked, PATIENCE).await;
+            let answer = describe(&mut cluster.logs(n), name, asked, TIMEOUT).await;
             let log = match answer {
                 Ok(answer) => answer.log,
                 Err(status) if detail(&status).kind() == ErrorKind::LogNotFound => None,
@@ -64,7 +68,7 @@ async fn everywhere(cluster: &Cluster, name: &str, wanted: impl Fn(Option<&LogIn
             if wanted(log.as_ref()) {
                 break;
             }
-            assert!(began.elapsed() < PATIENCE, "node {}: {log:?}", n + 1);
+            assert!(began.elapsed() < TIMEOUT, "node {}: {log:?}", n + 1);
             quorate_raft_node::runtime::sleep(Duration::from_millis(50)).await;
         }
     }
@@ -144,7 +148,7 @@ async fn a_dry_run_counts_the_time_in_which_the_group_was_idle() {
         let shown = set(&mut logs.clone(), "idle", old, true).await.expect("a dry run");
         (shown.first_kept_offset == 2).then_some(()).ok_or(shown.first_kept_offset)
     };
-    until(PATIENCE / 4, first_kept).await.expect("both would go");
+    until(TIMEOUT / 4, first_kept).await.expect("both would go");
 }
 
 /// Busy logs are due again at once, and come first in the list of those that are due.

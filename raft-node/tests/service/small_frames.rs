@@ -34,7 +34,7 @@ use super::{all, append, cluster::Cluster, create, fuzz::Raw, part, read};
 /// By itself, h2 would close the connection with about 40,000 of them unread.
 const REQUESTS: u64 = 60_000;
 
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// A request body of [`REQUESTS`] messages, each in its own frame.
 struct Frames {
@@ -89,11 +89,7 @@ impl Flood {
     async fn sent(&self, count: u64) {
         let started = Instant::now();
         while self.sent.load(Ordering::Relaxed) < count {
-            assert!(
-                started.elapsed() < PATIENCE,
-                "{} were sent",
-                self.sent.load(Ordering::Relaxed)
-            );
+            assert!(started.elapsed() < TIMEOUT, "{} were sent", self.sent.load(Ordering::Relaxed));
             runtime::sleep(Duration::from_millis(5)).await;
         }
     }

@@ -6,7 +6,7 @@ use tempfile::TempDir;
 
 use crate::service::cluster::Cluster;
 
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 const WATCHDOG: Duration = Duration::from_secs(1);
 
 /// The socket at which systemd would listen.
@@ -41,7 +41,7 @@ impl Manager {
 
     #[track_caller]
     fn expect(&self, line: &str) {
-        let mut messages = std::iter::from_fn(|| self.next(PATIENCE)).take(120);
+        let mut messages = std::iter::from_fn(|| self.next(TIMEOUT)).take(120);
         assert!(messages.any(|message| message.lines().any(|l| l == line)), "no {line}");
     }
 }

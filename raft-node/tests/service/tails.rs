@@ -14,13 +14,11 @@ use tonic::{Status, Streaming};
 
 use super::{
     Logs, all, append, append_if,
-    cluster::{Cluster, detail},
+    cluster::{Cluster, TIMEOUT, detail},
     create,
     levels::{consistency, describe},
     part, read, visible,
 };
-
-const PATIENCE: Duration = Duration::from_secs(60);
 
 const FROM_MEMORY: &str = "quorate_read_batches_total{source=\"memory\"}";
 const FROM_DISK: &str = "quorate_read_batches_total{source=\"disk\"}";
@@ -48,7 +46,7 @@ async fn tail(
 }
 
 async fn next(tail: &mut Streaming<ReadResponse>) -> Result<ReadResponse, Status> {
-    let message = runtime::timeout(PATIENCE, tail.message()).await.expect("the tail continues");
+    let message = runtime::timeout(TIMEOUT, tail.message()).await.expect("the tail continues");
     message.map(|message| message.expect("a tail does not end by itself"))
 }
 
@@ -180,7 +178,7 @@ async fn records_of_a_tail_come_with_their_position() {
                 ..consistency(Level::Eventual, None, OnUnmet::Wait)
             };
             let mut other = cluster.logs((leader + 2) % 3);
-            let answer = describe(&mut other, "a", asked, PATIENCE).await.expect("it comes");
+            let answer = describe(&mut other, "a", asked, TIMEOUT).await.expect("it comes");
             assert!(answer.header.expect("a header").next_offset >= end);
         }
     }

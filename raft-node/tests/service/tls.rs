@@ -39,15 +39,16 @@ use tonic::{
 };
 use uuid::Uuid;
 
-use super::{callers, cluster::Cluster};
+use super::{
+    callers,
+    cluster::{Cluster, TIMEOUT},
+};
 
 /// A certificate for zero days is valid through the second in which it was made.
 const UNTIL_EXPIRED: Duration = Duration::from_millis(1100);
 
 /// As in the tests' configurations.
 const CLUSTER: Uuid = Uuid::from_u128(0x4c5d_9f0e_6f3a_4e0e_9a51_1d2f_0b3c_7a10);
-
-const PATIENCE: Duration = Duration::from_secs(60);
 
 /// A directory with an authority and what it has issued.
 struct Certificates {
@@ -189,7 +190,7 @@ async fn certificates_name_nodes_and_principals() {
     certificates.client("root", 9);
     let began = runtime::now();
     while let Err(refused) = admin(Some("root")).get_access(GetAccessRequest::default()).await {
-        assert!(began.elapsed() < PATIENCE, "{refused:?}");
+        assert!(began.elapsed() < TIMEOUT, "{refused:?}");
         runtime::sleep(Duration::from_millis(200)).await;
     }
 }
@@ -238,7 +239,7 @@ async fn sighup_reads_the_certificates_at_once_and_the_log_has_the_answer() {
     let answer = async |line: &str| {
         cluster.process(0).signal(libc::SIGHUP).expect("it runs");
         let look = async || if cluster.log(0).contains(line) { Ok(()) } else { Err("no answer") };
-        until(PATIENCE, look).await.unwrap_or_else(|why| panic!("{line}: {why}"));
+        until(TIMEOUT, look).await.unwrap_or_else(|why| panic!("{line}: {why}"));
     };
     answer("the certificates in force are those in the files hang_up=1").await;
     let key = fs::read(certificates.path("node1.key")).unwrap();
@@ -256,7 +257,7 @@ async fn sighup_reads_the_certificates_at_once_and_the_log_has_the_answer() {
         true => Ok(()),
         false => Err("no answer"),
     };
-    until(PATIENCE, look).await.expect("an answer");
+    until(TIMEOUT, look).await.expect("an answer");
 }
 
 /// One forgotten date does not end the quorum.
@@ -271,7 +272,7 @@ async fn a_node_with_an_expired_certificate_stays_a_member_and_everybody_is_told
     cluster.wait_for(2, "follows", |status| status.applied_index >= written).await;
     let says = async |n: usize, line: &str| {
         let look = async || if cluster.log(n).contains(line) { Ok(()) } else { Err("not yet") };
-        until(PATIENCE, look).await.unwrap_or_else(|why| panic!("node {}: {line}: {why}", n + 1));
+        until(TIMEOUT, look).await.unwrap_or_else(|why| panic!("node {}: {line}: {why}", n + 1));
     };
     says(2, "the certificate has expired: clients refuse it").await;
     for other in [0, 1] {
@@ -290,7 +291,7 @@ fn client(dir: &Path, urls: impl IntoIterator<Item = String>) -> Client {
         .endpoints(urls.into_iter().map(|url| url.replace("http://", "https://")))
         .ca_file(dir.join("ca.crt"))
         .certificate_files(dir.join("writer.crt"), dir.join("writer.key"));
-    builder.request_timeout(PATIENCE).build().expect("good settings")
+    builder.request_timeout(TIMEOUT).build().expect("good settings")
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -320,7 +321,7 @@ async fn certificates_and_then_the_authority_are_replaced_under_load() {
         for n in 0..3 {
             let look =
                 async || if cluster.log(n).contains(&line) { Ok(()) } else { Err("not yet") };
-            until(PATIENCE, look).await.unwrap_or_else(|why| panic!("{line}: {why}"));
+            until(TIMEOUT, look).await.unwrap_or_else(|why| panic!("{line}: {why}"));
             client(&dir, [cluster.url(n)]).append("l", ["new"]).await.expect("a new connection");
         }
     };

@@ -37,7 +37,7 @@ const LOG: &str = "a";
 const EVERY: Duration = Duration::from_millis(25);
 
 /// Reads outlast every pause of a node.
-const PATIENCE: Duration = Duration::from_secs(40);
+const TIMEOUT: Duration = Duration::from_secs(40);
 
 /// What was acknowledged, and when.
 #[derive(Default)]
@@ -147,7 +147,7 @@ async fn read(clients: Vec<Logs>, answers: Arc<Answers>, stop: Arc<AtomicBool>) 
                 let sent = Instant::now();
                 // In turn: the log's description, and its last record by a call and on a stream.
                 let header = match round % 4 {
-                    0 | 2 => describe(&mut client, LOG, asked, PATIENCE).await.map(|a| a.header),
+                    0 | 2 => describe(&mut client, LOG, asked, TIMEOUT).await.map(|a| a.header),
                     1 => last_record(&mut client, asked).await,
                     _ => last_record_on_a_stream(&mut client, asked).await,
                 };
@@ -173,7 +173,7 @@ fn of_last_record(asked: Consistency) -> ReadRequest {
 /// The header of a read of the last record.
 async fn last_record(client: &mut Logs, asked: Consistency) -> Result<Option<ReadHeader>, Status> {
     let mut request = Request::new(of_last_record(asked));
-    request.set_timeout(PATIENCE);
+    request.set_timeout(TIMEOUT);
     let mut stream = client.read(request).await?.into_inner();
     let first = stream.message().await?.expect("a first message");
     while stream.message().await?.is_some() {}

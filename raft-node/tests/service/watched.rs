@@ -4,9 +4,10 @@ use std::time::Duration;
 
 use quorate_raft_node::runtime;
 
-use super::{cluster::Cluster, create};
-
-const PATIENCE: Duration = Duration::from_secs(60);
+use super::{
+    cluster::{Cluster, TIMEOUT},
+    create,
+};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn load_balancers_and_operators_see_how_far_a_replica_lags() {
@@ -18,7 +19,7 @@ async fn load_balancers_and_operators_see_how_far_a_replica_lags() {
     let status = async |path: &str| cluster.get(follower, path).await.0;
     let becomes = async |path: &str, want: u16| {
         while status(path).await != want {
-            assert!(started.elapsed() < PATIENCE, "{path} does not become {want}");
+            assert!(started.elapsed() < TIMEOUT, "{path} does not become {want}");
             runtime::sleep(Duration::from_millis(20)).await;
         }
     };
@@ -52,7 +53,7 @@ async fn a_replica_that_was_stopped_between_checks_is_on_probation() {
     let started = runtime::now();
     let serves = async || {
         let (code, why) = cluster.get(follower, "/replica?max_lag=2s").await;
-        assert!(started.elapsed() < PATIENCE, "{why}");
+        assert!(started.elapsed() < TIMEOUT, "{why}");
         (code == 200, why)
     };
     while !serves().await.0 {

@@ -19,7 +19,7 @@ use super::{
 const ZONES: &str = "zone = \"zone-{id}\"";
 
 /// For several moves, each after the calm that it needs.
-const PATIENCE: Duration = Duration::from_secs(90);
+const TIMEOUT: Duration = Duration::from_secs(90);
 
 fn zone(n: usize) -> String {
     format!("zone-{}", n + 1)
@@ -35,7 +35,7 @@ async fn leads(cluster: &Cluster, n: usize) {
         Some(group) if group.role() == Role::Leader => Ok(()),
         group => Err(format!("{group:?}")),
     };
-    let found = until(PATIENCE, look).await;
+    let found = until(TIMEOUT, look).await;
     found.unwrap_or_else(|error| panic!("node {} does not lead: {error}", n + 1));
 }
 

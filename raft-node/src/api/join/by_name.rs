@@ -31,7 +31,7 @@ use crate::{
     join::{
         by_name::{Asked, ask, nonce_of},
         founder::Answer,
-        newcomer::{Decision, Newcomer, NotYet, Witness, is_arriving, judge},
+        newcomer::{Decision, Newcomer, NotYet, Witness, decide, is_arriving},
     },
     member::{Joined, NodeAddress, NodeId},
     membership::change::{Change, Member, Members},
@@ -232,7 +232,7 @@ impl Joining {
         let group = self.first_group();
         let groups: Vec<Members> = self.groups().map(Group::members).collect();
         let witness = Seen { joining: self, group, members: &groups[0] };
-        let instead_of = match judge(newcomer, &groups, &witness, self.rules.replace_after)? {
+        let instead_of = match decide(newcomer, &groups, &witness, self.rules.replace_after)? {
             Decision::Same(node) if group.has_member(node) == Some(true) => return Ok(node),
             Decision::Same(_) => return Err(not_now("the node is being added; ask again")),
             Decision::New { instead_of } => instead_of,

@@ -63,8 +63,9 @@ impl Joining {
                 let members = as_its_leader_knows(group.members(), &status, group.node_id(), heard);
                 let change = Change { remove: [old].into(), ..Change::default() };
                 let committed = *committed.get_or_insert(LogIndex(status.commit_index));
-                let leading = Leading { me: leader.id, committed, patience: group.leader_lease() };
-                match members.judge(&change, leading) {
+                let leading =
+                    Leading { me: leader.id, committed, max_silence: group.leader_lease() };
+                match members.check(&change, leading) {
                     Ok(_) => break,
                     Err(_) if began.elapsed() < caught_up::WITHIN => runtime::sleep(PAUSE).await,
                     Err(why) => return Err(not_now(format!("group {}: {why}", group.id))),
@@ -119,8 +120,8 @@ mod tests {
         let members =
             as_its_leader_knows(members(None), &status, 1, &members(Some(Duration::ZERO)));
         let leading =
-            Leading { me: 2, committed: LogIndex(last), patience: Duration::from_secs(1) };
-        members.judge(&Change { remove: [3].into(), ..Change::default() }, leading).is_ok()
+            Leading { me: 2, committed: LogIndex(last), max_silence: Duration::from_secs(1) };
+        members.check(&Change { remove: [3].into(), ..Change::default() }, leading).is_ok()
     }
 
     #[test]

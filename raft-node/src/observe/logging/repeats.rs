@@ -40,15 +40,15 @@ struct CallSite {
     /// Hash of each line of the last minute, and when it was written.
     written: HashMap<u64, Instant>,
     /// How many different lines may still be written at once.
-    room: u32,
-    /// When `room` was last increased.
+    allowance: u32,
+    /// When `allowance` was last increased.
     filled: Instant,
     left_out: u64,
 }
 
 impl CallSite {
     fn new(now: Instant) -> Self {
-        Self { written: HashMap::new(), room: AT_ONCE, filled: now, left_out: 0 }
+        Self { written: HashMap::new(), allowance: AT_ONCE, filled: now, left_out: 0 }
     }
 
     /// Decides whether `line` is written. If so, returns how many lines of this site were left out
@@ -56,16 +56,16 @@ impl CallSite {
     fn admit(&mut self, line: u64, now: Instant) -> Option<u64> {
         let more = (now.duration_since(self.filled).as_secs() / ONE_MORE.as_secs()) as u32;
         if more > 0 {
-            self.room = self.room.saturating_add(more).min(AT_ONCE);
+            self.allowance = self.allowance.saturating_add(more).min(AT_ONCE);
             self.filled = now;
         }
         let repeated =
             self.written.get(&line).is_some_and(|written| now.duration_since(*written) < AGAIN);
-        if repeated || self.room == 0 {
+        if repeated || self.allowance == 0 {
             self.left_out += 1;
             return None;
         }
-        self.room -= 1;
+        self.allowance -= 1;
         self.written.retain(|_, written| now.duration_since(*written) < AGAIN);
         self.written.insert(line, now);
         Some(std::mem::take(&mut self.left_out))

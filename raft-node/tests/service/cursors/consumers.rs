@@ -9,7 +9,7 @@ use quorate_client::{
 use quorate_local::until;
 use quorate_raft_node::runtime;
 
-use super::{PATIENCE, alone, append, next, pipe, values};
+use super::{TIMEOUT, alone, append, next, pipe, values};
 
 fn result(value: &'static str) -> Vec<AppendPart> {
     let batch = Batch::of([value]).expect("a batch");
@@ -143,7 +143,7 @@ async fn results_are_appended_after_an_append_was_cancelled() {
         cluster.resume(0);
         assert!(sent.is_err(), "the node can't have answered");
         let appended = || async { values(&client, "{t}out").await.pop().ok_or("nothing yet") };
-        until(PATIENCE, appended).await.expect("it takes effect");
+        until(TIMEOUT, appended).await.expect("it takes effect");
     }
     consumer.append(&second, result("7")).await.expect("an append");
     assert_eq!(values(&client, "{t}out").await, [7, 7]);
@@ -170,10 +170,10 @@ async fn another_source_is_copied_exactly_once() {
         };
         client.append_and_acknowledge(result(value), &[moved_on]).await
     };
-    let (first, place) = until(PATIENCE, claim).await.expect("a claim");
+    let (first, place) = until(TIMEOUT, claim).await.expect("a claim");
     assert_eq!(place, "");
     copy(first, "0", "line 1").await.expect("an append");
-    let (second, place) = until(PATIENCE, claim).await.expect("its lease is over");
+    let (second, place) = until(TIMEOUT, claim).await.expect("its lease is over");
     assert_eq!(place, "line 1");
     let late = copy(first, "1", "line 2").await.expect_err("it was replaced");
     assert_eq!((late.kind(), late.effect()), (ErrorKind::ClaimLost, Effect::None));
