@@ -11,6 +11,7 @@
 //! | `cli` | the command line |
 //! | `node` | puts a node together, runs it and stops it |
 //! | `api` | the services for clients and operators |
+//! | `replicas` | which groups run on this node |
 //! | `read`, `write` | how fresh an answer is, and what proves it; how a command gets into the log |
 //! | `alarms` | alarms, the last 15 minutes, changes of leader |
 //! | `join`, `peer` | how a node becomes part of a cluster; calls between nodes |
@@ -21,9 +22,10 @@
 //! | `observe` | metrics, log lines, exit codes, and the HTTP port |
 //! | `connections`, `log_store` | incoming connections and their limits; the Raft log on disk |
 //! | `disk` | free space, the reserve, and what happens when a disk is full |
-//! | `clock`, `crash`, `durable`, `member`, `runtime` | what many modules need |
+//! | `budget`, `clock`, `crash`, `durable`, `member`, `runtime` | what many modules need |
 pub mod alarms;
 pub mod api;
+mod budget;
 mod certificates;
 pub mod cli;
 pub mod clock;
@@ -47,6 +49,7 @@ pub mod raft;
 pub mod read;
 #[cfg(test)]
 mod reference;
+pub mod replicas;
 pub mod runtime;
 pub mod shutdown;
 pub mod write;

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use quorate_jepsen_core::seed::Seed;
-use quorate_state_machine::types::LogIndex;
+use quorate_state_machine::types::{GroupId, LogIndex};
 
 use crate::{
     cluster::{self, Cluster},
@@ -40,7 +40,7 @@ fn others_than(id: HostId) -> impl Iterator<Item = HostId> {
 /// Turns flipped reads on or off. A restart of the process turns them off.
 fn flip_reads(id: HostId, flipped: bool) {
     if let Some(node) = cluster::node(id) {
-        node.groups.iter().for_each(|group| group.store().flip_reads(flipped));
+        node.groups().iter().for_each(|group| group.store().flip_reads(flipped));
     }
 }
 
@@ -286,9 +286,20 @@ impl Nemesis {
                 cluster.lose(lost);
                 self.change(cluster, Job::RemoveAfterLoss { node, lost, by })?;
             }
+            Fault::StopGroup { who, group, ticks } => {
+                let id = Self::up(cluster, *who)?;
+                let (control, group) = (cluster::node(id)?.control.clone(), GroupId(*group));
+                let down = std::time::Duration::from_millis(*ticks);
+                // A panic is a violation.
+                host::spawn(id, async move {
+                    control.stop(group).await.expect("a group stops");
+                    quorate_raft_node::runtime::sleep(down).await;
+                    control.start(group).await.expect("a group starts again");
+                });
+            }
             Fault::SnapshotAndPurge { who } => {
                 let id = Self::up(cluster, *who)?;
-                for group in cluster::node(id)?.groups.clone() {
+                for group in cluster::node(id)?.groups() {
                     host::spawn(id, async move {
                         let applied = LogIndex(group.watch_applied().borrow().index.0);
                         let snapshot = group.trigger_snapshot().await;

@@ -21,7 +21,10 @@ use quorate_raft_node::{
     },
     member::NodeAddress,
     membership::{identity, start},
-    node::assembly::{Assembly, Seams, Settings, assemble, is_fresh},
+    node::{
+        assembly::{Assembly, Seams, Settings, assemble},
+        groups::Groups,
+    },
     peer::{
         client::PeerClient, endpoint::PeerEndpoint, handler::PeerHandler, identity::LocalIdentity,
         options::PeerOptions, transport::PeerAddress,
@@ -59,8 +62,8 @@ pub struct Setup {
 
 /// A running node.
 pub struct Node {
-    /// Its groups, by number.
-    pub groups: Vec<Group>,
+    /// Starts and stops its groups.
+    pub control: Arc<Groups<DiskLog>>,
     /// The service for clients.
     pub logs: Arc<Logs>,
     /// The service for operators.
@@ -81,6 +84,12 @@ pub(crate) fn address(node: HostId) -> NodeAddress {
 }
 
 impl Node {
+    /// The groups that run on it, in order.
+    #[must_use]
+    pub fn groups(&self) -> Vec<Group> {
+        self.logs.context.replicas.local_groups()
+    }
+
     /// Starts a node; must run on the node's host.
     ///
     /// # Errors
@@ -140,7 +149,7 @@ impl Node {
             peers: peer_client.clone(),
             past_members,
             joining: None,
-            condition: None,
+            monitor: None,
             facts: NodeFacts {
                 node_uuid: uuid_of(id),
                 client_address,
@@ -150,15 +159,17 @@ impl Node {
                 durability: "simulated",
             },
         };
-        let listed = groups.iter().flat_map(|parts| parts.group.members().nodes.into_keys());
+        let local = context.replicas.local_groups();
+        let listed = local.iter().flat_map(|group| group.members().nodes.into_keys());
         let mut others: BTreeSet<HostId> = listed.chain(setup.first_members.clone()).collect();
         others.remove(&id);
         runtime::spawn(introduce(peer_client, others));
         if id == setup.first_members[0] {
             let members: BTreeMap<_, _> =
                 setup.first_members.iter().map(|node| (*node, address(*node))).collect();
-            for parts in groups.iter().filter(|parts| is_fresh(&parts.log)) {
-                let (group, members) = (parts.group.clone(), members.clone());
+            let fresh = groups.fresh();
+            for group in local.into_iter().filter(|group| fresh.contains(&group.id)) {
+                let members = members.clone();
                 runtime::spawn(async move {
                     // Fails only if the node dies meanwhile; its next start tries again.
                     let _ = group.initialize(members).await;
@@ -166,7 +177,7 @@ impl Node {
             }
         }
         Ok(Self {
-            groups: groups.into_iter().map(|parts| parts.group).collect(),
+            control: groups,
             logs: Arc::new(Logs { context }),
             admin: Arc::new(admin),
             endpoint: peer_endpoint,

@@ -274,7 +274,10 @@ impl Operator {
         Fut: Future<Output = Result<Members, ChangeFailure>> + Send + 'static,
     {
         let asked = rpc::call(self.at, ATTEMPT, move |logs| async move {
-            let group = logs.context.groups[number as usize].reader.group().clone();
+            let replica = logs.context.replicas.get(quorate_state_machine::types::GroupId(number));
+            let Ok(group) = replica.map(|replica| replica.group().clone()) else {
+                return Ok(Err(ChangeFailure::NotLeader(None)));
+            };
             let done = runtime::timeout(ATTEMPT, step(group)).await;
             Ok::<_, Status>(
                 done.unwrap_or_else(|_| Err(ChangeFailure::Unknown("it took too long".to_owned()))),

@@ -232,7 +232,7 @@ impl Run {
         self.leaders.look(&mut self.found);
         for id in cluster::in_service() {
             let Some(node) = cluster::node(id) else { continue };
-            for group in &node.groups {
+            for group in &node.groups() {
                 if let Some(why) = cluster::stopped(group) {
                     let what = format!("n{id}, group {}: {why}", group.id.0);
                     self.found.push(Violation::new(STOPPED, what));
@@ -339,7 +339,7 @@ impl Run {
         let replicas = cluster::in_service().len();
         let disks: Vec<_> = self.shape.all_ids().map(crate::disk::stats).collect();
         let nodes = cluster::in_service().into_iter().filter_map(cluster::node);
-        let levels = nodes.flat_map(|node| node.groups.clone()).map(|group| group.state().level());
+        let levels = nodes.flat_map(|node| node.groups()).map(|group| group.state().level());
         let (newest, held_back): (Vec<_>, Vec<_>) = levels.partition(|l| *l == Level::HIGHEST);
         // Before the world, so that no part of a node outlives it.
         self.cluster = None;

@@ -164,7 +164,7 @@ impl Standstill {
                 let node = cluster::node(id)?;
                 let applied =
                     |g: &quorate_raft_node::raft::group::Group| g.watch_applied().borrow().index.0;
-                Some((id, node.groups.iter().map(applied).collect()))
+                Some((id, node.groups().iter().map(applied).collect()))
             })
             .collect();
         let equal = now.len() == all.len() && now.windows(2).all(|p| p[0].1 == p[1].1);

@@ -4,5 +4,6 @@
 
 mod dice;
 mod disk;
+mod groups;
 mod openraft;
 mod runs;

@@ -8,7 +8,7 @@ use quorate_sim::{
     settle, shrink,
 };
 
-fn plan(seed: u64) -> Plan {
+pub(crate) fn plan(seed: u64) -> Plan {
     Plan {
         seed,
         fault_ticks: 3000,

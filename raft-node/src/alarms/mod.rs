@@ -15,12 +15,13 @@ pub mod rules;
 pub mod silent;
 
 use std::{
+    collections::BTreeMap,
     sync::{Arc, atomic::Ordering},
     time::Duration,
 };
 
 use parking_lot::Mutex;
-use quorate_state_machine::types::LogIndex;
+use quorate_state_machine::types::{GroupId, LogIndex};
 
 use self::{
     alarm::Alarm,
@@ -37,7 +38,7 @@ use crate::{
     observe::Metrics,
     peer::contact::Contact,
     raft::group::{Group, Role},
-    runtime,
+    runtime::{self, Task},
 };
 
 /// Time between checks.
@@ -58,8 +59,8 @@ pub type Known = Box<dyn Fn() -> Option<Duration> + Send + Sync>;
 
 /// Where the facts come from.
 pub struct Sources {
-    /// All groups of this node.
-    pub groups: Vec<Watched>,
+    /// The groups that run on this node now.
+    pub groups: Box<dyn Fn() -> Vec<Watched> + Send + Sync>,
     pub metrics: Arc<Metrics>,
     /// Its Raft log.
     pub log: LogStore,
@@ -97,21 +98,13 @@ impl Monitor {
     #[must_use]
     pub fn watch(sources: Sources) -> Arc<Self> {
         let leaders = Leaders::default();
-        for Watched { group, contact } in &sources.groups {
-            let (clock, election_min) = (sources.clock.clone(), sources.election_min);
-            runtime::spawn(leaders.clone().record(
-                group.clone(),
-                contact.clone(),
-                clock,
-                election_min,
-            ));
-        }
         let this =
             Arc::new(Self { sources, silent: Silent::default(), leaders, state: Mutex::default() });
         let monitor = this.clone();
         runtime::spawn(async move {
-            let mut committed = vec![LogIndex(0); monitor.sources.groups.len()];
+            let (mut committed, mut recorders) = (BTreeMap::new(), BTreeMap::new());
             loop {
+                monitor.record_leaders(&mut recorders);
                 monitor.check(&mut committed).await;
                 runtime::next_beat(EVERY).await;
             }
@@ -119,8 +112,19 @@ impl Monitor {
         this
     }
 
+    /// Starts a recorder for each replica that has none. A recorder ends with its replica's core.
+    fn record_leaders(&self, recorders: &mut BTreeMap<GroupId, Task<()>>) {
+        recorders.retain(|_, recorder| !recorder.is_finished());
+        for Watched { group, contact } in (self.sources.groups)() {
+            recorders.entry(group.id).or_insert_with(|| {
+                let (clock, election_min) = (self.sources.clock.clone(), self.sources.election_min);
+                runtime::spawn(self.leaders.clone().record(group, contact, clock, election_min))
+            });
+        }
+    }
+
     /// `committed`: the groups' commit indexes at the previous check.
-    async fn check(&self, committed: &mut [LogIndex]) {
+    async fn check(&self, committed: &mut BTreeMap<GroupId, LogIndex>) {
         let dir = self.sources.data_dir.clone();
         let volume = runtime::blocking(move || Volume::of(&dir)).await;
         let now_ms = self.sources.clock.wall_ms();
@@ -128,16 +132,11 @@ impl Monitor {
         let (alarms, history) = &mut *self.state.lock();
         history.add(now_ms, runtime::now(), totals);
         let facts = Facts {
-            groups: self
-                .sources
-                .groups
+            groups: (self.sources.groups)()
                 .iter()
-                .zip(committed)
-                .map(|(watched, committed)| {
-                    self.group(
-                        watched,
-                        std::mem::replace(committed, watched.group.standing().commit_index),
-                    )
+                .map(|watched| {
+                    let now = watched.group.standing().commit_index;
+                    self.group(watched, committed.insert(watched.group.id, now).unwrap_or_default())
                 })
                 .collect(),
             silent: self.silent.nodes(),
@@ -181,7 +180,8 @@ impl Monitor {
         let appends = self.sources.metrics.appends();
         let reads = self.sources.metrics.reads().into_iter();
         let answered = reads.filter(|(_, outcome, _)| matches!(*outcome, "ok" | "marked"));
-        let led = self.sources.groups.iter().filter(|one| one.group.role() == Role::Leader);
+        let led =
+            (self.sources.groups)().into_iter().filter(|one| one.group.role() == Role::Leader);
         Totals {
             records: appends.records,
             bytes: appends.bytes,
@@ -199,8 +199,9 @@ impl Monitor {
     /// Whether this replica knows no leader, or has not heard it for longer than an election takes to begin.
     #[must_use]
     pub fn is_leaderless(&self, group: &Group) -> bool {
-        let watched = self.sources.groups.iter().find(|watched| watched.group.id == group.id);
-        watched.is_some_and(|watched| self.group(watched, LogIndex(0)).leaderless)
+        let watched =
+            (self.sources.groups)().into_iter().find(|watched| watched.group.id == group.id);
+        watched.is_some_and(|watched| self.group(&watched, LogIndex(0)).leaderless)
     }
 
     /// The alarms that this node sees, the critical ones first.

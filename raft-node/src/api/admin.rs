@@ -64,13 +64,14 @@ pub struct Admin {
 
 impl Admin {
     /// The group that a request names.
-    pub(super) fn group(&self, number: u32) -> Result<&Group, ApiError> {
-        if (number as usize) < self.context.groups.len() {
-            return Ok(self.context.sides(GroupId(number)).reader.group());
+    pub(super) fn group(&self, number: u32) -> Result<Group, ApiError> {
+        let replicas = &self.context.replicas;
+        if number < replicas.group_count() {
+            return Ok(replicas.get(GroupId(number))?.group().clone());
         }
         Err(ApiError::invalid(format!(
             "there is no group {number}; this cluster has groups 0 to {}",
-            self.context.groups.len() - 1
+            replicas.group_count() - 1
         )))
     }
 

@@ -161,7 +161,7 @@ fn expected_offset_by_leader(
     group: GroupId,
     part: &AppendPart,
 ) -> Result<(), ApiError> {
-    let view = context.sides(group).reader.group().view()?;
+    let view = context.replicas.get(group)?.group().view()?;
     let log = view.log(&part.log)?;
     match (log, part.expected_offset) {
         (Some(log), Some(expected)) if log.next_offset != expected => {

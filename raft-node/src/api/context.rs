@@ -2,7 +2,7 @@
 
 use std::{
     future::poll_fn,
-    sync::{Arc, atomic::AtomicU64},
+    sync::Arc,
     task::{self, Poll, ready},
     time::Duration,
 };
@@ -29,12 +29,13 @@ use super::{
 use crate::{
     member::NodeId,
     observe::Metrics,
-    read::reader::Reader,
+    peer::facts::PeerFacts,
+    replicas::Replicas,
     runtime,
     write::{
         admission::{Admission, DiskAdmission, Permit},
         levels::Levels,
-        proposer::{Answer, Proposer},
+        proposer::Answer,
     },
 };
 
@@ -91,17 +92,6 @@ impl LastCall {
     }
 }
 
-/// How one group is written and read.
-#[derive(Clone)]
-pub struct GroupSides {
-    /// Writing.
-    pub proposer: Proposer,
-    /// Reading.
-    pub reader: Reader,
-    /// Every member shows everything up to this log index, also right after a crash (`copies`).
-    pub shown_for_good: Arc<AtomicU64>,
-}
-
 /// Shared by all services of the node.
 pub struct Context {
     /// Cluster id.
@@ -110,14 +100,16 @@ pub struct Context {
     pub node_id: u64,
     /// Where this node is; empty: not given.
     pub zone: String,
-    /// All groups, by number.
-    pub groups: Vec<GroupSides>,
+    /// The groups that run here.
+    pub replicas: Arc<Replicas>,
     /// The bound on commands in flight.
     pub admission: Admission,
     /// Cancelled when the node begins to stop.
     pub stop: CancellationToken,
     /// The groups' format levels, and which members hold them back.
     pub levels: Arc<Levels>,
+    /// What the other nodes report about themselves.
+    pub peer_facts: Arc<PeerFacts>,
     /// Whether this node is out of use.
     pub drained: Drained,
     /// Refuses appends while disks are nearly full.
@@ -251,20 +243,14 @@ impl Context {
     /// The name breaks a rule.
     pub fn locate(&self, name: &str) -> Result<(LogName, GroupId), ApiError> {
         let name = LogName::new(name)?;
-        let group = route::group_of(&name, self.groups.len() as u32);
+        let group = route::group_of(&name, self.replicas.group_count());
         Ok((name, group))
-    }
-
-    /// One group's sides.
-    #[must_use]
-    pub fn sides(&self, group: GroupId) -> &GroupSides {
-        &self.groups[group.0 as usize]
     }
 
     /// Admits and queues a command.
     ///
     /// # Errors
-    /// The node is stopping or overloaded. The command has no effect then.
+    /// The node is stopping or overloaded, or lacks the group. The command has no effect then.
     pub fn submit(
         &self,
         group: GroupId,
@@ -273,15 +259,16 @@ impl Context {
         if self.stop.is_cancelled() {
             return Err(ApiError::shutting_down());
         }
+        let replica = self.replicas.get(group)?;
         self.access.charge(self, &command)?;
         if takes_room(&command) {
-            self.room.check(self.sides(group).reader.group())?;
+            self.room.check(replica.group())?;
         }
         let permit: Permit = self
             .admission
             .admit(command.encoded_len())
             .inspect_err(|_| self.metrics.admission_refused())?;
-        Ok(self.sides(group).proposer.submit(command, permit))
+        Ok(replica.proposer.submit(command, permit))
     }
 
     /// Submits a command and waits for its outcome. If the deadline passes first, the effect is
@@ -315,7 +302,7 @@ impl Context {
     pub fn zone_of(&self, node: NodeId) -> String {
         match node == self.node_id {
             true => self.zone.clone(),
-            false => self.levels.build(node).map(|build| build.zone).unwrap_or_default(),
+            false => self.peer_facts.build(node).map(|build| build.zone).unwrap_or_default(),
         }
     }
 

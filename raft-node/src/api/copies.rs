@@ -22,13 +22,14 @@ use quorate_state_machine::{
 };
 
 use super::{
-    context::{Context, Deadline, GroupSides},
+    context::{Context, Deadline},
     errors::ApiError,
 };
 use crate::{
     member::NodeId,
     observe::metrics::Name,
     raft::group::{GroupVitals, Role},
+    replicas::Replica,
     runtime,
 };
 
@@ -59,7 +60,8 @@ fn durable(vitals: &GroupVitals, index: LogIndex) -> Vec<NodeId> {
 
 /// The voters that have everything up to `index` on disk.
 pub(super) async fn durable_on(context: &Context, group: GroupId, index: LogIndex) -> Vec<NodeId> {
-    let group = context.sides(group).reader.group();
+    let Ok(replica) = context.replicas.get(group) else { return Vec::new() };
+    let group = replica.group();
     let mut found = durable(&group.vitals(), index);
     // The entry is committed, but the count of its copies may arrive a moment after that.
     for _ in 0..50 {
@@ -90,7 +92,7 @@ enum Missing {
 /// The wait of one append.
 struct Wait<'a> {
     context: &'a Context,
-    sides: &'a GroupSides,
+    replica: &'a Replica,
     index: LogIndex,
     ack: Ack,
     /// The index of the committed seal.
@@ -105,7 +107,7 @@ fn pauses() -> impl Iterator<Item = Duration> {
 
 impl Wait<'_> {
     fn missing(&self) -> Missing {
-        let group = self.sides.reader.group();
+        let group = self.replica.group();
         let vitals = group.vitals();
         if vitals.role != Role::Leader {
             return Missing::Unknown;
@@ -120,7 +122,7 @@ impl Wait<'_> {
         } else if self.ack == Ack::All {
             return Missing::Nothing;
         }
-        if self.sides.shown_for_good.load(Ordering::Relaxed) >= self.index.0 {
+        if self.replica.shown_for_good.load(Ordering::Relaxed) >= self.index.0 {
             return Missing::Nothing;
         }
         let members = [&vitals.voters[..], &vitals.learners].concat();
@@ -140,18 +142,18 @@ impl Wait<'_> {
         } else if !late.is_empty() {
             return Missing::Applies(late);
         }
-        self.sides.shown_for_good.fetch_max(self.index.0, Ordering::Relaxed);
+        self.replica.shown_for_good.fetch_max(self.index.0, Ordering::Relaxed);
         Missing::Nothing
     }
 
     fn has_seals(&self) -> bool {
-        self.sides.reader.group().state().level() >= Level::SEALS
+        self.replica.group().state().level() >= Level::SEALS
     }
 
     /// Asks a member until it has applied the entry.
     async fn ask(&self, node: NodeId) {
         for pause in pauses() {
-            if self.context.levels.has_applied(self.sides.reader.group(), node, self.index).await {
+            if self.context.peer_facts.has_applied(self.replica.group(), node, self.index).await {
                 self.applied.lock().insert(node);
                 return;
             }
@@ -166,7 +168,7 @@ impl Wait<'_> {
             false => Command::RaiseLevel { level: Level::FIRST, version: String::new() },
         };
         let permit = self.context.admission.admit(seal.encoded_len()).ok()?;
-        let outcome = self.sides.proposer.submit(seal, permit).await.ok()?.ok()?;
+        let outcome = self.replica.proposer.submit(seal, permit).await.ok()?.ok()?;
         self.applied.lock().clear();
         Some(outcome.at.index)
     }
@@ -176,7 +178,7 @@ impl Wait<'_> {
         let mut looks = pauses().enumerate();
         loop {
             let (look, pause) = looks.next().expect("the pauses don't end");
-            let change = self.sides.reader.group().next_change();
+            let change = self.replica.group().next_change();
             // Whether these end in time or not, the next look decides.
             match self.missing() {
                 Missing::Copies(_) if look < EAGER_LOOKS => {
@@ -220,16 +222,16 @@ pub(super) async fn wait(
     let count = |outcome| {
         context.metrics.observe_duration(Name::AckWait, [level, outcome], started.elapsed())
     };
-    let mut wait = Wait {
-        context,
-        sides: context.sides(group),
-        index,
-        ack,
-        seal: None,
-        applied: Mutex::default(),
+    let found = match context.replicas.get(group) {
+        Ok(replica) => {
+            let applied = Mutex::default();
+            let mut wait = Wait { context, replica: &replica, index, ack, seal: None, applied };
+            let found = runtime::timeout(deadline.left(), wait.settled()).await;
+            found.unwrap_or_else(|_| wait.missing())
+        }
+        Err(_) => Missing::Unknown,
     };
-    let found = runtime::timeout(deadline.left(), wait.settled()).await;
-    let (kind, why) = match found.unwrap_or_else(|_| wait.missing()) {
+    let (kind, why) = match found {
         Missing::Nothing => {
             count("reached");
             return Ok(());

@@ -49,7 +49,8 @@ async fn needs_level(context: &Context, group: GroupId) -> Result<(), ApiError> 
 
 /// Whether the group counts deliveries precisely. Until then, workers go on without that.
 fn counts_precisely(context: &Context, group: GroupId) -> bool {
-    context.sides(group).reader.group().state().level() >= Level::DELIVERIES
+    let replica = context.replicas.get(group);
+    replica.is_ok_and(|replica| replica.group().state().level() >= Level::DELIVERIES)
 }
 
 fn mode(mode: i32) -> Result<Mode, ApiError> {
@@ -131,7 +132,7 @@ pub(super) async fn acks(
             return Err(ApiError::invalid("`dead_letter_log` names no part of this append"));
         }
         let (of, id, mut ack) = ack(context, wire)?;
-        if context.sides(group).reader.group().state().level() >= Level::SEALS {
+        if context.replicas.get(group)?.group().state().level() >= Level::SEALS {
             ack.dead_letter_log = target.map(|part| part.log.clone());
         }
         match of == group {
@@ -335,12 +336,14 @@ pub(super) async fn set(
     needs_level(context, group).await?;
     let (log, name) = (id.log.clone(), id.name.clone());
     let command = Command::Cursor(id, CursorCommand::Set { mode, to, hold });
+    // Looked up first: after the change, a refusal without effect would be false.
+    let replica = context.replicas.get(group)?;
     let (outcome, accepted) = context.execute(group, caller.asks(command), deadline).await?;
     let Accepted::CursorSet(incarnation, cursor) = accepted else {
         unreachable!("a change of a cursor is answered with CursorSet");
     };
     // This node has applied the change.
-    let view = context.sides(group).reader.group().view()?;
+    let view = replica.group().view()?;
     let described = match view.log(&log)? {
         Some(log) if log.incarnation == incarnation => view.cursor(&log, &name)?,
         _ => None,

@@ -91,14 +91,10 @@ fn set(context: &Context, until: Option<Until>) {
     context.room.builds.set_drained(until.is_some());
 }
 
-fn groups(context: &Context) -> Vec<&Group> {
-    context.groups.iter().map(|sides| sides.reader.group()).collect()
-}
-
 /// The voter that should lead instead of this node: it answers, is in use, and has the log up to `index`. A
 /// leader that begins a hand-over proposes nothing more, so it must not try any other.
 async fn successor(context: &Context, group: &Group, index: LogIndex) -> Option<NodeId> {
-    context.levels.ask(&[group]).await;
+    context.peer_facts.ask(std::slice::from_ref(group)).await;
     let (vitals, builds) = (group.vitals(), &context.room.builds);
     let able = vitals.matched.into_iter().filter(|(node, matched)| {
         *node != context.node_id
@@ -110,34 +106,37 @@ async fn successor(context: &Context, group: &Group, index: LogIndex) -> Option<
 }
 
 /// Leaves the leadership of a group to the others, as far as they can take it, while this drain lasts.
-async fn stand_back(context: &Context, monitor: Option<&Monitor>, group: &Group, mine: Until) {
+async fn stand_back(context: &Context, monitor: Option<&Monitor>, id: GroupId, mine: Until) {
     let mut last_led = runtime::now();
     // Of the previous look: under load, a healthy follower may never have the very latest entry.
-    let mut committed = group.standing().commit_index;
+    let mut committed = None;
     while context.drained.until() == Some(mine) && runtime::now() < mine.at {
-        if !monitor.is_some_and(|monitor| monitor.is_leaderless(group)) {
-            last_led = runtime::now();
+        if let Ok(replica) = context.replicas.get(id) {
+            let group = replica.group();
+            let index = committed.unwrap_or_else(|| group.standing().commit_index);
+            if !monitor.is_some_and(|monitor| monitor.is_leaderless(group)) {
+                last_led = runtime::now();
+            }
+            group.stand_for_election(last_led.elapsed() > group.leader_lease() * HEAD_START);
+            if group.role() == Role::Leader
+                && let Some(to) = successor(context, group, index).await
+            {
+                group.hand_over_to(to).await;
+            }
+            committed = Some(group.standing().commit_index);
         }
-        group.stand_for_election(last_led.elapsed() > group.leader_lease() * HEAD_START);
-        if group.role() == Role::Leader
-            && let Some(to) = successor(context, group, committed).await
-        {
-            group.hand_over_to(to).await;
-        }
-        committed = group.standing().commit_index;
         runtime::sleep(WATCH_EVERY).await;
     }
 }
 
 /// Keeps leaderships away until the time is over or somebody ends it.
 async fn keep_away(context: Arc<Context>, monitor: Option<Arc<Monitor>>, mine: Until) {
-    let groups = groups(&context);
-    let each = groups.iter().map(|group| stand_back(&context, monitor.as_deref(), group, mine));
+    let each = context.replicas.ids().map(|id| stand_back(&context, monitor.as_deref(), id, mine));
     futures::future::join_all(each).await;
     // A later request has a task of its own.
     if context.drained.until().is_none_or(|until| until == mine) {
         set(&context, None);
-        groups.iter().for_each(|group| group.stand_for_election(true));
+        context.replicas.local_groups().iter().for_each(|group| group.stand_for_election(true));
         tracing::info!("this node is in use again");
     }
 }
@@ -147,7 +146,8 @@ async fn check(context: &Context, node: NodeId, first: &Members) -> Result<(), A
     if planted::is("drain_counts_no_voters") {
         return Ok(());
     }
-    let (groups, builds, me) = (groups(context), &context.room.builds, context.node_id);
+    let (groups, builds, me) =
+        (context.replicas.all_groups()?, &context.room.builds, context.node_id);
     let build = |voter| if voter == me { Some(builds.mine()) } else { builds.of(voter) };
     let is_full =
         |voter| if voter == me { context.room.reserve.is_full() } else { builds.is_full(voter) };
@@ -155,9 +155,9 @@ async fn check(context: &Context, node: NodeId, first: &Members) -> Result<(), A
         true => group.watch_applied().borrow().index,
         false => builds.applied(voter, group.id).unwrap_or_default(),
     };
-    context.levels.ask(&groups).await;
+    context.peer_facts.ask(&groups).await;
     // The leader is among the voters.
-    let committed = |group: &&Group| {
+    let committed = |group: &Group| {
         let vitals = group.vitals();
         vitals
             .voters
@@ -203,7 +203,7 @@ async fn check(context: &Context, node: NodeId, first: &Members) -> Result<(), A
             return Err(ApiError::of(ErrorKind::Conflict, message));
         }
         runtime::sleep(LOOK_EVERY).await;
-        context.levels.ask(&groups).await;
+        context.peer_facts.ask(&groups).await;
     }
 }
 
@@ -260,7 +260,7 @@ async fn ask_leader(
 
 /// Has the record of a drain removed once this node is in use again: after a restart, or when the time is over.
 pub async fn report_back(context: Arc<Context>, dialer: Dialer) {
-    let group = context.groups[0].reader.group();
+    let group = context.replicas.first().group();
     while !context.stop.is_cancelled() {
         runtime::next_beat(WATCH_EVERY).await;
         let _one = context.drained.asking.lock().await;
@@ -280,7 +280,7 @@ pub async fn report_back(context: Arc<Context>, dialer: Dialer) {
 
 /// Fails if this node is needed.
 async fn decide(context: &Context, dialer: &Dialer, force: bool) -> Result<(), ApiError> {
-    let first = context.groups[0].reader.group();
+    let first = context.replicas.first().group();
     if first.state().level() >= Level::SEALS {
         let request = RecordDrainRequest { drained: true, force, ..Default::default() };
         return ask_leader(context, dialer, request).await.or_else(|error| match force {
@@ -308,7 +308,7 @@ impl Admin {
         if request.end {
             let _one = context.drained.asking.lock().await;
             set(context, None);
-            if context.groups[0].reader.group().state().level() >= Level::SEALS
+            if context.replicas.first().group().state().level() >= Level::SEALS
                 && let Err(error) =
                     ask_leader(context, &dialer, RecordDrainRequest::default()).await
             {
@@ -331,7 +331,11 @@ impl Admin {
                 ms: context.access.wall_ms().saturating_add(for_ms),
             };
             set(context, Some(until));
-            context.groups.iter().for_each(|s| s.reader.group().stand_for_election(false));
+            context
+                .replicas
+                .local_groups()
+                .iter()
+                .for_each(|group| group.stand_for_election(false));
             tracing::info!(for_ms, "this node is drained");
             runtime::spawn(keep_away(context.clone(), monitor, until));
             Ok::<_, ApiError>(until)
@@ -339,7 +343,7 @@ impl Admin {
         let until = begun.await.map_err(|_| ApiError::shutting_down())??;
         let done = async {
             let leads = || {
-                let mut groups = context.groups.iter().map(|sides| sides.reader.group());
+                let mut groups = context.replicas.local_groups().into_iter();
                 groups.any(|group| group.role() == Role::Leader && group.vitals().voters.len() > 1)
             };
             while leads() || context.admission.in_flight_bytes() > 0 {

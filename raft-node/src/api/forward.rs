@@ -92,7 +92,8 @@ fn begin(
             ". It was not forwarded: in this cluster callers show the leader who they are";
         return Err(error);
     }
-    let reader = &context.sides(group).reader;
+    let replica = context.replicas.get(group)?;
+    let reader = &replica.reader;
     let leader = reader.group().leader().filter(|l| l.id != context.node_id);
     let Some(leader) = leader.filter(|l| !l.client_address.is_empty()) else {
         return Err(why.clone());
@@ -137,7 +138,7 @@ fn judge<T>(
             context.metrics.forwarded("failed");
             match status.code() {
                 Code::Unavailable | Code::DeadlineExceeded | Code::Cancelled | Code::Unknown => {
-                    permit.failed(context.sides(group).reader.freshness().now());
+                    permit.failed(context.replicas.first().reader.freshness().now());
                 }
                 // The leader is there, and would answer other reads.
                 _ => permit.succeeded(),

@@ -153,8 +153,8 @@ impl Joining {
         this
     }
 
-    fn groups(&self) -> impl Iterator<Item = &Group> {
-        self.context.groups.iter().map(|sides| sides.reader.group())
+    fn groups(&self) -> impl Iterator<Item = Group> + use<> {
+        self.context.replicas.local_groups().into_iter()
     }
 
     /// The authority, and the text of its file.
@@ -227,13 +227,13 @@ impl Joining {
             runtime::blocking(move || this.invitations.welcome((&secret, now_ms), address, id))
                 .await?;
         tracing::info!(node = newcomer.id, address = %newcomer.address, "a new node joins");
-        let nodes = self.context.groups[0].reader.group().members();
+        let nodes = self.context.replicas.first().group().members();
         let response = JoinResponse {
             cluster_id: self.context.cluster.to_vec().into(),
             node_id: newcomer.id,
             certificate,
             authority,
-            groups: self.context.groups.len() as u32,
+            groups: self.context.replicas.group_count(),
             nodes: members::wire(&self.context, nodes).nodes,
             administrators: self.administrators.clone(),
             revoked: revoked.unwrap_or_default(),
@@ -254,7 +254,7 @@ impl Joining {
             Ok(reserved) => Ok(reserved.into_inner().node_id),
             // A leader of 0.7.0 or before records none.
             Err(status) if status.code() == Code::Unimplemented => {
-                let members = self.context.groups[0].reader.group().members();
+                let members = self.context.replicas.first().group().members();
                 Ok(ids::next(&self.context, &self.past_members, &members).max(at_least))
             }
             Err(status) => Err(by_name::not_now(status.message())),
@@ -288,9 +288,9 @@ impl Joining {
                 tracing::info!(node, "the new node has joined again, with another id");
                 return;
             }
-            let mut missing = None;
+            let mut missing = self.context.replicas.all_groups().err().map(|why| why.to_string());
             for group in self.groups() {
-                match self.next_step(group, &target).await {
+                match self.next_step(&group, &target).await {
                     Ok(true) => {}
                     Ok(false) => missing = missing.or(Some("it was just changed".to_owned())),
                     Err(why) => missing = Some(format!("group {}: {why}", group.id)),

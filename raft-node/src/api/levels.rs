@@ -38,7 +38,8 @@ pub(super) async fn needs(
     level: Level,
     what: &str,
 ) -> Result<(), ApiError> {
-    let group = context.sides(id).reader.group();
+    let replica = context.replicas.get(id)?;
+    let group = replica.group();
     let until = runtime::now() + RISES_WITHIN;
     loop {
         if group.state().level() >= level {
@@ -82,7 +83,7 @@ impl Admin {
         request: RaiseLevelRequest,
         deadline: Deadline,
     ) -> Result<RaiseLevelResponse, ApiError> {
-        let group = self.group(request.group)?;
+        let group = &self.group(request.group)?;
         let asked = async { Ok(self.context.levels.raise(group).await) };
         let command = match deadline.run(asked, Effect::None).await? {
             Ok(command) => command,

@@ -214,9 +214,8 @@ pub(super) async fn list(
         ));
     }
     let mut found: Vec<(GroupId, LogDescription)> = Vec::new();
-    let mut headers = Vec::with_capacity(context.groups.len());
-    for number in 0..context.groups.len() as u32 {
-        let group = GroupId(number);
+    let mut headers = Vec::with_capacity(context.replicas.group_count() as usize);
+    for group in context.replicas.ids() {
         let view = read::view(context, group, request.consistency.clone(), deadline).await?;
         let mut after = after.clone();
         let mut visible = 0;

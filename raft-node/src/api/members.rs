@@ -92,7 +92,7 @@ where
     F: Future<Output = Result<(change::Members, T), ApiError>>,
 {
     const PAUSE: Duration = Duration::from_millis(20);
-    let (group, began) = (context.groups[0].reader.group(), runtime::now());
+    let (group, began) = (context.replicas.first().group(), runtime::now());
     loop {
         let standing = group.standing();
         if standing.role != Role::Leader {
@@ -126,7 +126,7 @@ pub(super) fn first_leader(
     dialer: &Dialer,
 ) -> Result<Option<AdminServiceClient<Channel>>, ApiError> {
     let unavailable = |why: String| ApiError::of(ErrorKind::Unavailable, why);
-    let leader = context.groups[0].reader.group().leader();
+    let leader = context.replicas.first().group().leader();
     let leader = leader.ok_or_else(|| unavailable("group 0 has no leader right now".to_owned()))?;
     if leader.id == context.node_id {
         return Ok(None);
@@ -185,7 +185,7 @@ impl Admin {
 
     /// Whether this node was a member. One that is on its way into the groups is still in some.
     fn was_removed(&self, node: NodeId) -> bool {
-        let mut groups = self.context.groups.iter().map(|sides| sides.reader.group().members());
+        let mut groups = self.context.replicas.local_groups().into_iter().map(|g| g.members());
         self.past_members.was_member(node) && !groups.any(|group| group.nodes.contains_key(&node))
     }
 
@@ -273,7 +273,7 @@ impl Admin {
         let (context, first) = (&self.context, GroupId(0));
         let what = "a preference for leaders";
         deadline.run(levels::needs(context, first, Level::CURSORS, what), Effect::None).await?;
-        let group = context.sides(first).reader.group();
+        let group = context.replicas.first().group();
         let change = async { Ok(group.prefer_leaders_in(&zones).await?) };
         let members = deadline.run(change, Effect::Unknown).await?;
         tracing::info!(?zones, "the zones for leaders were set");

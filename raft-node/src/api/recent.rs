@@ -95,9 +95,8 @@ impl Admin {
     pub(super) async fn recent(&self, caller: &Caller) -> Result<RecentResponse, ApiError> {
         let Some(monitor) = &self.monitor else { return Ok(RecentResponse::default()) };
         let history = monitor.history();
-        let groups = self.context.groups.iter().map(|sides| sides.reader.group());
-        let led: Vec<Group> =
-            groups.filter(|group| group.role() == Role::Leader).cloned().collect();
+        let mut led = self.context.replicas.local_groups();
+        led.retain(|group| group.role() == Role::Leader);
         let limit = MEASURED_CURSORS / led.len().max(1);
         let (mut activity, mut cursors) = (Vec::new(), Vec::new());
         for group in led {

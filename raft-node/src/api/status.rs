@@ -5,7 +5,7 @@ use std::time::Duration;
 use quorate_proto::admin::v1::{
     DiskStatus, ForwardStatus, GroupStatus, ReadCount, ReplicaProgress, StatusResponse,
 };
-use quorate_state_machine::{level::Level, types::GroupId};
+use quorate_state_machine::level::Level;
 
 use super::{
     access::Port,
@@ -13,7 +13,7 @@ use super::{
     errors::{self, ApiError},
     levels, members, read,
 };
-use crate::{disk::volume::Volume, read::forward::MAX_FORWARDED};
+use crate::{disk::volume::Volume, read::forward::MAX_FORWARDED, replicas::Replica};
 
 /// A proof of a replica's age that is younger than this is not renewed.
 const PROOF_AGE: Duration = Duration::from_millis(100);
@@ -24,9 +24,10 @@ const PROOF_PATIENCE: Duration = Duration::from_millis(300);
 impl Admin {
     pub(super) async fn node_status(&self) -> Result<StatusResponse, ApiError> {
         let context = &self.context;
-        let ids = (0..context.groups.len() as u32).map(GroupId);
+        let replicas = context.replicas.local();
+        let each: Vec<_> = replicas.iter().map(|replica| self.group_status(replica)).collect();
         // All at once, so that one probe brings all proofs.
-        let groups = futures::future::try_join_all(ids.map(|id| self.group_status(id))).await?;
+        let groups = futures::future::try_join_all(each).await?;
         let forward = context.forwarder.limits();
         let reads = context.metrics.reads().into_iter();
         let ports = context.access.ports(context);
@@ -69,24 +70,23 @@ impl Admin {
         if self.context.stop.is_cancelled() {
             return Some("shutting down".to_owned());
         }
-        self.context.groups.iter().find_map(|sides| {
-            let group = sides.reader.group();
+        self.context.replicas.local_groups().iter().find_map(|group| {
             let why = group.vitals().stopped?;
             Some(format!("group {} stopped: {why}", group.id))
         })
     }
 
-    async fn group_status(&self, id: GroupId) -> Result<GroupStatus, ApiError> {
-        let reader = &self.context.sides(id).reader;
+    async fn group_status(&self, replica: &Replica) -> Result<GroupStatus, ApiError> {
+        let reader = &replica.reader;
         let group = reader.group();
         let v = group.vitals();
         // After a time without reads there is no recent proof.
-        reader.freshness().lag(id, PROOF_AGE, PROOF_PATIENCE).await;
+        reader.freshness().lag(PROOF_AGE, PROOF_PATIENCE).await;
         let view = group.view()?;
         let applied = view.applied().unwrap_or_default().index;
         let standing = self.context.levels.of(group);
         Ok(GroupStatus {
-            group: id.0,
+            group: group.id.0,
             role: read::role(v.role).into(),
             term: v.term.0,
             leader: v.leader.map(errors::hint),
@@ -105,9 +105,9 @@ impl Admin {
             digest: view.digest().to_vec().into(),
             voters: v.voters,
             learners: v.learners,
-            age_ms: reader.freshness().age(id, applied).map(errors::age_ms),
-            worst_age_ms: reader.freshness().worst_age(id).map(errors::age_ms),
-            probe_us: reader.freshness().round_trip(id).map(|rtt| rtt.as_micros() as u64),
+            age_ms: reader.freshness().age(applied).map(errors::age_ms),
+            worst_age_ms: reader.freshness().worst_age().map(errors::age_ms),
+            probe_us: reader.freshness().round_trip().map(|rtt| rtt.as_micros() as u64),
             members: Some(members::wire(&self.context, group.members())),
             level: standing.level.0,
             possible_level: standing.possible.0,
@@ -116,12 +116,8 @@ impl Admin {
     }
 
     fn disk(&self) -> DiskStatus {
-        let state_bytes = self
-            .context
-            .groups
-            .iter()
-            .map(|g| g.reader.group().store().approximate_disk_bytes())
-            .sum();
+        let groups = self.context.replicas.local_groups();
+        let state_bytes = groups.iter().map(|group| group.store().approximate_disk_bytes()).sum();
         let volume = Volume::of(&self.facts.data_dir).ok();
         DiskStatus {
             data_dir: self.facts.data_dir.display().to_string(),

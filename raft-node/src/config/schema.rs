@@ -172,12 +172,14 @@ pub const KEYS: &[Key] = &[
     optional(
         "log.retain_mb",
         number(1, 1_048_576, "MiB"),
-        "Raft log kept for slow followers; a follower that needs older entries gets a snapshot",
+        "Raft log that a group keeps for slow followers; a follower that needs older entries gets a \
+         snapshot. More than 16 groups share 16 times this",
     ),
     optional(
         "state.memtable_mb",
         number(1, 4096, "MiB"),
-        "writes collected in memory before they are flushed, for each group",
+        "writes collected in memory before they are flushed, for each group. More than 16 groups \
+         share 16 times this",
     ),
     optional(
         "state.block_cache_mb",

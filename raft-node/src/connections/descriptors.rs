@@ -4,8 +4,7 @@ use std::io;
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
-/// Open files of a group's state (`max_open_files` of its RocksDB).
-const OF_A_GROUP: u64 = 512;
+use crate::budget;
 
 /// Open files of the Raft log, snapshot transfers, connections to other nodes, and the runtime.
 const OF_THE_NODE: u64 = 256;
@@ -55,7 +54,8 @@ impl Shares {
     #[must_use]
     pub fn of(limit: u64, groups: u32) -> Self {
         let limit = limit.min(MOST);
-        let files = (OF_THE_NODE + OF_A_GROUP * u64::from(groups)).min(limit / 2);
+        let states = budget::share(budget::STATE_FILES, groups) * u64::from(groups);
+        let files = (OF_THE_NODE + states).min(limit / 2);
         let peers = (limit / 8).min(1024);
         let clients = (limit - files - peers).saturating_sub(HTTP as u64);
         let count = |n: u64| usize::try_from(n.max(1)).expect("at most a million");

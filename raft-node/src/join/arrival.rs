@@ -11,11 +11,11 @@ const PAUSE: Duration = Duration::from_millis(500);
 const REMIND: Duration = Duration::from_secs(10);
 
 /// Returns when the node is a voter in all groups.
-pub(crate) async fn report(me: NodeId, groups: Vec<Group>) {
+pub(crate) async fn report(me: NodeId, group_count: u32, groups: impl Fn() -> Vec<Group>) {
     let (mut before, mut logged) = ((0, 0), runtime::now());
     loop {
         let (mut learner, mut voter, mut missing) = (0, 0, 0);
-        for group in &groups {
+        for group in groups() {
             match group.members().nodes.get(&me).map(|member| member.voter) {
                 Some(true) => voter += 1,
                 Some(false) => learner += 1,
@@ -24,14 +24,14 @@ pub(crate) async fn report(me: NodeId, groups: Vec<Group>) {
             let vitals = group.vitals();
             missing += vitals.commit_index.0.saturating_sub(vitals.applied_index.0);
         }
-        if voter == groups.len() {
+        if voter == group_count {
             tracing::info!("this node is a full member: it is a voter in all groups");
             return;
         }
         let now = (learner, voter);
         if now != before || (now != (0, 0) && logged.elapsed() >= REMIND) {
             tracing::info!(
-                groups = groups.len(),
+                groups = group_count,
                 learner,
                 voter,
                 missing_entries = missing,

@@ -12,10 +12,7 @@ use quorate_proto::raft::v1::IdentityReason;
 use quorate_state_machine::types::GroupId;
 use uuid::Uuid;
 
-use super::{
-    Fatal,
-    assembly::{GroupParts, is_fresh, storage},
-};
+use super::{Fatal, assembly::storage, groups::Groups};
 use crate::{
     config::Config,
     member::{Joined, Listed, NodeAddress, NodeId},
@@ -30,6 +27,7 @@ use crate::{
         host::HostTable,
         transport::PeerAddress,
     },
+    replicas::Replicas,
     runtime::{self, Task},
 };
 
@@ -51,7 +49,8 @@ pub(super) struct Facts {
     pub identity: NodeIdentity,
     pub client: Arc<PeerClient>,
     pub host: Arc<HostTable>,
-    pub groups: Vec<GroupParts>,
+    pub groups: Arc<Groups>,
+    pub replicas: Arc<Replicas>,
     pub waits_for: WaitsFor,
 }
 
@@ -80,8 +79,7 @@ impl Facts {
 
     /// The groups that have nothing on disk.
     fn fresh(&self) -> BTreeSet<GroupId> {
-        let numbered = (0..).map(GroupId).zip(&self.groups);
-        numbered.filter(|(_, parts)| is_fresh(&parts.log)).map(|(id, _)| id).collect()
+        self.groups.fresh().into_iter().collect()
     }
 
     fn tell_peers(&self, fresh: &BTreeSet<GroupId>) {
@@ -93,12 +91,11 @@ impl Facts {
     }
 
     async fn create(&self, groups: &BTreeSet<GroupId>) -> Result<(), String> {
-        for (id, parts) in
-            (0..).map(GroupId).zip(&self.groups).filter(|(id, _)| groups.contains(id))
-        {
+        for &id in groups {
+            let replica = self.replicas.get(id).map_err(|why| why.to_string())?;
             match id {
-                GroupId(0) => parts.group.initialize(self.named()).await?,
-                _ => parts.group.initialize(self.members()).await?,
+                GroupId(0) => replica.group().initialize(self.named()).await?,
+                _ => replica.group().initialize(self.members()).await?,
             }
         }
         Ok(())

@@ -21,7 +21,6 @@ use crate::{
     connections::dial::Dialer,
     durable,
     observe::exit::ExitCode,
-    raft::group::Group,
     runtime::{self, Instant},
 };
 
@@ -125,9 +124,9 @@ struct Difference {
 }
 
 /// Compares all groups once.
-async fn round(context: &Context, known: &mut Nodes, groups: &[Group]) -> Option<Difference> {
+async fn round(context: &Context, known: &mut Nodes) -> Option<Difference> {
     let me = context.node_id;
-    for group in groups {
+    for group in &context.replicas.local_groups() {
         let nodes = known.voters_of(group);
         if nodes.len() < 3 || !nodes.iter().any(|node| node.id == me) {
             // If two replicas differ, nothing shows which one is right.
@@ -172,7 +171,6 @@ pub(super) async fn until_different(
     config: Arc<Config>,
     context: Arc<Context>,
     dialer: Dialer,
-    groups: Vec<Group>,
 ) -> Fatal {
     let interval = Duration::from_secs(config.state.compare_interval_s);
     if interval.is_zero() {
@@ -185,7 +183,7 @@ pub(super) async fn until_different(
         let share = config.node_id % config.nodes.len() as u64;
         let offset = interval.mul_f64(share as f64 / config.nodes.len() as f64 / 2.0);
         runtime::sleep(interval / 2 + offset).await;
-        if let Some(different) = round(&context, &mut nodes, &groups).await {
+        if let Some(different) = round(&context, &mut nodes).await {
             break different;
         }
         runtime::sleep(interval.saturating_sub(began.elapsed())).await;

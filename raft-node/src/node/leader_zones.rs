@@ -69,13 +69,12 @@ pub(super) async fn run(context: Arc<Context>, client: Arc<PeerClient>) {
     let mut before = BTreeMap::new();
     while !context.stop.is_cancelled() {
         runtime::next_beat(LOOK_EVERY).await;
-        let zones = context.sides(GroupId(0)).reader.group().members().leaders_in;
+        let zones = context.replicas.first().group().members().leaders_in;
         if zones.is_empty() || context.drained.until_ms().is_some() {
             found.clear();
             continue;
         }
-        for sides in &context.groups {
-            let group = sides.reader.group();
+        for group in &context.replicas.local_groups() {
             let now = group.standing().commit_index;
             let committed = before.insert(group.id, now).unwrap_or(now);
             let Some((term, node)) = better(&context, group, &zones, committed) else {

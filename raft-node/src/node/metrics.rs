@@ -20,20 +20,20 @@ use crate::{
 
 impl Collect for NodeVitals {
     fn collect(&self, scrape: &mut Scrape) {
-        for (parts, changes) in self.groups.iter().zip(&self.leader_changes) {
-            let id = parts.group.id;
-            let vitals = parts.group.vitals();
+        for (id, changes) in self.context.replicas.ids().zip(&self.leader_changes) {
+            let Ok(replica) = self.context.replicas.get(id) else { continue };
+            let vitals = replica.group().vitals();
             raft(id, &vitals, scrape);
             scrape.set(Name::RaftLeaderChanges, &[&id], changes.count(&vitals));
-            scrape.set(Name::RecentBytes, &[&id], parts.group.recent().bytes() as u64);
-            let store = parts.group.store();
+            scrape.set(Name::RecentBytes, &[&id], replica.group().recent().bytes() as u64);
+            let store = replica.group().store();
             scrape.set(Name::StateStore, &[&id, &"disk"], store.approximate_disk_bytes());
             scrape.set(Name::StateStore, &[&id, &"memtable"], store.memtable_bytes());
-            let freshness = self.context.sides(id).reader.freshness();
+            let freshness = replica.reader.freshness();
             for (name, duration) in [
-                (Name::ReadAge, freshness.age(id, vitals.applied_index)),
-                (Name::ReadAgeWorst, freshness.worst_age(id)),
-                (Name::ReadProbe, freshness.round_trip(id)),
+                (Name::ReadAge, freshness.age(vitals.applied_index)),
+                (Name::ReadAgeWorst, freshness.worst_age()),
+                (Name::ReadProbe, freshness.round_trip()),
             ] {
                 if let Some(duration) = duration {
                     scrape.set(name, &[&id], duration);
@@ -122,8 +122,8 @@ const MAX_CURSORS: usize = 10_000;
 
 /// By group and not by name: that bounds the series, and this port must not reveal the logs of a closed cluster.
 fn cursors(context: &Context, scrape: &mut Scrape) {
-    let groups = context.groups.iter().map(|sides| sides.reader.group());
-    let led: Vec<_> = groups.filter(|group| group.role() == Role::Leader).collect();
+    let mut led = context.replicas.local_groups();
+    led.retain(|group| group.role() == Role::Leader);
     for group in &led {
         let lag = match group.view().and_then(|view| view.cursor_lag(MAX_CURSORS / led.len())) {
             Ok(lag) => lag,

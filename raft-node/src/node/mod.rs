@@ -2,6 +2,7 @@
 //!
 //! - `running_node`: opens the node's files, in order: identity and lock, Raft log, states.
 //! - `assembly`: joins the parts of a node; the simulation of whole clusters uses it as well.
+//! - `groups`: starts and stops its groups.
 //! - `bootstrap`: creates the cluster at its first start.
 //! - `rebuild`: gives up the node's data, and gets a new place.
 //! - `compare`: compares this replica with the others, and stops it if it differs.
@@ -17,6 +18,7 @@
 pub mod assembly;
 mod bootstrap;
 mod compare;
+pub mod groups;
 mod leader_zones;
 mod metrics;
 mod neighbours;
@@ -109,9 +111,11 @@ async fn live(config: Config, edge: Edge) -> Result<(), Fatal> {
     let dialer = parts.peer_options.dialer.clone();
     runtime::spawn(drain::report_back(parts.context.clone(), dialer.clone()));
     runtime::spawn(access::grant::fulfil(parts.context.clone(), config.data_dir.clone(), dialer));
-    if parts.groups.iter().any(|group| assembly::is_fresh(&group.log)) {
-        let groups = parts.groups.iter().map(|parts| parts.group.clone()).collect();
-        runtime::spawn(arrival::report(config.node_id, groups));
+    if !parts.groups.fresh().is_empty() {
+        let replicas = parts.context.replicas.clone();
+        runtime::spawn(arrival::report(config.node_id, config.groups, move || {
+            replicas.local_groups()
+        }));
     }
     let bootstrap = runtime::spawn(bootstrap::run(parts.bootstrap_facts(creates)));
     let neighbours = runtime::spawn(parts.neighbours().run());
@@ -200,29 +204,15 @@ async fn watch(parts: &RunningNode) -> Fatal {
             _ => std::future::pending().await,
         }
     };
-    let groups = parts.groups.iter().map(|g| Box::pin(g.group.stopped()));
-    let stopped = futures::future::select_all(groups);
-    let different = {
-        let groups = parts.groups.iter().map(|parts| parts.group.clone()).collect();
-        compare::until_different(
-            parts.config.clone(),
-            parts.context.clone(),
-            parts.peer_options.dialer.clone(),
-            groups,
-        )
-    };
-    let stuck = stalled::until_stalled(parts.groups.iter().map(|g| g.group.clone()).collect());
+    let dialer = parts.peer_options.dialer.clone();
+    let different = compare::until_different(parts.config.clone(), parts.context.clone(), dialer);
+    let stuck = stalled::until_stalled(&parts.context.replicas);
     tokio::select! {
         biased;
         why = log => log_failed(&why),
         refusal = refused => refused_by_a_peer(&parts.config, &refusal),
         fatal = different => fatal,
-        (why, group, _) = stopped => {
-            if let Some(newer) = parts.groups[group].group.state().newer() {
-                return Fatal::new(ExitCode::Config, newer);
-            }
-            group_stopped(group, &why)
-        }
+        fatal = parts.groups.failed() => fatal,
         fatal = stuck => fatal,
     }
 }

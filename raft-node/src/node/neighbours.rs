@@ -36,10 +36,8 @@ use crate::{
         client::{HelloAnswer, PeerClient},
         transport::PeerAddress,
     },
-    raft::{
-        group::{Group, Role},
-        members::ChangeFailure,
-    },
+    raft::{group::Role, members::ChangeFailure},
+    replicas::Replicas,
     runtime,
 };
 
@@ -61,7 +59,7 @@ pub(super) struct Neighbours {
     pub identity: NodeIdentity,
     pub client: Arc<PeerClient>,
     pub book: Arc<PeerBook>,
-    pub groups: Vec<Group>,
+    pub replicas: Arc<Replicas>,
     pub monitor: Arc<Monitor>,
     pub reserve: Arc<Reserve>,
 }
@@ -82,7 +80,7 @@ impl Neighbours {
     }
 
     async fn remember_members(&self) {
-        let (group, mut known) = (&self.groups[0], Vec::new());
+        let (group, mut known) = (self.replicas.first().group(), Vec::new());
         loop {
             let changed = group.next_standing();
             let node = |(id, member): (NodeId, Member)| Node {
@@ -153,7 +151,7 @@ impl Neighbours {
     /// is no list.
     fn listed(&self) -> BTreeMap<NodeId, BTreeSet<String>> {
         let mut listed: BTreeMap<NodeId, BTreeSet<String>> = BTreeMap::new();
-        for group in &self.groups {
+        for group in self.replicas.local_groups() {
             for (id, member) in group.members().nodes {
                 listed.entry(id).or_default().insert(member.address.peer);
             }
@@ -231,9 +229,10 @@ impl Neighbours {
     /// Updates the addresses in the members lists of the groups that this node leads. False if
     /// something remains to be done.
     async fn follow(&self, answers: &BTreeMap<NodeId, HelloAnswer>) -> bool {
+        let groups = self.replicas.local_groups();
         // A group without a leader can't be updated yet.
-        let mut done = self.groups.iter().all(|group| group.leader().is_some());
-        for group in self.groups.iter().filter(|group| group.role() == Role::Leader) {
+        let mut done = groups.iter().all(|group| group.leader().is_some());
+        for group in groups.iter().filter(|group| group.role() == Role::Leader) {
             let members = group.members();
             if members.changing {
                 // Another change is in progress.

@@ -6,14 +6,16 @@ use quorate_state_machine::store::{Compression, StoreOptions};
 
 use super::{
     Fatal,
-    assembly::{Assembly, GroupParts, Seams, Settings, assemble, storage},
+    assembly::{Assembly, Seams, Settings, assemble, storage},
     bootstrap::{self, WaitsFor},
     compare,
+    groups::Groups,
     neighbours::Neighbours,
 };
 use crate::{
     alarms::{Monitor, Sources, Watched},
     api::{access::AccessSettings, context::Context},
+    budget,
     certificates::{self, Security},
     clock::SystemClock,
     config::Config,
@@ -51,7 +53,7 @@ pub(super) struct RunningNode {
     pub peer_client: Arc<PeerClient>,
     pub peer_endpoint: PeerEndpoint,
     pub peer_stats: Arc<PeerStats>,
-    pub groups: Vec<GroupParts>,
+    pub groups: Arc<Groups>,
     pub past_members: Arc<PastMembers>,
     pub context: Arc<Context>,
     pub metrics: Arc<Metrics>,
@@ -115,7 +117,7 @@ impl RunningNode {
             let noted = runtime::blocking(move || past.note(&place.past_members)).await;
             noted.map_err(|e| storage("the list of past members", e))?;
         }
-        let monitor = watch(&config, &log_store, &groups, &context, &security, rebuilt_ms);
+        let monitor = watch(&config, &log_store, &context, &security, rebuilt_ms);
         Ok(Self {
             config,
             identity,
@@ -143,7 +145,7 @@ impl RunningNode {
             identity: self.identity.clone(),
             client: self.peer_client.clone(),
             book: self.book.clone(),
-            groups: self.groups.iter().map(|parts| parts.group.clone()).collect(),
+            replicas: self.context.replicas.clone(),
             monitor: self.monitor.clone(),
             reserve: self.context.room.reserve.clone(),
         }
@@ -157,6 +159,7 @@ impl RunningNode {
             client: self.peer_client.clone(),
             host: self.host.clone(),
             groups: self.groups.clone(),
+            replicas: self.context.replicas.clone(),
             waits_for: self.waits_for.clone(),
         }
     }
@@ -165,7 +168,6 @@ impl RunningNode {
 fn watch(
     config: &Config,
     log: &LogStore,
-    groups: &[GroupParts],
     context: &Arc<Context>,
     security: &Security,
     rebuilt_ms: Option<u64>,
@@ -173,10 +175,15 @@ fn watch(
     let election_max = Duration::from_millis(config.raft.election_max_ms);
     let (security, reads, drained) = (security.clone(), context.clone(), context.clone());
     Monitor::watch(Sources {
-        groups: groups
-            .iter()
-            .map(|parts| Watched { group: parts.group.clone(), contact: parts.contact.clone() })
-            .collect(),
+        groups: Box::new({
+            let replicas = context.replicas.clone();
+            move || {
+                let local = replicas.local().into_iter();
+                local
+                    .map(|r| Watched { group: r.group().clone(), contact: r.contact.clone() })
+                    .collect()
+            }
+        }),
         metrics: context.metrics.clone(),
         log: log.clone(),
         data_dir: config.data_dir.clone(),
@@ -188,8 +195,8 @@ fn watch(
         }),
         certificate_left: Box::new(move || security.certificate_left()),
         worst_age: Box::new(move || {
-            let groups = reads.groups.iter().map(|sides| &sides.reader);
-            groups.filter_map(|reader| reader.freshness().worst_age(reader.group().id)).max()
+            let local = reads.replicas.local().into_iter();
+            local.filter_map(|replica| replica.reader.freshness().worst_age()).max()
         }),
         is_drained: Box::new(move || drained.drained.until_ms().is_some()),
         rebuilt_ms,
@@ -200,8 +207,7 @@ fn watch(
 
 /// The addresses of a node in the members lists, or in the configuration while there is no list.
 fn peer_addresses(config: &Config, context: &Context, node: NodeId) -> Vec<String> {
-    let groups = context.groups.iter().map(|sides| sides.reader.group());
-    let lists: Vec<Members> = groups.map(Group::members).collect();
+    let lists: Vec<Members> = context.replicas.local_groups().iter().map(Group::members).collect();
     if lists.iter().all(|list| list.nodes.is_empty()) {
         let configured = config.nodes.iter().filter(|listed| listed.id == node);
         return configured.map(|listed| listed.peer.clone()).collect();
@@ -237,7 +243,7 @@ fn settings(
             election_max_ms: config.raft.election_max_ms,
         },
         compaction: Rule {
-            retain_bytes: config.log.retain_bytes(),
+            retain_bytes: budget::share(config.log.retain_bytes(), config.groups),
             flush_interval: Duration::from_secs(config.state.flush_interval_s),
         },
         store: store_options(config, log),
@@ -299,7 +305,7 @@ fn store_options(config: &Config, log: &LogStore) -> StoreOptions {
     let volume = Volume::of(&config.data_dir.join(identity::GROUPS_DIR));
     let fits = volume.map_or(u64::MAX, |volume| reserve::bytes_on(&volume, u64::MAX) / MEMTABLES);
     let options = StoreOptions::new(
-        config.state.memtable_bytes().min(fits.max(1 << 20)) as usize,
+        budget::share(config.state.memtable_bytes(), config.groups).min(fits.max(1 << 20)) as usize,
         config.state.block_cache_bytes() as usize,
         match config.state.compression {
             crate::config::Compression::None => Compression::None,
@@ -312,7 +318,8 @@ fn store_options(config: &Config, log: &LogStore) -> StoreOptions {
     let log_on = device(&config.data_dir.join(identity::LOG_DIR));
     let groups = config.data_dir.join(identity::group_dir(0));
     let state_on = groups.ancestors().find_map(device);
-    options.direct(log.is_direct() && log_on == state_on)
+    let open_files = budget::share(budget::STATE_FILES, config.groups) as i32;
+    options.open_files(open_files).direct(log.is_direct() && log_on == state_on)
 }
 
 #[cfg(test)]

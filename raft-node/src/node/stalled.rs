@@ -5,7 +5,7 @@ use std::time::Duration;
 use crate::{
     disk::volume,
     observe::exit::{ExitCode, Fatal},
-    raft::group::Group,
+    replicas::Replicas,
     runtime,
 };
 
@@ -13,10 +13,10 @@ const CHECK_EVERY: Duration = Duration::from_secs(1);
 
 /// Resolves when a group's state accepts no writes because it can't be flushed, and room on the disk would
 /// not help. RocksDB would silently wait, and every append with it.
-pub(super) async fn until_stalled(groups: Vec<Group>) -> Fatal {
+pub(super) async fn until_stalled(replicas: &Replicas) -> Fatal {
     loop {
         runtime::next_beat(CHECK_EVERY).await;
-        for group in &groups {
+        for group in replicas.local_groups() {
             let store = group.store();
             if !store.is_stopped() {
                 continue;

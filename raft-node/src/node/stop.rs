@@ -5,6 +5,7 @@ use std::time::Duration;
 use super::{running_node::RunningNode, serve::Servers};
 use crate::{
     api::context::{LAST_APPENDS, LAST_READS},
+    raft::group::Group,
     runtime,
     shutdown::Phases,
 };
@@ -36,7 +37,7 @@ pub(super) async fn in_order(parts: RunningNode, servers: Servers) {
     // ready.
     parts.context.stop.cancel();
     let Servers { stop_clients, clients, stop_peers, peers, stop_http, .. } = servers;
-    let (admission, groups) = (&parts.context.admission, &parts.groups);
+    let (admission, groups) = (&parts.context.admission, &parts.context.replicas.local_groups());
     Phases::new()
         .then("drain", DRAIN, || async {
             while admission.in_flight_bytes() > 0 {
@@ -44,7 +45,7 @@ pub(super) async fn in_order(parts: RunningNode, servers: Servers) {
             }
         })
         .then("hand over", HAND_OVER, || async {
-            let all = groups.iter().map(|g| g.group.hand_over());
+            let all = groups.iter().map(Group::hand_over);
             futures::future::join_all(all).await;
         })
         .then("close clients", CLOSE_CLIENTS, || async move {
@@ -53,15 +54,15 @@ pub(super) async fn in_order(parts: RunningNode, servers: Servers) {
             let _ = clients.await;
         })
         .then("stop groups", CLOSE_PEERS, || async {
-            futures::future::join_all(groups.iter().map(|g| g.group.shutdown())).await;
+            futures::future::join_all(groups.iter().map(Group::shutdown)).await;
         })
         .then("close peers", CLOSE_PEERS, || async move {
             stop_peers.cancel();
             let _ = peers.await;
         })
         .then("flush", FLUSH, || async {
-            for parts in groups {
-                let store = parts.group.store();
+            for group in groups {
+                let store = group.store();
                 if let Err(error) = runtime::blocking(move || store.flush()).await {
                     tracing::error!(%error, "the last flush failed; nothing is lost");
                 }

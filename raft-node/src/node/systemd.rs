@@ -84,7 +84,8 @@ async fn feed_watchdog(running: Running) {
     let Some(pause) = sd_notify::watchdog_enabled().map(|time| time / PART) else { return };
     loop {
         if let Some((config, context)) = running.get() {
-            let cores = context.groups.iter().map(|sides| runs(sides.reader.group(), pause));
+            let groups = context.replicas.local_groups();
+            let cores = groups.iter().map(|group| runs(group, pause));
             if join_all(cores).await.contains(&false) && !lacks_room(config, context).await {
                 tracing::error!("consensus is stuck; systemd restarts this node if that lasts");
                 continue;

@@ -2,11 +2,11 @@
 
 use std::{sync::Arc, time::Duration};
 
-use quorate_state_machine::planted;
+use quorate_state_machine::{planted, types::Term};
 
 use super::{
-    assembly::GroupParts, bootstrap::WaitsFor, metrics::LeaderChanges, overview::Overview,
-    readiness, running_node::RunningNode,
+    bootstrap::WaitsFor, metrics::LeaderChanges, overview::Overview, readiness,
+    running_node::RunningNode,
 };
 use crate::{
     alarms::Monitor,
@@ -16,7 +16,8 @@ use crate::{
     membership::{caught_up, founding},
     observe::health::{GroupLag, GroupLeader, Health, NotReady, ShownAlarm},
     peer::stats::PeerStats,
-    raft::group::{Group, Role},
+    raft::group::Role,
+    replicas::Replica,
 };
 
 /// How long a probe waits for a fresh proof: well below what load balancers wait for their answer.
@@ -27,7 +28,6 @@ const PROOF_WAIT: Duration = Duration::from_millis(800);
 
 /// Everything that can be asked about a node while it runs.
 pub(super) struct NodeVitals {
-    pub groups: Vec<GroupParts>,
     /// By group.
     pub leader_changes: Vec<LeaderChanges>,
     pub context: Arc<Context>,
@@ -49,8 +49,12 @@ impl NodeVitals {
     pub(super) fn of(parts: &RunningNode) -> Self {
         let election = Duration::from_millis(parts.config.raft.election_max_ms);
         Self {
-            groups: parts.groups.clone(),
-            leader_changes: parts.groups.iter().map(|_| LeaderChanges::default()).collect(),
+            leader_changes: parts
+                .context
+                .replicas
+                .ids()
+                .map(|_| LeaderChanges::default())
+                .collect(),
             context: parts.context.clone(),
             log_store: parts.log_store.clone(),
             peer_stats: parts.peer_stats.clone(),
@@ -65,13 +69,14 @@ impl NodeVitals {
     }
 
     /// Checks that the others can rely on this replica, so that the next node may be stopped.
-    async fn counts(&self, group: &Group) -> Result<(), String> {
+    async fn counts(&self, replica: &Replica) -> Result<(), String> {
         if planted::is("ready_by_local_commit") {
             return Ok(());
         }
-        let freshness = self.context.sides(group.id).reader.freshness();
-        caught_up::by_age(freshness.lag(group.id, caught_up::WITHIN / 2, PROOF_WAIT).await)?;
-        let me = self.groups[0].group.members().nodes.remove(&self.context.node_id);
+        let (group, freshness) = (replica.group(), replica.reader.freshness());
+        caught_up::by_age(freshness.lag(caught_up::WITHIN / 2, PROOF_WAIT).await)?;
+        let me =
+            self.context.replicas.first().group().members().nodes.remove(&self.context.node_id);
         let me = me.unwrap_or_default();
         // A read replica may have a copy of such a configuration, and three voters can spare one without it.
         let is_needed =
@@ -97,11 +102,13 @@ impl Health for NodeVitals {
         if let Some(why) = &*self.waits_for.lock() {
             return vec![NotReady { group: None, why: why.clone() }];
         }
-        let reasons = self.groups.iter().filter_map(|parts| {
-            let (vitals, contact) = (parts.group.vitals(), parts.contact.age());
-            let me = self.context.node_id;
-            let why = readiness::check(&vitals, me, contact, self.max_contact_age).err()?;
-            Some(NotReady { group: Some(parts.group.id), why })
+        let reasons = self.context.replicas.ids().filter_map(|id| {
+            let checked =
+                self.context.replicas.get(id).map_err(|why| why.to_string()).and_then(|replica| {
+                    let (vitals, contact) = (replica.group().vitals(), replica.contact.age());
+                    readiness::check(&vitals, self.context.node_id, contact, self.max_contact_age)
+                });
+            Some(NotReady { group: Some(id), why: checked.err()? })
         });
         reasons.collect()
     }
@@ -109,9 +116,13 @@ impl Health for NodeVitals {
     async fn check_ready(&self) -> Vec<NotReady> {
         let mut reasons = self.not_ready();
         let is_open = |id| reasons.iter().all(|why| why.group.is_some_and(|group| group != id));
-        let open = self.groups.iter().map(|parts| &parts.group).filter(|group| is_open(group.id));
-        let checks = open.map(|group| async {
-            Some(NotReady { group: Some(group.id), why: self.counts(group).await.err()? })
+        let replicas = self.context.replicas.local();
+        let open = replicas.iter().filter(|replica| is_open(replica.group().id));
+        let checks = open.map(|replica| async {
+            Some(NotReady {
+                group: Some(replica.group().id),
+                why: self.counts(replica).await.err()?,
+            })
         });
         let found = futures::future::join_all(checks.collect::<Vec<_>>()).await;
         reasons.extend(found.into_iter().flatten());
@@ -119,31 +130,37 @@ impl Health for NodeVitals {
     }
 
     async fn lags(&self, bound: Duration) -> Vec<GroupLag> {
-        let checks = self.groups.iter().map(|parts| async {
-            let group = parts.group.id;
-            let freshness = self.context.sides(group).reader.freshness();
-            let now = freshness.lag(group, bound, CHECK_PATIENCE).await;
+        let checks = self.context.replicas.ids().map(|group| async move {
+            let Ok(replica) = self.context.replicas.get(group) else {
+                return GroupLag { group, now: None, worst: None };
+            };
+            let freshness = replica.reader.freshness();
+            let now = freshness.lag(bound, CHECK_PATIENCE).await;
             GroupLag { group, now, worst: now }
         });
         futures::future::join_all(checks).await
     }
 
     async fn probation(&self, bound: Duration) -> Vec<GroupLag> {
-        let checks = self.groups.iter().map(|parts| async {
-            let group = parts.group.id;
-            let freshness = self.context.sides(group).reader.freshness();
-            let lag =
-                freshness.lag_on_probation(group, bound, CHECK_PATIENCE, self.probation).await;
+        let checks = self.context.replicas.ids().map(|group| async move {
+            let Ok(replica) = self.context.replicas.get(group) else {
+                return GroupLag { group, now: None, worst: None };
+            };
+            let freshness = replica.reader.freshness();
+            let lag = freshness.lag_on_probation(bound, CHECK_PATIENCE, self.probation).await;
             GroupLag { group, now: lag.now, worst: lag.worst }
         });
         futures::future::join_all(checks).await
     }
 
     fn leaders(&self) -> Vec<GroupLeader> {
-        let leaders = self.groups.iter().map(|parts| {
-            let vitals = parts.group.vitals();
+        let leaders = self.context.replicas.ids().map(|group| {
+            let Ok(replica) = self.context.replicas.get(group) else {
+                return GroupLeader { group, term: Term(0), leads_here: false, leader: None };
+            };
+            let vitals = replica.group().vitals();
             GroupLeader {
-                group: parts.group.id,
+                group,
                 term: vitals.term,
                 leads_here: vitals.role == Role::Leader,
                 leader: vitals.leader.map(|leader| (leader.id, leader.client_address)),

@@ -65,7 +65,7 @@ impl From<ExitCode> for std::process::ExitCode {
 }
 
 /// Why a node exits. The message is its last log line.
-#[derive(Debug, thiserror::Error)]
+#[derive(Clone, Debug, thiserror::Error)]
 #[error("{message}")]
 pub struct Fatal {
     /// Exit code of the process.

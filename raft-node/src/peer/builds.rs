@@ -84,7 +84,7 @@ pub struct Builds {
     /// This node is drained.
     drained: AtomicBool,
     /// This node's replicas.
-    groups: RwLock<Vec<Arc<GroupState>>>,
+    groups: RwLock<BTreeMap<GroupId, Arc<GroupState>>>,
     /// What each peer reported in the last Hello, whichever side sent it.
     known: RwLock<BTreeMap<NodeId, Build>>,
     /// The last entries that each peer had applied then, by group.
@@ -116,14 +116,19 @@ impl Builds {
     }
 
     /// Adds a replica of this node.
-    pub fn follow(&self, group: Arc<GroupState>) {
-        self.groups.write().push(group);
+    pub fn follow(&self, id: GroupId, group: Arc<GroupState>) {
+        self.groups.write().insert(id, group);
+    }
+
+    /// Removes a replica of this node.
+    pub fn unfollow(&self, id: GroupId) {
+        self.groups.write().remove(&id);
     }
 
     /// The highest level of this node's groups.
     fn in_force(&self) -> Level {
         let groups = self.groups.read();
-        groups.iter().map(|group| group.level()).max().unwrap_or_default()
+        groups.values().map(|group| group.level()).max().unwrap_or_default()
     }
 
     /// This node's build.
@@ -141,7 +146,7 @@ impl Builds {
             },
             access: {
                 let groups = self.groups.read();
-                groups.iter().map(|group| group.access_revision()).min().unwrap_or_default()
+                groups.values().map(|group| group.access_revision()).min().unwrap_or_default()
             },
             zone: self.zone.get().cloned().unwrap_or_default(),
             drained: self.drained.load(Ordering::Acquire),
@@ -155,7 +160,12 @@ impl Builds {
             return None;
         }
         let groups = self.groups.read();
-        let applied = groups.iter().map(|group| group.watch_applied().borrow().index.0).collect();
+        let mut applied = Vec::new();
+        for (id, group) in groups.iter() {
+            // The list is indexed by group; one that does not run here counts as having applied nothing.
+            applied.resize(id.0 as usize, 0);
+            applied.push(group.watch_applied().borrow().index.0);
+        }
         drop(groups);
         let storage_full = self.reserve.get().is_some_and(|reserve| reserve.is_full());
         Some(pb::Build { applied_index: applied, storage_full, ..self.mine().frame() })
@@ -297,7 +307,7 @@ mod tests {
         let builds = Builds::default();
         builds.hold(true);
         assert_eq!(builds.mine().accepted, Level(1));
-        builds.follow(open().unwrap());
+        builds.follow(GroupId(0), open().unwrap());
         assert_eq!(builds.mine().accepted, Level(2), "a level never falls");
         builds.record(2, Some(&reported("0.2.0", 2))).unwrap();
         builds.record(3, Some(&reported("0.9.0", 7))).unwrap();

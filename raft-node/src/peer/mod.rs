@@ -38,6 +38,7 @@ mod confirmed;
 pub mod contact;
 mod control_lane;
 pub mod endpoint;
+pub mod facts;
 pub mod gate;
 pub mod grpc;
 pub mod handler;

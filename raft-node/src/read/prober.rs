@@ -16,7 +16,7 @@ use quorate_state_machine::{
 use super::{
     ReadFailure,
     proofs::ProbeStart,
-    replica_freshness::{GroupProofs, Shared},
+    replica_freshness::{GroupProofs, NodeFreshness},
 };
 use crate::{
     member::NodeId,
@@ -36,19 +36,17 @@ enum Target {
     Nobody,
 }
 
-pub(super) async fn run(shared: Arc<Shared>) {
+pub(super) async fn run(shared: Arc<NodeFreshness>) {
     let busy: Arc<Mutex<BTreeSet<Target>>> = Arc::default();
     loop {
         let now = shared.clock.boot();
-        let mut due: BTreeMap<Target, Vec<u32>> = BTreeMap::new();
+        let mut due: BTreeMap<Target, Vec<Arc<GroupProofs>>> = BTreeMap::new();
         let mut next: Option<Duration> = None;
-        for (number, group) in (0..).zip(&shared.groups) {
-            match group.due(now) {
-                Some(Duration::ZERO) => due.entry(target(group)).or_default().push(number),
-                Some(wait) => next = Some(next.map_or(wait, |n| n.min(wait))),
-                None => {}
-            }
-        }
+        shared.each(|group| match group.due(now) {
+            Some(Duration::ZERO) => due.entry(target(group)).or_default().push(group.clone()),
+            Some(wait) => next = Some(next.map_or(wait, |n| n.min(wait))),
+            None => {}
+        });
         for (target, groups) in due {
             // The probe under way wakes this task when it ends, and what is due then goes with the
             // next one.
@@ -82,8 +80,7 @@ fn target(group: &GroupProofs) -> Target {
 }
 
 /// Probes, and wakes the reads that wait for it. True if any group got no proof.
-async fn probe(shared: &Shared, target: Target, numbers: &[u32]) -> bool {
-    let groups: Vec<&GroupProofs> = numbers.iter().map(|n| &shared.groups[*n as usize]).collect();
+async fn probe(shared: &NodeFreshness, target: Target, groups: &[Arc<GroupProofs>]) -> bool {
     // Before anything leaves this node.
     let probes: Vec<ProbeStart> =
         groups.iter().map(|group| group.valid().proofs.begin_probe(shared.clock.boot())).collect();
@@ -100,7 +97,7 @@ async fn probe(shared: &Shared, target: Target, numbers: &[u32]) -> bool {
             });
             futures::future::join_all(rounds).await
         }
-        Target::Peer(_) => ask_peer(shared, numbers, &groups).await,
+        Target::Peer(_) => ask_peer(shared, groups).await,
     };
     let now = shared.clock.boot();
     let failed = answers.iter().any(Result::is_err);
@@ -111,19 +108,19 @@ async fn probe(shared: &Shared, target: Target, numbers: &[u32]) -> bool {
 }
 
 async fn ask_peer(
-    shared: &Shared,
-    numbers: &[u32],
-    groups: &[&GroupProofs],
+    shared: &NodeFreshness,
+    groups: &[Arc<GroupProofs>],
 ) -> Vec<Result<(LogIndex, Term), ReadFailure>> {
     // The leader may have changed since the target was chosen.
     let leader = groups[0].group.leader();
-    let nobody = |_: &&GroupProofs| Err(ReadFailure::NotLeader(None));
+    let nobody = |_: &Arc<GroupProofs>| Err(ReadFailure::NotLeader(None));
     let Some((id, address)) = groups[0].group.leader_address() else {
         return groups.iter().map(nobody).collect();
     };
     let to = PeerAddress { node_id: id, address };
+    let numbers: Vec<u32> = groups.iter().map(|group| group.group.id.0).collect();
     let nonce = shared.nonce.fetch_add(1, Ordering::Relaxed);
-    match shared.client.probe(&to, nonce, numbers.to_vec(), probe::TIMEOUT).await {
+    match shared.client.probe(&to, nonce, numbers.clone(), probe::TIMEOUT).await {
         Ok(answers) => {
             let mut answers: BTreeMap<u32, _> = answers.into_iter().collect();
             numbers

@@ -65,8 +65,8 @@ impl Reader {
     /// Upper bound on the age of what an answer shows, as of now. `None`: unknown.
     #[must_use]
     pub fn age(&self, shown: &Provenance) -> Option<Duration> {
-        let age = self.freshness.age(self.group.id, shown.applied.index)?;
-        self.freshness.stated(self.group.id, age);
+        let age = self.freshness.age(shown.applied.index)?;
+        self.freshness.stated(age);
         Some(age)
     }
 
@@ -75,7 +75,7 @@ impl Reader {
     /// # Errors
     /// [`ReadFailure`].
     pub async fn grant(&self, requested: &RequestedConsistency) -> Result<ReadGrant, ReadFailure> {
-        self.freshness.touch(self.group.id);
+        self.freshness.touch();
         let grant = self.level(requested).await?;
         let position_unmet = !self.reach_all(requested).await?;
         Ok(ReadGrant { position_unmet, ..grant })
@@ -170,7 +170,7 @@ impl Reader {
             OnUnmet::Wait => Patience::Wait,
             OnUnmet::Redirect | OnUnmet::Fail | OnUnmet::ServeAndMark => Patience::OneProbe,
         };
-        let proof = match self.freshness.proof(self.group.id, moment, patience).await {
+        let proof = match self.freshness.proof(moment, patience).await {
             Ok(proof) => proof,
             Err(failure @ (ReadFailure::Stopped(_) | ReadFailure::Local(_))) => {
                 return Err(failure);
@@ -188,9 +188,9 @@ impl Reader {
 
     /// A read index that this node's own quorum confirmed. It counts as a proof of freshness, too.
     async fn confirmed(&self) -> Result<LogPoint, ReadFailure> {
-        let round = self.freshness.begin_round(self.group.id);
+        let round = self.freshness.begin_round();
         let point = self.indexer.read_index().await?;
-        self.freshness.confirm_round(self.group.id, round, point);
+        self.freshness.confirm_round(round, point);
         Ok(point)
     }
 
@@ -222,7 +222,7 @@ impl Reader {
         let applied = self.group.watch_applied().borrow().index;
         ReadFailure::TooStale {
             requested: level,
-            age: self.freshness.age(self.group.id, applied),
+            age: self.freshness.age(applied),
             leader: self.group.leader(),
         }
     }
@@ -259,7 +259,7 @@ impl Reader {
                 Err(ReadFailure::PositionNotApplied {
                     required: required.unwrap_or_default(),
                     applied,
-                    age: self.freshness.age(self.group.id, applied),
+                    age: self.freshness.age(applied),
                     leader: self.group.leader(),
                 })
             }
@@ -279,7 +279,7 @@ impl Reader {
             return Ok(());
         }
         let never = async {
-            match self.freshness.proof(self.group.id, arrived, Patience::Wait).await {
+            match self.freshness.proof(arrived, Patience::Wait).await {
                 Ok(proof) if proof.index < index => Err(ReadFailure::LostPosition(format!(
                     "entry {} was never committed in this history (the group ends at {}): the \
                      token comes from a history that was lost, or from a restored copy",

@@ -6,6 +6,7 @@
 //! well ([`super::reported_lag`]).
 
 use std::{
+    collections::BTreeMap,
     sync::{
         Arc, Mutex, MutexGuard, PoisonError,
         atomic::{AtomicU64, Ordering},
@@ -13,6 +14,7 @@ use std::{
     time::Duration,
 };
 
+use parking_lot::RwLock;
 use quorate_state_machine::{
     planted,
     types::{GroupId, LogIndex, LogPoint, Term},
@@ -40,16 +42,16 @@ const INTERVAL: Duration = Duration::from_millis(50);
 /// proof.
 const LINGER: Duration = Duration::from_secs(2);
 
-/// The proofs of all groups. Cheap to clone.
+/// The proofs of one replica. Cheap to clone.
 #[derive(Clone)]
 pub struct ReplicaFreshness {
-    pub(super) shared: Arc<Shared>,
+    pub(super) shared: Arc<NodeFreshness>,
+    pub(super) proofs: Arc<GroupProofs>,
 }
 
-/// What handles and tasks share.
-pub(super) struct Shared {
-    /// By number.
-    pub(super) groups: Vec<GroupProofs>,
+/// What the replicas of a node and the tasks that serve them share.
+pub struct NodeFreshness {
+    groups: RwLock<BTreeMap<GroupId, Arc<GroupProofs>>>,
     pub(super) clock: Arc<dyn Clock>,
     pub(super) client: Arc<PeerClient>,
     /// Wakes the task that sends probes.
@@ -68,17 +70,12 @@ pub enum Patience {
     OneProbe,
 }
 
-impl ReplicaFreshness {
-    /// Starts the tasks. `groups` are in the order of their numbers.
+impl NodeFreshness {
+    /// Starts the tasks.
     #[must_use]
-    pub fn start(
-        groups: Vec<(Group, ReadIndexer)>,
-        clock: Arc<dyn Clock>,
-        client: Arc<PeerClient>,
-    ) -> Self {
-        let proofs = |(group, indexer)| GroupProofs::new(group, indexer, clock.clone());
-        let shared = Arc::new(Shared {
-            groups: groups.into_iter().map(proofs).collect(),
+    pub fn start(clock: Arc<dyn Clock>, client: Arc<PeerClient>) -> Arc<Self> {
+        let shared = Arc::new(Self {
+            groups: RwLock::default(),
             clock,
             client,
             probe: Notify::new(),
@@ -86,26 +83,41 @@ impl ReplicaFreshness {
             nonce: AtomicU64::new(1),
         });
         runtime::spawn(prober::run(shared.clone()));
-        let this = Self { shared };
-        runtime::spawn(reported_lag::keep_checking(this.clone()));
-        this
+        runtime::spawn(reported_lag::keep_checking(shared.clone()));
+        shared
     }
 
+    /// Gathers proofs for a replica from now on. It starts with none.
+    #[must_use]
+    pub fn add(self: &Arc<Self>, group: Group, indexer: ReadIndexer) -> ReplicaFreshness {
+        let proofs = Arc::new(GroupProofs::new(group, indexer, self.clock.clone()));
+        self.groups.write().insert(proofs.group.id, proofs.clone());
+        ReplicaFreshness { shared: self.clone(), proofs }
+    }
+
+    /// Sends no more probes for a replica.
+    pub fn remove(&self, id: GroupId) {
+        self.groups.write().remove(&id);
+    }
+
+    /// Calls `visit` for each replica, in the order of their groups.
+    pub(super) fn each(&self, visit: impl FnMut(&Arc<GroupProofs>)) {
+        self.groups.read().values().for_each(visit);
+    }
+}
+
+impl ReplicaFreshness {
     /// Now, on the clock of the proofs.
     #[must_use]
     pub fn now(&self) -> BootInstant {
         self.shared.clock.boot()
     }
 
-    pub(super) fn group(&self, id: GroupId) -> &GroupProofs {
-        &self.shared.groups[id.0 as usize]
-    }
-
     /// Somebody reads this group: keeps its proofs young for a while.
-    pub fn touch(&self, group: GroupId) {
+    pub fn touch(&self) {
         let now = millis(self.now());
         // The first read after a quiet time wakes the task; the others cost one store.
-        let before = self.group(group).last_read_ms.swap(now, Ordering::Relaxed);
+        let before = self.proofs.last_read_ms.swap(now, Ordering::Relaxed);
         if now.saturating_sub(before) > LINGER.as_millis() as u64 / 2 {
             self.shared.probe.notify_one();
         }
@@ -114,20 +126,20 @@ impl ReplicaFreshness {
     /// Upper bound on the age of a state of this group that has applied up to `applied`; to be
     /// called *after* the data was read. `None`: unknown.
     #[must_use]
-    pub fn age(&self, group: GroupId, applied: LogIndex) -> Option<Duration> {
-        let proofs = self.group(group).valid();
+    pub fn age(&self, applied: LogIndex) -> Option<Duration> {
+        let proofs = self.proofs.valid();
         proofs.proofs.age(self.now(), applied)
     }
 
     /// To be called before this node, as the leader, asks its quorum for a read index.
     #[must_use]
-    pub fn begin_round(&self, group: GroupId) -> ProbeStart {
-        self.group(group).valid().proofs.begin_probe(self.now())
+    pub fn begin_round(&self) -> ProbeStart {
+        self.proofs.valid().proofs.begin_probe(self.now())
     }
 
     /// The quorum confirmed that read index: as good as the answer to a probe.
-    pub fn confirm_round(&self, group: GroupId, round: ProbeStart, at: LogPoint) {
-        let group = self.group(group);
+    pub fn confirm_round(&self, round: ProbeStart, at: LogPoint) {
+        let group = &self.proofs;
         group.confirm(round, at.index, at.term, group.group.watch_applied().borrow().index);
         // Reads that wait for a proof may have got it; no probe will be sent for them then.
         if group.ended.receiver_count() > 0 {
@@ -137,8 +149,8 @@ impl ReplicaFreshness {
 
     /// Round trip of the last confirmed probe; `None` before the first.
     #[must_use]
-    pub fn round_trip(&self, group: GroupId) -> Option<Duration> {
-        let us = self.group(group).round_trip_us.load(Ordering::Relaxed);
+    pub fn round_trip(&self) -> Option<Duration> {
+        let us = self.proofs.round_trip_us.load(Ordering::Relaxed);
         (us > 0).then(|| Duration::from_micros(us))
     }
 
@@ -148,11 +160,10 @@ impl ReplicaFreshness {
     /// The [`ReadFailure`] of the probe, unless `patience` is to wait.
     pub async fn proof(
         &self,
-        group: GroupId,
         moment: BootInstant,
         patience: Patience,
     ) -> Result<Proof, ReadFailure> {
-        let group = self.group(group);
+        let group = &self.proofs;
         let asked = self.now();
         let mut ended = group.ended.subscribe();
         let mut first = true;

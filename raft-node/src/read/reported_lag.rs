@@ -6,11 +6,9 @@
 //!
 //! [`ReportedLag`] and its parts are pure: the clock is passed in.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
-use quorate_state_machine::types::GroupId;
-
-use super::replica_freshness::{Patience, ReplicaFreshness};
+use super::replica_freshness::{NodeFreshness, Patience, ReplicaFreshness};
 use crate::{clock::BootInstant, runtime};
 
 /// Between checks while somebody cares: each costs one probe where no reader causes more.
@@ -48,28 +46,23 @@ pub struct Lag {
 
 impl ReplicaFreshness {
     /// An answer stated this age.
-    pub fn stated(&self, group: GroupId, age: Duration) {
-        self.group(group).lag().ages.observe(self.now(), age);
+    pub fn stated(&self, age: Duration) {
+        self.proofs.lag().ages.observe(self.now(), age);
     }
 
     /// The worst age that an answer of the last minute stated; `None`: none stated one.
     #[must_use]
-    pub fn worst_age(&self, group: GroupId) -> Option<Duration> {
-        self.group(group).lag().ages.over(self.now(), MAX_WINDOW)
+    pub fn worst_age(&self) -> Option<Duration> {
+        self.proofs.lag().ages.over(self.now(), MAX_WINDOW)
     }
 
     /// How far this replica lags; `None` if nothing was proven since the start. Without a proof
     /// younger than `bound` it waits up to `patience` for one, and until that is applied.
-    pub async fn lag(
-        &self,
-        group: GroupId,
-        bound: Duration,
-        patience: Duration,
-    ) -> Option<Duration> {
-        let proofs = self.group(group);
+    pub async fn lag(&self, bound: Duration, patience: Duration) -> Option<Duration> {
+        let proofs = &self.proofs;
         let young = async {
             let moment = self.now().before(bound);
-            if let Ok(proof) = self.proof(group, moment, Patience::OneProbe).await {
+            if let Ok(proof) = self.proof(moment, Patience::OneProbe).await {
                 proofs.group.wait_applied(proof.index).await;
             }
         };
@@ -87,39 +80,39 @@ impl ReplicaFreshness {
     /// on.
     pub async fn lag_on_probation(
         &self,
-        group: GroupId,
         bound: Duration,
         patience: Duration,
         probation: Duration,
     ) -> Lag {
-        let bound = self.group(group).lag().probation.watch(self.now(), bound);
+        let bound = self.proofs.lag().probation.watch(self.now(), bound);
         self.shared.check_lag.notify_one();
-        let now = self.check(group, bound, patience).await;
+        let now = self.check(bound, patience).await;
         let worst = match probation.is_zero() {
             true => now,
-            false => self.group(group).lag().probation.worst(self.now(), probation),
+            false => self.proofs.lag().probation.worst(self.now(), probation),
         };
         Lag { now, worst }
     }
 
-    async fn check(&self, group: GroupId, bound: Duration, patience: Duration) -> Option<Duration> {
-        let lag = self.lag(group, bound, patience).await;
-        self.group(group).lag().probation.record(self.now(), lag);
+    async fn check(&self, bound: Duration, patience: Duration) -> Option<Duration> {
+        let lag = self.lag(bound, patience).await;
+        self.proofs.lag().probation.record(self.now(), lag);
         lag
     }
 }
 
 /// Checks the groups whose lag somebody asks for.
-pub(super) async fn keep_checking(freshness: ReplicaFreshness) {
+pub(super) async fn keep_checking(shared: Arc<NodeFreshness>) {
     loop {
-        let now = freshness.now();
-        let watched = freshness.shared.groups.iter().filter_map(|proofs| {
-            let bound = proofs.lag().probation.watched(now)?;
-            Some(freshness.check(proofs.group.id, bound, CHECK_EVERY / 2))
+        let (now, mut watched) = (shared.clock.boot(), Vec::new());
+        shared.each(|proofs| {
+            let Some(bound) = proofs.lag().probation.watched(now) else { return };
+            let freshness = ReplicaFreshness { shared: shared.clone(), proofs: proofs.clone() };
+            watched.push(async move { freshness.check(bound, CHECK_EVERY / 2).await });
         });
-        let checks = futures::future::join_all(watched.collect::<Vec<_>>()).await;
+        let checks = futures::future::join_all(watched).await;
         match checks.is_empty() {
-            true => freshness.shared.check_lag.notified().await,
+            true => shared.check_lag.notified().await,
             false => runtime::sleep(CHECK_EVERY).await,
         }
     }

@@ -6,10 +6,9 @@
 //! members immediately before, and a member that does not answer counts as one that does not
 //! support it.
 
-use std::{collections::BTreeMap, fmt, sync::Arc, time::Duration};
+use std::{fmt, sync::Arc, time::Duration};
 
-use futures::future::join_all;
-use quorate_state_machine::{command::Command, level::Level, planted, types::LogIndex};
+use quorate_state_machine::{command::Command, level::Level, planted};
 
 use super::{
     admission::Admission,
@@ -17,11 +16,7 @@ use super::{
 };
 use crate::{
     member::NodeId,
-    peer::{
-        builds::{Build, Builds},
-        client::PeerClient,
-        transport::PeerAddress,
-    },
+    peer::{builds::Build, facts::PeerFacts},
     raft::group::{Group, Role},
     runtime,
 };
@@ -31,9 +26,6 @@ const CHECK_EVERY: Duration = Duration::from_millis(100);
 
 /// Time between polls of the members while one of them holds the group back.
 const ASK_AGAIN: Duration = Duration::from_secs(1);
-
-/// Longest wait for a member's answer. A slower one is asked again.
-const ANSWER_WITHIN: Duration = Duration::from_secs(1);
 
 /// A member that keeps a group from a higher level.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -86,15 +78,13 @@ pub enum NotRaised {
 
 /// One per node.
 pub struct Levels {
-    client: Arc<PeerClient>,
-    builds: Arc<Builds>,
+    peers: Arc<PeerFacts>,
 }
 
 impl Levels {
-    /// Asks peers through `client`, which notes their answers in `builds`.
     #[must_use]
-    pub fn new(client: Arc<PeerClient>, builds: Arc<Builds>) -> Self {
-        Self { client, builds }
+    pub fn new(peers: Arc<PeerFacts>) -> Self {
+        Self { peers }
     }
 
     /// The group's level and what holds it back, as far as this node knows.
@@ -105,51 +95,17 @@ impl Levels {
         let builds: Vec<_> = members
             .map(|node| {
                 let build =
-                    if node == me { Some(self.builds.mine()) } else { self.builds.of(node) };
+                    if node == me { Some(self.peers.mine()) } else { self.peers.build(node) };
                 HeldBack { node, build }
             })
             .collect();
         judge(group.state().level(), builds)
     }
 
-    /// What `node` reported last.
-    #[must_use]
-    pub fn build(&self, node: NodeId) -> Option<Build> {
-        self.builds.of(node)
-    }
-
-    /// Asks a member what it has applied. Returns whether that is everything up to `index`.
-    pub async fn has_applied(&self, group: &Group, node_id: NodeId, index: LogIndex) -> bool {
-        let Some(member) = group.members().nodes.remove(&node_id) else { return false };
-        let to = PeerAddress { node_id, address: member.address.peer };
-        if let Err(error) = self.client.hello(&to, ANSWER_WITHIN).await {
-            tracing::debug!(peer = node_id, %error, "a member did not report its applied index");
-            return false;
-        }
-        self.builds.applied(node_id, group.id).is_some_and(|at| at >= index)
-    }
-
-    /// Exchanges a Hello with each member of these groups, so that [`Self::build`] is current on both sides.
-    pub async fn ask(&self, groups: &[&Group]) {
-        let mut others = BTreeMap::new();
-        for group in groups {
-            others.extend(group.members().nodes);
-            others.remove(&group.node_id());
-        }
-        let asked = others.into_iter().map(|(node_id, member)| async move {
-            let to = PeerAddress { node_id, address: member.address.peer };
-            if let Err(error) = self.client.hello(&to, ANSWER_WITHIN).await {
-                tracing::debug!(peer = node_id, %error, "a member did not report its release");
-                self.builds.forget(node_id);
-            }
-        });
-        join_all(asked).await;
-    }
-
     /// On the leader: the levels that the group may be raised to now. `None`: not now.
     async fn goal(&self, group: &Group, by_hand: bool) -> Option<GroupLevel> {
         let before = group.members();
-        self.ask(&[group]).await;
+        self.peers.ask(std::slice::from_ref(group)).await;
         let after = group.members();
         // A member that was not asked may have joined meanwhile.
         let same = before.log_index == after.log_index && !before.changing && !after.changing;

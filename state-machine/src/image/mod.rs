@@ -57,6 +57,12 @@ impl StoreOptions {
     pub fn direct(self, _direct: bool) -> Self {
         self
     }
+
+    /// Has no effect.
+    #[must_use]
+    pub fn open_files(self, _open_files: i32) -> Self {
+        self
+    }
 }
 
 /// An open store.

@@ -55,7 +55,7 @@ pub(super) fn wants_blob_gc(on: bool, garbage: u64, total: u64) -> bool {
 /// Most memtables. Apply has to wait if all of them are full.
 const MEMTABLES: i32 = 4;
 
-/// Most open files of one group's state.
+/// Most open files of one group's state, by default.
 const OPEN_FILES: i32 = 512;
 
 /// Size of a blob file, bytes. A file is removed when it has no live batches, so smaller files free
@@ -95,6 +95,7 @@ pub struct StoreOptions {
     cache: Cache,
     compression: Compression,
     direct: bool,
+    open_files: i32,
 }
 
 impl StoreOptions {
@@ -103,7 +104,7 @@ impl StoreOptions {
     #[must_use]
     pub fn new(memtable_bytes: usize, block_cache_bytes: usize, compression: Compression) -> Self {
         let cache = Cache::new_lru_cache(block_cache_bytes);
-        Self { memtable_bytes, cache, compression, direct: false }
+        Self { memtable_bytes, cache, compression, direct: false, open_files: OPEN_FILES }
     }
 
     /// Whether flushes and compactions bypass the page cache (docs/adr/0012). The file system must
@@ -111,6 +112,13 @@ impl StoreOptions {
     #[must_use]
     pub fn direct(mut self, direct: bool) -> Self {
         self.direct = direct;
+        self
+    }
+
+    /// The most files that a store keeps open. RocksDB takes at least 20.
+    #[must_use]
+    pub fn open_files(mut self, open_files: i32) -> Self {
+        self.open_files = open_files;
         self
     }
 
@@ -134,7 +142,7 @@ impl StoreOptions {
         options.set_block_based_table_factory(&table);
         options.set_write_buffer_size(self.memtable_bytes);
         options.set_max_write_buffer_number(MEMTABLES);
-        options.set_max_open_files(OPEN_FILES);
+        options.set_max_open_files(self.open_files);
         options.set_compression_type(compression);
         options.set_target_file_size_base(TABLE_BYTES);
         options.set_bytes_per_sync(WRITE_BACK_BYTES);

@@ -8,6 +8,7 @@ use std::{
 
 use openraft::async_runtime::WatchReceiver as _;
 use quorate_raft_node::raft::group::Group;
+use quorate_state_machine::types::GroupId;
 
 use crate::{node::Node, world::HostId};
 
@@ -38,10 +39,11 @@ pub fn retire(id: HostId) {
     RETIRING.with_borrow_mut(|retiring| retiring.insert(id));
 }
 
-/// A group on a node.
+/// A group on a node, if it runs there.
 #[must_use]
 pub fn group(id: HostId, group: u32) -> Option<Group> {
-    node(id).map(|node| node.groups[group as usize].clone())
+    let replica = node(id)?.logs.context.replicas.get(GroupId(group)).ok()?;
+    Some(replica.group().clone())
 }
 
 /// The node that claims to lead a group; of several, the one with the highest term.

@@ -57,7 +57,7 @@ impl Access {
     pub fn look(&mut self) {
         for id in cluster::in_service() {
             let Some(node) = cluster::node(id) else { continue };
-            for group in &node.groups {
+            for group in &node.groups() {
                 let number = group.id.0;
                 let applied = group.watch_applied().borrow().index.0;
                 if group.state().access_revision().0 == 0

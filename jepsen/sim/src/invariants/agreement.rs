@@ -24,7 +24,7 @@ impl Agreement {
     pub fn look(&mut self, found: &mut Vec<Violation>) {
         for id in cluster::in_service() {
             let Some(node) = cluster::node(id) else { continue };
-            for group in &node.groups {
+            for group in &node.groups() {
                 let number = group.id.0;
                 let applied = group.watch_applied().borrow().index.0;
                 if self.last.insert((id, number), applied) == Some(applied) {

@@ -29,7 +29,11 @@ impl Leaders {
     pub fn look(&mut self, found: &mut Vec<Violation>) {
         for id in cluster::in_service() {
             let Some(node) = cluster::node(id) else { continue };
-            for group in &node.groups {
+            let groups = node.groups();
+            // A group that is started again begins anew, like a process.
+            let runs = |number| groups.iter().any(|group| group.id.0 == number);
+            self.terms.retain(|(of, _, number), _| *of != id || runs(*number));
+            for group in &groups {
                 let number = group.id.0;
                 let metrics = group.raft().metrics();
                 let (state, term) = {

@@ -44,8 +44,7 @@ pub fn look(groups: u32, found: &mut Vec<Violation>) {
 }
 
 fn once(group: u32, found: &mut Vec<Violation>) {
-    let node = cluster::in_service().into_iter().find_map(cluster::node);
-    let replica = node.and_then(|node| node.groups.get(group as usize).cloned());
+    let replica = cluster::in_service().into_iter().find_map(|id| cluster::group(id, group));
     // A replica that can't be read is a violation of its own.
     let Some(Ok(view)) = replica.map(|replica| replica.view()) else { return };
     let name = quorate_state_machine::types::LogName::new(&pipes::output(group));

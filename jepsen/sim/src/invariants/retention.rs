@@ -45,7 +45,7 @@ pub fn limit(groups: u32) {
 /// Looks whether anything is gone.
 pub fn look(found: &mut Vec<Violation>) {
     for id in cluster::in_service() {
-        let groups = cluster::node(id).into_iter().flat_map(|node| node.groups.clone());
+        let groups = cluster::node(id).into_iter().flat_map(|node| node.groups());
         for group in groups {
             // A replica that can't be read is a violation of its own.
             let Ok(logs) = group.view().and_then(|view| view.list(KEPT, None, 100)) else {

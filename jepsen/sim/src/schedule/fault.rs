@@ -67,6 +67,8 @@ pub enum Fault {
     Transfer { group: u32, to: HostId },
     /// The node takes a snapshot, then purges the Raft log up to it.
     SnapshotAndPurge { who: Who },
+    /// The node stops one group, and starts it again later. Only in schedules that are written by hand.
+    StopGroup { who: Who, group: u32, ticks: u64 },
     /// A new node becomes a learner, then a voter.
     AddNode,
     /// A node is removed from all groups, then permanently stopped.
@@ -110,6 +112,9 @@ impl fmt::Display for Fault {
             Self::WallClock { who, ms } => write!(f, "wall clock of {who} off by {ms} ms"),
             Self::Transfer { group, to } => write!(f, "hand group {group} over to n{to}"),
             Self::SnapshotAndPurge { who } => write!(f, "snapshot and purge on {who}"),
+            Self::StopGroup { who, group, ticks } => {
+                write!(f, "stop group {group} on {who} for {ticks}")
+            }
             Self::AddNode => write!(f, "add a node"),
             Self::RemoveNode { who } => write!(f, "remove {who}"),
             Self::LoseDisk { who } => write!(f, "{who} loses its disk, and is replaced"),
@@ -144,6 +149,7 @@ impl Fault {
             Self::WallClock { .. } => "wall-clock",
             Self::Transfer { .. } => "transfer",
             Self::SnapshotAndPurge { .. } => "snapshot",
+            Self::StopGroup { .. } => "stop-group",
             Self::AddNode => "add-node",
             Self::RemoveNode { .. } => "remove-node",
             Self::LoseDisk { .. } => "lose-disk",

@@ -12,7 +12,12 @@ use quorate_state_machine::{
 };
 
 use super::{Context, Ordering, Table, audit};
-use crate::{clock::BootInstant, raft::group::Role, runtime};
+use crate::{
+    clock::BootInstant,
+    raft::group::{Group, Role},
+    runtime,
+    write::proposer::Proposer,
+};
 
 /// Between two looks at the tables.
 const CHECK_EVERY: Duration = Duration::from_millis(200);
@@ -26,19 +31,19 @@ const PROOF_WITHIN: Duration = Duration::from_secs(2);
 
 /// Copies changes to a group whenever this node leads it, until the node stops. For group 0, it makes
 /// the first table.
-pub async fn copy_to(context: Arc<Context>, id: GroupId) {
+pub async fn copy_to(context: Arc<Context>, group: Group, proposer: Proposer) {
+    let id = group.id;
     while !context.stop.is_cancelled() {
-        let group = context.sides(id).reader.group();
         if id == GroupId(0) && !lacks_first_table(&context) {
             return;
         }
         if group.role() == Role::Leader && group.state().level() >= Level::ACCESS {
             let change = match id {
                 GroupId(0) => first_table(&context),
-                _ => next_copy(&context, id),
+                _ => next_copy(context.replicas.first().group(), &group),
             };
             if let Some(change) = change {
-                propose(&context, id, change).await;
+                propose(&context, id, &proposer, change).await;
                 continue;
             }
         }
@@ -46,10 +51,10 @@ pub async fn copy_to(context: Arc<Context>, id: GroupId) {
     }
 }
 
-async fn propose(context: &Context, id: GroupId, change: AccessChange) {
+async fn propose(context: &Context, id: GroupId, proposer: &Proposer, change: AccessChange) {
     let command = Command::SetAccess(change);
     if let Ok(permit) = context.admission.admit(command.encoded_len()) {
-        let answer = context.sides(id).proposer.submit(command, permit).await;
+        let answer = proposer.submit(command, permit).await;
         tracing::debug!(group = id.0, ?answer, "principals were proposed");
     }
     // What was refused or lost is seen at the next look.
@@ -57,7 +62,7 @@ async fn propose(context: &Context, id: GroupId, change: AccessChange) {
 }
 
 fn lacks_first_table(context: &Context) -> bool {
-    let state = context.sides(GroupId(0)).reader.group().state();
+    let state = context.replicas.first().group().state();
     !context.access.settings.administrators.is_empty()
         && state.access_revision() == AccessRevision(0)
 }
@@ -92,17 +97,16 @@ fn first_table(context: &Context) -> Option<AccessChange> {
 type Rows = BTreeMap<PrincipalName, Principal>;
 
 /// The next part of what a group lacks of group 0's table, as far as this node has applied that.
-fn next_copy(context: &Context, id: GroupId) -> Option<AccessChange> {
-    let revision = |id| context.sides(id).reader.group().state().access_revision();
-    if revision(id) >= revision(GroupId(0)) {
+fn next_copy(first: &Group, group: &Group) -> Option<AccessChange> {
+    if group.state().access_revision() >= first.state().access_revision() {
         return None;
     }
-    let read = |id| {
-        let view: ReadView = context.sides(id).reader.group().view().ok()?;
+    let read = |group: &Group| {
+        let view: ReadView = group.view().ok()?;
         let (meta, principals) = view.principals().ok()?;
         Some((meta, principals.into_iter().collect::<Rows>()))
     };
-    let ((original, wanted), (copy, present)) = (read(GroupId(0))?, read(id)?);
+    let ((original, wanted), (copy, present)) = (read(first)?, read(group)?);
     if original.revision <= copy.revision {
         return None;
     }
@@ -129,10 +133,10 @@ pub async fn maintain(context: Arc<Context>) {
     let access = &context.access;
     let every =
         (access.settings.max_rules_age / 10).clamp(Duration::from_secs(1), Duration::from_secs(10));
-    let reader = &context.sides(GroupId(0)).reader;
+    let reader = &context.replicas.first().reader;
     while !context.stop.is_cancelled() {
         let before = access.clock.boot();
-        let lag = reader.freshness().lag(GroupId(0), PROOF_AGE, PROOF_WITHIN).await;
+        let lag = reader.freshness().lag(PROOF_AGE, PROOF_WITHIN).await;
         let proven = lag.filter(|lag| *lag <= access.settings.max_rules_age);
         if let Some(lag) = proven {
             let proven = before.before(lag).since(BootInstant::default());

@@ -152,7 +152,7 @@ async fn step(context: &Context, dialer: &Dialer, request: &Request) -> Result<b
         return Ok(true);
     }
     levels::needs(context, GroupId(0), Level::ACCESS, "a change of principals").await?;
-    let group = context.sides(GroupId(0)).reader.group();
+    let group = context.replicas.first().group();
     if group.role() != Role::Leader {
         lead(context, dialer).await?;
         return Ok(false);
@@ -178,7 +178,7 @@ async fn step(context: &Context, dialer: &Dialer, request: &Request) -> Result<b
 /// Has this node lead group 0: no other node would make a change that no caller may ask for.
 async fn lead(context: &Context, dialer: &Dialer) -> Result<(), ApiError> {
     let unavailable = |why: String| ApiError::of(quorate_proto::v1::ErrorKind::Unavailable, why);
-    let leader = context.sides(GroupId(0)).reader.group().leader();
+    let leader = context.replicas.first().group().leader();
     let leader = leader.ok_or_else(|| unavailable("group 0 has no leader".to_owned()))?;
     let channel = dialer.channel(&leader.client_address, CONNECT);
     let channel = channel.map_err(|why| unavailable(why.to_string()))?;

@@ -35,7 +35,6 @@ use quorate_proto::v1::ErrorKind;
 use quorate_state_machine::{
     access::{Action, Principal, PrincipalName},
     command::Command,
-    types::GroupId,
 };
 
 use self::{quota::Spent, table::Table};
@@ -140,7 +139,7 @@ impl Access {
 
     /// The table that this node has applied.
     fn table(&self, context: &Context) -> Result<Arc<Table>, ApiError> {
-        let group = context.sides(GroupId(0)).reader.group();
+        let group = context.replicas.first().group();
         let revision = group.state().access_revision();
         let current = self.table.read().clone();
         if current.revision == revision {

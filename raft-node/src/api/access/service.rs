@@ -20,7 +20,11 @@ use super::{
     super::{admin::Admin, context::Deadline, errors::ApiError, levels},
     Caller, Table, audit,
 };
-use crate::{peer::transport::PeerAddress, raft::group::Role, runtime};
+use crate::{
+    peer::transport::PeerAddress,
+    raft::group::{Group, Role},
+    runtime,
+};
 
 /// Between two looks while a change spreads.
 const POLL: Duration = Duration::from_millis(20);
@@ -157,8 +161,8 @@ impl Admin {
         let found = table.principals.iter().filter(|(name, _)| wanted(name.as_str()));
         let principals = found.map(|(name, principal)| {
             let mut stored = 0;
-            for sides in &self.context.groups {
-                stored += sides.reader.group().view()?.stored_by(name)?;
+            for group in self.context.replicas.all_groups()? {
+                stored += group.view()?.stored_by(name)?;
             }
             Ok(wire::Principal { stored_bytes_now: stored, ..wire_principal(name, principal) })
         });
@@ -205,7 +209,7 @@ impl Admin {
         deadline: Deadline,
     ) -> Result<wire::ChangeAccessResponse, ApiError> {
         let context = &*self.context;
-        let group = context.sides(GroupId(0)).reader.group();
+        let group = context.replicas.first().group();
         if group.role() != Role::Leader {
             return Err(ApiError::not_leader(group.leader(), Effect::None));
         }
@@ -227,8 +231,7 @@ impl Admin {
             .any(|(_, new)| new.as_ref().is_some_and(|new| new.quotas.stored_bytes.is_some()))
         {
             // All groups get the table, and none may find something in it that it does not know.
-            for sides in &context.groups {
-                let group = sides.reader.group();
+            for group in context.replicas.all_groups()? {
                 if group.state().level() < Level::CURSORS {
                     levels::needs(context, GroupId(0), Level::CURSORS, "a limit on stored bytes")
                         .await?;
@@ -286,8 +289,8 @@ impl Admin {
     ) -> Result<Vec<u64>, ApiError> {
         let context = &*self.context;
         let applied = || {
-            let mut groups = context.groups.iter().map(|sides| sides.reader.group().state());
-            groups.all(|state| state.access_revision() >= revision)
+            let has = |group: &Group| group.state().access_revision() >= revision;
+            context.replicas.all_groups().is_ok_and(|groups| groups.iter().all(has))
         };
         let everywhere = async {
             while !applied() {
@@ -304,8 +307,8 @@ impl Admin {
             error
         })?;
         let mut missing: Vec<u64> = Vec::new();
-        for sides in &context.groups {
-            missing.extend(sides.reader.group().members().nodes.into_keys());
+        for group in context.replicas.local_groups() {
+            missing.extend(group.members().nodes.into_keys());
         }
         missing.sort_unstable();
         missing.dedup();
@@ -324,20 +327,13 @@ impl Admin {
     }
 
     async fn has(&self, node: u64, revision: AccessRevision) -> bool {
-        let address = self.context.groups.iter().find_map(|sides| {
-            sides
-                .reader
-                .group()
-                .members()
-                .nodes
-                .get(&node)
-                .map(|member| member.address.peer.clone())
-        });
+        let listed = |group: &Group| Some(group.members().nodes.remove(&node)?.address.peer);
+        let address = self.context.replicas.local_groups().iter().find_map(listed);
         let Some(address) = address else { return true };
         let to = PeerAddress { node_id: node, address };
         if self.peers.hello(&to, ANSWER_WITHIN).await.is_err() {
             return false;
         }
-        self.context.levels.build(node).is_some_and(|build| build.access >= revision)
+        self.context.peer_facts.build(node).is_some_and(|build| build.access >= revision)
     }
 }

@@ -3,9 +3,9 @@
 use quorate_proto::v1::{Effect, ErrorKind};
 use quorate_state_machine::{batch::BatchError, limits::LimitExceeded, view::ViewError};
 
-use super::ApiError;
+use super::{ApiError, NO_LEADER_RETRY_MS};
 use crate::{
-    disk::full::DisksFull, raft::group::WriteFailure, read::ReadFailure,
+    disk::full::DisksFull, raft::group::WriteFailure, read::ReadFailure, replicas::NoReplica,
     write::admission::Overloaded,
 };
 
@@ -27,6 +27,15 @@ impl From<BatchError> for ApiError {
 impl From<DisksFull> for ApiError {
     fn from(why: DisksFull) -> Self {
         Self::of(ErrorKind::StorageFull, format!("{why}. The append had no effect"))
+    }
+}
+
+impl From<NoReplica> for ApiError {
+    /// Every SDK goes to another node after `NOT_LEADER` without a hint.
+    fn from(why: NoReplica) -> Self {
+        let mut error = Self::of(ErrorKind::NotLeader, format!("{why}. Ask another node"));
+        error.0.retry_after_ms = NO_LEADER_RETRY_MS;
+        error
     }
 }
 
@@ -100,6 +109,14 @@ mod tests {
     use tonic::{Code, Status};
 
     use super::*;
+
+    #[test]
+    fn a_node_that_lacks_the_group_sends_the_caller_elsewhere() {
+        let refusal = ApiError::from(NoReplica(quorate_state_machine::types::GroupId(2)));
+        assert_eq!((refusal.0.kind(), refusal.0.effect()), (ErrorKind::NotLeader, Effect::None));
+        assert!(refusal.0.retryable && refusal.0.message.contains("no replica of group 2"));
+        assert_eq!(Status::from(refusal).code(), Code::Unavailable);
+    }
 
     #[test]
     fn a_disk_that_fails_is_not_damage() {

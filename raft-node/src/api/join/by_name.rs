@@ -161,7 +161,7 @@ impl Joining {
         let place = NodePlace {
             cluster_id: self.context.cluster.to_vec().into(),
             node_id: node,
-            groups: self.context.groups.len() as u32,
+            groups: self.context.replicas.group_count(),
             nodes,
             past_members,
             ..NodePlace::default()
@@ -170,7 +170,7 @@ impl Joining {
     }
 
     fn first_group(&self) -> &Group {
-        self.context.groups[0].reader.group()
+        self.context.replicas.first().group()
     }
 
     /// A cluster that wants to know its callers needs certificates to know its new nodes.
@@ -230,7 +230,8 @@ impl Joining {
     async fn give_id(&self, newcomer: &Newcomer) -> Result<NodeId, ApiError> {
         let _one = self.rules.deciding.lock().await;
         let group = self.first_group();
-        let groups: Vec<Members> = self.groups().map(Group::members).collect();
+        let groups: Vec<Members> =
+            self.context.replicas.all_groups()?.iter().map(Group::members).collect();
         let witness = Seen { joining: self, group, members: &groups[0] };
         let instead_of = match decide(newcomer, &groups, &witness, self.rules.replace_after)? {
             Decision::Same(node) if group.has_member(node) == Some(true) => return Ok(node),
@@ -287,7 +288,7 @@ impl Joining {
             if group.role() != Role::Leader {
                 continue;
             }
-            let groups: Vec<Members> = self.groups().map(Group::members).collect();
+            let groups: Vec<Members> = self.groups().map(|group| group.members()).collect();
             let witness = Seen { joining: &self, group, members: &groups[0] };
             for (node, member) in &groups[0].nodes {
                 // Notes since when it is silent.
@@ -316,7 +317,7 @@ impl Joining {
 
     async fn next_steps(&self, target: &Target, replaces: &BTreeSet<NodeId>) -> Result<(), String> {
         let mut missing = Ok(());
-        for group in self.groups() {
+        for group in &self.context.replicas.all_groups().map_err(|why| why.to_string())? {
             let members = group.members();
             let step = match replaces.iter().find(|old| members.nodes.contains_key(old)) {
                 // At once: the new node may have the same addresses.

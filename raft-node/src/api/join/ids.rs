@@ -14,7 +14,7 @@ const HIGHEST: NodeId = 1 << 53;
 
 /// The id after all that are or were in use. `first`: the members of group 0.
 pub(super) fn next(context: &Context, past: &PastMembers, first: &Members) -> NodeId {
-    let groups = context.groups.iter().map(|sides| sides.reader.group().members());
+    let groups = context.replicas.local_groups().into_iter().map(|group| group.members());
     let used = groups.flat_map(|members| members.nodes.into_keys()).chain(past.all());
     used.chain(first.reserved_id).max().map_or(1, |last| last.saturating_add(1))
 }

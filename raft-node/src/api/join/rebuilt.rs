@@ -47,7 +47,7 @@ impl Joining {
     /// Checks for each other group what the change of group 0 checks itself: that it has a majority without
     /// `old`. Its leader knows how far the replicas are, and this node who is alive (`heard`).
     pub(super) async fn go_on_without(&self, old: NodeId, heard: &Members) -> Result<(), ApiError> {
-        for group in self.groups().skip(1) {
+        for group in &self.context.replicas.all_groups()?[1..] {
             let no_leader = || not_now(format!("group {} has no leader right now", group.id));
             let leader = group.leader().filter(|leader| leader.id != old).ok_or_else(no_leader)?;
             let channel = self.dialer.channel(&leader.client_address, CONNECT);

@@ -13,7 +13,7 @@ use crate::{
         errors::{self, ApiError},
         position::Position,
     },
-    raft::group::Role,
+    raft::group::{Group, Role, Standing},
     read::consistency::{
         Evidence, OnUnmet, Provenance, RequestedConsistency, RequiredPosition, stricter,
     },
@@ -102,7 +102,7 @@ pub(super) fn requested(
         positions,
         positions_elsewhere,
         on_unmet,
-        arrived: context.sides(group).reader.freshness().now(),
+        arrived: context.replicas.first().reader.freshness().now(),
     })
 }
 
@@ -124,7 +124,7 @@ fn positions(
             .map_err(|e| ApiError::bad_position(&e.to_string()))?;
         if position.group == group {
             here.push(RequiredPosition { at: position.at, incarnation: position.incarnation });
-        } else if position.group.0 as usize >= context.groups.len() {
+        } else if position.group.0 >= context.replicas.group_count() {
             return Err(ApiError::bad_position("it names a group that this cluster does not have"));
         } else {
             elsewhere += 1;
@@ -135,12 +135,7 @@ fn positions(
 
 /// The log's own level, as far as this replica knows. Also `None` if it does not know the log: the
 /// strictest level then finds out.
-pub(super) fn own_level(
-    context: &Context,
-    group: GroupId,
-    name: &LogName,
-) -> Result<Option<ReadLevel>, ApiError> {
-    let group = context.sides(group).reader.group();
+pub(super) fn own_level(group: &Group, name: &LogName) -> Result<Option<ReadLevel>, ApiError> {
     if let Some(cached) = group.recent().cached_log(name) {
         return Ok(cached.log.read_level);
     }
@@ -155,9 +150,13 @@ pub(in crate::api) fn header(
     log: Option<&LogDescription>,
 ) -> ReadHeader {
     let Provenance { applied, grant } = shown;
-    let reader = &context.sides(group).reader;
-    let standing = reader.group().standing();
-    let age_ms = reader.age(shown).map(errors::age_ms);
+    let (standing, age_ms) = match context.replicas.get(group) {
+        Ok(replica) => (replica.group().standing(), replica.reader.age(shown).map(errors::age_ms)),
+        // It was stopped after the data was read.
+        Err(_) => {
+            (Standing { role: Role::Learner, leader: None, commit_index: applied.index }, None)
+        }
+    };
     let incarnation = log.map(|l| l.incarnation).unwrap_or_default();
     ReadHeader {
         group: group.0,

@@ -32,6 +32,7 @@ use super::{
 };
 use crate::{
     read::consistency::{ConsistentView, Provenance, ReadGrant, RequestedConsistency, stricter},
+    replicas::Replica,
     runtime,
 };
 
@@ -47,17 +48,18 @@ pub(super) type ResponseStream = Pin<Box<dyn Stream<Item = Result<ReadResponse, 
 /// Waits until this replica may answer as requested.
 async fn grant(
     context: &Context,
-    group: GroupId,
+    replica: &Replica,
     requested: &RequestedConsistency,
     deadline: Deadline,
 ) -> Result<ReadGrant, ApiError> {
     let started = runtime::now();
-    let reader = &context.sides(group).reader;
-    let grant = async { reader.grant(requested).await.map_err(ApiError::from) };
+    let grant = async {
+        replica.while_present(replica.reader.grant(requested)).await?.map_err(ApiError::from)
+    };
     let grant = deadline.run(grant, Effect::None).await.map_err(|error| {
         let others = [ErrorKind::Deadline, ErrorKind::NotLeader, ErrorKind::Unavailable];
         match others.contains(&error.0.kind()) && requested.level != ReadLevel::Eventual {
-            true => offering(context, group, error),
+            true => offering(context, replica.group().id, error),
             false => error,
         }
     });
@@ -72,9 +74,10 @@ async fn grant(
 
 /// Adds to a refusal what this replica could offer right now, and which leader may do better.
 pub(super) fn offering(context: &Context, group: GroupId, mut error: ApiError) -> ApiError {
-    let reader = &context.sides(group).reader;
+    let Ok(replica) = context.replicas.get(group) else { return error };
+    let reader = &replica.reader;
     let applied = reader.group().watch_applied().borrow().index;
-    error.0.age_ms = reader.freshness().age(group, applied).map(errors::age_ms);
+    error.0.age_ms = reader.freshness().age(applied).map(errors::age_ms);
     let leader = || reader.group().leader().filter(|leader| leader.id != context.node_id);
     error.0.leader = error.0.leader.take().or_else(|| leader().map(errors::hint));
     error
@@ -87,9 +90,10 @@ pub(super) async fn view(
     consistency: Option<Consistency>,
     deadline: Deadline,
 ) -> Result<ConsistentView, ApiError> {
+    let replica = context.replicas.get(group)?;
     let requested = consistency::requested(context, group, consistency)?;
-    let grant = grant(context, group, &requested, deadline).await?;
-    Ok(context.sides(group).reader.view(&requested, grant)?)
+    let grant = grant(context, &replica, &requested, deadline).await?;
+    Ok(replica.reader.view(&requested, grant)?)
 }
 
 /// Which log a request reads, and how fresh its answer has to be.
@@ -121,13 +125,14 @@ pub(super) async fn find<T>(
     quick: impl Fn(&Provenance, &LogDescription) -> Option<T>,
 ) -> Result<Found<T>, ApiError> {
     let LogQuery { group, name, consistency, incarnation } = log;
-    let reader = &context.sides(group).reader;
+    let replica = context.replicas.get(group)?;
+    let reader = &replica.reader;
     let mut requested = consistency::requested(context, group, consistency)?;
     if !requested.names_level {
-        requested.level = requested.level_for(consistency::own_level(context, group, &name)?);
+        requested.level = requested.level_for(consistency::own_level(replica.group(), &name)?);
     }
     loop {
-        let grant = grant(context, group, &requested, deadline).await?;
+        let grant = grant(context, &replica, &requested, deadline).await?;
         // The log's own level may have been raised meanwhile. The state that is read decides.
         let raised = |log: &LogDescription| {
             let level = requested.level_for(log.read_level);

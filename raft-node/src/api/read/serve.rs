@@ -43,9 +43,10 @@ pub(in crate::api) async fn read(
     let Some(Rest { view, log, mut cursor }) = rest else {
         return Ok((Box::pin(futures::stream::iter([Ok(first)])), header));
     };
+    let replica = context.replicas.get(group).map_err(ApiError::from)?;
     let (sender, receiver) = mpsc::channel(AHEAD);
     runtime::spawn(async move {
-        let recent = context.sides(group).reader.group().recent();
+        let recent = replica.group().recent();
         let mut last_call = LastCall::for_reads(&context);
         let mut message = Ok(first);
         loop {
@@ -112,7 +113,8 @@ async fn begin(
         .inspect_err(|_| count_missed(&context.metrics, &log, request.from))
         .map_err(refused)?;
     let mut cursor = cursor_of(request, &log, from)?;
-    let recent = context.sides(group).reader.group().recent();
+    let replica = context.replicas.get(group)?;
+    let recent = replica.group().recent();
     let batches = match cursor.done() {
         true => Vec::new(),
         false => cursor.step(&view, &log, recent, &context.metrics)?,
@@ -139,7 +141,8 @@ fn at_once(
     let mut cursor = cursor_of(request, log, from).ok()?;
     let mut batches = Vec::new();
     if !cursor.done() {
-        let recent = context.sides(group).reader.group().recent();
+        let replica = context.replicas.get(group).ok()?;
+        let recent = replica.group().recent();
         batches = cursor.step_in_memory(log.incarnation, recent, &context.metrics)?;
     }
     if !cursor.done() {

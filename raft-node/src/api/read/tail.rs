@@ -27,6 +27,7 @@ use crate::{
     observe::metrics::Name,
     raft::tail_cache::{Following, TailCache},
     read::consistency::ConsistentView,
+    replicas::Replica,
     runtime,
 };
 
@@ -77,6 +78,7 @@ pub(in crate::api) async fn tail(
     let (sender, receiver) = mpsc::channel(AHEAD);
     let consistency = request.consistency.clone();
     let tail = Tail {
+        replica: context.replicas.get(group)?,
         context,
         credentials,
         request,
@@ -101,6 +103,7 @@ pub(in crate::api) async fn tail(
 }
 
 struct Tail {
+    replica: Arc<Replica>,
     context: Arc<Context>,
     /// The caller's, and what it asked for: rules may change while the tail lasts.
     credentials: Credentials,
@@ -191,7 +194,7 @@ impl Tail {
     }
 
     fn recent(&self) -> &TailCache {
-        self.context.sides(self.group).reader.group().recent()
+        self.replica.group().recent()
     }
 
     fn header_due(&self, last_header: runtime::Instant) -> bool {
@@ -204,6 +207,7 @@ impl Tail {
         if self.context.stop.is_cancelled() {
             return Err(ApiError::shutting_down());
         }
+        self.replica.check_present()?;
         self.context.access.judge(&self.context, &self.credentials, &self.request).map(drop)
     }
 

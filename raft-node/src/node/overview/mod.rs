@@ -105,8 +105,8 @@ impl Overview {
 
     async fn ask(&self, nodes: &mut Nodes) -> Vec<Answer> {
         let mut members = BTreeMap::new();
-        for sides in &self.context.groups {
-            let listed = sides.reader.group().members().nodes.into_iter();
+        for group in self.context.replicas.local_groups() {
+            let listed = group.members().nodes.into_iter();
             members.extend(listed.map(|(id, member)| (id, member.address.client)));
         }
         let asked = members.into_iter().map(|(id, client)| {

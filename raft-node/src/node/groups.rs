@@ -1,0 +1,276 @@
+//! Starts and stops the groups of a node, at its start and while it runs.
+//!
+//! A group that is stopped keeps its files and its place among the members. To its peers it looks
+//! like a node that is down, and a start is like that node's restart.
+
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, Weak},
+    time::Duration,
+};
+
+use quorate_state_machine::types::GroupId;
+use tokio::sync::{Mutex, watch};
+use uuid::Uuid;
+
+use super::{
+    Fatal,
+    assembly::{Settings, storage},
+    group_stopped,
+};
+use crate::{
+    api::{access, context::Context},
+    clock::Clock,
+    log_store::GroupLog,
+    membership::{identity, past::PastMembers},
+    observe::{Metrics, exit::ExitCode},
+    peer::{
+        client::PeerClient, contact::Contact, gate::Gated, handler::PeerHandler, host::HostTable,
+        network::NetworkFactory,
+    },
+    raft::{
+        catching_up::CatchingUp,
+        compaction::{self, LogSize},
+        group::{Group, RaftHandle, Stopped},
+        log_matches_state,
+        log_storage::{LogStorage, RaftLog},
+        settings, space,
+        state_machine::{GroupState, StateMachine, is_damaged, takes_later_build},
+        tail_cache::TailCache,
+    },
+    read::{read_index::ReadIndexer, reader::Reader, replica_freshness::NodeFreshness},
+    replicas::{FIRST, Replica},
+    runtime::{self, Edge},
+    write::{proposer::Proposer, retention},
+};
+
+/// How long a group that stops tries to hand its leadership over.
+const HAND_OVER: Duration = Duration::from_secs(2);
+
+/// How long a start waits for requests to release the previous replica: their default deadline.
+const RELEASE: Duration = Duration::from_secs(30);
+
+const POLL: Duration = Duration::from_millis(10);
+
+/// Why a group was not started or stopped.
+#[derive(Debug, thiserror::Error)]
+pub enum GroupError {
+    #[error("group 0 runs on every node")]
+    First,
+    #[error("this cluster has no group {0}")]
+    Unknown(GroupId),
+    #[error("requests still use the previous replica of group {0}; try again")]
+    InUse(GroupId),
+    #[error(transparent)]
+    Storage(#[from] Fatal),
+}
+
+/// The parts of a node that a replica is built from.
+pub(super) struct Parts<L> {
+    pub settings: Settings,
+    /// By group.
+    pub logs: Vec<L>,
+    pub handler: fn(Arc<dyn PeerHandler>) -> Arc<dyn PeerHandler>,
+    pub clock: Arc<dyn Clock>,
+    pub edge: Edge,
+    pub metrics: Arc<Metrics>,
+    pub host: Arc<HostTable>,
+    pub peer_client: Arc<PeerClient>,
+    pub past_members: Arc<PastMembers>,
+    pub freshness: Arc<NodeFreshness>,
+    /// Set when a core stops by itself.
+    pub failed: watch::Sender<Option<Fatal>>,
+}
+
+impl<L: RaftLog + LogSize> Parts<L> {
+    /// Opens a group's state, starts its core, and lets peers reach it.
+    pub(super) async fn open(&self, id: GroupId) -> Result<Arc<Replica>, Fatal> {
+        let Self { settings, clock, edge, metrics, .. } = self;
+        let log = self.logs[id.0 as usize].clone();
+        let (group, catching_up) = self.open_core(id, log.clone()).await?;
+        let contact = Contact::default();
+        let gated = Gated::new(group.raft().clone(), settings.reserve.clone(), contact.clone());
+        self.host.set_group(id.0, Some((self.handler)(Arc::new(gated))));
+        self.host.builds().follow(id, group.state().clone());
+
+        let (reserve, rule) = (settings.reserve.clone(), settings.compaction);
+        let (heard, silence) = (contact.clone(), contact.clone());
+        let heard = move || heard.age().is_some();
+        let tasks = [
+            runtime::spawn(space::run(group.clone(), log.clone(), reserve, rule.flush_interval)),
+            runtime::spawn(compaction::run(group.clone(), log, rule, catching_up)),
+            runtime::spawn(group.clone().watch(heard, self.past_members.clone())),
+            runtime::spawn(group.clone().keep_time(settings.timing, move || silence.age())),
+            runtime::spawn(report_failure(group.clone(), self.failed.clone())),
+        ];
+        // A leader that can't confirm itself within an election has lost its followers.
+        let indexer =
+            ReadIndexer::start(group.clone(), group.leader_lease(), metrics.clone(), edge);
+        let freshness = self.freshness.add(group.clone(), indexer.clone());
+        let proposer = Proposer::start(group.clone(), clock.clone(), metrics.clone(), edge);
+        let replica = Replica::new(proposer, Reader::new(group, indexer, freshness), contact);
+        replica.own(tasks);
+        Ok(Arc::new(replica))
+    }
+
+    async fn open_core(&self, id: GroupId, log: L) -> Result<(Group, CatchingUp), Fatal> {
+        let settings = &self.settings;
+        let dir = settings.data_dir.join(identity::group_dir(id.0));
+        let (options, metrics) = (settings.store.clone(), self.metrics.clone());
+        let tail = TailCache::new(settings.tail_cache_bytes);
+        let state = runtime::blocking(move || GroupState::open(id, &dir, options, metrics, tail))
+            .await
+            .map_err(|e| match takes_later_build(&e) {
+                true => Fatal::new(ExitCode::Config, format!("group {id}: {e}")),
+                false => {
+                    let is_damaged = is_damaged(&e);
+                    storage(&format!("the state of group {id} can't be opened"), e)
+                        .proven_if(is_damaged)
+                }
+            })?;
+        log_matches_state::check(&log.state(), state.store().applied())
+            .map_err(|why| Fatal::new(ExitCode::Config, format!("group {id}: {why}")))?;
+        let name = format!("{}/{id}", Uuid::from_bytes(settings.me.cluster_id));
+        let raft_config = settings::openraft_config(&name, settings.timing)
+            .map_err(|e| Fatal::new(ExitCode::Config, format!("[raft]: {e}")))?;
+        let appended = log.clone();
+        let last_index = move || appended.state().last.map_or(0, |(_, index)| index);
+        let network = NetworkFactory::new(self.peer_client.clone(), id.0, last_index);
+        let catching_up = network.catching_up().clone();
+        let raft = RaftHandle::new(
+            settings.me.node_id,
+            Arc::new(raft_config),
+            network,
+            LogStorage::new(log),
+            StateMachine::new(state.clone()),
+        )
+        .await
+        .map_err(|e| group_stopped(id, &Stopped::from(&e)))?;
+        let lease = Duration::from_millis(settings.timing.election_max_ms);
+        Ok((Group::new(id, raft, state, lease), catching_up))
+    }
+}
+
+/// Reports a core that stops by itself. [`Groups::stop`] ends this task before it stops the core.
+async fn report_failure(group: Group, failed: watch::Sender<Option<Fatal>>) {
+    let why = group.stopped().await;
+    let fatal = match group.state().newer() {
+        Some(newer) => Fatal::new(ExitCode::Config, newer),
+        None => group_stopped(group.id, &why),
+    };
+    failed.send_modify(|first| {
+        first.get_or_insert(fatal);
+    });
+}
+
+/// See the module. One per node.
+pub struct Groups<L = GroupLog> {
+    parts: Parts<L>,
+    context: Arc<Context>,
+    /// The states of the groups that were stopped. Held during each start and stop.
+    stopped: Mutex<BTreeMap<GroupId, Weak<GroupState>>>,
+}
+
+impl<L: RaftLog + LogSize> Groups<L> {
+    /// Takes over the replicas in the context's registry.
+    pub(super) fn new(parts: Parts<L>, context: Arc<Context>) -> Self {
+        let this = Self { parts, context, stopped: Mutex::default() };
+        this.context.replicas.local().iter().for_each(|replica| this.start_proposing(replica));
+        this
+    }
+
+    /// Starts the tasks that propose commands of their own while the replica leads.
+    fn start_proposing(&self, replica: &Replica) {
+        let (Parts { clock, edge, metrics, .. }, context) = (&self.parts, &self.context);
+        let (group, proposer, admission) = (replica.group(), &replica.proposer, &context.admission);
+        let retention = retention::run(
+            group.clone(),
+            proposer.clone(),
+            admission.clone(),
+            clock.clone(),
+            metrics.clone(),
+        );
+        let levels = context.levels.clone().run(group.clone(), proposer.clone(), admission.clone());
+        replica.own([
+            edge.spawn(retention),
+            runtime::spawn(levels),
+            runtime::spawn(access::copy_to(context.clone(), group.clone(), proposer.clone())),
+        ]);
+    }
+
+    /// The groups of which the disk holds neither vote nor entry, and never did.
+    #[must_use]
+    pub fn fresh(&self) -> Vec<GroupId> {
+        let is_fresh = |id: &GroupId| {
+            let state = self.parts.logs[id.0 as usize].state();
+            state.vote.is_none() && state.last.is_none() && state.purged.is_none()
+        };
+        self.context.replicas.ids().filter(is_fresh).collect()
+    }
+
+    /// Resolves when the core of a group has stopped by itself.
+    pub async fn failed(&self) -> Fatal {
+        let mut failed = self.parts.failed.subscribe();
+        let first = failed.wait_for(Option::is_some).await.ok().and_then(|first| first.clone());
+        first.expect("invariant: the sender outlives this call")
+    }
+
+    /// Starts a group, unless it runs. Not safe to cancel.
+    ///
+    /// # Errors
+    /// See [`GroupError`]. The group stays stopped.
+    pub async fn start(&self, id: GroupId) -> Result<(), GroupError> {
+        let (stopped, replicas) = (self.stopped.lock().await, &self.context.replicas);
+        if id.0 >= replicas.group_count() {
+            return Err(GroupError::Unknown(id));
+        } else if replicas.get(id).is_ok() {
+            return Ok(());
+        }
+        // Opening a state removes unfinished snapshots, which the previous one may still be writing.
+        let released = async {
+            while stopped.get(&id).is_some_and(|state| state.strong_count() > 0) {
+                runtime::sleep(POLL).await;
+            }
+        };
+        runtime::timeout(RELEASE, released).await.map_err(|_| GroupError::InUse(id))?;
+        let replica = self.parts.open(id).await?;
+        self.start_proposing(&replica);
+        replicas.insert(replica);
+        tracing::info!(group = id.0, "the group was started");
+        Ok(())
+    }
+
+    /// Stops a group, if it runs. New requests are refused with no effect; writes that were accepted
+    /// may end with an unknown one. Not safe to cancel.
+    ///
+    /// # Errors
+    /// It is group 0, or the disk failed.
+    pub async fn stop(&self, id: GroupId) -> Result<(), GroupError> {
+        if id == FIRST {
+            return Err(GroupError::First);
+        }
+        let mut stopped = self.stopped.lock().await;
+        let Some(replica) = self.context.replicas.remove(id) else { return Ok(()) };
+        let (group, Parts { host, freshness, logs, .. }) = (replica.group(), &self.parts);
+        stopped.insert(id, Arc::downgrade(group.state()));
+        if runtime::timeout(HAND_OVER, group.hand_over()).await.is_err() {
+            tracing::warn!(group = id.0, "no voter took over in time; the others will elect one");
+        }
+        host.set_group(id.0, None);
+        host.builds().unfollow(id);
+        freshness.remove(id);
+        replica.end_tasks().await;
+        group.shutdown().await;
+        // The next core takes everything in the log for durable. The log is written in order, so
+        // that holds once the vote is saved again.
+        let log = &logs[id.0 as usize];
+        if let Some(vote) = log.state().vote {
+            log.save_vote(vote).await.map_err(|e| storage("the Raft log", e))?;
+        }
+        let store = group.store();
+        let flushed = runtime::blocking(move || store.flush()).await;
+        flushed.map_err(|e| storage(&format!("the state of group {id}"), e))?;
+        tracing::info!(group = id.0, "the group was stopped");
+        Ok(())
+    }
+}
