@@ -12,7 +12,7 @@ from types import TracebackType
 
 IDS = (1, 2, 3)
 # How long the start may take, in seconds. Only for machines on which it never ends.
-PATIENCE = 120
+TIMEOUT = 120
 
 
 class Nodes:
@@ -74,7 +74,7 @@ class Nodes:
             self._running[name] = subprocess.Popen(command, stdout=log, stderr=log, env=self.environment)
 
     def _wait(self, name: str, port: int, path: str) -> None:
-        end = time.monotonic() + PATIENCE
+        end = time.monotonic() + TIMEOUT
         while True:
             # Before the question, because another program may answer on its port.
             ended = self._running[name].poll() is not None

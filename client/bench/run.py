@@ -34,7 +34,7 @@ WORKLOADS = {
 }
 UNITS = {"p50_us": "p50, µs", "p99_us": "p99, µs", "records_per_s": "records/s"}
 # How long a program may take, in seconds. Only for one that hangs.
-PATIENCE = 600
+TIMEOUT = 600
 
 
 def find_sdks(programs: Path, work: Path, missing: list[str]) -> dict[str, list[str]]:
@@ -71,7 +71,7 @@ def find_sdks(programs: Path, work: Path, missing: list[str]) -> dict[str, list[
 
 def measure(command: list[str], environment: dict[str, str]) -> dict[str, float]:
     """Runs a program, and returns all figures of its workload."""
-    ran = subprocess.run(command, env=environment, stdout=subprocess.PIPE, timeout=PATIENCE, check=True)
+    ran = subprocess.run(command, env=environment, stdout=subprocess.PIPE, timeout=TIMEOUT, check=True)
     measured: Json = json.loads(ran.stdout)
     if measured["records"] == 0:
         raise ValueError("there was no record")
@@ -106,7 +106,7 @@ def play_round(number: int, sdks: dict[str, list[str]], nodes: Nodes, seconds: f
                 continue
             for figure in reported:
                 values[workload, figure, name].append(figures[figure])
-    # The disk may not have room for the logs of all rounds.
+    # The disk may not have space for the logs of all rounds.
     for log in logs:
         with contextlib.suppress(subprocess.SubprocessError):
             nodes.quorate("log", "delete", log, "--yes")

@@ -69,7 +69,7 @@ func (n nodeConnection) explain(ctx context.Context, shown shown, failure error)
 		return failure
 	}
 	// Any method may be a write.
-	err := shown.judge(fromStatus(failure, true, n.to))
+	err := shown.checkRefusal(fromStatus(failure, true, n.to))
 	if ctx.Err() != nil && !err.fromNode {
 		err = explained(ctx, err, nil)
 	}

@@ -22,11 +22,11 @@ type Appended struct {
 	Incarnation  uint64
 	// Position is for a read that has to include this append ([Consistency.AtLeast]).
 	Position Position
-	// Stamp is the place of the append in the history of the log's group.
+	// Stamp is the position of the append in the history of the log's group.
 	Stamp Stamp
 }
 
-// Receipt says where an append was stored.
+// Receipt lists the nodes that stored an append.
 type Receipt struct {
 	// DurableOn are the ids of the voters that had the records on disk when the leader answered, in ascending order.
 	DurableOn []uint64
@@ -73,7 +73,7 @@ type AppendOptions struct {
 	// WriterEpoch must be the log's current one, as returned by [Client.Fence], else [ErrFenced] or
 	// [ErrEpochNotGranted]. 0: the log must not have been fenced.
 	WriterEpoch uint64
-	// Producer and Sequence identify the batch, so that the log recognises a repetition, even by another process.
+	// Producer and Sequence identify the batch, so that the log recognises a retry, even by another process.
 	// The sequence is 0 for the producer's first batch in the log, and one more for each further batch. If Producer
 	// is zero, the client chooses an id for this call.
 	Producer ProducerID
@@ -81,7 +81,7 @@ type AppendOptions struct {
 	// Incarnation must be the log's, else [ErrLogRecreated]. Guards against a log that was deleted and created
 	// again. 0: any.
 	Incarnation uint64
-	// Ack says how many copies to wait for. If they are not there in time, the append fails with [ErrDeadline] and
+	// Ack says how many copies to wait for. If they aren't confirmed in time, the append fails with [ErrDeadline] and
 	// EffectApplied, and the message names the nodes that are missing: the records are in the log, as durable as with
 	// AckQuorum. Of the parts of an atomic append, the strongest one counts.
 	Ack Ack
@@ -197,10 +197,10 @@ func (c *Client) AppendMultiWithReceipt(ctx context.Context, parts ...AppendPart
 
 // AppendAndAcknowledge appends like [Client.AppendMulti] and acknowledges records in the same atomic step, so a worker
 // that has lost its claim appends nothing. The logs with the cursors must be in the same group, too. Give every part a
-// producer: the call is then repeated after a lost answer, and a repetition has no effect. [Delivery.Append] does all
+// producer: the call is then repeated after a lost answer, and a duplicate has no effect. [Delivery.Append] does all
 // that for you.
 //
-// It also fails with [ErrClaimLost] if somebody else has taken over, and with [ErrAlreadyAcknowledged] if the records
+// It also fails with [ErrClaimLost] if another worker has taken over, and with [ErrAlreadyAcknowledged] if the records
 // were acknowledged before, probably by an earlier attempt.
 func (c *Client) AppendAndAcknowledge(
 	ctx context.Context, acknowledgements []Acknowledgement, parts ...AppendPart,

@@ -14,7 +14,7 @@ const (
 	// How long one attempt of a repeatable call may take. Longer than an election, but short enough that there is
 	// time for another attempt if a node does not answer.
 	attemptTimeout = 3 * time.Second
-	// Least time for another attempt. With less, it would only time out and hide the reason why the attempt before
+	// Minimum time for another attempt. With less, it would only time out and hide the reason why the attempt before
 	// it failed.
 	worthATry = 20 * time.Millisecond
 	// A replica that was given less time than this is not to blame if it does not answer. Also how long the first
@@ -32,7 +32,8 @@ type call struct {
 	requested *Consistency
 	// The call has a producer sequence.
 	producer bool
-	// When the node answers. More than a quorum may take longer than a new leader, so no attempt is cut short.
+	// When the node answers. Waiting for more than a quorum may take longer than an election, so no attempt is cut
+	// short.
 	ack Ack
 }
 
@@ -55,7 +56,7 @@ func unary[T any](
 		}
 		answer, failure := invoke(shown.onto(ctx), node.stub)
 		if failure != nil {
-			return answer, shown.judge(fromStatus(failure, write, to))
+			return answer, shown.checkRefusal(fromStatus(failure, write, to))
 		}
 		return answer, nil
 	}
@@ -87,15 +88,15 @@ func perform[T any](
 	earlierUnknown := false
 	for number := 0; ; number++ {
 		began := time.Now()
-		patience := deadline.Sub(began)
+		timeout := deadline.Sub(began)
 		if !hasDeadline {
 			// Only a worker's calls have none. Each attempt is still limited.
-			patience = max(c.timeout, attemptTimeout)
+			timeout = max(c.timeout, attemptTimeout)
 		}
 		if call.repeatable && call.ack == AckQuorum {
-			patience = min(patience, c.patience(call, number))
+			timeout = min(timeout, c.attemptLimit(call, number))
 		}
-		answer, err := tryOnce(ctx, c, call, to, patience, attempt)
+		answer, err := tryOnce(ctx, c, call, to, timeout, attempt)
 		if err == nil || !err.Retryable && err.fromNode {
 			c.outage.answered(write)
 		}
@@ -152,11 +153,11 @@ func explained(ctx context.Context, err, reason *Error) *Error {
 }
 
 func tryOnce[T any](
-	ctx context.Context, c *Client, call call, to endpoint, patience time.Duration,
+	ctx context.Context, c *Client, call call, to endpoint, timeout time.Duration,
 	attempt func(context.Context, endpoint) (T, *Error),
 ) (T, *Error) {
 	began := time.Now()
-	limited, cancel := context.WithTimeout(ctx, patience)
+	limited, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	answer, err := attempt(limited, to)
 	if call.requested == nil {
@@ -164,7 +165,7 @@ func tryOnce[T any](
 	}
 	if err != nil {
 		if ctx.Err() == nil {
-			c.blame(to, *call.requested, err, patience)
+			c.blame(to, *call.requested, err, timeout)
 		}
 		return answer, err
 	}
@@ -178,7 +179,7 @@ func tryOnce[T any](
 }
 
 // How long an attempt of a repeatable call may take.
-func (c *Client) patience(call call, number int) time.Duration {
+func (c *Client) attemptLimit(call call, number int) time.Duration {
 	elsewhere := call.requested != nil && len(call.requested.AtLeast) > 0 &&
 		c.routeOf(call.log, *call.requested) != RouteLeader
 	if elsewhere {
@@ -209,9 +210,9 @@ func faultOf(err *Error, requested Consistency) (fault, bool) {
 }
 
 // Ejects a replica that failed, if the replica is to blame.
-func (c *Client) blame(at endpoint, requested Consistency, err *Error, patience time.Duration) {
+func (c *Client) blame(at endpoint, requested Consistency, err *Error, timeout time.Duration) {
 	why, guilty := faultOf(err, requested)
-	if guilty && (err.Kind != ErrDeadline || patience >= fairWait) {
+	if guilty && (err.Kind != ErrDeadline || timeout >= fairWait) {
 		c.routing.failed(at, why, requested)
 	}
 }

@@ -5,10 +5,10 @@ import (
 	"time"
 )
 
-// Most spans in one acknowledgement.
+// Maximum number of spans in one acknowledgement.
 const maxSpans = 200
 
-// What a consumer has got with one claim. The keeper's lock guards everything that changes.
+// The records that a consumer holds under one claim. The keeper's lock guards all mutable fields.
 type claim struct {
 	number uint64
 	// Of the log. Numbers of claims begin again in a log that is created again.
@@ -18,15 +18,15 @@ type claim struct {
 	held []Offsets
 	// The caller has not tried the records from here on.
 	untriedFrom uint64
-	// What the caller has said and the cluster does not know yet.
+	// What the caller has reported and the cluster does not know yet.
 	done  []Offsets
 	back  []givenBack
 	state []byte
-	// What is being sent. It stays the same until it is answered, so that a repetition does no harm.
+	// What is being sent. It stays the same until it is answered, so that repeating it is harmless.
 	sending *Acknowledgement
 	renewed time.Time
-	// The caller gets nothing more of it, and what it says about it has no effect. err is the reason, unless it has
-	// given the records back itself.
+	// No more of its records are delivered, and acknowledging them has no effect. err is the reason, unless the caller
+	// gave the records back itself.
 	over bool
 	err  *Error
 }
@@ -88,7 +88,7 @@ func join(spans []Offsets, span Offsets) []Offsets {
 	return append(spans, span)
 }
 
-// Takes the next acknowledgement out of what the caller has said.
+// Builds the next acknowledgement from what the caller has reported.
 func (c *claim) take() *Acknowledgement {
 	next := &Acknowledgement{Claim: c.number, Incarnation: c.incarnation}
 	count := min(len(c.done), maxSpans)

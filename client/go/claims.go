@@ -9,14 +9,14 @@ import (
 
 // ClaimOptions say how to claim records. [Client.Consume] does it for you.
 type ClaimOptions struct {
-	// Attempt is chosen by the worker. If it asks again with the same one, it gets the same claim. Default: a random
-	// one for each call.
+	// Attempt is chosen by the worker. A retry with the same one gets the same claim. Default: a random one for each
+	// call.
 	Attempt [16]byte
-	// Worker is what the worker calls itself, for people. At most 64 bytes.
+	// Worker is a human-readable name for the worker. At most 64 bytes.
 	Worker string
-	// Lease is how long nobody else may take over. Default: 30 s.
+	// Lease is how long the claim is protected from takeover. Default: 30 s.
 	Lease time.Duration
-	// MaxRecords is the most records that a worker of a shared cursor gets. Default: 1000.
+	// MaxRecords is the maximum number of records for a worker of a shared cursor. Default: 1000.
 	MaxRecords int
 	// Create makes the cursor if there is none. Otherwise the claim fails with [ErrCursorNotFound].
 	Create bool
@@ -28,17 +28,17 @@ type ClaimOptions struct {
 	Incarnation uint64
 }
 
-// Handed are records that a worker has got.
+// Handed are records that a worker has claimed.
 type Handed struct {
 	// From is the offset of the first one.
 	From uint64
-	// To is one more than the last offset. 0: everything from From on, also what is still to come.
+	// To is one more than the last offset. 0: everything from From on, including future records.
 	To uint64
-	// Deliveries says how often they were handed out, this time included.
+	// Deliveries says how often they were delivered, including this time.
 	Deliveries int
 }
 
-// Missed are records that went, by retention or by a trim, before anybody acknowledged them.
+// Missed are records that were trimmed, explicitly or by retention, before they were acknowledged.
 type Missed struct {
 	// Offsets are those from the first to the last of them. Others in between may have been acknowledged.
 	Offsets
@@ -52,15 +52,15 @@ type Claimed struct {
 	Claim uint64
 	// Handed is what to work on.
 	Handed []Handed
-	// Holder has records of this cursor, if this worker gets none.
+	// Holder is the worker that holds this cursor's records, if this worker gets none.
 	Holder string
 	// RetryAfter: even without new records, there may be something after this time. 0: only with new records.
 	RetryAfter time.Duration
 	// NextOffset is where new records for this cursor will begin.
 	NextOffset uint64
-	// State is what the last acknowledgement with a state has left.
+	// State is what was last stored with an acknowledgement.
 	State []byte
-	// Missed is what nobody has worked on and nobody can work on any more. nil: nothing.
+	// Missed are the records that were trimmed before any worker processed them. nil: none.
 	Missed      *Missed
 	Incarnation uint64
 	// Position is for the reads of these records ([Consistency.AtLeast]).
@@ -77,7 +77,7 @@ func (c *Client) Claim(ctx context.Context, log, cursor string, options ClaimOpt
 	return claimed, nil
 }
 
-// The worker gives up on a record after maxDeliveries. 0: it never does.
+// maxDeliveries limits the deliveries of a record. 0: no limit.
 func (c *Client) claim(
 	ctx context.Context, log, cursor string, options ClaimOptions, maxDeliveries int,
 ) (Claimed, *Error) {
@@ -135,15 +135,15 @@ type Acknowledgement struct {
 	Claim uint64
 	// Done are the records that need no more work. For an ordered cursor, everything up to the last of them.
 	Done []Offsets
-	// Back are given back, to be handed out again. For an ordered cursor, that ends the claim.
+	// Back are given back, to be delivered again. For an ordered cursor, that ends the claim.
 	Back []Offsets
 	// Release gives back everything that is left, and ends the claim.
 	Release bool
-	// Delay is how long nobody gets what is given back.
+	// Delay is the time before the records in Back are delivered again.
 	Delay time.Duration
 	// Lease renews the lease. 0: it stays as it is.
 	Lease time.Duration
-	// State is kept with the cursor and returned with each claim, for example the place in another source. At most
+	// State is kept with the cursor and returned with each claim, for example a position in another source. At most
 	// [MaxCursorStateBytes]. nil: it stays as it is.
 	State []byte
 	// Incarnation must be the log's, else [ErrLogRecreated]. 0: any.
@@ -180,8 +180,8 @@ func (a Acknowledgement) toWire() *pb.Acknowledgement {
 }
 
 // Acknowledge says what a worker has done with its records, gives records back, or renews the lease. It returns the
-// offset below which everything is acknowledged. Doing it twice does no harm. It fails with [ErrClaimLost] if somebody
-// else has taken over.
+// offset below which everything is acknowledged. It is idempotent. It fails with [ErrClaimLost] if another worker has
+// taken over.
 func (c *Client) Acknowledge(ctx context.Context, acknowledgement Acknowledgement) (uint64, error) {
 	offset, err := c.acknowledge(ctx, acknowledgement.toWire())
 	if err != nil {

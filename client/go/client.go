@@ -22,18 +22,18 @@ type Options struct {
 	ConnectTimeout time.Duration
 	// Route says which replicas reads go to.
 	Route Route
-	// Zone is where this program runs, in the words of the nodes' setting `zone`. [RouteNearest] prefers replicas
+	// Zone is this program's zone, as named in the nodes' `zone` setting. [RouteNearest] prefers replicas
 	// there.
 	Zone string
 
 	// CAFile is a PEM file. The client trusts nodes with a certificate of the authorities in it. Addresses without
 	// http:// or https:// then mean https://.
 	CAFile string
-	// CertificateFile and KeyFile are PEM files. The certificate is shown to nodes and names the caller.
+	// CertificateFile and KeyFile are PEM files. The certificate is presented to nodes and names the caller.
 	CertificateFile string
 	KeyFile         string
-	// TokenFile has a token, which is shown with each call; `quorate access token` issues one. It counts more than
-	// a certificate. It is sent only to https:// addresses and to this machine.
+	// TokenFile contains a token, which is sent with each call; `quorate access token` issues one. It takes precedence
+	// over a certificate. It is sent only to https:// addresses and to this machine.
 	//
 	// All files are read again when they change.
 	TokenFile string
@@ -172,8 +172,8 @@ func New(options Options) (*Client, error) {
 func (c *Client) WithRoute(route Route) *Client { return &Client{core: c.core, route: route} }
 
 // Close delivers everything that was passed to [Client.Append] and to producers, for at most [Options.Timeout], and
-// then ends the client: its producers, consumers, readers, tailers and connections. No goroutine of the client is left
-// when it returns.
+// then closes the client with its producers, consumers, readers, tailers and connections. No goroutine of the client is
+// left when it returns.
 //
 // It returns the first error of a producer or a consumer that could not deliver everything. The callers of the appends
 // get the errors, too.

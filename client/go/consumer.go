@@ -10,13 +10,13 @@ import (
 // ConsumeOptions say how to work on a log. The zero value is an ordered cursor: one worker at a time gets everything in
 // order, and others take over when it stops.
 type ConsumeOptions struct {
-	// Shared: many workers get some records each.
+	// Shared: many workers divide the records among them.
 	Shared bool
 	// Start is where a new cursor begins. Default: at the oldest record.
 	Start CursorPlace
-	// Worker is what this worker is called in `quorate cursor show`. At most 64 bytes.
+	// Worker is this worker's name in `quorate cursor show`. At most 64 bytes.
 	Worker string
-	// Lease is how long the cluster waits for a worker that says nothing, before others may take over. Default: 30 s.
+	// Lease is how long the cluster waits for a silent worker before others may take over. Default: 30 s.
 	Lease time.Duration
 	// MaxRecords is how many records of a shared cursor this worker claims at a time. By default, the number starts at
 	// 1 and adapts, up to 1000, so that a claim takes about half a second of work.
@@ -32,12 +32,12 @@ type ConsumeOptions struct {
 	// work again. The worker keeps retrying in between. The function runs on any goroutine, one call at a time, and must
 	// not wait for the consumer.
 	OnOutage func(error)
-	// OnMissed is called from [Client.Consume] and [Consumer.Next] with records that went before anybody acknowledged
-	// them, because of a trim or of the log's retention.
+	// OnMissed is called from [Client.Consume] and [Consumer.Next] with records that were trimmed, explicitly or by
+	// retention, before they were acknowledged.
 	OnMissed func(Missed)
 }
 
-// Consumer works on the records of a log and remembers the place, under the name of a cursor. It renews its lease and
+// Consumer works on the records of a log and tracks the progress in a named cursor. It renews its lease and
 // acknowledges in the background.
 //
 // Once it is open, it waits out outages of any length: [Options.Timeout] does not apply to [Consumer.Next],
@@ -60,7 +60,7 @@ type Consumer struct {
 	ended   chan struct{}
 	failure *Error
 
-	// Has an element while somebody gets records. That protects the next fields.
+	// Held while records are being fetched. Guards the following fields.
 	turn chan struct{}
 	// Names the next claim, so that it can be asked for again.
 	attempt [16]byte
@@ -87,8 +87,8 @@ type idleProducer struct {
 	used time.Time
 }
 
-// Consume works on the records of a log and remembers the place, under the name of a cursor. The cursor is created if
-// there is none. Every record is delivered until somebody acknowledges it, so it may come twice if a worker dies. To
+// Consume works on the records of a log and tracks the progress in a named cursor. The cursor is created if
+// there is none. Every record is delivered until it is acknowledged, so it may arrive twice if a worker dies. To
 // have results appended exactly once, use [Delivery.Append].
 //
 //	consumer, err := client.Consume(ctx, "orders", "billing", quorate.ConsumeOptions{Worker: "billing-1"})
@@ -103,7 +103,7 @@ type idleProducer struct {
 //
 // It returns when the cursor exists; the first records may come later. The context is for the start only. It fails with
 // [ErrInvalid] if the cursor has the other mode, and with [ErrUnsupported] while a node of the cluster runs an older
-// release. If [ConsumeOptions.DeadLetterLog] can't take records, it fails before it creates or claims anything.
+// release. If [ConsumeOptions.DeadLetterLog] can't accept records, it fails before it creates or claims anything.
 func (c *Client) Consume(ctx context.Context, log, cursor string, options ConsumeOptions) (*Consumer, error) {
 	ctx, cancel := c.limited(ctx)
 	defer cancel()
@@ -181,8 +181,8 @@ func (c *Consumer) run() {
 
 func (c *Consumer) beginToClose() { c.stop() }
 
-// Close acknowledges what is done and gives back the rest, so that others can go on at once. If the context ends before
-// that, it goes on in the background. Records that [Consumer.Next] has not returned don't count as delivered.
+// Close acknowledges what is done and gives back the rest, so that others can take over at once. If the context ends
+// before that, it continues in the background. Records that [Consumer.Next] has not returned don't count as delivered.
 //
 // If it fails, the last acknowledgements did not arrive, and the records are delivered again.
 func (c *Consumer) Close(ctx context.Context) error {
@@ -210,7 +210,7 @@ func (c *Consumer) Flush(ctx context.Context) error {
 // DeadLetters returns how many records this worker has moved to the dead-letter log.
 func (c *Consumer) DeadLetters() uint64 { return c.deadLetters.Load() }
 
-// State returns what a worker has left with the cursor last ([Delivery.SetState]), also another one before this.
+// State returns the state that any worker last stored with [Delivery.SetState].
 func (c *Consumer) State() []byte {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -14,7 +14,7 @@ const MaxCursorStateBytes = 4 << 10
 // Offsets are those of the records from From on, before To.
 type Offsets struct{ From, To uint64 }
 
-// CursorPlace is a place in a log. The zero value leaves a cursor where it is, and a new one begins at the oldest
+// CursorPlace is a point in a log. The zero value leaves a cursor where it is, and a new one begins at the oldest
 // record.
 type CursorPlace struct {
 	kind   placeKind
@@ -59,8 +59,8 @@ func modeToWire(shared bool) pb.CursorMode {
 	return pb.CursorMode_CURSOR_MODE_ORDERED
 }
 
-// CursorHold is what a cursor keeps from its log's [Retention]: records that are within both limits. A limit of 0 does
-// not apply; the zero value keeps nothing.
+// CursorHold is what a cursor holds back from its log's [Retention]: records that are within both limits. A limit of 0
+// does not apply; the zero value keeps nothing.
 type CursorHold struct {
 	// MaxBytes: the batches from the cursor on have at most this size.
 	MaxBytes uint64
@@ -71,7 +71,7 @@ type CursorHold struct {
 // CursorInfo describes a cursor.
 type CursorInfo struct {
 	Name string
-	// Shared: many workers get some records each. Otherwise one worker at a time gets everything in order.
+	// Shared: many workers divide the records among them. Otherwise one worker at a time gets everything in order.
 	Shared bool
 	// Offset is the first record that is not acknowledged.
 	Offset uint64
@@ -83,10 +83,10 @@ type CursorInfo struct {
 	Oldest time.Time
 	// Claims are those of the workers that have records.
 	Claims []CursorClaim
-	// State is what a worker has left with the cursor.
+	// State is what a worker has stored with the cursor.
 	State []byte
 	Hold  CursorHold
-	// MissedRecords is the number of records that went before anybody acknowledged them.
+	// MissedRecords is the number of records that were trimmed before they were acknowledged.
 	MissedRecords uint64
 	// DeadLetters is the number of records that workers have moved to a dead-letter log.
 	DeadLetters uint64
@@ -94,7 +94,7 @@ type CursorInfo struct {
 	DeadLetterLog string
 }
 
-// CursorClaim says who works on the records behind a cursor.
+// CursorClaim describes a worker's claim on a cursor's records.
 type CursorClaim struct {
 	Claim  uint64
 	Worker string

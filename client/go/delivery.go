@@ -16,7 +16,7 @@ import (
 type Delivery struct {
 	// Records are in order and without gaps.
 	Records []ReadRecord
-	// Deliveries says how often the first one was handed out, this time included.
+	// Deliveries says how often the first one was delivered, including this time.
 	Deliveries int
 
 	consumer *Consumer
@@ -38,7 +38,7 @@ func (d *Delivery) All() iter.Seq2[int, ReadRecord] {
 	}
 }
 
-// Attempts returns how often the record at this offset was delivered, this time included, or 0 if it is not in the
+// Attempts returns how often the record at this offset was delivered, including this time, or 0 if it is not in the
 // delivery. An ordered cursor counts only for the first record of a delivery; the later ones have 1.
 func (d *Delivery) Attempts(offset uint64) int {
 	if one := d.only(offset); one != nil {
@@ -103,7 +103,7 @@ func (d *Delivery) Done() {
 }
 
 // GiveBack returns the records, to be delivered again after a delay. With an ordered cursor, that ends the claim:
-// everything that is not acknowledged is delivered again, to whoever claims it next.
+// everything that is not acknowledged is delivered again, to the next worker that claims it.
 func (d *Delivery) GiveBack(delay time.Duration) {
 	if len(d.Records) > 0 {
 		d.consumer.keeper.giveBack(d.claim, d.offsets(), delay)
@@ -118,8 +118,8 @@ func (d *Delivery) Untried() {
 	}
 }
 
-// SetState leaves something with the cursor for whoever works on it next ([Consumer.State]), for example the place in
-// another source. It is stored in the same step as the acknowledgement of this delivery, by [Delivery.Done] or
+// SetState stores state with the cursor for the next worker ([Consumer.State]), for example a position in another
+// source. It is stored in the same step as the acknowledgement of this delivery, by [Delivery.Done] or
 // [Delivery.Append]. It fails with [ErrInvalid] if it is longer than [MaxCursorStateBytes].
 func (d *Delivery) SetState(state []byte) error {
 	if err := within("a state of", len(state), "MAX_CURSOR_STATE_BYTES", MaxCursorStateBytes); err != nil {

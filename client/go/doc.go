@@ -17,8 +17,9 @@
 //
 // # Working on records
 //
-// [Client.Consume] remembers under the name of a cursor which records are done, so that a program that stops, or another
-// one, goes on from there. Workers can share the records, and [Delivery.Append] appends their results exactly once.
+// [Client.Consume] remembers under the name of a cursor which records are done, so that a program that stops, or
+// another one, continues from there. Workers can share the records, and [Delivery.Append] appends their results exactly
+// once.
 //
 // # Administration
 //
@@ -26,9 +27,9 @@
 //
 // # Errors and retries
 //
-// The client follows new leaders and retries by itself, but only if the failed attempt had no effect or if a repetition
-// does no harm. Every error is an [Error], which says what the call has done ([Effect]) and whether another attempt may
-// succeed:
+// The client follows new leaders and retries automatically, but only if the failed attempt had no effect or if
+// repeating it is harmless. Every error is an [Error], which says what the call has done ([Effect]) and whether another
+// attempt may succeed:
 //
 //	var failure *quorate.Error
 //	switch {
@@ -47,7 +48,7 @@
 //	retry, routing           whether, when and where to try again; which node leads
 //	replicas                 which replica a read goes to
 //	connections, endpoint    the connections to nodes
-//	security, token          whom the client trusts, and how it shows who it is
+//	security, token          which nodes the client trusts, and how it authenticates
 //	errors, kind             what failed calls return
 //	position, consistency    types that many calls share
 //	record                   records and their encoding
@@ -55,9 +56,9 @@
 //	producer, driver         appending in order and exactly once; the goroutine behind a producer
 //	window, stream           the appends of a producer that are not answered yet; its stream to the leader
 //	shared, ending           the producers of Client.Append; producers that have finished
-//	feed, cursor             what reads and tails share: the stream, and the place in the log
+//	feed, progress           what reads and tails share: the stream, and the next offset
 //	reader, tailer           reading to the end; following
-//	cursors, claims          single calls about cursors, which remember places; and about who works on the records
+//	cursors, claims          single calls about cursors, and about claims on their records
 //	consumer, work           a worker; how it claims and reads records
 //	claimsize, outage        how many records it claims; how it reports outages
 //	delivery, deadletter     acknowledging records; records that keep failing

@@ -10,7 +10,7 @@ import (
 
 const (
 	// Nothing is sent again after this time. A log forgets a producer 24 hours after its last append, and would then
-	// append a repetition of its first batch as new records. Half of that leaves room for clocks that run at different
+	// append a retry of its first batch as new records. Half of that allows for clocks that run at different
 	// rates.
 	maxAge = 12 * time.Hour
 	// A stream without appends is closed after this time. The next append opens another one.
@@ -19,8 +19,8 @@ const (
 	// about a thousand on one connection, and any more would wait for the others.
 	manyStreams   = 200
 	idleAmongMany = 10 * time.Millisecond
-	// Most turns that other goroutines get between an answer and the next batch. Only a limit, for callers that neither
-	// stop appending nor fill a batch.
+	// Maximum number of turns that other goroutines get between an answer and the next batch. Only a limit, for callers
+	// that neither stop appending nor fill a batch.
 	maxTurns = 64
 	// After this many turns without a new append, the batch is sent.
 	quietTurns = 3
@@ -50,7 +50,7 @@ type driver struct {
 	endpoint endpoint
 	// Failures since the last answer.
 	attempt int
-	// Streams that were given up since the last answer because the node was silent.
+	// Streams that were abandoned since the last answer because the node was silent.
 	silences int
 	hints    hints
 	// The oldest batch is appended, and this names the nodes that lack it.
@@ -241,7 +241,7 @@ func (d *driver) send() *Error {
 		d.alive = now
 	}
 	first := d.window.send(now, func(sequence uint64, batch batch) {
-		// Never waits: the queue has room for all batches that can be in flight.
+		// Never waits: the queue can hold all batches that can be in flight.
 		d.stream.requests <- d.request(sequence, batch)
 	})
 	if first {
@@ -256,7 +256,7 @@ func (d *driver) request(sequence uint64, batch batch) *pb.AppendStreamRequest {
 	}
 	request := &pb.AppendRequest{Part: batch.toPart(d.log, conditions.toWire()), Ack: d.ack.toWire(), Receipt: d.receipts}
 	if d.ack != AckQuorum {
-		// The node's report of missing copies has to arrive before the producer gives up.
+		// The node's report of missing copies has to arrive before the producer times out.
 		request.TimeoutMs = wholeMilliseconds(min(d.answerTimeout(), d.deliveryTimeout) / 2)
 	}
 	return &pb.AppendStreamRequest{Tag: sequence, Append: request}

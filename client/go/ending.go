@@ -8,7 +8,7 @@ import (
 const (
 	// How long closing a producer waits for the log to forget it. Longer than a quorum that works well needs to answer.
 	endWait = 250 * time.Millisecond
-	// How long to try it in the background. Nothing depends on it.
+	// How long to keep trying in the background. Nothing depends on it.
 	endTry = 5 * time.Second
 )
 

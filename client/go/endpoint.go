@@ -44,7 +44,7 @@ func (e endpoint) String() string {
 	return "http://" + e.hostPort
 }
 
-// Whether nobody but this machine sees what is sent there.
+// Whether traffic to this address stays on this machine.
 func (e endpoint) isLoopback() bool {
 	host, _, err := net.SplitHostPort(e.hostPort)
 	if err != nil {

@@ -58,7 +58,7 @@ type Leader struct {
 	Term uint64
 }
 
-// Stamp is the place of a decision in the history of a group. Within a group, a higher log index means a later
+// Stamp is the position of a decision in the history of a group. Within a group, a higher log index means a later
 // decision.
 type Stamp struct {
 	Group    uint32
@@ -89,7 +89,7 @@ type Error struct {
 	// Retryable: the same call may succeed later or at another node. Look at Effect before you repeat a write:
 	// with EffectUnknown it may take effect twice, unless it has a producer or an expected offset.
 	Retryable bool
-	// Message describes for people what went wrong and what to do about it.
+	// Message is a human-readable description of what went wrong and what to do about it.
 	Message string
 	// Leader is the log's leader, if the node that refused the call knows it.
 	Leader *Leader
@@ -109,7 +109,7 @@ type Error struct {
 	// Age is the age that a replica could have offered, or that of the state that led to the refusal. It is nil
 	// if it is unknown.
 	Age *time.Duration
-	// Stamp is the place of the refusal in the history of the log's group, if it is part of that history.
+	// Stamp is the position of the refusal in the history of the log's group, if it is part of that history.
 	Stamp *Stamp
 
 	// The state that led to the refusal of a read.
@@ -201,7 +201,7 @@ func (e *Error) toSecondary(effect Effect) *Error {
 }
 
 // The error of the whole call, if an earlier attempt may have taken effect. Usually the effect then becomes
-// unknown. The exception is a producer's append that is refused with FENCED: the log looks for a repetition
+// unknown. The exception is a producer's append that is refused with FENCED: the log looks for a duplicate
 // before it compares writer epochs, and epochs only rise, so the append neither took effect before nor can it
 // later.
 func (e *Error) afterUnknown(earlierUnknown, producer bool) *Error {

@@ -51,8 +51,8 @@ func Example() {
 	// 1 second
 }
 
-// A tail continues by itself after broken streams and failed nodes, but not after the end of its own process. For that,
-// the consumer stores the next offset together with its results, and starts there.
+// A tail continues automatically after broken streams and failed nodes, but not after the end of its own process. For
+// that, the consumer stores the next offset together with its results, and starts there.
 func ExampleClient_Tail() {
 	ctx := context.Background()
 	client := connect()

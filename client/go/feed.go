@@ -72,7 +72,7 @@ func (s *readStream) receive(ctx context.Context, c *Client, to endpoint, reques
 	if errors.Is(failure, io.EOF) {
 		return nil
 	}
-	return shown.judge(fromStatus(failure, false, to))
+	return shown.checkRefusal(fromStatus(failure, false, to))
 }
 
 func (s *readStream) deliver(ctx context.Context, message readMessage) {
@@ -83,7 +83,7 @@ func (s *readStream) deliver(ctx context.Context, message readMessage) {
 }
 
 // A stream of read responses that is opened again, at another node, when it breaks. The owner (a reader or a tailer)
-// decides what to request then; the feed decides when to give up.
+// decides what to request then; the feed decides when to stop retrying.
 type feed struct {
 	client   *Client
 	log      string
@@ -94,7 +94,7 @@ type feed struct {
 	idle      time.Duration
 	requested Consistency
 	// How long to try to open it again.
-	patience time.Duration
+	resumeTimeout time.Duration
 	// Why the stream is not open. Taken when the next attempt begins.
 	failure *Error
 	// The newest failure, and the time of the first one, since the owner made progress.
@@ -106,7 +106,7 @@ type feed struct {
 
 // Opens the stream and waits for its first message, which has a header.
 func (c *Client) openFeed(
-	ctx context.Context, log string, requested Consistency, request streamRequest, idle, patience time.Duration,
+	ctx context.Context, log string, requested Consistency, request streamRequest, idle, resumeTimeout time.Duration,
 ) (*feed, *pb.ReadResponse, *Error) {
 	type begun struct {
 		stream *readStream
@@ -122,13 +122,13 @@ func (c *Client) openFeed(
 	}
 	c.learn(log, at, requested, began.first.Header)
 	return &feed{
-		client:    c,
-		log:       log,
-		endpoint:  at,
-		stream:    began.stream,
-		idle:      idle,
-		requested: c.routed(log, requested),
-		patience:  patience,
+		client:        c,
+		log:           log,
+		endpoint:      at,
+		stream:        began.stream,
+		idle:          idle,
+		requested:     c.routed(log, requested),
+		resumeTimeout: resumeTimeout,
 	}, began.first, nil
 }
 
@@ -235,7 +235,7 @@ func (f *feed) broke(err *Error) *Error {
 	// Resuming beyond the end of the log means that this replica is behind the previous one.
 	behind := err.Kind == ErrOutOfRange
 	repairable := err.Retryable && !f.requested.prefers(err) || behind
-	if !repairable || f.client.outage == nil && time.Since(f.failingSince) >= f.patience {
+	if !repairable || f.client.outage == nil && time.Since(f.failingSince) >= f.resumeTimeout {
 		return err
 	}
 	if closed := f.client.outage.failed(err, false, f.failingSince); closed != nil {

@@ -6,8 +6,8 @@ import (
 	"slices"
 )
 
-// Most logs that a session remembers individually. For the others, only the newest point of each group remains, which
-// is what reads need.
+// Maximum number of logs that a session remembers individually. For the others, only the newest point of each group
+// remains, which is what reads need.
 const maxSeenLogs = 1024
 
 // A point of a group's history at which a log was seen.

@@ -16,13 +16,13 @@ type keeper struct {
 	client      *Client
 	log, cursor string
 	lease       time.Duration
-	// Has an element while somebody sends: one acknowledgement at a time, so that none overtakes another.
+	// Held while sending: one acknowledgement at a time, so that none overtakes another.
 	sending chan struct{}
 	// Tells run that there is something to send.
 	wake chan struct{}
 
 	mu sync.Mutex
-	// Those about which there is still something to say, oldest first.
+	// Claims that still have something to send, oldest first.
 	claims []*claim
 	// Why a claim was lost, until the caller knows it.
 	lost *Error
@@ -87,7 +87,7 @@ func (k *keeper) giveBack(claim *claim, span Offsets, delay time.Duration) {
 		return
 	}
 	if claim.ordered {
-		// That ends the claim, so whoever comes next begins with the first record that is not acknowledged.
+		// That ends the claim, so the next worker begins with the first record that is not acknowledged.
 		claim.back = append(claim.back, givenBack{span, delay})
 		claim.held, claim.over = nil, true
 		k.interrupt()
@@ -99,8 +99,8 @@ func (k *keeper) giveBack(claim *claim, span Offsets, delay time.Duration) {
 	k.wakeUp()
 }
 
-// These records went before they were read. An ordered cursor counts what acknowledgements leave out. A shared one
-// gets them back, and names them in the next claim.
+// These records were trimmed before they were read. An ordered cursor counts what acknowledgements leave out. A shared
+// one gets them back, and names them in the next claim.
 func (k *keeper) gone(claim *claim, span Offsets) {
 	if !claim.ordered {
 		k.giveBack(claim, span, 0)
@@ -127,7 +127,7 @@ func (k *keeper) wakeUp() {
 	}
 }
 
-// Forgets claims about which there is nothing more to say. With the lock held.
+// Forgets claims that have nothing more to send. With the lock held.
 func (k *keeper) tidy() {
 	open := k.claims[:0]
 	for _, claim := range k.claims {
@@ -139,7 +139,7 @@ func (k *keeper) tidy() {
 	k.claims = open
 }
 
-// Somebody else has taken over, or the claim has ended in another way. known: the caller has got the error already.
+// Another worker has taken over, or the claim has ended in another way. known: the caller has got the error already.
 // If the cursor was deleted, all other claims end too.
 func (k *keeper) lose(claim *claim, err *Error, known bool) {
 	k.mu.Lock()
@@ -187,7 +187,7 @@ func (k *keeper) holds(claim *claim, offset uint64) bool {
 	return claim.holds(offset)
 }
 
-// The next thing to say, if there is any.
+// The next acknowledgement to send, if any.
 func (k *keeper) next() (*claim, Acknowledgement) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -204,7 +204,7 @@ func (k *keeper) next() (*claim, Acknowledgement) {
 	return nil, Acknowledgement{}
 }
 
-// Sends everything that there is to say.
+// Sends all pending acknowledgements.
 func (k *keeper) flush(ctx context.Context) *Error {
 	select {
 	case k.sending <- struct{}{}:
@@ -256,7 +256,7 @@ func (k *keeper) sent(claim *claim) {
 	k.tidy()
 }
 
-// Sends what there is to say until the context ends.
+// Sends pending acknowledgements until the context ends.
 func (k *keeper) run(ctx context.Context) {
 	// A claim is renewed when it is a third of its lease old, or by the turn after that.
 	timer := time.NewTicker(max(k.lease/3, time.Millisecond))
@@ -277,7 +277,7 @@ func (k *keeper) run(ctx context.Context) {
 	}
 }
 
-// Sends what there is to say, gives back what is left, and ends all claims. Returns the first error.
+// Sends pending acknowledgements, gives back what is left, and ends all claims. Returns the first error.
 func (k *keeper) release(ctx context.Context) *Error {
 	k.mu.Lock()
 	failure := k.lost

@@ -66,14 +66,14 @@ const (
 	ErrUnsupported
 	// ErrInternal: an internal error of a node or of this client.
 	ErrInternal
-	// ErrNotAuthenticated: the cluster wants to know who calls, and this client has shown neither a valid
+	// ErrNotAuthenticated: the cluster requires authentication, and this client has presented neither a valid
 	// certificate nor a valid token.
 	ErrNotAuthenticated
-	// ErrNotAllowed: no rule allows the caller to do this. `quorate access explain` tells more.
+	// ErrNotAllowed: no rule allows the caller to do this. `quorate access explain` shows why.
 	ErrNotAllowed
-	// ErrConflict: somebody else has changed the same thing meanwhile.
+	// ErrConflict: something else changed the same setting concurrently.
 	ErrConflict
-	// ErrLogFull: the log has as much as its [Retention] allows, and is set to refuse appends then.
+	// ErrLogFull: the log holds as much as its [Retention] allows, and is set to refuse appends when full.
 	ErrLogFull
 	// ErrCursorNotFound: the log has no cursor of this name.
 	ErrCursorNotFound
@@ -81,13 +81,13 @@ const (
 	ErrClaimLost
 	// ErrAlreadyAcknowledged: what an append acknowledges was acknowledged before, so it appended nothing.
 	ErrAlreadyAcknowledged
-	// ErrQuotaExceeded: whoever created the log stores as much as it may.
+	// ErrQuotaExceeded: the principal that created the log has reached its storage quota.
 	ErrQuotaExceeded
 	// ErrStorageFull: the disks of the leader or of too many nodes are nearly full.
 	ErrStorageFull
 )
 
-// The kinds that only this client has. Their numbers leave room for those that nodes may add.
+// The kinds that only this client has. Their numbers leave a gap for those that nodes may add.
 const (
 	// ErrCanceled: the caller cancelled the context. The error is also a context.Canceled.
 	ErrCanceled Kind = iota + 1001

@@ -30,7 +30,7 @@ type LogInfo struct {
 	Producers uint64
 	// ReadLevel is for reads that don't name one.
 	ReadLevel ReadLevel
-	// Retention says which records the log gives up by itself.
+	// Retention limits what the log keeps.
 	Retention Retention
 }
 
@@ -115,7 +115,7 @@ type CreateOptions struct {
 	IfAbsent bool
 	// ReadLevel is for reads that don't name one. A log that exists already keeps its own.
 	ReadLevel ReadLevel
-	// Retention says which records the log gives up by itself. A log that exists already keeps its own.
+	// Retention limits what the log keeps. A log that exists already keeps its own.
 	Retention Retention
 }
 
@@ -313,7 +313,7 @@ func (c *Client) Fence(ctx context.Context, log string, options FenceOptions) (F
 //
 // You need this only for ids that you have chosen yourself ([ProducerOptions.ID], [AppendOptions.Producer]). Call it
 // when everything appended under the id has been acknowledged and nothing will be repeated: the log could append a
-// repetition as new records.
+// retry as new records.
 func (c *Client) EndProducer(ctx context.Context, log string, id ProducerID, options ChangeOptions) (bool, error) {
 	known, err := c.endProducer(ctx, log, id, options.Incarnation)
 	if err != nil {

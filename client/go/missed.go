@@ -7,7 +7,7 @@ const rememberedReports = 64
 type missedRecords struct {
 	// nil: the caller does not want to know.
 	report func(Missed)
-	// Passed on already, in order. Claims repeat them, with whatever goes later, until something is acknowledged.
+	// Passed on already, in order. Claims repeat them, with whatever is trimmed later, until something is acknowledged.
 	counted []Missed
 }
 
@@ -34,7 +34,7 @@ func (m *missedRecords) claimed(all *Missed) {
 	m.passOn(news)
 }
 
-// Notes records of an ordered cursor that went after they were claimed.
+// Notes records of an ordered cursor that were trimmed after they were claimed.
 func (m *missedRecords) skipped(gone Offsets) {
 	news := Missed{gone, gone.To - gone.From}
 	m.counted = append(m.counted[max(len(m.counted)+1-rememberedReports, 0):], news)

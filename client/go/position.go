@@ -38,7 +38,7 @@ type ProducerID [16]byte
 // NewProducerID returns a new random id.
 func NewProducerID() ProducerID {
 	var id ProducerID
-	// It never returns an error: without randomness, the program ends.
+	// It never returns an error: without randomness, the program exits.
 	_, _ = rand.Read(id[:])
 	return id
 }

@@ -40,8 +40,8 @@ type ProducerOptions struct {
 	// skipping a batch would change the order. Default: 2 minutes. Maximum: 12 hours, which is half of the time after
 	// which a log forgets a producer.
 	DeliveryTimeout time.Duration
-	// Ack says how many copies each append waits for. If they are not there within DeliveryTimeout, the producer fails:
-	// the oldest append with [ErrDeadline], EffectApplied and the nodes that are missing.
+	// Ack says how many copies each append waits for. If they aren't confirmed within DeliveryTimeout, the producer
+	// fails: the oldest append with [ErrDeadline], EffectApplied and the nodes that are missing.
 	Ack Ack
 	// Receipts asks the leader which nodes have each append on disk: see [Ticket.Receipt].
 	Receipts bool
@@ -93,7 +93,7 @@ type Producer struct {
 	acknowledged atomic.Uint64
 	// Why the producer can't continue. Set once.
 	failure atomic.Pointer[Error]
-	// Why the last attempt failed, until there is progress. For the errors of callers that give up earlier.
+	// Why the last attempt failed, until there is progress. For the errors of callers that time out earlier.
 	reason atomic.Pointer[Error]
 
 	mu    sync.Mutex
@@ -323,7 +323,7 @@ type Ticket struct {
 // Done is closed when the append is answered.
 func (t *Ticket) Done() <-chan struct{} { return t.done }
 
-// Wait returns the result. If the context ends before that, the error has EffectUnknown: the append goes on, and you
+// Wait returns the result. If the context ends before that, the error has EffectUnknown: the append continues, and you
 // can wait again.
 func (t *Ticket) Wait(ctx context.Context) (Appended, error) {
 	appended, err := t.wait(ctx)

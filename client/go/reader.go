@@ -35,11 +35,11 @@ type ReadOptions struct {
 //
 // Use it from one goroutine at a time.
 type Reader struct {
-	feed    *feed
-	cursor  cursor
-	options ReadOptions
-	header  *pb.ReadHeader
-	end     uint64
+	feed     *feed
+	progress progress
+	options  ReadOptions
+	header   *pb.ReadHeader
+	end      uint64
 	// What is left of the limits.
 	recordsLeft, bytesLeft uint64
 	// Received and not yet returned.
@@ -47,7 +47,7 @@ type Reader struct {
 	ended error
 }
 
-// Read reads the records that a log has now, and returns when the first part of the answer is there. The context is for
+// Read reads the records that a log has now, and returns when the first part of the answer arrives. The context is for
 // the start only. To follow a log, use [Client.Tail].
 //
 //	reader, err := client.Read(ctx, "orders", quorate.ReadOptions{})
@@ -82,8 +82,8 @@ func (c *Client) Read(ctx context.Context, log string, options ReadOptions) (*Re
 		return nil, err
 	}
 	r.header = first.Header
-	r.cursor.next = options.From.resolve(r.header, r.header.StartOffset)
-	r.cursor.push(first.Batches)
+	r.progress.next = options.From.resolve(r.header, r.header.StartOffset)
+	r.progress.push(first.Batches)
 	r.end = r.header.NextOffset
 	if options.To > 0 {
 		r.end = min(r.end, options.To)
@@ -94,7 +94,7 @@ func (c *Client) Read(ctx context.Context, log string, options ReadOptions) (*Re
 // Header returns which state of the log the answer shows, how old it may be, and which node sent it.
 func (r *Reader) Header() ReadHeader { return headerFromWire(r.header) }
 
-// All returns the records. An error is the last element. When the loop ends, by itself or by a break, the reader is
+// All returns the records. An error is the last element. When the loop ends, normally or by a break, the reader is
 // closed.
 func (r *Reader) All(ctx context.Context) iter.Seq2[ReadRecord, error] { return all(ctx, r) }
 
@@ -167,7 +167,7 @@ func (r *Reader) Close() {
 
 // One step towards the next records.
 func (r *Reader) fetch(ctx context.Context) *Error {
-	batch, err := r.cursor.pop()
+	batch, err := r.progress.pop()
 	if err != nil {
 		return r.feed.broke(err.at(r.feed.endpoint))
 	}
@@ -185,9 +185,9 @@ func (r *Reader) fetch(ctx context.Context) *Error {
 	case err != nil:
 		return err
 	case response != nil:
-		r.cursor.push(response.Batches)
+		r.progress.push(response.Batches)
 		return nil
-	case r.cursor.next == nil:
+	case r.progress.next == nil:
 		// There is no record with this time or a later one.
 		r.finish()
 		return nil
@@ -202,7 +202,7 @@ func (r *Reader) finish() {
 }
 
 func (r *Reader) isComplete() bool {
-	return r.cursor.next != nil && *r.cursor.next >= r.end ||
+	return r.progress.next != nil && *r.progress.next >= r.end ||
 		r.options.MaxRecords > 0 && r.recordsLeft == 0 ||
 		r.options.MaxBytes > 0 && r.bytesLeft == 0
 }
@@ -223,8 +223,8 @@ func (r *Reader) account(batch readBatch) {
 // The request for the records that remain.
 func (r *Reader) rest() streamRequest {
 	from := r.options.From
-	if r.cursor.next != nil {
-		from = FromOffset(*r.cursor.next)
+	if r.progress.next != nil {
+		from = FromOffset(*r.progress.next)
 	}
 	// The first answer fixed which records remain, so any replica that has them will do.
 	consistency := Consistency{Level: Eventual}.atLeast(positionFromWire(r.header.Position))

@@ -132,7 +132,7 @@ func TestTailFailures(t *testing.T) {
 		if again != err {
 			t.Errorf("%v, then %v", err, again)
 		}
-		tailer, err = client.Tail(t.Context(), "l", quorate.TailOptions{Patience: 5 * time.Second})
+		tailer, err = client.Tail(t.Context(), "l", quorate.TailOptions{ResumeTimeout: 5 * time.Second})
 		check(t, err)
 		cluster.locked(func() { cluster.down = [3]bool{true, true, true} })
 		began := time.Now()

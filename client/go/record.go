@@ -78,7 +78,7 @@ func TextHeaders(values map[string]string) []Header {
 	return headers
 }
 
-// ReadRecord is a record that was read, and its place in the log.
+// ReadRecord is a record that was read, and its offset in the log.
 type ReadRecord struct {
 	Record
 	// Offset is the record's number in the log.

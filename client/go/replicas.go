@@ -17,7 +17,7 @@ const (
 	// RouteAny: all reads go to each replica in turn.
 	RouteAny
 	// RouteNearest: all reads go to a replica in the client's own zone ([Options.Zone]) that works and is not much
-	// slower than the others, or else to the one with the shortest round trip. For replicas in several places.
+	// slower than the others, or else to the one with the shortest round trip. For replicas in several locations.
 	RouteNearest
 )
 
@@ -96,7 +96,7 @@ type probe struct {
 // Probes are sent only while there are reads. If all replicas are ejected, the read goes to the one whose probe is
 // due first, because an error from a node is more useful than one from the client.
 //
-// A drained replica gets reads only if no other one works, until a probe finds it back in use.
+// A drained replica gets reads only if no other one works, until a probe finds that the drain has ended.
 type replicas struct {
 	// Only grows.
 	all  []replica

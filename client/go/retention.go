@@ -7,19 +7,19 @@ import (
 	pb "quorate/internal/quoratev1"
 )
 
-// Retention says which records a log gives up by itself. Whole batches go, the oldest first, as soon as one limit is
-// passed. A limit of 0 does not apply; the zero value keeps everything.
+// Retention limits what a log keeps. As soon as one limit is exceeded, whole batches are trimmed, oldest first. A limit
+// of 0 does not apply; the zero value keeps everything.
 type Retention struct {
-	// MaxAge: older records go.
+	// MaxAge: older records expire.
 	MaxAge time.Duration
 	// MaxBytes is the size of the stored batches. The newest batch stays, whatever its size.
 	MaxBytes uint64
 	// MaxRecords is the number of records. The newest batch stays, whatever its size.
 	MaxRecords uint64
-	// RefuseWhenFull: an append for which MaxBytes or MaxRecords leave no room is refused with [ErrLogFull]. Otherwise
-	// it is accepted, and the oldest records go.
+	// RefuseWhenFull: an append that would exceed MaxBytes or MaxRecords is refused with [ErrLogFull]. Otherwise
+	// it is accepted, and the oldest records are trimmed.
 	RefuseWhenFull bool
-	// DeleteIdle: a log without records is deleted when nothing was appended for so long.
+	// DeleteIdle: an empty log is deleted after this long without an append.
 	DeleteIdle time.Duration
 	// TrimAcknowledged: records are trimmed within seconds once every cursor of the log has acknowledged them and all
 	// earlier ones. It trims nothing from a log without cursors.
@@ -69,11 +69,11 @@ func retentionFromWire(wire *pb.Retention) Retention {
 type Retained struct {
 	// LogInfo describes the log after the change; from [Client.PreviewRetention], as it is.
 	LogInfo
-	// FirstKept is the first offset that the limits keep. Records below it go within a few seconds.
+	// FirstKept is the first offset that the limits keep. Records below it are trimmed within a few seconds.
 	FirstKept uint64
 }
 
-// SetRetention sets which records a log gives up by itself. It fails with [ErrUnsupported] while a node of the cluster
+// SetRetention sets a log's retention limits. It fails with [ErrUnsupported] while a node of the cluster
 // runs an older release.
 func (c *Client) SetRetention(
 	ctx context.Context, name string, retention Retention, options ChangeOptions,
@@ -83,7 +83,7 @@ func (c *Client) SetRetention(
 	})
 }
 
-// PreviewRetention returns what would go with this retention, and changes nothing.
+// PreviewRetention returns what this retention would trim, and changes nothing.
 func (c *Client) PreviewRetention(ctx context.Context, name string, retention Retention) (Retained, error) {
 	return c.retain(ctx, &pb.SetRetentionRequest{Name: name, Retention: retention.toWire(), DryRun: true})
 }

@@ -9,11 +9,11 @@ import (
 )
 
 const (
-	// Most nodes that are remembered in addition to the configured ones. Clusters have fewer; this limits what
-	// wrong hints can do.
+	// Maximum number of nodes that are remembered in addition to the configured ones. Clusters have fewer; this limits
+	// what wrong hints can do.
 	maxLearned = 64
-	// Most logs whose leader and level are remembered. When there are more, the client forgets all and learns
-	// them again, which costs one redirect for each log.
+	// Maximum number of logs whose leader and level are remembered. When there are more, the client forgets all and
+	// learns them again, which costs one redirect for each log.
 	maxLeaders = 65_536
 )
 

@@ -20,7 +20,7 @@ import (
 // Far more than any chain of certificates; a wrong path may name a file of any size.
 const maxPEMBytes = 1 << 20
 
-// Whom the client trusts, and how it shows who it is.
+// Which nodes the client trusts, and how it authenticates.
 type security struct {
 	// nil: the client trusts nobody, and speaks no TLS.
 	certificates *certificates
@@ -73,7 +73,7 @@ func (s *security) credentials(to endpoint) credentials.TransportCredentials {
 	return credentials.NewTLS(&tls.Config{
 		MinVersion: tls.VersionTLS13,
 		NextProtos: []string{"h2"},
-		// Nodes may move to other addresses without new certificates, so VerifyConnection judges them instead.
+		// Nodes may move to other addresses without new certificates, so VerifyConnection checks them instead.
 		InsecureSkipVerify: true,
 		VerifyConnection:   func(state tls.ConnectionState) error { return s.certificates.verify(state, host) },
 		GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
@@ -93,7 +93,7 @@ func (s *security) problem(to endpoint) string {
 	return ""
 }
 
-// Certificates from files. What is in use stays until new files fit together.
+// Certificates from files. The current ones stay in use until the new files match each other.
 type certificates struct {
 	authoritiesFile, ownFile, keyFile string
 
@@ -132,7 +132,7 @@ func (c *certificates) look() error {
 		if own, err = tls.X509KeyPair(content[1], content[2]); err != nil {
 			return fmt.Errorf("%s and %s can't be used: %w", c.ownFile, c.keyFile, err)
 		}
-		if err := judge(own.Leaf, own.Certificate[1:], authorities, x509.ExtKeyUsageClientAuth); err != nil {
+		if err := verifyChain(own.Leaf, own.Certificate[1:], authorities, x509.ExtKeyUsageClientAuth); err != nil {
 			return fmt.Errorf("the certificate %s would be refused: %w", c.ownFile, err)
 		}
 	}
@@ -152,8 +152,8 @@ func readSmall(path string, most int64) ([]byte, error) {
 	return tidy(text), err
 }
 
-// Makes plain lines of a PEM file or a token, however editors have saved it and people have put it together. Both are
-// ASCII, so without all other bytes, UTF-16 and byte order marks are gone.
+// Normalizes the lines of a PEM file or a token, however it was saved or concatenated. Both are ASCII, so dropping all
+// other bytes removes UTF-16 encoding and byte order marks.
 func tidy(text []byte) []byte {
 	ascii := slices.DeleteFunc(text, func(b byte) bool { return b == 0 || b > 127 })
 	ascii = bytes.ReplaceAll(ascii, []byte("-----BEGIN "), []byte("\n-----BEGIN "))
@@ -190,7 +190,7 @@ func parseAuthorities(path string, text []byte) (*x509.CertPool, error) {
 	return pool, nil
 }
 
-func judge(leaf *x509.Certificate, others [][]byte, authorities *x509.CertPool, usage x509.ExtKeyUsage) error {
+func verifyChain(leaf *x509.Certificate, others [][]byte, authorities *x509.CertPool, usage x509.ExtKeyUsage) error {
 	between := x509.NewCertPool()
 	for _, der := range others {
 		certificate, err := x509.ParseCertificate(der)
@@ -205,7 +205,7 @@ func judge(leaf *x509.Certificate, others [][]byte, authorities *x509.CertPool, 
 	return err
 }
 
-// The certificate to show. Empty if there is none.
+// The certificate to present. Empty if there is none.
 func (c *certificates) own() *tls.Certificate {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -213,10 +213,11 @@ func (c *certificates) own() *tls.Certificate {
 	return &own
 }
 
-// Accepts any node of the cluster, and whoever has a certificate for the address that is called. Reads the files
-// first: it is called once for each connection, before the own certificate is shown.
+// Accepts any node of the cluster, and any server with a certificate for the address that is called. Reads the files
+// first: it is called once for each connection, before the client presents its certificate.
 func (c *certificates) verify(state tls.ConnectionState, host string) error {
-	// What is in use stays until the files fit together. If the connection fails for it, [security.problem] adds why.
+	// The current certificates stay in use until the files match. If the connection fails because of that,
+	// [security.problem] adds why.
 	_ = c.look()
 	c.mu.Lock()
 	authorities := c.authorities
@@ -226,7 +227,7 @@ func (c *certificates) verify(state tls.ConnectionState, host string) error {
 	for _, other := range state.PeerCertificates[1:] {
 		others = append(others, other.Raw)
 	}
-	if err := judge(leaf, others, authorities, x509.ExtKeyUsageServerAuth); err != nil {
+	if err := verifyChain(leaf, others, authorities, x509.ExtKeyUsageServerAuth); err != nil {
 		return err
 	}
 	named := false

@@ -7,10 +7,10 @@ import (
 )
 
 const (
-	// Most producers that are kept. When there are more, those that are not in use are closed.
+	// Maximum number of producers that are kept. When there are more, those that are not in use are closed.
 	maxKept = 4096
-	// Most attempts of one append, each with another producer. The first producer may have failed long ago, or belong
-	// to a log that was deleted and created again.
+	// Maximum number of attempts of one append, each with another producer. The first producer may have failed long
+	// ago, or belong to a log that was deleted and created again.
 	appendAttempts = 3
 )
 

@@ -75,7 +75,7 @@ func (s *appendStream) run(ctx context.Context, c *Client) *Error {
 	}
 	stream, failure := node.stub.AppendStream(shown.onto(ctx))
 	if failure != nil {
-		return shown.judge(fromStatus(failure, true, s.to))
+		return shown.checkRefusal(fromStatus(failure, true, s.to))
 	}
 	if !c.spawn(func() { s.send(ctx, stream) }) {
 		return closedError()
@@ -87,14 +87,14 @@ func (s *appendStream) run(ctx context.Context, c *Client) *Error {
 			return broken(EffectUnknown, "the node ended the stream").at(s.to)
 		}
 		if failure != nil {
-			return shown.judge(fromStatus(failure, true, s.to))
+			return shown.checkRefusal(fromStatus(failure, true, s.to))
 		}
 		event := streamEvent{tag: answer.Tag}
 		switch result := answer.Result.(type) {
 		case *pb.AppendStreamResponse_Ok:
 			event.appended = result.Ok
 		case *pb.AppendStreamResponse_Error:
-			event.refused = shown.judge(fromDetail(result.Error).at(s.to))
+			event.refused = shown.checkRefusal(fromDetail(result.Error).at(s.to))
 		default:
 			return broken(EffectUnknown, "an answer without a result").at(s.to)
 		}
@@ -106,7 +106,7 @@ func (s *appendStream) send(ctx context.Context, stream pb.LogService_AppendStre
 	for {
 		select {
 		case request, more := <-s.requests:
-			// If this fails, the stream has ended. Whoever receives learns why.
+			// If this fails, the stream has ended. The receiving goroutine learns why.
 			if !more {
 				_ = stream.CloseSend()
 				return

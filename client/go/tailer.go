@@ -1,6 +1,7 @@
 package quorate
 
 import (
+	"cmp"
 	"context"
 	"iter"
 	"time"
@@ -31,7 +32,9 @@ type TailOptions struct {
 	OnTrimmed func(first, next uint64)
 	// HeaderInterval is the longest time between two headers. Default: 1 s.
 	HeaderInterval time.Duration
-	// Patience is how long to try to resume a broken stream before [Tailer.Next] returns an error. Default: 60 s.
+	// ResumeTimeout is how long to try to resume a broken stream before [Tailer.Next] returns an error. Default: 60 s.
+	ResumeTimeout time.Duration
+	// Patience is an alias of ResumeTimeout, and is used if that is not set.
 	Patience time.Duration
 
 	session *Session
@@ -44,11 +47,11 @@ type TailOptions struct {
 //
 // Use it from one goroutine at a time.
 type Tailer struct {
-	feed    *feed
-	cursor  cursor
-	options TailOptions
-	request *pb.TailRequest
-	header  *pb.ReadHeader
+	feed     *feed
+	progress progress
+	options  TailOptions
+	request  *pb.TailRequest
+	header   *pb.ReadHeader
 	// Position that includes everything received so far.
 	reached Position
 	// Received and not yet returned.
@@ -57,7 +60,7 @@ type Tailer struct {
 }
 
 // Tail follows a log: existing records first, if you name a start, then new ones as they are appended. It returns when
-// the first header is there. The context is for the start only.
+// the first header arrives. The context is for the start only.
 //
 //	tailer, err := client.Tail(ctx, "orders", quorate.TailOptions{From: quorate.FromOffset(7)})
 //	…
@@ -69,8 +72,9 @@ func (c *Client) Tail(ctx context.Context, log string, options TailOptions) (*Ta
 	if options.HeaderInterval <= 0 {
 		options.HeaderInterval = time.Second
 	}
-	if options.Patience <= 0 {
-		options.Patience = time.Minute
+	options.ResumeTimeout = cmp.Or(options.ResumeTimeout, options.Patience)
+	if options.ResumeTimeout <= 0 {
+		options.ResumeTimeout = time.Minute
 	}
 	ctx, cancel := c.limited(ctx)
 	defer cancel()
@@ -83,7 +87,7 @@ func (c *Client) Tail(ctx context.Context, log string, options TailOptions) (*Ta
 	for {
 		first, err := t.open(ctx, c)
 		if err == nil {
-			t.cursor.next = t.options.From.resolve(first.Header, first.Header.NextOffset)
+			t.progress.next = t.options.From.resolve(first.Header, first.Header.NextOffset)
 			t.note(first)
 			return t, nil
 		}
@@ -100,7 +104,7 @@ func (t *Tailer) open(ctx context.Context, c *Client) (*pb.ReadResponse, *Error)
 	return withinSession(ctx, t.options.session, log, t.options.Consistency,
 		func(required Consistency) (*pb.ReadResponse, *pb.ReadHeader, *Error) {
 			t.request.Consistency = required.toWire()
-			feed, first, err := c.openFeed(ctx, log, required, tailRequest(t.request), idle, t.options.Patience)
+			feed, first, err := c.openFeed(ctx, log, required, tailRequest(t.request), idle, t.options.ResumeTimeout)
 			if err != nil {
 				return nil, nil, err
 			}
@@ -129,7 +133,7 @@ func (t *Tailer) All(ctx context.Context) iter.Seq2[ReadRecord, error] { return 
 // final:
 //   - [ErrTrimmed] if records were trimmed before this tail got to them, and there is no [TailOptions.OnTrimmed]
 //   - [ErrLogNotFound] or [ErrLogRecreated] if the log was deleted
-//   - another kind if the stream broke and could not be resumed in time ([TailOptions.Patience])
+//   - another kind if the stream broke and could not be resumed in time ([TailOptions.ResumeTimeout])
 //
 // Close the tailer when you need no more records.
 func (t *Tailer) Next(ctx context.Context) (ReadRecord, error) {
@@ -179,7 +183,7 @@ func (t *Tailer) Close() {
 
 // One step towards the next records.
 func (t *Tailer) fetch(ctx context.Context) *Error {
-	batch, err := t.cursor.pop()
+	batch, err := t.progress.pop()
 	if err != nil {
 		return t.feed.broke(err.at(t.feed.endpoint))
 	}
@@ -190,8 +194,8 @@ func (t *Tailer) fetch(ctx context.Context) *Error {
 	}
 	response, err := t.feed.next(ctx, t.rest)
 	switch {
-	case err != nil && t.cursor.next != nil && t.skipTrimmed(*t.cursor.next, err):
-		t.cursor = cursor{next: err.StartOffset}
+	case err != nil && t.progress.next != nil && t.skipTrimmed(*t.progress.next, err):
+		t.progress = progress{next: err.StartOffset}
 		return nil
 	case err != nil:
 		return err
@@ -224,14 +228,14 @@ func (t *Tailer) note(response *pb.ReadResponse) {
 			})
 		}
 	}
-	t.cursor.push(response.Batches)
+	t.progress.push(response.Batches)
 }
 
 // The request that continues the tail.
 func (t *Tailer) rest() streamRequest {
 	from := t.options.From
-	if t.cursor.next != nil {
-		from = FromOffset(*t.cursor.next)
+	if t.progress.next != nil {
+		from = FromOffset(*t.progress.next)
 	}
 	return tailRequest(&pb.TailRequest{
 		Log:  t.request.Log,

@@ -12,7 +12,7 @@ import (
 )
 
 const (
-	// The file is read again when a call needs the token and the last look is older than this.
+	// The file is read again when a call needs the token and the last read is older than this.
 	lookEvery = time.Second
 	// Longer than any token.
 	maxTokenFileBytes = 4096
@@ -29,7 +29,7 @@ type tokenFile struct {
 	problem *Error
 }
 
-// Reads the file if the last look is older than this. Fails only if there has never been a token.
+// Reads the file if the last read is older than this. Fails only if there has never been a token.
 func (f *tokenFile) current(age time.Duration) (string, *Error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -51,7 +51,7 @@ func (f *tokenFile) look() {
 	}
 	token := strings.TrimSpace(string(text))
 	if !isToken(token) {
-		// Without the text: it may be nearly right.
+		// The error omits the text, which may be close to a real token.
 		f.problem = newError(ErrInvalid, "%s has no token: a character is wrong or missing", f.path)
 		return
 	}
@@ -66,13 +66,13 @@ func isToken(text string) bool {
 	return ok && err == nil && len(bytes) == 36 && binary.BigEndian.Uint32(bytes[32:]) == checksum(bytes[:32])
 }
 
-// What a call, or a stream, shows of its caller.
+// The credentials that a call or a stream presents.
 type shown struct {
 	token string
 	file  *tokenFile
 }
 
-// What a call to a node has to show now. Fails if others could read the token on the way.
+// The credentials to send with a call to a node. Fails if others could read the token on the way.
 func (s *security) show(to endpoint) (shown, *Error) {
 	if s.token == nil {
 		return shown{}, nil
@@ -95,7 +95,7 @@ func (s shown) onto(ctx context.Context) context.Context {
 
 // The same error. If the token was refused and the file has a new one, another attempt helps: so a token can be
 // replaced while streams that began with the old one are open.
-func (s shown) judge(err *Error) *Error {
+func (s shown) checkRefusal(err *Error) *Error {
 	if err.Kind != ErrNotAuthenticated || s.file == nil {
 		return err
 	}

@@ -8,7 +8,7 @@ import (
 // refusal means for the batches after it. No I/O, no clock.
 //
 // Batches can be sent again without being appended twice or out of order, for three reasons. A numbered batch keeps its
-// sequence and its bytes. The log accepts a sequence only as the producer's next one, and recognises a repetition. And
+// sequence and its bytes. The log accepts a sequence only as the producer's next one, and recognises a retry. And
 // the producer always starts again with the oldest unanswered batch. So old connections may still deliver copies of a
 // batch: it is appended once, and never before its predecessor.
 //
@@ -80,7 +80,7 @@ const (
 	verdictAnswered verdict = iota
 	// Connect again and send everything again.
 	verdictResend
-	// The batch is appended, but copies of it are missing. A repetition waits for them again.
+	// The batch is appended, but copies of it are missing. A retry waits for them again.
 	verdictCopiesMissing
 	// The log forgot this producer and has appended none of the unanswered batches: the producer can continue under
 	// another id.
@@ -317,7 +317,7 @@ func (w *window) fail(err *Error) {
 // After this many silent connections in a row, the time to wait for an answer does not get longer.
 const maxSilences = 8
 
-// How long to wait for an answer before a connection is given up. The time doubles with each such connection in a row,
+// How long to wait for an answer before a connection is abandoned. The time doubles with each such connection in a row,
 // so that sending everything again does not make a slow cluster slower.
 func answerTimeout(inARow int) time.Duration {
 	const first = 3 * time.Second

@@ -10,7 +10,7 @@ import (
 const (
 	// Longest pause before a worker asks for records again. New ones end it.
 	askAgain = 5 * time.Second
-	// The same while somebody else has an ordered cursor. New records are no reason to ask then.
+	// The same while another worker holds an ordered cursor. New records are no reason to ask then.
 	askHolderAgain = time.Second
 	// Records of an ordered cursor that are delivered one by one, starting with a record's last delivery. A crash
 	// counts against the first unacknowledged record, but a later one may have caused it.
@@ -200,7 +200,7 @@ func (c *Consumer) rejectOtherMode(ctx context.Context, client *Client, claimed 
 func (c *Consumer) skip(handed *Handed, start uint64) {
 	gone := Offsets{handed.From, start}
 	if handed.To == 0 {
-		// Nobody else will tell, because the next acknowledgement includes them.
+		// Nothing else reports them, because the next acknowledgement includes them.
 		c.missed.skipped(gone)
 		c.keeper.gone(c.work.claim, gone)
 		handed.From, handed.Deliveries = start, 1

@@ -55,7 +55,7 @@ class Cluster:
             settings = self._folder / f"node{node}.toml"
             settings.write_text(self._settings(node))
             self._commands[f"node{node}"] = [str(self._programs / "quorate-node"), "--config", str(settings)]
-        self.mend()
+        self.heal()
         self.quorate("log", "create", "first")
         # Until each node knows that the others have cursors, too.
         _until(lambda: self._try("cursor", "move", "first", "cursor", "--to", "end"), "the nodes have no cursors")
@@ -97,7 +97,7 @@ class Cluster:
                     with (self._folder / f"{name}.log").open("ab") as log:
                         self._running[name] = subprocess.Popen(command, stdout=log, stderr=log)
 
-    def mend(self) -> None:
+    def heal(self) -> None:
         """Starts the nodes that are down, and returns when all three work."""
 
         def work() -> bool:
@@ -123,9 +123,9 @@ class Cluster:
         return found[0]
 
     def kill_leader(self, just_before: Callable[[], None]) -> None:
-        """Kills the leader. It is down until `mend`."""
+        """Kills the leader. It is down until `heal`."""
         with self._change:
-            self.mend()
+            self.heal()
             process = self._running[f"node{self.leader()}"]
             just_before()
             process.kill()
@@ -134,7 +134,7 @@ class Cluster:
     def pause_leader(self) -> None:
         """Stops the leader, as if its machine were suspended. What is sent to it waits until `resume`."""
         with self._change:
-            self.mend()
+            self.heal()
             self._paused = self._running[f"node{self.leader()}"]
             self._paused.send_signal(signal.SIGSTOP)
 
@@ -144,12 +144,12 @@ class Cluster:
             if self._paused is not None:
                 self._paused.send_signal(signal.SIGCONT)
                 self._paused = None
-                self.mend()
+                self.heal()
 
     def move_leader(self) -> None:
         """Makes another node the leader."""
         with self._change:
-            self.mend()
+            self.heal()
             before = self.leader()
             after = before % len(_NODES) + 1
 

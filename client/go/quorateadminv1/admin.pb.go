@@ -28,7 +28,7 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// Allows some actions on some logs. There are no rules that forbid: what no rule allows is refused.
+// Allows some actions on some logs. There are no deny rules: anything that no rule allows is refused.
 type Rule struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// read, append, fence, trim, create, delete, configure, observe, operate, access, admin.
@@ -84,12 +84,12 @@ func (x *Rule) GetLogs() string {
 	return ""
 }
 
-// What a principal may show instead of a certificate.
+// A credential that a principal can present instead of a certificate.
 type Token struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// SHA-256 of the token. The token itself never gets to the cluster before it is used.
+	// SHA-256 of the token. The cluster doesn't see the token itself until it is used.
 	Sha256 []byte `protobuf:"bytes,1,opt,name=sha256,proto3" json:"sha256,omitempty"`
-	// Refused from then on, milliseconds since the Unix epoch.
+	// When the token expires, in milliseconds since the Unix epoch.
 	ExpiresMs     uint64 `protobuf:"varint,2,opt,name=expires_ms,json=expiresMs,proto3" json:"expires_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -139,22 +139,22 @@ func (x *Token) GetExpiresMs() uint64 {
 	return 0
 }
 
-// Somebody who may do something.
+// An identity with permissions.
 type Principal struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// 1 to 64 characters: letters, digits, '.', '_' and '-'. A client's certificate of the cluster's own
-	// authority names it.
+	// 1 to 64 characters: letters, digits, '.', '_' and '-'. A client certificate issued by the cluster's own authority
+	// carries this name.
 	Name   string   `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	Rules  []*Rule  `protobuf:"bytes,2,rep,name=rules,proto3" json:"rules,omitempty"`
 	Tokens []*Token `protobuf:"bytes,3,rep,name=tokens,proto3" json:"tokens,omitempty"`
-	// Limits on what one node accepts in a second. Absent: as much as it can.
+	// Rate limits, per second and per node. Absent: unlimited.
 	AppendsPerS *uint64 `protobuf:"varint,4,opt,name=appends_per_s,json=appendsPerS,proto3,oneof" json:"appends_per_s,omitempty"`
 	BytesPerS   *uint64 `protobuf:"varint,5,opt,name=bytes_per_s,json=bytesPerS,proto3,oneof" json:"bytes_per_s,omitempty"`
-	// Most bytes in the logs that it created, in each group. Appends to them beyond that are refused with
-	// QUOTA_EXCEEDED, whoever sends them. In a change, absent leaves the limit as it is, and 0 takes it
-	// away. Requires format level 5.
+	// Storage quota: maximum bytes in the logs that it created, in each group. Appends beyond the quota are refused with
+	// QUOTA_EXCEEDED, whoever sends them. In a change, absent leaves the limit as it is, and 0 removes it. Requires
+	// format level 5.
 	StoredBytes *uint64 `protobuf:"varint,6,opt,name=stored_bytes,json=storedBytes,proto3,oneof" json:"stored_bytes,omitempty"`
-	// How many there are. Only in answers.
+	// Current usage of the quota. Only in answers.
 	StoredBytesNow uint64 `protobuf:"varint,7,opt,name=stored_bytes_now,json=storedBytesNow,proto3" json:"stored_bytes_now,omitempty"`
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
@@ -441,7 +441,7 @@ func (x *ChangeAccessRequest) GetEnforced() bool {
 type ChangeAccessResponse struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Revision uint64                 `protobuf:"varint,1,opt,name=revision,proto3" json:"revision,omitempty"`
-	// Members that did not confirm the change in time. Their reads may still be judged by older rules, for
+	// Members that did not confirm the change in time. Their reads may still be authorized by older rules, for
 	// at most the time that their setting auth.max_rules_age_s allows.
 	UnconfirmedNodes []uint64 `protobuf:"varint,2,rep,packed,name=unconfirmed_nodes,json=unconfirmedNodes,proto3" json:"unconfirmed_nodes,omitempty"`
 	unknownFields    protoimpl.UnknownFields
@@ -667,9 +667,9 @@ type StatusResponse struct {
 	SupportedLevel uint32 `protobuf:"varint,15,opt,name=supported_level,json=supportedLevel,proto3" json:"supported_level,omitempty"`
 	// Ports that are open to everyone who can reach them.
 	OpenPorts []*OpenPort `protobuf:"bytes,16,rep,name=open_ports,json=openPorts,proto3" json:"open_ports,omitempty"`
-	// What an operator should look at, as far as this node sees it. An alarm goes when its cause is gone.
+	// Problems that need an operator's attention, as seen by this node. An alarm clears when its cause is gone.
 	Alarms []*Alarm `protobuf:"bytes,17,rep,name=alarms,proto3" json:"alarms,omitempty"`
-	// When the node's certificate ends, milliseconds since the Unix epoch. Absent without one.
+	// When the node's certificate expires, milliseconds since the Unix epoch. Absent without one.
 	CertificateEndsMs *uint64 `protobuf:"varint,18,opt,name=certificate_ends_ms,json=certificateEndsMs,proto3,oneof" json:"certificate_ends_ms,omitempty"`
 	// The node's setting `zone`. Empty: none.
 	Zone          string `protobuf:"bytes,19,opt,name=zone,proto3" json:"zone,omitempty"`
@@ -842,7 +842,7 @@ func (x *StatusResponse) GetZone() string {
 
 type Alarm struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// A name that stays the same, for programs: the label of the metric quorate_alarm.
+	// A stable name for programs: the label of the metric quorate_alarm.
 	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	// Appends or reads fail, or soon will. Otherwise it is a warning.
 	Critical bool `protobuf:"varint,2,opt,name=critical,proto3" json:"critical,omitempty"`
@@ -852,7 +852,7 @@ type Alarm struct {
 	NodeId uint64 `protobuf:"varint,4,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
 	// The group that is concerned. Absent: all of them, or none.
 	Group *uint32 `protobuf:"varint,5,opt,name=group,proto3,oneof" json:"group,omitempty"`
-	// What is the matter, in one sentence.
+	// What is wrong, in one sentence.
 	Text string `protobuf:"bytes,6,opt,name=text,proto3" json:"text,omitempty"`
 	// What to do, in one sentence.
 	Action        string `protobuf:"bytes,7,opt,name=action,proto3" json:"action,omitempty"`
@@ -1271,7 +1271,7 @@ type LeaderChange struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	AtMs  uint64                 `protobuf:"varint,1,opt,name=at_ms,json=atMs,proto3" json:"at_ms,omitempty"`
 	Group uint32                 `protobuf:"varint,2,opt,name=group,proto3" json:"group,omitempty"`
-	// The leader before. 0: this node knew of none.
+	// The previous leader. 0: this node knew of none.
 	From uint64 `protobuf:"varint,3,opt,name=from,proto3" json:"from,omitempty"`
 	To   uint64 `protobuf:"varint,4,opt,name=to,proto3" json:"to,omitempty"`
 	// Time between the last message of the old leader and the first confirmation of the new one. Only the new
@@ -1423,7 +1423,7 @@ type OpenPort struct {
 	Port string `protobuf:"bytes,1,opt,name=port,proto3" json:"port,omitempty"`
 	// It accepts connections without TLS.
 	Plaintext bool `protobuf:"varint,2,opt,name=plaintext,proto3" json:"plaintext,omitempty"`
-	// It serves callers that are no principal.
+	// It serves unauthenticated callers.
 	Anonymous     bool `protobuf:"varint,3,opt,name=anonymous,proto3" json:"anonymous,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1484,7 +1484,7 @@ func (x *OpenPort) GetAnonymous() bool {
 type ForwardStatus struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	InFlight uint64                 `protobuf:"varint,1,opt,name=in_flight,json=inFlight,proto3" json:"in_flight,omitempty"`
-	// The most that may be in flight.
+	// Maximum number in flight.
 	Limit uint64 `protobuf:"varint,2,opt,name=limit,proto3" json:"limit,omitempty"`
 	// The last reads forwarded to some leader failed. The node forwards no more to that leader, except
 	// for single attempts, until one of them succeeds.
@@ -1632,7 +1632,7 @@ type GroupStatus struct {
 	Voters   []uint64 `protobuf:"varint,14,rep,packed,name=voters,proto3" json:"voters,omitempty"`
 	Learners []uint64 `protobuf:"varint,15,rep,packed,name=learners,proto3" json:"learners,omitempty"`
 	// Proven upper bound on the age of this replica's state. Absent if unknown. Asking for the status
-	// proves it anew.
+	// refreshes the proof.
 	AgeMs *uint64 `protobuf:"varint,16,opt,name=age_ms,json=ageMs,proto3,oneof" json:"age_ms,omitempty"`
 	// Round trip of the last read probe that a quorum confirmed, in microseconds. Absent before the
 	// first.
@@ -1917,7 +1917,7 @@ type Members struct {
 	// and one of the new. Any further ChangeMembers completes it.
 	Changing bool      `protobuf:"varint,2,opt,name=changing,proto3" json:"changing,omitempty"`
 	Nodes    []*Member `protobuf:"bytes,3,rep,name=nodes,proto3" json:"nodes,omitempty"`
-	// Zones in which leaders should be, the best first (PreferLeaders). Only in the list of group 0.
+	// Zones in which leaders should be, in order of preference (PreferLeaders). Only in the list of group 0.
 	LeadersIn     []string `protobuf:"bytes,4,rep,name=leaders_in,json=leadersIn,proto3" json:"leaders_in,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2256,19 +2256,19 @@ type JoinByNameRequest struct {
 	PeerAddress string `protobuf:"bytes,3,opt,name=peer_address,json=peerAddress,proto3" json:"peer_address,omitempty"`
 	// Where clients do, as HOST:PORT.
 	ClientAddress string `protobuf:"bytes,4,opt,name=client_address,json=clientAddress,proto3" json:"client_address,omitempty"`
-	// Whether a node has passed the request on: it is not passed on again.
+	// Whether a node has forwarded the request. It is forwarded only once.
 	PassedOn bool `protobuf:"varint,5,opt,name=passed_on,json=passedOn,proto3" json:"passed_on,omitempty"`
 	// The cluster that the node belongs to. Empty: any.
 	ClusterId []byte `protobuf:"bytes,6,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
-	// The operator gives up the data of the node at these addresses (`quorate-node rebuild`): the new node takes
-	// its place at once, and not after a long silence. Refused unless a majority of the other voters of every
-	// group is up to date.
+	// The operator discards the data of the node at these addresses (`quorate-node rebuild`). The new node replaces it
+	// immediately, without waiting for it to time out. Refused unless a majority of the other voters of every group is up
+	// to date.
 	Rebuild bool `protobuf:"varint,7,opt,name=rebuild,proto3" json:"rebuild,omitempty"`
 	// The id that goes with that data. 0: not known.
 	OldNodeId uint64 `protobuf:"varint,8,opt,name=old_node_id,json=oldNodeId,proto3" json:"old_node_id,omitempty"`
 	// A PKCS #10 request as PEM, if the node's certificate names `old_node_id`: the new id needs another one.
 	// Only its key counts. `nonce` is then the beginning of the SHA-256 of this text. Only a node that has the
-	// authority's key takes such a request.
+	// authority's key accepts such a request.
 	CertificateRequest string `protobuf:"bytes,9,opt,name=certificate_request,json=certificateRequest,proto3" json:"certificate_request,omitempty"`
 	unknownFields      protoimpl.UnknownFields
 	sizeCache          protoimpl.SizeCache
@@ -2449,7 +2449,7 @@ func (*JoinByNameResponse_Waiting) isJoinByNameResponse_Answer() {}
 
 func (*JoinByNameResponse_Place) isJoinByNameResponse_Answer() {}
 
-// The node that answers has no place either.
+// The node that answers doesn't belong to a cluster either.
 type WaitingNode struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -2619,9 +2619,9 @@ type DrainRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// How long. 0: an hour. At most 7 days.
 	ForMs uint64 `protobuf:"varint,1,opt,name=for_ms,json=forMs,proto3" json:"for_ms,omitempty"`
-	// Take the node back into use now.
+	// End the drain now.
 	End bool `protobuf:"varint,2,opt,name=end,proto3" json:"end,omitempty"`
-	// Also if the node is needed.
+	// Drain the node even if the cluster needs it.
 	Force         bool `protobuf:"varint,3,opt,name=force,proto3" json:"force,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2680,7 +2680,7 @@ func (x *DrainRequest) GetForce() bool {
 
 type DrainResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The node is in use again from then on, milliseconds since the Unix epoch. 0: it is.
+	// When the drain ends, in milliseconds since the Unix epoch. 0: the node is not drained.
 	UntilMs       uint64 `protobuf:"varint,1,opt,name=until_ms,json=untilMs,proto3" json:"until_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2726,9 +2726,9 @@ func (x *DrainResponse) GetUntilMs() uint64 {
 type RecordDrainRequest struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	NodeId uint64                 `protobuf:"varint,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
-	// False: it is in use again.
+	// False: the drain has ended.
 	Drained bool `protobuf:"varint,2,opt,name=drained,proto3" json:"drained,omitempty"`
-	// Also if the node is needed.
+	// Drain the node even if the cluster needs it.
 	Force bool `protobuf:"varint,3,opt,name=force,proto3" json:"force,omitempty"`
 	// Only if the members are still those of this log index.
 	IfLogIndex    *uint64 `protobuf:"varint,4,opt,name=if_log_index,json=ifLogIndex,proto3,oneof" json:"if_log_index,omitempty"`
@@ -2796,7 +2796,7 @@ func (x *RecordDrainRequest) GetIfLogIndex() uint64 {
 
 type ReserveNodeIdRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The lowest id that the caller takes.
+	// The lowest id that the caller accepts.
 	AtLeast       uint64 `protobuf:"varint,1,opt,name=at_least,json=atLeast,proto3" json:"at_least,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2885,7 +2885,7 @@ func (x *ReserveNodeIdResponse) GetNodeId() uint64 {
 
 type PreferLeadersRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The best first, at most 16. Empty: leaders may be anywhere.
+	// In order of preference, at most 16. Empty: leaders may be anywhere.
 	Zones         []string `protobuf:"bytes,1,rep,name=zones,proto3" json:"zones,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

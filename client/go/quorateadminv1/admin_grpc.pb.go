@@ -50,25 +50,23 @@ const (
 type AdminServiceClient interface {
 	// Returns what the node is doing: its groups, disk, requests and reads. Works without a quorum, too.
 	Status(ctx context.Context, in *StatusRequest, opts ...grpc.CallOption) (*StatusResponse, error)
-	// Returns how this node has been doing for the last 15 minutes, and the busiest logs of the groups that it
-	// leads.
+	// Returns this node's metrics for the last 15 minutes, and the busiest logs of the groups that it leads.
 	Recent(ctx context.Context, in *RecentRequest, opts ...grpc.CallOption) (*RecentResponse, error)
 	// Hands the leadership of a group to another voter. Leader only.
 	TransferLeader(ctx context.Context, in *TransferLeaderRequest, opts ...grpc.CallOption) (*TransferLeaderResponse, error)
-	// Takes this node out of use for a while: it hands over what it leads and leads nothing more, and probes are
-	// told that it is not ready. Returns when no append is under way here. Refused with CONFLICT unless all other
-	// voters have caught up, are in use, and are a majority. The node goes on to store, to vote and to answer those who
-	// call it.
+	// Drains this node for a while: it transfers its leaderships, accepts no new ones, and fails readiness probes.
+	// Returns when no append is in flight here. Refused with CONFLICT unless all other voters have caught up, are not
+	// drained, and form a majority. A drained node still stores, votes and answers calls.
 	Drain(ctx context.Context, in *DrainRequest, opts ...grpc.CallOption) (*DrainResponse, error)
-	// For nodes: decides whether one can be drained, and records that in the members list of group 0. Leader of group 0
-	// only. Requires format level 8.
+	// Used between nodes: decides whether a node can be drained, and records that in the members list of group 0. Leader
+	// of group 0 only. Requires format level 8.
 	RecordDrain(ctx context.Context, in *RecordDrainRequest, opts ...grpc.CallOption) (*MembersResponse, error)
-	// For nodes: takes an id that was never used, and records that in the members list of group 0. Leader of group 0
-	// only.
+	// Used between nodes: reserves an id that was never used, and records that in the members list of group 0. Leader of
+	// group 0 only.
 	ReserveNodeId(ctx context.Context, in *ReserveNodeIdRequest, opts ...grpc.CallOption) (*ReserveNodeIdResponse, error)
-	// Sets in which zones the leaders of all groups should be. A leader elsewhere hands over to a voter there after
-	// some seconds, unless a voter is missing or behind; votes know no zones. Leader of group 0 only. Requires
-	// format level 5.
+	// Sets the preferred zones for the leaders of all groups. A leader elsewhere hands over to a voter there after a few
+	// seconds, unless a voter is down or lagging. Elections ignore zones. Leader of group 0 only. Requires format level
+	// 5.
 	PreferLeaders(ctx context.Context, in *PreferLeadersRequest, opts ...grpc.CallOption) (*MembersResponse, error)
 	// Adds a node to a group as a learner: it receives everything, but has no vote. Leader only.
 	//
@@ -91,24 +89,23 @@ type AdminServiceClient interface {
 	// Returns the digest that this replica recorded at a marker. Waits until the replica has applied the
 	// marker.
 	DigestAt(ctx context.Context, in *DigestAtRequest, opts ...grpc.CallOption) (*DigestAtResponse, error)
-	// Returns who may do what.
+	// Returns the principals and their permissions.
 	GetAccess(ctx context.Context, in *GetAccessRequest, opts ...grpc.CallOption) (*GetAccessResponse, error)
-	// Changes who may do what. Leader of group 0 only.
+	// Changes principals and their permissions. Leader of group 0 only.
 	//
-	// A caller with the action "access" can give others only what it may do itself, within its own limits, and can't change
-	// principals that may do more, nor `enforced`. The change is recorded in the log _quorate/audit in the same step. The
-	// call returns when all groups have it: from then on no write that it forbids takes effect. Reads are
-	// judged by each node, so the call also waits until every member has the change, and names those that
-	// did not answer before the deadline.
+	// A caller with the action "access" can grant only permissions that it holds, within its own limits. It can't change
+	// `enforced`, or a principal that has more permissions. The change is recorded in the log _quorate/audit in the same
+	// step. The call returns when all groups have it: from then on no write that it forbids takes effect. Each node
+	// authorizes reads itself, so the call also waits until every member has the change, and names those that did not
+	// answer before the deadline.
 	ChangeAccess(ctx context.Context, in *ChangeAccessRequest, opts ...grpc.CallOption) (*ChangeAccessResponse, error)
-	// Tells whether a principal may do something, and which rule allows it.
+	// Reports whether a principal is allowed an action, and by which rule.
 	ExplainAccess(ctx context.Context, in *ExplainAccessRequest, opts ...grpc.CallOption) (*ExplainAccessResponse, error)
-	// Gives a new node an id and a certificate, and tells it what its configuration needs. The node that
-	// answers then has it added to all groups, with a vote as soon as it has caught up.
+	// Gives a new node an id and a certificate, and tells it what its configuration needs. The new node is then added to
+	// all groups, and becomes a voter once it has caught up.
 	//
-	// No principal is needed, but the secret of a join token, which only the node knows that issued the
-	// token (NOT_AUTHENTICATED). The new node has to accept connections at both addresses already
-	// (INVALID).
+	// The call needs no principal. It needs the secret of a join token, and must go to the node that issued the token
+	// (NOT_AUTHENTICATED). The new node has to accept connections at both addresses already (INVALID).
 	Join(ctx context.Context, in *JoinRequest, opts ...grpc.CallOption) (*JoinResponse, error)
 	// Reads the batches of one log back from this node's disk and returns their checksums.
 	BatchDigests(ctx context.Context, in *BatchDigestsRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[BatchDigestsResponse], error)
@@ -317,25 +314,23 @@ type AdminService_BatchDigestsClient = grpc.ServerStreamingClient[BatchDigestsRe
 type AdminServiceServer interface {
 	// Returns what the node is doing: its groups, disk, requests and reads. Works without a quorum, too.
 	Status(context.Context, *StatusRequest) (*StatusResponse, error)
-	// Returns how this node has been doing for the last 15 minutes, and the busiest logs of the groups that it
-	// leads.
+	// Returns this node's metrics for the last 15 minutes, and the busiest logs of the groups that it leads.
 	Recent(context.Context, *RecentRequest) (*RecentResponse, error)
 	// Hands the leadership of a group to another voter. Leader only.
 	TransferLeader(context.Context, *TransferLeaderRequest) (*TransferLeaderResponse, error)
-	// Takes this node out of use for a while: it hands over what it leads and leads nothing more, and probes are
-	// told that it is not ready. Returns when no append is under way here. Refused with CONFLICT unless all other
-	// voters have caught up, are in use, and are a majority. The node goes on to store, to vote and to answer those who
-	// call it.
+	// Drains this node for a while: it transfers its leaderships, accepts no new ones, and fails readiness probes.
+	// Returns when no append is in flight here. Refused with CONFLICT unless all other voters have caught up, are not
+	// drained, and form a majority. A drained node still stores, votes and answers calls.
 	Drain(context.Context, *DrainRequest) (*DrainResponse, error)
-	// For nodes: decides whether one can be drained, and records that in the members list of group 0. Leader of group 0
-	// only. Requires format level 8.
+	// Used between nodes: decides whether a node can be drained, and records that in the members list of group 0. Leader
+	// of group 0 only. Requires format level 8.
 	RecordDrain(context.Context, *RecordDrainRequest) (*MembersResponse, error)
-	// For nodes: takes an id that was never used, and records that in the members list of group 0. Leader of group 0
-	// only.
+	// Used between nodes: reserves an id that was never used, and records that in the members list of group 0. Leader of
+	// group 0 only.
 	ReserveNodeId(context.Context, *ReserveNodeIdRequest) (*ReserveNodeIdResponse, error)
-	// Sets in which zones the leaders of all groups should be. A leader elsewhere hands over to a voter there after
-	// some seconds, unless a voter is missing or behind; votes know no zones. Leader of group 0 only. Requires
-	// format level 5.
+	// Sets the preferred zones for the leaders of all groups. A leader elsewhere hands over to a voter there after a few
+	// seconds, unless a voter is down or lagging. Elections ignore zones. Leader of group 0 only. Requires format level
+	// 5.
 	PreferLeaders(context.Context, *PreferLeadersRequest) (*MembersResponse, error)
 	// Adds a node to a group as a learner: it receives everything, but has no vote. Leader only.
 	//
@@ -358,24 +353,23 @@ type AdminServiceServer interface {
 	// Returns the digest that this replica recorded at a marker. Waits until the replica has applied the
 	// marker.
 	DigestAt(context.Context, *DigestAtRequest) (*DigestAtResponse, error)
-	// Returns who may do what.
+	// Returns the principals and their permissions.
 	GetAccess(context.Context, *GetAccessRequest) (*GetAccessResponse, error)
-	// Changes who may do what. Leader of group 0 only.
+	// Changes principals and their permissions. Leader of group 0 only.
 	//
-	// A caller with the action "access" can give others only what it may do itself, within its own limits, and can't change
-	// principals that may do more, nor `enforced`. The change is recorded in the log _quorate/audit in the same step. The
-	// call returns when all groups have it: from then on no write that it forbids takes effect. Reads are
-	// judged by each node, so the call also waits until every member has the change, and names those that
-	// did not answer before the deadline.
+	// A caller with the action "access" can grant only permissions that it holds, within its own limits. It can't change
+	// `enforced`, or a principal that has more permissions. The change is recorded in the log _quorate/audit in the same
+	// step. The call returns when all groups have it: from then on no write that it forbids takes effect. Each node
+	// authorizes reads itself, so the call also waits until every member has the change, and names those that did not
+	// answer before the deadline.
 	ChangeAccess(context.Context, *ChangeAccessRequest) (*ChangeAccessResponse, error)
-	// Tells whether a principal may do something, and which rule allows it.
+	// Reports whether a principal is allowed an action, and by which rule.
 	ExplainAccess(context.Context, *ExplainAccessRequest) (*ExplainAccessResponse, error)
-	// Gives a new node an id and a certificate, and tells it what its configuration needs. The node that
-	// answers then has it added to all groups, with a vote as soon as it has caught up.
+	// Gives a new node an id and a certificate, and tells it what its configuration needs. The new node is then added to
+	// all groups, and becomes a voter once it has caught up.
 	//
-	// No principal is needed, but the secret of a join token, which only the node knows that issued the
-	// token (NOT_AUTHENTICATED). The new node has to accept connections at both addresses already
-	// (INVALID).
+	// The call needs no principal. It needs the secret of a join token, and must go to the node that issued the token
+	// (NOT_AUTHENTICATED). The new node has to accept connections at both addresses already (INVALID).
 	Join(context.Context, *JoinRequest) (*JoinResponse, error)
 	// Reads the batches of one log back from this node's disk and returns their checksums.
 	BatchDigests(*BatchDigestsRequest, grpc.ServerStreamingServer[BatchDigestsResponse]) error
@@ -875,16 +869,14 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// Nodes that join by their name. A node also has this service, at its clients' and its peers' port, while
-// it has no place in a cluster yet.
+// Lets nodes join by name. A node also serves this, on its client and peer ports, before it belongs to a cluster.
 type JoinServiceClient interface {
-	// Gives a node without data an id that was never used, adds it to group 0, and tells it what its
-	// configuration leaves open. The leader then has it added to all groups, with a vote as soon as it has
-	// caught up. The same request gets the same id. Any node takes it, and passes it on to the leader of
-	// group 0.
+	// Gives a node without data an id that was never used, adds it to group 0, and returns the settings that its
+	// configuration leaves open. The node is then added to all groups, and becomes a voter once it has caught up. The
+	// same request gets the same id. Any node accepts the call, and forwards it to the leader of group 0.
 	//
 	// No principal is needed. The leader calls the new node back at both addresses; where nodes have
-	// certificates, it must show one there that is valid for the address, or its old one if it is rebuilt.
+	// certificates, it must present one there that is valid for the address, or its old one if it is rebuilt.
 	// Refused with UNAVAILABLE as long as the node has to wait.
 	JoinByName(ctx context.Context, in *JoinByNameRequest, opts ...grpc.CallOption) (*JoinByNameResponse, error)
 }
@@ -911,16 +903,14 @@ func (c *joinServiceClient) JoinByName(ctx context.Context, in *JoinByNameReques
 // All implementations must embed UnimplementedJoinServiceServer
 // for forward compatibility.
 //
-// Nodes that join by their name. A node also has this service, at its clients' and its peers' port, while
-// it has no place in a cluster yet.
+// Lets nodes join by name. A node also serves this, on its client and peer ports, before it belongs to a cluster.
 type JoinServiceServer interface {
-	// Gives a node without data an id that was never used, adds it to group 0, and tells it what its
-	// configuration leaves open. The leader then has it added to all groups, with a vote as soon as it has
-	// caught up. The same request gets the same id. Any node takes it, and passes it on to the leader of
-	// group 0.
+	// Gives a node without data an id that was never used, adds it to group 0, and returns the settings that its
+	// configuration leaves open. The node is then added to all groups, and becomes a voter once it has caught up. The
+	// same request gets the same id. Any node accepts the call, and forwards it to the leader of group 0.
 	//
 	// No principal is needed. The leader calls the new node back at both addresses; where nodes have
-	// certificates, it must show one there that is valid for the address, or its old one if it is rebuilt.
+	// certificates, it must present one there that is valid for the address, or its old one if it is rebuilt.
 	// Refused with UNAVAILABLE as long as the node has to wait.
 	JoinByName(context.Context, *JoinByNameRequest) (*JoinByNameResponse, error)
 	mustEmbedUnimplementedJoinServiceServer()

@@ -45,16 +45,16 @@ def part(values: list[bytes], producer: bytes, sequence: int) -> wire.AppendRequ
 
 async def lists(service: calls.LogServiceStub, records: int) -> None:
     """One producer, with lists of records."""
-    producer, room = os.urandom(16), asyncio.Semaphore(IN_FLIGHT)
+    producer, window = os.urandom(16), asyncio.Semaphore(IN_FLIGHT)
 
     async def requests() -> AsyncIterator[wire.AppendStreamRequest]:
         for sequence in range(records // AT_ONCE):
-            await room.acquire()
+            await window.acquire()
             yield wire.AppendStreamRequest(tag=sequence, append=part([VALUE] * AT_ONCE, producer, sequence))
 
     async for answer in service.AppendStream(requests()):
         assert answer.HasField("ok"), answer
-        room.release()
+        window.release()
 
 
 async def callers(service: calls.LogServiceStub, records: int) -> None:

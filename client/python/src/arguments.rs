@@ -71,7 +71,7 @@ impl<'a, 'py> FromPyObject<'a, 'py> for Id {
     type Error = PyErr;
 
     fn extract(object: Borrowed<'a, 'py, PyAny>) -> PyResult<Self> {
-        // A `uuid.UUID` is welcome, too.
+        // A `uuid.UUID` is accepted too.
         let text = object.str()?.to_string();
         text.parse().map(Self).map_err(|NotHex| {
             invalid(format!("{text:?} is no producer id: it has 32 hex digits, like a UUID"))

@@ -43,7 +43,7 @@ const MIN_LEASE: Duration = Duration::from_secs(1);
 #[derive(Default)]
 struct Work {
     closed: AtomicBool,
-    /// The number of appends on their way.
+    /// The number of appends in flight.
     appends: watch::Sender<usize>,
     producers: Mutex<Vec<Weak<Opening>>>,
     consumers: Mutex<Vec<Weak<consumer::Shared>>>,
@@ -56,7 +56,7 @@ fn add<T>(all: &Mutex<Vec<Weak<T>>>, new: &Arc<T>) {
     all.push(Arc::downgrade(new));
 }
 
-/// An append on its way.
+/// An append in flight.
 struct Append(Arc<Work>);
 
 impl Append {
@@ -248,11 +248,11 @@ impl Client {
         let session = session.map(|session| session.get().sdk().cloned()).transpose()?;
         let client = self.sdk()?.clone();
         let batch = pack(records)?;
-        // Only the answer to a single append says that the records are there, but not everywhere.
+        // Only the answer to a single append reports that the records are appended, but not on every node.
         let together = options == AppendOptions::default() && self.ack == AckLevel::Quorum;
         let append = Append::begin(self.work.get()?);
         Ok(Pending::spawn(records.py(), async move {
-            // What is rare is on the heap: a task is copied when it starts.
+            // Rare cases are on the heap, because a task is copied when it starts.
             let mut received = None;
             let appended = if receipt {
                 let answer = Box::pin(client.append_with_receipt(&log, batch, &options)).await;
@@ -628,7 +628,7 @@ impl Client {
         })
     }
 
-    /// `dry_run`: says what would go, and changes nothing.
+    /// `dry_run`: reports what would be trimmed, and changes nothing.
     fn set_retention(
         &self,
         py: Python<'_>,

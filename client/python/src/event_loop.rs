@@ -1,6 +1,5 @@
-//! Results for asyncio. Tasks of the runtime put them into a queue and ring a bell; the event loop
-//! hears it and collects them. So those tasks never wait for the interpreter's lock, and many
-//! results cost one wake-up.
+//! Results for asyncio. Tasks of the runtime put them into a queue and signal the event loop, which collects them. So
+//! those tasks never wait for the interpreter's lock, and many results cost one wake-up.
 
 use std::{
     io::{Read, Write},
@@ -30,8 +29,7 @@ impl Queue {
             answered.len() == 1
         };
         if first {
-            // It fails if the event loop is gone, or if it has not heard thousands of earlier
-            // rings.
+            // It fails if the event loop is gone, or if it has thousands of unread signals.
             let _ = (&self.bell).write(&[1]);
         }
     }
@@ -79,7 +77,7 @@ impl Loop {
     }
 
     fn deliver(&self, py: Python<'_>) -> PyResult<()> {
-        // The bell first: who rings after that is heard again.
+        // Clear the signal first, so that a later one wakes the loop again.
         let _ = (&self.ear).read(&mut [0; 64]);
         let queue = self.queue()?;
         let answered =

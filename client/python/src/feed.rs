@@ -203,7 +203,7 @@ impl Drop for Running {
     }
 }
 
-/// Tells somebody who waits to look again.
+/// Wakes a waiter, which checks again.
 fn again(promise: Promise) {
     promise.keep(Ok(Box::new(true)));
 }

@@ -3,7 +3,7 @@
 //!
 //! Every call starts a task on the runtime of this process and returns a [`pending::Pending`] at
 //! once. The package then blocks on it (`quorate.sync`) or awaits it (`quorate`). So each call
-//! exists once here, whichever way it is waited for, and giving up waiting never stops it.
+//! exists once here, whichever way it is waited for, and abandoning the wait never stops it.
 //!
 //! | module | content |
 //! |---|---|

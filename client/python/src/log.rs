@@ -56,7 +56,7 @@ impl Log {
         }
     }
 
-    /// Returns a listener for one client, which warns people who wonder why nothing happens.
+    /// Returns a listener for one client, which logs a warning when a call is slow.
     pub fn waiting(&self) -> impl Fn(&Waiting<'_>) {
         let warned = Mutex::new(None::<Instant>);
         move |waiting| {

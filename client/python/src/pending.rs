@@ -24,7 +24,7 @@ const LONG: Duration = Duration::from_secs(3600);
 
 pub type Outcome = Result<Box<dyn ToPython>, Failure>;
 
-/// The place for one result, and everything that waits for it.
+/// The slot for one result, and everything that waits for it.
 #[derive(Default)]
 pub struct Slot {
     outcome: OnceLock<Outcome>,
@@ -60,8 +60,8 @@ impl Slot {
     }
 }
 
-/// The duty to give a result. Dropped without one, it gives an error, so that nobody waits for a
-/// task that is gone.
+/// The sending side of a result. If it is dropped without one, it sends an error, so that no caller waits for a task
+/// that is gone.
 pub struct Promise(Arc<Slot>);
 
 impl Promise {
@@ -78,7 +78,7 @@ impl Drop for Promise {
     }
 }
 
-/// A result on its way. Any number of threads and event loops may wait for it, and each gets it.
+/// A pending result. Any number of threads and event loops may wait for it, and each gets it.
 #[pyclass(frozen, module = "quorate._native")]
 pub struct Pending(Owned<Arc<Slot>>);
 
@@ -88,7 +88,7 @@ impl Pending {
         (Self(Owned::new(slot.clone())), Promise(slot))
     }
 
-    /// A result that is there.
+    /// A result that is ready.
     pub fn ready(outcome: Outcome) -> Self {
         let (pending, promise) = Self::new();
         promise.keep(outcome);
@@ -133,7 +133,7 @@ fn is_main_thread(py: Python<'_>) -> PyResult<bool> {
 
 #[pymethods]
 impl Pending {
-    /// Blocks until the result is there, and returns it or raises its error. Signals such as Ctrl-C
+    /// Blocks until the result is ready, and returns it or raises its error. Signals such as Ctrl-C
     /// end the wait, not the call.
     fn wait(&self, py: Python<'_>) -> PyResult<Py<PyAny>> {
         let slot = self.0.get()?;
@@ -144,14 +144,14 @@ impl Pending {
             }
             py.detach(|| slot.wait(limit.unwrap_or(LOOK)));
             py.check_signals()?;
-            // Most results are there before it matters which thread this is.
+            // Most results are ready before it matters which thread this is.
             if limit.is_none() && slot.outcome().is_none() {
                 limit = Some(if is_main_thread(py)? { LOOK } else { LONG });
             }
         }
     }
 
-    /// Blocks until the result is there, but not longer than `seconds`, and ignores it.
+    /// Blocks until the result is ready, but not longer than `seconds`, and ignores it.
     fn settle(&self, py: Python<'_>, seconds: f64) -> PyResult<()> {
         let slot = self.0.get()?;
         let end = Instant::now() + Duration::from_secs_f64(seconds);
@@ -162,8 +162,8 @@ impl Pending {
         Ok(())
     }
 
-    /// Passes the result to `future`, a future of the event loop that `to` belongs to: at once if
-    /// it is there, else when it comes.
+    /// Passes the result to `future`, a future of the event loop that `to` belongs to: at once if it is ready, else
+    /// when it comes.
     fn tell(&self, py: Python<'_>, to: &Loop, future: Bound<'_, PyAny>) -> PyResult<()> {
         let slot = self.0.get()?;
         {

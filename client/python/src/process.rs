@@ -91,7 +91,7 @@ impl Process {
         Some(process)
     }
 
-    /// Starts a task. All have one type: the code of a task would be compiled for each type anew.
+    /// Starts a task. All have one type: the code of a task would be compiled again for each type.
     pub fn spawn(&self, task: Pin<Box<dyn Future<Output = ()> + Send>>) -> AbortHandle {
         self.runtime.spawn(task).abort_handle()
     }

@@ -1,4 +1,4 @@
-//! A producer of one's own, and the tickets of its appends.
+//! An explicit producer, and the tickets of its appends.
 
 use std::{
     pin::{Pin, pin},
@@ -119,7 +119,7 @@ impl Producer {
         Ok(Pending::spawn(py, async move { opening.open().await.map(drop) }))
     }
 
-    /// Returns a `Ticket`, or a `Pending` for one if there is no room for the records yet.
+    /// Returns a `Ticket`, or a `Pending` for one if too many bytes are in flight.
     fn append(
         &self,
         records: &Bound<'_, PyAny>,
@@ -177,7 +177,7 @@ impl Producer {
     }
 }
 
-/// An append that was accepted. The first one who asks takes it.
+/// An append that was accepted. The first caller that asks takes it.
 type Accepted = Mutex<Option<Answer>>;
 
 impl ToPython for Accepted {
@@ -187,7 +187,7 @@ impl ToPython for Accepted {
     }
 }
 
-/// The future result of an append. A task waits for it only once somebody asks.
+/// The future result of an append. A task waits for it only once it is requested.
 #[pyclass(frozen, module = "quorate._native")]
 pub struct Ticket {
     accepted: Owned<Accepted>,

@@ -231,7 +231,7 @@ impl ToPython for ReadHeader {
     }
 }
 
-/// A log, and how fresh that is.
+/// A log's description, and how fresh it is.
 impl ToPython for (LogInfo, ReadHeader) {
     fn to_python(&self, py: Python<'_>) -> PyResult<Py<PyAny>> {
         dataclass!(py, Description { log: self.0.to_python(py)?, header: self.1.to_python(py)? })

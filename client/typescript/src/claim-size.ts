@@ -3,7 +3,7 @@ const TARGET_MS = 500;
 
 const MAX_SIZE = 1000;
 
-/** The most that one claim can be larger than the one before. */
+/** The maximum factor by which a claim can exceed the previous one. */
 const MAX_GROWTH = 8;
 
 /** Adapts the size of claims on a shared cursor: small for slow jobs, so that they are spread, and large for fast ones. */

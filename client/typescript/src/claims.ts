@@ -6,11 +6,11 @@ import { type Content, content, decode, field, type LogRecord, type WireRecord }
 import { camel } from "./spelling.js";
 import type { Span } from "./tail.js";
 
-/** Where records go that keep failing. */
+/** Where to move records that keep failing. */
 export interface DeadLetterPolicy {
   /** It must be in the same group as the source log: put the same `{tag}` into both names. */
   log: string;
-  /** How often a record is delivered at most. */
+  /** The maximum number of deliveries of a record. */
   attempts: number;
 }
 
@@ -45,7 +45,7 @@ export interface ClaimOptions {
 
 /** A record that was handed to a worker. */
 export interface DeliveredRecord extends LogRecord {
-  /** How often it was handed out, this time included. */
+  /** How many times it was delivered, including this time. */
   deliveries: number;
 }
 

@@ -9,7 +9,7 @@ export type CursorMode = "ordered" | "shared";
 /** The oldest record, the end of the log, or an offset. */
 export type Place = "oldest" | "end" | number;
 
-/** Within these limits, a cursor keeps unacknowledged records from the log's retention. */
+/** Within these limits, a cursor holds back unacknowledged records from the log's retention. */
 export interface Hold {
   maxBytes?: number | null;
   maxAgeMs?: number | null;

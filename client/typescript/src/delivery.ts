@@ -19,7 +19,7 @@ export interface Retry {
 /** What a delivery needs from its worker. */
 export interface Source {
   leaseMs: number;
-  /** How often a record is delivered at most. */
+  /** The maximum number of deliveries of a record. */
   attempts: number;
   stopping: AbortSignal;
   append: (parts: readonly Part[], acknowledgement: Acknowledgement) => Promise<Appended[]>;

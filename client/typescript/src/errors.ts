@@ -1,6 +1,6 @@
 import { type BothSpellings, bothSpellings } from "./spelling.js";
 
-/** What a failed request has done: nothing, what it should, or perhaps. */
+/** The effect of a failed request: none, applied, or unknown. */
 export type Effect = "NONE" | "APPLIED" | "UNKNOWN";
 
 /** A refusal as the gateway sends it (`application/problem+json`). */
@@ -27,7 +27,7 @@ export interface Problem {
   age_ms?: number;
 }
 
-/** Why a call failed. What is safe to repeat was already repeated. */
+/** Why a call failed. The client has already retried everything that is safe to retry. */
 export class QuorateError extends Error {
   override readonly name = "QuorateError";
   /** Everything that is known about it. */

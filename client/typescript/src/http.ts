@@ -22,7 +22,7 @@ export interface Request {
   repeatable: boolean;
   /** It appends under a producer or an idempotency key. */
   deduplicated?: boolean;
-  /** The gateway holds the answer back for so long on purpose. */
+  /** The gateway holds the answer back for this long on purpose. */
   waitMs?: number;
   signal?: AbortSignal | undefined;
 }
@@ -57,14 +57,14 @@ export async function call<T>(
         );
       } catch (thrown) {
         request.signal?.throwIfAborted();
-        const error = judge(thrown, transport, request);
+        const error = classify(thrown, transport, request);
         const safe = request.repeatable || error.effect === "NONE";
         const pause = Math.max(backoff(attempt), error.problem.retry_after_ms ?? 0);
         if (outages?.unlimited === true) {
           deadline = Date.now() + pause + transport.timeoutMs + waitMs;
         }
         if (!error.problem.retryable || !safe || Date.now() + pause >= deadline) {
-          // A log looks for a repetition before it compares epochs, so no earlier attempt was appended.
+          // A log looks for a duplicate before it compares epochs, so no earlier attempt was appended.
           const cleared = request.deduplicated === true && error.kind === "FENCED";
           throw doubtful && !cleared ? inDoubt(error, attempt + 1) : error;
         }
@@ -187,7 +187,7 @@ export function query(values: Values): string {
 }
 
 /** What an attempt that failed says about the request. */
-export function judge(thrown: unknown, transport: Transport, request: Pick<Request, "method">): QuorateError {
+export function classify(thrown: unknown, transport: Transport, request: Pick<Request, "method">): QuorateError {
   if (thrown instanceof QuorateError) {
     return thrown;
   }

@@ -6,7 +6,7 @@ import type { Span } from "./tail.js";
 /** Acknowledgements wait this long for others to share a request with. */
 const LINGER_MS = 20;
 
-/** The most spans in one acknowledgement. */
+/** The maximum number of spans in one acknowledgement. */
 const MAX_SPANS = 200;
 
 /** What a lease needs from its worker. */

@@ -43,7 +43,7 @@ interface WireLog {
   removed_limits?: string[];
 }
 
-/** A description of a log. Each field is there in camelCase and in snake_case. */
+/** A description of a log. Each field is available in camelCase and in snake_case. */
 export type Log = BothSpellings<WireLog>;
 
 /** Settings of a fence. */
@@ -116,7 +116,7 @@ function post(path: string, incarnation: string | undefined): Request {
   return { method: "POST", path, headers: defined({ "Quorate-Incarnation": incarnation }), repeatable: true };
 }
 
-/** Settings in either spelling, in the gateway's. */
+/** Converts settings in either spelling to the gateway's. */
 function toSnake(what: string, settings: object, names: readonly string[]): Record<string, unknown> {
   const given = settings as Record<string, unknown>;
   checkFields(what, given, [...new Set([...names, ...names.map(snakeName)])]);

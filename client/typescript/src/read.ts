@@ -19,7 +19,7 @@ export const START = ["from", "last", "since", "onTrimmed"] as const;
 
 /** What to read. The default start is the oldest record. */
 export interface ReadOptions extends Start {
-  /** The most records to return. Default: 1000. */
+  /** The maximum number of records to return. Default: 1000. */
   limit?: number;
   /** If there is no record yet, wait this long for one. */
   waitMs?: number;

@@ -4,7 +4,7 @@ import { invalid } from "./errors.js";
 /** Text, or other bytes. */
 export type Content = string | Uint8Array;
 
-/** Something about a record, for example for routing or tracing. */
+/** Metadata of a record, for example for routing or tracing. */
 export interface Header {
   name: string;
   value: Content;

@@ -1,6 +1,6 @@
 import { checkFields } from "./checks.js";
 import { failure, QuorateError, type Problem } from "./errors.js";
-import { backoff, Connection, judge, logPath, query, sleep, type Transport } from "./http.js";
+import { backoff, Connection, classify, logPath, query, sleep, type Transport } from "./http.js";
 import { readParameters, START, type Start } from "./read.js";
 import { decode, type LogRecord, type WireRecord } from "./records.js";
 import { type BothSpellings, bothSpellings, camel } from "./spelling.js";
@@ -67,7 +67,7 @@ async function* follow(transport: Transport, path: string, options: TailOptions)
     // Only errors from here are the connection's. Others may come from the caller's callbacks.
     const watch = <T>(wait: () => Promise<T>): Promise<T> =>
       connection.within(Math.min(SILENCE_MS, deadline - Date.now()), wait).catch((thrown: unknown) => {
-        throw judge(thrown, transport, { method: "GET" });
+        throw classify(thrown, transport, { method: "GET" });
       });
     let error = failure("UNAVAILABLE", "NONE", "the gateway ended the tail before its first event");
     try {

@@ -13,7 +13,9 @@ export interface WorkerOptions {
   worker?: string;
   /** How long the worker can be silent before others take over. Default: 30 s. */
   leaseMs?: number;
-  /** The most records in a delivery. By default, claims on a shared cursor adapt to how long records take. */
+  /**
+   * The maximum number of records in a delivery. By default, claims on a shared cursor adapt to how long records take.
+   */
   maxRecords?: number;
   deadLetter?: DeadLetterPolicy;
   /** Called for each record that this worker moves. */

@@ -3,7 +3,7 @@ import { failure, QuorateError } from "./errors.js";
 import type { Transport } from "./http.js";
 import { encodeAll, type NewRecord } from "./records.js";
 
-/** Waiting appends are joined up to these limits. A larger one travels alone. */
+/** Waiting appends are joined up to these limits. A larger one is sent alone. */
 const JOINED = { records: 10_000, characters: 1 << 20 };
 
 /** A log forgets a producer a day after its last append. Long before that, the writer takes a new id. */
@@ -28,7 +28,7 @@ interface Waiting {
 
 /**
  * The appends of one client to one log, one request after the other. Each has the next number of a producer,
- * by which the log recognises a repetition. So a request whose answer is lost can be sent again.
+ * by which the log recognises a retry. So a request whose answer is lost can be sent again.
  */
 export class Writer implements Producer {
   readonly #queue: Waiting[] = [];
@@ -58,7 +58,7 @@ export class Writer implements Producer {
   }
 
   async #run(): Promise<void> {
-    // So that calls made in the same turn travel together.
+    // So that calls made in the same turn are batched.
     await Promise.resolve();
     this.#progressAt = Date.now();
     while (this.#queue.length > 0) {
@@ -131,8 +131,8 @@ export class Writer implements Producer {
         return appended;
       } catch (error) {
         const used = this.#sequence > 0;
-        // After a refusal without effect, the number is still free. Otherwise nobody knows, and the next
-        // records must not be taken for a repetition of these.
+        // After a refusal without effect, the number is still free. Otherwise that is unknown, and the next
+        // records must not be mistaken for a retry of these.
         if (!(error instanceof QuorateError) || error.effect !== "NONE") {
           this.#renew();
         }

@@ -11,8 +11,8 @@
 // Retrying an append. If the error is `retryable` and its effect is NONE, send the append again. If the
 // effect is UNKNOWN, the append may already be in the log, and sending it again could add its records a
 // second time. It is safe to send again only if it carries
-//   - a `producer`: the log recognises the repetition and answers with the original offsets; or
-//   - an `expected_offset`: the repetition fails with OFFSET_MISMATCH if the first attempt took effect.
+//   - a `producer`: the log recognises the retry and answers with the original offsets; or
+//   - an `expected_offset`: the retry fails with OFFSET_MISMATCH if the first attempt took effect.
 // Otherwise read the end of the log before you decide.
 //
 // Message sizes. Answers are smaller than 4 MiB, the default limit of most gRPC clients, with one
@@ -103,13 +103,13 @@ func (Ack) EnumDescriptor() ([]byte, []int) {
 	return file_quorate_v1_log_proto_rawDescGZIP(), []int{0}
 }
 
-// What happens to an append for which a full log has no room.
+// What happens to an append when the log is full.
 type OnFull int32
 
 const (
 	// Same as ON_FULL_TRIM_OLDEST.
 	OnFull_ON_FULL_UNSPECIFIED OnFull = 0
-	// It is accepted, and the oldest records go.
+	// It is accepted, and the oldest records are trimmed.
 	OnFull_ON_FULL_TRIM_OLDEST OnFull = 1
 	// It is refused with LOG_FULL.
 	OnFull_ON_FULL_REFUSE_APPENDS OnFull = 2
@@ -156,7 +156,7 @@ func (OnFull) EnumDescriptor() ([]byte, []int) {
 	return file_quorate_v1_log_proto_rawDescGZIP(), []int{1}
 }
 
-// How the records behind a cursor are handed out.
+// How a cursor's records are delivered to workers.
 type CursorMode int32
 
 const (
@@ -164,7 +164,7 @@ const (
 	CursorMode_CURSOR_MODE_UNSPECIFIED CursorMode = 0
 	// One worker at a time gets everything, in order.
 	CursorMode_CURSOR_MODE_ORDERED CursorMode = 1
-	// Many workers get some records each.
+	// Records are divided among many workers.
 	CursorMode_CURSOR_MODE_SHARED CursorMode = 2
 )
 
@@ -444,7 +444,7 @@ func (ReadMethod) EnumDescriptor() ([]byte, []int) {
 	return file_quorate_v1_log_proto_rawDescGZIP(), []int{6}
 }
 
-// Why a read needs a call of its own.
+// Why a read needs a separate call.
 type CallRead int32
 
 const (
@@ -610,27 +610,25 @@ const (
 	ErrorKind_ERROR_KIND_UNSUPPORTED ErrorKind = 24
 	// An internal error of the node.
 	ErrorKind_ERROR_KIND_INTERNAL ErrorKind = 25
-	// The cluster wants to know who calls, and the call has neither a valid certificate nor a valid token.
+	// The cluster requires authentication, and the call has neither a valid certificate nor a valid token.
 	ErrorKind_ERROR_KIND_NOT_AUTHENTICATED ErrorKind = 26
 	// No rule allows the caller to do this. The answer does not depend on whether the log exists.
 	ErrorKind_ERROR_KIND_NOT_ALLOWED ErrorKind = 27
-	// Somebody else has changed the same thing meanwhile. Read it again, and repeat the change if it is
-	// still wanted.
+	// A concurrent change got there first. Read the current state, and repeat the change if you still want it.
 	ErrorKind_ERROR_KIND_CONFLICT ErrorKind = 28
-	// The log has as much as its retention allows, and is set to refuse appends then. Trim it, or raise
-	// its limits.
+	// The log has reached its retention limit, and is set to refuse appends when full. Trim it, or raise its limits.
 	ErrorKind_ERROR_KIND_LOG_FULL ErrorKind = 29
 	// The log has no cursor of this name.
 	ErrorKind_ERROR_KIND_CURSOR_NOT_FOUND ErrorKind = 30
-	// Another worker has taken over, or the claim has ended. The message names who has it now.
+	// Another worker has taken over, or the claim has ended. The message names the current holder.
 	ErrorKind_ERROR_KIND_CLAIM_LOST ErrorKind = 31
 	// The records that an AppendMulti acknowledges were acknowledged before, so it appended nothing.
 	// Usually an earlier attempt of the same call did both.
 	ErrorKind_ERROR_KIND_ALREADY_ACKNOWLEDGED ErrorKind = 32
-	// Whoever created the log stores as much as it may.
+	// The principal that created the log has reached its storage quota.
 	ErrorKind_ERROR_KIND_QUOTA_EXCEEDED ErrorKind = 33
-	// The disks of the leader or of too many voters are nearly full. Appends are taken again as soon as there is
-	// room; trims and deletions still work.
+	// The disks of the leader or of too many voters are nearly full. Appends resume as soon as disk space is freed; trims
+	// and deletions still work.
 	ErrorKind_ERROR_KIND_STORAGE_FULL ErrorKind = 34
 )
 
@@ -910,7 +908,7 @@ func (x *RecordBatch) GetRecords() []*Record {
 	return nil
 }
 
-// Identifies a batch of one writer, so that the log can recognise a repetition.
+// Identifies a batch of one writer, so that the log can recognise a retry.
 type Producer struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// 16 bytes, chosen by the client (for example a random UUID). Each writer of each log needs its own.
@@ -1126,7 +1124,7 @@ type AppendRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Part  *AppendPart            `protobuf:"bytes,1,opt,name=part,proto3" json:"part,omitempty"`
 	Ack   Ack                    `protobuf:"varint,2,opt,name=ack,proto3,enum=quorate.v1.Ack" json:"ack,omitempty"`
-	// Also tell which nodes have the records on disk.
+	// Also report which nodes have the records on disk.
 	Receipt bool `protobuf:"varint,3,opt,name=receipt,proto3" json:"receipt,omitempty"`
 	// In an AppendStream: time limit for this append, like the deadline of a call. 0: 30 s, which is also the
 	// maximum. Append ignores it.
@@ -1632,8 +1630,8 @@ func (x *AppendMultiResponse) GetDurableOn() []uint64 {
 	return nil
 }
 
-// The place of a decision in the history of its group. Every answer that was decided by the replicated
-// state machine has one, refusals included. Within a group, a higher log index means a later decision.
+// The position of a decision in its group's history. Every answer that was decided by the replicated state machine has
+// one, refusals included. Within a group, a higher log index means a later decision.
 type Stamp struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Group    uint32                 `protobuf:"varint,1,opt,name=group,proto3" json:"group,omitempty"`
@@ -1733,7 +1731,7 @@ type LogInfo struct {
 	Producers uint64 `protobuf:"varint,10,opt,name=producers,proto3" json:"producers,omitempty"`
 	// Level for reads that don't name one (LEVEL_UNSPECIFIED). Absent: LINEARIZABLE.
 	ReadLevel *ReadLevel `protobuf:"bytes,11,opt,name=read_level,json=readLevel,proto3" json:"read_level,omitempty"`
-	// The records that the log gives up by itself. Absent: none.
+	// The log's retention limits. Absent: none.
 	Retention     *Retention `protobuf:"bytes,12,opt,name=retention,proto3" json:"retention,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1853,11 +1851,11 @@ func (x *LogInfo) GetRetention() *Retention {
 	return nil
 }
 
-// Which records a log gives up by itself. Whole batches go, the oldest first, as soon as one limit is
-// passed. A limit that is absent does not apply; none may be 0.
+// Limits on what a log keeps. As soon as one is exceeded, whole batches are trimmed, oldest first. A limit that is
+// absent does not apply; none may be 0.
 type Retention struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Older records go, at the latest 1 % of this time and 10 s later. The age is measured by a clock that
+	// Older records expire, with a delay of at most 1 % of this time plus 10 s. The age is measured by a clock that
 	// the replicas share. A leader whose own clock is wrong adds at most ten minutes to it.
 	MaxAgeMs *uint64 `protobuf:"varint,1,opt,name=max_age_ms,json=maxAgeMs,proto3,oneof" json:"max_age_ms,omitempty"`
 	// Size of the stored batches. The newest batch stays, whatever its size.
@@ -1866,7 +1864,7 @@ type Retention struct {
 	MaxRecords *uint64 `protobuf:"varint,3,opt,name=max_records,json=maxRecords,proto3,oneof" json:"max_records,omitempty"`
 	// For max_bytes and max_records.
 	OnFull OnFull `protobuf:"varint,4,opt,name=on_full,json=onFull,proto3,enum=quorate.v1.OnFull" json:"on_full,omitempty"`
-	// A log without records is deleted when nothing was appended for so long.
+	// An empty log is deleted after this long without an append.
 	DeleteIdleMs *uint64 `protobuf:"varint,5,opt,name=delete_idle_ms,json=deleteIdleMs,proto3,oneof" json:"delete_idle_ms,omitempty"`
 	// Records are trimmed within seconds once every cursor of the log has acknowledged them and all earlier
 	// ones. A log without cursors loses nothing through this. Needs format level 8.
@@ -2008,7 +2006,7 @@ type CreateLogRequest struct {
 	IfAbsent bool `protobuf:"varint,2,opt,name=if_absent,json=ifAbsent,proto3" json:"if_absent,omitempty"`
 	// Level for reads that don't name one. Ignored if the log exists.
 	ReadLevel *ReadLevel `protobuf:"bytes,3,opt,name=read_level,json=readLevel,proto3" json:"read_level,omitempty"`
-	// The records that the log gives up by itself. Ignored if the log exists. Requires format level 4.
+	// The log's retention limits. Ignored if the log exists. Requires format level 4.
 	Retention     *Retention `protobuf:"bytes,4,opt,name=retention,proto3" json:"retention,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3003,11 +3001,11 @@ func (x *SetReadLevelResponse) GetStamp() *Stamp {
 type SetRetentionRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	// The new limits. Absent: the log gives up nothing by itself.
+	// The new limits. Absent: nothing is trimmed automatically.
 	Retention *Retention `protobuf:"bytes,2,opt,name=retention,proto3" json:"retention,omitempty"`
 	// Change the log only if this is its incarnation. Otherwise LOG_RECREATED.
 	Incarnation *uint64 `protobuf:"varint,3,opt,name=incarnation,proto3,oneof" json:"incarnation,omitempty"`
-	// Change nothing, and only tell what would go.
+	// Change nothing, and only report what would be trimmed.
 	DryRun        bool `protobuf:"varint,4,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3075,7 +3073,7 @@ type SetRetentionResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The log after the change. With `dry_run`, as it is.
 	Log *LogInfo `protobuf:"bytes,1,opt,name=log,proto3" json:"log,omitempty"`
-	// The first offset that the limits keep now. Records below it go within a few seconds.
+	// The first offset that the limits keep now. Records below it are trimmed within a few seconds.
 	FirstKeptOffset uint64 `protobuf:"varint,2,opt,name=first_kept_offset,json=firstKeptOffset,proto3" json:"first_kept_offset,omitempty"`
 	// Position token, as in AppendResponse. Empty with `dry_run`.
 	Position      []byte `protobuf:"bytes,3,opt,name=position,proto3" json:"position,omitempty"`
@@ -3142,7 +3140,7 @@ func (x *SetRetentionResponse) GetStamp() *Stamp {
 	return nil
 }
 
-// A place in a log.
+// A point in a log.
 type CursorPlace struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Types that are valid to be assigned to Place:
@@ -3302,21 +3300,20 @@ type ClaimRequest struct {
 	Cursor string                 `protobuf:"bytes,2,opt,name=cursor,proto3" json:"cursor,omitempty"`
 	// Only if this is the log's incarnation. Otherwise LOG_RECREATED.
 	Incarnation *uint64 `protobuf:"varint,3,opt,name=incarnation,proto3,oneof" json:"incarnation,omitempty"`
-	// 16 bytes, chosen by the worker (for example a random UUID). Who asks again with the same ones gets
-	// the same claim, with a new lease, so a lost answer does no harm.
+	// 16 bytes, chosen by the worker (for example a random UUID). A retry with the same bytes gets the same claim with a
+	// new lease, so a lost answer is harmless.
 	Attempt []byte `protobuf:"bytes,4,opt,name=attempt,proto3" json:"attempt,omitempty"`
-	// What the worker calls itself, for people.
+	// A human-readable name for the worker.
 	Worker string `protobuf:"bytes,5,opt,name=worker,proto3" json:"worker,omitempty"`
-	// How long nobody else may take over. 0: 30 s. A claim whose lease is over stays good until somebody
-	// takes over.
+	// How long the claim is protected from takeover. 0: 30 s. After its lease expires, a claim stays valid until another
+	// worker takes over.
 	LeaseMs uint64 `protobuf:"varint,6,opt,name=lease_ms,json=leaseMs,proto3" json:"lease_ms,omitempty"`
-	// CURSOR_MODE_SHARED: most records. 0: 1000.
+	// CURSOR_MODE_SHARED: maximum number of records. 0: 1000.
 	MaxRecords uint32 `protobuf:"varint,7,opt,name=max_records,json=maxRecords,proto3" json:"max_records,omitempty"`
 	// Create the cursor if there is none. Otherwise CURSOR_NOT_FOUND.
 	Create *NewCursor `protobuf:"bytes,8,opt,name=create,proto3" json:"create,omitempty"`
-	// CURSOR_MODE_SHARED: the worker gives up on a record after this many deliveries. A record that comes back
-	// for the last of them gets a claim of its own, so that it can't fail because of another one. 0: no
-	// limit. Ignored below format level 6.
+	// CURSOR_MODE_SHARED: maximum number of deliveries of a record. For its last delivery a record gets a claim of its
+	// own, so that another record can't make it fail. 0: no limit. Ignored below format level 6.
 	MaxDeliveries uint32 `protobuf:"varint,9,opt,name=max_deliveries,json=maxDeliveries,proto3" json:"max_deliveries,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3421,7 +3418,7 @@ type ClaimResponse struct {
 	Claim *uint64 `protobuf:"varint,1,opt,name=claim,proto3,oneof" json:"claim,omitempty"`
 	// The records to work on.
 	Handed []*HandedSpan `protobuf:"bytes,2,rep,name=handed,proto3" json:"handed,omitempty"`
-	// Who has records of this cursor, if this worker gets none.
+	// The workers that hold this cursor's records, if this worker gets none.
 	Holder string `protobuf:"bytes,3,opt,name=holder,proto3" json:"holder,omitempty"`
 	// Even without new records, there may be something for this worker after this time.
 	RetryAfterMs *uint64 `protobuf:"varint,4,opt,name=retry_after_ms,json=retryAfterMs,proto3,oneof" json:"retry_after_ms,omitempty"`
@@ -3429,9 +3426,9 @@ type ClaimResponse struct {
 	NextOffset uint64 `protobuf:"varint,5,opt,name=next_offset,json=nextOffset,proto3" json:"next_offset,omitempty"`
 	// Acknowledgement.state of the last acknowledgement that had one.
 	State []byte `protobuf:"bytes,6,opt,name=state,proto3" json:"state,omitempty"`
-	// Records that went before anybody acknowledged them. Claims repeat this until a worker that got it has
-	// acknowledged records. Records that go while a worker has them stay with it: if its read gets TRIMMED, it
-	// gives them back (CURSOR_MODE_SHARED) or goes on after them (CURSOR_MODE_ORDERED).
+	// Records that were trimmed before they were acknowledged. Claims repeat this until a worker that received it has
+	// acknowledged records. Records that are trimmed while claimed stay in the claim: if the worker's read fails with
+	// TRIMMED, it returns them (CURSOR_MODE_SHARED) or continues after them (CURSOR_MODE_ORDERED).
 	Missed      *MissedSpan `protobuf:"bytes,7,opt,name=missed,proto3" json:"missed,omitempty"`
 	Incarnation uint64      `protobuf:"varint,8,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
 	// Position token, as in AppendResponse.
@@ -3544,9 +3541,9 @@ func (x *ClaimResponse) GetStamp() *Stamp {
 type HandedSpan struct {
 	state      protoimpl.MessageState `protogen:"open.v1"`
 	FromOffset uint64                 `protobuf:"varint,1,opt,name=from_offset,json=fromOffset,proto3" json:"from_offset,omitempty"`
-	// One more than the last offset. Absent: everything from `from_offset` on, also what is still to come.
+	// One more than the last offset. Absent: everything from `from_offset` on, including future records.
 	ToOffset *uint64 `protobuf:"varint,2,opt,name=to_offset,json=toOffset,proto3,oneof" json:"to_offset,omitempty"`
-	// How often these records were handed out, this time included.
+	// Number of deliveries of these records, including this one.
 	Deliveries    uint32 `protobuf:"varint,3,opt,name=deliveries,proto3" json:"deliveries,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3722,19 +3719,19 @@ type Acknowledgement struct {
 	Log         string                 `protobuf:"bytes,1,opt,name=log,proto3" json:"log,omitempty"`
 	Cursor      string                 `protobuf:"bytes,2,opt,name=cursor,proto3" json:"cursor,omitempty"`
 	Incarnation *uint64                `protobuf:"varint,3,opt,name=incarnation,proto3,oneof" json:"incarnation,omitempty"`
-	// ClaimResponse.claim. If somebody else took over, CLAIM_LOST.
+	// ClaimResponse.claim. If another worker took over, CLAIM_LOST.
 	Claim uint64 `protobuf:"varint,4,opt,name=claim,proto3" json:"claim,omitempty"`
 	// Done. CURSOR_MODE_ORDERED: everything up to the last `to_offset`.
 	Done []*OffsetSpan `protobuf:"bytes,5,rep,name=done,proto3" json:"done,omitempty"`
-	// Given back, to be handed out again. CURSOR_MODE_ORDERED: ends the claim.
+	// Returned for redelivery. CURSOR_MODE_ORDERED: ends the claim.
 	Back []*OffsetSpan `protobuf:"bytes,6,rep,name=back,proto3" json:"back,omitempty"`
-	// Give back everything that is left, and end the claim.
+	// Return all remaining records, and end the claim.
 	Release bool `protobuf:"varint,7,opt,name=release,proto3" json:"release,omitempty"`
-	// Nobody gets what is given back before this time has passed.
+	// Delay before the returned records are delivered again.
 	DelayMs uint64 `protobuf:"varint,8,opt,name=delay_ms,json=delayMs,proto3" json:"delay_ms,omitempty"`
 	// Renews the lease. Absent: it stays as it is.
 	LeaseMs *uint64 `protobuf:"varint,9,opt,name=lease_ms,json=leaseMs,proto3,oneof" json:"lease_ms,omitempty"`
-	// Kept with the cursor and returned with each claim: for example the place in another source, such as a
+	// Kept with the cursor and returned with each claim: for example a position in another source, such as a
 	// file or a database. At most 4 KiB. Absent: it stays as it is.
 	State []byte `protobuf:"bytes,10,opt,name=state,proto3,oneof" json:"state,omitempty"`
 	// The worker has not tried the records from this offset on, so this claim does not count as a delivery of
@@ -3971,7 +3968,7 @@ func (x *AcknowledgeResponse) GetStamp() *Stamp {
 type DescribeCursorsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Log   string                 `protobuf:"bytes,1,opt,name=log,proto3" json:"log,omitempty"`
-	// Only this one. Empty: all.
+	// Only the cursor with this name. Empty: all.
 	Cursor string `protobuf:"bytes,2,opt,name=cursor,proto3" json:"cursor,omitempty"`
 	// At most this many. 0: 1000, which is also the maximum.
 	PageSize uint32 `protobuf:"varint,3,opt,name=page_size,json=pageSize,proto3" json:"page_size,omitempty"`
@@ -4115,7 +4112,7 @@ type CursorInfo struct {
 	Mode  CursorMode             `protobuf:"varint,2,opt,name=mode,proto3,enum=quorate.v1.CursorMode" json:"mode,omitempty"`
 	// Everything below is acknowledged.
 	Offset uint64 `protobuf:"varint,3,opt,name=offset,proto3" json:"offset,omitempty"`
-	// Records that nobody has acknowledged.
+	// Number of unacknowledged records.
 	BehindRecords uint64 `protobuf:"varint,4,opt,name=behind_records,json=behindRecords,proto3" json:"behind_records,omitempty"`
 	// Size of the batches from `offset` on.
 	BehindBytes uint64 `protobuf:"varint,5,opt,name=behind_bytes,json=behindBytes,proto3" json:"behind_bytes,omitempty"`
@@ -4123,9 +4120,9 @@ type CursorInfo struct {
 	OldestMs *uint64        `protobuf:"varint,6,opt,name=oldest_ms,json=oldestMs,proto3,oneof" json:"oldest_ms,omitempty"`
 	Claims   []*CursorClaim `protobuf:"bytes,7,rep,name=claims,proto3" json:"claims,omitempty"`
 	State    []byte         `protobuf:"bytes,8,opt,name=state,proto3" json:"state,omitempty"`
-	// What the cursor keeps from the log's retention.
+	// How much the cursor holds back from retention.
 	Hold *CursorHold `protobuf:"bytes,9,opt,name=hold,proto3" json:"hold,omitempty"`
-	// Number of records that went before anybody acknowledged them.
+	// Number of records that were trimmed before they were acknowledged.
 	MissedRecords uint64 `protobuf:"varint,10,opt,name=missed_records,json=missedRecords,proto3" json:"missed_records,omitempty"`
 	// Number of records that workers have moved to a dead-letter log.
 	DeadLetters uint64 `protobuf:"varint,11,opt,name=dead_letters,json=deadLetters,proto3" json:"dead_letters,omitempty"`
@@ -4253,7 +4250,7 @@ type CursorClaim struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Claim  uint64                 `protobuf:"varint,1,opt,name=claim,proto3" json:"claim,omitempty"`
 	Worker string                 `protobuf:"bytes,2,opt,name=worker,proto3" json:"worker,omitempty"`
-	// Before others may take over. 0: they may.
+	// Time until other workers may take over. 0: the lease has expired.
 	LeaseLeftMs   uint64 `protobuf:"varint,3,opt,name=lease_left_ms,json=leaseLeftMs,proto3" json:"lease_left_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -4310,8 +4307,8 @@ func (x *CursorClaim) GetLeaseLeftMs() uint64 {
 	return 0
 }
 
-// A cursor can keep records that retention would remove, within limits. At least one limit is needed.
-// Beyond them the records go, and the next claim is told which were missed.
+// A cursor can hold back records that retention would trim, within limits. At least one limit is required. Beyond the
+// limits, records are trimmed and the next claim reports them as missed.
 type CursorHold struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// As long as the batches from the cursor on have at most this size.
@@ -4371,11 +4368,11 @@ type SetCursorRequest struct {
 	Log         string                 `protobuf:"bytes,1,opt,name=log,proto3" json:"log,omitempty"`
 	Cursor      string                 `protobuf:"bytes,2,opt,name=cursor,proto3" json:"cursor,omitempty"`
 	Incarnation *uint64                `protobuf:"varint,3,opt,name=incarnation,proto3,oneof" json:"incarnation,omitempty"`
-	// Of a new cursor. An existing one must have it already.
+	// The mode of a new cursor. For an existing cursor it must match.
 	Mode CursorMode `protobuf:"varint,4,opt,name=mode,proto3,enum=quorate.v1.CursorMode" json:"mode,omitempty"`
 	// Where to move it. All its claims are lost. Absent: it stays; a new one begins at the oldest record.
 	To *CursorPlace `protobuf:"bytes,5,opt,name=to,proto3" json:"to,omitempty"`
-	// What it keeps from now on. Absent: as it was. Without any limit in it: nothing.
+	// The cursor's new hold. Absent: unchanged. With no limit set: no hold.
 	Hold          *CursorHold `protobuf:"bytes,6,opt,name=hold,proto3" json:"hold,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -5719,7 +5716,7 @@ type ErrorDetail struct {
 	// see "Retrying an append" at the top of this file.
 	Retryable bool   `protobuf:"varint,2,opt,name=retryable,proto3" json:"retryable,omitempty"`
 	Effect    Effect `protobuf:"varint,3,opt,name=effect,proto3,enum=quorate.v1.Effect" json:"effect,omitempty"`
-	// What went wrong and what to do about it, for people.
+	// A human-readable description of what went wrong and what to do about it.
 	Message string `protobuf:"bytes,4,opt,name=message,proto3" json:"message,omitempty"`
 	// The leader of the log's group, if the node knows it.
 	Leader *LeaderHint `protobuf:"bytes,5,opt,name=leader,proto3" json:"leader,omitempty"`

@@ -11,8 +11,8 @@
 // Retrying an append. If the error is `retryable` and its effect is NONE, send the append again. If the
 // effect is UNKNOWN, the append may already be in the log, and sending it again could add its records a
 // second time. It is safe to send again only if it carries
-//   - a `producer`: the log recognises the repetition and answers with the original offsets; or
-//   - an `expected_offset`: the repetition fails with OFFSET_MISMATCH if the first attempt took effect.
+//   - a `producer`: the log recognises the retry and answers with the original offsets; or
+//   - an `expected_offset`: the retry fails with OFFSET_MISMATCH if the first attempt took effect.
 // Otherwise read the end of the log before you decide.
 //
 // Message sizes. Answers are smaller than 4 MiB, the default limit of most gRPC clients, with one
@@ -87,11 +87,11 @@ type LogServiceClient interface {
 	// Sets the consistency level for reads that don't name one. Each replica uses the new level from the
 	// moment it applies the change.
 	SetReadLevel(ctx context.Context, in *SetReadLevelRequest, opts ...grpc.CallOption) (*SetReadLevelResponse, error)
-	// Sets which records a log gives up by itself, or shows what would go. Requires format level 4.
+	// Sets a log's retention limits, or previews what they would trim. Requires format level 4.
 	SetRetention(ctx context.Context, in *SetRetentionRequest, opts ...grpc.CallOption) (*SetRetentionResponse, error)
 	// Makes the log forget a producer that has finished. Without this call, the log remembers it for a
 	// day after its last append. Call it only when every append of the producer has been answered and
-	// none will be repeated: a repetition that arrives later is refused with PRODUCER_UNKNOWN or, if its
+	// none will be repeated: a retry that arrives later is refused with PRODUCER_UNKNOWN or, if its
 	// sequence is 0, appended a second time.
 	EndProducer(ctx context.Context, in *EndProducerRequest, opts ...grpc.CallOption) (*EndProducerResponse, error)
 	// Appends one batch: all of its records, or none.
@@ -111,16 +111,16 @@ type LogServiceClient interface {
 	// don't come with the answer: read them from any replica, at least at the answer's `position`.
 	// Requires format level 5, like all calls about cursors.
 	Claim(ctx context.Context, in *ClaimRequest, opts ...grpc.CallOption) (*ClaimResponse, error)
-	// Says what a worker has done with its records, gives records back, or renews the lease. To append
-	// results in the same step, use AppendMultiRequest.acknowledgements.
+	// Acknowledges records, returns them for redelivery, or renews the lease. To append results in the same step, use
+	// AppendMultiRequest.acknowledgements.
 	Acknowledge(ctx context.Context, in *AcknowledgeRequest, opts ...grpc.CallOption) (*AcknowledgeResponse, error)
-	// Returns where the cursors of a log are, how far they are behind, and who works on them.
+	// Lists a log's cursors with their offsets, lag and claims.
 	DescribeCursors(ctx context.Context, in *DescribeCursorsRequest, opts ...grpc.CallOption) (*DescribeCursorsResponse, error)
-	// Creates a cursor, moves it, or sets what it keeps from the log's retention.
+	// Creates a cursor, moves it, or sets how much it holds back from retention.
 	SetCursor(ctx context.Context, in *SetCursorRequest, opts ...grpc.CallOption) (*SetCursorResponse, error)
 	// Deletes a cursor. Its workers lose their claims.
 	DeleteCursor(ctx context.Context, in *DeleteCursorRequest, opts ...grpc.CallOption) (*DeleteCursorResponse, error)
-	// Reads the records that are there now, then ends. The first message always has a header.
+	// Reads up to the current end of the log. The first message always has a header.
 	Read(ctx context.Context, in *ReadRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[ReadResponse], error)
 	// Sends many small reads on one stream, where a call for each would cost more than the read itself.
 	// Answers come as soon as they are ready, in any order. The stream ends in the same way as
@@ -387,11 +387,11 @@ type LogServiceServer interface {
 	// Sets the consistency level for reads that don't name one. Each replica uses the new level from the
 	// moment it applies the change.
 	SetReadLevel(context.Context, *SetReadLevelRequest) (*SetReadLevelResponse, error)
-	// Sets which records a log gives up by itself, or shows what would go. Requires format level 4.
+	// Sets a log's retention limits, or previews what they would trim. Requires format level 4.
 	SetRetention(context.Context, *SetRetentionRequest) (*SetRetentionResponse, error)
 	// Makes the log forget a producer that has finished. Without this call, the log remembers it for a
 	// day after its last append. Call it only when every append of the producer has been answered and
-	// none will be repeated: a repetition that arrives later is refused with PRODUCER_UNKNOWN or, if its
+	// none will be repeated: a retry that arrives later is refused with PRODUCER_UNKNOWN or, if its
 	// sequence is 0, appended a second time.
 	EndProducer(context.Context, *EndProducerRequest) (*EndProducerResponse, error)
 	// Appends one batch: all of its records, or none.
@@ -411,16 +411,16 @@ type LogServiceServer interface {
 	// don't come with the answer: read them from any replica, at least at the answer's `position`.
 	// Requires format level 5, like all calls about cursors.
 	Claim(context.Context, *ClaimRequest) (*ClaimResponse, error)
-	// Says what a worker has done with its records, gives records back, or renews the lease. To append
-	// results in the same step, use AppendMultiRequest.acknowledgements.
+	// Acknowledges records, returns them for redelivery, or renews the lease. To append results in the same step, use
+	// AppendMultiRequest.acknowledgements.
 	Acknowledge(context.Context, *AcknowledgeRequest) (*AcknowledgeResponse, error)
-	// Returns where the cursors of a log are, how far they are behind, and who works on them.
+	// Lists a log's cursors with their offsets, lag and claims.
 	DescribeCursors(context.Context, *DescribeCursorsRequest) (*DescribeCursorsResponse, error)
-	// Creates a cursor, moves it, or sets what it keeps from the log's retention.
+	// Creates a cursor, moves it, or sets how much it holds back from retention.
 	SetCursor(context.Context, *SetCursorRequest) (*SetCursorResponse, error)
 	// Deletes a cursor. Its workers lose their claims.
 	DeleteCursor(context.Context, *DeleteCursorRequest) (*DeleteCursorResponse, error)
-	// Reads the records that are there now, then ends. The first message always has a header.
+	// Reads up to the current end of the log. The first message always has a header.
 	Read(*ReadRequest, grpc.ServerStreamingServer[ReadResponse]) error
 	// Sends many small reads on one stream, where a call for each would cost more than the read itself.
 	// Answers come as soon as they are ready, in any order. The stream ends in the same way as

@@ -28,7 +28,7 @@ def _end(process: int, thread: threading.Thread) -> None:
 
 
 def begin() -> None:
-    """Begins, unless it has begun in this process."""
+    """Starts forwarding, once per process."""
     thread = threading.Thread(target=_forward, name="quorate-log", daemon=True)
     if _threads.setdefault(os.getpid(), thread) is thread:
         thread.start()

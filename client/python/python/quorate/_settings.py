@@ -1,4 +1,4 @@
-"""Where the nodes are, and how to show them who calls."""
+"""The nodes' addresses, and the credentials to present to them."""
 
 from __future__ import annotations
 

@@ -66,7 +66,7 @@ class Error(Exception):
     leader: str | None = None
     """The address of the leader, if the node that refused the call knows it."""
     retry_after: float = 0.0
-    """Seconds to wait at least before another attempt."""
+    """The minimum wait before another attempt, in seconds."""
     limit: tuple[str, int] | None = None
     """The name and the value of the limit that was exceeded."""
     start_offset: int | None = None
@@ -110,7 +110,7 @@ class Fenced(Error):
 
 
 class Trimmed(Error):
-    """The records are gone. `start_offset` is the first one that can be read."""
+    """The records were trimmed. `start_offset` is the first one that can be read."""
 
 
 class TooStale(Error):
@@ -124,7 +124,7 @@ class CursorNotFound(Error):
 class ClaimLost(Error):
     """Another worker has taken over the records, which the message names, or the cursor was moved or deleted.
 
-    Throw away what you have not finished. To go on working, iterate over the same consumer again.
+    Discard your unfinished work. To continue, iterate over the same consumer again.
 
     >>> async with client.consume("orders", "billing") as deliveries:
     ...     await client.append("orders", "tea")
@@ -147,7 +147,7 @@ class Unavailable(Error):
 
 
 class DeadlineExceeded(Error, TimeoutError):
-    """The time was up before the call was finished."""
+    """The call timed out."""
 
 
 class Invalid(Error, ValueError):
@@ -177,7 +177,7 @@ class Closed(Error):
 
 
 class Forked(Closed):
-    """What was called was opened before a fork, in the parent process. The call did nothing."""
+    """The object was opened before a fork, in the parent process. The call did nothing."""
 
 
 class Lost(Error):
@@ -200,7 +200,7 @@ _CLASSES: dict[str, type[Error]] = {
 
 
 def from_sdk(message: str, kind: Kind, fields: dict[str, object]) -> Error:
-    """Returns the error that the Rust SDK describes so."""
+    """Builds an error from the Rust SDK's description of it."""
     found = _CLASSES.get(kind, Error)
     if kind == "SHUTTING_DOWN" and not fields["retryable"]:
         # A node that stops says that another one may answer.

@@ -12,7 +12,7 @@ from ._native import Position, ReadRecord, Record
 
 @dataclass(frozen=True)
 class Bounded:
-    """A level of reads: the answer includes everything that was acknowledged more than so many seconds before."""
+    """A level of reads: the answer includes everything that was acknowledged more than this many seconds earlier."""
 
     seconds: float
 
@@ -24,7 +24,7 @@ Level = Literal["linearizable", "eventual"] | Bounded
 """
 
 OnUnmet = Literal["wait", "redirect", "fail", "forward", "serve_and_mark"]
-"""What a replica does that is not as fresh as a read requires."""
+"""What a replica does if it is not as fresh as a read requires."""
 
 Route = Literal["leader", "spread", "nearest", "least_loaded"]
 """Which replicas reads go to."""
@@ -37,7 +37,7 @@ member, read replicas included, shows it to readers.
 """
 
 Place = Literal["oldest", "end"] | int
-"""A place in a log: its oldest record, after its newest one, or an offset."""
+"""A point in a log: its oldest record, after its newest one, or an offset."""
 
 AnyRecord = str | bytes | bytearray | memoryview | Record | ReadRecord | Mapping[str, Any]
 """A record to append. Text is encoded as UTF-8. A mapping has the arguments of `Record`, such as
@@ -61,7 +61,7 @@ class Part:
 
 @dataclass(frozen=True)
 class Retention:
-    """Which records a log gives up by itself: the oldest batches, as soon as one limit is passed."""
+    """Limits on what a log keeps. As soon as one is exceeded, the oldest batches are trimmed."""
 
     max_age: float | None = None
     """Seconds."""
@@ -70,7 +70,7 @@ class Retention:
     refuse_when_full: bool = False
     """For `max_bytes` and `max_records`: appends fail, and the old records stay."""
     delete_idle: float | None = None
-    """A log without records is deleted when nothing was appended for so many seconds."""
+    """An empty log is deleted after this many seconds without an append."""
     trim_acknowledged: bool = False
     """Records are trimmed within seconds once all cursors have acknowledged them. No effect without cursors."""
 
@@ -93,7 +93,7 @@ class LogInfo:
     """Time of the newest record. 0 if there never was one."""
     stored_bytes: int
     level: Level | None
-    """Of reads that name none."""
+    """The level for reads that don't name one."""
     retention: Retention | None
 
 
@@ -104,7 +104,7 @@ class ReadHeader:
     position: Position
     """Pass it to a later read, as `at_least`, that must not go back in time."""
     age: float | None
-    """The answer includes everything that was acknowledged more than so many seconds before. `None`: unknown."""
+    """The answer includes everything that was acknowledged more than this many seconds earlier. `None`: unknown."""
     served_by: int
     """The node that answered."""
     leader: str | None
@@ -117,12 +117,12 @@ class ReadHeader:
     position_unmet: bool
     """The answer lacks a position in `at_least`. Only with `on_unmet="serve_and_mark"`."""
     zone: str
-    """Where the node that answered is. Empty: not known."""
+    """The zone of the node that answered. Empty: unknown."""
 
 
 @dataclass(frozen=True)
 class Description:
-    """A log, and how fresh that is."""
+    """A log's description, and how fresh it is."""
 
     log: LogInfo
     header: ReadHeader
@@ -130,7 +130,7 @@ class Description:
 
 @dataclass(frozen=True)
 class CreatedLog:
-    """A log that was created, or was there."""
+    """A log that was created or already existed."""
 
     log: LogInfo
     created: bool
@@ -140,7 +140,7 @@ class CreatedLog:
 
 @dataclass(frozen=True)
 class Fence:
-    """From here on, the log has a new writer."""
+    """The result of a fence: the log has a new writer."""
 
     writer_epoch: int
     """For the appends of the new writer."""
@@ -152,7 +152,7 @@ class Fence:
 
 @dataclass(frozen=True)
 class Trim:
-    """What a trimmed log still has."""
+    """The result of a trim."""
 
     start_offset: int
     position: Position
@@ -164,12 +164,12 @@ class Retained:
 
     log: LogInfo
     first_kept_offset: int
-    """Records before it go within a few seconds."""
+    """Records before it are trimmed within a few seconds."""
 
 
 @dataclass(frozen=True)
 class Missed:
-    """Records that went, because of a trim or of the log's retention, before anybody acknowledged them."""
+    """Records that went, because of a trim or of the log's retention, before they were acknowledged."""
 
     offsets: range
     """Others in between may have been acknowledged."""
@@ -192,18 +192,18 @@ class DeadLetter:
 
 @dataclass(frozen=True)
 class CursorClaim:
-    """Records of a cursor that a worker has."""
+    """A worker's claim on records of a cursor."""
 
     claim: int
     worker: str
-    """What the worker calls itself."""
+    """The worker's name."""
     lease_left: float
-    """Seconds before others may take over. 0: they may."""
+    """Seconds until other workers may take over. 0: the lease has expired."""
 
 
 @dataclass(frozen=True)
 class CursorHold:
-    """What a cursor keeps from its log's retention: records that are within both limits."""
+    """What a cursor holds back from its log's retention: records that are within both limits."""
 
     max_bytes: int | None
     max_age: float | None
@@ -212,7 +212,7 @@ class CursorHold:
 
 @dataclass(frozen=True)
 class CursorInfo:
-    """A cursor: a named place in a log."""
+    """A cursor: a named position in a log."""
 
     name: str
     shared: bool
@@ -220,17 +220,17 @@ class CursorInfo:
     offset: int
     """Everything before it is acknowledged."""
     behind_records: int
-    """Records that nobody has acknowledged."""
+    """The number of unacknowledged records."""
     behind_bytes: int
     """The size of the batches from `offset` on."""
     oldest_ms: int | None
     """When the oldest of these records was appended. `None`: there is none."""
     claims: list[CursorClaim]
     state: bytes
-    """What a worker has left with the cursor."""
+    """The state that a worker has stored with the cursor."""
     hold: CursorHold | None
     missed_records: int
-    """The number of records that went before anybody acknowledged them."""
+    """The number of records that went before they were acknowledged."""
     dead_letters: int = 0
     """The number of records that workers have moved to a dead-letter log."""
     dead_letter_log: str | None = None

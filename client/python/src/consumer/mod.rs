@@ -1,6 +1,6 @@
 //! Working on records. The SDK's consumer does one thing at a time, but Python's calls come at any time:
-//! from several threads, and while a cancelled wait for records goes on. So waiting makes way for every
-//! other call, and what Python says about a delivery is noted at once and passed on by a task.
+//! from several threads, and while a cancelled wait for records continues. So a wait yields to every other call, and
+//! Python's reports about a delivery are queued at once and forwarded by a task.
 
 mod delivery;
 mod shared;
@@ -33,7 +33,7 @@ impl Consumer {
         (Self(Owned::new(shared.clone())), shared)
     }
 
-    /// Notes what Python says about a delivery.
+    /// Queues Python's report about a delivery.
     fn say(&self, py: Python<'_>, work: &Arc<Work>, mut words: Vec<Word>) -> Result<(), Failure> {
         let shared = self.0.get()?;
         let mut state = shared.state();
@@ -43,7 +43,7 @@ impl Consumer {
         if shared.ordered {
             words.retain(|word| state.allows(work, word));
         }
-        // Whoever has said something before has started a task for it.
+        // An earlier report has already started a task.
         let is_first = state.said.is_empty() && !words.is_empty();
         state.said.extend(words.into_iter().map(|word| (work.clone(), word)));
         drop(state);

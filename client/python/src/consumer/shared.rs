@@ -13,8 +13,8 @@ use tokio::sync::watch;
 use super::state::{Arrived, Report, State, Word, Work};
 use crate::{failure::Failure, pending::Pending, process::Process, results::ToPython};
 
-/// How long an acknowledgement leaves a wait for records alone. That may be asking the cluster for some, which
-/// it would never finish if every record that another task has done interrupted it.
+/// How long an acknowledgement waits before it interrupts a wait for records. That wait may be in the middle of a
+/// claim, which would never finish if every acknowledgement interrupted it.
 const SOON: Duration = Duration::from_secs(1);
 
 enum Stage {
@@ -39,7 +39,7 @@ impl Stage {
 pub struct Shared {
     pub ordered: bool,
     stage: tokio::sync::Mutex<Stage>,
-    /// How many calls need `stage` while somebody may be waiting for records.
+    /// How many calls need `stage` while a wait for records may hold it.
     needed: watch::Sender<usize>,
     /// Set when closing begins.
     closing: watch::Sender<bool>,
@@ -131,7 +131,7 @@ impl Shared {
         }
     }
 
-    /// Passes on what Python has said.
+    /// Forwards Python's reports.
     fn tell(&self, stage: &mut Stage) {
         let said = mem::take(&mut self.state().said);
         let Stage::Open(consumer) = stage else { return };
@@ -144,7 +144,7 @@ impl Shared {
         }
     }
 
-    /// Gets the consumer, which has then heard everything.
+    /// Gets the consumer, after forwarding all reports to it.
     async fn enter(&self) -> tokio::sync::MutexGuard<'_, Stage> {
         self.needed.send_modify(|calls| *calls += 1);
         let mut stage = self.stage.lock().await;
@@ -153,7 +153,7 @@ impl Shared {
         stage
     }
 
-    /// Makes sure that the consumer hears soon what Python has said.
+    /// Makes sure that Python's reports are forwarded soon.
     pub async fn hear(&self) {
         match tokio::time::timeout(SOON, self.stage.lock()).await {
             Ok(mut stage) => self.tell(&mut stage),
@@ -192,7 +192,7 @@ impl Shared {
                     state.missed.take().into_iter().chain(consumer.missed()).reduce(Missed::and);
             }
             let next = delivery.and_then(Arrived::new);
-            // While `stage` is locked: the consumer must not hear of a return in between.
+            // While `stage` is locked: the consumer must not get records back in between.
             return self.arrive(next.map(Box::new).map_err(Failure::Sdk));
         }
     }
@@ -278,7 +278,7 @@ impl Shared {
     /// Acknowledges what is done, and gives back the rest.
     pub async fn close(&self) -> Result<(), Failure> {
         self.stop();
-        // Locked until the end, so that whoever closes it too waits as long.
+        // Locked until the end, so that a concurrent close waits too.
         let mut stage = self.enter().await;
         let unseen = self.state().next.take();
         let untried = self.state().untried.take();

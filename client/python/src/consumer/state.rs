@@ -14,7 +14,7 @@ use quorate_client::{DeadLetter, Error, Missed};
 
 use crate::{batch::Decoded, failure::Failure, pending::Promise, results::ToPython};
 
-/// What Python says about a delivery.
+/// Python's report about a delivery.
 pub enum Word {
     Done(Range<u64>),
     Back(Range<u64>, Duration),
@@ -24,7 +24,7 @@ pub enum Word {
 /// Records that Python works on.
 pub struct Work {
     pub delivery: quorate_client::Delivery,
-    /// What Python has neither acknowledged nor given back. The SDK must hear of each record once.
+    /// What Python has neither acknowledged nor given back. Each record must be reported to the SDK once.
     pub open: Mutex<Vec<Range<u64>>>,
     /// Its results were appended.
     pub appended: AtomicBool,
@@ -108,7 +108,7 @@ pub struct State {
     pub dead_letters: u64,
     /// The newest delivery that Python has taken, if it has declared the rest of it untried.
     pub untried: Option<Arc<Work>>,
-    /// What the SDK's consumer has not heard yet.
+    /// Reports that the SDK's consumer has not received yet.
     pub said: Vec<(Arc<Work>, Word)>,
     /// What is stored with the cursor, or will be.
     pub left: Bytes,
@@ -120,8 +120,8 @@ pub struct State {
 }
 
 impl State {
-    /// Whether an ordered cursor may hear this. It takes what is done together with all before it, so it must
-    /// not hear of records that follow those that it got back.
+    /// Whether this may be reported to an ordered cursor. An acknowledgement covers all earlier records, so records
+    /// after one that was given back must not be acknowledged.
     pub fn allows(&mut self, work: &Work, word: &Word) -> bool {
         let is_current = work.round == self.round;
         match word {

@@ -39,7 +39,7 @@ class Client(Calls):
             await settle(self._client.close(), kind)
 
     async def close(self) -> None:
-        """Delivers what was appended, and ends the client, its variants and its producers."""
+        """Delivers what was appended, and closes the client, its variants and its producers."""
         await wait(self._client.close())
 
     def session(self, token: str | None = None) -> Session:
@@ -65,7 +65,7 @@ class Client(Calls):
     def with_ack(self, ack: Ack) -> Client:
         """Returns a variant whose appends wait for more copies than a majority.
 
-        If they are not there in time, an append raises `DeadlineExceeded` with the effect `"APPLIED"`: the records are
+        If they don't arrive in time, an append raises `DeadlineExceeded` with the effect `"APPLIED"`: the records are
         in the log, as durable as with `"quorum"`.
 
         >>> everywhere = client.with_ack("all-applied")
@@ -89,10 +89,10 @@ class Client(Calls):
         on_missed: Callable[[Missed], object] | None = None,
         on_outage: Callable[[Error | None], object] | None = None,
     ) -> Consumer:
-        """Works on the records of a log and remembers the place, under the name of a cursor.
+        """Works on the records of a log and tracks the progress in a named cursor.
 
         One worker at a time gets everything in order, and others take over when it stops. With `shared`, each of many
-        workers gets some records. Every record is delivered until somebody acknowledges it, so it may come twice if a
+        workers gets some records. Every record is delivered until it is acknowledged, so it may arrive twice if a
         worker dies. `Delivery.append` appends results exactly once.
 
         >>> await client.append("orders", ["tea", "cake"])
@@ -107,15 +107,15 @@ class Client(Calls):
         bill b'tea'
         bill b'cake'
 
-        - `worker`: what this one is called in `quorate cursor show`, at most 64 bytes
-        - `lease`: others may take over when a worker has said nothing for so many seconds
+        - `worker`: this worker's name in `quorate cursor show`, at most 64 bytes
+        - `lease`: others may take over when a worker has been silent for this many seconds
         - `max_records`: how many records of a shared cursor a worker claims at a time. By default, that adapts to how
           long they take, from 1 to 1000.
         - `dead_letter=(5, "failed")`: moves a record to this log after 5 attempts: see `Delivery.fail`. A log that
           can't be used, such as one in another group, is refused when the consumer opens.
         - `start`: where a new cursor begins
         - `on_dead_letter`: called for each record that this worker has moved
-        - `on_missed`: called for records that were trimmed before anybody acknowledged them, even if no others follow
+        - `on_missed`: called for records that were trimmed before they were acknowledged, even if no others follow
         - `on_outage`: called with the first error of an outage, and with `None` at its end
 
         Callbacks run in the thread or task that waits for the consumer or for a call of a delivery, and their
@@ -185,7 +185,7 @@ class Client(Calls):
         return await wait(self._client.cursor(log, name))
 
     async def move_cursor(self, log: str, name: str, to: Place, *, shared: bool = False) -> CursorInfo:
-        """Moves a cursor, or creates it there. Whoever works on its records loses them.
+        """Moves a cursor, or creates it there. Its workers lose their claims.
 
         `shared` must be what it was when the cursor was created.
 
@@ -220,7 +220,7 @@ class Client(Calls):
 
     @property
     def endpoints(self) -> list[str]:
-        """The nodes that the client knows: those that it was given, then those that it has heard of."""
+        """The nodes that the client knows: those that it was given, then those that it has discovered."""
         return self._client.endpoints
 
 
@@ -245,10 +245,10 @@ def connect(
 
     - `timeout`: how many seconds a call may take, with its retries
     - `route`: which replicas reads go to; by default, the leader if they are linearizable, else all in turn
-    - `zone`: where this program runs, in the words of the nodes' setting `zone`; the route `"nearest"` prefers it
+    - `zone`: this program's zone, as named in the nodes' `zone` setting; the route `"nearest"` prefers it
     - `ack`: how many copies of an append there must be before it is answered; see `Client.with_ack`
     - `ca_file`: speaks TLS, and accepts only nodes with a certificate of these authorities
-    - `certificate_file` and `key_file`, `token` or `token_file`: show who calls
+    - `certificate_file` and `key_file`, `token` or `token_file`: the caller's credentials
 
     All files are read again when they change.
     """

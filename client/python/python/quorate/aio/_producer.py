@@ -1,4 +1,4 @@
-"""Appending in order, with many appends on their way."""
+"""Appending in order, with many appends in flight."""
 
 from __future__ import annotations
 
@@ -70,7 +70,7 @@ class Producer:
     async def append(self, records: Records, *, receipt: bool = False) -> Ticket:
         """Accepts one record or several, which get consecutive offsets, and returns a ticket for the result.
 
-        Waits only if too many bytes are on their way. With `receipt`, the result names the voters that have the records
+        Waits only if too many bytes are in flight. With `receipt`, the result names the voters that have the records
         on disk.
 
         >>> async with client.with_ack("all").producer("orders") as producer:
@@ -84,7 +84,7 @@ class Producer:
         return Ticket(ticket)
 
     async def append_batch(self, records: Records, *, receipt: bool = False) -> Ticket:
-        """Accepts records as a batch with the next sequence for itself.
+        """Accepts records as a separate batch, which gets the next sequence.
 
         With this, a program can copy an input exactly once, even if it crashes and runs again: it divides the input
         into the same batches every time, and appends them under the same id from sequence 0.
@@ -113,7 +113,7 @@ class Producer:
         await wait(self._producer.flush())
 
     async def close(self) -> None:
-        """Waits until all earlier appends are answered, and ends the producer."""
+        """Waits until all earlier appends are answered, and closes the producer."""
         await wait(self._producer.close())
 
     def was_there(self, appended: Appended) -> bool:

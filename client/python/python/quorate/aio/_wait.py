@@ -36,7 +36,7 @@ async def wait(pending: Pending[T]) -> T:
 
 
 async def settle(pending: Pending[None], error: type[BaseException]) -> None:
-    """Waits for the end of something after an error in its `with` block, which is the error to report."""
+    """Waits for an object to close after an error in its `with` block. That first error is the one reported."""
     interrupted = not issubclass(error, Exception)
     with suppress(Error, asyncio.TimeoutError):
         await asyncio.wait_for(wait(pending), GRACE if interrupted else None)

@@ -4,6 +4,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
+from types import EllipsisType
 
 from .. import _native
 from .._native import Appended, Position
@@ -49,8 +50,8 @@ class Calls:
         """Appends one record or several, exactly once, and returns where they are.
 
         Returns when the records are on the disks of a majority. Those of one call get consecutive offsets. Calls made
-        one after the other keep their order, and concurrent ones travel together, so hundreds cost little more than
-        one. If Ctrl-C ends the call, the append goes on.
+        one after the other keep their order, and concurrent ones are batched, so hundreds cost little more than
+        one. If Ctrl-C ends the call, the append continues.
 
         >>> client.append("orders", ["first", b"second"])
         Appended(first_offset=0, next_offset=2)
@@ -70,7 +71,7 @@ class Calls:
         Traceback (most recent call last):
         quorate.errors.OffsetMismatch: ...
 
-        `producer` is an id of your own and the sequence of this batch, so that the log recognises a repetition by
+        `producer` is an id of your own and the sequence of this batch, so that the log recognises a retry by
         another run of your program. `Client.producer` does that for many batches.
 
         With `receipt`, the result names the voters that have the records on disk.
@@ -90,7 +91,7 @@ class Calls:
     ) -> list[Appended]:
         """Appends to several logs: to all of them, or to none. Returns a result for each part.
 
-        The logs must be in one group, as those are that have the same `{tag}` in their names. An error with the effect
+        The logs must be in one group, so put the same `{tag}` in their names. An error with the effect
         `"UNKNOWN"` is possible, unless every part has a `producer`. `receipt` is as in `append`.
 
         `acknowledgements` of plain claims (see `Client.claim`) take effect in the same step. If a claim is lost, the
@@ -161,7 +162,7 @@ class Calls:
 
         `level` says how fresh the answer must be. By default, it is the log's own level, or `"linearizable"` if it has
         none. `at_least` is the position of an earlier append or read that the answer must include, and `on_unmet` says
-        what a replica does that can't meet all that at once.
+        what a replica does if it can't meet that at once.
 
         >>> done = client.append("orders", ["first", "second"])
         >>> for record in client.read("orders", level="eventual", at_least=done.position):
@@ -196,14 +197,15 @@ class Calls:
         at_least: Position | Iterable[Position] | None = None,
         on_unmet: OnUnmet = "wait",
         incarnation: int | None = None,
-        patience: float | None = 60.0,
+        resume_timeout: float | None = 60.0,
         skip_trimmed: bool = False,
+        patience: float | EllipsisType | None = ...,
     ) -> Reader:
-        """Follows a log: returns records as they are appended, from the end of the log on or from where you say.
+        """Follows a log: returns records as they are appended, starting at the end of the log or where you specify.
 
-        It goes on when nodes die and leaders change, and raises an error if that takes longer than `patience` seconds
-        (`None`: never). If records were trimmed before it got to them, it raises `Trimmed`, or leaves them out if
-        `skip_trimmed` is set. The other arguments are those of `read`.
+        It resumes when nodes fail and leaders change, and raises an error if that takes longer than `resume_timeout`
+        seconds (`None`: never; `patience` is an alias). If records were trimmed before it got to them, it raises
+        `Trimmed`, or skips them if `skip_trimmed` is set. The other arguments are those of `read`.
 
         >>> client.append("orders", ["first", "second"])
         Appended(first_offset=0, next_offset=2)
@@ -226,7 +228,7 @@ class Calls:
                 at_least,
                 on_unmet,
                 incarnation,
-                patience,
+                resume_timeout if patience is ... else patience,
                 skip_trimmed,
             )
         )
@@ -241,7 +243,7 @@ class Calls:
     ) -> CreatedLog:
         """Creates a log. With `if_absent`, one that exists is returned as it is; otherwise it raises `LogExists`.
 
-        `level` is for reads that name none, and `retention` says which records the log gives up by itself.
+        `level` is for reads that name none, and `retention` limits what the log keeps.
 
         >>> week = quorate.Retention(max_age=7 * 86_400)
         >>> created = client.create_log("clicks", if_absent=True, retention=week)

@@ -48,16 +48,16 @@ class Delivery:
 
     @property
     def deliveries(self) -> int:
-        """How often the first record was handed out, this time included."""
+        """How often the first record was delivered, including this time."""
         return self._delivery.deliveries
 
     @property
     def missed(self) -> Missed | None:
-        """Records that went before anybody has worked on them, and would have come before these."""
+        """Earlier records that were trimmed before any worker processed them."""
         return self._delivery.missed
 
     def attempts(self, record: ReadRecord) -> int:
-        """Returns how often a record was tried, this time included."""
+        """Returns how many times a record was tried, including this time."""
         return self._delivery.attempts(record)
 
     def done(self, record: ReadRecord | None = None) -> None:
@@ -71,7 +71,7 @@ class Delivery:
     def give_back(self, record: ReadRecord | None = None, *, delay: float = 0.0) -> None:
         """Returns all records that were not acknowledged, or a single one, to be delivered again after `delay` seconds.
 
-        If the cursor is not shared, a record goes back together with all after it, because their order stays.
+        If the cursor is not shared, a record goes back together with all after it, to preserve their order.
 
         >>> client.append("orders", ["tea", "soup", "cake"])
         Appended(first_offset=0, next_offset=3)
@@ -117,7 +117,7 @@ class Delivery:
         self._delivery.untried()
 
     def set_state(self, state: str | bytes | bytearray | memoryview) -> None:
-        """Leaves up to 4 KiB with the cursor for whoever works on it next: see `Consumer.state`.
+        """Stores up to 4 KiB with the cursor for the next worker: see `Consumer.state`.
 
         It is stored together with the next acknowledgement, so call this before `done` or `append`.
         """
@@ -126,9 +126,8 @@ class Delivery:
     def append(self, results: Mapping[str, Records]) -> dict[str, Appended]:
         """Appends results and acknowledges all records of the delivery in one step: exactly once.
 
-        `results` has the records for each log. Those logs and the one of the cursor must be in one group, as those are
-        that have the same `{tag}` in their names. If another worker has taken over, it raises `ClaimLost` and appends
-        nothing.
+        `results` has the records for each log. Those logs and the one of the cursor must be in one group, so put the
+        same `{tag}` in their names. If another worker has taken over, it raises `ClaimLost` and appends nothing.
 
         >>> for log in "{7}/orders", "{7}/bills":
         ...     created = client.create_log(log)
@@ -149,7 +148,7 @@ class Consumer:
     What a program neither acknowledges nor gives back stays with it until the end of the `with` block, which gives back
     the rest. The lease is renewed in the background. No record is lost when Ctrl-C ends a wait.
 
-    The loop raises `ClaimLost` if others have taken over, because the program stood still for longer than its lease.
+    The loop raises `ClaimLost` if others have taken over, because the program stalled for longer than its lease.
     After this error, the program can iterate again. It raises `CursorNotFound` if the cursor was deleted.
 
     Once the consumer is open, the loop, `Delivery.append` and `Delivery.fail` wait out an outage of any length. Opening
@@ -196,7 +195,7 @@ class Consumer:
 
     @property
     def state(self) -> bytes:
-        """What `Delivery.set_state` has left with the cursor, here or in another program before this one.
+        """What `Delivery.set_state` has stored with the cursor, in this worker or an earlier one.
 
         >>> client.append("orders", ["tea", "cake"])
         Appended(first_offset=0, next_offset=2)
@@ -211,6 +210,6 @@ class Consumer:
         return self._consumer.state
 
     def close(self) -> None:
-        """Acknowledges what is done and gives back the rest, so that others can go on at once. Ends all loops over the
-        consumer."""
+        """Acknowledges what is done and gives back the rest, so that others can take over at once. Ends all loops over
+        the consumer."""
         self._reports.during(self._consumer.close())

@@ -89,7 +89,7 @@ class Reader:
 
     @property
     def age(self) -> float | None:
-        """How old the view of a tail can be now at most, in seconds. `None` if that is unknown."""
+        """An upper bound on the current age of a tail's view, in seconds. `None` if that is unknown."""
         return self._feed.age
 
     @property

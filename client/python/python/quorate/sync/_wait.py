@@ -20,7 +20,7 @@ def wait(pending: Pending[T]) -> T:
 
 
 def settle(pending: Pending[None], error: type[BaseException]) -> None:
-    """Waits for the end of something after an error in its `with` block, which is the error to report."""
+    """Waits for an object to close after an error in its `with` block. That first error is the one reported."""
     if issubclass(error, Exception):
         with suppress(Error):
             pending.wait()

@@ -20,11 +20,11 @@ func stored(from, to uint64) *pb.StoredBatch {
 }
 
 // Pops everything. Each record has its offset as its value.
-func drain(t *testing.T, cursor *cursor) ([]uint64, *Error) {
+func drain(t *testing.T, progress *progress) ([]uint64, *Error) {
 	t.Helper()
 	offsets := []uint64{}
 	for {
-		batch, err := cursor.pop()
+		batch, err := progress.pop()
 		if err != nil || len(batch.records) == 0 {
 			return offsets, err
 		}
@@ -38,23 +38,23 @@ func drain(t *testing.T, cursor *cursor) ([]uint64, *Error) {
 }
 
 func TestRepetitionsAreCutOff(t *testing.T) {
-	cursor := cursor{next: new(uint64(4))}
-	cursor.push([]*pb.StoredBatch{stored(0, 2), stored(2, 6), stored(2, 6), stored(6, 7), stored(5, 9)})
-	offsets, err := drain(t, &cursor)
+	progress := progress{next: new(uint64(4))}
+	progress.push([]*pb.StoredBatch{stored(0, 2), stored(2, 6), stored(2, 6), stored(6, 7), stored(5, 9)})
+	offsets, err := drain(t, &progress)
 	if err != nil || !slices.Equal(offsets, []uint64{4, 5, 6, 7, 8}) {
 		t.Errorf("%v %v", offsets, err)
 	}
 }
 
 func TestNothingAfterAGapIsReturned(t *testing.T) {
-	cursor := cursor{next: new(uint64(0))}
-	cursor.push([]*pb.StoredBatch{stored(0, 2), stored(3, 4), stored(2, 3)})
-	offsets, err := drain(t, &cursor)
+	progress := progress{next: new(uint64(0))}
+	progress.push([]*pb.StoredBatch{stored(0, 2), stored(3, 4), stored(2, 3)})
+	offsets, err := drain(t, &progress)
 	if err == nil || err.Kind != ErrCorrupt || !slices.Equal(offsets, []uint64{0, 1}) {
 		t.Errorf("%v %v", offsets, err)
 	}
-	if rest, err := drain(t, &cursor); err != nil || len(rest) > 0 || *cursor.next != 2 {
-		t.Errorf("%v %v, next %d", rest, err, *cursor.next)
+	if rest, err := drain(t, &progress); err != nil || len(rest) > 0 || *progress.next != 2 {
+		t.Errorf("%v %v, next %d", rest, err, *progress.next)
 	}
 }
 
@@ -64,9 +64,9 @@ func TestDamagedBatchesAreNotReturned(t *testing.T) {
 	foreign.Batch = []byte("something else")
 	foreign.BatchCrc32C = checksum(foreign.Batch)
 	for _, batch := range []*pb.StoredBatch{short, foreign} {
-		cursor := cursor{next: new(uint64(0))}
-		cursor.push([]*pb.StoredBatch{batch})
-		if offsets, err := drain(t, &cursor); err == nil || len(offsets) > 0 {
+		progress := progress{next: new(uint64(0))}
+		progress.push([]*pb.StoredBatch{batch})
+		if offsets, err := drain(t, &progress); err == nil || len(offsets) > 0 {
 			t.Errorf("%v %v", offsets, err)
 		}
 	}

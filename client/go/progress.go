@@ -61,8 +61,9 @@ func (s Start) resolve(header *pb.ReadHeader, otherwise uint64) *uint64 {
 	return &offset
 }
 
-// A reader's place in a log. Returns every record once and in order, whatever the streams repeat or leave out. No I/O.
-type cursor struct {
+// A reader's progress through a log. Returns every record once and in order, whatever the streams repeat or leave out.
+// No I/O.
+type progress struct {
 	// The offset after the last popped batch. nil until the first batch, if the read started at a time.
 	next     *uint64
 	received []*pb.StoredBatch
@@ -74,18 +75,18 @@ type readBatch struct {
 	bytes   int
 }
 
-func (c *cursor) push(batches []*pb.StoredBatch) { c.received = append(c.received, batches...) }
+func (p *progress) push(batches []*pb.StoredBatch) { p.received = append(p.received, batches...) }
 
 // The next batch, without records that were returned before. It has no records if there is none. An error means that
 // the stream can't be trusted: everything that it has sent is dropped.
-func (c *cursor) pop() (readBatch, *Error) {
-	for len(c.received) > 0 {
-		stored := c.received[0]
-		c.received[0] = nil
-		c.received = c.received[1:]
-		batch, err := c.take(stored)
+func (p *progress) pop() (readBatch, *Error) {
+	for len(p.received) > 0 {
+		stored := p.received[0]
+		p.received[0] = nil
+		p.received = p.received[1:]
+		batch, err := p.take(stored)
 		if err != nil {
-			c.received = nil
+			p.received = nil
 			return readBatch{}, err
 		}
 		if len(batch.records) > 0 {
@@ -95,7 +96,7 @@ func (c *cursor) pop() (readBatch, *Error) {
 	return readBatch{}, nil
 }
 
-func (c *cursor) take(stored *pb.StoredBatch) (readBatch, *Error) {
+func (p *progress) take(stored *pb.StoredBatch) (readBatch, *Error) {
 	first := stored.FirstOffset
 	if checksum(stored.Batch) != stored.BatchCrc32C {
 		return readBatch{}, newError(ErrCorrupt,
@@ -106,15 +107,15 @@ func (c *cursor) take(stored *pb.StoredBatch) (readBatch, *Error) {
 	if stored.VisibleTo != 0 {
 		to = min(stored.VisibleTo, end)
 	}
-	if c.next != nil {
-		if to <= *c.next {
+	if p.next != nil {
+		if to <= *p.next {
 			// A repetition.
 			return readBatch{}, nil
 		}
-		if from > *c.next {
-			return readBatch{}, newError(ErrCorrupt, "the answer lacks the records from offset %d to %d", *c.next, from)
+		if from > *p.next {
+			return readBatch{}, newError(ErrCorrupt, "the answer lacks the records from offset %d to %d", *p.next, from)
 		}
-		from = *c.next
+		from = *p.next
 	}
 	if from >= to {
 		return readBatch{}, nil
@@ -123,7 +124,7 @@ func (c *cursor) take(stored *pb.StoredBatch) (readBatch, *Error) {
 	if err != nil {
 		return readBatch{}, err
 	}
-	c.next = &to
+	p.next = &to
 	return readBatch{records, len(stored.Batch)}, nil
 }
 
