@@ -29,7 +29,7 @@ fn allocate(capacity: usize) -> NonNull<u8> {
 }
 
 impl AlignedBuffer {
-    /// Room for `bytes`, rounded up to whole blocks.
+    /// A buffer of `bytes`, rounded up to whole blocks.
     #[must_use]
     pub fn new(bytes: usize) -> Self {
         let capacity = blocks(bytes.max(1));

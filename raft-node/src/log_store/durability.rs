@@ -3,14 +3,12 @@
 use std::{
     fs::{File, OpenOptions},
     io,
-    os::{
-        fd::AsRawFd,
-        unix::fs::{FileExt, OpenOptionsExt},
-    },
+    os::unix::fs::{FileExt, OpenOptionsExt},
     path::Path,
 };
 
 use quorate_state_machine::planted;
+use rustix::fs::{FlockOperation, flock};
 
 use super::{buffer::AlignedBuffer, frame::BLOCK};
 use crate::durable;
@@ -50,7 +48,7 @@ impl Method {
     /// Opens a segment for writing.
     ///
     /// # Errors
-    /// The file system's.
+    /// A file system error.
     pub fn open(self, path: &Path) -> io::Result<File> {
         let mut options = OpenOptions::new();
         options.read(true).write(true);
@@ -65,7 +63,7 @@ impl Method {
     /// them there takes a quarter of the CPU of a node under full load.
     ///
     /// # Errors
-    /// The file system's.
+    /// A file system error.
     pub fn open_for_zeros(self, path: &Path) -> io::Result<File> {
         let mut options = OpenOptions::new();
         options.write(true);
@@ -116,25 +114,25 @@ pub trait Disk: Send + Sync + 'static {
     /// Writes `bytes` at `at`. With [`Method::Direct`] they are durable on return.
     ///
     /// # Errors
-    /// The disk's; final.
+    /// A disk error, which fails the log permanently.
     fn write(&self, file: &File, at: u64, bytes: &[u8]) -> io::Result<()>;
 
     /// Makes all earlier writes durable.
     ///
     /// # Errors
-    /// The disk's; final.
+    /// A disk error, which fails the log permanently.
     fn sync(&self, file: &File) -> io::Result<()>;
 
     /// Makes the names in `dir` durable.
     ///
     /// # Errors
-    /// The disk's; final.
+    /// A disk error, which fails the log permanently.
     fn sync_dir(&self, dir: &Path) -> io::Result<()> {
         durable::sync_dir(dir)
     }
 }
 
-/// The real one.
+/// The real disk.
 #[derive(Debug)]
 pub struct RealDisk;
 
@@ -154,9 +152,6 @@ impl Disk for RealDisk {
 /// `WouldBlock` if another store has locked it, in this process or another; or the file system's.
 pub fn lock(dir: &Path) -> io::Result<File> {
     let file = File::open(dir)?;
-    // SAFETY: the call has no memory effects; the descriptor is open.
-    if unsafe { libc::flock(file.as_raw_fd(), libc::LOCK_EX | libc::LOCK_NB) } != 0 {
-        return Err(io::Error::last_os_error());
-    }
+    flock(&file, FlockOperation::NonBlockingLockExclusive)?;
     Ok(file)
 }

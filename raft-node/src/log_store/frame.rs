@@ -24,7 +24,7 @@ pub const BATCH_HEADER: usize = 4 + 8 + 8 + 4 + 4 + 4;
 /// Bytes of a frame's header.
 pub const FRAME_HEADER: usize = 1 + 1 + 4 + 8 + 8 + 4 + 4;
 
-const _: () = assert!(BATCH_HEADER <= BLOCK, "a start finds a batch by its first block");
+const _: () = assert!(BATCH_HEADER <= BLOCK, "recovery finds a batch by its first block");
 
 const MAGIC: u32 = 0x5152_4c42;
 

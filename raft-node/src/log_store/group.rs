@@ -4,12 +4,13 @@
 use std::{
     io,
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc,
         atomic::{AtomicU64, Ordering},
     },
 };
 
 use bytes::Bytes;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::oneshot;
 
 use super::{
@@ -54,7 +55,7 @@ impl Group {
     }
 
     pub fn table(&self) -> MutexGuard<'_, Table> {
-        self.table.lock().unwrap_or_else(PoisonError::into_inner)
+        self.table.lock()
     }
 }
 
@@ -133,7 +134,7 @@ impl GroupLog {
     /// Saves a vote; durable on return.
     ///
     /// # Errors
-    /// The disk's; final.
+    /// A disk error, which fails the log permanently.
     pub async fn save_vote(&self, vote: VoteRecord) -> io::Result<()> {
         let (reply, answer) = oneshot::channel();
         {
@@ -155,7 +156,7 @@ impl GroupLog {
     /// Removes the entries after `last_kept`, or all of them if it is `None`; durable on return.
     ///
     /// # Errors
-    /// The disk's; final.
+    /// A disk error, which fails the log permanently.
     pub async fn truncate_after(&self, last_kept: Option<u64>) -> io::Result<()> {
         let (reply, answer) = oneshot::channel();
         let next = last_kept.map_or(0, |kept| kept + 1);
@@ -177,7 +178,7 @@ impl GroupLog {
     /// durable on return.
     ///
     /// # Errors
-    /// The disk's; final.
+    /// A disk error, which fails the log permanently.
     pub async fn purge(&self, term: u64, index: u64) -> io::Result<()> {
         let (reply, answer) = oneshot::channel();
         {
@@ -200,7 +201,7 @@ impl GroupLog {
     /// payload together, but at least one if there is any.
     ///
     /// # Errors
-    /// The disk's, or damage. A wrong entry is never returned.
+    /// A disk error, or damaged data. A wrong entry is never returned.
     pub fn read(&self, from: u64, to: u64, max_bytes: u64) -> io::Result<Vec<RawEntry>> {
         self.find(from, to, max_bytes).read()
     }

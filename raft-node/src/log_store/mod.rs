@@ -9,7 +9,8 @@
 //!   entries, so their order relative to appends is kept.
 //! - After the first failed write or sync nothing is tried again. All waiting and later calls get
 //!   the error, and [`LogStore::failed`] reports it.
-//! - After a crash, everything that was confirmed is there, and possibly a prefix of what was not.
+//! - After a crash, everything that was confirmed is present, and possibly a prefix of what was
+//!   not.
 //!
 //! Reading order: `frame` (bytes), `segment` (files), `state`, `table` (where entries are), `group`
 //! (the functions), `shared` (the queue), `writer` (the thread), `evict` (the cache's bound),
@@ -40,10 +41,11 @@ use std::{
     collections::VecDeque,
     io,
     path::{Path, PathBuf},
-    sync::{Arc, Mutex, PoisonError, atomic::Ordering},
+    sync::{Arc, atomic::Ordering},
     thread,
 };
 
+use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use self::{
@@ -147,7 +149,7 @@ pub enum OpenError {
 /// none, so a caller that knows that there was one must check this first.
 ///
 /// # Errors
-/// The file system's.
+/// A file system error.
 pub fn is_begun(dir: &Path) -> io::Result<bool> {
     segment::any(dir)
 }
@@ -164,7 +166,7 @@ impl Inner {
         if let Ok(wake) = self.shared.push(Op::Close) {
             wake.notify();
         }
-        let thread = self.thread.lock().unwrap_or_else(PoisonError::into_inner).take();
+        let thread = self.thread.lock().take();
         if let Some(thread) = thread
             // A callback may drop the last handle.
             && thread.thread().id() != thread::current().id()
@@ -327,7 +329,7 @@ impl LogStore {
         self.inner.shared.failed.subscribe()
     }
 
-    /// Makes all queued calls durable, and ends the thread. Later calls get an error.
+    /// Makes all queued calls durable, and stops the thread. Later calls get an error.
     pub fn close(self) {
         self.inner.close();
     }

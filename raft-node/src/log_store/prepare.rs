@@ -1,22 +1,24 @@
 //! Allocates segments before they are needed, on a separate thread. As long as this keeps up, the
 //! sync thread has to neither create files nor sync directories.
 //!
-//! An allocation that fails is tried again, so a full disk does no harm: calls wait until there is room. A
-//! failed sync of the directory is final: it may have lost names that others rely on, and the next
-//! sync would succeed without them.
+//! An allocation that fails is tried again, so a full disk does no harm: calls wait for disk space.
+//! A failed sync of the directory is final: it may have lost names that others rely on, and the
+//! next sync would succeed without them.
 
 use std::{
     collections::VecDeque,
     io,
     path::PathBuf,
     sync::{
-        Arc, Mutex, PoisonError,
+        Arc,
         atomic::{AtomicU64, Ordering},
         mpsc,
     },
     thread,
     time::Duration,
 };
+
+use parking_lot::{Mutex, MutexGuard};
 
 use super::{
     Options,
@@ -27,8 +29,8 @@ use super::{
 };
 use crate::disk::volume;
 
-/// Between two attempts to allocate a segment on a full disk.
-const LOOK_FOR_ROOM: Duration = Duration::from_millis(100);
+/// Interval between attempts to allocate a segment on a full disk.
+const FULL_DISK_RETRY: Duration = Duration::from_millis(100);
 
 enum Job {
     /// Allocate spares until there are enough.
@@ -59,8 +61,8 @@ struct Pool {
     bytes: u64,
     /// Spares to allocate ahead.
     wanted: usize,
-    /// Most spares to keep when segments are freed. More than `wanted`, so that under a steady load
-    /// no file is created or removed.
+    /// Maximum number of spares to keep when segments are freed. More than `wanted`, so that under
+    /// a steady load no file is created or removed.
     kept: usize,
     method: Method,
     disk: Arc<dyn Disk>,
@@ -70,7 +72,7 @@ struct Pool {
     shared: Arc<Shared>,
 }
 
-/// The sync thread's side. Ends the thread when it is dropped.
+/// The sync thread's side. Stops the thread when it is dropped.
 pub(super) struct Preparer {
     pool: Arc<Pool>,
     pace: ZeroPace,
@@ -131,7 +133,7 @@ impl Preparer {
 
     fn send(&self, job: Job) {
         // The thread ends before this handle only if the log fails.
-        let _ = self.jobs.as_ref().expect("there until dropped").send(job);
+        let _ = self.jobs.as_ref().expect("set until dropped").send(job);
     }
 
     /// Takes a spare. Allocates one at once if none is ready, and waits while the disk is full.
@@ -151,10 +153,10 @@ impl Preparer {
                         && !self.pool.shared.is_closing() =>
                 {
                     if !waits {
-                        tracing::error!(%error, dir = %self.pool.dir.display(), "the Raft log waits for room");
+                        tracing::error!(%error, dir = %self.pool.dir.display(), "the Raft log is waiting for disk space");
                     }
                     waits = true;
-                    thread::sleep(LOOK_FOR_ROOM);
+                    thread::sleep(FULL_DISK_RETRY);
                 }
                 Err(Failure::Temporary(error) | Failure::Final(error)) => return Err(error),
             }
@@ -190,13 +192,13 @@ impl Drop for Preparer {
 }
 
 impl Pool {
-    fn ready(&self) -> std::sync::MutexGuard<'_, Vec<Spare>> {
-        self.ready.lock().unwrap_or_else(PoisonError::into_inner)
+    fn ready(&self) -> MutexGuard<'_, Vec<Spare>> {
+        self.ready.lock()
     }
 
     fn make(&self) -> Result<Spare, Failure> {
         let number = self.next_number.fetch_add(1, Ordering::Relaxed);
-        // A start writes a few blocks by itself.
+        // Startup alone writes a few blocks.
         let is_idle =
             || self.shared.counters.written_bytes.load(Ordering::Relaxed) < self.bytes / 32;
         let path = segment::spare_path(&self.dir, number);
@@ -212,13 +214,19 @@ impl Pool {
         })
     }
 
-    /// Does `job`, after freeing the segments that an earlier job could not free. They go in order:
-    /// with a gap between the remaining segments, the next start would report lost data.
+    /// Does `job`, after freeing the segments that an earlier job could not free. They are freed in
+    /// order: with a gap between the remaining segments, the next start would report lost data.
     fn carry_out(&self, job: Job, waiting: &mut VecDeque<Arc<Segment>>) -> Result<(), Failure> {
         match job {
             Job::Fill => {}
             Job::Zero(bytes) => return Ok(self.zero(bytes)?),
-            Job::Recycle(segment) => waiting.push_back(segment),
+            Job::Recycle(segment) => {
+                assert!(
+                    waiting.back().is_none_or(|older| older.id < segment.id),
+                    "segments are freed oldest first"
+                );
+                waiting.push_back(segment);
+            }
         }
         while let Some(oldest) = waiting.front() {
             self.recycle(oldest)?;
@@ -297,7 +305,7 @@ mod tests {
     use super::{super::durability::RealDisk, *};
 
     #[test]
-    fn a_younger_segment_never_goes_before_an_older_one() {
+    fn a_newer_segment_is_never_freed_before_an_older_one() {
         let dir = tempfile::tempdir().unwrap();
         let shared = Arc::new(Shared::new(std::collections::BTreeMap::new()));
         let pool = Pool {

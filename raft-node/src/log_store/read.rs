@@ -11,11 +11,11 @@ use super::{
     table::Slot,
 };
 
-/// Most bytes of a segment that are read at once, unless a single entry is larger.
+/// Maximum bytes of a segment that are read at once, unless a single entry is larger.
 const AT_ONCE: u64 = 1 << 20;
 
-/// Most bytes between two entries that are still read with one call. They are padding, and frames
-/// of other groups.
+/// Maximum bytes between two entries that are still read with one call. They are padding, and
+/// frames of other groups.
 const GAP: u64 = 4 * BLOCK as u64;
 
 /// Where an entry's payload is.
@@ -37,6 +37,14 @@ impl Wanted {
     /// If the entry is neither in memory nor on the disk. The cache keeps entries that are not
     /// written yet.
     pub fn new(index: u64, slot: &Slot, payload: Option<&Bytes>) -> Self {
+        assert!(
+            payload.is_none_or(|payload| payload.len() == slot.length as usize),
+            "the cached payload of entry {index} belongs to its slot"
+        );
+        assert!(
+            slot.segment.is_none() || slot.at as usize >= BLOCK,
+            "entry {index} is located after its segment's header"
+        );
         let source = match (payload, &slot.segment) {
             (Some(payload), _) => Source::Memory(payload.clone()),
             (None, Some(segment)) => Source::Disk {
@@ -70,7 +78,7 @@ impl Found {
     /// Reads them.
     ///
     /// # Errors
-    /// The disk's, or damage. A wrong entry is never returned.
+    /// A disk error, or damaged data. A wrong entry is never returned.
     pub fn read(self) -> io::Result<Vec<RawEntry>> {
         entries(self.group, self.wanted)
     }
@@ -79,13 +87,14 @@ impl Found {
 /// Reads the entries, in order.
 ///
 /// # Errors
-/// The disk's, or damage. A wrong entry is never returned.
+/// A disk error, or damaged data. A wrong entry is never returned.
 pub(super) fn entries(group: u32, wanted: Vec<Wanted>) -> io::Result<Vec<RawEntry>> {
     let mut out = Vec::with_capacity(wanted.len());
     // The bytes that were read last, with their segment and their position in it.
     let mut buffer: Option<(Arc<Segment>, u64, Bytes)> = None;
     for n in 0..wanted.len() {
         let Wanted { index, term, kind, ref source } = wanted[n];
+        assert!(n == 0 || wanted[n - 1].index < index, "entries are read in index order");
         let payload = match source {
             Source::Memory(payload) => payload.clone(),
             Source::Disk { segment, at, end } => {
@@ -146,10 +155,10 @@ fn payload_of(
             ),
         )
     };
-    let (frame, payload, _) = parse_frame(&bytes).map_err(damaged)?;
+    let (frame, payload, length) = parse_frame(&bytes).map_err(damaged)?;
     let is_it =
         frame.kind == Kind::Entry && (frame.group, frame.term, frame.index) == (group, term, index);
-    if !is_it {
+    if !is_it || length != bytes.len() {
         return Err(damaged("there is another frame"));
     }
     Ok(bytes.slice_ref(payload))

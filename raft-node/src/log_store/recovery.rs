@@ -1,4 +1,4 @@
-//! Reads the log back at a start.
+//! Reads the log back at startup.
 //!
 //! Batch n + 1 is written only after batch n is durable. So if a batch can't be read and there is
 //! no later one, its write was interrupted by the crash. It was never confirmed, and is cut off. If
@@ -10,22 +10,23 @@ use std::{
     fmt,
     fs::File,
     io,
-    os::fd::AsRawFd,
     path::{Path, PathBuf},
     sync::Arc,
     time::{Duration, Instant},
 };
+
+use rustix::fs::{Advice, fadvise};
 
 use super::{
     OpenError,
     durability::Disk,
     frame::{BATCH_HEADER, BLOCK, BatchHeader, Frame, Kind, blocks, parse_frame},
     segment::{self, Header, Segment},
-    state::{EntryIs, GroupLogState},
+    state::{EntryIs, GroupLogState, Point},
     table::Table,
 };
 
-/// What a start found.
+/// What recovery found.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RecoveryReport {
     /// Number of segments read.
@@ -81,9 +82,7 @@ impl Recovered {
 fn settle(path: &Path, disk: &dyn Disk) -> io::Result<()> {
     let file = File::options().read(true).write(true).open(path)?;
     disk.sync(&file)?;
-    // SAFETY: the call has no memory effects; the descriptor is open.
-    let error = unsafe { libc::posix_fadvise(file.as_raw_fd(), 0, 0, libc::POSIX_FADV_DONTNEED) };
-    if error == 0 { Ok(()) } else { Err(io::Error::from_raw_os_error(error)) }
+    Ok(fadvise(&file, 0, None, Advice::DontNeed)?)
 }
 
 struct Replay {
@@ -143,7 +142,7 @@ pub(super) fn recover(
         segments.push(segment);
     }
     for (group, table) in &mut replay.tables {
-        if let Some(index) = table.first_without_place() {
+        if let Some(index) = table.first_unlocated() {
             return Err(OpenError::Corrupt {
                 path: dir.to_owned(),
                 at: 0,
@@ -153,6 +152,11 @@ pub(super) fn recover(
             });
         }
         table.state.trust_committed_up_to_last();
+        let index = |point: Option<Point>| point.map(|(_, index)| index);
+        assert!(
+            index(table.state.committed) <= index(table.state.last),
+            "the recovered commit point is within the log"
+        );
     }
     replay.report.segments = segments.len() as u64;
     replay.report.entries = replay.tables.values().map(|t| t.len() as u64).sum();
@@ -172,6 +176,7 @@ impl Replay {
     /// segments. The entries in that state were in those segments. They must have been purged or
     /// copied later, or they are missing.
     fn begin(&mut self, header: &Header) {
+        assert!(self.tables.is_empty(), "only the oldest segment sets the initial state");
         self.next_batch = header.first_batch;
         for (group, state) in &header.groups {
             let mut table = Table::default();
@@ -216,6 +221,7 @@ impl Replay {
     ) -> Result<(), (u64, String)> {
         let mut at = first;
         while at + BLOCK <= bytes.len() {
+            assert!(at.is_multiple_of(BLOCK), "a batch begins at a block boundary");
             let Some(header) = BatchHeader::parse(&bytes[at..], segment.salt) else { break };
             let body = at + BATCH_HEADER;
             let end = body + header.length as usize;

@@ -1,4 +1,4 @@
-//! A file of the log: its name, its header, and its way from a spare to a segment and back.
+//! A file of the log: its name, its header, and its life cycle from spare to segment and back.
 
 use std::{
     collections::BTreeMap,
@@ -6,8 +6,9 @@ use std::{
     io,
     os::unix::fs::FileExt,
     path::{Path, PathBuf},
-    sync::{Mutex, MutexGuard, PoisonError},
 };
+
+use parking_lot::{Mutex, MutexGuard};
 
 use super::{
     buffer::AlignedBuffer,
@@ -164,7 +165,7 @@ impl Segment {
     /// Opens a segment for reading. `bytes` is the size of segments.
     ///
     /// # Errors
-    /// The file system's.
+    /// A file system error.
     pub fn open(id: u64, path: PathBuf, salt: u64, bytes: u64) -> io::Result<Self> {
         let reader = File::open(&path)?;
         Ok(Self { id, path, salt, start: id * bytes, reader, highest: Mutex::default() })
@@ -173,7 +174,7 @@ impl Segment {
     /// Reads `length` bytes at `at`.
     ///
     /// # Errors
-    /// The file system's.
+    /// A file system error.
     pub fn read(&self, at: u64, length: usize) -> io::Result<Vec<u8>> {
         let mut bytes = vec![0; length];
         self.reader.read_exact_at(&mut bytes, at)?;
@@ -183,14 +184,14 @@ impl Segment {
     /// Size of its file, bytes. It differs from that of new segments if the setting was changed.
     ///
     /// # Errors
-    /// The file system's.
+    /// A file system error.
     pub fn file_bytes(&self) -> io::Result<u64> {
         Ok(self.reader.metadata()?.len())
     }
 
     /// The highest index of each group with entries in it.
     pub fn highest(&self) -> MutexGuard<'_, BTreeMap<u32, u64>> {
-        self.highest.lock().unwrap_or_else(PoisonError::into_inner)
+        self.highest.lock()
     }
 
     /// Notes that an entry is in it.
@@ -217,7 +218,7 @@ pub fn spare_path(dir: &Path, number: u64) -> PathBuf {
 /// may be a segment with a wrong name.
 ///
 /// # Errors
-/// The file system's, or an unknown file.
+/// A file system error, or an unknown file.
 pub fn list(dir: &Path) -> io::Result<(BTreeMap<u64, PathBuf>, Vec<PathBuf>)> {
     let (mut segments, mut spares) = (BTreeMap::new(), Vec::new());
     for entry in fs::read_dir(dir)? {
@@ -247,7 +248,7 @@ pub fn list(dir: &Path) -> io::Result<(BTreeMap<u64, PathBuf>, Vec<PathBuf>)> {
 /// Whether there is a segment in a directory.
 ///
 /// # Errors
-/// The file system's.
+/// A file system error.
 pub fn any(dir: &Path) -> io::Result<bool> {
     for entry in fs::read_dir(dir)? {
         if entry?.file_name().to_str().is_some_and(|name| name.ends_with(SUFFIX)) {
@@ -261,7 +262,7 @@ pub fn any(dir: &Path) -> io::Result<bool> {
 /// before the file is used again. Otherwise a crash could leave new data under the old name.
 ///
 /// # Errors
-/// The file system's.
+/// A file system error.
 pub fn retire(dir: &Path, old: &Path, number: u64) -> io::Result<PathBuf> {
     let spare = spare_path(dir, number);
     fs::rename(old, &spare)?;
@@ -271,7 +272,7 @@ pub fn retire(dir: &Path, old: &Path, number: u64) -> io::Result<PathBuf> {
 /// Turns a spare into the next segment. First the header becomes durable, then the name.
 ///
 /// # Errors
-/// The disk's; final.
+/// A disk error, which fails the log permanently.
 pub fn begin(
     dir: &Path,
     spare: &Path,

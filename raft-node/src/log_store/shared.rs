@@ -4,12 +4,13 @@ use std::{
     collections::BTreeMap,
     io,
     sync::{
-        Arc, Condvar, Mutex, PoisonError, RwLock,
+        Arc,
         atomic::{AtomicU64, Ordering},
     },
     time::Duration,
 };
 
+use parking_lot::{Condvar, Mutex, RwLock};
 use tokio::sync::{oneshot, watch};
 
 use super::{
@@ -153,12 +154,12 @@ impl Shared {
 
     /// The group, which is created if it is new.
     pub fn group(&self, number: u32) -> Arc<Group> {
-        let known = self.groups.read().unwrap_or_else(PoisonError::into_inner);
+        let known = self.groups.read();
         if let Some(group) = known.get(&number) {
             return group.clone();
         }
         drop(known);
-        let mut groups = self.groups.write().unwrap_or_else(PoisonError::into_inner);
+        let mut groups = self.groups.write();
         let new = || Arc::new(Group::new(number, Table::default()));
         groups.entry(number).or_insert_with(new).clone()
     }
@@ -166,7 +167,7 @@ impl Shared {
     /// Queues `op`, and returns what the caller must notify. If the log is closed, returns `op`
     /// with the reason.
     pub fn push(&self, op: Op) -> Result<WriterWake<'_>, (Op, String)> {
-        let mut queue = self.queue.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut queue = self.queue.lock();
         if let Some(why) = &queue.closed {
             return Err((op, why.clone()));
         }
@@ -177,15 +178,16 @@ impl Shared {
 
     /// Whether the log is about to be closed.
     pub fn is_closing(&self) -> bool {
-        let queue = self.queue.lock().unwrap_or_else(PoisonError::into_inner);
+        let queue = self.queue.lock();
         queue.closed.is_some() || queue.ops.iter().any(|op| matches!(op, Op::Close))
     }
 
     /// Waits until the queue is not empty, and takes all of it.
     pub fn take(&self, into: &mut Vec<Op>) {
-        let mut queue = self.queue.lock().unwrap_or_else(PoisonError::into_inner);
+        assert!(into.is_empty(), "earlier calls are handled before later ones are taken");
+        let mut queue = self.queue.lock();
         while queue.ops.is_empty() {
-            queue = self.wake.wait(queue).unwrap_or_else(PoisonError::into_inner);
+            self.wake.wait(&mut queue);
         }
         std::mem::swap(&mut queue.ops, into);
     }
@@ -197,12 +199,12 @@ impl Shared {
     }
 
     pub fn depth(&self) -> u64 {
-        self.queue.lock().unwrap_or_else(PoisonError::into_inner).ops.len() as u64
+        self.queue.lock().ops.len() as u64
     }
 
     /// Accepts no more calls, and returns those that are still queued.
     pub fn close(&self, why: &str) -> Vec<Op> {
-        let mut queue = self.queue.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut queue = self.queue.lock();
         queue.closed.get_or_insert_with(|| why.to_owned());
         std::mem::take(&mut queue.ops)
     }

@@ -19,7 +19,7 @@ use super::{
 };
 use crate::disk::volume;
 
-/// Most zeros in one write. The log's next write may have to queue after it.
+/// Maximum zeros in one write. The log's next write may have to queue after it.
 const CHUNK_BYTES: u64 = 1 << 20;
 
 const _: () = assert!(CHUNK_BYTES.is_multiple_of(BLOCK as u64), "direct writes are whole blocks");
@@ -75,12 +75,13 @@ impl Spare {
         Self { path, bytes, written: bytes.min(hole - hole % BLOCK as u64) }
     }
 
-    /// Writes up to `most` more zeros. None of them is still on its way afterwards.
+    /// Writes up to `most` more zeros. They are durable on return.
     pub fn zero(&mut self, most: u64, method: Method) -> io::Result<()> {
         let end = self.bytes.min(self.written + most);
         if self.written == end {
             return Ok(());
         }
+        assert!(self.written.is_multiple_of(BLOCK as u64), "zeros begin at a block boundary");
         let file = method.open_for_zeros(&self.path)?;
         let chunk = most.min(CHUNK_BYTES);
         let mut zeros = AlignedBuffer::new(chunk as usize);

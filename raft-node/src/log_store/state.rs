@@ -73,6 +73,23 @@ impl GroupLogState {
         self.committed = self.committed.zip(last).map(|(c, l)| if c.1 > l.1 { l } else { c });
     }
 
+    /// Panics unless the sync thread may write `frame` in this state. Recovery doesn't call this,
+    /// because it reports bad frames as damage.
+    pub(super) fn assert_accepts(&self, frame: &Frame) {
+        let index = frame.index;
+        match frame.kind {
+            Kind::Entry => {
+                assert!(self.classify(index).is_ok(), "entries are written without gaps")
+            }
+            Kind::Truncate => {
+                assert!(index >= self.first_index(), "a truncation stops at the purge point");
+                assert!(index <= self.next_index().unwrap_or(0), "a truncation adds no entries");
+            }
+            Kind::Purge => assert!(index >= self.first_index(), "the purge point only advances"),
+            Kind::Vote | Kind::Committed => {}
+        }
+    }
+
     /// Applies a frame.
     pub fn follow(&mut self, frame: &Frame) {
         match frame.kind {

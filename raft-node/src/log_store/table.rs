@@ -1,8 +1,9 @@
-//! One group's entries: the place of each on the disk, and the payloads of the newest ones. Pure.
+//! One group's entries: the location of each on the disk, and the payloads of the newest ones.
+//! Pure.
 //!
-//! The table changes with each call, before the disk does. The sync thread adds the places later.
-//! It finds a slot by its index and serial number, because after a truncation the index may be used
-//! again while the old entry is still being written.
+//! The table changes with each call, before the disk does. The sync thread adds the locations
+//! later. It finds a slot by its index and serial number, because after a truncation the index may
+//! be used again while the old entry is still being written.
 
 use std::{collections::VecDeque, sync::Arc};
 
@@ -38,7 +39,7 @@ impl Slot {
     }
 }
 
-/// See the module. Only the last slots can be without a place, and the payloads of those are
+/// See the module. Only the last slots can lack a location, and the payloads of those are
 /// cached.
 #[derive(Default)]
 pub(super) struct Table {
@@ -184,8 +185,8 @@ impl Table {
         if below == 0 { 0 } else { self.first + below as u64 - 1 }
     }
 
-    /// Whether the table has every entry that a start would find, so that no purge or truncation is
-    /// still to be written. `written` is the state on the disk.
+    /// Whether the table has every entry that recovery would find, so that no purge or truncation
+    /// is still to be written. `written` is the state on the disk.
     pub fn is_settled(&self, written: &GroupLogState) -> bool {
         let kept = written.last.filter(|last| Some(*last) != written.purged);
         self.state.purged == written.purged
@@ -204,8 +205,8 @@ impl Table {
             .filter(|(_, slot)| slot.segment.as_ref().is_some_and(|s| Arc::ptr_eq(s, segment)))
     }
 
-    /// The first entry without a place. After recovery there must be none.
-    pub fn first_without_place(&self) -> Option<u64> {
+    /// The first entry without a location. After recovery there must be none.
+    pub fn first_unlocated(&self) -> Option<u64> {
         let n = self.slots.iter().position(|slot| slot.segment.is_none())?;
         Some(self.first + n as u64)
     }

@@ -38,7 +38,9 @@ impl Writer {
             if needed {
                 break;
             }
-            let oldest = self.segments.pop_front().expect("looked at right above");
+            let oldest = self.segments.pop_front().expect("checked above");
+            assert_eq!(oldest.id + 1, self.segments[0].id, "segments are numbered without gaps");
+            self.assert_unused(&oldest);
             self.preparer.recycle(oldest);
         }
         let files = self.segments.len() + self.preparer.ready();
@@ -47,22 +49,33 @@ impl Writer {
         self.shared.disk_bytes.store(bytes, Ordering::Relaxed);
     }
 
+    /// Panics if an entry of the log is still located in `segment`.
+    fn assert_unused(&self, segment: &Arc<Segment>) {
+        for (number, highest) in segment.highest().iter() {
+            let group = self.shared.group(*number);
+            let needed = group.table().slots_in(segment, *highest).next().map(|(index, _)| index);
+            assert_eq!(needed, None, "a freed segment has no needed entry of group {number}");
+        }
+    }
+
     /// Copies the needed entries of the oldest segment to the current one and frees the segment, if
     /// these are few. Otherwise a group without appends would keep this segment, and with it all
     /// later ones. Also, each start begins a segment, which may get few entries. Returns how many
     /// bytes were copied; `None` if the segment stays, because it has too many needed entries, or
-    /// the current one too little room.
+    /// the current one too little space.
     fn copy_forward(&mut self, budget: u64) -> io::Result<Option<u64>> {
+        assert!(self.segments.len() > 1, "entries are never copied within one segment");
         let oldest = self.segments[0].clone();
-        let room = self.options.segment_bytes - self.at;
+        let space = self.options.segment_bytes - self.at;
         let limit =
-            (self.options.segment_bytes / 16).min(budget).min(room.saturating_sub(BLOCK as u64));
+            (self.options.segment_bytes / 16).min(budget).min(space.saturating_sub(BLOCK as u64));
         let Some(pieces) = self.needed_of(&oldest, limit)? else { return Ok(None) };
         let copied = pieces.iter().map(|piece| frame_len(piece.payload.len()) as u64).sum();
+        assert!(copied <= limit, "the copied entries fit into the current segment");
         if !pieces.is_empty() {
             self.write_batch(&pieces)?;
         }
-        // It has no needed entries any more.
+        self.assert_unused(&oldest);
         oldest.highest().clear();
         drop(oldest);
         self.free_segments();
@@ -71,7 +84,7 @@ impl Writer {
 
     /// The entries in `segment` that are neither purged nor truncated; `None` if they have more
     /// than `limit` bytes, or if a purge or truncation of the group is still to be written. Until
-    /// that is durable, a start needs the entries that it removes.
+    /// that is durable, recovery needs the entries that it removes.
     fn needed_of(&self, segment: &Arc<Segment>, limit: u64) -> io::Result<Option<Vec<Piece>>> {
         let mut pieces = Vec::new();
         let mut bytes = BATCH_HEADER as u64;

@@ -6,7 +6,7 @@ use std::{
     fs::File,
     io,
     path::PathBuf,
-    sync::{Arc, PoisonError, atomic::Ordering},
+    sync::{Arc, atomic::Ordering},
     time::Instant,
 };
 
@@ -27,9 +27,11 @@ use super::{
     state::GroupLogState,
 };
 
-/// Most bytes of frames in one batch. Bounds the buffer, and how long the first call waits for the
-/// last.
+/// Maximum bytes of frames in one batch. Bounds the buffer, and how long the first call waits for
+/// the last.
 const MAX_BODY: usize = 8 * 1024 * 1024;
+
+const _: () = assert!(MAX_BODY <= u32::MAX as usize, "the length of a batch has 32 bits");
 
 /// A frame to write.
 pub(super) struct Piece {
@@ -95,7 +97,7 @@ impl Writer {
         }
     }
 
-    /// Fails the log for good. How much of the write is on the disk is unknown, and even a
+    /// Fails the log permanently. How much of the write is on the disk is unknown, and even a
     /// successful second sync would prove nothing.
     fn fail(&self, error: &io::Error, waiting: VecDeque<(usize, Completion)>) {
         let segment = self.current();
@@ -139,6 +141,10 @@ impl Writer {
         if !pieces.is_empty() || closing {
             self.add_commit_points(&mut pieces);
         }
+        assert!(
+            waiting.back().is_none_or(|(needs, _)| *needs <= pieces.len()),
+            "a call waits only for frames that will be written"
+        );
         let mut written = 0;
         // A call without frames is done when all earlier calls are.
         while written < pieces.len() || !waiting.is_empty() {
@@ -155,7 +161,7 @@ impl Writer {
                 Counters::add(&self.shared.counters.payload_bytes, bytes);
             }
             while waiting.front().is_some_and(|(needs, _)| *needs <= written) {
-                let (_, completion) = waiting.pop_front().expect("looked at right above");
+                let (_, completion) = waiting.pop_front().expect("checked above");
                 complete(completion, Ok(()));
             }
         }
@@ -165,7 +171,7 @@ impl Writer {
 
     /// Adds the commit points that have changed.
     fn add_commit_points(&self, pieces: &mut Vec<Piece>) {
-        let groups = self.shared.groups.read().unwrap_or_else(PoisonError::into_inner);
+        let groups = self.shared.groups.read();
         for group in groups.values() {
             let mut table = group.table();
             if !std::mem::take(&mut table.unsaved_committed) {
@@ -187,8 +193,8 @@ impl Writer {
         if self.at + first > self.options.segment_bytes {
             self.roll()?;
         }
-        let room = (self.options.segment_bytes - self.at) as usize;
-        if first > room as u64 {
+        let space = (self.options.segment_bytes - self.at) as usize;
+        if first > space as u64 {
             return Err(io::Error::other(format!(
                 "an entry of {} bytes does not fit into a segment of {} bytes \
                  (log.segment_mb)",
@@ -196,8 +202,8 @@ impl Writer {
                 self.options.segment_bytes
             )));
         }
-        // `room` is whole blocks, so there is also room for the padding.
-        let limit = room.min(MAX_BODY.max(first as usize)) - BATCH_HEADER;
+        // `space` is whole blocks, so the padding fits too.
+        let limit = space.min(MAX_BODY.max(first as usize)) - BATCH_HEADER;
         let mut body = 0;
         let fits = pieces.iter().take_while(|piece| {
             body += needed(piece);
@@ -207,11 +213,17 @@ impl Writer {
     }
 
     pub fn write_batch(&mut self, pieces: &[Piece]) -> io::Result<()> {
+        assert!(!pieces.is_empty(), "a batch has at least one frame");
+        assert!(self.shared.failed.borrow().is_none(), "nothing is written after a failure");
         let body: usize = pieces.iter().map(|p| frame_len(p.payload.len())).sum();
         let total = blocks(BATCH_HEADER + body);
         let bytes = self.buffer.take(total);
         let mut at = BATCH_HEADER;
         for piece in pieces {
+            assert!(
+                piece.frame.kind == Kind::Entry || piece.payload.is_empty(),
+                "only entries have a payload"
+            );
             at += put_frame(&mut bytes[at..], &piece.frame, &piece.payload);
         }
         assert_eq!(at, BATCH_HEADER + body, "frames take the space that was counted for them");
@@ -230,6 +242,7 @@ impl Writer {
                 && self.at + total as u64 <= self.options.segment_bytes,
             "a batch is whole blocks of its segment"
         );
+        assert!(self.at >= BLOCK as u64, "a batch never overwrites the segment's header");
         let started = Instant::now();
         self.options.disk.write(&self.file, self.at, bytes)?;
         let has = |kind: Kind| pieces.iter().any(|piece| piece.frame.kind == kind);
@@ -267,7 +280,7 @@ impl Writer {
         Ok(())
     }
 
-    /// Updates the states, and the places of entries in the tables.
+    /// Updates the states, and the locations of entries in the tables.
     fn note(&mut self, pieces: &[Piece], segment: &Arc<Segment>) {
         let mut at = self.at as usize + BATCH_HEADER;
         for run in pieces.chunk_by(|a, b| Arc::ptr_eq(&a.group, &b.group)) {
@@ -277,9 +290,7 @@ impl Writer {
             let mut newest = None;
             for piece in run {
                 let Frame { kind, index, .. } = piece.frame;
-                if kind == Kind::Entry {
-                    state.classify(index).expect("a start finds entries without a gap");
-                }
+                state.assert_accepts(&piece.frame);
                 state.follow(&piece.frame);
                 if kind == Kind::Entry {
                     newest = Some(index);
@@ -289,6 +300,11 @@ impl Writer {
                     if let Some(slot) = table.slot_mut(index)
                         && slot.serial == piece.serial
                     {
+                        assert_eq!(
+                            (slot.term, slot.length as usize),
+                            (piece.frame.term, piece.payload.len()),
+                            "a slot describes the frame that it points to"
+                        );
                         slot.segment = Some(segment.clone());
                         slot.at = u32::try_from(at).expect("segments are below 4 GiB");
                     }

@@ -50,7 +50,7 @@ pub struct RequestedConsistency {
     pub level: ReadLevel,
     /// Whether the request names the level. If not, the log's own applies.
     pub names_level: bool,
-    /// The operator's minimum: not even [`OnUnmet::ServeAndMark`] answers with less.
+    /// The operator's minimum, which even [`OnUnmet::ServeAndMark`] respects.
     pub floor: ReadLevel,
     /// Positions that the answer must reflect as well.
     pub positions: Vec<RequiredPosition>,
@@ -99,7 +99,7 @@ pub struct ReadGrant {
     pub positions_elsewhere: u32,
 }
 
-/// Which state an answer shows, and why it may.
+/// Which state an answer shows, and the grant that allows it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Provenance {
     /// The last entry applied in that state.
@@ -112,7 +112,7 @@ pub struct Provenance {
 pub struct ConsistentView {
     /// The applied state, as of one moment.
     pub state: ReadView,
-    /// Why it may be shown.
+    /// The grant that allows this state to be shown.
     pub provenance: Provenance,
 }
 
@@ -123,7 +123,7 @@ mod tests {
     #[test]
     fn the_stricter_of_two_levels() {
         let bounded = |max_staleness_ms| ReadLevel::Bounded { max_staleness_ms };
-        // From the strictest on.
+        // Strictest first.
         let levels =
             [ReadLevel::Linearizable, bounded(0), bounded(5), bounded(9), ReadLevel::Eventual];
         for (n, one) in levels.into_iter().enumerate() {

@@ -8,17 +8,14 @@
 //!
 //! Pure: the clock is passed in.
 
-use std::{
-    collections::BTreeMap,
-    sync::{Arc, Mutex, PoisonError},
-    time::Duration,
-};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
+use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::{clock::BootInstant, member::NodeId};
 
-/// Reads that one node forwards at a time.
+/// Maximum number of reads that one node forwards concurrently.
 pub const MAX_FORWARDED: usize = 64;
 
 /// Failures in a row that open a breaker.
@@ -41,7 +38,7 @@ pub enum NotForwarded {
 
 #[derive(Debug)]
 struct Breaker {
-    /// When a read was to be forwarded last.
+    /// The last time a read was to be forwarded.
     last_used: BootInstant,
     failures: u32,
     opened: Option<BootInstant>,
@@ -86,7 +83,7 @@ impl ForwardLimits {
     /// [`NotForwarded`].
     pub fn begin(&self, leader: NodeId, now: BootInstant) -> Result<ForwardPermit, NotForwarded> {
         let permit = self.budget.clone().try_acquire_owned().map_err(|_| NotForwarded::Budget)?;
-        let mut breakers = self.breakers.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut breakers = self.breakers.lock();
         breakers.retain(|_, breaker| now.since(breaker.last_used) < REMEMBERED);
         if let Some(breaker) = breakers.get_mut(&leader) {
             breaker.last_used = now;
@@ -109,7 +106,7 @@ impl ForwardLimits {
     /// Is any breaker open?
     #[must_use]
     pub fn is_open(&self) -> bool {
-        let breakers = self.breakers.lock().unwrap_or_else(PoisonError::into_inner);
+        let breakers = self.breakers.lock();
         breakers.values().any(|breaker| breaker.opened.is_some())
     }
 
@@ -121,16 +118,16 @@ impl ForwardLimits {
 }
 
 impl ForwardPermit {
-    /// The leader answered. Its own refusal is an answer, too.
+    /// The leader answered. A refusal counts as an answer.
     pub fn succeeded(mut self) {
         self.reported = true;
-        self.breakers.lock().unwrap_or_else(PoisonError::into_inner).remove(&self.leader);
+        self.breakers.lock().remove(&self.leader);
     }
 
     /// The leader did not answer.
     pub fn failed(mut self, now: BootInstant) {
         self.reported = true;
-        let mut breakers = self.breakers.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut breakers = self.breakers.lock();
         let breaker = breakers.entry(self.leader).or_insert_with(|| Breaker::closed(now));
         breaker.trying = false;
         breaker.failures += 1;
@@ -144,7 +141,7 @@ impl Drop for ForwardPermit {
     /// If the caller went away, nothing is known about the leader.
     fn drop(&mut self) {
         if !self.reported {
-            let mut breakers = self.breakers.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut breakers = self.breakers.lock();
             if let Some(breaker) = breakers.get_mut(&self.leader) {
                 breaker.trying = false;
             }

@@ -1,14 +1,14 @@
 //! From a read request to a consistent view of the applied state.
 //!
-//! - `consistency`: what a read requires, and what its answer rests on.
+//! - `consistency`: what a read requires, and the evidence for its answer.
 //! - `reader`: gets the evidence that a level needs, waits until it is applied, takes a view.
-//! - `read_index`: on the leader, a round of the quorum shared by all reads that wait.
+//! - `read_index`: on the leader, a quorum round shared by all waiting reads.
 //! - `replica_freshness`: on any replica, `proofs` of its age, brought by probes (`prober`) that
 //!   all groups and readers share.
 //! - `reported_lag`: what operators and load balancers see of it.
 //! - `forward`: limits for reads that this node forwards to a leader.
 //!
-//! Never here: gRPC, and any answer based on "I am the leader" or "I heard from the leader".
+//! This module has no gRPC, and never bases an answer on "I am the leader" or "I heard from the leader".
 pub mod consistency;
 pub mod forward;
 mod prober;
@@ -44,7 +44,7 @@ pub enum ReadFailure {
         requested: ReadLevel,
         /// The age that could have been offered; `None`: unknown.
         age: Option<Duration>,
-        /// Who may do better.
+        /// The leader, which may be able to serve the read.
         leader: Option<Leader>,
     },
     /// This replica has not applied a required position yet.
@@ -55,7 +55,7 @@ pub enum ReadFailure {
         applied: LogIndex,
         /// The age that could have been offered; `None`: unknown.
         age: Option<Duration>,
-        /// Who may do better.
+        /// The leader, which may be able to serve the read.
         leader: Option<Leader>,
     },
     /// A position is not part of this group's history.

@@ -4,10 +4,11 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::{Arc, Mutex, PoisonError, atomic::Ordering},
+    sync::{Arc, atomic::Ordering},
     time::Duration,
 };
 
+use parking_lot::Mutex;
 use quorate_state_machine::{
     planted,
     types::{LogIndex, Term},
@@ -48,9 +49,8 @@ pub(super) async fn run(shared: Arc<NodeFreshness>) {
             None => {}
         });
         for (target, groups) in due {
-            // The probe under way wakes this task when it ends, and what is due then goes with the
-            // next one.
-            if !busy.lock().unwrap_or_else(PoisonError::into_inner).insert(target) {
+            // The probe in flight wakes this task when it completes, and the next probe covers whatever is due by then.
+            if !busy.lock().insert(target) {
                 continue;
             }
             let (shared, busy) = (shared.clone(), busy.clone());
@@ -59,12 +59,12 @@ pub(super) async fn run(shared: Arc<NodeFreshness>) {
                 if failed {
                     runtime::sleep(RETRY).await;
                 }
-                busy.lock().unwrap_or_else(PoisonError::into_inner).remove(&target);
+                busy.lock().remove(&target);
                 shared.probe.notify_one();
             });
         }
         match next {
-            // A wake-up that comes first is as good.
+            // An earlier wake-up does just as well.
             Some(wait) => drop(runtime::timeout(wait, shared.probe.notified()).await),
             None => shared.probe.notified().await,
         }

@@ -21,22 +21,22 @@ use quorate_state_machine::{
 
 use crate::clock::BootInstant;
 
-/// Proofs kept that are not applied yet. Beyond it every second one is dropped: ages get coarser
-/// while apply lags far behind, and never too young.
+/// Maximum number of proofs that are not applied yet. Above it, every second proof is dropped: while apply lags far
+/// behind, ages get coarser but are never understated.
 const MAX_PENDING: usize = 64;
 
-/// What a quorum of the leader's confirmed.
+/// What the leader's quorum confirmed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Proof {
     /// When the probe left this node.
     pub sent: BootInstant,
-    /// Everything acknowledged before `sent` is at or below.
+    /// Everything acknowledged before `sent` is at or below this index.
     pub index: LogIndex,
     /// The leader's term.
     pub term: Term,
 }
 
-/// When a probe left. What it proves counts only if no proof was dropped since.
+/// When a probe was sent. Its proof counts only if no proofs were dropped since.
 #[derive(Clone, Copy, Debug)]
 pub struct ProbeStart {
     sent: BootInstant,
@@ -103,7 +103,7 @@ impl Proofs {
         }
     }
 
-    /// Drops all proofs, and those that probes under way would bring.
+    /// Drops all proofs, and those that probes in flight would bring.
     pub fn drop_all(&mut self) {
         self.proofs.clear();
         self.generation += 1;
@@ -124,7 +124,7 @@ impl Proofs {
         self.visible_at(applied).map(|moment| now.since(moment))
     }
 
-    /// The youngest moment for which it is proven that everything acknowledged before it is at or
+    /// The latest moment for which it is proven that everything acknowledged before it is at or
     /// below `applied`.
     #[must_use]
     pub fn visible_at(&self, applied: LogIndex) -> Option<BootInstant> {

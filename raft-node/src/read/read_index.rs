@@ -16,11 +16,11 @@ use crate::{
     runtime::{self, Edge},
 };
 
-/// Rounds under way at a time. With one, a read that just missed a round waits for two. With two it
-/// waits little longer than one, but there are twice as many rounds under load.
+/// Maximum number of rounds in flight. With one, a read that just missed a round waits for two. With two it waits
+/// little longer than one, but there are twice as many rounds under load.
 const ROUNDS_IN_FLIGHT: usize = 2;
 
-/// Reads that may wait for a round. Further ones wait for a place in the queue.
+/// Capacity of the queue of reads that wait for a round. Further reads wait to be queued.
 const QUEUE: usize = 64 * 1024;
 
 type Answer = Result<LogPoint, ReadFailure>;

@@ -19,7 +19,7 @@ use super::{
         RequiredPosition,
     },
     read_index::ReadIndexer,
-    replica_freshness::{Patience, ReplicaFreshness},
+    replica_freshness::{ProofWait, ReplicaFreshness},
 };
 use crate::{
     clock::BootInstant,
@@ -30,10 +30,9 @@ use crate::{
     runtime,
 };
 
-/// How long a read that must not wait until its caller gives up waits for a proven entry to be
-/// applied. A follower learns what is committed with the next message of its leader, a heartbeat at
-/// the latest.
-const APPLY_PATIENCE: Duration = Duration::from_millis(500);
+/// How long a read waits for a proven entry to be applied, if it must not wait until its deadline. A follower learns
+/// the commit index from its leader's next message, a heartbeat at the latest.
+const APPLY_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// A group's reading side.
 #[derive(Clone)]
@@ -157,7 +156,7 @@ impl Reader {
                         self.applied(point.index).await?;
                         return Ok((Evidence::ReadIndex, point.index));
                     }
-                    // Deposed meanwhile: a replica like any other.
+                    // Deposed in the meantime, so it is an ordinary replica.
                     Err(ReadFailure::NotLeader(_) | ReadFailure::NoQuorum)
                         if requested.on_unmet != OnUnmet::Redirect => {}
                     Err(failure) => return Err(failure),
@@ -166,22 +165,22 @@ impl Reader {
                 return Err(ReadFailure::NotLeader(self.group.leader()));
             }
         }
-        let patience = match requested.on_unmet {
-            OnUnmet::Wait => Patience::Wait,
-            OnUnmet::Redirect | OnUnmet::Fail | OnUnmet::ServeAndMark => Patience::OneProbe,
+        let wait = match requested.on_unmet {
+            OnUnmet::Wait => ProofWait::UntilDeadline,
+            OnUnmet::Redirect | OnUnmet::Fail | OnUnmet::ServeAndMark => ProofWait::OneProbe,
         };
-        let proof = match self.freshness.proof(moment, patience).await {
+        let proof = match self.freshness.proof(moment, wait).await {
             Ok(proof) => proof,
             Err(failure @ (ReadFailure::Stopped(_) | ReadFailure::Local(_))) => {
                 return Err(failure);
             }
-            Err(failure) if patience == Patience::Wait => return Err(failure),
+            Err(failure) if wait == ProofWait::UntilDeadline => return Err(failure),
             Err(_) => return Err(self.too_stale(level)),
         };
-        match patience {
-            Patience::Wait => self.applied(proof.index).await?,
-            Patience::OneProbe if self.applied_soon(proof.index).await? => {}
-            Patience::OneProbe => return Err(self.too_stale(level)),
+        match wait {
+            ProofWait::UntilDeadline => self.applied(proof.index).await?,
+            ProofWait::OneProbe if self.applied_soon(proof.index).await? => {}
+            ProofWait::OneProbe => return Err(self.too_stale(level)),
         }
         Ok((Evidence::Probe, proof.index))
     }
@@ -196,13 +195,13 @@ impl Reader {
 
     /// Waits a moment for `index`; `false` if it is not applied by then.
     async fn applied_soon(&self, index: LogIndex) -> Result<bool, ReadFailure> {
-        match runtime::timeout(APPLY_PATIENCE, self.applied(index)).await {
+        match runtime::timeout(APPLY_TIMEOUT, self.applied(index)).await {
             Ok(applied) => applied.map(|()| true),
             Err(_) => Ok(false),
         }
     }
 
-    /// Always false but for planted faults: leadership is no evidence, and neither is a lease.
+    /// False unless a fault is planted: neither leadership nor a lease is evidence.
     fn is_unproven_leader(&self) -> bool {
         if planted::is("stale_leader_read") {
             let leader = self.group.leader_address();
@@ -250,7 +249,7 @@ impl Reader {
         if requested.on_unmet == OnUnmet::Wait {
             return all.await.map(|()| true);
         }
-        match runtime::timeout(APPLY_PATIENCE, all).await {
+        match runtime::timeout(APPLY_TIMEOUT, all).await {
             Ok(reached) => reached.map(|()| true),
             Err(_) if requested.on_unmet == OnUnmet::ServeAndMark => Ok(false),
             Err(_) => {
@@ -279,7 +278,7 @@ impl Reader {
             return Ok(());
         }
         let never = async {
-            match self.freshness.proof(arrived, Patience::Wait).await {
+            match self.freshness.proof(arrived, ProofWait::UntilDeadline).await {
                 Ok(proof) if proof.index < index => Err(ReadFailure::LostPosition(format!(
                     "entry {} was never committed in this history (the group ends at {}): the \
                      token comes from a history that was lost, or from a restored copy",
@@ -298,7 +297,7 @@ impl Reader {
 }
 
 /// Does the cached log reflect entry `needs`, and is it certain that the positions belong to its
-/// history? The cache may be a step older than the state, or stem from a state that is being
+/// history? The cache may be a step older than the state, or come from a state that is being
 /// replaced.
 fn suffices(cached: &CachedLog, needs: LogIndex, positions: &[RequiredPosition]) -> bool {
     let known = [Incarnation(0), cached.log.incarnation];

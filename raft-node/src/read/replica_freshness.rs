@@ -1,20 +1,19 @@
-//! Gathers [proofs](super::proofs) of freshness for all groups of a node while somebody reads.
+//! Gathers [proofs](super::proofs) of freshness for all groups of a node while there are readers.
 //!
-//! Probes leave about every 50 ms while there are readers; at once when a read needs a younger
-//! proof than there is; never when nobody reads. One probe at a time is under way to each peer, for
-//! all groups that it leads ([`super::prober`]). Asking how far a replica lags causes probes as
-//! well ([`super::reported_lag`]).
+//! Probes leave about every 50 ms while there are readers; at once when a read needs a newer proof than it has; never
+//! when nobody reads. At most one probe is in flight to each peer, for all groups that it leads ([`super::prober`]).
+//! Asking how far a replica lags causes probes as well ([`super::reported_lag`]).
 
 use std::{
     collections::BTreeMap,
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc,
         atomic::{AtomicU64, Ordering},
     },
     time::Duration,
 };
 
-use parking_lot::RwLock;
+use parking_lot::{Mutex, MutexGuard, RwLock};
 use quorate_state_machine::{
     planted,
     types::{GroupId, LogIndex, LogPoint, Term},
@@ -34,7 +33,7 @@ use crate::{
     runtime,
 };
 
-/// Between probes while somebody reads: a bound of a few hundred milliseconds is met without a
+/// Between probes while there are readers: a bound of a few hundred milliseconds is met without a
 /// wait.
 const INTERVAL: Duration = Duration::from_millis(50);
 
@@ -63,9 +62,9 @@ pub struct NodeFreshness {
 
 /// How long a read waits for a proof.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Patience {
-    /// Until the caller gives up.
-    Wait,
+pub enum ProofWait {
+    /// Until the caller's deadline.
+    UntilDeadline,
     /// Until a probe fails, or one ends that left after the read arrived.
     OneProbe,
 }
@@ -113,7 +112,7 @@ impl ReplicaFreshness {
         self.shared.clock.boot()
     }
 
-    /// Somebody reads this group: keeps its proofs young for a while.
+    /// Records a read of this group, which keeps its proofs fresh for a while.
     pub fn touch(&self) {
         let now = millis(self.now());
         // The first read after a quiet time wakes the task; the others cost one store.
@@ -157,12 +156,8 @@ impl ReplicaFreshness {
     /// A proof of everything acknowledged before `moment`.
     ///
     /// # Errors
-    /// The [`ReadFailure`] of the probe, unless `patience` is to wait.
-    pub async fn proof(
-        &self,
-        moment: BootInstant,
-        patience: Patience,
-    ) -> Result<Proof, ReadFailure> {
+    /// The [`ReadFailure`] of the probe, unless `wait` is [`ProofWait::UntilDeadline`].
+    pub async fn proof(&self, moment: BootInstant, wait: ProofWait) -> Result<Proof, ReadFailure> {
         let group = &self.proofs;
         let asked = self.now();
         let mut ended = group.ended.subscribe();
@@ -172,13 +167,13 @@ impl ReplicaFreshness {
             if let Some(proof) = group.valid().proofs.proof_since(moment) {
                 return Ok(proof);
             }
-            if patience == Patience::OneProbe && !first {
+            if wait == ProofWait::OneProbe && !first {
                 let ended = ended.borrow();
                 match &ended.failure {
                     Some(failure) => return Err(failure.clone()),
                     // It was confirmed, and what it proved was dropped at once.
                     None if ended.sent >= asked => return Err(ReadFailure::NoQuorum),
-                    // It had left before the read arrived: the next one is younger.
+                    // It had left before the read arrived: the next probe is newer.
                     None => {}
                 }
             }
@@ -197,9 +192,9 @@ pub(super) struct GroupProofs {
     pub(super) group: Group,
     pub(super) indexer: ReadIndexer,
     tracked: Tracked,
-    /// When somebody read last, on the boot clock; 0: never.
+    /// Time of the last read, on the boot clock; 0: never.
     last_read_ms: AtomicU64,
-    /// The youngest moment that a waiting read needs a proof of, on the boot clock.
+    /// The latest moment for which a waiting read needs a proof, on the boot clock.
     wanted_us: AtomicU64,
     /// The probe that ended last, confirmed or not.
     ended: watch::Sender<EndedProbe>,
@@ -215,14 +210,14 @@ struct EndedProbe {
     failure: Option<ReadFailure>,
 }
 
-/// The proofs, and the lag that is reported. Both end when the clock may have stood still.
+/// The proofs, and the reported lag. Both are reset if the clock may have stood still.
 struct Tracked {
     clock: Arc<dyn Clock>,
     proofs: Mutex<Tracker>,
     lag: Mutex<ReportedLag>,
 }
 
-/// The proofs, with the last seen values of what ends them.
+/// The proofs, with the last seen values of what invalidates them.
 #[derive(Default)]
 pub(super) struct Tracker {
     pub(super) proofs: Proofs,
@@ -239,7 +234,7 @@ impl Tracked {
 
     /// The proofs that still hold after `breaks`, in `term`, and as far as the clocks tell.
     fn valid(&self, breaks: u64, term: Term) -> MutexGuard<'_, Tracker> {
-        let mut tracker = self.proofs.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut tracker = self.proofs.lock();
         if std::mem::replace(&mut tracker.breaks, breaks) != breaks {
             tracker.proofs.drop_all();
         }
@@ -252,7 +247,7 @@ impl Tracked {
     }
 
     fn lag(&self) -> MutexGuard<'_, ReportedLag> {
-        self.lag.lock().unwrap_or_else(PoisonError::into_inner)
+        self.lag.lock()
     }
 }
 
@@ -303,7 +298,7 @@ impl GroupProofs {
         let read = last_read > 0 && quiet <= LINGER.as_millis() as u64;
         let wanted = self.wanted_us.load(Ordering::Acquire);
         let tracker = self.valid();
-        // Reads that gave up need no proof.
+        // Abandoned reads need no proof.
         if wanted > 0 && self.ended.receiver_count() > 0 {
             let moment = BootInstant::at(Duration::from_micros(wanted));
             if tracker.proofs.proof_since(moment).is_none() {

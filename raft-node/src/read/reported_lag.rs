@@ -8,10 +8,11 @@
 
 use std::{sync::Arc, time::Duration};
 
-use super::replica_freshness::{NodeFreshness, Patience, ReplicaFreshness};
+use super::replica_freshness::{NodeFreshness, ProofWait, ReplicaFreshness};
 use crate::{clock::BootInstant, runtime};
 
-/// Between checks while somebody cares: each costs one probe where no reader causes more.
+/// Interval between checks while the lag is being watched. Each check costs one probe, unless readers cause probes
+/// anyway.
 const CHECK_EVERY: Duration = Duration::from_secs(1);
 
 /// A replica is checked for this long after the last request for its lag: longer than the interval
@@ -57,17 +58,17 @@ impl ReplicaFreshness {
     }
 
     /// How far this replica lags; `None` if nothing was proven since the start. Without a proof
-    /// younger than `bound` it waits up to `patience` for one, and until that is applied.
-    pub async fn lag(&self, bound: Duration, patience: Duration) -> Option<Duration> {
+    /// newer than `bound` it waits up to `timeout` for one, and until that is applied.
+    pub async fn lag(&self, bound: Duration, timeout: Duration) -> Option<Duration> {
         let proofs = &self.proofs;
-        let young = async {
+        let fresh = async {
             let moment = self.now().before(bound);
-            if let Ok(proof) = self.proof(moment, Patience::OneProbe).await {
+            if let Ok(proof) = self.proof(moment, ProofWait::OneProbe).await {
                 proofs.group.wait_applied(proof.index).await;
             }
         };
         // If it comes late or not at all, the older proofs tell how far it lags.
-        let _ = runtime::timeout(patience, young).await;
+        let _ = runtime::timeout(timeout, fresh).await;
         let applied = proofs.group.watch_applied().borrow().index;
         let visible = proofs.valid().proofs.visible_at(applied);
         let now = self.now();
@@ -81,12 +82,12 @@ impl ReplicaFreshness {
     pub async fn lag_on_probation(
         &self,
         bound: Duration,
-        patience: Duration,
+        timeout: Duration,
         probation: Duration,
     ) -> Lag {
         let bound = self.proofs.lag().probation.watch(self.now(), bound);
         self.shared.check_lag.notify_one();
-        let now = self.check(bound, patience).await;
+        let now = self.check(bound, timeout).await;
         let worst = match probation.is_zero() {
             true => now,
             false => self.proofs.lag().probation.worst(self.now(), probation),
@@ -94,8 +95,8 @@ impl ReplicaFreshness {
         Lag { now, worst }
     }
 
-    async fn check(&self, bound: Duration, patience: Duration) -> Option<Duration> {
-        let lag = self.lag(bound, patience).await;
+    async fn check(&self, bound: Duration, timeout: Duration) -> Option<Duration> {
+        let lag = self.lag(bound, timeout).await;
         self.proofs.lag().probation.record(self.now(), lag);
         lag
     }
@@ -123,8 +124,8 @@ pub(super) struct ReportedLag {
     /// Ages that answers stated.
     ages: RecentMaximum,
     pub(super) probation: Probation,
-    /// The youngest moment whose visibility was ever proven. Unlike the proofs it outlives a change
-    /// of term: how far a replica lags does not become unknown because its leader changed.
+    /// The latest moment whose visibility was ever proven. Unlike the proofs, it survives a change of term: a replica's
+    /// lag does not become unknown because its leader changed.
     visible_at: Option<BootInstant>,
 }
 
@@ -156,7 +157,7 @@ pub(super) struct Probation {
     /// What checks found; [`Duration::MAX`] where unknown.
     lags: RecentMaximum,
     last_check: BootInstant,
-    /// The tightest bound that somebody asked for, and until when it counts.
+    /// The tightest bound requested, and when that request expires.
     asked: Option<(Duration, BootInstant)>,
 }
 
@@ -168,8 +169,8 @@ impl Probation {
         Self { lags, last_check: now, asked: None }
     }
 
-    /// Somebody asks whether the replica keeps within `bound`. Checks have to be precise enough for
-    /// the tightest bound that anybody asks for, which is returned.
+    /// Records a request to check the replica against `bound`. Returns the tightest bound requested, which determines
+    /// how precise the checks must be.
     fn watch(&mut self, now: BootInstant, bound: Duration) -> Duration {
         let tightest = self.watched(now).map_or(bound, |known| known.min(bound));
         self.asked = Some((tightest, now.after(WATCH_FOR)));

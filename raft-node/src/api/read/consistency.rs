@@ -134,7 +134,7 @@ fn positions(
 }
 
 /// The log's own level, as far as this replica knows. Also `None` if it does not know the log: the
-/// strictest level then finds out.
+/// read then uses the strictest level.
 pub(super) fn own_level(group: &Group, name: &LogName) -> Result<Option<ReadLevel>, ApiError> {
     if let Some(cached) = group.recent().cached_log(name) {
         return Ok(cached.log.read_level);

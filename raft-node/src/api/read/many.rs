@@ -1,12 +1,12 @@
 //! `ReadMany`: the reads of many callers on one stream.
 //!
 //! A gRPC call costs several times as much as a small read. Here a request may contain many reads,
-//! and answers that are ready at the same time share a message, above all those that waited for the
+//! and answers that are ready at the same time share a message, especially those that waited for the
 //! same round of the quorum. Each read is served as [`super::serve`] does it.
 //!
 //! All work happens when the connection asks for the next message. While a client does not read its
 //! answers, no more are made and no further request is read, and HTTP/2 makes the client wait. So a
-//! stream holds at most [`UNDER_WAY`] reads, one message of answers, and what HTTP/2 buffers.
+//! stream holds at most [`MAX_IN_FLIGHT`] reads, one message of answers, and what HTTP/2 buffers.
 
 use std::{
     collections::VecDeque,
@@ -35,8 +35,8 @@ use crate::{
     connections::Backlog,
 };
 
-/// Reads of one stream that are served at a time.
-const UNDER_WAY: usize = 1024;
+/// Maximum number of reads that one stream serves concurrently.
+const MAX_IN_FLIGHT: usize = 1024;
 
 /// A message goes out at this size, even if more answers are ready: large enough to be worth a
 /// system call, small enough not to delay its first answer.
@@ -56,7 +56,7 @@ pub(in crate::api) fn many(
     let requests = RequestStream::new(requests, backlog, context.stop.clone());
     let mut reads = Reads { requests, waiting: VecDeque::new(), over: false };
     let mut last_call = LastCall::for_reads(&context);
-    let mut under_way = FuturesUnordered::new();
+    let mut in_flight = FuturesUnordered::new();
     // An answer that did not fit into the last message.
     let mut left: Option<ReadAnswer> = None;
     Box::pin(futures::stream::poll_fn(move |waker| {
@@ -67,15 +67,15 @@ pub(in crate::api) fn many(
         }
         loop {
             let mut progress = false;
-            while under_way.len() < UNDER_WAY
+            while in_flight.len() < MAX_IN_FLIGHT
                 && let Some(read) = reads.next(waker)
             {
-                under_way.push(answer(context.clone(), credentials.clone(), read));
+                in_flight.push(answer(context.clone(), credentials.clone(), read));
                 progress = true;
             }
             while left.is_none()
                 && bytes < MESSAGE_BYTES
-                && let Poll::Ready(Some(answer)) = under_way.poll_next_unpin(waker)
+                && let Poll::Ready(Some(answer)) = in_flight.poll_next_unpin(waker)
             {
                 let more = answer.encoded_len();
                 if bytes > 0 && bytes + more > MAX_ANSWER_BYTES {
@@ -90,8 +90,8 @@ pub(in crate::api) fn many(
                 break;
             }
         }
-        // More requests may be there, and nobody reads them until the next message is asked for.
-        if !answers.is_empty() || under_way.len() == UNDER_WAY {
+        // More requests may be waiting, and they aren't read until the next message is polled.
+        if !answers.is_empty() || in_flight.len() == MAX_IN_FLIGHT {
             reads.requests.pause();
         }
         if !answers.is_empty() {
@@ -100,7 +100,7 @@ pub(in crate::api) fn many(
         if !reads.is_over() {
             return Poll::Pending;
         }
-        if under_way.is_empty() {
+        if in_flight.is_empty() {
             return Poll::Ready(reads.requests.refusal().map(|why| Err(why.into_status())));
         }
         // Reads have no effect, so callers without an answer can ask another node.

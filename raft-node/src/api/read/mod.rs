@@ -1,6 +1,6 @@
 //! `Read`, `ReadMany` and `Tail`, and what they share with the other RPCs that read.
 //!
-//! - `consistency`: what a request requires, and what its answer states about itself.
+//! - `consistency`: what a request requires, and what its answer reports about its freshness.
 //! - `cursor`: which batches go into the next message.
 //! - `serve`, `many`, `tail`: the RPCs.
 mod consistency;
@@ -72,7 +72,7 @@ async fn grant(
     grant
 }
 
-/// Adds to a refusal what this replica could offer right now, and which leader may do better.
+/// Adds to a refusal what this replica could offer right now, and the leader to try instead.
 pub(super) fn offering(context: &Context, group: GroupId, mut error: ApiError) -> ApiError {
     let Ok(replica) = context.replicas.get(group) else { return error };
     let reader = &replica.reader;
