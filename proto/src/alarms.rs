@@ -7,8 +7,8 @@ use crate::admin::v1::{Alarm, StatusResponse};
 /// Name of the alarm that a member does not answer.
 pub const NODE_DOWN: &str = "node_down";
 
-/// The alarms of all nodes that answered, each once: the critical ones first, then the oldest. That a node
-/// does not answer is over when it is among them.
+/// The alarms of all nodes that answered, without duplicates: critical ones first, then the oldest. An alarm that a
+/// node doesn't answer is dropped if that node is among those that did.
 #[must_use]
 pub fn joined<'a>(statuses: impl Iterator<Item = &'a StatusResponse> + Clone) -> Vec<Alarm> {
     let up = |id: u64| statuses.clone().any(|status| status.node_id == id);
