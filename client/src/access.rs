@@ -1,4 +1,4 @@
-//! Who may do what in a cluster: its principals, their rules and tokens.
+//! Access control: a cluster's principals, with their rules and tokens.
 
 use std::{fmt, str::FromStr};
 
@@ -20,7 +20,7 @@ const PREFIX: &str = "qrt_";
 const RANDOM_BYTES: usize = 32;
 const SUM_BYTES: usize = 4;
 
-/// A secret that stands for a principal of the cluster, which knows only its hash.
+/// A secret that authenticates a principal. The cluster stores only its hash.
 ///
 /// Its text form begins with `qrt_`, so that tools that look for leaked secrets find it, and ends with
 /// a checksum, so that a mistyped one is never sent.
@@ -28,7 +28,7 @@ const SUM_BYTES: usize = 4;
 pub struct AccessToken(String);
 
 impl AccessToken {
-    /// Makes a new one of 256 random bits.
+    /// Generates a token of 256 random bits.
     #[must_use]
     pub fn generate() -> Self {
         Self::of(rand::random())
@@ -39,13 +39,13 @@ impl AccessToken {
         Self(format!("{PREFIX}{}", URL_SAFE_NO_PAD.encode([&random[..], &sum].concat())))
     }
 
-    /// Returns the text form: what a caller shows. Whoever has it can act as the principal.
+    /// Returns the text form, which callers present. Anyone who has it can act as the principal.
     #[must_use]
     pub fn secret(&self) -> &str {
         &self.0
     }
 
-    /// Returns what the cluster stores of it, for [`TokenHash::sha256`].
+    /// Returns the hash that the cluster stores, for [`TokenHash::sha256`].
     #[must_use]
     pub fn sha256(&self) -> [u8; 32] {
         Sha256::digest(&self.0).into()
@@ -67,7 +67,7 @@ impl FromStr for AccessToken {
         let bytes = text.strip_prefix(PREFIX).and_then(|text| URL_SAFE_NO_PAD.decode(text).ok());
         let random = bytes.and_then(|bytes| <[u8; RANDOM_BYTES + SUM_BYTES]>::try_from(bytes).ok());
         let random = random.and_then(|bytes| bytes.first_chunk::<RANDOM_BYTES>().copied());
-        // Without the text: it may be nearly right.
+        // The error omits the text, which may be close to a real token.
         random
             .map(Self::of)
             .filter(|token| token.0 == text)
@@ -76,7 +76,7 @@ impl FromStr for AccessToken {
 }
 
 impl Admin {
-    /// Returns who may do what: the principal `name`, or all (`None`). Needs the permission `access`.
+    /// Returns the permissions of the principal `name`, or of all principals (`None`). Needs the permission `access`.
     ///
     /// # Errors
     /// - [`NotAllowed`](crate::ErrorKind::NotAllowed) if no rule allows it
@@ -94,7 +94,7 @@ impl Admin {
     /// # Errors
     /// - [`NotLeader`](crate::ErrorKind::NotLeader) if this node does not lead group 0
     /// - [`Conflict`](crate::ErrorKind::Conflict) if the table is not of the expected revision
-    /// - [`NotAllowed`](crate::ErrorKind::NotAllowed) if the caller would give more than it has
+    /// - [`NotAllowed`](crate::ErrorKind::NotAllowed) if the caller would grant permissions that it doesn't hold
     pub async fn change_access(
         &self,
         request: ChangeAccessRequest,

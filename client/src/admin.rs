@@ -90,12 +90,12 @@ impl Admin {
         Ok(answer.leader.and_then(Leader::from_wire))
     }
 
-    /// Takes the node out of use for this time: it leads nothing, and load balancers send nobody to it. Returns
-    /// when no append is under way there. `Duration::ZERO` takes it back into use.
+    /// Drains the node for this long: it leads no group, and load balancers stop sending it traffic. Returns when it
+    /// has no append in flight. `Duration::ZERO` ends the drain.
     ///
     /// # Errors
     /// - [`Conflict`](crate::ErrorKind::Conflict) while another voter does not answer, unless `force` is set
-    /// - [`Deadline`](crate::ErrorKind::Deadline) if appends are still under way; the node stays out of use
+    /// - [`Deadline`](crate::ErrorKind::Deadline) if appends are still in flight; the node stays drained
     pub async fn drain(&self, time: Duration, force: bool) -> Result<()> {
         let for_ms = u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
         let request = wire::DrainRequest { for_ms, end: time.is_zero(), force };
@@ -103,13 +103,13 @@ impl Admin {
         Ok(())
     }
 
-    /// Sets in which zones the leaders of all groups should be, the best first; without any, they may be
-    /// anywhere. Leaders elsewhere hand over to a voter there after some seconds, while all voters are up to
-    /// date. Returns the members of group 0.
+    /// Sets the preferred zones for the leaders of all groups, in order of preference. With none, leaders may be
+    /// anywhere. Leaders elsewhere hand over to a voter there after a few seconds, while all voters are up to date.
+    /// Returns the members of group 0.
     ///
     /// # Errors
     /// - [`NotLeader`](crate::ErrorKind::NotLeader) if this node does not lead group 0
-    /// - [`Invalid`](crate::ErrorKind::Invalid) if one of them can't be the name of a zone
+    /// - [`Invalid`](crate::ErrorKind::Invalid) if a zone name is invalid
     /// - [`Unsupported`](crate::ErrorKind::Unsupported) if a member runs an older release
     pub async fn prefer_leaders(&self, zones: &[String]) -> Result<Members> {
         let request = wire::PreferLeadersRequest { zones: zones.to_vec() };

@@ -82,7 +82,7 @@ pub struct AppendOptions {
     /// Must be the log's current writer epoch, as returned by [`Client::fence`].
     pub writer_epoch: Option<u64>,
     /// The producer's id and the sequence of this batch: 0 for its first batch in the log, and one
-    /// more for each further batch. The log recognises a repetition by them, so the append is safe
+    /// more for each further batch. The log recognises a retry by them, so the append is safe
     /// to retry.
     pub producer: Option<(ProducerId, u64)>,
     /// Must be the log's incarnation. Guards against a log that was deleted and created again.
@@ -121,7 +121,7 @@ pub struct Appended {
     /// Pass it to a read ([`Consistency::at_least`](crate::Consistency::at_least)) to get an answer
     /// that includes this append.
     pub position: Position,
-    /// The place of the append in the history of the log's group.
+    /// The position of the append in the history of the log's group.
     pub stamp: Option<Stamp>,
 }
 

@@ -2,21 +2,21 @@
 //! header applies to the moment when the node wrote it. The time after that has to be added, and
 //! the node's clock can't measure it.
 //!
-//! If a stream has nothing to read, no message is waiting. But a single look does not prove that:
-//! after a process was stopped or its runtime was blocked, the stream seems empty until somebody
-//! has read the socket. So a look counts only if the next one follows in time.
+//! If a stream has nothing to read, no message is waiting. But a single poll does not prove that:
+//! after a process was stopped or its runtime was blocked, the stream seems empty until the socket has been read. So a
+//! poll counts only if the next one follows in time.
 
 use std::time::Duration;
 
 use crate::runtime::{self, Moment};
 
-/// How often a waiting reader looks at its stream.
+/// How often a waiting reader polls its stream.
 pub(crate) const LOOK_EVERY: Duration = Duration::from_millis(50);
 
-/// If there is more time than this between two looks, something has delayed this process.
+/// If there is more time than this between two polls, something has delayed this process.
 const IN_TIME: Duration = Duration::from_millis(150);
 
-/// The looks at one stream.
+/// The polls of one stream.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Arrival {
     /// No message was waiting at this moment.

@@ -18,11 +18,11 @@ use crate::errors::{Error, Result};
 pub const MAX_RECORD_BYTES: usize = 1024 * 1024;
 /// Largest size of a serialized batch in bytes.
 pub const MAX_BATCH_BYTES: usize = 4 * 1024 * 1024;
-/// Most records in one batch.
+/// Maximum number of records in one batch.
 pub const MAX_BATCH_RECORDS: usize = 65_536;
 /// Longest key of a record, in bytes.
 pub const MAX_KEY_BYTES: usize = 64 * 1024;
-/// Most headers of one record.
+/// Maximum number of headers of one record.
 pub const MAX_HEADERS: usize = 64;
 /// Largest size of all headers of one record in bytes: names and values together.
 pub const MAX_HEADER_BYTES: usize = 64 * 1024;

@@ -21,7 +21,7 @@ use crate::{
 /// that there is time for another attempt if a node does not answer.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Least time for another attempt. With less, it would only time out and hide the reason why the
+/// Minimum time for another attempt. With less, it would only time out and hide the reason why the
 /// attempt before it failed.
 const WORTH_A_TRY: Duration = Duration::from_millis(20);
 
@@ -99,18 +99,18 @@ impl Client {
         let mut failed_attempts = FailedAttempts::default();
         for number in 0.. {
             let left = deadline.saturating_duration_since(runtime::now());
-            let patience = match safety {
-                // More than a quorum may take longer than a new leader.
+            let timeout = match safety {
+                // Waiting for more than a quorum may take longer than an election.
                 Safety::Repeatable
                     if self.pinned().is_none() && self.acknowledgement() == AckLevel::Quorum =>
                 {
-                    left.min(self.patience(&call, number))
+                    left.min(self.attempt_timeout(&call, number))
                 }
                 _ => left,
             };
             let (asked_of, result) = {
-                let mut attempt = std::pin::pin!(self.hedged(&call, &attempt, &endpoint, patience));
-                let watched = patience > ATTEMPT_TIMEOUT && self.shared.on_waiting.is_some();
+                let mut attempt = std::pin::pin!(self.hedged(&call, &attempt, &endpoint, timeout));
+                let watched = timeout > ATTEMPT_TIMEOUT && self.shared.on_waiting.is_some();
                 let mut done = None;
                 while watched && done.is_none() {
                     done = runtime::timeout(ATTEMPT_TIMEOUT, attempt.as_mut()).await;
@@ -158,7 +158,7 @@ impl Client {
     }
 
     /// How long attempt `number` of a repeatable call may take.
-    fn patience(&self, call: &Call<'_>, number: u32) -> Duration {
+    fn attempt_timeout(&self, call: &Call<'_>, number: u32) -> Duration {
         let elsewhere = |requested: &Consistency| {
             requested.has_positions() && self.route_of(call.log, requested) != Route::Leader
         };
@@ -176,7 +176,7 @@ impl Client {
         call: &Call<'_>,
         attempt: &F,
         endpoint: &Endpoint,
-        patience: Duration,
+        timeout: Duration,
     ) -> (Endpoint, Result<T>)
     where
         F: Fn(Arc<dyn Transport>, Endpoint, Duration) -> Fut + Send + Sync,
@@ -185,9 +185,9 @@ impl Client {
     {
         let hedging = self.shared.hedging.as_ref().filter(|_| self.pinned().is_none());
         let (Some(requested), Some(budget)) = (call.requested, hedging) else {
-            return self.attempt(call, attempt, endpoint.clone(), patience).await;
+            return self.attempt(call, attempt, endpoint.clone(), timeout).await;
         };
-        let first = self.attempt(call, attempt, endpoint.clone(), patience);
+        let first = self.attempt(call, attempt, endpoint.clone(), timeout);
         let lock = || budget.lock().expect("nothing panics while holding it");
         let delay = lock().earn();
         let mut first = std::pin::pin!(first);
@@ -202,7 +202,7 @@ impl Client {
             return first.await;
         }
         tracing::debug!(rpc = call.rpc, log = call.log, %endpoint, %other, "a second try");
-        let left = patience.saturating_sub(delay);
+        let left = timeout.saturating_sub(delay);
         let mut second = std::pin::pin!(self.attempt(call, attempt, other, left));
         tokio::select! {
             done = &mut first => if done.1.is_ok() { done } else { second.await },
@@ -215,7 +215,7 @@ impl Client {
         call: &Call<'_>,
         attempt: &F,
         endpoint: Endpoint,
-        patience: Duration,
+        timeout: Duration,
     ) -> (Endpoint, Result<T>)
     where
         F: Fn(Arc<dyn Transport>, Endpoint, Duration) -> Fut + Send + Sync,
@@ -224,12 +224,12 @@ impl Client {
     {
         let transport = self.shared.transport.clone();
         let Some(requested) = call.requested.filter(|_| self.pinned().is_none()) else {
-            let result = attempt(transport, endpoint.clone(), patience).await;
+            let result = attempt(transport, endpoint.clone(), timeout).await;
             return (endpoint, result);
         };
         let load = Load::at(self, &endpoint);
         let began = runtime::now();
-        let result = attempt(transport, endpoint.clone(), patience).await;
+        let result = attempt(transport, endpoint.clone(), timeout).await;
         drop(load);
         match &result {
             Ok(_) => {
@@ -237,7 +237,7 @@ impl Client {
                 let plain = *requested == Consistency::eventual();
                 self.shared.routing.answered(&endpoint, plain.then(|| began.elapsed()));
             }
-            Err(error) => self.blame(&endpoint, requested, error, patience),
+            Err(error) => self.blame(&endpoint, requested, error, timeout),
         }
         (endpoint, result)
     }
@@ -248,10 +248,10 @@ impl Client {
         endpoint: &Endpoint,
         requested: &Consistency,
         error: &Error,
-        patience: Duration,
+        timeout: Duration,
     ) {
         let why = match why(error, requested) {
-            Some(why) if error.kind() != ErrorKind::Deadline || patience >= FAIR_WAIT => why,
+            Some(why) if error.kind() != ErrorKind::Deadline || timeout >= FAIR_WAIT => why,
             _ => return,
         };
         tracing::debug!(%endpoint, ?why, %error, "a replica is ejected for a while");

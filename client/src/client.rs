@@ -109,7 +109,7 @@ impl ClientBuilder {
         self
     }
 
-    /// Sets where this program runs, in the words of the nodes' setting `zone`. [`Route::Nearest`] prefers
+    /// Sets this program's zone, as named in the nodes' `zone` setting. [`Route::Nearest`] prefers
     /// replicas there. The zone of the one that answered is in
     /// [`ReadHeader::zone`](crate::ReadHeader::zone).
     ///
@@ -137,7 +137,7 @@ impl ClientBuilder {
     }
 
     /// Sets whether small reads to the same node share one stream. A read is small if it asks for
-    /// at most 64 records or 64 KiB; a call of its own would cost several times as much as the
+    /// at most 64 records or 64 KiB; a separate call would cost several times as much as the
     /// read. Each read is still routed, retried and refused independently. Default: `true`. Set it
     /// to `false` if a proxy distributes the calls among the nodes.
     #[must_use]
@@ -184,8 +184,8 @@ impl ClientBuilder {
         self
     }
 
-    /// Shows this certificate to nodes; it names the caller. Both files are PEM. When they are
-    /// renewed, new connections use the new ones.
+    /// Authenticates to nodes with this certificate, which names the caller. Both files are PEM. When they are renewed,
+    /// new connections use the new ones.
     #[must_use]
     pub fn certificate_files(
         mut self,
@@ -196,16 +196,15 @@ impl ClientBuilder {
         self
     }
 
-    /// Shows this token with each call; `quorate access token` issues one. It counts more than a
-    /// certificate. It is sent only to `https://` addresses and to this machine.
+    /// Sends this token with each call; `quorate access token` issues one. It takes precedence over a certificate. It
+    /// is sent only to `https://` addresses and to this machine.
     #[must_use]
     pub fn token(mut self, token: impl Into<String>) -> Self {
         self.security.token = Some(TokenSource::Value(token.into()));
         self
     }
 
-    /// As [`Self::token`], with the token from a file. After a change of the file, calls show the new
-    /// token.
+    /// Like [`Self::token`], but reads the token from a file. When the file changes, calls use the new token.
     #[must_use]
     pub fn token_file(mut self, path: impl Into<PathBuf>) -> Self {
         self.security.token = Some(TokenSource::File(path.into()));
@@ -274,7 +273,7 @@ pub(crate) struct Shared {
     pub(crate) retry: RetryPolicy,
     pub(crate) hedging: Option<Mutex<Budget>>,
     pub(crate) on_waiting: Option<Listener>,
-    /// How many producers are just being ended ([`Client::end_producer`]).
+    /// Number of producers that are being ended ([`Client::end_producer`]).
     pub(crate) ending_producers: watch::Sender<usize>,
 }
 
@@ -339,7 +338,7 @@ impl Client {
         Self { route: Some(route), ..self.clone() }
     }
 
-    /// Returns a clone whose appends wait for more copies than a quorum. If they are not there in time, the
+    /// Returns a clone whose appends wait for more copies than a quorum. If they aren't confirmed in time, the
     /// append fails with [`Deadline`](crate::ErrorKind::Deadline) and
     /// [`Effect::Applied`](crate::Effect::Applied), and the message names the nodes that are missing: the
     /// records are in the log, as durable as with [`AckLevel::Quorum`].

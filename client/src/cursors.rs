@@ -19,13 +19,13 @@ use crate::{
     retry::Safety,
 };
 
-/// How the records behind a cursor are handed out.
+/// How a cursor's records are delivered to workers.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum CursorMode {
     /// One worker at a time gets everything, in order.
     #[default]
     Ordered,
-    /// Many workers get some records each.
+    /// Many workers divide the records among them.
     Shared,
 }
 
@@ -47,7 +47,7 @@ impl CursorMode {
     }
 }
 
-/// A place in a log.
+/// A point in a log.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum CursorPlace {
     /// The oldest record that the log has.
@@ -71,8 +71,7 @@ impl CursorPlace {
     }
 }
 
-/// What a cursor keeps from its log's [retention](crate::Retention), within limits. Without any limit:
-/// nothing.
+/// How much a cursor holds back from its log's [retention](crate::Retention). With no limit set, it holds nothing.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct CursorHold {
     /// It keeps records as long as the batches from the cursor on have at most this size.
@@ -84,13 +83,13 @@ pub struct CursorHold {
 /// How to claim records.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClaimOptions {
-    /// Chosen by the worker. Who asks again with the same id gets the same claim.
+    /// Chosen by the worker. A retry with the same id gets the same claim.
     pub attempt: [u8; 16],
-    /// What the worker calls itself, for people. At most 64 bytes.
+    /// A human-readable name for the worker. At most 64 bytes.
     pub worker: String,
-    /// How long nobody else may take over.
+    /// How long the claim is protected from takeover.
     pub lease: Duration,
-    /// Most records; for a shared cursor.
+    /// Maximum number of records, for a shared cursor.
     pub max_records: u32,
     /// Create the cursor if there is none.
     pub create: Option<(CursorMode, CursorPlace)>,
@@ -108,18 +107,18 @@ impl Default for ClaimOptions {
     }
 }
 
-/// Records that a worker has got.
+/// Records that a worker has claimed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Handed {
     /// The first.
     pub from_offset: u64,
-    /// One more than the last. `None`: everything from `from_offset` on, also what is still to come.
+    /// One more than the last. `None`: everything from `from_offset` on, including future records.
     pub to_offset: Option<u64>,
-    /// How often they were handed out, this time included.
+    /// How often they were delivered, including this time.
     pub deliveries: u32,
 }
 
-/// Records that went, by retention or by a trim, before anybody acknowledged them.
+/// Records that were trimmed, explicitly or by retention, before they were acknowledged.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Missed {
     /// Their offsets. Others in between may have been acknowledged.
@@ -145,15 +144,15 @@ pub struct Claimed {
     pub claim: Option<u64>,
     /// What to work on.
     pub handed: Vec<Handed>,
-    /// Who has records of this cursor, if this worker gets none.
+    /// The worker that holds this cursor's records, if this worker gets none.
     pub holder: Option<String>,
     /// Even without new records, there may be something after this time.
     pub retry_after: Option<Duration>,
     /// New records for this cursor will begin at this offset.
     pub next_offset: u64,
-    /// What an acknowledgement has left here last.
+    /// The state that was last stored with an acknowledgement.
     pub state: Bytes,
-    /// What nobody has worked on and nobody can work on any more.
+    /// Records that were trimmed before any worker processed them.
     pub missed: Option<Missed>,
     /// The log's incarnation.
     pub incarnation: u64,
@@ -170,19 +169,19 @@ pub struct Acknowledgement {
     pub cursor: String,
     /// [`Claimed::claim`].
     pub claim: u64,
-    /// [`Claimed::incarnation`]. Without it, the claim may be taken for one of a log that was created anew.
+    /// [`Claimed::incarnation`]. Without it, the claim may be mistaken for a claim on a recreated log.
     pub incarnation: Option<u64>,
     /// Done. For an ordered cursor, everything up to the last end.
     pub done: Vec<Range<u64>>,
-    /// Given back, to be handed out again.
+    /// Given back, to be delivered again.
     pub back: Vec<Range<u64>>,
     /// Give back everything that is left, and end the claim.
     pub release: bool,
-    /// Nobody gets what is given back before this time has passed.
+    /// Delay before the records in `back` are delivered again.
     pub delay: Duration,
     /// Renews the lease.
     pub lease: Option<Duration>,
-    /// Kept with the cursor and returned with each claim, for example the place in another source. At
+    /// Kept with the cursor and returned with each claim, for example a position in another source. At
     /// most 4 KiB.
     pub state: Option<Bytes>,
 }
@@ -218,7 +217,7 @@ impl Acknowledgement {
 }
 
 impl Client {
-    /// Claims records behind a cursor. They don't come with the answer: read them from any replica.
+    /// Claims the next records of a cursor. They don't come with the answer: read them from any replica.
     ///
     /// # Errors
     /// - [`CursorNotFound`](crate::ErrorKind::CursorNotFound) if there is no such cursor, and
@@ -284,10 +283,10 @@ impl Client {
     }
 
     /// Acknowledges records, gives them back, or renews a lease. Returns the offset below which
-    /// everything is acknowledged. Doing it twice does no harm.
+    /// everything is acknowledged. It is idempotent.
     ///
     /// # Errors
-    /// [`ClaimLost`](crate::ErrorKind::ClaimLost) if somebody else has taken over.
+    /// [`ClaimLost`](crate::ErrorKind::ClaimLost) if another worker has taken over.
     pub async fn acknowledge(&self, acknowledgement: &Acknowledgement) -> Result<u64> {
         self.acknowledge_untried(acknowledgement, None).await
     }
@@ -316,15 +315,15 @@ impl Client {
         Ok(answer.cursor_offset)
     }
 
-    /// Appends and acknowledges in one atomic step: whoever lost its claim appends nothing. All logs must
+    /// Appends and acknowledges in one atomic step: a worker that has lost its claim appends nothing. All logs must
     /// be in one group; see [`Self::append_multi`].
     ///
     /// Give every part a [producer](crate::AppendOptions::producer): then the call is retried after a
-    /// lost answer, and a repetition has no effect.
+    /// lost answer, and a duplicate has no effect.
     ///
     /// # Errors
     /// The same as [`Self::append_multi`], and:
-    /// - [`ClaimLost`](crate::ErrorKind::ClaimLost) if somebody else has taken over
+    /// - [`ClaimLost`](crate::ErrorKind::ClaimLost) if another worker has taken over
     /// - [`AlreadyAcknowledged`](crate::ErrorKind::AlreadyAcknowledged) if the records were acknowledged
     ///   before, probably by an earlier attempt
     pub async fn append_and_acknowledge(
@@ -399,11 +398,11 @@ impl Client {
         Ok(answer)
     }
 
-    /// Creates a cursor, moves it, or sets what it keeps. A move takes all claims away. `hold`: `None`
+    /// Creates a cursor, moves it, or sets what it keeps. A move revokes all claims. `hold`: `None`
     /// leaves it as it is.
     ///
     /// # Errors
-    /// [`Invalid`](crate::ErrorKind::Invalid) if the cursor has another mode, or the place is beyond the
+    /// [`Invalid`](crate::ErrorKind::Invalid) if the cursor has another mode, or the offset is past the
     /// end of the log.
     pub async fn set_cursor(
         &self,
@@ -454,7 +453,7 @@ impl Client {
 }
 
 impl Error {
-    /// Whether somebody else has taken over what a claim had.
+    /// Whether another worker has taken over a claim's records.
     pub(crate) fn is_lost_claim(&self) -> bool {
         self.kind() == crate::ErrorKind::ClaimLost
     }

@@ -110,7 +110,7 @@ impl Client {
         let (log, cursor) = (log.to_owned(), cursor.to_owned());
         let ack = Acknowledgement { log, cursor, ..Acknowledgement::default() };
         match self.append_and_acknowledge(vec![part], &[ack]).await {
-            // Full disks are no property of the log, and a worker may be what empties them.
+            // Full disks say nothing about the log, and a worker may be what frees space.
             Err(error)
                 if !matches!(error.kind(), ErrorKind::OffsetMismatch | ErrorKind::StorageFull) =>
             {

@@ -84,14 +84,14 @@ struct Inner {
     behind: bool,
     /// No connection could be made.
     unreached: bool,
-    /// Most nodes can't be reached.
+    /// Maximum number of nodes can't be reached.
     no_quorum: bool,
 }
 
 /// Why a call failed, whether it took effect, and whether to try again.
 ///
-/// The client has already retried everything that is safe to retry. Decide by [`Self::kind`] what
-/// went wrong and by [`Self::effect`] what to do about a write:
+/// The client has already retried everything that is safe to retry. [`Self::kind`] tells you what went wrong, and
+/// [`Self::effect`] what to do about a write:
 ///
 /// ```no_run
 /// # use quorate_client::{AppendOptions, Client, Effect};
@@ -198,7 +198,7 @@ impl Error {
         self.0.effect
     }
 
-    /// Returns a description for people: what went wrong and what to do about it.
+    /// Returns a human-readable description of what went wrong and what to do about it.
     #[must_use]
     pub fn message(&self) -> &str {
         &self.0.message
@@ -264,7 +264,7 @@ impl Error {
         self.0.header.as_ref()
     }
 
-    /// Returns the place of the refusal in the history of the log's group. Absent if the refusal is
+    /// Returns the position of the refusal in the history of the log's group. Absent if the refusal is
     /// not part of that history.
     #[must_use]
     pub fn stamp(&self) -> Option<&Stamp> {
@@ -349,7 +349,7 @@ impl Error {
 
     /// The error of the whole call, if an earlier attempt may have taken effect. Usually the effect
     /// then becomes unknown. The exception is a *producer's* append that is refused with FENCED:
-    /// the log looks for a repetition before it compares writer epochs, and epochs only rise, so
+    /// the log looks for a duplicate before it compares writer epochs, and epochs only rise, so
     /// the append neither took effect before nor can it later.
     pub(crate) fn after_unknown(self, earlier_unknown: bool, producer: bool) -> Self {
         let cleared = producer && self.kind() == ErrorKind::Fenced && self.stamp().is_some();

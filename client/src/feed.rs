@@ -1,5 +1,5 @@
 //! A stream of read responses that is opened again, at another node, when it breaks. The owner (a
-//! reader or a tailer) decides what to request then; this module decides when to give up.
+//! reader or a tailer) decides what to request then; this module decides when to stop retrying.
 
 use std::{
     sync::{Mutex, PoisonError},
@@ -71,7 +71,7 @@ pub(crate) struct Feed {
     idle: Duration,
     requested: Consistency,
     /// How long to try to open it again. `None`: without a limit.
-    patience: Option<Duration>,
+    resume_timeout: Option<Duration>,
     /// Why the stream is not open. Taken when the next attempt begins.
     failure: Option<Error>,
     failed_attempts: FailedAttempts,
@@ -87,7 +87,7 @@ impl Feed {
         requested: &Consistency,
         request: &StreamRequest,
         idle: Duration,
-        patience: Option<Duration>,
+        resume_timeout: Option<Duration>,
     ) -> Result<(Self, wire::ReadHeader, ReadResponse)> {
         let call = Call::read(request.rpc(), log, requested);
         let (Began { stream, header, first, requested_at: since }, endpoint) = client
@@ -107,7 +107,7 @@ impl Feed {
             came_after: since,
             idle,
             requested: client.routed(log, requested).into_owned(),
-            patience,
+            resume_timeout,
             failure: None,
             failed_attempts: FailedAttempts::default(),
             attempt: 0,
@@ -156,7 +156,7 @@ impl Feed {
                     }
                     return Ok(Some(message));
                 }
-                // Nothing failed: continue at the same place, on the same node.
+                // Nothing failed: continue at the same offset, on the same node.
                 Some(Some(Err(error))) if error.is_behind() => {
                     (self.stream, self.load) = (None, None)
                 }
@@ -201,7 +201,7 @@ impl Feed {
         (self.stream, self.load) = (None, None);
         // Resuming beyond the end of the log means that this replica is behind the previous one.
         let behind = error.kind() == ErrorKind::OutOfRange;
-        let in_time = self.patience.is_none_or(|patience| self.failed_attempts.since() < patience);
+        let in_time = self.resume_timeout.is_none_or(|limit| self.failed_attempts.since() < limit);
         let repairable = error.is_retryable() && !call::is_final(&self.requested, &error) || behind;
         if self.client.pinned().is_some() || !in_time || !repairable {
             return Err(self.failed_attempts.explain(error));

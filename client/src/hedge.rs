@@ -30,7 +30,7 @@ impl Hedging {
     }
 }
 
-/// Most second attempts that can be saved up. They bridge a short stall of a replica at once.
+/// Maximum number of second attempts that can be saved up. They bridge a short stall of a replica at once.
 const BURST: f64 = 10.0;
 
 #[derive(Debug)]

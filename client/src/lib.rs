@@ -45,20 +45,20 @@
 //!
 //! # Working on records
 //!
-//! [`Client::consume`] remembers the place in a log under a name, for one worker at a time or for many,
+//! [`Client::consume`] tracks progress through a log in a named cursor, for one worker at a time or for many,
 //! and can append results exactly once.
 //!
 //! # Errors and retries
 //!
-//! The client follows new leaders and retries by itself, but only if the failed attempt had no effect or
-//! if a repetition does no harm. Every [`Error`] that you get says what the call has done ([`Effect`])
+//! The client follows new leaders and retries automatically, but only if the failed attempt had no effect or
+//! if repeating it is harmless. Every [`Error`] that you get says what the call has done ([`Effect`])
 //! and whether another attempt may succeed.
 //!
 //! # Security
 //!
 //! With [`ClientBuilder::ca_file`], the client speaks TLS and accepts only nodes of the cluster.
-//! [`ClientBuilder::token_file`] or [`ClientBuilder::certificate_files`] show who it is. All files are
-//! read anew when they change.
+//! [`ClientBuilder::token_file`] or [`ClientBuilder::certificate_files`] authenticate it. All files are reloaded when
+//! they change.
 //!
 //! # Offsets and ids
 //!
@@ -79,15 +79,15 @@
 //! | `retry`, `routing` | whether, when and where to try again; which node leads |
 //! | `replicas`, `hedge` | which replica a read goes to; second attempts for slow reads |
 //! | `transport`, `runtime` | the seams to the network, and to tasks and time |
-//! | `security` | whom the client trusts, and how it shows who it is |
+//! | `security` | which nodes the client trusts, and how it authenticates |
 //! | `errors`, `position`, `consistency` | types that many methods share |
 //! | `waiting` | why a call is taking long |
 //! | `batch` | encoding records and decoding them without copies |
 //! | `logs`, `retention`, `append`, `admin`, `access` | single calls |
 //! | `producer` | appending in order and exactly once, with many batches in flight |
-//! | `stored`, `cursor`, `feed` | what reads and tails share: batches, the place in the log, the stream |
+//! | `stored`, `read_progress`, `feed` | what reads and tails share: batches, the next offset, the stream |
 //! | `reader`, `tailer` | reading to the end; following |
-//! | `cursors`, `consumer` | places that the cluster remembers; working on records |
+//! | `cursors`, `consumer` | offsets that the cluster stores; working on records |
 //! | `session` | positions that a user has seen, and their text form |
 
 #![warn(missing_docs)]
@@ -101,7 +101,6 @@ mod call;
 mod client;
 mod consistency;
 mod consumer;
-mod cursor;
 mod cursors;
 mod dead_letter;
 mod errors;
@@ -110,6 +109,7 @@ mod hedge;
 mod logs;
 mod position;
 mod producer;
+mod read_progress;
 mod reader;
 mod replicas;
 mod retention;

@@ -35,7 +35,7 @@ pub struct LogOptions {
     pub if_absent: bool,
     /// The log's own consistency level, for reads that don't name one.
     pub read_level: Level,
-    /// The records that the log gives up by itself. `None`: none.
+    /// The log's retention limits. `None`: it keeps everything.
     pub retention: Option<Retention>,
 }
 
@@ -51,7 +51,7 @@ pub struct Fenced {
     /// Pass it to a read ([`Consistency::at_least`]) that has to see all records of earlier
     /// writers.
     pub position: Position,
-    /// The place of the decision in the history of the log's group.
+    /// The position of the decision in the history of the log's group.
     pub stamp: Option<Stamp>,
 }
 

@@ -8,10 +8,10 @@ use quorate_proto::v1::{self as wire, ReadHeader};
 use crate::{
     client::Client,
     consistency::Consistency,
-    cursor::{Cursor, Start},
     errors::{Error, Result},
     feed::{Feed, StreamRequest},
     position::Position,
+    read_progress::{ReadProgress, Start},
     session::{Reading, Session},
     stored::{ReadBatch, ReadRecord},
     transport::Endpoint,
@@ -144,7 +144,7 @@ impl Read {
         self
     }
 
-    /// Starts the read, and returns when the first part of the answer is there.
+    /// Starts the read, and returns when the first part of the answer arrives.
     ///
     /// # Errors
     /// - [`LogNotFound`](crate::ErrorKind::LogNotFound)
@@ -162,12 +162,12 @@ impl Read {
         };
         reading.answered(&header);
         let start = self.start.resolve(&header, header.start_offset);
-        let mut cursor = Cursor::new(start, self.verify);
-        cursor.push(first.batches);
+        let mut progress = ReadProgress::new(start, self.verify);
+        progress.push(first.batches);
         let end = self.to_offset.unwrap_or(u64::MAX).min(header.next_offset);
         Ok(Reader {
             feed,
-            cursor,
+            progress,
             end,
             records_left: (self.max_records > 0).then_some(self.max_records),
             bytes_left: (self.max_bytes > 0).then_some(self.max_bytes),
@@ -191,9 +191,16 @@ impl Read {
             consistency: Some(required.to_wire()),
             incarnation: self.incarnation,
         };
-        let patience = Some(self.client.timeout());
-        Feed::open(&self.client, &self.log, required, &StreamRequest::Read(request), IDLE, patience)
-            .await
+        let resume_timeout = Some(self.client.timeout());
+        Feed::open(
+            &self.client,
+            &self.log,
+            required,
+            &StreamRequest::Read(request),
+            IDLE,
+            resume_timeout,
+        )
+        .await
     }
 }
 
@@ -203,7 +210,7 @@ impl Read {
 /// remaining records from another node.
 pub struct Reader {
     feed: Feed,
-    cursor: Cursor,
+    progress: ReadProgress,
     end: u64,
     /// `None`: no limit.
     records_left: Option<u64>,
@@ -252,7 +259,7 @@ impl Reader {
 
     async fn step(&mut self) -> Result<Option<ReadBatch>> {
         loop {
-            match self.cursor.pop() {
+            match self.progress.pop() {
                 Ok(Some(batch)) => {
                     self.feed.progressed();
                     let batch = self.account(batch);
@@ -268,11 +275,12 @@ impl Reader {
                 self.feed.finish().await;
                 return Ok(None);
             }
-            let Self { feed, cursor, end, records_left, bytes_left, start, log, header, .. } = self;
+            let Self { feed, progress, end, records_left, bytes_left, start, log, header, .. } =
+                self;
             let rest = || {
                 StreamRequest::Read(wire::ReadRequest {
                     log: log.clone(),
-                    from: cursor.next_offset().map_or(*start, Start::Offset).to_wire(),
+                    from: progress.next_offset().map_or(*start, Start::Offset).to_wire(),
                     to_offset: Some(*end),
                     max_records: records_left.unwrap_or(0),
                     max_bytes: bytes_left.unwrap_or(0),
@@ -287,9 +295,9 @@ impl Reader {
                 })
             };
             match feed.next(rest).await? {
-                Some(message) => cursor.push(message.batches),
+                Some(message) => progress.push(message.batches),
                 // There may be no record after the timestamp.
-                None if cursor.next_offset().is_none() => return Ok(None),
+                None if progress.next_offset().is_none() => return Ok(None),
                 None => {
                     let message = "the answer ended before its last record";
                     let error = Error::broken(crate::Effect::None, message);
@@ -300,7 +308,7 @@ impl Reader {
     }
 
     fn is_complete(&self) -> bool {
-        let at_end = self.cursor.next_offset().is_some_and(|next| next >= self.end);
+        let at_end = self.progress.next_offset().is_some_and(|next| next >= self.end);
         at_end || self.records_left == Some(0) || self.bytes_left == Some(0)
     }
 

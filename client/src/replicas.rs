@@ -8,7 +8,7 @@
 //! If all replicas are ejected, the read goes to the one whose probe is due first, because an error
 //! from a node is more useful than one from the client.
 //!
-//! A *drained* replica gets reads only if no other one works, until a probe finds it back in use.
+//! A *drained* replica gets reads only if no other one works, until a probe finds that the drain has ended.
 
 use std::time::Duration;
 
@@ -28,8 +28,8 @@ pub enum Route {
     /// To all replicas in turn.
     Spread,
     /// To a replica in the client's own zone ([`ClientBuilder::zone`](crate::ClientBuilder::zone)) that
-    /// works and is not much slower than the others, or else to the one with the shortest round trip. For
-    /// replicas in several places.
+    /// works and is not much slower than the others, or else to the one with the shortest round trip. For replicas in
+    /// several locations.
     Nearest,
     /// To the replica with the fewest unanswered reads of this client. For reads of very different
     /// sizes.

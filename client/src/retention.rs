@@ -1,4 +1,4 @@
-//! Which records a log gives up by itself.
+//! Retention: which records a log trims automatically.
 
 use std::time::Duration;
 
@@ -12,18 +12,17 @@ use crate::{
     retry::Safety,
 };
 
-/// What happens to an append for which a full log has no room.
+/// What happens to an append when the log is full.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum OnFull {
-    /// It is accepted, and the oldest records go.
+    /// It is accepted, and the oldest records are trimmed.
     #[default]
     TrimOldest,
     /// It is refused with [`LogFull`](crate::ErrorKind::LogFull).
     RefuseAppends,
 }
 
-/// Which records a log gives up by itself. Whole batches go, the oldest first, as soon as one limit is
-/// passed.
+/// Limits on what a log keeps. As soon as one limit is exceeded, whole batches are trimmed, oldest first.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Retention {
     /// Older records go.
@@ -34,7 +33,7 @@ pub struct Retention {
     pub max_records: Option<u64>,
     /// For the limits of bytes and records.
     pub on_full: OnFull,
-    /// A log without records is deleted when nothing was appended for so long.
+    /// A log that is empty is deleted after this long without an append.
     pub delete_idle: Option<Duration>,
 }
 
@@ -76,7 +75,7 @@ impl Retention {
     }
 }
 
-/// A log's whole retention: its limits, and whether it empties itself as a queue does.
+/// A log's whole retention: its limits, and whether it trims acknowledged records, like a queue.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct RetentionPolicy {
     /// The limits.
@@ -110,7 +109,7 @@ impl RetentionPolicy {
 pub struct Retained {
     /// The log after the change; from [`Client::preview_retention`], as it is.
     pub log: LogInfo,
-    /// The first offset that the limits keep. Records below it go within a few seconds.
+    /// The first offset that the limits keep. Records below it are trimmed within a few seconds.
     pub first_kept_offset: u64,
 }
 
@@ -158,7 +157,7 @@ impl Client {
         self.retention(name, Some(*policy), None, true).await
     }
 
-    /// Returns what would go with this retention, and changes nothing.
+    /// Returns what this retention would trim, and changes nothing.
     ///
     /// # Errors
     /// The same as [`Self::set_retention`].

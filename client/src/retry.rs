@@ -172,7 +172,7 @@ mod tests {
             // A hint is followed at once, the first time.
             (K::NotLeader, true, None, true, 0, 0, Once, Retry(Leader, ms(0))),
             (K::NotLeader, true, None, true, 0, 1, Once, Retry(Leader, ms(40))),
-            // No hint: the next node, not before the node's wish.
+            // No hint: the next node, after the pause that the node asks for.
             (K::NotLeader, true, None, false, 50, 0, Once, Retry(Next, ms(50))),
             // A lost write is not repeated unless that is safe.
             (K::NotLeader, true, Unknown, true, 0, 0, Once, GiveUp),
@@ -180,7 +180,7 @@ mod tests {
             (K::Unavailable, true, Unknown, false, 0, 0, Once, GiveUp),
             (K::Unavailable, true, Unknown, false, 0, 0, Repeatable, Retry(Next, ms(20))),
             (K::Deadline, true, Unknown, false, 0, 0, Once, GiveUp),
-            // Overload: the same node, after its wish.
+            // Overload: the same node, after the pause that it asks for.
             (K::ResourceExhausted, true, None, false, 30, 0, Once, Retry(Same, ms(30))),
             (K::ResourceExhausted, true, None, false, 30, 2, Once, Retry(Same, ms(80))),
             // Pauses grow up to their bound.

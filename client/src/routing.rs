@@ -15,11 +15,11 @@ use crate::{
     transport::Endpoint,
 };
 
-/// Most nodes that are remembered in addition to the configured ones. Clusters have fewer; this
+/// Maximum number of nodes that are remembered in addition to the configured ones. Clusters have fewer; this
 /// limits what wrong hints can do.
 const MAX_LEARNED: usize = 64;
 
-/// Most logs whose leader and level are remembered. When there are more, the client forgets all and
+/// Maximum number of logs whose leader and level are remembered. When there are more, the client forgets all and
 /// learns them again, which costs one redirect for each log.
 const MAX_LEADERS: usize = 65_536;
 

@@ -1,5 +1,5 @@
-//! Whom the client trusts, and how it shows who it is: certificates and tokens from files, which are
-//! read anew when they change.
+//! Which nodes the client trusts, and how it authenticates: certificates and tokens from files, which are reloaded when
+//! they change.
 
 use std::{
     fmt, fs,
@@ -33,7 +33,7 @@ use crate::{
     transport::{Answers, Endpoint},
 };
 
-/// A file with a token is read again when a call needs the token and the last look is older than this.
+/// A file with a token is read again when a call needs the token and the last read is older than this.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 
 /// Longer than any token; a wrong path may name a file of any size.
@@ -134,7 +134,7 @@ impl Security {
         Ok(Some(Connector::new(Some(tls.clone()))))
     }
 
-    /// The token that a call to `to` has to show now.
+    /// The token to send with a call to `to`.
     ///
     /// # Errors
     /// [`Invalid`](ErrorKind::Invalid) if others could read it on the way, or if its file was
@@ -155,7 +155,7 @@ fn may_carry_a_token(to: &Endpoint) -> Result<()> {
     )))
 }
 
-/// Whether nobody but this machine sees what is sent there.
+/// Whether traffic to this address stays on this machine.
 fn is_loopback(to: &Endpoint) -> bool {
     let Ok(uri) = to.as_str().parse::<Uri>() else { return false };
     let host = uri.host().unwrap_or_default().trim_start_matches('[').trim_end_matches(']');
@@ -163,7 +163,7 @@ fn is_loopback(to: &Endpoint) -> bool {
         || host.parse::<std::net::IpAddr>().is_ok_and(|address| address.is_loopback())
 }
 
-/// What a call, or a stream, has shown.
+/// The credentials that a call or a stream has presented.
 #[derive(Clone, Default)]
 pub(crate) struct Shown {
     pub(crate) header: Option<HeaderValue>,
@@ -173,7 +173,7 @@ pub(crate) struct Shown {
 impl Shown {
     /// The same error. If the token was refused and the file has a new one, another attempt helps: so
     /// a token can be replaced while streams that began with the old one are open.
-    pub(crate) fn judge(&self, error: Error) -> Error {
+    pub(crate) fn check_refusal(&self, error: Error) -> Error {
         if error.kind() == ErrorKind::NotAuthenticated && self.is_outdated() {
             return error.into_retryable();
         }
@@ -181,7 +181,7 @@ impl Shown {
     }
 
     /// The same for the answers of an append stream, where a refusal of one append is an answer.
-    pub(crate) fn judge_appends(
+    pub(crate) fn check_appends(
         self,
         answers: Answers<wire::AppendStreamResponse>,
     ) -> Answers<wire::AppendStreamResponse> {
@@ -189,7 +189,7 @@ impl Shown {
             return answers;
         }
         Box::pin(answers.map(move |answer| {
-            let mut answer = answer.map_err(|error| self.judge(error))?;
+            let mut answer = answer.map_err(|error| self.check_refusal(error))?;
             if let Some(Answer::Error(detail)) = &mut answer.result
                 && detail.kind() == wire::ErrorKind::NotAuthenticated
             {
@@ -206,7 +206,7 @@ impl Shown {
     }
 }
 
-/// A connection whose requests show a token.
+/// A connection whose requests carry a token.
 #[derive(Clone)]
 pub(crate) struct AuthorizedChannel {
     channel: Channel,

@@ -65,7 +65,7 @@ fn a_new_token_in_the_file_is_used() {
     let shown = security.show(&Endpoint::new("localhost:1").unwrap()).unwrap();
     let retryable = || {
         let refusal = Error::of(ErrorKind::NotAuthenticated, "the token is not known");
-        shown.judge(refusal).is_retryable()
+        shown.check_refusal(refusal).is_retryable()
     };
     assert!(!retryable(), "it would be the same token");
     write(new.secret());

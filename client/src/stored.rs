@@ -12,7 +12,7 @@ use crate::{
     position::ProducerId,
 };
 
-/// A record that was read, and its place in the log.
+/// A record that was read, and its offset in the log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ReadRecord {
     /// Its number in the log.

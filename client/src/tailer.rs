@@ -1,5 +1,4 @@
-//! Following a log: existing records first, then new ones. Continues after broken streams, without
-//! gaps and without repetitions.
+//! Following a log: existing records first, then new ones. Continues after broken streams, without gaps or duplicates.
 
 use std::time::Duration;
 
@@ -8,10 +7,10 @@ use quorate_proto::v1::{self as wire, ReadHeader, ReadResponse};
 use crate::{
     client::Client,
     consistency::Consistency,
-    cursor::{Cursor, Start},
     errors::{Error, Result},
     feed::{Feed, StreamRequest},
     position::Position,
+    read_progress::{ReadProgress, Start},
     runtime::Moment,
     session::{Reading, Session},
     stored::ReadBatch,
@@ -27,8 +26,8 @@ const MISSED_HEADERS: u32 = 4;
 /// ...but not sooner than this, because a node may be busy for a while.
 const MIN_IDLE: Duration = Duration::from_secs(3);
 
-/// Default of [`Tail::patience`].
-const PATIENCE: Duration = Duration::from_secs(60);
+/// Default of [`Tail::resume_timeout`].
+const RESUME_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Describes how to follow a log; from [`Client::tail`]. Without further settings it starts at the
 /// end of the log. [`Self::open`] starts it.
@@ -42,7 +41,7 @@ pub struct Tail {
     incarnation: Option<u64>,
     session: Option<Session>,
     header_interval: Duration,
-    patience: Option<Duration>,
+    resume_timeout: Option<Duration>,
     verify: bool,
     on_trimmed: OnTrimmed,
 }
@@ -72,7 +71,7 @@ impl Client {
             incarnation: None,
             session: None,
             header_interval: HEADER_INTERVAL,
-            patience: Some(PATIENCE),
+            resume_timeout: Some(RESUME_TIMEOUT),
             verify: true,
             on_trimmed: OnTrimmed::Fail,
         }
@@ -120,9 +119,14 @@ impl Tail {
 
     /// Sets how long to try to resume a broken stream before [`Tailer::next`] returns an error.
     /// `None`: without a limit. Default: 60 s.
-    pub fn patience(mut self, patience: Option<Duration>) -> Self {
-        self.patience = patience;
+    pub fn resume_timeout(mut self, resume_timeout: Option<Duration>) -> Self {
+        self.resume_timeout = resume_timeout;
         self
+    }
+
+    /// An alias of [`Self::resume_timeout`].
+    pub fn patience(self, resume_timeout: Option<Duration>) -> Self {
+        self.resume_timeout(resume_timeout)
     }
 
     /// Sets what happens when records were trimmed before this tail got to them, for example because
@@ -156,7 +160,7 @@ impl Tail {
         self
     }
 
-    /// Starts to follow the log, and returns when the first header is there.
+    /// Starts to follow the log, and returns when the first header arrives.
     ///
     /// # Errors
     /// - [`LogNotFound`](crate::ErrorKind::LogNotFound)
@@ -185,7 +189,7 @@ impl Tail {
                 ..request.clone()
             });
             let (client, log) = (&self.client, &self.log);
-            match Feed::open(client, log, required, &ask, idle, self.patience).await {
+            match Feed::open(client, log, required, &ask, idle, self.resume_timeout).await {
                 Ok(began) => break began,
                 Err(error) => match (self.start, error.first_left(self.on_trimmed)) {
                     (Start::Offset(offset), Some(first)) => {
@@ -199,12 +203,13 @@ impl Tail {
             }
         };
         reading.answered(&header);
-        let mut cursor = Cursor::new(self.start.resolve(&header, header.next_offset), self.verify);
-        cursor.push(first.batches);
+        let mut progress =
+            ReadProgress::new(self.start.resolve(&header, header.next_offset), self.verify);
+        progress.push(first.batches);
         Ok(Tailer {
             header_since: feed.came_after(),
             feed,
-            cursor,
+            progress,
             request,
             consistency: self.consistency,
             session: self.session,
@@ -219,7 +224,7 @@ impl Tail {
 }
 
 impl Error {
-    /// The first offset that a tail can go on with, if records were trimmed and it may leave them out.
+    /// The first offset from which a tail can continue, if records were trimmed and it may skip them.
     fn first_left(&self, on_trimmed: OnTrimmed) -> Option<u64> {
         let skips = on_trimmed == OnTrimmed::Skip && self.kind() == crate::ErrorKind::Trimmed;
         self.start_offset().filter(|_| skips)
@@ -232,7 +237,7 @@ pub enum OnTrimmed {
     /// It ends with [`Trimmed`](crate::ErrorKind::Trimmed).
     #[default]
     Fail,
-    /// It returns a [`TailEvent::Gap`] and goes on with the first record that there is.
+    /// It returns a [`TailEvent::Gap`] and continues with the first available record.
     Skip,
 }
 
@@ -258,7 +263,7 @@ pub enum TailEvent {
 /// [`Tail::from_offset`].
 pub struct Tailer {
     feed: Feed,
-    cursor: Cursor,
+    progress: ReadProgress,
     request: wire::TailRequest,
     consistency: Consistency,
     session: Option<Session>,
@@ -269,7 +274,7 @@ pub struct Tailer {
     reached: Position,
     unread_header: Option<ReadHeader>,
     on_trimmed: OnTrimmed,
-    /// Offsets that are not returned yet as missing.
+    /// A gap that has not been reported yet.
     gap: Option<std::ops::Range<u64>>,
     failed: Option<Error>,
 }
@@ -296,7 +301,7 @@ impl Tailer {
     /// started at a timestamp and there was no record yet.
     #[must_use]
     pub fn next_offset(&self) -> Option<u64> {
-        self.cursor.next_offset()
+        self.progress.next_offset()
     }
 
     /// Returns the node that sends the records at the moment.
@@ -312,10 +317,10 @@ impl Tailer {
     /// # Errors
     /// All errors are final, and later calls return the same error:
     /// - [`Trimmed`](crate::ErrorKind::Trimmed) if records were trimmed before this tail got to
-    ///   them, and [`Tail::on_trimmed`] does not say to go on
+    ///   them, and [`Tail::on_trimmed`] is not [`OnTrimmed::Skip`]
     /// - [`LogNotFound`](crate::ErrorKind::LogNotFound) or
     ///   [`LogRecreated`](crate::ErrorKind::LogRecreated) if the log was deleted
-    /// - another kind if the stream broke and could not be resumed in time ([`Tail::patience`])
+    /// - another kind if the stream broke and could not be resumed in time ([`Tail::resume_timeout`])
     pub async fn next(&mut self) -> Result<TailEvent> {
         if let Some(error) = &self.failed {
             return Err(error.clone());
@@ -335,7 +340,7 @@ impl Tailer {
             if let Some(gap) = self.gap.take() {
                 return Ok(TailEvent::Gap(gap));
             }
-            match self.cursor.pop() {
+            match self.progress.pop() {
                 Ok(Some(batch)) => {
                     self.feed.progressed();
                     return Ok(TailEvent::Batch(batch));
@@ -343,10 +348,10 @@ impl Tailer {
                 Ok(None) => {}
                 Err(error) => self.feed.broke(error.at(self.feed.endpoint().as_str()))?,
             }
-            let Self { feed, cursor, request, consistency, header, reached, .. } = self;
+            let Self { feed, progress, request, consistency, header, reached, .. } = self;
             let resume = || {
                 let mut request = request.clone();
-                if let Some(next) = cursor.next_offset() {
+                if let Some(next) = progress.next_offset() {
                     request.from = Start::Offset(next).to_wire();
                 }
                 // Never go back to an earlier state.
@@ -357,12 +362,12 @@ impl Tailer {
             };
             match feed.next(resume).await {
                 Err(error) => match error.first_left(self.on_trimmed) {
-                    Some(first) => self.gap = Some(self.cursor.skip_to(first)),
+                    Some(first) => self.gap = Some(self.progress.skip_to(first)),
                     None => return Err(error),
                 },
                 Ok(Some(message)) => {
                     self.note(&message);
-                    self.cursor.push(message.batches);
+                    self.progress.push(message.batches);
                 }
                 Ok(None) => {
                     let error = Error::broken(crate::Effect::None, "the node ended the tail");

@@ -8,12 +8,12 @@ use crate::{
     runtime::{self, Instant},
 };
 
-/// Most nodes whose failures are remembered. Clusters have fewer.
+/// Maximum number of nodes whose failures are remembered. Clusters have fewer.
 const MAX_NODES: usize = 16;
 
 /// A call, a producer or a tail that takes longer than usual, and the reason. Passed to the
-/// listener of [`ClientBuilder::on_waiting`](crate::ClientBuilder::on_waiting). Its text form is a
-/// short description for people.
+/// listener of [`ClientBuilder::on_waiting`](crate::ClientBuilder::on_waiting). Its text form is a short,
+/// human-readable description.
 #[derive(Clone, Copy, Debug)]
 #[non_exhaustive]
 pub struct Waiting<'a> {

@@ -19,7 +19,7 @@ use crate::{
     errors::{Error, Result},
 };
 
-/// A function of the program.
+/// A callback of the program.
 pub(super) struct Callback<F: ?Sized>(pub Arc<F>);
 
 impl<F: ?Sized> Clone for Callback<F> {
@@ -55,12 +55,12 @@ pub struct Consume {
 }
 
 impl Client {
-    /// Works on the records of a log and remembers the place, under the name of a cursor. The cursor is
+    /// Works on the records of a log and tracks the progress in a named cursor. The cursor is
     /// created if there is none.
     ///
     /// By default it is ordered: one worker at a time gets everything in order, and others take over when
-    /// it stops. With [`Consume::shared`], many workers get some records each. Every record is delivered
-    /// until somebody acknowledges it, so it may come twice if a worker dies. To have results appended
+    /// it stops. With [`Consume::shared`], many workers divide the records among them. Every record is delivered
+    /// until it is acknowledged, so it may arrive twice if a worker dies. To have results appended
     /// exactly once, use [`Consumer::append`].
     ///
     /// ```no_run
@@ -106,14 +106,13 @@ impl Consume {
         self
     }
 
-    /// Sets what this worker is called in `quorate cursor show`. At most 64 bytes.
+    /// Sets this worker's name in `quorate cursor show`. At most 64 bytes.
     pub fn worker(mut self, name: &str) -> Self {
         name.clone_into(&mut self.claim.worker);
         self
     }
 
-    /// Sets how long the cluster waits for a worker that says nothing, before others may take over.
-    /// Default: 30 s.
+    /// Sets how long the cluster waits for a silent worker before others may take over. Default: 30 s.
     pub fn lease(mut self, lease: Duration) -> Self {
         self.claim.lease = lease;
         self
@@ -128,7 +127,7 @@ impl Consume {
 
     /// Moves a record that was delivered `after` times and never acknowledged to another log, and
     /// acknowledges it in the same step. Both logs must be in one group: see [`Client::append_multi`].
-    /// The dead letter gets [`DeadLetter::HEADERS`]. Report failures with [`Consumer::fail`] to have the error there.
+    /// The dead letter gets [`DeadLetter::HEADERS`]. Report failures with [`Consumer::fail`] to include the error.
     ///
     /// If `after` is at least 2, a record is alone in its last delivery, so it can't fail because of
     /// another one.
@@ -137,7 +136,7 @@ impl Consume {
         self
     }
 
-    /// Calls `on_missed` with records that went before anybody acknowledged them, from [`Self::open`] and
+    /// Calls `on_missed` with records that were trimmed before they were acknowledged, from [`Self::open`] and
     /// [`Consumer::next`]. Unlike [`Consumer::missed`], it does not have to wait until there are other records.
     pub fn on_missed(mut self, on_missed: impl Fn(&Missed) + Send + Sync + 'static) -> Self {
         self.on_missed = Some(Callback(Arc::new(on_missed)));
@@ -157,7 +156,7 @@ impl Consume {
         self
     }
 
-    /// How often a record is delivered at most. 0: there is no limit.
+    /// Maximum number of deliveries of a record. 0: no limit.
     pub(super) fn max_deliveries(&self) -> u32 {
         self.dead_letter.as_ref().map_or(0, |(after, _)| *after)
     }

@@ -21,7 +21,7 @@ use crate::{
 /// Between two acknowledgements.
 const EVERY: Duration = Duration::from_millis(50);
 
-/// Most spans in one.
+/// Maximum number of spans in one acknowledgement.
 const SPANS: usize = 200;
 
 /// Why a claim is lost, once that is known. Its deliveries share it.
@@ -42,7 +42,7 @@ fn ended(claim: u64) -> Error {
     Error::of(crate::ErrorKind::ClaimLost, format!("claim {claim} has ended"))
 }
 
-/// What is to be said about a claim.
+/// What remains to be sent for a claim.
 #[derive(Debug)]
 struct Open {
     /// Of the log.
@@ -64,8 +64,8 @@ struct Open {
 }
 
 impl Open {
-    /// An acknowledgement of an ordered cursor is one of everything before it, and so can't come after a
-    /// record that was given back: all that follows comes again.
+    /// On an ordered cursor an acknowledgement covers all earlier records, so it can't follow a record that was given
+    /// back. Everything after that record is redelivered.
     fn is_after_what_is_back(&self, span: &Range<u64>) -> bool {
         self.left.is_none() && self.back.iter().any(|(back, _)| span.end > back.start)
     }
@@ -227,7 +227,7 @@ impl Keeper {
         });
     }
 
-    /// The same, for an acknowledgement that somebody else makes.
+    /// The same, for an acknowledgement that is sent by another call.
     pub(super) fn next_state(&self, claim: u64) -> Option<Bytes> {
         self.with(|all| all.get(&claim).and_then(|open| open.next_state.clone()))
     }
@@ -251,13 +251,13 @@ impl Keeper {
         });
     }
 
-    /// Says nothing more about a claim, whose loss its worker has heard of.
+    /// Stops sending for a claim whose loss was reported to its worker.
     pub(super) fn forget(&self, claim: u64, why: &Error) {
         self.lose(claim, why);
         self.lost.send_if_modified(|lost| lost.take_if(|(of, _)| *of == claim).is_some());
     }
 
-    /// Says nothing more at all.
+    /// Stops sending altogether.
     pub(super) fn forget_all(&self) {
         self.with(BTreeMap::clear);
     }
@@ -273,13 +273,13 @@ impl Keeper {
         std::future::pending().await
     }
 
-    /// Fails if a claim was lost and nobody has heard of it yet.
+    /// Fails if a claim was lost and the loss has not been reported yet.
     fn check(&self) -> Result<()> {
         let lost = self.lost.borrow().as_ref().map(|(_, why)| why.clone());
         lost.map_or(Ok(()), Err)
     }
 
-    /// The next thing to say, if there is any. It stays in [`Open`] until it has arrived.
+    /// The next acknowledgement to send, if any. It stays in [`Open`] until it has arrived.
     fn next(&self) -> Option<Acknowledgement> {
         self.with(|all| {
             let due = |open: &Open| {
@@ -325,7 +325,7 @@ impl Keeper {
         });
     }
 
-    /// Sends everything, and fails if a claim was lost that the program has not heard of.
+    /// Sends everything, and fails if a claim was lost without the program knowing.
     pub(super) async fn flush(&self) -> Result<()> {
         self.send_all().await?;
         self.check()
@@ -370,7 +370,7 @@ impl Keeper {
         match &answer {
             Ok(_) => self.said(next),
             Err(error) => {
-                // Otherwise its worker has heard of it meanwhile.
+                // Otherwise its worker has been told in the meantime.
                 if !error.is_retryable() && self.lose(next.claim, error) {
                     self.lost.send_replace(Some((next.claim, error.clone())));
                 }

@@ -15,7 +15,8 @@ pub(super) type OnMissed = Callback<dyn Fn(&Missed) + Send + Sync>;
 pub(super) struct MissedRecords {
     on_missed: Option<OnMissed>,
     unreported: Option<Missed>,
-    /// Passed on already, in order. Claims repeat them, with whatever goes later, until something is acknowledged.
+    /// Passed on already, in order. Claims repeat them, with whatever is trimmed later, until something is
+    /// acknowledged.
     counted: VecDeque<Missed>,
 }
 
@@ -50,7 +51,7 @@ impl MissedRecords {
         self.add(new);
     }
 
-    /// Notes records of an ordered cursor that went after they were claimed.
+    /// Notes records of an ordered cursor that were trimmed after they were claimed.
     pub(super) fn skipped(&mut self, offsets: Range<u64>) {
         let new = Missed { records: offsets.end - offsets.start, offsets };
         if self.counted.len() == REMEMBERED {

@@ -7,7 +7,7 @@
 //! - `results`: appends results and dead letters.
 //! - `size`: how many records to claim.
 //! - `outage`: waits while the cluster is unavailable.
-//! - `missed`: reports records that went unread.
+//! - `missed`: reports records that were trimmed unread.
 
 mod builder;
 mod keeper;
@@ -41,7 +41,7 @@ use crate::{
 pub struct Delivery {
     /// The records; see [`Self::records`].
     pub batch: ReadBatch,
-    /// How often the first one was handed out, this time included.
+    /// How often the first one was delivered, including this time.
     pub deliveries: u32,
     claim: u64,
     ordered: bool,
@@ -62,7 +62,7 @@ impl Delivery {
         self.lost.get()
     }
 
-    /// How often the record at `offset` was handed out, this time included. An ordered cursor counts only for its
+    /// How often the record at `offset` was delivered, including this time. An ordered cursor counts only for its
     /// first unacknowledged record.
     #[must_use]
     pub fn attempts(&self, offset: u64) -> u32 {
@@ -78,8 +78,8 @@ impl Delivery {
 
 /// Works on a log; from [`Consume::open`].
 ///
-/// Call [`Self::close`] at the end, so that others can go on at once. If it is only dropped, they can when
-/// the lease is over.
+/// Call [`Self::close`] at the end, so that others can take over at once. If the consumer is just dropped, they have to
+/// wait for its lease to expire.
 pub struct Consumer {
     settings: Consume,
     keeper: Arc<Keeper>,
@@ -105,13 +105,13 @@ impl std::fmt::Debug for Consumer {
 }
 
 impl Consumer {
-    /// Returns records that went before anybody has worked on them, because of a trim or of the log's
-    /// retention: all since the last call.
+    /// Returns the records that were trimmed, explicitly or by retention, before any worker processed them. Covers the
+    /// time since the last call.
     pub fn missed(&mut self) -> Option<Missed> {
         self.missed.take()
     }
 
-    /// Returns what [`Self::set_state`] has left with the cursor, also from another worker.
+    /// Returns the state that any worker last stored with [`Self::set_state`].
     #[must_use]
     pub fn state(&self) -> &Bytes {
         &self.state
@@ -124,7 +124,7 @@ impl Consumer {
     ///
     /// # Errors
     /// - [`ClaimLost`](crate::ErrorKind::ClaimLost) if others have taken over, because this worker was silent
-    ///   for longer than its lease. Throw away what is not acknowledged, and call this method again.
+    ///   for longer than its lease. Discard the unacknowledged records, and call this method again.
     /// - [`LogNotFound`](crate::ErrorKind::LogNotFound) if the log was deleted
     /// - [`CursorNotFound`](crate::ErrorKind::CursorNotFound) if the cursor was deleted
     pub async fn next(&mut self) -> Result<Delivery> {
@@ -167,7 +167,8 @@ impl Consumer {
     }
 
     /// Sends the acknowledgements so far, renews the lease if that is due, and returns whether the claim is still
-    /// good. It waits during an outage. Call it before each record that must not run next to another worker's attempt.
+    /// valid. It waits during an outage. Call it before each record that must not be processed concurrently with
+    /// another worker.
     pub async fn confirm(&self, delivery: &Delivery) -> bool {
         self.keeper.outage.wait_out(|| self.keeper.send_all()).await.is_ok() && !delivery.is_lost()
     }
@@ -219,14 +220,14 @@ impl Consumer {
         self.keeper.untried_from(delivery.claim, delivery.batch.offsets().start);
     }
 
-    /// Leaves something with the cursor for whoever works on it next: at most 4 KiB. It is stored together
-    /// with the next acknowledgement.
+    /// Stores up to 4 KiB of state with the cursor, for the next worker. It is stored together with the next
+    /// acknowledgement.
     pub fn set_state(&mut self, delivery: &Delivery, state: impl Into<Bytes>) {
         self.state = state.into();
         self.keeper.state(delivery.claim, self.state.clone());
     }
 
-    /// Sends what is acknowledged, and then nothing more: when the lease is over, others may take over.
+    /// Sends what is acknowledged, and then nothing more: when the lease expires, others may take over.
     /// For a worker that stops without giving its records back.
     pub async fn suspend(&mut self) {
         // What does not arrive is handed out again, like all the rest.
@@ -245,11 +246,11 @@ impl Consumer {
         self.keeper.outage.wait_out(|| self.keeper.flush()).await
     }
 
-    /// Acknowledges what is done, and gives back the rest, so that others can go on at once. Records that
+    /// Acknowledges what is done, and gives back the rest, so that others can take over at once. Records that
     /// [`Self::next`] has not returned don't count as delivered.
     ///
     /// # Errors
-    /// The last acknowledgements did not arrive. The records come again when the lease is over.
+    /// The last acknowledgements did not arrive. The records come again when the lease expires.
     pub async fn close(mut self) -> Result<()> {
         // The same attempt gets the same claim, which can then be given back.
         if self.claiming

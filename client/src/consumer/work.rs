@@ -21,7 +21,7 @@ const SUSPECTS: u64 = 1000;
 const LOOK_AGAIN: Duration = Duration::from_secs(5);
 
 /// How long to wait for something to do. `retry`: when there may be something at the earliest.
-fn patience(retry: Option<Duration>) -> Duration {
+fn poll_interval(retry: Option<Duration>) -> Duration {
     retry.unwrap_or(LOOK_AGAIN).clamp(Duration::from_millis(5), LOOK_AGAIN)
 }
 
@@ -92,7 +92,7 @@ impl Consumer {
                     first.deliveries > 1 && first.deliveries == self.settings.max_deliveries();
                 Work::Ordered {
                     claim,
-                    tailer: Box::new(tail.patience(None).open().await?),
+                    tailer: Box::new(tail.resume_timeout(None).open().await?),
                     first: first.from_offset,
                     deliveries: first.deliveries,
                     suspects_end: if is_last { first.from_offset + SUSPECTS } else { 0 },
@@ -134,9 +134,10 @@ impl Consumer {
                 let (next, retry) = (claimed.next_offset, claimed.retry_after);
                 if !self.begin(claimed).await? {
                     match self.settings.mode {
-                        // Somebody else has the cursor, or it rests: new records change nothing.
-                        CursorMode::Ordered => runtime::sleep(patience(retry)).await,
-                        CursorMode::Shared => self.wait_for(next, patience(retry)).await,
+                        // Another worker holds the cursor, or a redelivery delay is running, so new records change
+                        // nothing.
+                        CursorMode::Ordered => runtime::sleep(poll_interval(retry)).await,
+                        CursorMode::Shared => self.wait_for(next, poll_interval(retry)).await,
                     }
                 }
             }
@@ -232,8 +233,8 @@ impl Consumer {
         Ok(None)
     }
 
-    /// Waits for a new record from `next` on, but not longer than `patience`.
-    async fn wait_for(&self, next: u64, patience: Duration) {
+    /// Waits for a new record from `next` on, but not longer than `timeout`.
+    async fn wait_for(&self, next: u64, timeout: Duration) {
         let tail = self.settings.client.tail(&self.settings.log).from_offset(next);
         let record = async {
             let mut tailer = tail.consistency(Consistency::eventual()).open().await?;
@@ -241,9 +242,9 @@ impl Consumer {
             Ok::<_, Error>(())
         };
         let began = runtime::now();
-        if let Some(Err(_)) = runtime::timeout(patience, record).await {
+        if let Some(Err(_)) = runtime::timeout(timeout, record).await {
             // The replica does not have the end of the log yet, or is gone.
-            let left = patience.saturating_sub(began.elapsed());
+            let left = timeout.saturating_sub(began.elapsed());
             runtime::sleep(left.min(Duration::from_millis(100))).await;
         }
     }

@@ -68,15 +68,14 @@ pub enum ErrorKind {
     Unsupported,
     /// An internal error of a node or of this client.
     Internal,
-    /// The cluster wants to know who calls, and this client has shown neither a valid certificate
+    /// The cluster requires authentication, and this client has presented neither a valid certificate
     /// nor a valid token.
     NotAuthenticated,
-    /// No rule allows the caller to do this. `quorate access explain` tells more.
+    /// No rule allows the caller to do this. `quorate access explain` shows why.
     NotAllowed,
-    /// Somebody else has changed the same thing meanwhile.
+    /// Something else changed the same setting concurrently.
     Conflict,
-    /// The log has as much as its [`Retention`](crate::Retention) allows, and is set to refuse
-    /// appends then.
+    /// The log holds as much as its [`Retention`](crate::Retention) allows, and is set to refuse appends when full.
     LogFull,
     /// The log has no cursor of this name.
     CursorNotFound,
@@ -84,7 +83,7 @@ pub enum ErrorKind {
     ClaimLost,
     /// What an append acknowledges was acknowledged before, so it appended nothing.
     AlreadyAcknowledged,
-    /// Whoever created the log stores as much as it may.
+    /// The principal that created the log has reached its storage quota.
     QuotaExceeded,
     /// The disks of the leader or of too many nodes are nearly full.
     StorageFull,

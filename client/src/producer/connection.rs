@@ -28,7 +28,7 @@ pub(super) struct Connection {
     endpoint: Endpoint,
     /// Failures since the last answer.
     attempt: u32,
-    /// Streams that were given up since the last answer because the node was silent or out of time.
+    /// Streams that were abandoned since the last answer because the node was silent or out of time.
     silences: u32,
     hints: Hints,
     /// The oldest batch is appended, and this names the nodes that lack it.
@@ -61,8 +61,8 @@ impl Driver {
         window::answer_timeout(connection.silences + u32::from(waits_for_copies))
     }
 
-    /// How long the node may wait for copies: its report of missing ones has to arrive before the
-    /// producer gives up. 0: the node's default.
+    /// How long the node may wait for copies: its report of missing ones has to arrive before the producer times out.
+    /// 0: the node's default.
     fn node_timeout_ms(&self, connection: &Connection) -> u64 {
         if self.client.acknowledgement() == AckLevel::Quorum {
             return 0;
@@ -210,7 +210,7 @@ impl Driver {
         self.acknowledged.store(self.window.acknowledged(), Ordering::Release);
     }
 
-    /// Gives the connection up. The other batches on it may have reached the log.
+    /// Abandons the connection. The other batches on it may have reached the log.
     fn broke(&mut self, connection: &mut Connection, error: Error) -> Result<()> {
         self.lost(connection, error, true)
     }

@@ -27,7 +27,7 @@ use crate::{
 /// answer.
 const WAIT: Duration = Duration::from_millis(250);
 
-/// How long to try it in the background. Nothing depends on it.
+/// How long to keep trying in the background. Nothing depends on it.
 const TRY: Duration = Duration::from_secs(5);
 
 impl Client {
@@ -37,7 +37,7 @@ impl Client {
     /// You need this only for ids that you have chosen yourself
     /// ([`ProducerBuilder::resume`](crate::ProducerBuilder::resume), [`AppendOptions::producer`]).
     /// Call it when everything appended under the id has been acknowledged and nothing will be
-    /// repeated: the log could append a repetition as new records.
+    /// repeated: the log could append a retry as new records.
     ///
     /// # Errors
     /// [`Unsupported`](crate::ErrorKind::Unsupported) if a node runs an older release. The log then

@@ -23,14 +23,14 @@ use crate::{
 };
 
 /// Nothing is sent again after this time. A log forgets a producer 24 hours after its last append,
-/// and would then append a repetition of its first batch as new records. Half of that leaves room
-/// for clocks that run at different rates.
+/// and would then append a retry of its first batch as new records. Half of that allows for clocks that run at
+/// different rates.
 pub(super) const MAX_AGE: Duration = Duration::from_secs(12 * 60 * 60);
 
-/// Most commands that are taken from the queue at once.
+/// Maximum number of commands that are taken from the queue at once.
 const DRAIN: usize = 256;
 
-/// Most turns that other tasks get between an answer and the next batch. Only a limit, for callers
+/// Maximum number of turns that other tasks get between an answer and the next batch. Only a limit, for callers
 /// that neither stop appending nor fill a batch.
 const TURNS: usize = 64;
 
@@ -58,7 +58,7 @@ pub(super) struct Driver {
     pub(super) commands: mpsc::UnboundedReceiver<Command>,
     pub(super) acknowledged: Arc<AtomicU64>,
     pub(super) failure: Failure,
-    /// What the producer is waiting for. For the errors of callers that give up earlier.
+    /// What the producer is waiting for. For the errors of callers that time out earlier.
     pub(super) failed_attempts: Arc<Mutex<FailedAttempts>>,
     /// Dropped at the end, which wakes the callers that wait for it.
     pub(super) _running: watch::Sender<()>,

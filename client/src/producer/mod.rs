@@ -40,7 +40,7 @@ use crate::{
 use driver::Command;
 use window::{Caller, Submission};
 
-/// Most batches that a producer can have in flight. A log remembers twice as many batches of each
+/// Maximum number of batches that a producer can have in flight. A log remembers twice as many batches of each
 /// producer, so it can still give the offsets of all of them after a failure.
 pub const MAX_BATCHES_IN_FLIGHT: usize = 32;
 

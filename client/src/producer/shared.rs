@@ -15,10 +15,10 @@ use crate::{
     runtime::{self, Instant},
 };
 
-/// Most producers that are kept. When there are more, those that are not in use are dropped.
+/// Maximum number of producers that are kept. When there are more, those that are not in use are dropped.
 const MAX_KEPT: usize = 4096;
 
-/// Most attempts of one append, each with another producer. The first producer may have failed long
+/// Maximum number of attempts of one append, each with another producer. The first producer may have failed long
 /// ago, or belong to a log that was deleted and created again.
 const ATTEMPTS: usize = 3;
 
@@ -85,7 +85,7 @@ impl Client {
         if self.pinned().is_some() {
             return self.append_with(log, batch, &AppendOptions::default()).await;
         }
-        // A call of its own has the caller's deadline, so the node can say which copies are missing.
+        // A separate call has the caller's deadline, so the node can say which copies are missing.
         if self.acknowledgement() != AckLevel::Quorum {
             return self.append_once(log, batch, &AppendOptions::default()).await;
         }

@@ -3,7 +3,7 @@
 //!
 //! Batches can be sent again without being appended twice or out of order, for three reasons. A
 //! numbered batch keeps its sequence and its bytes. The log accepts a sequence only as the
-//! producer's next one, and recognises a repetition. And the producer always starts again with the
+//! producer's next one, and recognises a retry. And the producer always starts again with the
 //! oldest unanswered batch. So old connections may still deliver copies of a batch: it is appended
 //! once, and never before its predecessor.
 //!
@@ -76,7 +76,7 @@ pub(super) enum Verdict {
     Answered,
     /// Connect again and send everything again.
     Resend(Error),
-    /// The batch is appended, but copies of it are missing. A repetition waits for them again.
+    /// The batch is appended, but copies of it are missing. A retry waits for them again.
     CopiesMissing(Error),
     /// The log forgot this producer and has appended none of the unanswered batches: the producer
     /// can continue under another id.
@@ -396,7 +396,7 @@ pub(super) fn secondary(error: &Error, effect: Effect) -> Error {
     error.clone().into_secondary(effect, message)
 }
 
-/// How long to wait for an answer before a connection is given up. The time doubles with each such
+/// How long to wait for an answer before a connection is abandoned. The time doubles with each such
 /// connection in a row, so that sending everything again does not make a slow cluster slower.
 pub(super) fn answer_timeout(in_a_row: u32) -> Duration {
     const FIRST: Duration = Duration::from_secs(3);

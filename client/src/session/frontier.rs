@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 
 use crate::position::Position;
 
-/// Most logs that are remembered individually. For the others, only the newest point of each group
+/// Maximum number of logs that are remembered individually. For the others, only the newest point of each group
 /// remains, which is what reads need.
 const MAX_LOGS: usize = 1024;
 

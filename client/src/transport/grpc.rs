@@ -48,7 +48,7 @@ pub struct GrpcTransport {
     security: Security,
     /// Only grows, up to the number of nodes.
     connections: Mutex<HashMap<Endpoint, Connection>>,
-    /// `None`: each read is a call of its own.
+    /// `None`: each read is a separate call.
     lanes: Option<lane::Lanes>,
 }
 
@@ -100,7 +100,7 @@ impl GrpcTransport {
         Ok(connection)
     }
 
-    /// What each call needs, and what it shows of its caller.
+    /// The channel for a call, and the credentials that it presents.
     fn channel(&self, to: &Endpoint) -> Result<(AuthorizedChannel, Shown)> {
         let shown = self.security.show(to)?;
         Ok((AuthorizedChannel::new(self.connection(to)?.channel, &shown), shown))
@@ -121,7 +121,7 @@ impl GrpcTransport {
         let (mut stub, shown) = self.log_service(to)?;
         // No timeout in the header, because proxies would apply it to the whole stream.
         let answers = within(to, timeout, false, stub.read(request)).await;
-        let answers = answers.map_err(|error| shown.judge(error))?;
+        let answers = answers.map_err(|error| shown.check_refusal(error))?;
         // The messages of a read are large, except for the last one.
         let held_back = self.connection(to)?.held_back;
         Ok(receive::queued(to, named(to, false, answers), Some(held_back)))
@@ -180,7 +180,7 @@ macro_rules! grpc_transport {
                 // Pinned here, or each enclosing future would hold a copy of it.
                 let call = std::pin::pin!(stub.$name(request));
                 let answer = within(to, timeout, $write, call).await;
-                answer.map_err(|error| shown.judge(error))
+                answer.map_err(|error| shown.check_refusal(error))
             })+
 
             async fn append_stream(
@@ -192,8 +192,8 @@ macro_rules! grpc_transport {
                 let (mut stub, shown) = self.log_service(to)?;
                 let requests = tokio_stream::wrappers::UnboundedReceiverStream::new(requests);
                 let answers = within(to, timeout, true, stub.append_stream(requests)).await;
-                let answers = answers.map_err(|error| shown.judge(error))?;
-                Ok(shown.judge_appends(named(to, true, answers)))
+                let answers = answers.map_err(|error| shown.check_refusal(error))?;
+                Ok(shown.check_appends(named(to, true, answers)))
             }
 
             async fn read(
@@ -206,7 +206,7 @@ macro_rules! grpc_transport {
                     let shown = self.security.show(to)?;
                     let stub = || Ok(self.log_service(to)?.0);
                     let answer = lanes.read((to, &shown), stub, &request, timeout).await;
-                    if let Some(answer) = answer.map_err(|error| shown.judge(error))? {
+                    if let Some(answer) = answer.map_err(|error| shown.check_refusal(error))? {
                         return Ok(Box::pin(futures::stream::iter([Ok(answer)])));
                     }
                 }
@@ -222,8 +222,8 @@ macro_rules! grpc_transport {
             ) -> Result<Answers<wire::ReadResponse>> {
                 let (mut stub, shown) = self.log_service(to)?;
                 let answers = within(to, timeout, false, stub.tail(request)).await;
-                let answers = answers.map_err(|error| shown.judge(error))?;
-                let answers = named(to, false, answers).map_err(move |error| shown.judge(error));
+                let answers = answers.map_err(|error| shown.check_refusal(error))?;
+                let answers = named(to, false, answers).map_err(move |error| shown.check_refusal(error));
                 Ok(receive::queued(to, answers, None))
             }
 

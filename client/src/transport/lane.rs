@@ -2,7 +2,7 @@
 //! each would cost both sides several times as much as the read.
 //!
 //! Each lane has a task that combines waiting reads into one request. In every other respect the
-//! reads are independent: each is routed, retried and given up by itself. If the stream breaks, all
+//! reads are independent: each is routed, retried and cancelled separately. If the stream breaks, all
 //! reads on it fail, and the next read opens another stream.
 
 use std::{
@@ -31,11 +31,11 @@ use crate::{
 };
 
 /// A read is small if it asks for at most this many records or bytes. If its answer is too large
-/// for the stream anyway, the node says so, and the read is repeated as a call of its own.
+/// for the stream anyway, the node says so, and the read is repeated as a separate call.
 const SMALL_RECORDS: u64 = 64;
 const SMALL_BYTES: u64 = 64 * 1024;
 
-/// Most reads in one request, and about the most bytes. Position tokens can make reads large, and
+/// Maximum reads in one request, and its approximate maximum size. Position tokens can make reads large, and
 /// nodes limit the size of requests.
 const PACK: usize = 256;
 const PACK_BYTES: usize = 256 * 1024;
@@ -54,7 +54,7 @@ const END: Duration = Duration::from_secs(1);
 /// A node without `ReadMany` is asked again after this time, because it may have been upgraded.
 const UNSUPPORTED: Duration = Duration::from_secs(60);
 
-/// The whole answer to a read. `None` if it needs a call of its own.
+/// The whole answer to a read. `None` if it needs a separate call.
 pub(super) type Outcome = Option<wire::ReadResponse>;
 
 struct QueuedRead {
@@ -66,7 +66,7 @@ struct QueuedRead {
 type Queue = mpsc::UnboundedSender<QueuedRead>;
 
 enum Lane {
-    /// With the token that its stream has shown.
+    /// With the token that its stream presented.
     Open(Queue, Option<HeaderValue>),
     /// The node had no `ReadMany` at this time.
     Unsupported(Instant),
@@ -318,7 +318,7 @@ impl Driver {
 
     fn take(&mut self, queued: QueuedRead) {
         self.taken += 1;
-        // Skip reads that were given up.
+        // Skip cancelled reads.
         if !queued.reply.is_closed() {
             self.packed.push(queued);
         }
@@ -362,7 +362,7 @@ impl Driver {
                 // `None`: a result that a newer release has added.
                 Some(Answered::CallRead(_)) | None => Ok(None),
             };
-            // The caller may have given up.
+            // The caller may have stopped waiting.
             let _ = reply.send(outcome);
         }
         Ok(())
@@ -370,7 +370,7 @@ impl Driver {
 
     /// Answers all waiting reads. Returns `true` if the node does not support lanes.
     ///
-    /// If the error is final, each read becomes a call of its own: a node without lanes still
+    /// If the error is final, each read becomes a separate call: a node without lanes still
     /// answers calls, and a request may have been refused because of only one of its reads.
     fn close(mut self, end: &End) -> bool {
         self.queue.close();

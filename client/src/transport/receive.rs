@@ -28,7 +28,7 @@ const QUEUE_BYTES: usize = 8 * 1024 * 1024;
 /// Cost of a message in addition to its bytes.
 const OVERHEAD_BYTES: usize = 256;
 
-/// Most streams of a connection that may be held back at the same time.
+/// Maximum number of streams of a connection that may be held back at the same time.
 pub(super) const HELD_BACK: usize = 2;
 
 const _: () = assert!(

@@ -1,4 +1,4 @@
-//! A reader's place in a log. Returns every record once and in order, whatever the streams repeat
+//! A reader's progress through a log. Returns every record once and in order, whatever the streams repeat
 //! or leave out. No I/O.
 
 use std::collections::VecDeque;
@@ -46,13 +46,13 @@ impl Start {
 
 /// Batches that were received but not yet returned to the caller, and the next offset.
 #[derive(Debug)]
-pub(crate) struct Cursor {
+pub(crate) struct ReadProgress {
     next: Option<u64>,
     received: VecDeque<wire::StoredBatch>,
     verify: bool,
 }
 
-impl Cursor {
+impl ReadProgress {
     pub(crate) fn new(next: Option<u64>, verify: bool) -> Self {
         Self { next, received: VecDeque::new(), verify }
     }
@@ -122,34 +122,34 @@ mod tests {
         }
     }
 
-    fn drain(cursor: &mut Cursor) -> Result<Vec<std::ops::Range<u64>>> {
-        std::iter::from_fn(|| cursor.pop().transpose()).map(|b| Ok(b?.offsets())).collect()
+    fn drain(progress: &mut ReadProgress) -> Result<Vec<std::ops::Range<u64>>> {
+        std::iter::from_fn(|| progress.pop().transpose()).map(|b| Ok(b?.offsets())).collect()
     }
 
     #[test]
     fn repetitions_are_cut_off() {
-        let mut cursor = Cursor::new(Some(4), true);
-        cursor.push(vec![stored(0..2), stored(2..6), stored(2..6), stored(6..7), stored(5..9)]);
-        assert_eq!(drain(&mut cursor).unwrap(), [4..6, 6..7, 7..9]);
-        assert_eq!(cursor.next_offset(), Some(9));
+        let mut progress = ReadProgress::new(Some(4), true);
+        progress.push(vec![stored(0..2), stored(2..6), stored(2..6), stored(6..7), stored(5..9)]);
+        assert_eq!(drain(&mut progress).unwrap(), [4..6, 6..7, 7..9]);
+        assert_eq!(progress.next_offset(), Some(9));
     }
 
     #[test]
     fn a_gap_is_an_error_and_nothing_after_it_is_returned() {
-        let mut cursor = Cursor::new(Some(0), true);
-        cursor.push(vec![stored(0..2), stored(3..4), stored(2..3)]);
-        assert_eq!(cursor.pop().unwrap().unwrap().offsets(), 0..2);
-        assert!(cursor.pop().is_err());
-        assert_eq!(cursor.pop().unwrap(), None);
-        assert_eq!(cursor.next_offset(), Some(2));
+        let mut progress = ReadProgress::new(Some(0), true);
+        progress.push(vec![stored(0..2), stored(3..4), stored(2..3)]);
+        assert_eq!(progress.pop().unwrap().unwrap().offsets(), 0..2);
+        assert!(progress.pop().is_err());
+        assert_eq!(progress.pop().unwrap(), None);
+        assert_eq!(progress.next_offset(), Some(2));
     }
 
     #[test]
     fn a_timestamp_is_resolved_by_the_first_batch() {
-        let mut cursor = Cursor::new(None, true);
-        cursor.push(vec![stored(7..9)]);
-        assert_eq!(drain(&mut cursor).unwrap(), vec![7..9]);
-        assert_eq!(cursor.next_offset(), Some(9));
+        let mut progress = ReadProgress::new(None, true);
+        progress.push(vec![stored(7..9)]);
+        assert_eq!(drain(&mut progress).unwrap(), vec![7..9]);
+        assert_eq!(progress.next_offset(), Some(9));
     }
 
     #[test]
