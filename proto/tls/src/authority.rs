@@ -18,25 +18,25 @@ use crate::{
     trust::{Trust, Usage},
 };
 
-/// Clocks differ: a new certificate is valid from a little earlier on.
+/// Clocks differ, so a new certificate is backdated by this much.
 const BACKDATED: Duration = Duration::minutes(10);
 
 /// A certificate or a key can't be made.
 #[derive(Debug, thiserror::Error)]
 pub enum AuthorityError {
-    /// A name for which none can be issued.
+    /// The name is invalid for a certificate.
     #[error("{0:?} is neither a DNS name nor an IP address")]
     Name(String),
-    /// Another cluster's certificates are not this authority's to issue.
+    /// This authority can't issue certificates for another cluster.
     #[error("the authority belongs to cluster {0}")]
     Cluster(Uuid),
     /// Certificates that it issued would be refused.
     #[error("the key belongs to none of the authorities")]
     OtherKey,
-    /// What was given is damaged, or of a kind that is not supported.
+    /// The input is damaged, or of an unsupported kind.
     #[error("{0}")]
     Other(#[from] rcgen::Error),
-    /// The request is no PEM file.
+    /// The request is not PEM.
     #[error("the request can't be read: {0}")]
     Request(rustls::pki_types::pem::Error),
 }
@@ -50,7 +50,7 @@ pub struct Issued {
     pub key: String,
 }
 
-/// What a certificate is to say.
+/// The contents of a certificate to issue.
 #[derive(Clone, Debug)]
 pub struct Wanted {
     /// The node or the client.
@@ -67,10 +67,10 @@ pub struct Authority {
 }
 
 impl Authority {
-    /// Makes a new one.
+    /// Creates an authority.
     ///
     /// # Errors
-    /// Of the cryptography.
+    /// A cryptographic operation failed.
     pub fn create(cluster: Uuid, days: u32) -> Result<Issued, AuthorityError> {
         let mut params = named(&format!("Quorate authority of cluster {cluster}"), days)?;
         params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
@@ -99,18 +99,18 @@ impl Authority {
     /// Issues a certificate with a new key.
     ///
     /// # Errors
-    /// What is wanted can't be.
+    /// The requested contents are invalid.
     pub fn issue(&self, wanted: &Wanted) -> Result<Issued, AuthorityError> {
         let key = KeyPair::generate()?;
         let certificate = params(wanted)?.signed_by(&key, &self.issuer)?;
         Ok(Issued { certificate: certificate.pem(), key: key.serialize_pem() })
     }
 
-    /// Issues a certificate for a key that stays where it is. Of the request only the key counts: what
-    /// the certificate says is the issuer's decision.
+    /// Issues a certificate for a signing request. Only the request's key is used: the issuer decides the certificate's
+    /// contents.
     ///
     /// # Errors
-    /// The request can't be read, or what is wanted can't be.
+    /// The request can't be read, or the requested contents are invalid.
     pub fn sign(&self, request: &str, wanted: &Wanted) -> Result<String, AuthorityError> {
         let der = CertificateSigningRequestDer::from_pem_slice(request.as_bytes())
             .map_err(AuthorityError::Request)?;
@@ -127,13 +127,13 @@ fn certificates(text: &str) -> impl Iterator<Item = CertificateDer<'static>> {
 #[must_use]
 pub fn issuer_of(text: &str, authorities: &str) -> Option<String> {
     let leaf = certificates(text).next()?;
-    // Whatever this machine's clock says.
+    // Regardless of this machine's clock.
     let end = u64::try_from(Certificate::parse(&leaf).ok()?.not_after).ok()?;
     let then = UnixTime::since_unix_epoch(std::time::Duration::from_secs(end));
     let has_issued = |block: &&str| {
         let trust = Trust::new(&certificates(block).collect::<Vec<_>>(), &[]);
         trust.is_ok_and(|trust| {
-            trust.judge((&leaf, &[]), Usage::Server, then, std::time::Duration::ZERO).is_ok()
+            trust.verify((&leaf, &[]), Usage::Server, then, std::time::Duration::ZERO).is_ok()
         })
     };
     authorities
@@ -145,7 +145,7 @@ pub fn issuer_of(text: &str, authorities: &str) -> Option<String> {
 /// A new key, and a request for a certificate for it.
 ///
 /// # Errors
-/// Of the cryptography.
+/// A cryptographic operation failed.
 pub fn request() -> Result<Issued, AuthorityError> {
     let key = KeyPair::generate()?;
     let certificate = CertificateParams::default().serialize_request(&key)?.pem()?;

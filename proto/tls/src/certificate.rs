@@ -11,22 +11,22 @@ use x509_parser::{
 
 use crate::identity::Identity;
 
-/// A certificate's content, as far as anybody here needs it.
+/// The fields of a certificate that Quorate uses.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Certificate {
     /// SHA-256 of the whole certificate.
     pub fingerprint: [u8; 32],
-    /// Whom it names, as text.
+    /// The subject, as text.
     pub subject: String,
     /// The common name in it, if there is one.
     pub common_name: Option<String>,
     /// Who issued it.
     pub issuer: String,
-    /// Its number at its issuer, in hexadecimal digits.
+    /// The serial number, in hex.
     pub serial: String,
-    /// Valid from then on, Unix seconds.
+    /// Start of its validity, in Unix seconds.
     pub not_before: i64,
-    /// Valid until then, Unix seconds.
+    /// End of its validity, in Unix seconds.
     pub not_after: i64,
     /// May issue others.
     pub is_authority: bool,
@@ -38,16 +38,16 @@ pub struct Certificate {
     pub identity: Option<Identity>,
 }
 
-/// The bytes are no certificate, or one that contradicts itself.
+/// The bytes are not a valid certificate.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct Malformed(String);
 
 impl Certificate {
-    /// Reads one.
+    /// Parses a certificate.
     ///
     /// # Errors
-    /// It is none; or it names two identities, of which a check would have to choose one.
+    /// It is not a certificate, or it names two identities and so is ambiguous.
     pub fn parse(der: &CertificateDer<'_>) -> Result<Self, Malformed> {
         let malformed = |what: &dyn std::fmt::Display| Malformed(format!("no certificate: {what}"));
         let (rest, parsed) = X509Certificate::from_der(der).map_err(|e| malformed(&e))?;
@@ -93,7 +93,7 @@ impl Certificate {
         self.accepted_for(now, Duration::ZERO)
     }
 
-    /// The same where a certificate is accepted for `grace` after its end.
+    /// The same where a certificate is accepted for `grace` after it expires.
     #[must_use]
     pub fn accepted_for(&self, now: UnixTime, grace: Duration) -> Option<Duration> {
         let end = self.not_after.saturating_add_unsigned(grace.as_secs());

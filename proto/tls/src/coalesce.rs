@@ -26,10 +26,10 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 /// Smaller writes are copied. Larger ones are sent directly, together with what was copied before.
 const COPIED_BYTES: usize = 2 * 1024;
 
-/// Most bytes that wait for a flush.
+/// Maximum bytes that wait for a flush.
 const STAGE_BYTES: usize = 16 * 1024;
 
-/// Most turns that other tasks get before a flush. It ends earlier if a turn adds nothing.
+/// Maximum turns that other tasks get before a flush. It ends earlier if a turn adds nothing.
 const TURNS: u8 = 4;
 
 /// A connection whose small writes go out with its next flush.

@@ -7,7 +7,7 @@ use uuid::Uuid;
 /// Longest name of a client.
 pub const MAX_NAME_BYTES: usize = 64;
 
-/// Whom a certificate of a cluster's own authority stands for.
+/// The identity in a certificate from a cluster's own authority.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Identity {
     /// `quorate://CLUSTER/node/ID`.
@@ -26,7 +26,7 @@ pub enum Identity {
     },
 }
 
-/// Why a text is no [`Identity`].
+/// Why a text is not a valid [`Identity`].
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum NoIdentity {
     /// Another kind of URI.
@@ -50,10 +50,10 @@ pub fn is_name(name: &str) -> bool {
 }
 
 impl Identity {
-    /// A client's.
+    /// A client's identity.
     ///
     /// # Errors
-    /// The name can't be one.
+    /// The name is invalid.
     pub fn client(cluster: Uuid, name: &str) -> Result<Self, NoIdentity> {
         is_name(name)
             .then(|| Self::Client { cluster, name: name.to_owned() })

@@ -29,14 +29,14 @@ const MAX_FILE_BYTES: u64 = 1 << 20;
 pub const NEEDS_BOTH_USAGES: &str = "a node shows its certificate as a server and as a client, so its extended key \
     usage has to have both serverAuth and clientAuth";
 
-/// Where everything is. All files are PEM.
+/// The paths of the files, which are all PEM.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Files {
-    /// The own certificate, followed by the authorities between it and the root, and its key.
+    /// This program's certificate, followed by any intermediate authorities, and its key.
     pub own: Option<(PathBuf, PathBuf)>,
     /// Authorities whose certificates are accepted. Several: the old and the new one of a rotation.
     pub authorities: PathBuf,
-    /// Authorities of clients, if they are others.
+    /// Authorities of clients, if they differ.
     pub client_authorities: Option<PathBuf>,
     /// Certificates that were revoked.
     pub revoked: Option<PathBuf>,
@@ -59,11 +59,11 @@ impl fmt::Display for Unusable {
 
 impl std::error::Error for Unusable {}
 
-/// What this program shows to others.
+/// The certificate that this program presents.
 pub struct Own {
     /// What the certificate says.
     pub certificate: Certificate,
-    /// The earliest end in its chain, the authority included; Unix seconds.
+    /// The earliest expiry in its chain, the authority included; Unix seconds.
     pub ends: i64,
     /// The first use that the certificate does not allow.
     pub unfit_for: Option<Usage>,
@@ -84,15 +84,15 @@ impl Own {
     }
 }
 
-/// The content of [`Files`], which fits together and is valid.
+/// The content of [`Files`], checked to be consistent and valid.
 pub struct Material {
-    /// `None`: this program shows no certificate.
+    /// `None`: this program presents no certificate.
     pub own: Option<Own>,
     /// Whom it trusts, and what is known of them.
     pub authorities: Vec<Certificate>,
     pub(crate) trust: Arc<Trust>,
     pub(crate) client_trust: Arc<Trust>,
-    /// Of all files' bytes.
+    /// Covers the contents of all files.
     pub(crate) digest: [u8; 32],
 }
 
@@ -151,7 +151,7 @@ impl Material {
         Self::of(files, &Contents::read(files)?, now, Duration::ZERO)
     }
 
-    /// `grace`: for how long after its end the own certificate is used.
+    /// `grace`: for how long after its expiry this program's certificate is used.
     pub(crate) fn of(
         files: &Files,
         contents: &Contents,
@@ -304,9 +304,9 @@ fn own(
         .map_err(|_| unusable(key_file, nothing(key, "PRIVATE KEY")))?;
     let leaf = Certificate::parse(&chain[0]).map_err(|why| unusable(certificate_file, why))?;
     let (first, others) = chain.split_first().expect("there is a certificate");
-    // Both ends of a connection show it; authorities that allow one of them only are common.
-    let judge = |usage| trust.judge((first, others), usage, now, grace);
-    let (accepted, unfit_for) = match (judge(Usage::Server), judge(Usage::Client)) {
+    // It is presented as both server and client, but authorities often allow only one of these uses.
+    let verify = |usage| trust.verify((first, others), usage, now, grace);
+    let (accepted, unfit_for) = match (verify(Usage::Server), verify(Usage::Client)) {
         (Ok(accepted), client) => (accepted, client.err().map(|_| Usage::Client)),
         (Err(_), Ok(accepted)) => (accepted, Some(Usage::Server)),
         (Err(server), Err(client)) => {
@@ -336,7 +336,7 @@ fn own(
     Ok(Own { certificate: leaf, ends: accepted.ends, unfit_for, key: Arc::new(key) })
 }
 
-/// A moment as people read it.
+/// A human-readable time.
 #[must_use]
 pub fn date(unix_seconds: i64) -> String {
     let format = time::macros::format_description!("[year]-[month]-[day] [hour]:[minute] UTC");

@@ -3,10 +3,10 @@
 use std::{sync::Arc, time::Duration};
 
 use rustls::{
-    CertificateError, ClientConfig, DigitallySignedStruct, Error, SignatureScheme,
+    CertificateError, ClientConfig, Error,
     client::{
         Resumption,
-        danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier},
+        danger::{ServerCertVerified, ServerCertVerifier},
     },
     pki_types::{CertificateDer, ServerName, UnixTime, pem::PemObject},
 };
@@ -15,7 +15,7 @@ use sha2::{Digest, Sha256};
 use crate::{
     identity::Identity,
     provider,
-    session::{Protocol, signature12, signature13},
+    session::{Protocol, verify_signatures},
     trust::{Trust, Usage},
 };
 
@@ -27,10 +27,10 @@ pub fn fingerprints(pem: &str) -> Vec<[u8; 32]> {
 }
 
 /// Settings of a client that accepts only nodes with a certificate of the authority with this hash.
-/// They have to show the authority's certificate as well.
+/// They have to present the authority's certificate as well.
 ///
 /// # Errors
-/// Of rustls; none is known.
+/// A rustls error; none is expected.
 pub fn client(authority: [u8; 32]) -> Result<ClientConfig, Error> {
     let mut config = ClientConfig::builder_with_provider(provider())
         .with_protocol_versions(&[&rustls::version::TLS13])?
@@ -59,32 +59,12 @@ impl ServerCertVerifier for Pinned {
         let authority = others.iter().find(|der| Sha256::digest(der)[..] == self.authority);
         let authority = authority.ok_or(CertificateError::UnknownIssuer)?.clone().into_owned();
         let trust = Trust::new(&[authority], &[]).map_err(|_| CertificateError::BadEncoding)?;
-        let accepted = trust.judge((certificate, others), Usage::Server, now, Duration::ZERO)?;
+        let accepted = trust.verify((certificate, others), Usage::Server, now, Duration::ZERO)?;
         match accepted.certificate.identity {
             Some(Identity::Node { .. }) => Ok(ServerCertVerified::assertion()),
             _ => Err(CertificateError::NotValidForName.into()),
         }
     }
 
-    fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signed: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        signature12(message, certificate, signed)
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signed: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        signature13(message, certificate, signed)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        provider().signature_verification_algorithms.supported_schemes()
-    }
+    verify_signatures!();
 }

@@ -21,19 +21,19 @@ use crate::{
 /// Why a certificate can't do this program's job, if so.
 pub type Job = Box<dyn Fn(&Own) -> Option<String> + Send + Sync>;
 
-/// The material in force, which follows its files. New content is taken only as a whole: until it
-/// fits together, the old one stays.
+/// The material in use, which follows its files. New content is accepted only as a whole: the old material stays in use
+/// until the files are consistent.
 pub struct Renewal {
     files: Files,
     job: Job,
     current: RwLock<Arc<Material>>,
     /// How often it was replaced.
     changes: AtomicU64,
-    /// Why the files were refused at the last look.
+    /// Why the files were refused at the last check.
     refused: Mutex<Option<Unusable>>,
 }
 
-/// What a look at the files found.
+/// The result of checking the files.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Found {
     /// The content in force, or content that was refused and reported already.
@@ -53,8 +53,8 @@ impl Renewal {
         Self::open_peer(files, Duration::ZERO)
     }
 
-    /// The same for a node whose peers accept its certificate for `grace` after its end: so long it can
-    /// be started with it.
+    /// The same for a node whose peers accept its certificate for `grace` after it expires. It can start with the
+    /// certificate for that long.
     ///
     /// # Errors
     /// As [`Self::open`].
@@ -92,7 +92,7 @@ impl Renewal {
         }
     }
 
-    /// The same for somebody who waits for the answer: content that can't be used is reported again.
+    /// The same for a caller that waits for the answer: content that can't be used is reported again.
     pub fn look_again(&self) -> Found {
         let read = self.read();
         let mut refused = self.refused.lock().unwrap_or_else(PoisonError::into_inner);
@@ -146,8 +146,8 @@ impl Revocation {
         let material = self.renewal.current();
         let is_revoked = [&material.trust, &material.client_trust].into_iter().any(|trust| {
             // Also one that has expired and is still accepted.
-            let judged = trust.judge(chain, usage, UnixTime::now(), Duration::MAX);
-            judged == Err(CertificateError::Revoked.into())
+            let verified = trust.verify(chain, usage, UnixTime::now(), Duration::MAX);
+            verified == Err(CertificateError::Revoked.into())
         });
         if !is_revoked {
             self.checked = changes;

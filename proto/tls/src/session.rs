@@ -1,16 +1,14 @@
-//! rustls' settings for both ends of a connection. Sessions are never resumed: a resumed one would
-//! carry a certificate on that was revoked meanwhile.
+//! rustls' settings for both ends of a connection. Sessions are never resumed: resumption would keep accepting a
+//! certificate that has since been revoked.
 
 use std::{sync::Arc, time::Duration};
 
 use rustls::{
-    ClientConfig, DigitallySignedStruct, DistinguishedName, Error, ServerConfig, SignatureScheme,
-    SupportedProtocolVersion,
+    ClientConfig, DistinguishedName, Error, ServerConfig, SupportedProtocolVersion,
     client::{
         Resumption,
-        danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier},
+        danger::{ServerCertVerified, ServerCertVerifier},
     },
-    crypto::{verify_tls12_signature, verify_tls13_signature},
     pki_types::{CertificateDer, ServerName, UnixTime},
     server::{
         NoServerSessionStorage,
@@ -28,7 +26,31 @@ use crate::{
     trust::{Trust, Usage, is_for},
 };
 
-/// What is spoken inside.
+/// The methods for handshake signatures, which are the same in all of rustls' verifier traits.
+macro_rules! verify_signatures {
+    () => {
+        verify_signatures!(verify_tls12_signature);
+        verify_signatures!(verify_tls13_signature);
+
+        fn supported_verify_schemes(&self) -> Vec<rustls::SignatureScheme> {
+            $crate::provider().signature_verification_algorithms.supported_schemes()
+        }
+    };
+    ($method:ident) => {
+        fn $method(
+            &self,
+            message: &[u8],
+            certificate: &rustls::pki_types::CertificateDer<'_>,
+            signed: &rustls::DigitallySignedStruct,
+        ) -> Result<rustls::client::danger::HandshakeSignatureValid, rustls::Error> {
+            let algorithms = &$crate::provider().signature_verification_algorithms;
+            rustls::crypto::$method(message, certificate, signed, algorithms)
+        }
+    };
+}
+pub(crate) use verify_signatures;
+
+/// The application protocol (ALPN).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Protocol {
     /// gRPC.
@@ -46,7 +68,7 @@ impl Protocol {
     }
 }
 
-/// The oldest version of TLS that is spoken.
+/// The minimum TLS version.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Oldest {
     /// For clients that know nothing newer.
@@ -76,8 +98,7 @@ pub enum Callers {
     MayShow,
     /// A client's.
     MustShow,
-    /// A node's. One that expired less than this ago is accepted: one forgotten date must not end a
-    /// quorum.
+    /// A node's. One that expired less than this ago is accepted: a missed renewal must not break the quorum.
     Peers(Duration),
 }
 
@@ -122,7 +143,7 @@ pub fn server(
 /// Which server a client wants to reach.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Wanted {
-    /// Any node of a cluster, or whoever has a certificate for the address that is called. Nodes may
+    /// Any node of a cluster, or any server with a certificate for the address that is called. Nodes may
     /// move to other addresses without new certificates.
     AnyNode,
     /// This node. A certificate that names no node has to be valid for the address that is called.
@@ -139,7 +160,7 @@ pub enum Wanted {
 /// Settings of a client.
 ///
 /// # Errors
-/// Of rustls; none is known.
+/// A rustls error; none is expected.
 pub fn client(
     material: &Material,
     wanted: Wanted,
@@ -198,34 +219,14 @@ impl ServerCertVerifier for ServerVerifier {
             Wanted::AnyNode => Duration::ZERO,
             Wanted::Node { grace, .. } => grace,
         };
-        let accepted = self.trust.judge((certificate, others), Usage::Server, now, grace)?;
+        let accepted = self.trust.verify((certificate, others), Usage::Server, now, grace)?;
         if !is_wanted(&self.wanted, &accepted.certificate, certificate, name) {
             return Err(rustls::CertificateError::NotValidForName.into());
         }
         Ok(ServerCertVerified::assertion())
     }
 
-    fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signed: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        signature12(message, certificate, signed)
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signed: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        signature13(message, certificate, signed)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        provider().signature_verification_algorithms.supported_schemes()
-    }
+    verify_signatures!();
 }
 
 #[derive(Debug)]
@@ -241,7 +242,7 @@ impl ClientCertVerifier for CallersVerifier {
     }
 
     fn root_hint_subjects(&self) -> &[DistinguishedName] {
-        // A client has one certificate to show, and needs no help to choose.
+        // A client has one certificate to present, and needs no help to choose.
         &[]
     }
 
@@ -251,47 +252,9 @@ impl ClientCertVerifier for CallersVerifier {
         others: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
-        self.trust.judge((certificate, others), Usage::Client, now, self.grace)?;
+        self.trust.verify((certificate, others), Usage::Client, now, self.grace)?;
         Ok(ClientCertVerified::assertion())
     }
 
-    fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signed: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        signature12(message, certificate, signed)
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signed: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        signature13(message, certificate, signed)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        provider().signature_verification_algorithms.supported_schemes()
-    }
-}
-
-pub(crate) fn signature12(
-    message: &[u8],
-    certificate: &CertificateDer<'_>,
-    signed: &DigitallySignedStruct,
-) -> Result<HandshakeSignatureValid, Error> {
-    let algorithms = &provider().signature_verification_algorithms;
-    verify_tls12_signature(message, certificate, signed, algorithms)
-}
-
-pub(crate) fn signature13(
-    message: &[u8],
-    certificate: &CertificateDer<'_>,
-    signed: &DigitallySignedStruct,
-) -> Result<HandshakeSignatureValid, Error> {
-    let algorithms = &provider().signature_verification_algorithms;
-    verify_tls13_signature(message, certificate, signed, algorithms)
+    verify_signatures!();
 }

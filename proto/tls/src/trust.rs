@@ -13,10 +13,10 @@ use webpki::{
 
 use crate::{certificate::Certificate, provider};
 
-/// What a certificate is shown for.
+/// What a certificate is presented for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Usage {
-    /// By whoever is called.
+    /// By the server.
     Server,
     /// By the caller.
     Client,
@@ -26,7 +26,7 @@ pub enum Usage {
 #[derive(Debug, Default)]
 pub struct Trust {
     anchors: Vec<TrustAnchor<'static>>,
-    /// When each of them ends, Unix seconds.
+    /// When each of them expires, Unix seconds.
     ends: Vec<i64>,
     revoked: Vec<CertRevocationList<'static>>,
 }
@@ -36,17 +36,17 @@ pub struct Trust {
 pub struct Accepted {
     /// What it says.
     pub certificate: Certificate,
-    /// It has expired, within the grace.
+    /// It has expired, within the grace period.
     pub expired: bool,
-    /// The earliest end in its chain, the authority included; Unix seconds.
+    /// The earliest expiry in its chain, the authority included; Unix seconds.
     pub ends: i64,
 }
 
 impl Trust {
-    /// Trusts what the authorities issue, but for what the lists name.
+    /// Trusts what the authorities issue, except what the revocation lists name.
     ///
     /// # Errors
-    /// One that can't be read, with its place among the authorities.
+    /// One that can't be read, with its index among the authorities.
     pub fn new(
         authorities: &[CertificateDer<'static>],
         revoked: &[CertificateRevocationListDer<'static>],
@@ -68,8 +68,8 @@ impl Trust {
     /// less than `grace` ago is.
     ///
     /// # Errors
-    /// Why not.
-    pub fn judge(
+    /// The reason for the refusal.
+    pub fn verify(
         &self,
         chain: (&CertificateDer<'_>, &[CertificateDer<'_>]),
         usage: Usage,
@@ -80,7 +80,7 @@ impl Trust {
         let facts = Certificate::parse(certificate).map_err(|why| {
             Error::InvalidCertificate(CertificateError::Other(OtherError(std::sync::Arc::new(why))))
         })?;
-        // In the grace, everything is judged as of the certificate's last second.
+        // During the grace period, everything is checked as of the certificate's last second.
         let end = u64::try_from(facts.not_after).map(Duration::from_secs).unwrap_or_default();
         let now = Duration::from_secs(now.as_secs());
         let expired = end < now && now <= end.saturating_add(grace);
@@ -95,7 +95,21 @@ impl Trust {
         Ok(Accepted { ends: ends.min(facts.not_after), certificate: facts, expired })
     }
 
-    /// Returns the earliest end of the authorities above the certificate.
+    /// An alias of [`Self::verify`].
+    ///
+    /// # Errors
+    /// The same as [`Self::verify`].
+    pub fn judge(
+        &self,
+        chain: (&CertificateDer<'_>, &[CertificateDer<'_>]),
+        usage: Usage,
+        now: UnixTime,
+        grace: Duration,
+    ) -> Result<Accepted, Error> {
+        self.verify(chain, usage, now, grace)
+    }
+
+    /// Returns the earliest expiry of the authorities above the certificate.
     fn verify(
         &self,
         (certificate, others): (&CertificateDer<'_>, &[CertificateDer<'_>]),
@@ -111,7 +125,7 @@ impl Trust {
         let between = || path.intermediate_certificates();
         let serials = || between().map(|authority| authority.serial()).chain([parsed.serial()]);
         // webpki takes the first list with the issuer's name, which an old and a new authority share. So each list is
-        // tried by itself, and its signature tells whose it is.
+        // tried separately, and its signature tells whose it is.
         for list in &self.revoked {
             if serials().all(|serial| matches!(list.find_serial(serial), Ok(None))) {
                 continue;
@@ -209,7 +223,7 @@ pub fn is_for(certificate: &CertificateDer<'_>, name: &ServerName<'_>) -> bool {
         .is_ok_and(|parsed| parsed.verify_is_valid_for_subject_name(name).is_ok())
 }
 
-/// As the other end shall learn it.
+/// The error to report to the peer.
 fn reason(why: webpki::Error) -> CertificateError {
     use webpki::Error as E;
     match why {

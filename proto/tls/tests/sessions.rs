@@ -156,16 +156,16 @@ fn an_expired_peer_is_accepted_for_some_days() {
     let der = |text: &str| CertificateDer::from_pem_slice(text.as_bytes()).unwrap();
     let trust = Trust::new(&[der(&all.authority.certificate)], &[]).unwrap();
     let leaf = der(&issued.certificate);
-    let judge = |days: u64, grace| {
+    let verify = |days: u64, grace| {
         let at = UnixTime::since_unix_epoch(
             Duration::from_secs(UnixTime::now().as_secs()) + Duration::from_secs(days * 86_400),
         );
-        trust.judge((&leaf, &[]), Usage::Client, at, grace).map(|accepted| accepted.expired)
+        trust.verify((&leaf, &[]), Usage::Client, at, grace).map(|accepted| accepted.expired)
     };
-    assert_eq!(judge(29, GRACE), Ok(false));
-    assert_eq!(judge(36, GRACE), Ok(true));
+    assert_eq!(verify(29, GRACE), Ok(false));
+    assert_eq!(verify(36, GRACE), Ok(true));
     for (days, grace) in [(38, GRACE), (31, Duration::ZERO)] {
-        assert_eq!(judge(days, grace), Err(rustls::CertificateError::Expired.into()), "{days}");
+        assert_eq!(verify(days, grace), Err(rustls::CertificateError::Expired.into()), "{days}");
     }
 }
 
