@@ -1,7 +1,7 @@
 //! Plays the scenarios of `client/conformance/` with this SDK: reads commands from stdin, a line of
 //! JSON each, and answers in the same way.
 //!
-//! With the argument `careless` it uses the SDK wrongly, so that judges can show that they notice.
+//! With the argument `careless` it uses the SDK wrongly, to show that the checkers notice.
 
 use std::{collections::BTreeMap, error::Error as StdError, io, sync::mpsc, time::Duration};
 

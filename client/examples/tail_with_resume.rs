@@ -1,6 +1,6 @@
 //! Following a log, and continuing after a restart.
 //!
-//! A tail continues by itself after broken streams and failed nodes, but not after the end of its
+//! A tail continues automatically after broken streams and failed nodes, but not after the end of its
 //! own process. For that, the consumer stores the next offset together with its results. If it does
 //! both in one transaction, every record is processed exactly once.
 //!

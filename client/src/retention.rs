@@ -33,7 +33,7 @@ pub struct Retention {
     pub max_records: Option<u64>,
     /// For the limits of bytes and records.
     pub on_full: OnFull,
-    /// A log that is empty is deleted after this long without an append.
+    /// An empty log is deleted after this long without an append.
     pub delete_idle: Option<Duration>,
 }
 

@@ -202,8 +202,8 @@ impl Consumer {
         }
     }
 
-    /// Gives records back, to be delivered again after `delay`. For an ordered cursor, to whoever claims
-    /// it next; it is too late for that once the acknowledgement of a later record was sent.
+    /// Gives records back, to be delivered again after `delay`. For an ordered cursor, to the next worker that claims
+    /// it; it is too late for that once the acknowledgement of a later record was sent.
     pub fn give_back(&mut self, delivery: &Delivery, offsets: Range<u64>, delay: Duration) {
         if offsets.is_empty() {
             return;

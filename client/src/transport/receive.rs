@@ -1,4 +1,4 @@
-//! Receives the messages of a stream as soon as they arrive, whether or not somebody reads them.
+//! Receives the messages of a stream as soon as they arrive, whether or not they are being read.
 //!
 //! Unread messages of an HTTP/2 stream harm all other streams of the connection: they use up the
 //! common window, and the library closes a connection with too many small unread messages
@@ -47,7 +47,7 @@ where
     S: Stream<Item = Result<T>> + Send + Unpin + 'static,
 {
     let (queue, taken) = mpsc::unbounded_channel::<(Result<T>, Option<OwnedSemaphorePermit>)>();
-    let room = Arc::new(Semaphore::new(QUEUE_BYTES));
+    let capacity = Arc::new(Semaphore::new(QUEUE_BYTES));
     let to = to.clone();
     runtime::spawn(async move {
         loop {
@@ -58,7 +58,7 @@ where
             let Some(answer) = answer else { return };
             let bytes = answer.as_ref().map_or(0, Message::encoded_len) + OVERHEAD_BYTES;
             let bytes = u32::try_from(bytes.min(QUEUE_BYTES)).expect("the bound is below 4 GiB");
-            if let Ok(permit) = room.clone().try_acquire_many_owned(bytes) {
+            if let Ok(permit) = capacity.clone().try_acquire_many_owned(bytes) {
                 if queue.send((answer, Some(permit))).is_err() {
                     return;
                 }
@@ -72,7 +72,7 @@ where
                 return;
             }
             let permit = tokio::select! {
-                permit = room.clone().acquire_many_owned(bytes) => permit,
+                permit = capacity.clone().acquire_many_owned(bytes) => permit,
                 () = queue.closed() => return,
             };
             let permit = permit.expect("the semaphore is never closed");
