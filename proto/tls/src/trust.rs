@@ -90,7 +90,7 @@ impl Trust {
             Usage::Client => KeyUsage::client_auth(),
         };
         let ends = self
-            .verify((certificate, others), usage, at)
+            .verify_path((certificate, others), usage, at)
             .map_err(|why| Error::InvalidCertificate(reason(why)))?;
         Ok(Accepted { ends: ends.min(facts.not_after), certificate: facts, expired })
     }
@@ -110,7 +110,7 @@ impl Trust {
     }
 
     /// Returns the earliest expiry of the authorities above the certificate.
-    fn verify(
+    fn verify_path(
         &self,
         (certificate, others): (&CertificateDer<'_>, &[CertificateDer<'_>]),
         usage: KeyUsage,
