@@ -10,7 +10,7 @@ use quorate_raft_node::raft::tail_cache::TailCache;
 use quorate_state_machine::{
     apply::ApplyItem,
     batch::{RecordRef, encode},
-    command::{AppendPart, Command},
+    command::{AppendPart, Command, CreateLog},
     entry::EntryBuilder,
     store::{Compression, Store, StoreOptions},
     types::{Batch, LogIndex, LogName, LogPoint, Offset, Term, TimestampMs},
@@ -36,8 +36,12 @@ fn item(index: u64, commands: &[Command]) -> ApplyItem {
 }
 
 fn fill(store: &Store, recent: &TailCache) {
-    let create =
-        Command::CreateLog { name: name(), if_absent: false, read_level: None, retention: None };
+    let create = Command::CreateLog(CreateLog {
+        name: name(),
+        if_absent: false,
+        read_level: None,
+        retention: None,
+    });
     let bytes = encode([RecordRef { value: &[7; 128], ..RecordRef::default() }]);
     let batch = Batch::validate(bytes, None).expect("a valid batch");
     let part = AppendPart {

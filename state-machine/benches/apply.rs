@@ -12,7 +12,7 @@ use criterion::{BenchmarkId, Criterion, Throughput, criterion_group, criterion_m
 use quorate_state_machine::{
     apply::{ApplyItem, commit},
     batch::{RecordRef, encode},
-    command::{AppendPart, Command},
+    command::{AppendPart, Command, CreateLog},
     entry::{EntryBuilder, EntryView},
     memory::Memory,
     types::{Batch, LogIndex, LogName, LogPoint, ProducerId, Sequence, Term, TimestampMs},
@@ -104,12 +104,12 @@ fn apply(c: &mut Criterion) {
         for (records, value) in SHAPES {
             let bytes = batch(records, value);
             let mut memory = Memory::new();
-            let create = Command::CreateLog {
+            let create = Command::CreateLog(CreateLog {
                 name: name(),
                 if_absent: false,
                 read_level: None,
                 retention: None,
-            };
+            });
             memory.apply(&[item(1, pack(&[create]))]).expect("sound");
             // Some history, so that there are rows to read.
             let first = |entry: u64| producer.then_some(entry * APPENDS);

@@ -1,7 +1,10 @@
-//! Reads and writes the fields of entries and stored rows. Reading never panics and never
-//! allocates; the error names what is missing or wrong.
+//! Reads and writes the fields of entries and stored rows. Reading never panics;
+//! the error names what is missing or wrong.
 
-use crate::types::{Digest, ReadLevel};
+use crate::{
+    limits::check_log_name,
+    types::{Digest, LogName, ReadLevel},
+};
 
 /// Bytes that can't be decoded, and why.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -98,12 +101,65 @@ impl<'a> Input<'a> {
         std::str::from_utf8(self.bytes(length)?).map_err(|_| Malformed("text that is not UTF-8"))
     }
 
+    pub(crate) fn flag(&mut self) -> Result<bool, Malformed> {
+        match self.u8()? {
+            0 => Ok(false),
+            1 => Ok(true),
+            _ => Err(Malformed("neither yes nor no")),
+        }
+    }
+
+    /// A valid log name, without allocating.
+    pub(crate) fn log_str(&mut self) -> Result<&'a str, Malformed> {
+        let length = usize::from(self.u8()?);
+        let name = std::str::from_utf8(self.bytes(length)?).ok();
+        name.filter(|name| check_log_name(name).is_ok()).ok_or(Malformed("no valid log name"))
+    }
+
+    pub(crate) fn log_name(&mut self) -> Result<LogName, Malformed> {
+        self.log_str().map(owned)
+    }
+
     pub(crate) fn end(self) -> Result<(), Malformed> {
         if self.0.is_empty() { Ok(()) } else { Err(Malformed("bytes after the end")) }
     }
 }
 
-pub(crate) fn put_varint(out: &mut Vec<u8>, mut value: u64) {
+/// Copies a name that [`Input::log_str`] has checked.
+pub(crate) fn owned(name: &str) -> LogName {
+    LogName::new(name).expect("decoding checks names")
+}
+
+/// Where an encoder writes: a buffer, or a [`Length`]. One function thus gives a value's bytes and its size.
+pub(crate) trait Output {
+    /// Adds the `length` bytes that `write` appends to a buffer.
+    fn put_with(&mut self, length: usize, write: impl FnOnce(&mut Vec<u8>));
+
+    fn push(&mut self, byte: u8) {
+        self.put_with(1, |out| out.push(byte));
+    }
+
+    fn extend_from_slice(&mut self, bytes: &[u8]) {
+        self.put_with(bytes.len(), |out| out.extend_from_slice(bytes));
+    }
+}
+
+impl Output for Vec<u8> {
+    fn put_with(&mut self, _: usize, write: impl FnOnce(&mut Vec<u8>)) {
+        write(self);
+    }
+}
+
+/// Counts bytes instead of storing them.
+pub(crate) struct Length(pub usize);
+
+impl Output for Length {
+    fn put_with(&mut self, length: usize, _: impl FnOnce(&mut Vec<u8>)) {
+        self.0 += length;
+    }
+}
+
+pub(crate) fn put_varint(out: &mut impl Output, mut value: u64) {
     while value >= 0x80 {
         out.push((value & 0x7f) as u8 | 0x80);
         value >>= 7;
@@ -112,7 +168,7 @@ pub(crate) fn put_varint(out: &mut Vec<u8>, mut value: u64) {
 }
 
 /// A flag byte, then 8 bytes if there is a value. So the length is known without encoding.
-pub(crate) fn put_option(out: &mut Vec<u8>, value: Option<u64>) {
+pub(crate) fn put_option(out: &mut impl Output, value: Option<u64>) {
     out.push(u8::from(value.is_some()));
     if let Some(value) = value {
         out.extend_from_slice(&value.to_le_bytes());
@@ -125,13 +181,13 @@ pub(crate) fn option_len(value: Option<u64>) -> usize {
 }
 
 /// One byte for the length, then the text.
-pub(crate) fn put_text(out: &mut Vec<u8>, text: &str) {
+pub(crate) fn put_text(out: &mut impl Output, text: &str) {
     out.push(u8::try_from(text.len()).expect("limits keep such texts below 256 bytes"));
     out.extend_from_slice(text.as_bytes());
 }
 
 /// A number for the level, then the bound if it has one.
-pub(crate) fn put_read_level(out: &mut Vec<u8>, level: Option<ReadLevel>) {
+pub(crate) fn put_read_level(out: &mut impl Output, level: Option<ReadLevel>) {
     match level {
         None => out.push(0),
         Some(ReadLevel::Linearizable) => out.push(1),
@@ -141,11 +197,6 @@ pub(crate) fn put_read_level(out: &mut Vec<u8>, level: Option<ReadLevel>) {
         }
         Some(ReadLevel::Eventual) => out.push(3),
     }
-}
-
-/// Bytes that [`put_read_level`] writes.
-pub(crate) fn read_level_len(level: Option<ReadLevel>) -> usize {
-    if matches!(level, Some(ReadLevel::Bounded { .. })) { 9 } else { 1 }
 }
 
 #[cfg(test)]

@@ -1,198 +1,252 @@
 //! The commands in Raft entries. An entry carries many commands, because the proposer merges
 //! waiting requests, and one leader timestamp for all of them.
+//!
+//! A command lives in the `commands.rs` of its feature: a struct, its `answer!` and its implementation of
+//! `Replicated`. This module only lists the commands and dispatches to them. A new command also needs a variant
+//! of [`Accepted`] for its answer, and a new [format level](crate::level).
 
+use bytes::Bytes;
+
+pub use crate::{
+    access::commands::*, append::commands::*, cursor::commands::*, group::commands::*,
+    logs::commands::*, producers::commands::*, retention::commands::*,
+};
 use crate::{
-    access::{Principal, PrincipalName},
-    cursor::{Ack, Ask, CursorName, Hold, Mode, Start},
-    level::Level,
-    retention::Retention,
-    types::{
-        AccessRevision, Batch, Incarnation, LogName, Offset, ProducerId, ReadLevel, Sequence,
-        WriterEpoch,
-    },
+    access::{self, Permission, PrincipalName},
+    append,
+    apply::{Applied, Context, Done, Session},
+    codec::{Input, Length, Malformed, Output, put_text},
+    cursor::Ack,
+    level::FormatLevel,
+    outcome::Accepted,
+    view::{View, ViewError},
 };
 
-/// One client request.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Command {
-    /// Append one batch to each of one or more logs; all or nothing.
-    Append(Vec<AppendPart>),
-    /// Create a log.
-    CreateLog {
-        /// Its name.
-        name: LogName,
-        /// Return an existing log instead of refusing.
-        if_absent: bool,
-        /// The level of reads that don't ask for one; `None` for the cluster's default.
-        read_level: Option<ReadLevel>,
-        /// The records that it gives up by itself; `None`: none.
-        retention: Option<Retention>,
-    },
-    /// Delete a log.
-    DeleteLog {
-        /// Its name.
-        name: LogName,
-        /// Refuse if the name belongs to another incarnation.
-        incarnation: Option<Incarnation>,
-    },
-    /// Make records below an offset unreadable.
-    TrimLog {
-        /// The log.
-        name: LogName,
-        /// First offset to keep.
-        before: Offset,
-        /// Refuse if the name belongs to another incarnation.
-        incarnation: Option<Incarnation>,
-    },
-    /// Raise the writer epoch.
-    Fence {
-        /// The log.
-        name: LogName,
-        /// The new epoch is at least this.
-        min_epoch: Option<WriterEpoch>,
-        /// Refuse if the name belongs to another incarnation.
-        incarnation: Option<Incarnation>,
-    },
-    /// Set the level of reads that don't ask for one.
-    SetReadLevel {
-        /// The log.
-        name: LogName,
-        /// `None` for the cluster's default.
-        read_level: Option<ReadLevel>,
-        /// Refuse if the name belongs to another incarnation.
-        incarnation: Option<Incarnation>,
-    },
-    /// Set which records a log gives up by itself.
-    SetRetention {
-        /// The log.
-        name: LogName,
-        /// `None`: none.
-        retention: Option<Retention>,
-        /// Refuse if the name belongs to another incarnation.
-        incarnation: Option<Incarnation>,
-    },
-    /// Look at a log: what its retention does not keep goes. The leader proposes this when a log is due.
-    Retain {
-        /// The log.
-        name: LogName,
-        /// The incarnation that is due.
-        incarnation: Incarnation,
-    },
-    /// Record the digests at this log index, for comparison between replicas.
-    MarkDigest,
-    /// Changes nothing. It says that the entries up to this index are committed, so a replica that has it on disk
-    /// applies them at its next start without a leader.
-    Seal(crate::types::LogIndex),
-    /// Raise the group's format level ([`crate::level`]). Every member must be able to apply the
-    /// new level: one that can't stops at this command.
-    RaiseLevel {
-        /// The new level.
-        level: Level,
-        /// The first version that can apply it; at most [`crate::limits::MAX_VERSION_BYTES`].
-        version: String,
-    },
-    /// Forget a producer.
-    EndProducer {
-        /// The log.
-        name: LogName,
-        /// The producer.
-        producer: ProducerId,
-        /// Refuse if the name belongs to another incarnation.
-        incarnation: Option<Incarnation>,
-    },
-    /// Another command, on behalf of a principal: refused unless the principal may do it.
-    As {
-        /// Who asks for it.
-        principal: PrincipalName,
-        /// What is asked for; never an `As`.
-        command: Box<Command>,
-    },
-    /// Change the table of principals.
-    SetAccess(AccessChange),
-    /// Do something with a cursor.
-    Cursor(CursorId, CursorCommand),
-    /// Append, and acknowledge in the same step; all or nothing. If the append is a repetition, nothing
-    /// is acknowledged again.
-    Step {
-        /// See [`Command::Append`]; at least one.
-        parts: Vec<AppendPart>,
-        /// For a cursor each.
-        acks: Vec<(CursorId, Ack)>,
-    },
+/// A command with the type of its answer.
+pub trait Request: Into<Command> {
+    /// What an accepted command returns.
+    type Answer;
+
+    /// Wraps the answer for an [`Outcome`](crate::outcome::Outcome).
+    fn accepted(answer: Self::Answer) -> Accepted;
+
+    /// The inverse of [`Self::accepted`]; `None` for the outcome of another type of command.
+    fn answer(accepted: Accepted) -> Option<Self::Answer>;
 }
 
-/// Which cursor.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct CursorId {
-    /// The log.
-    pub log: LogName,
-    /// Refuse if the log's name belongs to another incarnation.
-    pub incarnation: Option<Incarnation>,
-    /// The cursor's name.
-    pub name: CursorName,
+/// Implements [`Request`]: the answer consists of the fields of a variant of [`Accepted`].
+macro_rules! answer {
+    ($command:ty => $variant:ident($field:ident: $type:ty)) => {
+        $crate::command::answer!($command, $type, $field, $field, $variant($field));
+    };
+    ($command:ty => $variant:ident($($field:ident: $type:ty),+)) => {
+        $crate::command::answer!(
+            $command, ($($type),+), ($($field),+), ($($field),+), $variant($($field),+)
+        );
+    };
+    ($command:ty, $answer:ty, $pattern:pat, $value:expr, $($variant:tt)+) => {
+        impl $crate::command::Request for $command {
+            type Answer = $answer;
+
+            fn accepted($pattern: $answer) -> $crate::outcome::Accepted {
+                $crate::outcome::Accepted::$($variant)+
+            }
+
+            fn answer(accepted: $crate::outcome::Accepted) -> Option<$answer> {
+                match accepted {
+                    $crate::outcome::Accepted::$($variant)+ => Some($value),
+                    _ => None,
+                }
+            }
+        }
+    };
+}
+pub(crate) use answer;
+
+/// The first bytes that a command's encodings have, each with the format level that introduced it. Kinds are
+/// numbered in order across all commands, and never reused.
+pub(crate) type Kinds = &'static [(u8, FormatLevel)];
+
+/// Everything that the state machine knows about a command. Commands that append are the exception: they are
+/// decoded into views of the entry, so that no batch is copied.
+pub(crate) trait Replicated: Request {
+    const KINDS: Kinds;
+
+    /// Writes the kind and the content.
+    fn encode(&self, out: &mut impl Output);
+
+    /// Reads the content that follows `kind`, which is one of [`Self::KINDS`].
+    fn decode(kind: u8, input: &mut Input<'_>) -> Result<Self, Malformed>;
+
+    fn permission(&self) -> Permission<'_>;
+
+    /// Runs an authorized command. A refusal must leave the session unchanged.
+    fn apply<V: View>(&self, session: &mut Session<'_, V>, context: Context<'_>) -> Applied<Self>;
 }
 
-/// What is done with a cursor.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum CursorCommand {
-    /// Get records to work on.
-    Claim(Ask),
-    /// Say what was done with them.
-    Ack(Ack),
-    /// Give back what is left of a claim, and end it.
-    Release {
-        /// Its number.
-        claim: u64,
-        /// It does not count as a delivery of the records from here on.
-        untried_from: Offset,
-    },
-    /// Make it, move it, or change what it keeps.
-    Set {
-        /// The mode of a new one. An existing one keeps its own.
-        mode: Mode,
-        /// Where it moves, or begins; `None`: an existing one stays, a new one begins at the oldest
-        /// record.
-        to: Option<Start>,
-        /// What it keeps; `None`: as it was.
-        hold: Option<Hold>,
-    },
-    /// Delete it.
-    Delete,
+/// The kind of [`Command::As`].
+pub(crate) const AS: u8 = 10;
+
+macro_rules! commands {
+    ($($name:ident,)+) => {
+        /// One client request.
+        #[derive(Clone, Debug, PartialEq, Eq)]
+        pub enum Command {
+            /// An [`Append`] without acknowledgements.
+            Append(Vec<AppendPart>),
+            /// An [`Append`] with acknowledgements.
+            Step { parts: Vec<AppendPart>, acks: Vec<(CursorId, Ack)> },
+            SetAccess(AccessChange),
+            /// Another command, never an `As`, on behalf of a principal. It is refused unless the
+            /// principal has the permission for it.
+            As { principal: PrincipalName, command: Box<Command> },
+            $($name($name),)+
+        }
+
+        /// A decoded command. Those that append borrow from their entry.
+        #[derive(Clone, Debug, PartialEq, Eq)]
+        pub enum CommandView<'a> {
+            Append(Vec<PartView<'a>>),
+            Step { parts: Vec<PartView<'a>>, acks: Vec<(CursorId, Ack)> },
+            SetAccess(Box<AccessView<'a>>),
+            As { principal: &'a str, command: Box<CommandView<'a>> },
+            $($name($name),)+
+        }
+
+        $(impl From<$name> for Command {
+            fn from(command: $name) -> Self {
+                Self::$name(command)
+            }
+        })+
+
+        /// The kinds of all commands.
+        pub(crate) const KINDS: &[Kinds] =
+            &[Append::KINDS, &[(AS, FormatLevel::ACCESS)], AccessChange::KINDS, $($name::KINDS,)+];
+
+        impl Command {
+            /// Writes the kind and the content.
+            pub(crate) fn encode(&self, out: &mut impl Output) {
+                match self {
+                    Self::Append(parts) => Append::encode(parts, None, out),
+                    Self::Step { parts, acks } => Append::encode(parts, Some(acks), out),
+                    Self::SetAccess(change) => change.encode(out),
+                    Self::As { principal, command } => {
+                        assert!(!matches!(**command, Self::As { .. }), "a command has one principal");
+                        out.push(AS);
+                        put_text(out, principal.as_str());
+                        command.encode(out);
+                    }
+                    $(Self::$name(command) => command.encode(out),)+
+                }
+            }
+        }
+
+        impl<'a> CommandView<'a> {
+            /// Decodes `content`, a slice of `entry`.
+            pub(crate) fn decode(entry: &Bytes, content: &'a [u8]) -> Result<Self, Malformed> {
+                let mut input = Input(content);
+                let kind = input.u8()?;
+                let is_in = |kinds: Kinds| kinds.iter().any(|(known, _)| *known == kind);
+                let command = match kind {
+                    AS => {
+                        let principal = access::read_name(&mut input)?;
+                        if input.0.first() == Some(&AS) {
+                            return Err(Malformed("a command of two principals"));
+                        }
+                        let command = Box::new(Self::decode(entry, input.0)?);
+                        return Ok(Self::As { principal, command });
+                    }
+                    _ if is_in(Append::KINDS) => Append::decode(kind, entry, &mut input)?,
+                    _ if is_in(AccessChange::KINDS) => {
+                        Self::SetAccess(Box::new(AccessView::decode(kind, entry, &mut input)?))
+                    }
+                    $(_ if is_in($name::KINDS) => Self::$name($name::decode(kind, &mut input)?),)+
+                    _ => return Err(Malformed("a kind of command this build does not know")),
+                };
+                input.end()?;
+                Ok(command)
+            }
+
+            /// The owned command. Batches are still slices of the entry.
+            #[must_use]
+            pub fn to_command(&self) -> Command {
+                let owned = |parts: &[PartView<'_>]| parts.iter().map(PartView::to_part).collect();
+                match self {
+                    Self::Append(parts) => Command::Append(owned(parts)),
+                    Self::Step { parts, acks } => {
+                        Command::Step { parts: owned(parts), acks: acks.clone() }
+                    }
+                    Self::SetAccess(view) => Command::SetAccess(view.to_change()),
+                    Self::As { principal, command } => Command::As {
+                        principal: PrincipalName::new(principal).expect("decoding checks names"),
+                        command: Box::new(command.to_command()),
+                    },
+                    $(Self::$name(command) => command.clone().into(),)+
+                }
+            }
+
+            pub(crate) fn permission(&self) -> Permission<'_> {
+                match self {
+                    Self::Append(parts) => Append::permission(parts, &[]),
+                    Self::Step { parts, acks } => Append::permission(parts, acks),
+                    Self::SetAccess(_) => AccessChange::permission(),
+                    Self::As { command, .. } => command.permission(),
+                    $(Self::$name(command) => command.permission(),)+
+                }
+            }
+
+            /// The principal on whose behalf it runs.
+            pub(crate) fn principal(&self) -> Option<&'a str> {
+                match self {
+                    Self::As { principal, .. } => Some(principal),
+                    _ => None,
+                }
+            }
+
+            /// Runs an authorized command.
+            pub(crate) fn apply<V: View>(
+                &self,
+                session: &mut Session<'_, V>,
+                context: Context<'_>,
+            ) -> Result<Done<Accepted>, ViewError> {
+                Ok(match self {
+                    Self::Append(parts) => {
+                        append::apply(session, context, parts, &[])?.map(Append::accepted)
+                    }
+                    Self::Step { parts, acks } => {
+                        append::apply(session, context, parts, acks)?.map(Append::accepted)
+                    }
+                    Self::SetAccess(view) => view.apply(session, context)?.map(AccessChange::accepted),
+                    Self::As { command, .. } => command.apply(session, context)?,
+                    $(Self::$name(command) => command.apply(session, context)?.map($name::accepted),)+
+                })
+            }
+        }
+    };
 }
 
-/// A change of the table of principals.
-///
-/// Changes are made in group 0, which gives each the revision of its own log index. The leaders of the
-/// other groups copy them, with the revision that they had there.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct AccessChange {
-    /// The table that the change was made for. Refused if it has another revision meanwhile.
-    pub expected: AccessRevision,
-    /// The revision of the copied table, at least `expected`; `None` for a new one.
-    pub revision: Option<AccessRevision>,
-    /// Whether commands without a principal are refused from then on.
-    pub enforced: bool,
-    /// Random bytes, which become [`crate::access::AccessMeta::node_secret`] if there is none.
-    pub node_secret: [u8; 32],
-    /// New rows; `None` removes a principal.
-    pub changes: Vec<(PrincipalName, Option<Principal>)>,
-    /// Appended to [`crate::access::AUDIT_LOG`] in the same step.
-    pub audit: Option<Batch>,
+commands! {
+    CreateLog, DeleteLog, TrimLog, Fence, SetReadLevel,
+    EndProducer,
+    SetRetention, Retain,
+    ClaimRecords, Acknowledge, Release, SetCursor, DeleteCursor,
+    MarkDigest, Seal, RaiseLevel,
 }
 
-/// The part of an [`Command::Append`] for one log. Every condition that is set must hold.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct AppendPart {
-    /// The log.
-    pub log: LogName,
-    /// Must equal the log's next offset.
-    pub expected_offset: Option<Offset>,
-    /// Must equal the log's writer epoch; required once the log is fenced.
-    pub writer_epoch: Option<WriterEpoch>,
-    /// Deduplication.
-    pub producer: Option<(ProducerId, Sequence)>,
-    /// Must equal the log's incarnation.
-    pub incarnation: Option<Incarnation>,
-    /// The records.
-    pub batch: Batch,
+impl Command {
+    /// Bytes that the command takes in an entry, including its length prefix.
+    #[must_use]
+    pub fn encoded_len(&self) -> usize {
+        let mut length = Length(size_of::<u32>());
+        self.encode(&mut length);
+        length.0
+    }
+}
+
+/// The bytes of the command itself, without its principal.
+pub(crate) fn inner(content: &[u8]) -> &[u8] {
+    match content {
+        [AS, length, rest @ ..] => rest.get(usize::from(*length)..).unwrap_or_default(),
+        _ => content,
+    }
 }

@@ -3,8 +3,8 @@
 //! Replicas with different builds apply the same entries and must get the same state. So nothing
 //! new may appear in an entry or a row until every member of the group can apply it. The group's
 //! level defines what may appear. It is part of the replicated state, and only
-//! [`crate::command::Command::RaiseLevel`] raises it. [`SINCE`] lists every form with the level
-//! that introduced it.
+//! [`crate::command::RaiseLevel`] raises it. Each command lists its kinds with the levels that
+//! introduced them, and [`SINCE`] lists all other forms.
 //!
 //! Rules for a new form:
 //! - It gets a new number. A known number never gets a new option or meaning: all builds that know
@@ -20,9 +20,9 @@ use std::fmt;
 
 /// A format level. Groups start at the first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Level(pub u32);
+pub struct FormatLevel(pub u32);
 
-impl Level {
+impl FormatLevel {
     /// The level of the first release.
     pub const FIRST: Self = Self(1);
     /// Adds the end of producers, eviction of those that have been idle longest, the group's clock,
@@ -61,13 +61,13 @@ impl Level {
     }
 }
 
-impl Default for Level {
+impl Default for FormatLevel {
     fn default() -> Self {
         Self::FIRST
     }
 }
 
-impl fmt::Display for Level {
+impl fmt::Display for FormatLevel {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.0.fmt(f)
     }
@@ -104,69 +104,42 @@ pub enum Form {
     Cursors,
 }
 
-/// Every form, by its number, with the level that introduced it.
-pub const SINCE: &[(Form, u8, Level)] = &[
-    (Form::Entry, 1, Level::FIRST),
+/// Every form except the kinds of commands, by its number, with the level that introduced it.
+pub const SINCE: &[(Form, u8, FormatLevel)] = &[
+    (Form::Entry, 1, FormatLevel::FIRST),
     // With the leader's tenure.
-    (Form::Entry, 2, Level::PRODUCERS),
-    (Form::Command, 1, Level::FIRST), // append
-    (Form::Command, 2, Level::FIRST), // create
-    (Form::Command, 3, Level::FIRST), // delete
-    (Form::Command, 4, Level::FIRST), // trim
-    (Form::Command, 5, Level::FIRST), // fence
-    (Form::Command, 6, Level::FIRST), // mark
-    (Form::Command, 7, Level::FIRST), // read level
-    // Raise the level. Groups of the first level apply it too: it is how they leave that level.
-    (Form::Command, 8, Level::PRODUCERS),
-    (Form::Command, 9, Level::PRODUCERS),   // end a producer
-    (Form::Command, 10, Level::ACCESS),     // another one, on behalf of a principal
-    (Form::Command, 11, Level::ACCESS),     // change principals
-    (Form::Command, 12, Level::RETENTION),  // create, with retention
-    (Form::Command, 13, Level::RETENTION),  // set retention
-    (Form::Command, 14, Level::RETENTION),  // carry it out
-    (Form::Command, 15, Level::CURSORS),    // change principals, with what they may store
-    (Form::Command, 16, Level::CURSORS),    // claim records
-    (Form::Command, 17, Level::CURSORS),    // acknowledge them
-    (Form::Command, 18, Level::CURSORS),    // set a cursor
-    (Form::Command, 19, Level::CURSORS),    // delete it
-    (Form::Command, 20, Level::CURSORS),    // append, and acknowledge in the same step
-    (Form::Command, 21, Level::DELIVERIES), // claim records, with a limit on deliveries
-    (Form::Command, 22, Level::DELIVERIES), // release a claim with untried records
-    (Form::Command, 23, Level::SEALS),      // seal
-    (Form::Command, 24, Level::SEALS), // create, with retention that trims acknowledged records
-    (Form::Command, 25, Level::SEALS), // set such retention
-    (Form::Command, 26, Level::SEALS), // append and acknowledge, with dead letters
-    (Form::Group, 1, Level::FIRST),
+    (Form::Entry, 2, FormatLevel::PRODUCERS),
+    (Form::Group, 1, FormatLevel::FIRST),
     // Begins with the level and the version that it needs, like the rows of all later levels.
-    (Form::Group, 2, Level::PRODUCERS),
-    (Form::Log, 1, Level::FIRST),
-    (Form::Log, 2, Level::FIRST),     // with a read level
-    (Form::Log, 3, Level::RETENTION), // with any of several additions
-    (Form::Log, 4, Level::CURSORS),   // with an owner
-    (Form::Log, 5, Level::SEALS),     // 3, with retention that trims acknowledged records
-    (Form::Log, 6, Level::SEALS),     // 4, with such retention
-    (Form::Producer, 1, Level::FIRST),
-    (Form::Chunk, 1, Level::FIRST),
-    (Form::Mark, 1, Level::FIRST),
-    (Form::Part, 1, Level::FIRST),
-    (Form::Record, 1, Level::FIRST),     // value
-    (Form::Record, 2, Level::FIRST),     // key
-    (Form::Record, 3, Level::FIRST),     // headers
-    (Form::Record, 4, Level::PRODUCERS), // deletes its key
-    (Form::Principal, 1, Level::ACCESS),
-    (Form::Principal, 2, Level::CURSORS), // with a limit on what it stores
-    (Form::Access, 1, Level::ACCESS),
-    (Form::Cursor, 1, Level::CURSORS),
-    (Form::Cursor, 2, Level::SEALS), // with states that were stored without records
-    (Form::Cursor, 3, Level::SEALS), // with dead letters
-    (Form::Cursors, 1, Level::CURSORS),
+    (Form::Group, 2, FormatLevel::PRODUCERS),
+    (Form::Log, 1, FormatLevel::FIRST),
+    (Form::Log, 2, FormatLevel::FIRST),     // with a read level
+    (Form::Log, 3, FormatLevel::RETENTION), // with any of several additions
+    (Form::Log, 4, FormatLevel::CURSORS),   // with an owner
+    (Form::Log, 5, FormatLevel::SEALS),     // 3, with retention that trims acknowledged records
+    (Form::Log, 6, FormatLevel::SEALS),     // 4, with such retention
+    (Form::Producer, 1, FormatLevel::FIRST),
+    (Form::Chunk, 1, FormatLevel::FIRST),
+    (Form::Mark, 1, FormatLevel::FIRST),
+    (Form::Part, 1, FormatLevel::FIRST),
+    (Form::Record, 1, FormatLevel::FIRST),     // value
+    (Form::Record, 2, FormatLevel::FIRST),     // key
+    (Form::Record, 3, FormatLevel::FIRST),     // headers
+    (Form::Record, 4, FormatLevel::PRODUCERS), // deletes its key
+    (Form::Principal, 1, FormatLevel::ACCESS),
+    (Form::Principal, 2, FormatLevel::CURSORS), // with a limit on what it stores
+    (Form::Access, 1, FormatLevel::ACCESS),
+    (Form::Cursor, 1, FormatLevel::CURSORS),
+    (Form::Cursor, 2, FormatLevel::SEALS), // with states that were stored without records
+    (Form::Cursor, 3, FormatLevel::SEALS), // with dead letters
+    (Form::Cursors, 1, FormatLevel::CURSORS),
 ];
 
 /// The meaning of a number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Found {
     /// A form, introduced by this level.
-    Since(Level),
+    Since(FormatLevel),
     /// A form of a later build.
     Later,
     /// Nothing, in any build: the bytes are damaged.
@@ -176,11 +149,20 @@ pub enum Found {
 /// Looks a number up.
 #[must_use]
 pub fn find(form: Form, number: u8) -> Found {
-    let of_form = || SINCE.iter().filter(|(of, ..)| *of == form);
-    match of_form().find(|(_, known, _)| *known == number) {
-        Some((.., level)) => Found::Since(*level),
-        // Numbers are given in order.
-        None if of_form().all(|(_, known, _)| *known < number) => Found::Later,
+    match form {
+        Form::Command => search(crate::command::KINDS.iter().copied().flatten().copied(), number),
+        _ => search(
+            SINCE.iter().filter(|(of, ..)| *of == form).map(|(_, known, level)| (*known, *level)),
+            number,
+        ),
+    }
+}
+
+fn search(mut forms: impl Iterator<Item = (u8, FormatLevel)> + Clone, number: u8) -> Found {
+    match forms.clone().find(|(known, _)| *known == number) {
+        Some((_, level)) => Found::Since(level),
+        // Numbers are assigned in order.
+        None if forms.all(|(known, _)| known < number) => Found::Later,
         None => Found::Never,
     }
 }
@@ -209,7 +191,7 @@ mod tests {
     use crate::{
         access::{AccessMeta, Principal},
         cursor::{Cursor, Summary},
-        dedupe, entry, values,
+        entry, producers, values,
     };
 
     /// Whether this build reads the form. What follows the first byte is wrong on purpose: only a
@@ -227,11 +209,14 @@ mod tests {
                     other => other.to_string(),
                 })
             }
-            Form::Command => entry::decode_command(&bytes).err().map(|why| why.to_string()),
+            Form::Command => {
+                let entry = bytes.to_vec().into();
+                entry::CommandView::decode(&entry, &entry).err().map(|why| why.to_string())
+            }
             Form::Group => values::GroupMeta::decode(&bytes).err().map(|why| why.to_string()),
             Form::Log => values::LogMeta::decode(&bytes).err().map(|why| why.to_string()),
-            Form::Producer => dedupe::Head::decode(&bytes).err().map(|why| why.to_string()),
-            Form::Chunk => dedupe::decode_chunk(&bytes).err().map(|why| why.to_string()),
+            Form::Producer => producers::Head::decode(&bytes).err().map(|why| why.to_string()),
+            Form::Chunk => producers::decode_chunk(&bytes).err().map(|why| why.to_string()),
             Form::Mark => values::DigestMark::decode(&bytes).err().map(|why| why.to_string()),
             Form::Part => entry::PartHeader::parse(&bytes).err().map(|why| why.to_string()),
             Form::Principal => Principal::decode(&bytes).err().map(|why| why.to_string()),
@@ -271,22 +256,35 @@ mod tests {
                 assert_eq!(is_read(form, number), listed, "{form:?} {number}");
             }
         }
-        assert!(SINCE.iter().all(|(.., level)| *level <= Level::HIGHEST));
+        assert!(SINCE.iter().all(|(.., level)| *level <= FormatLevel::HIGHEST));
         assert_eq!(find(Command, 0), Found::Never);
         assert_eq!(find(Command, 200), Found::Later);
     }
 
+    /// Released kinds keep their levels, and no two commands share a kind.
+    #[test]
+    fn kinds_are_numbered_in_order_and_keep_their_levels() {
+        let mut kinds = crate::command::KINDS.concat();
+        kinds.sort_unstable();
+        assert!(kinds.iter().zip(1..).all(|((kind, _), expected)| *kind == expected), "{kinds:?}");
+        let levels: Vec<_> = kinds.iter().map(|(_, level)| level.0).collect();
+        assert!(levels.is_sorted() && levels.last() <= Some(&FormatLevel::HIGHEST.0), "{kinds:?}");
+        let counts =
+            [1, 2, 3, 4, 5, 6, 7, 8].map(|level| levels.iter().filter(|of| **of == level).count());
+        assert_eq!(counts, [7, 2, 2, 3, 6, 2, 0, 4]);
+    }
+
     #[test]
     fn every_level_names_the_version_that_brought_it() {
-        for level in 1..=Level::HIGHEST.0 {
-            assert!(Level(level).version().is_some(), "level {level}");
+        for level in 1..=FormatLevel::HIGHEST.0 {
+            assert!(FormatLevel(level).version().is_some(), "level {level}");
         }
-        assert_eq!(Level(Level::HIGHEST.0 + 1).version(), None);
+        assert_eq!(FormatLevel(FormatLevel::HIGHEST.0 + 1).version(), None);
         // Otherwise a message would ask people to install a version that they already run.
         let numbers = |version: &str| -> Vec<u32> {
             version.split('.').map(|n| n.parse().expect("a number")).collect()
         };
-        let newest = Level::HIGHEST.version().expect("checked above");
+        let newest = FormatLevel::HIGHEST.version().expect("checked above");
         assert!(numbers(env!("CARGO_PKG_VERSION")) >= numbers(newest));
     }
 }

@@ -7,17 +7,28 @@
 //! | modules | what they hold |
 //! |---|---|
 //! | `types`, `limits`, `level` | the domain's types; every limit; which formats a group may use |
-//! | `command`, `outcome` | what a client asks for, and the answer |
-//! | `access` | who may do what |
-//! | `retention`, `ages` | which records a log gives up by itself; how old they are |
-//! | `cursor` | named positions in a log, and who works on what follows |
+//! | `command`, `outcome` | the list of commands, and their answers and refusals |
 //! | `batch`, `entry` | the bytes of a batch of records, and of a Raft entry |
-//! | `keys`, `values`, `dedupe`, `digest`, `clock` | the stored state |
+//! | `keys`, `values`, `digest`, `clock` | the stored state |
 //! | `apply`, `change`, `read` | how entries change the state, and how it is read |
 //! | `view`, `memory`, `rocks`, `image`, `store` | where the state is kept |
 //! | `planted` | faults that tests switch on |
+//!
+//! Each feature has a folder. Its `commands.rs` has every command's definition, answer, codec, format
+//! level, permission and apply.
+//!
+//! | feature | what it covers |
+//! |---|---|
+//! | `logs` | creating, deleting, trimming and fencing logs |
+//! | `append` | appends and their conditions |
+//! | `producers` | deduplication of retried appends |
+//! | `retention` | when records expire |
+//! | `cursor` | named positions in a log, and the workers' claims |
+//! | `access` | principals and permissions |
+//! | `group` | digest marks, seals and the format level |
+
 pub mod access;
-pub mod ages;
+mod append;
 pub mod apply;
 pub mod batch;
 pub mod change;
@@ -25,16 +36,18 @@ pub mod clock;
 mod codec;
 pub mod command;
 pub mod cursor;
-pub mod dedupe;
 pub mod digest;
 pub mod entry;
+mod group;
 pub mod image;
 pub mod keys;
 pub mod level;
 pub mod limits;
+mod logs;
 pub mod memory;
 pub mod outcome;
 pub mod planted;
+pub mod producers;
 pub mod read;
 pub mod retention;
 #[cfg(feature = "rocksdb")]

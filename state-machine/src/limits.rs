@@ -198,7 +198,7 @@ const _: () = {
     assert!(PRODUCER_TTL_MS.is_multiple_of(PRODUCER_BUCKET_MS), "the TTL is whole buckets");
     assert!((PRODUCERS_EVICTED as u64) < MAX_PRODUCERS_PER_LOG, "most producers stay");
     assert!(MAX_VERSION_BYTES <= u8::MAX as usize, "a version's length is one byte");
-    assert!(PRODUCER_WINDOW.is_multiple_of(crate::dedupe::CHUNK), "the window is whole chunks");
+    assert!(PRODUCER_WINDOW.is_multiple_of(crate::producers::CHUNK), "the window is whole chunks");
 };
 
 fn check(

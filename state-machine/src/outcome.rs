@@ -4,7 +4,7 @@
 use crate::{
     access::Action,
     cursor::{Claimed, Cursor, CursorName},
-    level::Level,
+    level::FormatLevel,
     retention::Retention,
     types::{
         AccessRevision, Incarnation, LogIndex, LogName, LogPoint, Offset, ReadLevel, Sequence,
@@ -59,7 +59,7 @@ pub enum Accepted {
     /// A seal, which changes nothing.
     Sealed,
     /// The group's level after the command.
-    Raised(Level),
+    Raised(FormatLevel),
     /// The log, and whether it knew the producer.
     ProducerEnded(Incarnation, bool),
     /// The revision of the table of principals that is in force, and where the audit record went, if

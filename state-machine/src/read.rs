@@ -14,7 +14,7 @@ use crate::{
     access::{AccessMeta, Principal, PrincipalName},
     cursor::{Cursor, CursorName},
     keys::{self, BATCH, BatchKey, CURSOR},
-    level::Level,
+    level::FormatLevel,
     outcome::LogDescription,
     retention::Retention,
     types::{
@@ -77,14 +77,14 @@ impl<V: View> Reader<V> {
 
     /// The group's format level.
     #[must_use]
-    pub fn level(&self) -> Level {
+    pub fn level(&self) -> FormatLevel {
         self.group.level
     }
 
-    /// The group's clock; `None` below [`Level::PRODUCERS`].
+    /// The group's clock; `None` below [`FormatLevel::PRODUCERS`].
     #[must_use]
     pub fn clock(&self) -> Option<TimestampMs> {
-        (self.group.level >= Level::PRODUCERS).then(|| self.group.clock.now())
+        (self.group.level >= FormatLevel::PRODUCERS).then(|| self.group.clock.now())
     }
 
     /// Number of logs.
@@ -193,7 +193,7 @@ impl<V: View> Reader<V> {
         retention: &Retention,
         wall: TimestampMs,
     ) -> Result<Option<Offset>, ViewError> {
-        crate::apply::preview(&self.view, name.as_str(), retention, wall)
+        crate::retention::apply::preview(&self.view, name.as_str(), retention, wall)
     }
 
     /// Up to `limit` cursors of a log whose names sort after `after`, in order of their names.

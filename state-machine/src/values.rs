@@ -19,7 +19,7 @@ mod tests {
     use super::{group::FORMAT_LEVELLED, *};
     use crate::{
         clock::GroupClock,
-        level::Level,
+        level::FormatLevel,
         types::{
             Digest, Incarnation, LogIndex, LogName, LogPoint, Offset, ReadLevel, Term, TimestampMs,
             WriterEpoch,
@@ -39,7 +39,7 @@ mod tests {
         };
         assert_eq!(GroupMeta::decode(&group.encode()), Ok(group.clone()));
         let raised = GroupMeta {
-            level: Level(2),
+            level: FormatLevel(2),
             version: "0.2.0".to_owned(),
             clock: GroupClock::starting(TimestampMs(1 << 41), Term(3)),
             ..group

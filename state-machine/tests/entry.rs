@@ -5,12 +5,15 @@ use proptest::{collection::vec, option, prelude::*};
 use quorate_state_machine::{
     batch::{RecordRef, encode},
     clock::Tenure,
-    command::{AppendPart, Command},
+    command::{
+        AppendPart, Command, CreateLog, DeleteLog, EndProducer, Fence, MarkDigest, RaiseLevel,
+        Retain, Seal, SetReadLevel, SetRetention, TrimLog,
+    },
     entry::{
         CommandView, ENTRY_OVERHEAD, EntryBuilder, EntryError, EntryView, MAX_PART_HEADER_BYTES,
         MAX_PART_OVERHEAD, PartHeader,
     },
-    level::Level,
+    level::FormatLevel,
     limits::{MAX_ENTRY_COMMANDS, MAX_LOG_NAME_BYTES},
     retention::{OnFull, Retention},
     types::{
@@ -77,40 +80,40 @@ fn command() -> impl Strategy<Value = Command> {
     prop_oneof![
         3 => vec(part(), 1..5).prop_map(Command::Append),
         1 => (name(), any::<bool>(), read_level(), retention()).prop_map(
-            |(name, if_absent, read_level, retention)| Command::CreateLog {
+            |(name, if_absent, read_level, retention)| Command::CreateLog(CreateLog {
                 name,
                 if_absent,
                 read_level,
                 retention,
-            }
+            })
         ),
         1 => (name(), retention(), incarnation()).prop_map(|(name, retention, incarnation)| {
-            Command::SetRetention { name, retention, incarnation }
+            Command::SetRetention(SetRetention { name, retention, incarnation })
         }),
         1 => (name(), any::<u64>()).prop_map(|(name, incarnation)| {
-            Command::Retain { name, incarnation: Incarnation(incarnation) }
+            Command::Retain(Retain { name, incarnation: Incarnation(incarnation) })
         }),
         1 => (name(), read_level(), incarnation()).prop_map(|(name, read_level, incarnation)| {
-            Command::SetReadLevel { name, read_level, incarnation }
+            Command::SetReadLevel(SetReadLevel { name, read_level, incarnation })
         }),
         1 => (name(), incarnation())
-            .prop_map(|(name, incarnation)| Command::DeleteLog { name, incarnation }),
+            .prop_map(|(name, incarnation)| Command::DeleteLog(DeleteLog { name, incarnation })),
         1 => (name(), any::<u64>(), incarnation()).prop_map(|(name, before, incarnation)| {
-            Command::TrimLog { name, before: Offset(before), incarnation }
+            Command::TrimLog(TrimLog { name, before: Offset(before), incarnation })
         }),
         1 => (name(), option::of(any::<u64>()), incarnation()).prop_map(
-            |(name, min, incarnation)| Command::Fence {
+            |(name, min, incarnation)| Command::Fence(Fence {
                 name,
                 min_epoch: min.map(WriterEpoch),
                 incarnation,
-            }
+            })
         ),
-        1 => prop_oneof![Just(Command::MarkDigest), any::<u64>().prop_map(|at| Command::Seal(quorate_state_machine::types::LogIndex(at)))],
+        1 => prop_oneof![Just(Command::MarkDigest(MarkDigest)), any::<u64>().prop_map(|at| Command::Seal(Seal { upto: quorate_state_machine::types::LogIndex(at) }))],
         1 => (any::<u32>(), "[0-9.]{0,32}").prop_map(|(level, version)| {
-            Command::RaiseLevel { level: Level(level), version }
+            Command::RaiseLevel(RaiseLevel { level: FormatLevel(level), version })
         }),
         1 => (name(), any::<[u8; 16]>(), incarnation()).prop_map(|(name, id, incarnation)| {
-            Command::EndProducer { name, producer: ProducerId(id), incarnation }
+            Command::EndProducer(EndProducer { name, producer: ProducerId(id), incarnation })
         }),
     ]
 }
@@ -220,24 +223,24 @@ fn the_largest_overheads_are_as_stated() {
 
 #[test]
 fn an_entry_of_another_version_says_which() {
-    let mut entry = pack(0, &[Command::MarkDigest]).to_vec();
+    let mut entry = pack(0, &[Command::MarkDigest(MarkDigest)]).to_vec();
     entry[0] = 200;
     assert_eq!(EntryView::parse(&entry.into()).unwrap_err(), EntryError::Version(200));
 }
 
 #[test]
 fn an_entry_holds_as_many_commands_as_it_can_count() {
-    let commands = vec![Command::MarkDigest; MAX_ENTRY_COMMANDS];
+    let commands = vec![Command::MarkDigest(MarkDigest); MAX_ENTRY_COMMANDS];
     let entry = pack(0, &commands);
     let view = EntryView::parse(&entry).expect("just written");
     assert_eq!(view.len(), MAX_ENTRY_COMMANDS);
-    assert!(view.commands().all(|command| command == Ok(CommandView::MarkDigest)));
+    assert!(view.commands().all(|command| command == Ok(CommandView::MarkDigest(MarkDigest))));
 }
 
 #[test]
 #[should_panic(expected = "an entry has room for 65,535 commands")]
 fn one_command_more_is_a_mistake_of_the_caller() {
-    pack(0, &vec![Command::MarkDigest; MAX_ENTRY_COMMANDS + 1]);
+    pack(0, &vec![Command::MarkDigest(MarkDigest); MAX_ENTRY_COMMANDS + 1]);
 }
 
 #[test]

@@ -4,9 +4,9 @@
 use quorate_state_machine::{
     apply::ApplyItem,
     batch::{RecordRef, encode},
-    command::{AppendPart, Command},
+    command::{AppendPart, Command, CreateLog, RaiseLevel},
     entry::EntryBuilder,
-    level::Level,
+    level::FormatLevel,
     limits::{MAX_PRODUCERS_PER_LOG, PRODUCERS_EVICTED},
     memory::Memory,
     outcome::{Accepted, Outcome, Refused},
@@ -41,12 +41,12 @@ fn append(producer: u64, sequence: u64) -> Command {
 impl Group {
     fn new() -> Self {
         let mut this = Self { state: Memory::new(), index: 0 };
-        this.apply(&[Command::CreateLog {
+        this.apply(&[Command::CreateLog(CreateLog {
             name: name(),
             if_absent: false,
             read_level: None,
             retention: None,
-        }]);
+        })]);
         this
     }
 
@@ -73,9 +73,12 @@ impl Group {
     }
 
     fn raise(&mut self) {
-        let raise = Command::RaiseLevel { level: Level::PRODUCERS, version: "0.2.0".to_owned() };
+        let raise = Command::RaiseLevel(RaiseLevel {
+            level: FormatLevel::PRODUCERS,
+            version: "0.2.0".to_owned(),
+        });
         let outcomes = self.apply(&[raise]);
-        assert_eq!(outcomes[0].result, Ok(Accepted::Raised(Level::PRODUCERS)));
+        assert_eq!(outcomes[0].result, Ok(Accepted::Raised(FormatLevel::PRODUCERS)));
     }
 
     fn remembered(&self) -> u64 {

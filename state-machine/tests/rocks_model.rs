@@ -18,9 +18,9 @@ use proptest::{
 };
 use quorate_state_machine::{
     apply::ApplyItem,
-    command::{AppendPart, Command},
+    command::{AppendPart, Command, CreateLog, EndProducer, MarkDigest, RaiseLevel, SetReadLevel},
     keys,
-    level::Level,
+    level::FormatLevel,
     memory::Memory,
     outcome::Outcome,
     rocks::{Compression, Store, StoreOptions},
@@ -89,22 +89,22 @@ fn a_command() -> impl Strategy<Value = Command> {
         14 => an_append().prop_map(|part| Command::Append(vec![part])),
         3 => prop::collection::vec(an_append(), 2..4).prop_map(Command::Append),
         4 => log().prop_map(create),
-        1 => log().prop_map(|log| Command::CreateLog { name: name(log), if_absent: false, read_level: None, retention: None }),
+        1 => log().prop_map(|log| Command::CreateLog(CreateLog { name: name(log), if_absent: false, read_level: None, retention: None })),
         1 => log().prop_map(delete),
         4 => (log(), 0..25_u64).prop_map(|(log, before)| trim(log, before)),
         2 => (log(), prop::option::of(0..4_u64)).prop_map(|(log, min)| fence(log, min)),
-        1 => (log(), prop::option::of(0..3_u64)).prop_map(|(log, ms)| Command::SetReadLevel {
+        1 => (log(), prop::option::of(0..3_u64)).prop_map(|(log, ms)| Command::SetReadLevel(SetReadLevel {
             name: name(log),
             read_level: ms.map(|ms| ReadLevel::Bounded { max_staleness_ms: ms }),
             incarnation: None,
-        }),
-        1 => Just(Command::MarkDigest),
-        1 => Just(Command::RaiseLevel { level: Level::HIGHEST, version: "0.2.0".to_owned() }),
-        1 => (log(), 0..3_u8).prop_map(|(log, id)| Command::EndProducer {
+        })),
+        1 => Just(Command::MarkDigest(MarkDigest)),
+        1 => Just(Command::RaiseLevel(RaiseLevel { level: FormatLevel::HIGHEST, version: "0.2.0".to_owned() })),
+        1 => (log(), 0..3_u8).prop_map(|(log, id)| Command::EndProducer(EndProducer {
             name: name(log),
             producer: ProducerId([id; 16]),
             incarnation: None,
-        }),
+        })),
     ]
 }
 

@@ -9,7 +9,7 @@ use quorate_jepsen_core::{
     seed::Seed,
 };
 use quorate_raft_node::raft::settings::Timing;
-use quorate_state_machine::{level::Level, planted};
+use quorate_state_machine::{level::FormatLevel, planted};
 
 use crate::{
     cluster::{self, Cluster, Shape},
@@ -340,7 +340,8 @@ impl Run {
         let disks: Vec<_> = self.shape.all_ids().map(crate::disk::stats).collect();
         let nodes = cluster::in_service().into_iter().filter_map(cluster::node);
         let levels = nodes.flat_map(|node| node.groups()).map(|group| group.state().level());
-        let (newest, held_back): (Vec<_>, Vec<_>) = levels.partition(|l| *l == Level::HIGHEST);
+        let (newest, held_back): (Vec<_>, Vec<_>) =
+            levels.partition(|l| *l == FormatLevel::HIGHEST);
         // Before the world, so that no part of a node outlives it.
         self.cluster = None;
         let ticks = world::tick();

@@ -7,10 +7,10 @@ use quorate_proto::v1::{
 };
 use quorate_state_machine::{
     batch::{self, RecordRef},
-    command::{AppendPart, Command},
-    level::Level,
+    command::{Append, AppendPart},
+    level::FormatLevel,
     limits,
-    outcome::{Accepted, Appended, Outcome},
+    outcome::{Appended, Outcome},
     planted,
     types::{Batch, GroupId, Incarnation, LogName, Offset, ProducerId, Sequence, WriterEpoch},
 };
@@ -36,7 +36,7 @@ pub(super) async fn part(
         Some(p) => Some((producer_id(&p.id)?, Sequence(p.sequence))),
     };
     let (batch, level) = batch_of(wire.batch, wire.batch_crc32c, &wire.records)?;
-    if level > Level::FIRST {
+    if level > FormatLevel::FIRST {
         // Rare steps are boxed: the future of each append would be as large as theirs.
         Box::pin(levels::needs(context, group, level, "a record that deletes its key")).await?;
     }
@@ -64,7 +64,7 @@ fn batch_of(
     encoded: Bytes,
     crc32c: Option<u32>,
     records: &[quorate_proto::v1::Record],
-) -> Result<(Batch, Level), ApiError> {
+) -> Result<(Batch, FormatLevel), ApiError> {
     match (encoded.is_empty(), records.is_empty()) {
         (false, true) => Ok(Batch::check(encoded, crc32c)?),
         (true, false) => {
@@ -96,17 +96,16 @@ fn appended(a: &Appended) -> AppendedPart {
 /// Counts an answered append in the metrics.
 pub(super) fn count(
     context: &Context,
-    result: Result<&Accepted, &ApiError>,
+    result: Result<&Vec<Appended>, &ApiError>,
     bytes: usize,
     started: runtime::Instant,
 ) {
     let (outcome, records) = match result {
-        Ok(Accepted::Appended(parts)) if parts.iter().all(|p| p.deduplicated) => ("repeated", 0),
-        Ok(Accepted::Appended(parts)) => {
+        Ok(parts) if parts.iter().all(|p| p.deduplicated) => ("repeated", 0),
+        Ok(parts) => {
             let records = parts.iter().map(|p| p.next_offset.0 - p.first_offset.0).sum();
             ("appended", records)
         }
-        Ok(_) => unreachable!("an append command is answered with Appended"),
         Err(error) if error.0.effect() == Effect::Unknown => ("unknown", 0),
         Err(_) => ("refused", 0),
     };
@@ -144,12 +143,9 @@ impl Acknowledge {
 pub(super) fn response(
     context: &Context,
     group: GroupId,
-    (outcome, accepted): &(Outcome, Accepted),
+    (outcome, parts): &(Outcome, Vec<Appended>),
     durable_on: Vec<u64>,
 ) -> AppendResponse {
-    let Accepted::Appended(parts) = accepted else {
-        unreachable!("an append command is answered with Appended");
-    };
     let part = parts.first().expect("one answer per part");
     let (position, stamp) = context.receipt(group, outcome, part.incarnation);
     AppendResponse { part: Some(appended(part)), position, stamp, durable_on }
@@ -191,7 +187,7 @@ pub(super) async fn append(
     {
         return Ok(response(context, group, &done, Vec::new()));
     }
-    let done = context.execute(group, caller.asks(Command::Append(vec![part])), deadline).await;
+    let done = context.execute(group, caller.asks(Append::one(part)), deadline).await;
     count(context, done.as_ref().map(|(_, accepted)| accepted), bytes, started);
     let done = done?;
     let durable_on = acknowledge.reached(context, group, &done.0, deadline).await?;
@@ -229,17 +225,11 @@ pub(super) async fn append_multi(
     let (_, group) =
         home.ok_or_else(|| ApiError::invalid("the append has no parts; it needs at least one"))?;
     let acks = cursors::acks(context, group, &parts, request.acknowledgements).await?;
-    let command = match acks.is_empty() {
-        true => Command::Append(parts),
-        false => Command::Step { parts, acks },
-    };
+    let command = Append { parts, acks };
     let started = runtime::now();
     let done = context.execute(group, caller.asks(command), deadline).await;
     count(context, done.as_ref().map(|(_, accepted)| accepted), bytes, started);
-    let (outcome, accepted) = done?;
-    let Accepted::Appended(parts) = accepted else {
-        unreachable!("an append command is answered with Appended");
-    };
+    let (outcome, parts) = done?;
     let (position, stamp) = context.receipt(group, &outcome, Incarnation(0));
     let durable_on = acknowledge.reached(context, group, &outcome, deadline).await?;
     let parts = parts.iter().map(appended).collect();

@@ -11,7 +11,10 @@ use futures::Stream;
 use quorate_proto::v1::{
     AppendStreamRequest, AppendStreamResponse, Effect, append_stream_response::Result as Answer,
 };
-use quorate_state_machine::{command::Command, types::GroupId};
+use quorate_state_machine::{
+    command::{Append, Request as _},
+    types::GroupId,
+};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 use tonic::{Status, Streaming};
 
@@ -137,7 +140,7 @@ async fn submit(
     let wire = append.part.ok_or_else(|| ApiError::invalid("the append has no part"))?;
     let (group, part) = append::part(context, wire).await?;
     let (bytes, started) = (part.batch.bytes.len(), runtime::now());
-    let receiver = context.submit(group, caller.asks(Command::Append(vec![part])))?;
+    let receiver = context.submit(group, caller.asks(Append::one(part)))?;
     let longest = Deadline::default_for_streams();
     let deadline = match append.timeout_ms {
         0 => longest,
@@ -155,7 +158,8 @@ async fn answer(
         Pending::Refused(error) => Err(*error),
         Pending::Submitted(submitted) => {
             let Submitted { group, receiver, deadline, bytes, started, acknowledge } = submitted;
-            let done = deadline.run(context::accept(group, receiver), Effect::Unknown);
+            let done =
+                deadline.run(context::accept(group, receiver, Append::answer), Effect::Unknown);
             let done = tokio::select! {
                 biased;
                 done = done => done,

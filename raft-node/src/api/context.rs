@@ -251,10 +251,10 @@ impl Context {
     ///
     /// # Errors
     /// The node is stopping or overloaded, or lacks the group. The command has no effect then.
-    pub fn submit(
+    pub fn submit<A>(
         &self,
         group: GroupId,
-        Judged(command): Judged,
+        Judged { command, .. }: Judged<A>,
     ) -> Result<oneshot::Receiver<Answer>, ApiError> {
         if self.stop.is_cancelled() {
             return Err(ApiError::shutting_down());
@@ -276,14 +276,15 @@ impl Context {
     ///
     /// # Errors
     /// As [`Self::submit`], the write's failure, or the state machine's refusal.
-    pub async fn execute(
+    pub async fn execute<A>(
         &self,
         group: GroupId,
-        command: Judged,
+        command: Judged<A>,
         deadline: Deadline,
-    ) -> Result<(Outcome, Accepted), ApiError> {
+    ) -> Result<(Outcome, A), ApiError> {
+        let answer = command.answer;
         let receiver = self.submit(group, command)?;
-        deadline.run(accept(group, receiver), Effect::Unknown).await
+        deadline.run(accept(group, receiver, answer), Effect::Unknown).await
     }
 
     /// Where a write took effect, for its answer. `incarnation` is 0 for a write to several logs.
@@ -317,15 +318,17 @@ impl Context {
 ///
 /// # Errors
 /// The write's failure, or the state machine's refusal.
-pub async fn accept(
+pub async fn accept<A>(
     group: GroupId,
     receiver: oneshot::Receiver<Answer>,
-) -> Result<(Outcome, Accepted), ApiError> {
+    answer: fn(Accepted) -> Option<A>,
+) -> Result<(Outcome, A), ApiError> {
     let outcome = receiver.await.map_err(|_| ApiError::write_lost("its core is gone"))??;
     match &outcome.result {
         Ok(accepted) => {
-            let accepted = accepted.clone();
-            Ok((outcome, accepted))
+            let answer =
+                answer(accepted.clone()).expect("apply returns its command's type of answer");
+            Ok((outcome, answer))
         }
         Err(refused) => Err(errors::refused(group, &outcome, refused)),
     }

@@ -15,8 +15,8 @@ use futures::future::join_all;
 use parking_lot::Mutex;
 use quorate_proto::v1::{Ack, Effect, ErrorKind};
 use quorate_state_machine::{
-    command::Command,
-    level::Level,
+    command::{Command, RaiseLevel, Seal},
+    level::FormatLevel,
     planted,
     types::{GroupId, LogIndex},
 };
@@ -147,7 +147,7 @@ impl Wait<'_> {
     }
 
     fn has_seals(&self) -> bool {
-        self.replica.group().state().level() >= Level::SEALS
+        self.replica.group().state().level() >= FormatLevel::SEALS
     }
 
     /// Asks a member until it has applied the entry.
@@ -164,8 +164,11 @@ impl Wait<'_> {
     /// Commits a seal. `None`: the node is overloaded, or does not lead.
     async fn propose_seal(&self) -> Option<LogIndex> {
         let seal = match self.has_seals() {
-            true => Command::Seal(self.index),
-            false => Command::RaiseLevel { level: Level::FIRST, version: String::new() },
+            true => Command::Seal(Seal { upto: self.index }),
+            false => Command::RaiseLevel(RaiseLevel {
+                level: FormatLevel::FIRST,
+                version: String::new(),
+            }),
         };
         let permit = self.context.admission.admit(seal.encoded_len()).ok()?;
         let outcome = self.replica.proposer.submit(seal, permit).await.ok()?.ok()?;

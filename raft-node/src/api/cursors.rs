@@ -8,11 +8,10 @@ use quorate_proto::v1::{
     MissedSpan, OffsetSpan, SetCursorRequest, SetCursorResponse, cursor_place::Place,
 };
 use quorate_state_machine::{
-    command::{AppendPart, Command, CursorCommand, CursorId},
+    command::{Acknowledge, AppendPart, ClaimRecords, CursorId, DeleteCursor, Release, SetCursor},
     cursor::{Ack, Ask, Claimed, CursorName, Hold, Mode, Span, Start},
-    level::Level,
+    level::FormatLevel,
     limits::{MAX_ACKS, MAX_CURSOR_STATE_BYTES, MAX_WORKER_BYTES, check_page_size},
-    outcome::Accepted,
     read::CursorDescription,
     types::{GroupId, Incarnation, Offset},
 };
@@ -44,13 +43,13 @@ fn id(
 }
 
 async fn needs_level(context: &Context, group: GroupId) -> Result<(), ApiError> {
-    levels::needs(context, group, Level::CURSORS, "a cursor").await
+    levels::needs(context, group, FormatLevel::CURSORS, "a cursor").await
 }
 
 /// Whether the group counts deliveries precisely. Until then, workers go on without that.
 fn counts_precisely(context: &Context, group: GroupId) -> bool {
     let replica = context.replicas.get(group);
-    replica.is_ok_and(|replica| replica.group().state().level() >= Level::DELIVERIES)
+    replica.is_ok_and(|replica| replica.group().state().level() >= FormatLevel::DELIVERIES)
 }
 
 fn mode(mode: i32) -> Result<Mode, ApiError> {
@@ -132,7 +131,7 @@ pub(super) async fn acks(
             return Err(ApiError::invalid("`dead_letter_log` names no part of this append"));
         }
         let (of, id, mut ack) = ack(context, wire)?;
-        if context.replicas.get(group)?.group().state().level() >= Level::SEALS {
+        if context.replicas.get(group)?.group().state().level() >= FormatLevel::SEALS {
             ack.dead_letter_log = target.map(|part| part.log.clone());
         }
         match of == group {
@@ -178,18 +177,15 @@ pub(super) async fn claim(
             .filter(|most| *most > 0 && counts_precisely(context, group)),
         create,
     };
-    let command = Command::Cursor(id, CursorCommand::Claim(ask));
+    let command = ClaimRecords { id, ask };
     let done = context.execute(group, caller.asks(command), deadline).await;
     let counted = match &done {
-        Ok((_, Accepted::Claimed(_, claimed))) if claimed.claim.is_none() => "nothing",
+        Ok((_, (_, claimed))) if claimed.claim.is_none() => "nothing",
         Ok(_) => "handed",
         Err(_) => "refused",
     };
     context.metrics.add(Name::CursorClaims, counted, 1);
-    let (outcome, accepted) = done?;
-    let Accepted::Claimed(incarnation, claimed) = accepted else {
-        unreachable!("a claim is answered with Claimed");
-    };
+    let (outcome, (incarnation, claimed)) = done?;
     let (position, stamp) = context.receipt(group, &outcome, incarnation);
     let Claimed { claim, handed, holder, retry_ms, next, state, missed } = *claimed;
     let handed = handed.into_iter().map(|handed| HandedSpan {
@@ -237,21 +233,17 @@ pub(super) async fn acknowledge(
     }
     needs_level(context, group).await?;
     let command = match untried_from.filter(|_| counts_precisely(context, group)) {
-        Some(untried_from) => CursorCommand::Release { claim, untried_from },
-        None => CursorCommand::Ack(ack),
+        Some(untried_from) => caller.asks(Release { id, claim, untried_from }),
+        None => caller.asks(Acknowledge { id, ack }),
     };
-    let command = Command::Cursor(id, command);
-    let done = context.execute(group, caller.asks(command), deadline).await;
+    let done = context.execute(group, command, deadline).await;
     let counted = match &done {
         Ok(_) => "done",
         Err(error) if error.0.kind() == ErrorKind::ClaimLost => "lost",
         Err(_) => "refused",
     };
     context.metrics.add(Name::CursorAcknowledgements, counted, 1);
-    let (outcome, accepted) = done?;
-    let Accepted::Acknowledged(incarnation, cursor) = accepted else {
-        unreachable!("an acknowledgement is answered with Acknowledged");
-    };
+    let (outcome, (incarnation, cursor)) = done?;
     let (position, stamp) = context.receipt(group, &outcome, incarnation);
     Ok(AcknowledgeResponse { cursor_offset: cursor.0, position, stamp })
 }
@@ -335,13 +327,11 @@ pub(super) async fn set(
     let mode = mode(request.mode)?;
     needs_level(context, group).await?;
     let (log, name) = (id.log.clone(), id.name.clone());
-    let command = Command::Cursor(id, CursorCommand::Set { mode, to, hold });
+    let command = SetCursor { id, mode, to, hold };
     // Looked up first: after the change, a refusal without effect would be false.
     let replica = context.replicas.get(group)?;
-    let (outcome, accepted) = context.execute(group, caller.asks(command), deadline).await?;
-    let Accepted::CursorSet(incarnation, cursor) = accepted else {
-        unreachable!("a change of a cursor is answered with CursorSet");
-    };
+    let (outcome, (incarnation, cursor)) =
+        context.execute(group, caller.asks(command), deadline).await?;
     // This node has applied the change.
     let view = replica.group().view()?;
     let described = match view.log(&log)? {
@@ -362,11 +352,9 @@ pub(super) async fn delete(
 ) -> Result<DeleteCursorResponse, ApiError> {
     let (group, id) = id(context, &request.log, &request.cursor, request.incarnation)?;
     needs_level(context, group).await?;
-    let command = Command::Cursor(id, CursorCommand::Delete);
-    let (outcome, accepted) = context.execute(group, caller.asks(command), deadline).await?;
-    let Accepted::CursorDeleted(incarnation, existed) = accepted else {
-        unreachable!("a deletion is answered with CursorDeleted");
-    };
+    let command = DeleteCursor { id };
+    let (outcome, (incarnation, existed)) =
+        context.execute(group, caller.asks(command), deadline).await?;
     let (position, stamp) = context.receipt(group, &outcome, incarnation);
     Ok(DeleteCursorResponse { existed, position, stamp })
 }

@@ -8,8 +8,7 @@ use quorate_proto::{
     v1::Effect,
 };
 use quorate_state_machine::{
-    command::Command,
-    outcome::Accepted,
+    command::MarkDigest,
     types::{Incarnation, LogIndex, Offset},
 };
 use tokio::sync::mpsc;
@@ -71,11 +70,7 @@ impl Admin {
         deadline: Deadline,
     ) -> Result<MarkDigestResponse, ApiError> {
         let id = self.group(request.group)?.id;
-        let (outcome, accepted) =
-            self.context.execute(id, caller.asks(Command::MarkDigest), deadline).await?;
-        let Accepted::Marked(index) = accepted else {
-            unreachable!("a mark command is answered with Marked");
-        };
+        let (outcome, index) = self.context.execute(id, caller.asks(MarkDigest), deadline).await?;
         Ok(MarkDigestResponse { log_index: index.0, term: outcome.at.term.0 })
     }
 

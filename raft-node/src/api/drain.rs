@@ -14,7 +14,7 @@ use quorate_proto::{
     v1::{Effect, ErrorKind},
 };
 use quorate_state_machine::{
-    level::Level,
+    level::FormatLevel,
     planted,
     types::{GroupId, LogIndex},
 };
@@ -212,7 +212,7 @@ pub(super) async fn record(
     context: &Context,
     request: RecordDrainRequest,
 ) -> Result<MembersResponse, ApiError> {
-    levels::needs(context, GroupId(0), Level::SEALS, "recording a drain").await?;
+    levels::needs(context, GroupId(0), FormatLevel::SEALS, "recording a drain").await?;
     let RecordDrainRequest { node_id, drained, force, if_log_index } = request;
     let edit = |mut members: Members| async move {
         if if_log_index.is_some_and(|index| index != members.log_index.0) {
@@ -281,7 +281,7 @@ pub async fn report_back(context: Arc<Context>, dialer: Dialer) {
 /// Fails if this node is needed.
 async fn decide(context: &Context, dialer: &Dialer, force: bool) -> Result<(), ApiError> {
     let first = context.replicas.first().group();
-    if first.state().level() >= Level::SEALS {
+    if first.state().level() >= FormatLevel::SEALS {
         let request = RecordDrainRequest { drained: true, force, ..Default::default() };
         return ask_leader(context, dialer, request).await.or_else(|error| match force {
             // The others see it in this node's Hellos.
@@ -308,7 +308,7 @@ impl Admin {
         if request.end {
             let _one = context.drained.asking.lock().await;
             set(context, None);
-            if context.replicas.first().group().state().level() >= Level::SEALS
+            if context.replicas.first().group().state().level() >= FormatLevel::SEALS
                 && let Err(error) =
                     ask_leader(context, &dialer, RecordDrainRequest::default()).await
             {

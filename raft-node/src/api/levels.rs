@@ -7,7 +7,7 @@ use quorate_proto::{
     admin::v1::{HeldBackBy, RaiseLevelRequest, RaiseLevelResponse},
     v1::{Effect, ErrorKind},
 };
-use quorate_state_machine::{level::Level, outcome::Accepted, types::GroupId};
+use quorate_state_machine::{level::FormatLevel, types::GroupId};
 
 use super::{
     access::Caller,
@@ -35,7 +35,7 @@ const CHECK_EVERY: Duration = Duration::from_millis(20);
 pub(super) async fn needs(
     context: &Context,
     id: GroupId,
-    level: Level,
+    level: FormatLevel,
     what: &str,
 ) -> Result<(), ApiError> {
     let replica = context.replicas.get(id)?;
@@ -109,10 +109,7 @@ impl Admin {
                 ));
             }
         };
-        let (_, accepted) = self.context.execute(group.id, caller.asks(command), deadline).await?;
-        let Accepted::Raised(level) = accepted else {
-            unreachable!("a new level is answered with Raised");
-        };
+        let (_, level) = self.context.execute(group.id, caller.asks(command), deadline).await?;
         Ok(RaiseLevelResponse { level: level.0 })
     }
 }

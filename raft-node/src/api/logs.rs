@@ -8,10 +8,10 @@ use quorate_proto::v1::{
     TrimLogRequest, TrimLogResponse,
 };
 use quorate_state_machine::{
-    command::Command,
-    level::Level,
+    command::{CreateLog, DeleteLog, EndProducer, Fence, SetReadLevel, TrimLog},
+    level::FormatLevel,
     limits,
-    outcome::{Accepted, LogDescription},
+    outcome::LogDescription,
     types::{GroupId, Incarnation, LogName, Offset, WriterEpoch},
 };
 
@@ -57,11 +57,8 @@ pub(super) async fn create(
     if retention.is_some() {
         retention::needs_level(context, group, retention).await?;
     }
-    let command = Command::CreateLog { name, if_absent: request.if_absent, read_level, retention };
-    let (outcome, accepted) = context.execute(group, caller.asks(command), deadline).await?;
-    let Accepted::Created(log, created) = accepted else {
-        unreachable!("a create command is answered with Created");
-    };
+    let command = CreateLog { name, if_absent: request.if_absent, read_level, retention };
+    let (outcome, (log, created)) = context.execute(group, caller.asks(command), deadline).await?;
     let (position, stamp) = context.receipt(group, &outcome, log.incarnation);
     Ok(CreateLogResponse { log: Some(info(group, &log)), created, position, stamp })
 }
@@ -73,11 +70,8 @@ pub(super) async fn delete(
     deadline: Deadline,
 ) -> Result<DeleteLogResponse, ApiError> {
     let (name, group) = context.locate(&request.name)?;
-    let command = Command::DeleteLog { name, incarnation: request.incarnation.map(Incarnation) };
-    let (outcome, accepted) = context.execute(group, caller.asks(command), deadline).await?;
-    let Accepted::Deleted(_) = accepted else {
-        unreachable!("a delete command is answered with Deleted");
-    };
+    let command = DeleteLog { name, incarnation: request.incarnation.map(Incarnation) };
+    let (outcome, _) = context.execute(group, caller.asks(command), deadline).await?;
     // A position of the deleted log would be refused, and could not show that it is gone.
     let (position, stamp) = context.receipt(group, &outcome, Incarnation(0));
     Ok(DeleteLogResponse { position, stamp })
@@ -90,15 +84,13 @@ pub(super) async fn trim(
     deadline: Deadline,
 ) -> Result<TrimLogResponse, ApiError> {
     let (name, group) = context.locate(&request.name)?;
-    let command = Command::TrimLog {
+    let command = TrimLog {
         name,
         before: Offset(request.before_offset),
         incarnation: request.incarnation.map(Incarnation),
     };
-    let (outcome, accepted) = context.execute(group, caller.asks(command), deadline).await?;
-    let Accepted::Trimmed(incarnation, start) = accepted else {
-        unreachable!("a trim command is answered with Trimmed");
-    };
+    let (outcome, (incarnation, start)) =
+        context.execute(group, caller.asks(command), deadline).await?;
     let (position, stamp) = context.receipt(group, &outcome, incarnation);
     Ok(TrimLogResponse { start_offset: start.0, position, stamp })
 }
@@ -110,15 +102,13 @@ pub(super) async fn fence(
     deadline: Deadline,
 ) -> Result<FenceResponse, ApiError> {
     let (name, group) = context.locate(&request.log)?;
-    let command = Command::Fence {
+    let command = Fence {
         name,
         min_epoch: request.min_epoch.map(WriterEpoch),
         incarnation: request.incarnation.map(Incarnation),
     };
-    let (outcome, accepted) = context.execute(group, caller.asks(command), deadline).await?;
-    let Accepted::Fenced(incarnation, epoch) = accepted else {
-        unreachable!("a fence command is answered with Fenced");
-    };
+    let (outcome, (incarnation, epoch)) =
+        context.execute(group, caller.asks(command), deadline).await?;
     let (position, stamp) = context.receipt(group, &outcome, incarnation);
     Ok(FenceResponse {
         writer_epoch: epoch.0,
@@ -137,13 +127,11 @@ pub(super) async fn end_producer(
 ) -> Result<EndProducerResponse, ApiError> {
     let (name, group) = context.locate(&request.log)?;
     let producer = append::producer_id(&request.producer_id)?;
-    levels::needs(context, group, Level::PRODUCERS, "ending a producer").await?;
+    levels::needs(context, group, FormatLevel::PRODUCERS, "ending a producer").await?;
     let incarnation = request.incarnation.map(Incarnation);
-    let command = Command::EndProducer { name, producer, incarnation };
-    let (outcome, accepted) = context.execute(group, caller.asks(command), deadline).await?;
-    let Accepted::ProducerEnded(incarnation, known) = accepted else {
-        unreachable!("the end of a producer is answered with ProducerEnded");
-    };
+    let command = EndProducer { name, producer, incarnation };
+    let (outcome, (incarnation, known)) =
+        context.execute(group, caller.asks(command), deadline).await?;
     let (position, stamp) = context.receipt(group, &outcome, incarnation);
     Ok(EndProducerResponse { known, position, stamp })
 }
@@ -155,15 +143,12 @@ pub(super) async fn set_read_level(
     deadline: Deadline,
 ) -> Result<SetReadLevelResponse, ApiError> {
     let (name, group) = context.locate(&request.name)?;
-    let command = Command::SetReadLevel {
+    let command = SetReadLevel {
         name,
         read_level: read::read_level(request.read_level)?,
         incarnation: request.incarnation.map(Incarnation),
     };
-    let (outcome, accepted) = context.execute(group, caller.asks(command), deadline).await?;
-    let Accepted::ReadLevelSet(log) = accepted else {
-        unreachable!("a change of the read level is answered with ReadLevelSet");
-    };
+    let (outcome, log) = context.execute(group, caller.asks(command), deadline).await?;
     let (position, stamp) = context.receipt(group, &outcome, log.incarnation);
     Ok(SetReadLevelResponse { position, stamp, log: Some(info(group, &log)) })
 }

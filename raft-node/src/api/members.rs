@@ -10,7 +10,7 @@ use quorate_proto::{
     v1::{Effect, ErrorKind},
 };
 use quorate_state_machine::{
-    level::Level,
+    level::FormatLevel,
     types::{GroupId, LogIndex},
 };
 use tonic::{Request, Status, transport::Channel};
@@ -272,7 +272,9 @@ impl Admin {
         check_zones(&zones)?;
         let (context, first) = (&self.context, GroupId(0));
         let what = "a preference for leaders";
-        deadline.run(levels::needs(context, first, Level::CURSORS, what), Effect::None).await?;
+        deadline
+            .run(levels::needs(context, first, FormatLevel::CURSORS, what), Effect::None)
+            .await?;
         let group = context.replicas.first().group();
         let change = async { Ok(group.prefer_leaders_in(&zones).await?) };
         let members = deadline.run(change, Effect::Unknown).await?;

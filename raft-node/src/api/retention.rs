@@ -2,9 +2,8 @@
 
 use quorate_proto::v1::{self as wire, SetRetentionRequest, SetRetentionResponse};
 use quorate_state_machine::{
-    command::Command,
-    level::Level,
-    outcome::Accepted,
+    command::SetRetention,
+    level::FormatLevel,
     retention::{OnFull, Retention},
     types::{GroupId, Incarnation, Offset, TimestampMs},
 };
@@ -78,8 +77,8 @@ pub(super) async fn needs_level(
     retention: Option<Retention>,
 ) -> Result<(), ApiError> {
     let (level, what) = match retention.is_some_and(|retention| retention.trim_acknowledged) {
-        true => (Level::SEALS, "trimming acknowledged records"),
-        false => (Level::RETENTION, "retention"),
+        true => (FormatLevel::SEALS, "trimming acknowledged records"),
+        false => (FormatLevel::RETENTION, "retention"),
     };
     levels::needs(context, group, level, what).await
 }
@@ -113,11 +112,8 @@ pub(super) async fn set(
         return Ok(SetRetentionResponse { log, first_kept_offset, ..Default::default() });
     }
     drop(before);
-    let command = Command::SetRetention { name, retention, incarnation };
-    let (outcome, accepted) = context.execute(group, caller.asks(command), deadline).await?;
-    let Accepted::RetentionSet(log) = accepted else {
-        unreachable!("a change of retention is answered with RetentionSet");
-    };
+    let command = SetRetention { name, retention, incarnation };
+    let (outcome, log) = context.execute(group, caller.asks(command), deadline).await?;
     let (position, stamp) = context.receipt(group, &outcome, log.incarnation);
     let first_kept_offset = first_kept.unwrap_or(Offset(0)).max(log.start_offset).0;
     Ok(SetRetentionResponse {

@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use parking_lot::Mutex;
 use quorate_state_machine::{
     batch::{self, RecordRef},
-    command::{AppendPart, Command},
-    outcome::{Accepted, Outcome},
+    command::{Append, AppendPart},
+    outcome::{Appended, Outcome},
     types::{Batch, GroupId, ProducerId, Sequence},
 };
 
@@ -33,27 +33,22 @@ pub(super) async fn append(
     group: GroupId,
     part: &AppendPart,
     deadline: Deadline,
-) -> Result<Option<(Outcome, Accepted)>, ApiError> {
+) -> Result<Option<(Outcome, Vec<Appended>)>, ApiError> {
     let again = part.producer.is_some_and(seen_before);
     if !again || part.batch.count < 2 {
         return Ok(None);
     }
     let (first, second) = halves(&part.batch)?;
     let first = AppendPart { batch: first, ..part.clone() };
-    let done = context.execute(group, caller.asks(Command::Append(vec![first])), deadline).await?;
-    let Accepted::Appended(mut parts) = done.1 else {
-        unreachable!("an append command is answered with Appended");
-    };
+    let (outcome, mut parts) =
+        context.execute(group, caller.asks(Append::one(first)), deadline).await?;
     if !parts[0].deduplicated {
         let second =
             AppendPart { batch: second, producer: None, expected_offset: None, ..part.clone() };
-        let (_, rest) =
-            context.execute(group, caller.asks(Command::Append(vec![second])), deadline).await?;
-        if let Accepted::Appended(rest) = rest {
-            parts[0].next_offset = rest[0].next_offset;
-        }
+        let (_, rest) = context.execute(group, caller.asks(Append::one(second)), deadline).await?;
+        parts[0].next_offset = rest[0].next_offset;
     }
-    Ok(Some((done.0, Accepted::Appended(parts))))
+    Ok(Some((outcome, parts)))
 }
 
 fn halves(whole: &Batch) -> Result<(Batch, Batch), ApiError> {

@@ -5,7 +5,7 @@ use std::time::Duration;
 use quorate_proto::admin::v1::{
     DiskStatus, ForwardStatus, GroupStatus, ReadCount, ReplicaProgress, StatusResponse,
 };
-use quorate_state_machine::level::Level;
+use quorate_state_machine::level::FormatLevel;
 
 use super::{
     access::Port,
@@ -57,7 +57,7 @@ impl Admin {
                     count,
                 })
                 .collect(),
-            supported_level: Level::HIGHEST.0,
+            supported_level: FormatLevel::HIGHEST.0,
             open_ports: open_ports.map(Port::wire).collect(),
             alarms: self.alarms(),
             certificate_ends_ms: self.monitor.as_ref().and_then(|c| c.certificate_ends_ms()),

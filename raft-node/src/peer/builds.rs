@@ -16,7 +16,7 @@ use std::{
 use parking_lot::RwLock;
 use quorate_proto::raft::v1 as pb;
 use quorate_state_machine::{
-    level::Level,
+    level::FormatLevel,
     planted,
     types::{AccessRevision, GroupId, LogIndex},
 };
@@ -29,9 +29,9 @@ use crate::{disk::reserve::Reserve, member::NodeId, raft::state_machine::GroupSt
 pub struct Build {
     pub version: String,
     /// The highest level that it can apply.
-    pub supported: Level,
+    pub supported: FormatLevel,
     /// The highest level that its operator allows.
-    pub accepted: Level,
+    pub accepted: FormatLevel,
     /// The oldest version of the table of principals among its groups.
     pub access: AccessRevision,
     /// Its setting `zone`; empty: none.
@@ -43,7 +43,7 @@ pub struct Build {
 impl Build {
     /// As reported by a node. One that reports nothing is of the first release.
     fn of(frame: Option<&pb::Build>) -> Self {
-        let first = Level::FIRST;
+        let first = FormatLevel::FIRST;
         let Some(frame) = frame else {
             let version = first.version().unwrap_or_default().to_owned();
             let (access, zone) = (AccessRevision(0), String::new());
@@ -52,8 +52,8 @@ impl Build {
         };
         Self {
             version: frame.version.clone(),
-            supported: Level(frame.supported_level).max(first),
-            accepted: Level(frame.accepted_level).max(first),
+            supported: FormatLevel(frame.supported_level).max(first),
+            accepted: FormatLevel(frame.accepted_level).max(first),
             access: AccessRevision(frame.access_revision),
             zone: frame.zone.clone(),
             drained: frame.drained,
@@ -126,7 +126,7 @@ impl Builds {
     }
 
     /// The highest level of this node's groups.
-    fn in_force(&self) -> Level {
+    fn in_force(&self) -> FormatLevel {
         let groups = self.groups.read();
         groups.values().map(|group| group.level()).max().unwrap_or_default()
     }
@@ -139,10 +139,10 @@ impl Builds {
         }
         Build {
             version: env!("CARGO_PKG_VERSION").to_owned(),
-            supported: Level::HIGHEST,
+            supported: FormatLevel::HIGHEST,
             accepted: match self.hold.load(Ordering::Acquire) {
                 true => self.in_force(),
-                false => Level::HIGHEST,
+                false => FormatLevel::HIGHEST,
             },
             access: {
                 let groups = self.groups.read();
@@ -250,7 +250,7 @@ impl Builds {
 mod tests {
     use quorate_state_machine::{
         apply::ApplyItem,
-        command::Command,
+        command::{Command, RaiseLevel},
         entry::EntryBuilder,
         store::{Compression, StoreOptions},
         types::{GroupId, LogIndex, LogPoint, Term, TimestampMs},
@@ -273,7 +273,7 @@ mod tests {
         let builds = Builds::default();
         builds.record(2, None).unwrap();
         let build = builds.of(2).unwrap();
-        assert_eq!((&*build.version, build.supported), ("0.1.0", Level(1)));
+        assert_eq!((&*build.version, build.supported), ("0.1.0", FormatLevel(1)));
         builds.forget(2);
         assert_eq!(builds.of(2), None);
     }
@@ -294,7 +294,10 @@ mod tests {
         };
         let state = open().unwrap();
         let mut entry = EntryBuilder::new();
-        entry.push(&Command::RaiseLevel { level: Level(2), version: "0.2.0".to_owned() });
+        entry.push(&Command::RaiseLevel(RaiseLevel {
+            level: FormatLevel(2),
+            version: "0.2.0".to_owned(),
+        }));
         let raise = ApplyItem {
             at: LogPoint { term: Term(1), index: LogIndex(1) },
             payload: Some(entry.finish(TimestampMs(1))),
@@ -306,9 +309,9 @@ mod tests {
 
         let builds = Builds::default();
         builds.hold(true);
-        assert_eq!(builds.mine().accepted, Level(1));
+        assert_eq!(builds.mine().accepted, FormatLevel(1));
         builds.follow(GroupId(0), open().unwrap());
-        assert_eq!(builds.mine().accepted, Level(2), "a level never falls");
+        assert_eq!(builds.mine().accepted, FormatLevel(2), "a level never falls");
         builds.record(2, Some(&reported("0.2.0", 2))).unwrap();
         builds.record(3, Some(&reported("0.9.0", 7))).unwrap();
         let refused = builds.record(4, None).unwrap_err();

@@ -14,7 +14,7 @@ use crate::log_store::{Point, RawEntry};
 fn sealed(entry: &RawEntry) -> Option<u64> {
     let view = EntryView::parse(&entry.payload).ok().filter(|_| entry.kind == KIND_NORMAL)?;
     let seals = view.commands().filter_map(|command| match command {
-        Ok(CommandView::Seal(upto)) => Some(upto.0),
+        Ok(CommandView::Seal(seal)) => Some(seal.upto.0),
         _ => None,
     });
     seals.filter(|upto| *upto < entry.index).max()
@@ -42,7 +42,7 @@ pub(super) async fn committed(log: &impl RaftLog) -> io::Result<Option<Point>> {
 #[cfg(test)]
 mod tests {
     use quorate_state_machine::{
-        command::Command,
+        command::{Command, MarkDigest, Seal},
         entry::EntryBuilder,
         types::{LogIndex, TimestampMs},
     };
@@ -70,11 +70,11 @@ mod tests {
             durable.await.unwrap().unwrap();
         };
         for index in 0..4 {
-            append(index, Command::MarkDigest).await;
+            append(index, Command::MarkDigest(MarkDigest)).await;
         }
         log.save_committed(Some((2, 1)));
         assert_eq!(committed(&log).await.unwrap(), Some((2, 1)));
-        append(4, Command::Seal(LogIndex(3))).await;
+        append(4, Command::Seal(Seal { upto: LogIndex(3) })).await;
         assert_eq!(committed(&log).await.unwrap(), Some((2, 3)));
     }
 }

@@ -28,7 +28,7 @@ use openraft::{
 use parking_lot::{Mutex, RwLock};
 use quorate_state_machine::{
     apply::ApplyItem,
-    level::Level,
+    level::FormatLevel,
     outcome::{Accepted, Outcome},
     store::{Store, StoreError, StoreOptions},
     types::{AccessRevision, GroupId, LogIndex, LogPoint, Term},
@@ -162,8 +162,8 @@ impl GroupState {
 
     /// The format level of what is applied.
     #[must_use]
-    pub fn level(&self) -> Level {
-        Level(self.level.load(Ordering::Acquire))
+    pub fn level(&self) -> FormatLevel {
+        FormatLevel(self.level.load(Ordering::Acquire))
     }
 
     /// The version of the table of principals that is applied.
@@ -231,7 +231,7 @@ fn access_revision_of(store: &Store) -> io::Result<AccessRevision> {
     store.view().map_err(io::Error::other)?.access_revision().map_err(io::Error::other)
 }
 
-fn level_of(store: &Store) -> io::Result<Level> {
+fn level_of(store: &Store) -> io::Result<FormatLevel> {
     Ok(store.view().map_err(io::Error::other)?.level())
 }
 

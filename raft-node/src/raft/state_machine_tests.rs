@@ -2,9 +2,9 @@ use std::thread;
 
 use quorate_state_machine::{
     batch::{RecordRef, encode},
-    command::{AppendPart, Command},
+    command::{AppendPart, Command, MarkDigest, RaiseLevel, Retain, TrimLog},
     entry::EntryBuilder,
-    level::Level,
+    level::FormatLevel,
     rocks::Compression,
     types::{Batch, Incarnation, LogName, Offset, TimestampMs},
 };
@@ -135,7 +135,7 @@ fn entries_that_may_read_from_the_disk_are_applied_on_another_thread() {
         incarnation: None,
         batch,
     }]);
-    let trim = Command::TrimLog { name: log(), before: Offset(1), incarnation: None };
+    let trim = Command::TrimLog(TrimLog { name: log(), before: Offset(1), incarnation: None });
     let item = |commands: &[&Command]| {
         let mut entry = EntryBuilder::new();
         commands.iter().for_each(|command| entry.push(command));
@@ -144,7 +144,7 @@ fn entries_that_may_read_from_the_disk_are_applied_on_another_thread() {
     let (appends, trims) = (item(&[&append, &append]), item(&[&append, &trim]));
     assert_eq!(Reads::of(&[ApplyItem::default(), appends.clone()]), Reads::Recent);
     assert_eq!(Reads::of(&[appends.clone(), trims]), Reads::Any);
-    let retain = Command::Retain { name: log(), incarnation: Incarnation(1) };
+    let retain = Command::Retain(Retain { name: log(), incarnation: Incarnation(1) });
     assert_eq!(Reads::of(&[appends, item(&[&retain, &append])]), Reads::Few);
     assert_eq!(Reads::of(&[item(&[&retain; 20]), item(&[&retain; 20])]), Reads::Any);
     let damaged = ApplyItem { payload: Some("?".into()), ..ApplyItem::default() };
@@ -180,22 +180,26 @@ fn packed(command: &Command) -> Vec<u8> {
 async fn a_new_level_is_on_the_disk_before_anything_uses_it() {
     let dir = TempDir::new().unwrap();
     let state = open(dir.path());
-    assert_eq!(state.level(), Level::FIRST);
-    let raise = Command::RaiseLevel { level: Level::HIGHEST, version: "0.2.0".to_owned() };
+    assert_eq!(state.level(), FormatLevel::FIRST);
+    let raise = Command::RaiseLevel(RaiseLevel {
+        level: FormatLevel::HIGHEST,
+        version: "0.2.0".to_owned(),
+    });
     commit(&state, 1, packed(&raise)).await.unwrap();
-    assert_eq!((state.level(), state.newer()), (Level::HIGHEST, None));
+    assert_eq!((state.level(), state.newer()), (FormatLevel::HIGHEST, None));
     assert_eq!(state.store().durable_applied(), state.store().applied());
     drop(state);
-    assert_eq!(open(dir.path()).level(), Level::HIGHEST);
+    assert_eq!(open(dir.path()).level(), FormatLevel::HIGHEST);
 }
 
 #[tokio::test]
 async fn what_takes_a_later_build_is_not_recorded_as_applied() {
     let dir = TempDir::new().unwrap();
     let state = open(dir.path());
-    commit(&state, 1, packed(&Command::MarkDigest)).await.unwrap();
-    let later = Command::RaiseLevel { level: Level(99), version: "9.8.7".to_owned() };
-    let mut unknown = packed(&Command::MarkDigest);
+    commit(&state, 1, packed(&Command::MarkDigest(MarkDigest))).await.unwrap();
+    let later =
+        Command::RaiseLevel(RaiseLevel { level: FormatLevel(99), version: "9.8.7".to_owned() });
+    let mut unknown = packed(&Command::MarkDigest(MarkDigest));
     *unknown.last_mut().unwrap() = 200;
     for payload in [packed(&later), vec![200], unknown] {
         commit(&state, 2, payload).await.expect_err("this build can't know what it means");

@@ -7,9 +7,11 @@ use quorate_state_machine::{
     access::AUDIT_LOG,
     apply::commit,
     batch::{RecordRef, encode},
-    command::{AccessChange, AppendPart, Command},
+    command::{
+        AccessChange, AppendPart, Command, CreateLog, DeleteLog, Fence, RaiseLevel, TrimLog,
+    },
     entry::EntryBuilder,
-    level::Level,
+    level::FormatLevel,
     memory::Memory,
     types::{
         AccessRevision, Batch, LogIndex, LogName, LogPoint, ProducerId, Sequence, Term,
@@ -50,7 +52,12 @@ fn append(log: usize, bytes: usize) -> Command {
 }
 
 fn create(log: usize) -> Command {
-    Command::CreateLog { name: name(log), if_absent: true, read_level: None, retention: None }
+    Command::CreateLog(CreateLog {
+        name: name(log),
+        if_absent: true,
+        read_level: None,
+        retention: None,
+    })
 }
 
 impl Pair {
@@ -142,24 +149,25 @@ fn a_command() -> impl Strategy<Value = Command> {
         2 => (values(), values())
             .prop_map(|(a, b)| Command::Append(vec![part(0, &a, None), part(1, &b, None)])),
         2 => log().prop_map(create),
-        1 => (log(), prop::option::of(0..5_u64)).prop_map(|(log, epoch)| Command::Fence {
+        1 => (log(), prop::option::of(0..5_u64)).prop_map(|(log, epoch)| Command::Fence(Fence {
             name: name(log),
             min_epoch: epoch.map(WriterEpoch),
             incarnation: None,
-        }),
-        1 => log().prop_map(|log| Command::DeleteLog { name: name(log), incarnation: None }),
-        2 => (log(), 0..12_u64).prop_map(|(log, before)| Command::TrimLog {
+        })),
+        1 => log().prop_map(|log| Command::DeleteLog(DeleteLog { name: name(log), incarnation: None })),
+        2 => (log(), 0..12_u64).prop_map(|(log, before)| Command::TrimLog(TrimLog {
             name: name(log),
             before: Offset(before),
             incarnation: None,
-        }),
+        })),
     ]
 }
 
 #[test]
 fn the_record_of_a_change_of_principals_is_cached_like_an_append() {
     let mut pair = Pair::new(1 << 20);
-    let level = Command::RaiseLevel { level: Level::ACCESS, version: "0.3.0".to_owned() };
+    let level =
+        Command::RaiseLevel(RaiseLevel { level: FormatLevel::ACCESS, version: "0.3.0".to_owned() });
     let change = Command::SetAccess(AccessChange {
         expected: AccessRevision(0),
         revision: None,
@@ -311,7 +319,7 @@ async fn a_tail_is_notified_only_of_its_own_log() {
     following.moved().await;
     assert_eq!(following.head().next, Offset(1));
     let at = LogPoint { term: Term(1), index: LogIndex(pair.index) };
-    let trim = Command::TrimLog { name: name(0), before: Offset(1), incarnation: None };
+    let trim = Command::TrimLog(TrimLog { name: name(0), before: Offset(1), incarnation: None });
     pair.apply(&[vec![trim]]);
     following.moved().await;
     assert_eq!(following.head(), Head { next: Offset(1), at, changes: 1 });
@@ -326,13 +334,16 @@ fn a_log_is_cached_as_long_as_one_of_its_batches() {
     assert_eq!(offsets(&pair, 0), None, "none of its batches was cached yet");
     pair.apply(&[vec![append(0, 10), append(0, 10)]]);
     assert_eq!(offsets(&pair, 0), Some((0, 2)));
-    let trim = Command::TrimLog { name: name(0), before: Offset(1), incarnation: None };
+    let trim = Command::TrimLog(TrimLog { name: name(0), before: Offset(1), incarnation: None });
     pair.apply(&[vec![trim]]);
     assert_eq!(offsets(&pair, 0), Some((1, 2)), "a trim shows");
     pair.apply(&[vec![append(1, 3_500)]]);
     assert_eq!(offsets(&pair, 0), None, "evicted");
     assert_eq!(offsets(&pair, 1), Some((0, 1)));
-    pair.apply(&[vec![Command::DeleteLog { name: name(1), incarnation: None }, create(1)]]);
+    pair.apply(&[vec![
+        Command::DeleteLog(DeleteLog { name: name(1), incarnation: None }),
+        create(1),
+    ]]);
     assert_eq!(offsets(&pair, 1), None, "another log has the name now");
 }
 

@@ -8,7 +8,7 @@
 
 use std::{fmt, sync::Arc, time::Duration};
 
-use quorate_state_machine::{command::Command, level::Level, planted};
+use quorate_state_machine::{command::Command, level::FormatLevel, planted};
 
 use super::{
     admission::Admission,
@@ -58,11 +58,11 @@ impl fmt::Display for HeldBack {
 /// A group's level, and how far it could rise.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GroupLevel {
-    pub level: Level,
+    pub level: FormatLevel,
     /// The highest that every member supports; never below `level`.
-    pub possible: Level,
+    pub possible: FormatLevel,
     /// The highest that every member accepts; never below `level`.
-    pub accepted: Level,
+    pub accepted: FormatLevel,
     /// The members that keep it from the highest that this node supports.
     pub held_back_by: Vec<HeldBack>,
 }
@@ -117,14 +117,14 @@ impl Levels {
             standing.accepted = standing.possible;
         }
         if planted::is("level_raised_too_early") && !planted::first_release() {
-            standing.accepted = Level::HIGHEST;
+            standing.accepted = FormatLevel::HIGHEST;
         }
         Some(standing)
     }
 
     /// The command that raises the group to the highest level that all members support, regardless
     /// of `upgrade.hold`.
-    pub async fn raise(&self, group: &Group) -> Result<Command, NotRaised> {
+    pub async fn raise(&self, group: &Group) -> Result<RaiseLevel, NotRaised> {
         let standing = self.goal(group, true).await.ok_or(NotRaised::NotNow)?;
         if standing.accepted > standing.level {
             return Ok(raise_to(standing.accepted));
@@ -136,7 +136,7 @@ impl Levels {
     pub async fn run(self: Arc<Self>, group: Group, proposer: Proposer, admission: Admission) {
         let mut logged = Vec::new();
         while group.vitals().stopped.is_none() {
-            if group.state().level() == Level::HIGHEST {
+            if group.state().level() == FormatLevel::HIGHEST {
                 return;
             }
             if group.members().nodes.is_empty() {
@@ -150,7 +150,7 @@ impl Levels {
                 continue;
             };
             if standing.accepted > standing.level {
-                let command = raise_to(standing.accepted);
+                let command = Command::from(raise_to(standing.accepted));
                 if let Ok(permit) = admission.admit(command.encoded_len()) {
                     let answer = proposer.submit(command, permit).await;
                     report(&group, standing.accepted, answer.ok());
@@ -169,12 +169,12 @@ impl Levels {
     }
 }
 
-fn raise_to(level: Level) -> Command {
+fn raise_to(level: FormatLevel) -> RaiseLevel {
     let version = level.version().expect("only known levels are supported here");
-    Command::RaiseLevel { level, version: version.to_owned() }
+    RaiseLevel { level, version: version.to_owned() }
 }
 
-fn report(group: &Group, level: Level, answer: Option<Answer>) {
+fn report(group: &Group, level: FormatLevel, answer: Option<Answer>) {
     match answer {
         Some(Ok(outcome)) if outcome.result.is_ok() => {
             tracing::info!(group = group.id.0, level = level.0, "the format level was raised");
@@ -190,17 +190,17 @@ pub fn list(by: &[HeldBack]) -> String {
     by.iter().map(HeldBack::to_string).collect::<Vec<_>>().join(", ")
 }
 
-fn judge(level: Level, members: Vec<HeldBack>) -> GroupLevel {
-    let lowest = |of: fn(&Build) -> Level| {
+fn judge(level: FormatLevel, members: Vec<HeldBack>) -> GroupLevel {
+    let lowest = |of: fn(&Build) -> FormatLevel| {
         let each = members.iter().map(|member| member.build.as_ref().map_or(level, of));
         // Never beyond what this build supports.
-        each.min().unwrap_or(level).clamp(level, Level::HIGHEST)
+        each.min().unwrap_or(level).clamp(level, FormatLevel::HIGHEST)
     };
     let (possible, accepted) = (lowest(|build| build.supported), lowest(|build| build.accepted));
     let below = |member: &HeldBack| {
-        member.build.as_ref().is_none_or(|build| build.accepted < Level::HIGHEST)
+        member.build.as_ref().is_none_or(|build| build.accepted < FormatLevel::HIGHEST)
     };
-    let held_back_by = match level < Level::HIGHEST {
+    let held_back_by = match level < FormatLevel::HIGHEST {
         true => members.into_iter().filter(below).collect(),
         false => Vec::new(),
     };
@@ -214,8 +214,8 @@ mod tests {
     fn member(node: NodeId, levels: Option<(u32, u32)>) -> HeldBack {
         let build = levels.map(|(supported, accepted)| Build {
             version: format!("0.{supported}.0"),
-            supported: Level(supported),
-            accepted: Level(accepted),
+            supported: FormatLevel(supported),
+            accepted: FormatLevel(accepted),
             access: Default::default(),
             zone: String::new(),
             drained: false,
@@ -239,10 +239,10 @@ mod tests {
         ];
         for (level, members, (possible, accepted), by) in table {
             let members = (1..).zip(members).map(|(node, levels)| member(node, *levels)).collect();
-            let standing = judge(Level(level), members);
+            let standing = judge(FormatLevel(level), members);
             assert_eq!(
                 (standing.possible, standing.accepted, &*list(&standing.held_back_by)),
-                (Level(possible), Level(accepted), by)
+                (FormatLevel(possible), FormatLevel(accepted), by)
             );
         }
     }

@@ -13,9 +13,9 @@ use std::{collections::VecDeque, sync::Arc, time::Duration};
 
 use quorate_state_machine::{
     clock::Tenure,
-    command::Command,
+    command::{Command, MarkDigest},
     entry::EntryBuilder,
-    level::Level,
+    level::FormatLevel,
     limits::{MAX_ENTRY_COMMANDS, TARGET_ENTRY_BYTES},
     outcome::Outcome,
     types::{Term, TimestampMs},
@@ -142,7 +142,7 @@ async fn run(
         let slot = in_flight.clone().acquire_owned().await.expect("the semaphore is never closed");
         runtime::gather(|| waiting.len()).await;
         let tenure = in_term.tenure(&group, &*clock);
-        let mut entry = match group.state().level() >= Level::PRODUCERS {
+        let mut entry = match group.state().level() >= FormatLevel::PRODUCERS {
             true => EntryBuilder::with_tenure(tenure),
             false => EntryBuilder::new(),
         };
@@ -239,7 +239,11 @@ mod tests {
             let (queue, mut waiting) = mpsc::unbounded_channel();
             let proposer = Proposer { queue };
             for chore in chores {
-                drop(proposer.enqueue(Command::MarkDigest, admission.admit(1).unwrap(), *chore));
+                drop(proposer.enqueue(
+                    Command::MarkDigest(MarkDigest),
+                    admission.admit(1).unwrap(),
+                    *chore,
+                ));
             }
             let (mut taken, began) = ([waiting.try_recv().unwrap()].into(), runtime::now());
             wait_for_company(&mut taken, &mut waiting).await;

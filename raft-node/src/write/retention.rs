@@ -11,8 +11,8 @@ use std::{collections::VecDeque, sync::Arc, time::Duration};
 
 use quorate_state_machine::{
     clock::GRANT_MS,
-    command::Command,
-    level::Level,
+    command::{Command, Retain},
+    level::FormatLevel,
     outcome::Accepted,
     planted,
     types::{Incarnation, LogName, Term, TimestampMs},
@@ -107,7 +107,7 @@ pub async fn run(
     // Busy logs are due again at once, and are listed before all others. So each pass goes to the end of the list.
     let mut after = None;
     while group.vitals().stopped.is_none() {
-        let leads = group.role() == Role::Leader && group.state().level() >= Level::RETENTION;
+        let leads = group.role() == Role::Leader && group.state().level() >= FormatLevel::RETENTION;
         let due = match leads {
             true => due(&group, after, &mut pace, &*clock).await,
             false => Ok(Vec::new()),
@@ -172,7 +172,7 @@ async fn carry_out(
             count(answer).await;
         }
         for (_, name, incarnation) in some {
-            let command = Command::Retain { name: name.clone(), incarnation: *incarnation };
+            let command = Command::Retain(Retain { name: name.clone(), incarnation: *incarnation });
             // Clients go first: at the admission limit, the rest waits for the next portion.
             let Ok(permit) = admission.admit(command.encoded_len()) else { break };
             answers.push_back(proposer.submit_chore(command, permit));

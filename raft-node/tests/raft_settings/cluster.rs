@@ -16,7 +16,7 @@ use quorate_raft_node::{
     runtime,
 };
 use quorate_state_machine::{
-    command::Command,
+    command::{Command, CreateLog},
     entry::EntryBuilder,
     types::{Digest, LogName, LogPoint, TimestampMs},
 };
@@ -167,12 +167,12 @@ impl Cluster {
     pub async fn propose(&self, id: NodeId, name: &str) -> Result<LogPoint, WriteFailure> {
         let mut entry = EntryBuilder::new();
         let log = LogName::new(name).expect("a name");
-        entry.push(&Command::CreateLog {
+        entry.push(&Command::CreateLog(CreateLog {
             name: log,
             if_absent: true,
             read_level: None,
             retention: None,
-        });
+        }));
         let (answer, outcome) = oneshot::channel();
         let done = move |result| drop(answer.send(result));
         let gone = |_| WriteFailure::Stopped("no answer".to_owned());

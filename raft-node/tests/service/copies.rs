@@ -117,7 +117,7 @@ async fn what_all_have_applied_is_shown_right_after_a_crash() {
     let leader = cluster.leader().await;
     create(&mut cluster.logs(leader), "l").await;
     // The raise of the format level is an entry that could follow the append by chance.
-    let highest = quorate_state_machine::level::Level::HIGHEST.0;
+    let highest = quorate_state_machine::level::FormatLevel::HIGHEST.0;
     cluster.wait_for(leader, "has the highest level", |group| group.level == highest).await;
     cluster.logs(leader).append(request("a", Ack::AllApplied)).await.expect("all are there");
     (0..3).for_each(|n| cluster.kill(n));
@@ -136,7 +136,7 @@ async fn what_all_have_applied_survives_two_crashes_of_a_follower() {
     let mut cluster = Cluster::start(3, "").await;
     let leader = cluster.leader().await;
     create(&mut cluster.logs(leader), "l").await;
-    let highest = quorate_state_machine::level::Level::HIGHEST.0;
+    let highest = quorate_state_machine::level::FormatLevel::HIGHEST.0;
     for n in 0..3 {
         cluster.wait_for(n, "has the highest level", |group| group.level == highest).await;
     }

@@ -38,7 +38,7 @@ async fn client(cluster: &Cluster) -> Client {
 /// One node, with the logs `{t}in` and `{t}out`.
 async fn alone() -> (Cluster, Client) {
     let cluster = Cluster::start(1, "").await;
-    let highest = quorate_state_machine::level::Level::HIGHEST.0;
+    let highest = quorate_state_machine::level::FormatLevel::HIGHEST.0;
     cluster.wait_for(0, "has the highest level", |group| group.level == highest).await;
     let client = Client::builder().endpoints([cluster.addresses(0).1]).build().expect("a client");
     for log in ["{t}in", "{t}out"] {

@@ -94,7 +94,7 @@ async fn drained_nodes_lead_while_no_other_can() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn of_two_drains_at_once_one_succeeds_and_a_restart_ends_it() {
     let mut cluster = Cluster::start(3, "").await;
-    let highest = quorate_state_machine::level::Level::HIGHEST.0;
+    let highest = quorate_state_machine::level::FormatLevel::HIGHEST.0;
     for n in 0..3 {
         cluster.wait_for(n, "has the highest level", |group| group.level == highest).await;
     }

@@ -20,7 +20,7 @@ use crate::service::append_if;
 const SETTINGS: &str = "[disk]\nreserve_mb = 32\n[log]\nsegment_mb = 16\nretain_mb = 16\n\
                         [state]\nmemtable_mb = 4\n";
 
-const HIGHEST: u32 = quorate_state_machine::level::Level::HIGHEST.0;
+const HIGHEST: u32 = quorate_state_machine::level::FormatLevel::HIGHEST.0;
 
 const DISK_MB: u64 = 320;
 

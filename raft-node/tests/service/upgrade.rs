@@ -9,12 +9,12 @@ use quorate_proto::{
     },
 };
 use quorate_raft_node::runtime;
-use quorate_state_machine::level::Level;
+use quorate_state_machine::level::FormatLevel;
 use tonic::Status;
 
 use crate::service::{append_if, cluster::Cluster, create, different::rewrite_group, refused};
 
-const HIGHEST: u32 = Level::HIGHEST.0;
+const HIGHEST: u32 = FormatLevel::HIGHEST.0;
 
 const ID: [u8; 16] = [9; 16];
 

@@ -1,193 +1,13 @@
-//! Who may do what. Rules only allow: what no rule allows is refused.
-//!
-//! Each group keeps the table of principals in its replicated state and judges every write against it
-//! in apply, so no path around the check exists and a committed revocation holds for every later
-//! entry. Reads are judged where they are served, against the same table.
+//! Principals, and their stored rows.
 
 use std::{borrow::Borrow, fmt, sync::Arc};
 
+use super::rules::{Action, Actions, Logs, Rule, SEPARATORS};
 use crate::{
     codec::{Input, Malformed, put_text},
     limits::{MAX_RULES, MAX_TOKENS, check_log_name, check_principal_name},
     types::{AccessRevision, TimestampMs},
 };
-
-macro_rules! actions {
-    ($($(#[$doc:meta])* $name:ident = $bit:literal, $text:literal, $of_logs:literal;)+) => {
-        /// Something that may be allowed.
-        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-        pub enum Action { $($(#[$doc])* $name,)+ }
-
-        impl Action {
-            /// All of them.
-            pub const ALL: &[Self] = &[$(Self::$name,)+];
-
-            const fn bit(self) -> u16 {
-                match self { $(Self::$name => 1 << $bit,)+ }
-            }
-
-            /// As people write it.
-            #[must_use]
-            pub const fn name(self) -> &'static str {
-                match self { $(Self::$name => $text,)+ }
-            }
-
-            /// Whether it is allowed for single logs. The others concern the whole cluster.
-            #[must_use]
-            pub const fn concerns_logs(self) -> bool {
-                match self { $(Self::$name => $of_logs,)+ }
-            }
-        }
-    };
-}
-
-// The bits are stored: none is used twice or changes its meaning.
-actions! {
-    /// Read records, and what a log is like.
-    Read = 0, "read", true;
-    /// Append records; end a producer.
-    Append = 1, "append", true;
-    /// Raise a log's writer epoch.
-    Fence = 2, "fence", true;
-    /// Make old records unreadable.
-    Trim = 3, "trim", true;
-    /// Create logs.
-    Create = 4, "create", true;
-    /// Delete logs.
-    Delete = 5, "delete", true;
-    /// Change what a log promises its readers.
-    Configure = 6, "configure", true;
-    /// See how the cluster is doing.
-    Observe = 7, "observe", false;
-    /// Change members, leaders and levels; take snapshots.
-    Operate = 8, "operate", false;
-    /// Give others what one may do oneself.
-    Access = 9, "access", false;
-    /// Everything.
-    Admin = 10, "admin", false;
-}
-
-impl fmt::Display for Action {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.name())
-    }
-}
-
-/// A set of actions.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
-pub struct Actions(u16);
-
-impl Actions {
-    /// Whether `action` is one of them, or all are.
-    #[must_use]
-    pub fn allow(self, action: Action) -> bool {
-        self.0 & (action.bit() | Action::Admin.bit()) != 0
-    }
-
-    /// The actions, in the order of [`Action::ALL`].
-    pub fn iter(self) -> impl Iterator<Item = Action> {
-        Action::ALL.iter().copied().filter(move |action| self.0 & action.bit() != 0)
-    }
-}
-
-impl FromIterator<Action> for Actions {
-    fn from_iter<I: IntoIterator<Item = Action>>(actions: I) -> Self {
-        Self(actions.into_iter().fold(0, |all, action| all | action.bit()))
-    }
-}
-
-/// The logs that a rule is about.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub enum Logs {
-    /// `*`
-    All,
-    /// The log of exactly this name.
-    Named(Box<str>),
-    /// `PREFIX*`: the prefix ends with a separator, so that rules for `orders/*` say nothing about
-    /// `orders-archive`.
-    Below(Box<str>),
-}
-
-/// Characters that a prefix may end with.
-const SEPARATORS: [char; 3] = ['/', ':', '.'];
-
-/// Why a text names no set of logs.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error(
-    "{0:?} names no logs: write an exact name, a prefix that ends with '/', ':' or '.' and a '*' \
-     (orders/*), or '*' alone"
-)]
-pub struct NoLogs(pub String);
-
-impl Logs {
-    /// Reads what [`fmt::Display`] writes.
-    ///
-    /// # Errors
-    /// [`NoLogs`]
-    pub fn parse(text: &str) -> Result<Self, NoLogs> {
-        let wrong = || NoLogs(text.to_owned());
-        match text.strip_suffix('*') {
-            Some("") => Ok(Self::All),
-            Some(prefix) if prefix.ends_with(SEPARATORS) && check_log_name(prefix).is_ok() => {
-                Ok(Self::Below(prefix.into()))
-            }
-            Some(_) => Err(wrong()),
-            None => check_log_name(text).map(|()| Self::Named(text.into())).map_err(|_| wrong()),
-        }
-    }
-
-    /// Whether `log` is one of them.
-    #[must_use]
-    pub fn contain(&self, log: &str) -> bool {
-        match self {
-            Self::All => true,
-            Self::Named(name) => **name == *log,
-            Self::Below(prefix) => log.starts_with(&**prefix),
-        }
-    }
-
-    /// Whether all of `other` are among them.
-    #[must_use]
-    pub fn cover(&self, other: &Self) -> bool {
-        match (self, other) {
-            (Self::All, _) => true,
-            (Self::Below(prefix), Self::Below(inner) | Self::Named(inner)) => {
-                inner.starts_with(&**prefix)
-            }
-            (Self::Named(name), Self::Named(inner)) => name == inner,
-            (Self::Named(_), _) | (Self::Below(_), Self::All) => false,
-        }
-    }
-}
-
-impl fmt::Display for Logs {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::All => f.write_str("*"),
-            Self::Named(name) => f.write_str(name),
-            Self::Below(prefix) => write!(f, "{prefix}*"),
-        }
-    }
-}
-
-/// Allows these actions on these logs.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub struct Rule {
-    /// What is allowed.
-    pub actions: Actions,
-    /// Where. Actions that concern the cluster are allowed by rules about all logs only.
-    pub logs: Logs,
-}
-
-impl Rule {
-    fn allows(&self, action: Action, log: Option<&str>) -> bool {
-        let here = match log {
-            Some(log) if action.concerns_logs() => self.logs.contain(log),
-            _ => self.logs == Logs::All,
-        };
-        here && self.actions.allow(action)
-    }
-}
 
 /// A checked name of a principal.
 #[derive(
@@ -270,13 +90,6 @@ pub struct Principal {
     pub quotas: Quotas,
 }
 
-/// The log that each change of the table of principals is recorded in. Only such changes append to it,
-/// and nobody can trim what is younger than [`AUDIT_KEPT_MS`].
-pub const AUDIT_LOG: &str = "_quorate/audit";
-
-/// 90 days.
-pub const AUDIT_KEPT_MS: u64 = 90 * 24 * 3_600_000;
-
 /// Number of both rows' form ([`crate::level`]).
 const FORM: u8 = 1;
 
@@ -315,11 +128,7 @@ impl AccessMeta {
     pub fn decode(row: &[u8]) -> Result<Self, Malformed> {
         let mut input = Input(row);
         input.version(FORM)?;
-        let enforced = match input.u8()? {
-            0 => false,
-            1 => true,
-            _ => return Err(Malformed("neither yes nor no")),
-        };
+        let enforced = input.flag()?;
         let revision = AccessRevision(input.u64()?);
         let this = Self {
             revision,
@@ -486,111 +295,9 @@ impl Principal {
     }
 }
 
-#[cfg(test)]
-mod tests {
-    use proptest::prelude::*;
-
-    use super::*;
-
-    fn principal(rules: &[(&[Action], &str)]) -> Principal {
-        let rules = rules.iter().map(|(actions, logs)| Rule {
-            actions: actions.iter().copied().collect(),
-            logs: Logs::parse(logs).unwrap(),
-        });
-        Principal { rules: rules.collect(), ..Principal::default() }
-    }
-
-    #[test]
-    fn rules_allow_what_they_name_and_nothing_else() {
-        use Action::{Admin, Append, Observe, Read, Trim};
-        let p = principal(&[(&[Read], "a"), (&[Read, Append], "orders/*"), (&[Observe], "*")]);
-        let table: [(Action, Option<&str>, bool); 12] = [
-            (Read, Some("a"), true),
-            (Read, Some("ab"), false),
-            (Read, Some("a/b"), false),
-            (Append, Some("a"), false),
-            (Append, Some("orders/eu"), true),
-            (Append, Some("orders"), false),
-            (Append, Some("orders-eu"), false),
-            (Trim, Some("orders/eu"), false),
-            (Observe, None, true),
-            // Allowed on no logs, and so not on all.
-            (Read, None, false),
-            (Admin, None, false),
-            (Read, Some("*"), false),
-        ];
-        for (action, log, allowed) in table {
-            assert_eq!(p.may(action, log), allowed, "{action} {log:?}");
-        }
-        let admin = principal(&[(&[Admin], "*")]);
-        assert!(Action::ALL.iter().all(|a| admin.may(*a, Some("x")) && admin.may(*a, None)));
-        // Everything on some logs is not everything.
-        let local = principal(&[(&[Admin], "orders/*")]);
-        assert!(local.may(Trim, Some("orders/eu")) && !local.may(Observe, None));
-    }
-
-    #[test]
-    fn a_prefix_ends_with_a_separator() {
-        for good in ["*", "a", "a/*", "a:b.*", "a/b"] {
-            assert_eq!(Logs::parse(good).unwrap().to_string(), good);
-        }
-        for bad in ["", "a*", "*a", "a/*/b", "**", "a/**", "a b", "/*x", "é"] {
-            assert_eq!(Logs::parse(bad), Err(NoLogs(bad.to_owned())));
-        }
-    }
-
-    #[test]
-    fn nobody_gives_away_more_than_it_has() {
-        use Action::{Access, Admin, Append, Read};
-        let giver = principal(&[(&[Read, Access], "*"), (&[Append], "orders/*")]);
-        for (rules, may) in [
-            (&[(&[Read][..], "*")][..], true),
-            (&[(&[Read, Append], "orders/eu")], true),
-            (&[(&[Append], "orders/eu/*")], true),
-            (&[(&[Append], "*")], false),
-            (&[(&[Append], "orders")], false),
-            (&[(&[Admin], "orders/eu")], false),
-            (&[], true),
-        ] {
-            assert_eq!(giver.covers(&principal(rules)), may, "{rules:?}");
-        }
-    }
-
-    fn logs() -> impl Strategy<Value = Logs> {
-        prop_oneof![Just("*".to_owned()), "[ab/]{1,4}", "[ab/]{0,3}/\\*",]
-            .prop_map(|text| Logs::parse(&text).expect("such texts name logs"))
-    }
-
-    proptest! {
-        #[test]
-        fn what_covers_a_rule_contains_its_logs(outer in logs(), inner in logs(), log in "[ab/]{1,5}") {
-            prop_assert!(!(outer.cover(&inner) && inner.contain(&log)) || outer.contain(&log));
-        }
-
-        #[test]
-        fn a_row_reads_back_and_damage_is_no_panic(
-            rules in prop::collection::vec((0..1_u16 << 11, logs()), 0..9),
-            expires in prop::collection::vec(any::<u64>(), 0..=MAX_TOKENS),
-            quota in any::<Option<u64>>(),
-            stored_bytes in any::<Option<u64>>(),
-            at in any::<prop::sample::Index>(),
-            bits in 1..=u8::MAX,
-        ) {
-            let rules = rules.into_iter().map(|(actions, logs)| Rule { actions: Actions(actions), logs });
-            let token = |expires| Token { hash: [7; 32], expires: TimestampMs(expires) };
-            let principal = Principal {
-                rules: rules.collect(),
-                tokens: expires.into_iter().map(token).collect(),
-                quotas: Quotas { appends_per_s: quota, bytes_per_s: None, stored_bytes },
-            };
-            let mut row = Vec::new();
-            principal.encode_to(&mut row);
-            prop_assert_eq!(row.len(), principal.encoded_len());
-            prop_assert_eq!(Principal::decode(&row), Ok(principal));
-            let at = at.index(row.len());
-            row[at] ^= bits;
-            let _ = Principal::decode(&row);
-            prop_assert!(Principal::decode(&row[..at]).is_err());
-        }
-    }
+/// Reads the name of a principal from a command.
+pub(crate) fn read_name<'a>(input: &mut Input<'a>) -> Result<&'a str, Malformed> {
+    let name = input.text()?;
+    check_principal_name(name).map_err(|_| Malformed("no valid name of a principal"))?;
+    Ok(name)
 }

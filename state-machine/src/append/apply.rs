@@ -10,25 +10,23 @@
 
 use std::collections::BTreeMap;
 
-use super::{
-    Context, Done,
-    cursors::{self, Acknowledged},
-    producers::{First, Writer, lookup, remember},
-    retention,
-    session::Session,
-};
 use crate::{
     access::PrincipalName,
-    command::CursorId,
-    cursor::Ack,
-    dedupe::{Head, Remembered},
+    apply::{Applied, Context, Done, Session},
+    codec::owned,
+    command::{Append, CursorId, PartView},
+    cursor::{self, Ack, apply::Acknowledged},
     digest,
-    entry::PartView,
     keys::BatchKey,
-    level::Level,
+    level::FormatLevel,
     limits::MAX_PRODUCERS_PER_LOG,
-    outcome::{Accepted, Appended, Refused},
+    outcome::{Appended, Refused},
     planted,
+    producers::{
+        Head, Remembered,
+        apply::{First, Writer, lookup, remember},
+    },
+    retention,
     types::{Offset, Sequence},
     values::LogMeta,
     view::{View, ViewError},
@@ -48,29 +46,22 @@ enum Verdict {
     Refused(Option<LogMeta>, Refused),
 }
 
-pub(super) fn append<V: View>(
-    session: &mut Session<'_, V>,
-    context: Context,
-    parts: &[PartView<'_>],
-) -> Result<Done, ViewError> {
-    step(session, context, parts, &[])
-}
-
 /// Appends, and acknowledges in the same step.
-pub(super) fn step<V: View>(
+pub(crate) fn apply<V: View>(
     session: &mut Session<'_, V>,
-    context: Context,
+    context: Context<'_>,
     parts: &[PartView<'_>],
     acks: &[(CursorId, Ack)],
-) -> Result<Done, ViewError> {
+) -> Applied<Append> {
+    assert!(!parts.is_empty(), "a decoded append has at least one part");
     let mut verdicts = Vec::with_capacity(parts.len());
     for (n, part) in parts.iter().enumerate() {
         if parts[..n].iter().any(|earlier| earlier.log == part.log) {
             let log = session.log(part.log)?.cloned();
-            let refused = Refused::DuplicateLog(super::owned(part.log));
+            let refused = Refused::DuplicateLog(owned(part.log));
             return Ok(Done::refused(log.as_ref(), refused));
         }
-        match judge(session, part)? {
+        match check(session, part)? {
             Verdict::Refused(log, refused) => return Ok(Done::refused(log.as_ref(), refused)),
             verdict => verdicts.push(verdict),
         }
@@ -84,10 +75,10 @@ pub(super) fn step<V: View>(
         && let (Verdict::Repetition { log, .. }, Some((_, got))) =
             (&verdicts[at], parts[at].header.producer)
     {
-        let refused = Refused::SequenceReused { log: super::owned(parts[at].log), got };
+        let refused = Refused::SequenceReused { log: owned(parts[at].log), got };
         return Ok(Done::refused(Some(log), refused));
     }
-    if let Some(done) = no_room(session, parts, &verdicts)? {
+    if let Some(done) = over_quota(session, parts, &verdicts)? {
         return Ok(done);
     }
     let mut cursors: Vec<Acknowledged<'_>> = Vec::with_capacity(acks.len());
@@ -98,13 +89,13 @@ pub(super) fn step<V: View>(
                 let (cursor, why) = (id.name.clone(), "it appears twice in one call".to_owned());
                 return Ok(Done::refused(None, Refused::CursorUse { cursor, why }));
             }
-            match cursors::acknowledge(session, id, ack, true)? {
+            match cursor::apply::acknowledge(session, id, ack, true)? {
                 Ok(cursor) => cursors.push(cursor),
                 Err(done) => return Ok(done),
             }
         }
         for (id, incarnation, cursor) in &cursors {
-            cursors::store(session, *incarnation, id.name.as_str(), Some(cursor));
+            cursor::apply::store(session, *incarnation, id.name.as_str(), Some(cursor));
         }
     }
     let mut appended = Vec::with_capacity(parts.len());
@@ -112,7 +103,7 @@ pub(super) fn step<V: View>(
     for (part, verdict) in parts.iter().zip(verdicts) {
         let log = match verdict {
             Verdict::New { log, producer } => {
-                let (log, done) = carry_out(session, context, part, log, producer)?;
+                let (log, done) = write_part(session, context, part, log, producer)?;
                 appended.push(done);
                 log
             }
@@ -130,19 +121,24 @@ pub(super) fn step<V: View>(
         };
         first_log.get_or_insert(log);
     }
+    assert_eq!(appended.len(), parts.len(), "each part has one answer");
+    assert!(
+        appended.iter().all(|part| part.deduplicated == appended[0].deduplicated),
+        "an append is atomic: either all parts are new or none is"
+    );
     // After the parts, which store their logs as they were when they were checked.
     for (id, _, cursor) in cursors {
-        retention::cursor_changed(session, id.log.as_str(), Some(cursor.position))?;
+        retention::apply::cursor_changed(session, id.log.as_str(), Some(cursor.position))?;
     }
-    Ok(Done::accepted(first_log.as_ref(), Accepted::Appended(appended)))
+    Ok(Done::accepted(first_log.as_ref(), appended))
 }
 
-/// Refuses an append for which the owner of a log has no room.
-fn no_room<V: View>(
+/// Refuses an append that would exceed the storage quota of a log's owner.
+fn over_quota<V: View>(
     session: &mut Session<'_, V>,
     parts: &[PartView<'_>],
     verdicts: &[Verdict],
-) -> Result<Option<Done>, ViewError> {
+) -> Result<Option<Done<Vec<Appended>>>, ViewError> {
     let mut wanted: BTreeMap<&PrincipalName, (u64, &LogMeta)> = BTreeMap::new();
     for (part, verdict) in parts.iter().zip(verdicts) {
         if let Verdict::New { log, .. } = verdict
@@ -163,9 +159,9 @@ fn no_room<V: View>(
     Ok(None)
 }
 
-fn judge<V: View>(session: &mut Session<'_, V>, part: &PartView<'_>) -> Result<Verdict, ViewError> {
+fn check<V: View>(session: &mut Session<'_, V>, part: &PartView<'_>) -> Result<Verdict, ViewError> {
     let h = &part.header;
-    let name = || super::owned(part.log);
+    let name = || owned(part.log);
     let Some(log) = session.log(part.log)?.cloned() else {
         return Ok(Verdict::Refused(None, Refused::LogNotFound(name())));
     };
@@ -211,7 +207,7 @@ fn conditions<V: View>(
     (head, first): &(Head, First),
 ) -> Result<Option<Refused>, ViewError> {
     let h = &part.header;
-    let name = || super::owned(part.log);
+    let name = || owned(part.log);
     match (h.writer_epoch, log.writer_epoch) {
         (None, None) => {}
         (Some(asked), Some(current)) if asked == current => {}
@@ -240,7 +236,7 @@ fn conditions<V: View>(
             return Ok(Some(Refused::SequenceGap { log: name(), got, expected }));
         }
         if *first == First::Unknown
-            && !session.has(Level::PRODUCERS)
+            && !session.has(FormatLevel::PRODUCERS)
             && log.producers >= MAX_PRODUCERS_PER_LOG
             && session.expired(log.incarnation, 1)?.is_empty()
         {
@@ -266,14 +262,15 @@ fn conditions<V: View>(
     Ok(None)
 }
 
-fn carry_out<V: View>(
+fn write_part<V: View>(
     session: &mut Session<'_, V>,
-    context: Context,
+    context: Context<'_>,
     part: &PartView<'_>,
     mut log: LogMeta,
     producer: Option<Writer>,
 ) -> Result<(LogMeta, Appended), ViewError> {
     let count = part.header.count;
+    assert!(count > 0, "a decoded batch has at least one record");
     let first_offset = log.next_offset;
     let next_offset = Offset(first_offset.0 + u64::from(count));
     let timestamp = log.last_timestamp.max(context.timestamp);
@@ -287,7 +284,7 @@ fn carry_out<V: View>(
     log.next_offset = next_offset;
     log.last_timestamp = timestamp;
     log.total_bytes += part.batch_len() as u64;
-    retention::appended(session, &mut log, first_offset, &key);
+    retention::apply::appended(session, &mut log, first_offset, &key);
     session.put_batch(key, part.stored.clone());
     if let Some(writer) = producer {
         let append = Remembered { first_offset, count, timestamp, crc32c: part.header.crc32c };

@@ -18,7 +18,7 @@ const SMALL_TRIM_RECORDS: u64 = 64;
 const SMALL_TRIM_BYTES: u64 = 64 << 10;
 
 /// A new start for a log.
-pub(super) struct Trim {
+pub(crate) struct Trim {
     /// The first record that stays.
     pub start: Offset,
     /// Its batch; `None`: nothing stays.
@@ -32,7 +32,7 @@ fn missing(name: &str, offset: Offset) -> ViewError {
 }
 
 impl<V: View> Session<'_, V> {
-    pub(super) fn put_batch(&mut self, key: BatchKey, stored: Bytes) {
+    pub(crate) fn put_batch(&mut self, key: BatchKey, stored: Bytes) {
         self.writes.put(key.key(), stored);
         self.appended.entry(key.incarnation).or_default().push(key);
     }
@@ -63,7 +63,7 @@ impl<V: View> Session<'_, V> {
     }
 
     /// The batch that holds `offset`, or the next one after it.
-    pub(super) fn batch_at(
+    pub(crate) fn batch_at(
         &self,
         log: &LogMeta,
         offset: Offset,
@@ -79,7 +79,7 @@ impl<V: View> Session<'_, V> {
     }
 
     /// The batch that holds `offset`, which is in the log.
-    pub(super) fn batch(
+    pub(crate) fn batch(
         &self,
         name: &str,
         log: &LogMeta,
@@ -90,7 +90,7 @@ impl<V: View> Session<'_, V> {
 
     /// The trim that removes the oldest batches as long as `goes` holds, found without a search. `goes` gets a batch
     /// and its first record that is still there. `None`: the trim would not be small.
-    pub(super) fn small_trim(
+    pub(crate) fn small_trim(
         &self,
         name: &str,
         log: &LogMeta,
@@ -118,12 +118,13 @@ impl<V: View> Session<'_, V> {
     }
 
     /// The trim that makes a log begin at `start`, which is in the log or its end.
-    pub(super) fn trim_to(
+    pub(crate) fn trim_to(
         &self,
         name: &str,
         log: &LogMeta,
         start: Offset,
     ) -> Result<Trim, ViewError> {
+        assert!(start >= log.start_offset, "a trim never restores records");
         if start.0 - log.start_offset.0 <= SMALL_TRIM_RECORDS
             && let Some(trim) = self.small_trim(name, log, |_, batch| batch.last_offset < start)?
         {
@@ -134,13 +135,16 @@ impl<V: View> Session<'_, V> {
     }
 
     /// Carries out a trim. The caller stores the log.
-    pub(super) fn remove_batches(
+    pub(crate) fn remove_batches(
         &mut self,
         name: &str,
         log: &mut LogMeta,
         Trim { start, first, gone }: &Trim,
     ) -> Result<(), ViewError> {
         let trimmed = first.map_or(log.total_bytes, |batch| batch.bytes_before);
+        if *start > log.next_offset {
+            return Err(missing(name, *start));
+        }
         if trimmed > log.total_bytes {
             return Err(ViewError::corrupt(
                 format!("log {name:?}"),

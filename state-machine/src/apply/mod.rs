@@ -7,27 +7,22 @@
 //! A refusal is an outcome. An error ([`ViewError`]) is a local failure to read: it says nothing
 //! about the replicated state, and nothing is written.
 
-mod access;
-mod append;
 mod batches;
-mod cursors;
-mod logs;
-mod producers;
-mod retention;
 mod session;
 
 use bytes::Bytes;
 
-pub(crate) use self::retention::preview;
-use self::session::Session;
+pub(crate) use self::{batches::Trim, session::Session};
 use crate::{
-    clock::GroupClock,
+    access,
+    command::{self, CommandView, RAISE, Request},
     digest,
-    entry::{self, CommandView, EntryView},
-    level::{self, Form, Found, Level, Newer},
+    entry::EntryView,
+    level::{self, Form, FormatLevel, Found, Newer},
     outcome::{Accepted, Outcome, Refused},
     planted,
-    types::{LogPoint, Offset, TimestampMs},
+    types::{LogPoint, Offset, TimestampMs, WriterEpoch},
+    values::LogMeta,
     view::{View, ViewError, Writes},
 };
 
@@ -79,7 +74,7 @@ fn entry<V: View>(
                 for (position, content) in entry.contents().enumerate() {
                     let held = may_hold(session, Form::Command, content)?;
                     let held = match held {
-                        Ok(()) => may_hold(session, Form::Command, entry::inner(content))?,
+                        Ok(()) => may_hold(session, Form::Command, command::inner(content))?,
                         Err(why) => Err(why),
                     };
                     let command = match held {
@@ -89,17 +84,15 @@ fn entry<V: View>(
                     fold_command(session, content, command.as_ref().ok());
                     let context = Context {
                         at: item.at,
+                        principal: command.as_ref().ok().and_then(CommandView::principal),
                         position: u16::try_from(position).expect("an entry counts in 16 bits"),
-                        timestamp: match session.has(Level::RETENTION) {
+                        timestamp: match session.has(FormatLevel::RETENTION) {
                             true => session.now(),
                             false => entry.timestamp(),
                         },
                     };
                     let done = match command {
-                        Ok(CommandView::As { principal, command }) => {
-                            run(session, context, Some(principal), &command)?
-                        }
-                        Ok(command) => run(session, context, None, &command)?,
+                        Ok(command) => run(session, context, &command)?,
                         Err(why) => Done::refused(None, Refused::Undecodable(why)),
                     };
                     outcomes.push(done.outcome(session, item.at));
@@ -142,7 +135,7 @@ fn may_hold<V>(
     // Decoding refuses what is empty or damaged.
     let Some(&number) = bytes.first() else { return Ok(Ok(())) };
     match level::find(form, number) {
-        Found::Later | Found::Since(Level(2..)) if planted::first_release() => {
+        Found::Later | Found::Since(FormatLevel(2..)) if planted::first_release() => {
             Ok(Err("this build does not know it".to_owned()))
         }
         Found::Later => Err(Newer::unnamed(match form {
@@ -150,9 +143,7 @@ fn may_hold<V>(
             _ => format!("a command of kind {number}"),
         })
         .into()),
-        Found::Since(level)
-            if !session.has(level) && (form, number) != (Form::Command, entry::RAISE) =>
-        {
+        Found::Since(level) if !session.has(level) && (form, number) != (Form::Command, RAISE) => {
             Ok(Err(format!("it is of format level {level}, which the group has not reached")))
         }
         Found::Since(_) | Found::Never => Ok(Ok(())),
@@ -176,7 +167,7 @@ fn fold_command<V>(
         }
         Some(CommandView::As { principal, command }) => {
             session.fold_name(principal);
-            fold_command(session, entry::inner(content), Some(command));
+            fold_command(session, command::inner(content), Some(command));
         }
         Some(CommandView::Step { .. }) => session.fold(&digest::of_bytes(content).0),
         Some(_) => session.fold(content),
@@ -184,39 +175,52 @@ fn fold_command<V>(
     }
 }
 
-/// The entry that a command belongs to, and its place there.
+/// The circumstances of a command.
 #[derive(Clone, Copy, Debug)]
-struct Context {
-    at: LogPoint,
-    position: u16,
+pub(crate) struct Context<'a> {
+    pub at: LogPoint,
+    /// The command's position in its entry.
+    pub position: u16,
     /// For new batches.
-    timestamp: TimestampMs,
+    pub timestamp: TimestampMs,
+    /// `None` for a node, and where access is not enforced.
+    pub principal: Option<&'a str>,
 }
 
-/// The decision on a command.
-struct Done {
+/// The result of applying a command of type `C`. An error is a local failure.
+pub(crate) type Applied<C> = Result<Done<<C as Request>::Answer>, ViewError>;
+
+/// The decision on a command, and the state of its log afterwards.
+pub(crate) struct Done<T> {
     next_offset: Offset,
-    writer_epoch: Option<crate::types::WriterEpoch>,
-    result: Result<Accepted, Refused>,
+    writer_epoch: Option<WriterEpoch>,
+    pub result: Result<T, Refused>,
 }
 
-impl Done {
-    fn accepted(log: Option<&crate::values::LogMeta>, accepted: Accepted) -> Self {
-        Self::new(log, Ok(accepted))
+impl<T> Done<T> {
+    pub(crate) fn accepted(log: Option<&LogMeta>, answer: T) -> Self {
+        Self::new(log, Ok(answer))
     }
 
-    fn refused(log: Option<&crate::values::LogMeta>, refused: Refused) -> Self {
+    pub(crate) fn refused(log: Option<&LogMeta>, refused: Refused) -> Self {
         Self::new(log, Err(refused))
     }
 
-    fn new(log: Option<&crate::values::LogMeta>, result: Result<Accepted, Refused>) -> Self {
+    pub(crate) fn map<U>(self, wrap: impl FnOnce(T) -> U) -> Done<U> {
+        let Self { next_offset, writer_epoch, result } = self;
+        Done { next_offset, writer_epoch, result: result.map(wrap) }
+    }
+
+    fn new(log: Option<&LogMeta>, result: Result<T, Refused>) -> Self {
         Self {
             next_offset: log.map_or(Offset(0), |l| l.next_offset),
             writer_epoch: log.and_then(|l| l.writer_epoch),
             result,
         }
     }
+}
 
+impl Done<Accepted> {
     /// Makes it an outcome, and adds to the digest what must be the same on every replica.
     fn outcome<V>(self, session: &mut Session<'_, V>, at: LogPoint) -> Outcome {
         let code = match &self.result {
@@ -245,73 +249,17 @@ impl Done {
 
 fn run<V: View>(
     session: &mut Session<'_, V>,
-    context: Context,
-    principal: Option<&str>,
+    context: Context<'_>,
     command: &CommandView<'_>,
-) -> Result<Done, ViewError> {
-    if let Some(refused) = access::judge(session, principal, command)? {
+) -> Result<Done<Accepted>, ViewError> {
+    if let Some(refused) = access::authorize(session, command)? {
         return Ok(Done::refused(None, refused));
     }
-    match *command {
-        CommandView::Append(ref parts) => append::append(session, context, parts),
-        CommandView::CreateLog { name, if_absent, read_level, retention } => {
-            logs::create(session, context, name, if_absent, (read_level, retention), principal)
-        }
-        CommandView::DeleteLog { name, incarnation } => logs::delete(session, name, incarnation),
-        CommandView::TrimLog { name, before, incarnation } => {
-            match access::trim(session, name, before)? {
-                Some(refused) => Ok(Done::refused(None, refused)),
-                None => logs::trim(session, name, before, incarnation),
-            }
-        }
-        CommandView::Fence { name, min_epoch, incarnation } => {
-            logs::fence(session, name, min_epoch, incarnation)
-        }
-        CommandView::SetReadLevel { name, read_level, incarnation } => {
-            logs::set_read_level(session, name, read_level, incarnation)
-        }
-        CommandView::MarkDigest => {
-            session.mark(context.at.index)?;
-            Ok(Done::accepted(None, Accepted::Marked(context.at.index)))
-        }
-        CommandView::Seal(_) => Ok(Done::accepted(None, Accepted::Sealed)),
-        CommandView::RaiseLevel { level, version } => raise(session, context.at, level, version),
-        CommandView::EndProducer { name, producer, incarnation } => {
-            producers::end(session, name, producer, incarnation)
-        }
-        CommandView::SetRetention { name, retention, incarnation } => {
-            retention::set(session, name, retention, incarnation)
-        }
-        CommandView::Retain { name, incarnation } => retention::enforce(session, name, incarnation),
-        CommandView::Cursor(ref cursor) => cursors::run(session, &cursor.0, &cursor.1),
-        CommandView::Step { ref parts, ref acks } => append::step(session, context, parts, acks),
-        CommandView::SetAccess(ref change) => access::set(session, context, principal, change),
-        CommandView::As { .. } => unreachable!("the caller takes the principal out"),
-    }
-}
-
-/// Raises the group's level. It never falls.
-fn raise<V>(
-    session: &mut Session<'_, V>,
-    at: LogPoint,
-    level: Level,
-    version: &str,
-) -> Result<Done, ViewError> {
-    if level > Level::HIGHEST {
-        let (what, install) = (format!("format level {level}"), version.to_owned());
-        return Err(Newer { what, install }.into());
-    }
-    let group = &mut session.group;
-    if group.level < Level::PRODUCERS && level >= Level::PRODUCERS {
-        group.clock = GroupClock::starting(group.log_time, at.term);
-    }
-    if level > group.level {
-        (group.level, group.version) = (level, version.to_owned());
-    }
-    Ok(Done::accepted(None, Accepted::Raised(group.level)))
-}
-
-/// The name in a decoded command, whose decoder has checked it.
-fn owned(name: &str) -> crate::types::LogName {
-    crate::types::LogName::new(name).expect("decoding checks names")
+    let before = session.changes();
+    let done = command.apply(session, context)?;
+    assert!(
+        done.result.is_ok() || session.changes() == before,
+        "a refused command changes nothing"
+    );
+    Ok(done)
 }

@@ -5,52 +5,54 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
-use super::owned;
 use crate::{
     Malformed,
     access::{AccessMeta, Principal, PrincipalName},
     clock::Tenure,
-    dedupe::Head,
+    codec::owned,
     digest,
     keys::{self, BATCH, BatchKey, CHUNK, CURSOR, EXPIRY, HOLD, Key, PRODUCER},
-    level::Level,
+    level::FormatLevel,
     limits::{DIGEST_MARKS, MAX_MARKED_LOGS},
     planted,
+    producers::Head,
     types::{Incarnation, LogIndex, LogName, LogPoint, ProducerId, Term, TimestampMs},
     values::{DigestMark, GroupMeta, LogMeta, MarkedLog},
     view::{View, ViewError, Writes},
 };
 
-pub(super) struct Cached<T> {
+pub(crate) struct Cached<T> {
     /// `None` if there is no such row.
-    pub(super) value: Option<T>,
+    pub(crate) value: Option<T>,
     dirty: bool,
 }
 
-pub(super) struct Session<'v, V> {
-    pub(super) view: &'v V,
-    pub(super) group: GroupMeta,
+pub(crate) struct Session<'v, V> {
+    pub(crate) view: &'v V,
+    pub(crate) group: GroupMeta,
     logs: BTreeMap<LogName, Cached<LogMeta>>,
-    pub(super) producers: BTreeMap<(Incarnation, ProducerId), Cached<Head>>,
+    pub(crate) producers: BTreeMap<(Incarnation, ProducerId), Cached<Head>>,
     access: Option<AccessMeta>,
     principals: BTreeMap<String, Option<Principal>>,
     /// By how much the bytes in the logs of principals have changed.
     stored: BTreeMap<PrincipalName, i64>,
     /// Other rows that later entries may read; `None` for a deleted one.
-    pub(super) rows: BTreeMap<Key, Option<Bytes>>,
+    pub(crate) rows: BTreeMap<Key, Option<Bytes>>,
     /// Batches appended by this session, in order.
-    pub(super) appended: BTreeMap<Incarnation, Vec<BatchKey>>,
+    pub(crate) appended: BTreeMap<Incarnation, Vec<BatchKey>>,
     /// Batches and deleted ranges, in order. [`Self::finish`] adds the cached rows.
-    pub(super) writes: Writes,
+    pub(crate) writes: Writes,
     /// What the digest of the current entry is made of.
     folded: Vec<u8>,
+    /// How often a row was set or removed.
+    changes: u64,
 }
 
 /// The tables whose keys begin with an incarnation.
 const OF_INCARNATION: [u8; 6] = [BATCH, PRODUCER, CHUNK, EXPIRY, CURSOR, HOLD];
 
 impl<'v, V: View> Session<'v, V> {
-    pub(super) fn open(view: &'v V) -> Result<Self, ViewError> {
+    pub(crate) fn open(view: &'v V) -> Result<Self, ViewError> {
         let group = match view.get(&keys::group())? {
             Some(row) => GroupMeta::decode(&row).map_err(ViewError::group)?,
             None => GroupMeta::default(),
@@ -67,10 +69,12 @@ impl<'v, V: View> Session<'v, V> {
             appended: BTreeMap::new(),
             writes: Writes::default(),
             folded: Vec::new(),
+            changes: 0,
         })
     }
 
-    pub(super) fn begin(&mut self, at: LogPoint) -> Result<(), ViewError> {
+    pub(crate) fn begin(&mut self, at: LogPoint) -> Result<(), ViewError> {
+        assert!(self.folded.is_empty(), "each entry has a digest of its own");
         if let Some(applied) = self.group.applied
             && (at.index <= applied.index || at.term < applied.term)
         {
@@ -86,21 +90,21 @@ impl<'v, V: View> Session<'v, V> {
     }
 
     /// Moves the group's clocks on to those of an entry.
-    pub(super) fn advance_clocks(
+    pub(crate) fn advance_clocks(
         &mut self,
         term: Term,
         timestamp: TimestampMs,
         tenure: Option<Tenure>,
     ) {
         self.group.log_time = self.group.log_time.max(timestamp);
-        if self.has(Level::PRODUCERS) {
+        if self.has(FormatLevel::PRODUCERS) {
             let elected = self.group.clock.term() != term;
             let before = self.group.clock.now();
             let step = self.group.clock.follow(term, timestamp, tenure);
-            if self.has(Level::LOSSES) {
+            if self.has(FormatLevel::LOSSES) {
                 self.group.gains.note(before, self.group.clock.now(), step.gained_tenths);
             }
-            if self.has(Level::CURSORS) {
+            if self.has(FormatLevel::CURSORS) {
                 self.group.led_ms = self.group.led_ms.saturating_add(step.led_ms);
                 if elected && planted::is("lease_lost_at_election") {
                     self.group.led_ms += 86_400_000;
@@ -110,21 +114,21 @@ impl<'v, V: View> Session<'v, V> {
     }
 
     /// The time that leases run on.
-    pub(super) fn lease_time(&self) -> u64 {
+    pub(crate) fn lease_time(&self) -> u64 {
         self.group.led_ms
     }
 
     /// The time for logs and batches.
-    pub(super) fn now(&self) -> TimestampMs {
-        if self.has(Level::RETENTION) { self.group.clock.now() } else { self.group.log_time }
+    pub(crate) fn now(&self) -> TimestampMs {
+        if self.has(FormatLevel::RETENTION) { self.group.clock.now() } else { self.group.log_time }
     }
 
     /// The time by which producers expire.
-    pub(super) fn idle_time(&self) -> TimestampMs {
-        if self.has(Level::PRODUCERS) { self.group.clock.now() } else { self.group.log_time }
+    pub(crate) fn idle_time(&self) -> TimestampMs {
+        if self.has(FormatLevel::PRODUCERS) { self.group.clock.now() } else { self.group.log_time }
     }
 
-    pub(super) fn membership(&mut self, blob: Bytes) {
+    pub(crate) fn membership(&mut self, blob: Bytes) {
         self.rows.insert(keys::membership(), Some(blob));
     }
 
@@ -140,13 +144,13 @@ impl<'v, V: View> Session<'v, V> {
         Ok(())
     }
 
-    pub(super) fn log(&mut self, name: &str) -> Result<Option<&LogMeta>, ViewError> {
+    pub(crate) fn log(&mut self, name: &str) -> Result<Option<&LogMeta>, ViewError> {
         self.load_log(name)?;
         Ok(self.logs[name].value.as_ref())
     }
 
     /// Sets or removes a log's row, and adds that to the digest.
-    pub(super) fn set_log(&mut self, name: &str, meta: Option<LogMeta>) {
+    pub(crate) fn set_log(&mut self, name: &str, meta: Option<LogMeta>) {
         if let Some(meta) = &meta {
             assert!(meta.start_offset <= meta.next_offset, "a log starts no later than it ends");
             assert!(meta.trimmed_bytes <= meta.total_bytes, "only appended bytes are trimmed");
@@ -156,7 +160,11 @@ impl<'v, V: View> Session<'v, V> {
             Some(meta) => meta.encode_to(&mut self.folded),
             None => self.folded.push(0),
         }
-        let before = self.logs.get(name).and_then(|cached| cached.value.as_ref());
+        let slot = self.logs.get_mut(name).expect("a log's row is read before it is written");
+        let before = slot.value.as_ref();
+        if let (Some(before), Some(after)) = (before, &meta) {
+            assert_follows(before, after);
+        }
         for (log, sign) in [(before, -1), (meta.as_ref(), 1)] {
             if let Some(log) = log
                 && let Some(owner) = &log.owner
@@ -165,16 +173,13 @@ impl<'v, V: View> Session<'v, V> {
                 *self.stored.entry(owner.clone()).or_default() += sign * bytes;
             }
         }
-        if let Some(slot) = self.logs.get_mut(name) {
-            *slot = Cached { value: meta, dirty: true };
-        } else {
-            self.logs.insert(owned(name), Cached { value: meta, dirty: true });
-        }
+        *slot = Cached { value: meta, dirty: true };
+        self.changes += 1;
     }
 
     /// Deletes everything stored for an incarnation. Nothing refers to it afterwards: the log's row
     /// is gone, and no other log gets the number.
-    pub(super) fn delete_incarnation(&mut self, incarnation: Incarnation) {
+    pub(crate) fn delete_incarnation(&mut self, incarnation: Incarnation) {
         for table in OF_INCARNATION {
             let from = keys::of_incarnation(table, incarnation);
             let to = keys::after_incarnation(table, incarnation);
@@ -185,7 +190,7 @@ impl<'v, V: View> Session<'v, V> {
         self.appended.remove(&incarnation);
     }
 
-    pub(super) fn producer(
+    pub(crate) fn producer(
         &mut self,
         incarnation: Incarnation,
         id: ProducerId,
@@ -199,17 +204,18 @@ impl<'v, V: View> Session<'v, V> {
         Ok(self.producers[&(incarnation, id)].value.as_ref())
     }
 
-    pub(super) fn set_producer(
+    pub(crate) fn set_producer(
         &mut self,
         incarnation: Incarnation,
         id: ProducerId,
         head: Option<Head>,
     ) {
         self.producers.insert((incarnation, id), Cached { value: head, dirty: true });
+        self.changes += 1;
     }
 
     /// Bytes of the batches in all logs that a principal created.
-    pub(super) fn stored(&self, owner: &PrincipalName) -> Result<u64, ViewError> {
+    pub(crate) fn stored(&self, owner: &PrincipalName) -> Result<u64, ViewError> {
         let row = self.row(&keys::stored(owner.as_str()))?;
         let bytes = row.map(|row| row.as_ref().try_into().map(u64::from_le_bytes)).transpose();
         let wrong = |why| ViewError::corrupt(format!("what {owner} stores"), why);
@@ -219,7 +225,7 @@ impl<'v, V: View> Session<'v, V> {
     }
 
     /// Stores what has changed of it. To be called once, at the end.
-    pub(super) fn settle(&mut self) -> Result<(), ViewError> {
+    pub(crate) fn settle(&mut self) -> Result<(), ViewError> {
         let changed: Vec<_> = self.stored.iter().filter(|(_, change)| **change != 0).collect();
         let rows = changed.into_iter().map(|(owner, _)| {
             let bytes = self.stored(owner)?;
@@ -233,7 +239,7 @@ impl<'v, V: View> Session<'v, V> {
     }
 
     /// The row about the table of principals.
-    pub(super) fn access(&mut self) -> Result<AccessMeta, ViewError> {
+    pub(crate) fn access(&mut self) -> Result<AccessMeta, ViewError> {
         if let Some(meta) = self.access {
             return Ok(meta);
         }
@@ -243,7 +249,7 @@ impl<'v, V: View> Session<'v, V> {
         Ok(*self.access.insert(meta.unwrap_or_default()))
     }
 
-    pub(super) fn principal(&mut self, name: &str) -> Result<Option<&Principal>, ViewError> {
+    pub(crate) fn principal(&mut self, name: &str) -> Result<Option<&Principal>, ViewError> {
         if !self.principals.contains_key(name) {
             let row = self.row(&keys::principal(name))?;
             let principal = row.map(|row| Principal::decode(&row)).transpose();
@@ -253,7 +259,8 @@ impl<'v, V: View> Session<'v, V> {
         Ok(self.principals[name].as_ref())
     }
 
-    pub(super) fn set_principal(&mut self, name: &str, principal: Option<Principal>) {
+    pub(crate) fn set_principal(&mut self, name: &str, principal: Option<Principal>) {
+        assert!(!name.is_empty(), "the empty name is the key of the row about the table");
         let row = principal.as_ref().map(|principal| {
             let mut row = Vec::with_capacity(principal.encoded_len());
             principal.encode_to(&mut row);
@@ -263,24 +270,25 @@ impl<'v, V: View> Session<'v, V> {
         self.principals.insert(name.to_owned(), principal);
     }
 
-    pub(super) fn set_access(&mut self, meta: AccessMeta) {
+    pub(crate) fn set_access(&mut self, meta: AccessMeta) {
         self.set_row(keys::principal(""), Some(meta.encode().into()));
         self.access = Some(meta);
     }
 
-    pub(super) fn row(&self, key: &Key) -> Result<Option<Bytes>, ViewError> {
+    pub(crate) fn row(&self, key: &Key) -> Result<Option<Bytes>, ViewError> {
         match self.rows.get(key) {
             Some(row) => Ok(row.clone()),
             None => self.view.get(key),
         }
     }
 
-    pub(super) fn set_row(&mut self, key: Key, row: Option<Bytes>) {
+    pub(crate) fn set_row(&mut self, key: Key, row: Option<Bytes>) {
         self.rows.insert(key, row);
+        self.changes += 1;
     }
 
     /// Records the digests: the group's before this entry, each log's as of this command.
-    pub(super) fn mark(&mut self, index: LogIndex) -> Result<(), ViewError> {
+    pub(crate) fn mark(&mut self, index: LogIndex) -> Result<(), ViewError> {
         let mut logs = BTreeMap::new();
         let mut damage = None;
         self.view.scan(&keys::log(""), &keys::after_logs(""), &mut |key, row| {
@@ -342,8 +350,9 @@ impl<'v, V: View> Session<'v, V> {
     }
 
     /// Everything the session changed.
-    pub(super) fn finish(self) -> Writes {
+    pub(crate) fn finish(self) -> Writes {
         assert!(self.folded.is_empty(), "the digest covers all that was decided");
+        assert!(self.stored.is_empty(), "storage totals are settled before the writes are made");
         let mut writes = self.writes;
         for (key, row) in self.rows {
             match row {
@@ -370,35 +379,54 @@ impl<'v, V: View> Session<'v, V> {
     }
 }
 
+/// The invariants of any change to an existing log.
+fn assert_follows(before: &LogMeta, after: &LogMeta) {
+    assert_eq!(before.incarnation, after.incarnation, "a log keeps its incarnation");
+    assert!(before.next_offset <= after.next_offset, "an offset is never reused");
+    assert!(before.start_offset <= after.start_offset, "a trimmed record never returns");
+    assert!(before.writer_epoch <= after.writer_epoch, "the writer epoch never falls");
+    assert!(before.last_timestamp <= after.last_timestamp, "a log's timestamps never fall");
+    assert!(
+        before.next_offset < after.next_offset
+            || (before.digest, before.total_bytes) == (after.digest, after.total_bytes),
+        "only an append changes a log's digest and byte count"
+    );
+}
+
 impl<V> Session<'_, V> {
+    /// A counter that rises with every change of a row.
+    pub(crate) fn changes(&self) -> u64 {
+        self.changes
+    }
+
     /// Whether the group has reached `level`.
-    pub(super) fn has(&self, level: Level) -> bool {
+    pub(crate) fn has(&self, level: FormatLevel) -> bool {
         self.group.level >= level
     }
 
     /// Adds `bytes` to the digest of the current entry.
-    pub(super) fn fold(&mut self, bytes: &[u8]) {
+    pub(crate) fn fold(&mut self, bytes: &[u8]) {
         self.folded.extend_from_slice(bytes);
     }
 
-    pub(super) fn fold_name(&mut self, name: &str) {
+    pub(crate) fn fold_name(&mut self, name: &str) {
         self.folded.push(u8::try_from(name.len()).expect("a name's length is one byte"));
         self.folded.extend_from_slice(name.as_bytes());
     }
 
-    pub(super) fn end(&mut self, at: LogPoint) {
+    pub(crate) fn end(&mut self, at: LogPoint) {
         let GroupMeta { log_time, epoch_floor, logs, .. } = self.group;
         for number in [log_time.0, epoch_floor, logs] {
             self.fold(&number.to_le_bytes());
         }
-        if self.has(Level::PRODUCERS) {
+        if self.has(FormatLevel::PRODUCERS) {
             self.fold(&self.group.level.0.to_le_bytes());
             self.group.clock.encode_to(&mut self.folded);
         }
-        if self.has(Level::CURSORS) {
+        if self.has(FormatLevel::CURSORS) {
             self.fold(&self.group.led_ms.to_le_bytes());
         }
-        if self.has(Level::LOSSES) {
+        if self.has(FormatLevel::LOSSES) {
             self.group.gains.encode_to(&mut self.folded);
         }
         // One row per term. Readers tell positions of this history from those of another one by it.
@@ -406,6 +434,10 @@ impl<V> Session<'_, V> {
             let term = Bytes::copy_from_slice(&at.term.0.to_be_bytes());
             self.rows.insert(keys::term(at.index), Some(term));
         }
+        assert!(
+            self.group.applied.is_none_or(|applied| applied.index < at.index),
+            "the applied index only rises"
+        );
         self.group.applied = Some(at);
         self.group.digest = digest::of_entry(self.group.digest, at, &self.folded);
         self.folded.clear();

@@ -15,7 +15,7 @@ pub use self::{
     walk::{Headers, RecordView, Records, records},
 };
 use crate::{
-    level::Level,
+    level::FormatLevel,
     limits::{LimitExceeded, check_batch_bytes, check_batch_records},
     types::Batch,
 };
@@ -62,7 +62,7 @@ impl Batch {
     ///
     /// # Errors
     /// [`BatchError`]. A wrong checksum is reported first, because other errors may result from it.
-    pub fn check(bytes: Bytes, crc32c: Option<u32>) -> Result<(Self, Level), BatchError> {
+    pub fn check(bytes: Bytes, crc32c: Option<u32>) -> Result<(Self, FormatLevel), BatchError> {
         check_batch_bytes(bytes.len())?;
         let actual = crc32c::crc32c(&bytes);
         if let Some(expected) = crc32c
@@ -70,12 +70,12 @@ impl Batch {
         {
             return Err(BatchError::Checksum { expected, actual });
         }
-        let (mut count, mut level) = (0, Level::FIRST);
+        let (mut count, mut level) = (0, FormatLevel::FIRST);
         for record in records(&bytes) {
             let record = record?;
             record.check_limits()?;
             if record.deleted {
-                level = Level::PRODUCERS;
+                level = FormatLevel::PRODUCERS;
             }
             count += 1;
             check_batch_records(count)?;

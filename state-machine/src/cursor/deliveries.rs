@@ -1,7 +1,7 @@
 //! A claim counts as a delivery from its start, because a worker that crashes can't report anything. The
 //! count is taken back when it is certain that a record was not tried.
 
-use super::{Ack, AckRefused, Claimed, Cursor, Mode, Offset, Place, Scene};
+use super::{Ack, AckRefused, Claimed, Cursor, Mode, Offset, Scene, Status};
 
 impl Cursor {
     /// Ends a claim whose worker has not tried the records from `from` on.
@@ -22,7 +22,7 @@ impl Cursor {
                     self.split(from);
                 }
                 for piece in &mut self.pieces {
-                    if piece.place == Place::Held(claim) && piece.span.from >= from {
+                    if piece.status == Status::Held(claim) && piece.span.from >= from {
                         piece.deliveries = piece.deliveries.saturating_sub(1);
                     }
                 }

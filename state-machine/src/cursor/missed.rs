@@ -1,10 +1,10 @@
 //! Records that go, by a trim or by retention, before a cursor has acknowledged them. Each is counted once,
 //! and reported with every claim until a worker that got the report has acknowledged something.
 //!
-//! From [`Level::LOSSES`] on, records stay with a worker whose lease runs, also when they go: it may have read
+//! From [`FormatLevel::LOSSES`] on, records stay with a worker whose lease runs, also when they go: it may have read
 //! them already. If it has not, it finds that out when it reads.
 
-use super::{Cursor, Level, Mode, Offset, Piece, Place, Scene, Span};
+use super::{Cursor, FormatLevel, Mode, Offset, Piece, Scene, Span, Status};
 
 /// Records that were gone before somebody acknowledged them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -24,7 +24,7 @@ impl Cursor {
             return;
         }
         match self.mode {
-            _ if level < Level::LOSSES => self.skip_all(start),
+            _ if level < FormatLevel::LOSSES => self.skip_all(start),
             Mode::Ordered if self.claims.iter().any(|claim| claim.expires_ms > now) => {}
             Mode::Ordered => self.skip_all(start),
             Mode::Shared => self.skip_unheld(start, now),
@@ -36,9 +36,9 @@ impl Cursor {
         let mut gone = self.cut_before(start);
         let next = gone.last().map_or(self.position, |piece| piece.span.to);
         if next < start {
-            gone.push(Piece::new(Span { from: next, to: start }, Place::Back(0)));
+            gone.push(Piece::new(Span { from: next, to: start }, Status::Back(0)));
         }
-        gone.retain(|piece| piece.place != Place::Done);
+        gone.retain(|piece| piece.status != Status::Done);
         (self.position, self.deliveries) = (start, 0);
         // What follows may be done already.
         self.tidy();
@@ -52,17 +52,17 @@ impl Cursor {
     fn skip_unheld(&mut self, start: Offset, now: u64) {
         let next = self.next();
         if next < start {
-            self.pieces.push(Piece::new(Span { from: next, to: start }, Place::Back(0)));
+            self.pieces.push(Piece::new(Span { from: next, to: start }, Status::Back(0)));
         }
         let below = self.split(start);
         for at in 0..below {
-            if let Place::Held(by) = self.pieces[at].place
+            if let Status::Held(by) = self.pieces[at].status
                 && self.has_expired(by, now)
             {
                 self.take_over(by, now);
             }
-            if let Piece { span, place: Place::Back(_), .. } = self.pieces[at] {
-                self.pieces[at].place = Place::Done;
+            if let Piece { span, status: Status::Back(_), .. } = self.pieces[at] {
+                self.pieces[at].status = Status::Done;
                 self.miss(span, span.records());
             }
         }

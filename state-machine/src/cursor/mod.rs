@@ -8,13 +8,20 @@
 //! expired claim that nobody took over is still good. Leases run on the time that the group was led
 //! ([`crate::values::GroupMeta::led_ms`]), so an election ends none.
 //!
+//! - `commands`, `codec`, `apply`: the commands, and the fields and steps that they share.
+//! - `holds`: how cursors affect retention.
 //! - `deliveries`: which claims don't count as deliveries.
 //! - `messages`: what workers send, and the answers.
 //! - `missed`: records that go before they are acknowledged.
 //! - `pieces`: which records of a shared cursor are with whom.
 //! - `row`: the stored form.
 //! - `state`: a late copy of an acknowledgement does not put the state back.
+
+pub(crate) mod apply;
+pub(crate) mod codec;
+pub(crate) mod commands;
 mod deliveries;
+pub(crate) mod holds;
 mod messages;
 mod missed;
 mod pieces;
@@ -28,14 +35,14 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use self::pieces::{Again, Piece, Place};
+use self::pieces::{Again, Piece, Status};
 pub(crate) use self::row::Summary;
 pub use self::{
     messages::{Ack, AckRefused, Ask, Claimed, Start},
     missed::Missed,
 };
 use crate::{
-    level::Level,
+    level::FormatLevel,
     limits::{LimitExceeded, MAX_CURSOR_PIECES, check_cursor_name},
     planted,
     types::{LogName, Offset},
@@ -179,7 +186,7 @@ pub(crate) struct Scene {
     /// On the clock of leases.
     pub now: u64,
     /// The group's format level.
-    pub level: Level,
+    pub level: FormatLevel,
 }
 
 impl Cursor {
@@ -218,7 +225,7 @@ impl Cursor {
     #[must_use]
     pub fn unacknowledged(&self, from: Offset, to: Offset) -> u64 {
         let within = |span: Span| span.to.min(to).0.saturating_sub(span.from.max(from).0);
-        let done = self.pieces.iter().filter(|piece| piece.place == Place::Done);
+        let done = self.pieces.iter().filter(|piece| piece.status == Status::Done);
         within(Span { from: self.position, to }) - done.map(|piece| within(piece.span)).sum::<u64>()
     }
 
@@ -297,8 +304,8 @@ impl Cursor {
     /// How long nothing can be handed out but new records.
     fn rest_ms(&self, now: u64) -> Option<u64> {
         let leases = self.claims.iter().map(|claim| claim.expires_ms);
-        let rests = self.pieces.iter().filter_map(|piece| match piece.place {
-            Place::Back(at) => Some(at),
+        let rests = self.pieces.iter().filter_map(|piece| match piece.status {
+            Status::Back(at) => Some(at),
             _ => None,
         });
         let rest = (self.mode == Mode::Ordered && self.rests_until_ms > now)
@@ -317,7 +324,7 @@ impl Cursor {
     ///
     /// After an error, the cursor has to be thrown away.
     pub(crate) fn ack(&mut self, ack: &Ack, scene: Scene, strict: bool) -> Result<(), AckRefused> {
-        let (now, exact) = (scene.now, scene.level >= Level::LOSSES);
+        let (now, exact) = (scene.now, scene.level >= FormatLevel::LOSSES);
         let by_cursor = planted::is("ack_by_cursor");
         let Some(claim) = self.claims.iter_mut().find(|c| c.number == ack.claim || by_cursor)
         else {
@@ -337,7 +344,7 @@ impl Cursor {
         if !exact || !ack.done.is_empty() {
             self.missed.take_if(|missed| missed.since <= number);
         }
-        let before = (ack.state.is_some() && !strict && scene.level >= Level::SEALS)
+        let before = (ack.state.is_some() && !strict && scene.level >= FormatLevel::SEALS)
             .then(|| (self.position, self.pieces.clone()));
         let until = now.saturating_add(ack.delay_ms);
         let ended = match self.mode {
@@ -349,9 +356,9 @@ impl Cursor {
             }
             Mode::Shared => {
                 let again = if strict { Again::Refuse } else { Again::IfDone };
-                self.place(number, &ack.done, Place::Done, again)?;
+                self.set_status(number, &ack.done, Status::Done, again)?;
                 let again = if exact && !strict { Again::Always } else { again };
-                self.place(number, &ack.back, Place::Back(until), again)?;
+                self.set_status(number, &ack.back, Status::Back(until), again)?;
                 if ack.release {
                     self.release(number, until);
                 }
@@ -394,7 +401,7 @@ impl Cursor {
             return Err(AckRefused::Repeated);
         }
         if last.to > self.position {
-            if scene.level >= Level::LOSSES {
+            if scene.level >= FormatLevel::LOSSES {
                 self.count_passed_over(done, last.to.min(scene.start));
             }
             // Its worker has the next record too.

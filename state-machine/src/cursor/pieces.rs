@@ -6,7 +6,7 @@ use crate::limits::MAX_CURSOR_PIECES;
 
 /// Where records are.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Place {
+pub(super) enum Status {
     /// Acknowledged.
     Done,
     /// With this claim.
@@ -30,14 +30,14 @@ pub(super) enum Again {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Piece {
     pub span: Span,
-    pub place: Place,
+    pub status: Status,
     /// How often they were handed out.
     pub deliveries: u32,
 }
 
 impl Piece {
-    pub(super) fn new(span: Span, place: Place) -> Self {
-        Self { span, place, deliveries: 0 }
+    pub(super) fn new(span: Span, status: Status) -> Self {
+        Self { span, status, deliveries: 0 }
     }
 }
 
@@ -64,7 +64,7 @@ impl Cursor {
         let gone: Vec<Piece> = self.pieces.drain(..below).collect();
         if self.mode == super::Mode::Shared {
             let pieces = &self.pieces;
-            let holds = |number| pieces.iter().any(|piece| piece.place == Place::Held(number));
+            let holds = |number| pieces.iter().any(|piece| piece.status == Status::Held(number));
             self.claims.retain(|claim| holds(claim.number));
         }
         gone
@@ -72,21 +72,21 @@ impl Cursor {
 
     /// What a claim still has to do.
     pub(super) fn held_by(&self, number: u64) -> impl Iterator<Item = Handed> {
-        let held = self.pieces.iter().filter(move |piece| piece.place == Place::Held(number));
+        let held = self.pieces.iter().filter(move |piece| piece.status == Status::Held(number));
         held.map(|piece| Handed { span: piece.span, deliveries: piece.deliveries })
     }
 
     pub(super) fn holder_of(&self, offset: Offset) -> Option<u64> {
         let at = self.pieces.partition_point(|piece| piece.span.to <= offset);
-        match self.pieces.get(at).map(|piece| piece.place) {
-            Some(Place::Held(number)) => Some(number),
+        match self.pieces.get(at).map(|piece| piece.status) {
+            Some(Status::Held(number)) => Some(number),
             _ => None,
         }
     }
 
     /// Whether somebody has acknowledged all of these records.
     pub(super) fn is_done(&self, span: Span) -> bool {
-        let open = |piece: &&Piece| piece.place != Place::Done && piece.span.to > span.from;
+        let open = |piece: &&Piece| piece.status != Status::Done && piece.span.to > span.from;
         let first_open = self.pieces.iter().find(open).map_or(self.next(), |piece| piece.span.from);
         span.to <= first_open.max(self.position)
     }
@@ -100,9 +100,9 @@ impl Cursor {
         let mut left = u64::from(ask.max_records);
         let (mut taken, mut losers) = (Vec::new(), Vec::new());
         for piece in &self.pieces {
-            let loser = match piece.place {
-                Place::Back(at) if at <= now => None,
-                Place::Held(by) if self.has_expired(by, now) => Some(by),
+            let loser = match piece.status {
+                Status::Back(at) if at <= now => None,
+                Status::Held(by) if self.has_expired(by, now) => Some(by),
                 _ => continue,
             };
             if left == 0 || taken.len() == SPANS {
@@ -127,7 +127,7 @@ impl Cursor {
         for span in &taken {
             let (from, to) = (self.split(span.from), self.split(span.to));
             for piece in &mut self.pieces[from..to] {
-                piece.place = Place::Held(number);
+                piece.status = Status::Held(number);
                 piece.deliveries = piece.deliveries.saturating_add(1);
             }
         }
@@ -136,7 +136,7 @@ impl Cursor {
         // Some room stays for acknowledgements, which cut pieces in two.
         if fresh > 0 && taken.len() < SPANS && self.pieces.len() < MAX_CURSOR_PIECES / 2 {
             let span = Span { from: next, to: Offset(next.0 + fresh) };
-            self.pieces.push(Piece { span, place: Place::Held(number), deliveries: 1 });
+            self.pieces.push(Piece { span, status: Status::Held(number), deliveries: 1 });
             taken.push(span);
         }
         !taken.is_empty()
@@ -159,18 +159,18 @@ impl Cursor {
     /// Gives back everything that a claim has.
     pub(super) fn release(&mut self, number: u64, until: u64) {
         for piece in &mut self.pieces {
-            if piece.place == Place::Held(number) {
-                piece.place = Place::Back(until);
+            if piece.status == Status::Held(number) {
+                piece.status = Status::Back(until);
             }
         }
     }
 
     /// Puts records of a claim somewhere else.
-    pub(super) fn place(
+    pub(super) fn set_status(
         &mut self,
         number: u64,
         spans: &[Span],
-        place: Place,
+        status: Status,
         again: Again,
     ) -> Result<(), AckRefused> {
         for span in spans {
@@ -182,12 +182,12 @@ impl Cursor {
             }
             let (from, to) = (self.split(span.from), self.split(span.to));
             for at in from..to {
-                match self.pieces[at].place {
-                    Place::Held(by) if by == number => self.pieces[at].place = place,
-                    Place::Done if again == Again::Refuse => return Err(AckRefused::Repeated),
-                    Place::Done => {}
-                    Place::Held(_) | Place::Back(_) if again == Again::Always => {}
-                    Place::Held(_) | Place::Back(_) => {
+                match self.pieces[at].status {
+                    Status::Held(by) if by == number => self.pieces[at].status = status,
+                    Status::Done if again == Again::Refuse => return Err(AckRefused::Repeated),
+                    Status::Done => {}
+                    Status::Held(_) | Status::Back(_) if again == Again::Always => {}
+                    Status::Held(_) | Status::Back(_) => {
                         return Err(AckRefused::Lost(self.holder(spans)));
                     }
                 }
@@ -199,14 +199,14 @@ impl Cursor {
     /// Joins neighbours, and moves the position past what is done.
     pub(super) fn tidy(&mut self) {
         self.pieces.dedup_by(|next, piece| {
-            let same = next.place == piece.place
-                && (next.deliveries == piece.deliveries || next.place == Place::Done);
+            let same = next.status == piece.status
+                && (next.deliveries == piece.deliveries || next.status == Status::Done);
             if same {
                 piece.span.to = next.span.to;
             }
             same
         });
-        if let Some(Piece { place: Place::Done, span, .. }) = self.pieces.first().copied() {
+        if let Some(Piece { status: Status::Done, span, .. }) = self.pieces.first().copied() {
             self.pieces.remove(0);
             self.position = span.to;
         }

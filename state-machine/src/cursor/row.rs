@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use super::{Claim, Cursor, Hold, Missed, Mode, Offset, Piece, Span, pieces::Place};
+use super::{Claim, Cursor, Hold, Missed, Mode, Offset, Piece, Span, pieces::Status};
 use crate::{
     codec::{Input, Malformed, put_option, put_text, put_varint},
     types::LogName,
@@ -50,22 +50,22 @@ impl Summary {
     }
 }
 
-fn put_place(out: &mut Vec<u8>, place: Place) {
-    let (kind, number) = match place {
-        Place::Done => (0, 0),
-        Place::Held(claim) => (1, claim),
-        Place::Back(at) => (2, at),
+fn put_status(out: &mut Vec<u8>, status: Status) {
+    let (kind, number) = match status {
+        Status::Done => (0, 0),
+        Status::Held(claim) => (1, claim),
+        Status::Back(at) => (2, at),
     };
     out.push(kind);
     put_varint(out, number);
 }
 
-fn place(input: &mut Input<'_>) -> Result<Place, Malformed> {
+fn status(input: &mut Input<'_>) -> Result<Status, Malformed> {
     let (kind, number) = (input.u8()?, input.varint()?);
     match kind {
-        0 => Ok(Place::Done),
-        1 => Ok(Place::Held(number)),
-        2 => Ok(Place::Back(number)),
+        0 => Ok(Status::Done),
+        1 => Ok(Status::Held(number)),
+        2 => Ok(Status::Back(number)),
         _ => Err(Malformed("records in a place that this build does not know")),
     }
 }
@@ -107,7 +107,7 @@ impl Cursor {
         for piece in &self.pieces {
             put_varint(&mut out, piece.span.records());
             put_varint(&mut out, u64::from(piece.deliveries));
-            put_place(&mut out, piece.place);
+            put_status(&mut out, piece.status);
         }
         put_varint(&mut out, self.lost.len() as u64);
         self.lost.iter().for_each(|number| put_varint(&mut out, *number));
@@ -159,8 +159,8 @@ impl Cursor {
         for _ in 0..input.varint()? {
             let from = this.next();
             let to = from.0.checked_add(input.varint()?).ok_or(RANGE)?;
-            let (deliveries, place) = (short(input.varint()?)?, place(&mut input)?);
-            this.pieces.push(Piece { span: Span { from, to: Offset(to) }, place, deliveries });
+            let (deliveries, status) = (short(input.varint()?)?, status(&mut input)?);
+            this.pieces.push(Piece { span: Span { from, to: Offset(to) }, status, deliveries });
         }
         for _ in 0..input.varint()? {
             this.lost.push(input.varint()?);

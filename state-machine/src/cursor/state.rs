@@ -35,12 +35,13 @@ mod tests {
         super::{Ask, Mode, Scene, Span},
         *,
     };
-    use crate::{level::Level, types::Offset};
+    use crate::{level::FormatLevel, types::Offset};
 
     #[test]
     fn no_late_copy_puts_the_state_back() {
         for mode in [Mode::Ordered, Mode::Shared] {
-            let scene = Scene { start: Offset(0), end: Offset(20), now: 0, level: Level::HIGHEST };
+            let scene =
+                Scene { start: Offset(0), end: Offset(20), now: 0, level: FormatLevel::HIGHEST };
             let mut cursor = Cursor::new(mode, Offset(0), 1);
             let ask = Ask {
                 attempt: [1; 16],

@@ -35,7 +35,7 @@ struct Plain {
     claims: Vec<(u64, u8, u64)>,
     next_claim: u64,
     missed: u64,
-    /// From [`Level::LOSSES`] on.
+    /// From [`FormatLevel::LOSSES`] on.
     exact: bool,
 }
 
@@ -124,7 +124,7 @@ fn one(at: u64) -> Span {
 
 /// For a log that ends at 10.
 fn scene(start: u64, now: u64) -> Scene {
-    Scene { start: Offset(start), end: Offset(10), now, level: Level::HIGHEST }
+    Scene { start: Offset(start), end: Offset(10), now, level: FormatLevel::HIGHEST }
 }
 
 fn ask(attempt: u8, most: u32) -> Ask {
@@ -144,7 +144,7 @@ proptest! {
     #[test]
     fn records_are_where_a_plain_list_says(steps in vec(step(), 1..80), exact: bool) {
         let (mut plain, mut now) = (Plain { exact, ..Plain::default() }, 0);
-        let level = if exact { Level::LOSSES } else { Level::DELIVERIES };
+        let level = if exact { FormatLevel::LOSSES } else { FormatLevel::DELIVERIES };
         let mut cursor = Cursor::new(Mode::Shared, Offset(0), 0);
         // Everything that any claim ever got.
         let mut history: Vec<(u64, Vec<u64>)> = Vec::new();

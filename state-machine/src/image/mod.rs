@@ -5,7 +5,6 @@
 //! There is no log of its own either: after a crash the store has the state of its last flush, and
 //! the Raft log is applied again from there.
 
-mod error;
 mod faults;
 mod file;
 
@@ -14,14 +13,17 @@ use std::{
     fs,
     path::{Path, PathBuf},
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc,
         atomic::{AtomicBool, Ordering},
     },
 };
 
 use bytes::Bytes;
 
-pub use self::error::StoreError;
+use parking_lot::{Mutex, MutexGuard};
+
+pub use crate::store::StoreError;
+use crate::store::error;
 use crate::{
     apply::{self, ApplyItem},
     keys,
@@ -115,7 +117,7 @@ impl Store {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 
     /// Applies entries, all or none.

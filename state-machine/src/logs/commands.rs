@@ -1,176 +1,361 @@
-//! Commands about a log as a whole: create, delete, trim, fence, set its default read level.
+//! The commands about a log as a whole.
 
 use bytes::Bytes;
 
-use super::{Context, Done, owned, retention, session::Session};
+use super::find;
 use crate::{
-    access::PrincipalName,
+    access::{self, Action, Permission, PrincipalName},
+    apply::{Applied, Context, Done, Session},
+    codec::{Input, Malformed, Output, put_option, put_read_level, put_text},
+    command::{Kinds, Replicated, answer},
     keys,
-    level::Level,
+    level::FormatLevel,
     limits::{MAX_ENTRY_COMMANDS, MAX_LOGS_PER_GROUP, MAX_MIN_EPOCH},
-    outcome::{Accepted, Refused},
+    outcome::{LogDescription, Refused},
     planted,
-    retention::Retention,
-    types::{Incarnation, Offset, ReadLevel, WriterEpoch},
+    retention::{self, Retention},
+    types::{Incarnation, LogName, Offset, ReadLevel, WriterEpoch},
     values::LogMeta,
-    view::{View, ViewError},
+    view::View,
+    view::ViewError,
 };
+
+const CREATE: u8 = 2;
+const DELETE: u8 = 3;
+const TRIM: u8 = 4;
+const FENCE: u8 = 5;
+const SET_READ_LEVEL: u8 = 7;
+/// [`CREATE`], followed by retention.
+const CREATE_RETAINED: u8 = 12;
+/// [`CREATE_RETAINED`], with retention that trims acknowledged records.
+const CREATE_QUEUE: u8 = 24;
+
+/// Option bits of [`CreateLog`]. The other bits are unused.
+const IF_ABSENT: u8 = 1;
+const HAS_READ_LEVEL: u8 = 2;
 
 /// Low bits of an incarnation: the position of the creating command in its entry.
 const POSITION_BITS: u32 = 16;
 
 const _: () = assert!(MAX_ENTRY_COMMANDS < 1 << POSITION_BITS, "no two logs get one incarnation");
 
-pub(super) fn create<V: View>(
-    session: &mut Session<'_, V>,
-    context: Context,
-    name: &str,
-    if_absent: bool,
-    (read_level, retention): (Option<ReadLevel>, Option<Retention>),
-    owner: Option<&str>,
-) -> Result<Done, ViewError> {
-    if let Some(log) = session.log(name)?.cloned() {
-        let description = log.describe(owned(name));
-        return Ok(if if_absent {
-            Done::accepted(Some(&log), Accepted::Created(description, false))
-        } else {
-            Done::refused(Some(&log), Refused::LogExists(Box::new(description)))
+/// Creates a log.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct CreateLog {
+    pub name: LogName,
+    /// Return an existing log instead of refusing.
+    pub if_absent: bool,
+    /// The level of reads that don't ask for one; `None` for the cluster's default.
+    pub read_level: Option<ReadLevel>,
+    /// `None` keeps all records.
+    pub retention: Option<Retention>,
+}
+
+answer!(CreateLog => Created(log: LogDescription, created: bool));
+
+impl Replicated for CreateLog {
+    const KINDS: Kinds = &[
+        (CREATE, FormatLevel::FIRST),
+        (CREATE_RETAINED, FormatLevel::RETENTION),
+        (CREATE_QUEUE, FormatLevel::SEALS),
+    ];
+
+    fn encode(&self, out: &mut impl Output) {
+        out.push(match self.retention {
+            Some(retention) if retention.trim_acknowledged => CREATE_QUEUE,
+            Some(_) => CREATE_RETAINED,
+            None => CREATE,
         });
-    }
-    if session.group.logs >= MAX_LOGS_PER_GROUP {
-        return Ok(Done::refused(None, Refused::TooManyLogs { limit: MAX_LOGS_PER_GROUP }));
-    }
-    let index = context.at.index.0;
-    if index.leading_zeros() < POSITION_BITS {
-        let refused = Refused::Overflow { log: owned(name), what: "the incarnation" };
-        return Ok(Done::refused(None, refused));
-    }
-    let mut incarnation = Incarnation(index << POSITION_BITS | u64::from(context.position));
-    if planted::is("identity_by_name") {
-        incarnation =
-            Incarnation(name.bytes().fold(1, |sum, byte| sum % (1 << 40) * 31 + u64::from(byte)));
-    }
-    let mut log = LogMeta::new(incarnation, session.now());
-    log.read_level = read_level;
-    if session.has(Level::CURSORS) {
-        log.owner = owner.and_then(|owner| PrincipalName::new(owner).ok());
-    }
-    if retention.is_some() {
-        retention::apply_to(session, name, &mut log, retention)?;
-    }
-    session.group.logs += 1;
-    session.set_row(keys::name(incarnation), Some(Bytes::copy_from_slice(name.as_bytes())));
-    session.set_log(name, Some(log.clone()));
-    Ok(Done::accepted(Some(&log), Accepted::Created(log.describe(owned(name)), true)))
-}
-
-/// The log, if it exists and has the expected incarnation.
-pub(super) fn find<V: View>(
-    session: &mut Session<'_, V>,
-    name: &str,
-    asked: Option<Incarnation>,
-) -> Result<Result<LogMeta, Done>, ViewError> {
-    Ok(match (session.log(name)?.cloned(), asked) {
-        (None, _) => Err(Done::refused(None, Refused::LogNotFound(owned(name)))),
-        (Some(log), Some(asked)) if asked != log.incarnation => {
-            let actual = log.incarnation;
-            let refused = Refused::LogRecreated { name: owned(name), asked, actual };
-            Err(Done::refused(Some(&log), refused))
+        put_text(out, self.name.as_str());
+        let absent = if self.if_absent { IF_ABSENT } else { 0 };
+        out.push(absent | self.read_level.map_or(0, |_| HAS_READ_LEVEL));
+        if self.read_level.is_some() {
+            put_read_level(out, self.read_level);
         }
-        (Some(log), _) => Ok(log),
-    })
-}
+        if let Some(retention) = self.retention {
+            retention.encode_to(out);
+        }
+    }
 
-pub(super) fn delete<V: View>(
-    session: &mut Session<'_, V>,
-    name: &str,
-    incarnation: Option<Incarnation>,
-) -> Result<Done, ViewError> {
-    let log = match find(session, name, incarnation)? {
-        Ok(log) => log,
-        Err(done) => return Ok(done),
-    };
-    let group = &mut session.group;
-    group.epoch_floor = group.epoch_floor.max(log.writer_epoch.map_or(0, |e| e.0));
-    group.logs = group.logs.checked_sub(1).ok_or_else(|| {
-        ViewError::corrupt("the group's row", "it counts fewer logs than there are")
-    })?;
-    retention::unschedule(session, &log);
-    session.delete_incarnation(log.incarnation);
-    session.set_row(keys::name(log.incarnation), None);
-    session.set_log(name, None);
-    Ok(Done::accepted(None, Accepted::Deleted(log.incarnation)))
-}
-
-pub(super) fn trim<V: View>(
-    session: &mut Session<'_, V>,
-    name: &str,
-    before: Offset,
-    incarnation: Option<Incarnation>,
-) -> Result<Done, ViewError> {
-    let mut log = match find(session, name, incarnation)? {
-        Ok(log) => log,
-        Err(done) => return Ok(done),
-    };
-    if before > log.next_offset {
-        let refused = Refused::TrimBeyondEnd {
-            log: owned(name),
-            asked: before,
-            next_offset: log.next_offset,
+    fn decode(kind: u8, input: &mut Input<'_>) -> Result<Self, Malformed> {
+        let name = input.log_name()?;
+        let options = input.u8()?;
+        if options & !(IF_ABSENT | HAS_READ_LEVEL) != 0 {
+            return Err(Malformed("a creation option this build does not know"));
+        }
+        let read_level = match options & HAS_READ_LEVEL {
+            0 => None,
+            // The option says that there is one: each command has only one encoding.
+            _ => Some(input.read_level()?.ok_or(Malformed("no read level"))?),
         };
-        return Ok(Done::refused(Some(&log), refused));
+        let if_absent = options & IF_ABSENT != 0;
+        let retention = match kind {
+            CREATE => None,
+            _ => Some(Retention::read(input, kind == CREATE_QUEUE)?),
+        };
+        Ok(Self { name, if_absent, read_level, retention })
     }
-    // A trim to the first offset, or below it, succeeds and changes nothing.
-    if before > log.start_offset {
-        let trim = session.trim_to(name, &log, before)?;
-        session.remove_batches(name, &mut log, &trim)?;
-        retention::schedule(session, &mut log, trim.first.as_ref());
-        retention::schedule_acknowledged(session, &mut log);
+
+    fn permission(&self) -> Permission<'_> {
+        Permission::on_log(Action::Create, &self.name)
+    }
+
+    fn apply<V: View>(&self, session: &mut Session<'_, V>, context: Context<'_>) -> Applied<Self> {
+        let name = self.name.as_str();
+        if let Some(log) = session.log(name)?.cloned() {
+            let description = log.describe(self.name.clone());
+            return Ok(if self.if_absent {
+                Done::accepted(Some(&log), (description, false))
+            } else {
+                Done::refused(Some(&log), Refused::LogExists(Box::new(description)))
+            });
+        }
+        if session.group.logs >= MAX_LOGS_PER_GROUP {
+            return Ok(Done::refused(None, Refused::TooManyLogs { limit: MAX_LOGS_PER_GROUP }));
+        }
+        let index = context.at.index.0;
+        if index.leading_zeros() < POSITION_BITS {
+            let refused = Refused::Overflow { log: self.name.clone(), what: "the incarnation" };
+            return Ok(Done::refused(None, refused));
+        }
+        let mut incarnation = Incarnation(index << POSITION_BITS | u64::from(context.position));
+        if planted::is("identity_by_name") {
+            incarnation = Incarnation(
+                name.bytes().fold(1, |sum, byte| sum % (1 << 40) * 31 + u64::from(byte)),
+            );
+        }
+        let mut log = LogMeta::new(incarnation, session.now());
+        log.read_level = self.read_level;
+        if session.has(FormatLevel::CURSORS) {
+            log.owner = context.principal.and_then(|owner| PrincipalName::new(owner).ok());
+        }
+        if self.retention.is_some() {
+            retention::apply::apply_to(session, name, &mut log, self.retention)?;
+        }
+        session.group.logs += 1;
+        assert!(session.group.logs <= MAX_LOGS_PER_GROUP, "a group stays within its limit of logs");
+        session.set_row(keys::name(incarnation), Some(Bytes::copy_from_slice(name.as_bytes())));
         session.set_log(name, Some(log.clone()));
+        Ok(Done::accepted(Some(&log), (log.describe(self.name.clone()), true)))
     }
-    let accepted = Accepted::Trimmed(log.incarnation, log.start_offset);
-    Ok(Done::accepted(Some(&log), accepted))
 }
 
-pub(super) fn fence<V: View>(
-    session: &mut Session<'_, V>,
-    name: &str,
-    min_epoch: Option<WriterEpoch>,
-    incarnation: Option<Incarnation>,
-) -> Result<Done, ViewError> {
-    let mut log = match find(session, name, incarnation)? {
-        Ok(log) => log,
-        Err(done) => return Ok(done),
-    };
-    let overflow = || Refused::Overflow { log: owned(name), what: "the writer epoch" };
-    let min = min_epoch.map_or(0, |e| e.0);
-    if min > MAX_MIN_EPOCH {
-        return Ok(Done::refused(Some(&log), overflow()));
-    }
-    let floor = session.group.epoch_floor.max(log.writer_epoch.map_or(0, |e| e.0));
-    let Some(epoch) = floor.max(min.saturating_sub(1)).checked_add(1) else {
-        return Ok(Done::refused(Some(&log), overflow()));
-    };
-    log.writer_epoch = Some(WriterEpoch(epoch));
-    session.set_log(name, Some(log.clone()));
-    let accepted = Accepted::Fenced(log.incarnation, WriterEpoch(epoch));
-    Ok(Done::accepted(Some(&log), accepted))
+/// Deletes a log.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct DeleteLog {
+    pub name: LogName,
+    /// Refuse if the name belongs to another incarnation.
+    pub incarnation: Option<Incarnation>,
 }
 
-pub(super) fn set_read_level<V: View>(
-    session: &mut Session<'_, V>,
-    name: &str,
-    read_level: Option<ReadLevel>,
-    incarnation: Option<Incarnation>,
-) -> Result<Done, ViewError> {
-    let mut log = match find(session, name, incarnation)? {
-        Ok(log) => log,
-        Err(done) => return Ok(done),
-    };
-    if log.read_level != read_level {
-        log.read_level = read_level;
-        session.set_log(name, Some(log.clone()));
+answer!(DeleteLog => Deleted(incarnation: Incarnation));
+
+impl Replicated for DeleteLog {
+    const KINDS: Kinds = &[(DELETE, FormatLevel::FIRST)];
+
+    fn encode(&self, out: &mut impl Output) {
+        out.push(DELETE);
+        put_text(out, self.name.as_str());
+        put_option(out, self.incarnation.map(|i| i.0));
     }
-    let accepted = Accepted::ReadLevelSet(log.describe(owned(name)));
-    Ok(Done::accepted(Some(&log), accepted))
+
+    fn decode(_: u8, input: &mut Input<'_>) -> Result<Self, Malformed> {
+        Ok(Self { name: input.log_name()?, incarnation: input.option()?.map(Incarnation) })
+    }
+
+    fn permission(&self) -> Permission<'_> {
+        Permission::on_log(Action::Delete, &self.name)
+    }
+
+    fn apply<V: View>(&self, session: &mut Session<'_, V>, _: Context<'_>) -> Applied<Self> {
+        let name = self.name.as_str();
+        let log = match find(session, name, self.incarnation)? {
+            Ok(log) => log,
+            Err(done) => return Ok(done),
+        };
+        let group = &mut session.group;
+        group.epoch_floor = group.epoch_floor.max(log.writer_epoch.map_or(0, |e| e.0));
+        group.logs = group.logs.checked_sub(1).ok_or_else(|| {
+            ViewError::corrupt("the group's row", "it counts fewer logs than there are")
+        })?;
+        retention::apply::unschedule(session, &log);
+        session.delete_incarnation(log.incarnation);
+        session.set_row(keys::name(log.incarnation), None);
+        session.set_log(name, None);
+        Ok(Done::accepted(None, log.incarnation))
+    }
+}
+
+/// Makes the records before an offset unreadable.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct TrimLog {
+    pub name: LogName,
+    /// First offset to keep.
+    pub before: Offset,
+    /// Refuse if the name belongs to another incarnation.
+    pub incarnation: Option<Incarnation>,
+}
+
+answer!(TrimLog => Trimmed(incarnation: Incarnation, start: Offset));
+
+impl Replicated for TrimLog {
+    const KINDS: Kinds = &[(TRIM, FormatLevel::FIRST)];
+
+    fn encode(&self, out: &mut impl Output) {
+        out.push(TRIM);
+        put_text(out, self.name.as_str());
+        out.extend_from_slice(&self.before.0.to_le_bytes());
+        put_option(out, self.incarnation.map(|i| i.0));
+    }
+
+    fn decode(_: u8, input: &mut Input<'_>) -> Result<Self, Malformed> {
+        Ok(Self {
+            name: input.log_name()?,
+            before: Offset(input.u64()?),
+            incarnation: input.option()?.map(Incarnation),
+        })
+    }
+
+    fn permission(&self) -> Permission<'_> {
+        Permission::on_log(Action::Trim, &self.name).on_audit_log_since(FormatLevel::ACCESS)
+    }
+
+    fn apply<V: View>(&self, session: &mut Session<'_, V>, _: Context<'_>) -> Applied<Self> {
+        let (name, before) = (self.name.as_str(), self.before);
+        if let Some(refused) = access::check_trim(session, name, before)? {
+            return Ok(Done::refused(None, refused));
+        }
+        let mut log = match find(session, name, self.incarnation)? {
+            Ok(log) => log,
+            Err(done) => return Ok(done),
+        };
+        if before > log.next_offset {
+            let refused = Refused::TrimBeyondEnd {
+                log: self.name.clone(),
+                asked: before,
+                next_offset: log.next_offset,
+            };
+            return Ok(Done::refused(Some(&log), refused));
+        }
+        // A trim to the first offset, or below it, succeeds and changes nothing.
+        if before > log.start_offset {
+            let trim = session.trim_to(name, &log, before)?;
+            session.remove_batches(name, &mut log, &trim)?;
+            retention::apply::schedule(session, &mut log, trim.first.as_ref());
+            retention::apply::schedule_acknowledged(session, &mut log);
+            session.set_log(name, Some(log.clone()));
+        }
+        assert!(log.start_offset >= before, "no record before the trim offset stays readable");
+        let accepted = (log.incarnation, log.start_offset);
+        Ok(Done::accepted(Some(&log), accepted))
+    }
+}
+
+/// Raises a log's writer epoch.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Fence {
+    pub name: LogName,
+    /// The new epoch is at least this.
+    pub min_epoch: Option<WriterEpoch>,
+    /// Refuse if the name belongs to another incarnation.
+    pub incarnation: Option<Incarnation>,
+}
+
+answer!(Fence => Fenced(incarnation: Incarnation, epoch: WriterEpoch));
+
+impl Replicated for Fence {
+    const KINDS: Kinds = &[(FENCE, FormatLevel::FIRST)];
+
+    fn encode(&self, out: &mut impl Output) {
+        out.push(FENCE);
+        put_text(out, self.name.as_str());
+        put_option(out, self.min_epoch.map(|e| e.0));
+        put_option(out, self.incarnation.map(|i| i.0));
+    }
+
+    fn decode(_: u8, input: &mut Input<'_>) -> Result<Self, Malformed> {
+        Ok(Self {
+            name: input.log_name()?,
+            min_epoch: input.option()?.map(WriterEpoch),
+            incarnation: input.option()?.map(Incarnation),
+        })
+    }
+
+    fn permission(&self) -> Permission<'_> {
+        Permission::on_log(Action::Fence, &self.name)
+    }
+
+    fn apply<V: View>(&self, session: &mut Session<'_, V>, _: Context<'_>) -> Applied<Self> {
+        let name = self.name.as_str();
+        let mut log = match find(session, name, self.incarnation)? {
+            Ok(log) => log,
+            Err(done) => return Ok(done),
+        };
+        let overflow = || Refused::Overflow { log: self.name.clone(), what: "the writer epoch" };
+        let min = self.min_epoch.map_or(0, |e| e.0);
+        if min > MAX_MIN_EPOCH {
+            return Ok(Done::refused(Some(&log), overflow()));
+        }
+        let floor = session.group.epoch_floor.max(log.writer_epoch.map_or(0, |e| e.0));
+        let Some(epoch) = floor.max(min.saturating_sub(1)).checked_add(1) else {
+            return Ok(Done::refused(Some(&log), overflow()));
+        };
+        assert!(
+            epoch > floor && epoch >= min,
+            "a writer epoch is never granted twice, nor below its minimum"
+        );
+        log.writer_epoch = Some(WriterEpoch(epoch));
+        session.set_log(name, Some(log.clone()));
+        let accepted = (log.incarnation, WriterEpoch(epoch));
+        Ok(Done::accepted(Some(&log), accepted))
+    }
+}
+
+/// Sets the level of reads that don't ask for one.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct SetReadLevel {
+    pub name: LogName,
+    /// `None` for the cluster's default.
+    pub read_level: Option<ReadLevel>,
+    /// Refuse if the name belongs to another incarnation.
+    pub incarnation: Option<Incarnation>,
+}
+
+answer!(SetReadLevel => ReadLevelSet(log: LogDescription));
+
+impl Replicated for SetReadLevel {
+    const KINDS: Kinds = &[(SET_READ_LEVEL, FormatLevel::FIRST)];
+
+    fn encode(&self, out: &mut impl Output) {
+        out.push(SET_READ_LEVEL);
+        put_text(out, self.name.as_str());
+        put_read_level(out, self.read_level);
+        put_option(out, self.incarnation.map(|i| i.0));
+    }
+
+    fn decode(_: u8, input: &mut Input<'_>) -> Result<Self, Malformed> {
+        Ok(Self {
+            name: input.log_name()?,
+            read_level: input.read_level()?,
+            incarnation: input.option()?.map(Incarnation),
+        })
+    }
+
+    fn permission(&self) -> Permission<'_> {
+        Permission::on_log(Action::Configure, &self.name)
+    }
+
+    fn apply<V: View>(&self, session: &mut Session<'_, V>, _: Context<'_>) -> Applied<Self> {
+        let name = self.name.as_str();
+        let mut log = match find(session, name, self.incarnation)? {
+            Ok(log) => log,
+            Err(done) => return Ok(done),
+        };
+        if log.read_level != self.read_level {
+            log.read_level = self.read_level;
+            session.set_log(name, Some(log.clone()));
+        }
+        let accepted = log.describe(self.name.clone());
+        Ok(Done::accepted(Some(&log), accepted))
+    }
 }

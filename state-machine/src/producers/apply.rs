@@ -6,29 +6,28 @@ use std::{
     ops::ControlFlow::{Break, Continue},
 };
 
-use super::{Done, logs, session::Session};
+use super::{Head, Location, Remembered, SLOTS, bucket, decode_chunk, first_live_bucket};
 use crate::{
-    dedupe::{self, Head, Place, Remembered, decode_chunk},
+    apply::Session,
     keys::{self, Key, PRODUCER},
-    level::Level,
+    level::FormatLevel,
     limits::{MAX_PRODUCERS_PER_LOG, PRODUCER_SWEEP, PRODUCERS_EVICTED},
-    outcome::Accepted,
     types::{Incarnation, Offset, ProducerId, Sequence},
     values::LogMeta,
     view::{View, ViewError},
 };
 
 /// A producer that is about to append.
-pub(super) struct Writer {
-    pub(super) id: ProducerId,
+pub(crate) struct Writer {
+    pub(crate) id: ProducerId,
     /// What the log remembers of it, before the append.
-    pub(super) head: Head,
+    pub(crate) head: Head,
     /// Whether this is the first append that counts: nothing is stored, or only an expired head.
-    pub(super) first: First,
+    pub(crate) first: First,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum First {
+pub(crate) enum First {
     /// The producer is known.
     No,
     /// Nothing is stored.
@@ -39,12 +38,12 @@ pub(super) enum First {
 
 /// What is remembered of a producer. An expired one is unknown, even while its rows are still
 /// there.
-pub(super) fn lookup<V: View>(
+pub(crate) fn lookup<V: View>(
     session: &mut Session<'_, V>,
     log: &LogMeta,
     id: ProducerId,
 ) -> Result<(Head, First), ViewError> {
-    let live = dedupe::first_live_bucket(session.idle_time());
+    let live = first_live_bucket(session.idle_time());
     let Some(head) = session.producer(log.incarnation, id)? else {
         return Ok((Head::default(), First::Unknown));
     };
@@ -62,7 +61,7 @@ pub(super) fn lookup<V: View>(
 }
 
 /// Remembers an append. That of a new producer may make the log forget others.
-pub(super) fn remember<V: View>(
+pub(crate) fn remember<V: View>(
     session: &mut Session<'_, V>,
     log: &mut LogMeta,
     writer: Writer,
@@ -70,11 +69,12 @@ pub(super) fn remember<V: View>(
 ) -> Result<(), ViewError> {
     let incarnation = log.incarnation;
     let Writer { id, mut head, first } = writer;
-    let bucket = dedupe::bucket(session.idle_time());
+    assert!(first == First::No || head.next == 0, "a new or expired producer starts at sequence 0");
+    let bucket = bucket(session.idle_time());
     match first {
         First::Unknown => {
             sweep(session, log)?;
-            if session.has(Level::PRODUCERS) && log.producers >= MAX_PRODUCERS_PER_LOG {
+            if session.has(FormatLevel::PRODUCERS) && log.producers >= MAX_PRODUCERS_PER_LOG {
                 evict(session, log)?;
             }
             log.producers += 1;
@@ -96,27 +96,6 @@ pub(super) fn remember<V: View>(
     Ok(())
 }
 
-/// Forgets a producer that appends no more.
-pub(super) fn end<V: View>(
-    session: &mut Session<'_, V>,
-    name: &str,
-    id: ProducerId,
-    incarnation: Option<Incarnation>,
-) -> Result<Done, ViewError> {
-    let mut log = match logs::find(session, name, incarnation)? {
-        Ok(log) => log,
-        Err(done) => return Ok(done),
-    };
-    let live = dedupe::first_live_bucket(session.idle_time());
-    let bucket = session.producer(log.incarnation, id)?.map(|head| head.bucket);
-    if let Some(bucket) = bucket {
-        forget(session, &mut log, bucket, id)?;
-        session.set_log(name, Some(log.clone()));
-    }
-    let known = bucket.is_some_and(|bucket| bucket >= live);
-    Ok(Done::accepted(Some(&log), Accepted::ProducerEnded(log.incarnation, known)))
-}
-
 /// Deletes what is stored of a few expired producers.
 fn sweep<V: View>(session: &mut Session<'_, V>, log: &mut LogMeta) -> Result<(), ViewError> {
     for (bucket, id) in session.expired(log.incarnation, PRODUCER_SWEEP)? {
@@ -136,7 +115,7 @@ fn evict<V: View>(session: &mut Session<'_, V>, log: &mut LogMeta) -> Result<(),
     uses.into_iter().try_for_each(|(_, bucket, id)| forget(session, log, bucket, id))
 }
 
-fn forget<V: View>(
+pub(super) fn forget<V: View>(
     session: &mut Session<'_, V>,
     log: &mut LogMeta,
     bucket: u64,
@@ -144,7 +123,7 @@ fn forget<V: View>(
 ) -> Result<(), ViewError> {
     let incarnation = log.incarnation;
     session.set_row(keys::expiry(incarnation, bucket, id), None);
-    for slot in 0..dedupe::SLOTS {
+    for slot in 0..SLOTS {
         session.set_row(keys::chunk(incarnation, id, slot as u8), None);
     }
     session.set_producer(incarnation, id, None);
@@ -156,13 +135,14 @@ fn forget<V: View>(
 
 impl<V: View> Session<'_, V> {
     /// The first `limit` expired producers with their buckets, oldest first.
-    pub(super) fn expired(
+    pub(crate) fn expired(
         &self,
         incarnation: Incarnation,
         limit: usize,
     ) -> Result<Vec<(u64, ProducerId)>, ViewError> {
+        assert!(limit > 0, "a scan for expired producers has a positive limit");
         let from = keys::expiry_from(incarnation, 0);
-        let to = keys::expiry_from(incarnation, dedupe::first_live_bucket(self.idle_time()));
+        let to = keys::expiry_from(incarnation, first_live_bucket(self.idle_time()));
         let mine = self.rows.range(from.clone()..to.clone());
         let mut due: BTreeSet<Key> =
             mine.filter(|(_, row)| row.is_some()).map(|(key, _)| key.clone()).collect();
@@ -186,7 +166,7 @@ impl<V: View> Session<'_, V> {
 
     /// The producers of a log, each with the offset of its last append and its place in the expiry
     /// index.
-    pub(super) fn last_uses(
+    pub(crate) fn last_uses(
         &self,
         incarnation: Incarnation,
     ) -> Result<Vec<(Offset, u64, ProducerId)>, ViewError> {
@@ -223,16 +203,16 @@ impl<V: View> Session<'_, V> {
     }
 
     /// An append that a producer made, if it is still remembered.
-    pub(super) fn remembered(
+    pub(crate) fn remembered(
         &self,
         incarnation: Incarnation,
         id: ProducerId,
         head: &Head,
         sequence: Sequence,
     ) -> Result<Option<Remembered>, ViewError> {
-        match head.place(sequence) {
-            Place::Head(at) => Ok(Some(head.recent[at])),
-            Place::Slot(slot, at) => {
+        match head.locate(sequence) {
+            Location::Head(at) => Ok(Some(head.recent[at])),
+            Location::Slot(slot, at) => {
                 let key = keys::chunk(incarnation, id, slot);
                 let Some(row) = self.row(&key)? else {
                     let what = format!("producer {id}");
@@ -241,7 +221,7 @@ impl<V: View> Session<'_, V> {
                 let chunk = decode_chunk(&row).map_err(ViewError::damaged("a producer's chunk"))?;
                 Ok(Some(chunk[at]))
             }
-            Place::Forgotten => Ok(None),
+            Location::Forgotten => Ok(None),
         }
     }
 }

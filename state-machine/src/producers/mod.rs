@@ -9,6 +9,9 @@
 //! Producers are indexed by the hour of their last append, which finds the expired ones. Their rows
 //! are removed later, but only the clock decides whether a producer is still known.
 
+pub(crate) mod apply;
+pub(crate) mod commands;
+
 use crate::{
     codec::{Input, Malformed, put_varint},
     limits::{PRODUCER_BUCKET_MS, PRODUCER_TTL_MS, PRODUCER_WINDOW},
@@ -63,7 +66,7 @@ pub struct Head {
 
 /// Where a remembered append is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Place {
+pub enum Location {
     /// In the head, at this position.
     Head(usize),
     /// In this slot of the ring, at this position.
@@ -78,16 +81,16 @@ impl Head {
     /// # Panics
     /// If `sequence` is not below `next`.
     #[must_use]
-    pub fn place(&self, sequence: Sequence) -> Place {
-        assert!(sequence.0 < self.next, "only what was appended has a place");
+    pub fn locate(&self, sequence: Sequence) -> Location {
+        assert!(sequence.0 < self.next, "only an appended sequence is remembered");
         if self.next - sequence.0 > PRODUCER_WINDOW {
-            return Place::Forgotten;
+            return Location::Forgotten;
         }
         let position = (sequence.0 % CHUNK) as usize;
         if sequence.0 / CHUNK == self.next / CHUNK {
-            Place::Head(position)
+            Location::Head(position)
         } else {
-            Place::Slot((sequence.0 / CHUNK % SLOTS) as u8, position)
+            Location::Slot((sequence.0 / CHUNK % SLOTS) as u8, position)
         }
     }
 
@@ -205,10 +208,10 @@ mod tests {
             let back = Head::decode(&head.encode()).unwrap();
             assert_eq!(back, head);
             for sequence in 0..head.next {
-                let found = match head.place(Sequence(sequence)) {
-                    Place::Head(at) => Some(head.recent[at]),
-                    Place::Slot(slot, at) => Some(decode_chunk(&ring[&slot]).unwrap()[at]),
-                    Place::Forgotten => None,
+                let found = match head.locate(Sequence(sequence)) {
+                    Location::Head(at) => Some(head.recent[at]),
+                    Location::Slot(slot, at) => Some(decode_chunk(&ring[&slot]).unwrap()[at]),
+                    Location::Forgotten => None,
                 };
                 let expected = (sequence + PRODUCER_WINDOW >= head.next).then(|| append(sequence));
                 assert_eq!(found, expected, "sequence {sequence} of {}", head.next);

@@ -2,19 +2,18 @@
 
 use bytes::Bytes;
 
-use super::{Done, batches::Trim, cursors, logs, owned, session::Session};
 use crate::{
+    apply::{Session, Trim},
+    cursor,
     keys::{self, BatchKey},
-    outcome::Accepted,
-    planted,
     retention::{AT_ONCE, Retained, Retention},
-    types::{Incarnation, Offset, TimestampMs},
+    types::{Offset, TimestampMs},
     values::LogMeta,
     view::{View, ViewError},
 };
 
 /// Sets when a log has to be looked at next. `oldest`: its first batch. The caller stores the log.
-pub(super) fn schedule<V: View>(
+pub(crate) fn schedule<V: View>(
     session: &mut Session<'_, V>,
     log: &mut LogMeta,
     oldest: Option<&BatchKey>,
@@ -24,7 +23,11 @@ pub(super) fn schedule<V: View>(
     set_due(session, log, due);
 }
 
-fn set_due<V: View>(session: &mut Session<'_, V>, log: &mut LogMeta, due: Option<TimestampMs>) {
+pub(super) fn set_due<V: View>(
+    session: &mut Session<'_, V>,
+    log: &mut LogMeta,
+    due: Option<TimestampMs>,
+) {
     let Some(retained) = log.retained else { return };
     if due != retained.due {
         unschedule(session, log);
@@ -35,26 +38,23 @@ fn set_due<V: View>(session: &mut Session<'_, V>, log: &mut LogMeta, due: Option
     }
 }
 
-/// Before a log whose records a cursor keeps is looked at again, milliseconds.
-const HELD_MS: u64 = 10_000;
-
 /// Removes a log from the table of those that are due.
-pub(super) fn unschedule<V: View>(session: &mut Session<'_, V>, log: &LogMeta) {
+pub(crate) fn unschedule<V: View>(session: &mut Session<'_, V>, log: &LogMeta) {
     if let Some(due) = log.retained.and_then(|retained| retained.due) {
         session.set_row(keys::due(due, log.incarnation), None);
     }
 }
 
-/// Makes a log due at once if it trims acknowledged records and has any records. Only [`enforce`] reads all
+/// Makes a log due at once if it trims acknowledged records and has any records. Only `Retain` reads all
 /// cursors to find out how many can be trimmed. The caller stores the log.
-pub(super) fn schedule_acknowledged<V: View>(session: &mut Session<'_, V>, log: &mut LogMeta) {
+pub(crate) fn schedule_acknowledged<V: View>(session: &mut Session<'_, V>, log: &mut LogMeta) {
     if log.trims_acknowledged() && log.records() > 0 {
         set_due(session, log, Some(AT_ONCE));
     }
 }
 
 /// After a cursor of a log was stored with this position, or deleted (`None`).
-pub(super) fn cursor_changed<V: View>(
+pub(crate) fn cursor_changed<V: View>(
     session: &mut Session<'_, V>,
     name: &str,
     position: Option<Offset>,
@@ -72,7 +72,7 @@ pub(super) fn cursor_changed<V: View>(
 }
 
 /// Gives a log limits, or takes them away. The caller stores the log.
-pub(super) fn apply_to<V: View>(
+pub(crate) fn apply_to<V: View>(
     session: &mut Session<'_, V>,
     name: &str,
     log: &mut LogMeta,
@@ -87,25 +87,8 @@ pub(super) fn apply_to<V: View>(
     Ok(())
 }
 
-pub(super) fn set<V: View>(
-    session: &mut Session<'_, V>,
-    name: &str,
-    retention: Option<Retention>,
-    incarnation: Option<Incarnation>,
-) -> Result<Done, ViewError> {
-    let mut log = match logs::find(session, name, incarnation)? {
-        Ok(log) => log,
-        Err(done) => return Ok(done),
-    };
-    if log.retained.map(|retained| retained.retention) != retention {
-        apply_to(session, name, &mut log, retention)?;
-        session.set_log(name, Some(log.clone()));
-    }
-    Ok(Done::accepted(Some(&log), Accepted::RetentionSet(log.describe(owned(name)))))
-}
-
 /// After an append to a log that ended at `before`. The caller stores the log.
-pub(super) fn appended<V: View>(
+pub(crate) fn appended<V: View>(
     session: &mut Session<'_, V>,
     log: &mut LogMeta,
     before: Offset,
@@ -125,7 +108,7 @@ pub(super) fn appended<V: View>(
 }
 
 /// What goes at the time `now`, and whether a cursor keeps more.
-fn decide<V: View>(
+pub(super) fn decide<V: View>(
     session: &Session<'_, V>,
     name: &str,
     log: &LogMeta,
@@ -139,12 +122,12 @@ fn decide<V: View>(
         Some(trim) => trim,
         None => session.trim_to(name, log, retention.first_kept(log, time, find)?)?,
     };
-    let (trim, held) = match cursors::held(session, log, trim.start, now, find)? {
+    let (trim, held) = match cursor::holds::held(session, log, trim.start, now, find)? {
         Some(held) => (session.trim_to(name, log, held)?, true),
         None => (trim, false),
     };
     if retention.trim_acknowledged
-        && let Some(end) = cursors::acknowledged_by_all(session, log, trim.start)?
+        && let Some(end) = cursor::holds::acknowledged_by_all(session, log, trim.start)?
     {
         return Ok((session.trim_to(name, log, end)?, held));
     }
@@ -168,39 +151,4 @@ pub(crate) fn preview<V: View>(
         None => session.now().max(wall),
     };
     Ok(Some(decide(&session, name, &log, retention, now)?.0.start))
-}
-
-/// Looks at a log: what its limits don't allow goes.
-pub(super) fn enforce<V: View>(
-    session: &mut Session<'_, V>,
-    name: &str,
-    incarnation: Incarnation,
-) -> Result<Done, ViewError> {
-    let mut log = match logs::find(session, name, Some(incarnation))? {
-        Ok(log) => log,
-        Err(done) => return Ok(done),
-    };
-    let Some(retained) = log.retained else {
-        let accepted = Accepted::Trimmed(incarnation, log.start_offset);
-        return Ok(Done::accepted(Some(&log), accepted));
-    };
-    let now = match planted::is("age_by_wall_clock") {
-        true => session.group.log_time,
-        false => session.now(),
-    };
-    let idle = || retained.retention.due(&log, retained.since, None, &session.group.gains);
-    if log.records() == 0 && idle().is_some_and(|due| due <= now) {
-        return logs::delete(session, name, Some(incarnation));
-    }
-    let (trim, held) = decide(session, name, &log, &retained.retention, now)?;
-    let (old_start, old_bytes) = (log.start_offset, log.stored_bytes());
-    session.remove_batches(name, &mut log, &trim)?;
-    schedule(session, &mut log, trim.first.as_ref());
-    if held {
-        set_due(session, &mut log, Some(TimestampMs(now.0.saturating_add(HELD_MS))));
-    }
-    session.set_log(name, Some(log.clone()));
-    let start = log.start_offset;
-    let (records, bytes) = (start.0 - old_start.0, old_bytes.saturating_sub(log.stored_bytes()));
-    Ok(Done::accepted(Some(&log), Accepted::Retained { incarnation, start, records, bytes }))
 }

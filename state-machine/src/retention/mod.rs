@@ -1,11 +1,15 @@
 //! Which records a log gives up by itself, and when.
 //!
 //! Apply decides everything at one log index: the leader only proposes that a log is looked at. Ages are
-//! measured on the group's clock ([`crate::ages`]), and a wrong wall clock adds only minutes to them.
+//! measured on the group's clock ([`ages`]), and a wrong wall clock adds only minutes to them.
 
+pub mod ages;
+pub(crate) mod apply;
+pub(crate) mod commands;
+
+use self::ages::Gains;
 use crate::{
-    ages::Gains,
-    codec::{Input, Malformed, option_len, put_option},
+    codec::{Input, Malformed, Output, put_option},
     keys::BatchKey,
     types::{Offset, TimestampMs},
     values::LogMeta,
@@ -156,15 +160,11 @@ impl Retention {
         search(log, from, &batch, |offset, batch| self.gives_up(log, time, offset, batch))
     }
 
-    pub(crate) fn encoded_len(&self) -> usize {
-        1 + self.numbers().into_iter().map(option_len).sum::<usize>()
-    }
-
     fn numbers(&self) -> [Option<u64>; 4] {
         [self.max_age_ms, self.max_bytes, self.max_records, self.delete_idle_ms]
     }
 
-    pub(crate) fn encode_to(&self, out: &mut Vec<u8>) {
+    pub(crate) fn encode_to(&self, out: &mut impl Output) {
         out.push(u8::from(self.on_full == OnFull::RefuseAppends));
         self.numbers().into_iter().for_each(|number| put_option(out, number));
     }

@@ -18,10 +18,11 @@ mod view;
 use std::{
     any::Any,
     path::{Path, PathBuf},
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::Arc,
 };
 
 use bytes::Bytes;
+use parking_lot::{Mutex, MutexGuard};
 use rocksdb::{DB, FlushOptions, WriteBatch, WriteOptions, checkpoint::Checkpoint};
 
 pub use self::{error::StoreError, options::StoreOptions, view::Frozen};
@@ -46,9 +47,6 @@ pub type ReadView = Reader<Frozen>;
 
 /// Something to keep while a store is read, such as a lease on its directory.
 type Guard = Arc<dyn Any + Send + Sync>;
-
-/// Version of the store's format, which is in its first row.
-const FORMAT: u8 = 1;
 
 /// An open store. It closes when it and the last of its views are dropped.
 pub struct Store {
@@ -82,11 +80,6 @@ struct Writer {
 struct Points {
     applied: Option<LogPoint>,
     durable: Option<LogPoint>,
-}
-
-/// Ignores poison: no code that holds one of these locks can panic in the middle of a change.
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl Store {
@@ -147,7 +140,7 @@ impl Store {
         items: &[ApplyItem],
         then: impl FnOnce(&Writes, &[Vec<Outcome>]),
     ) -> Result<Vec<Vec<Outcome>>, StoreError> {
-        let mut writer = lock(&self.writer);
+        let mut writer = self.writer.lock();
         let view = ForApply { rows: &writer.hot_rows, fronts: &self.fronts, store: Live(&self.db) };
         let (writes, outcomes) = apply::commit(&view, items).map_err(error::view(&self.dir))?;
         self.carry_out(&mut writer, items, (writes, outcomes), then)
@@ -160,7 +153,7 @@ impl Store {
         items: &[ApplyItem],
         then: impl FnOnce(&Writes, &[Vec<Outcome>]),
     ) -> Option<Result<Vec<Vec<Outcome>>, StoreError>> {
-        let mut writer = lock(&self.writer);
+        let mut writer = self.writer.lock();
         let view =
             ForApply { rows: &writer.hot_rows, fronts: &self.fronts, store: Cached(&self.db) };
         // `apply_and` meets any other failure again, and reports it.
@@ -177,9 +170,9 @@ impl Store {
     ) -> Result<Vec<Vec<Outcome>>, StoreError> {
         self.write(&writes)?;
         writer.hot_rows.follow(&writes);
-        lock(&self.fronts).follow(&writes);
+        self.fronts.lock().follow(&writes);
         if let Some(last) = items.last() {
-            lock(&self.points).applied = Some(last.at);
+            self.points.lock().applied = Some(last.at);
         }
         then(&writes, &outcomes);
         writer.range_deletions += self.note_deleted(&writes);
@@ -210,14 +203,14 @@ impl Store {
         let mut count = 0;
         for write in &writes.0 {
             if let Write::DeleteRange(from, to) = write {
-                lock(&self.deleted).add(from, to);
+                self.deleted.lock().add(from, to);
                 count += 1;
             } else if let Write::Delete(key) = write
                 && key.first() == Some(&keys::BATCH)
             {
                 let batch =
                     keys::BatchKey::parse(key).expect("apply deletes only keys that it has parsed");
-                lock(&self.deleted).add_batch(batch);
+                self.deleted.lock().add_batch(batch);
             }
         }
         count
@@ -230,19 +223,19 @@ impl Store {
         let knows = |fronts: MutexGuard<'_, Fronts>| {
             fronts.knows_two(&keys::of_incarnation(keys::BATCH, log))
         };
-        self.fronts.try_lock().is_ok_and(knows)
+        self.fronts.try_lock().is_some_and(knows)
     }
 
     /// The last entry applied. Reads nothing.
     #[must_use]
     pub fn applied(&self) -> Option<LogPoint> {
-        lock(&self.points).applied
+        self.points.lock().applied
     }
 
     /// The last entry known to survive a crash; later ones may survive too. Reads nothing.
     #[must_use]
     pub fn durable_applied(&self) -> Option<LogPoint> {
-        lock(&self.points).durable
+        self.points.lock().durable
     }
 
     /// The Raft membership as of the last entry applied; opaque here.
@@ -271,7 +264,7 @@ impl Store {
         // Read before the flush: it may or may not include what is applied meanwhile.
         let applied = self.applied();
         self.flush_memtable(true)?;
-        let mut points = lock(&self.points);
+        let mut points = self.points.lock();
         points.durable = points.durable.max(applied);
         assert!(points.durable <= points.applied, "only what was applied is durable");
         Ok(points.durable)

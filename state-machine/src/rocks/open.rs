@@ -9,11 +9,10 @@ use std::{
 use rocksdb::DB;
 
 use super::{
-    FORMAT,
     error::{self, StoreError},
     options::{StoreOptions, unlogged},
 };
-use crate::{keys, planted, values::LogMeta};
+use crate::{keys, planted, store::FORMAT, values::LogMeta};
 
 /// RocksDB's root file. Without it, RocksDB takes a directory for an empty database.
 const ROOT: &str = "CURRENT";

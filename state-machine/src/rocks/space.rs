@@ -9,7 +9,7 @@ use std::fs;
 use rocksdb::{BottommostLevelCompaction, CompactOptions};
 
 use super::{
-    Store, StoreError, error, lock,
+    Store, StoreError, error,
     options::{self, Settings},
     reclaim,
     view::Live,
@@ -46,8 +46,8 @@ impl Store {
     /// # Errors
     /// RocksDB's.
     pub fn reclaim(&self) -> Result<(), StoreError> {
-        let mut collecting = lock(&self.collecting);
-        let ranges = lock(&self.deleted).take();
+        let mut collecting = self.collecting.lock();
+        let ranges = self.deleted.lock().take();
         self.compact(ranges)?;
         let (garbage, total) = self.blob_bytes()?;
         let on = *collecting == Collecting::ByItself;
@@ -64,13 +64,13 @@ impl Store {
     /// # Errors
     /// RocksDB's. The next call continues.
     pub fn reclaim_all(&self, free_bytes: u64, is_full: bool) -> Result<bool, StoreError> {
-        let mut collecting = lock(&self.collecting);
+        let mut collecting = self.collecting.lock();
         if *collecting == Collecting::ByItself {
             // It would copy a quarter of the files, whatever is free.
             self.set(&options::blob_gc(false))?;
             *collecting = Collecting::Nothing;
         }
-        let known = lock(&self.deleted).take_all();
+        let known = self.deleted.lock().take_all();
         let ranges = known.map_or_else(|| reclaim::unused(&Live(&self.db)), Ok);
         let ranges = ranges.map_err(error::view(&self.dir))?;
         let tables = self.number("rocksdb.live-sst-files-size")?;
@@ -108,7 +108,7 @@ impl Store {
             // A compaction that fails stops writes, and reports nothing else.
             self.check_writable()
         });
-        compacted.inspect_err(|_| lock(&self.deleted).lost())
+        compacted.inspect_err(|_| self.deleted.lock().lost())
     }
 
     /// The share of the blob files, oldest first, that has at most so many bytes. At least one file.
@@ -155,7 +155,7 @@ impl Store {
         work: impl FnOnce() -> Result<(), StoreError>,
     ) -> Result<(), StoreError> {
         let done =
-            self.set(&of(true)).inspect_err(|_| lock(&self.deleted).lost()).and_then(|()| work());
+            self.set(&of(true)).inspect_err(|_| self.deleted.lock().lost()).and_then(|()| work());
         done.and(self.set(&of(false)))
     }
 }

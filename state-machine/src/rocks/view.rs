@@ -1,18 +1,16 @@
 //! RocksDB as a [`View`]: live for apply, which is the only writer, and frozen for reads.
 
-use std::{
-    ops::ControlFlow,
-    sync::{Arc, Mutex},
-};
+use std::{ops::ControlFlow, sync::Arc};
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use rocksdb::{
     DB, DBAccess, DBRawIteratorWithThreadMode, ErrorKind, ReadOptions, ReadTier,
     SnapshotWithThreadMode,
 };
 use self_cell::self_cell;
 
-use super::{Guard, fronts::Fronts, hot_rows::HotRows, lock};
+use super::{Guard, fronts::Fronts, hot_rows::HotRows};
 use crate::{
     keys::Key,
     planted,
@@ -96,7 +94,7 @@ impl<V: View> View for ForApply<'_, V> {
     }
 
     fn front(&self, from: &Key, visit: &mut VisitKey<'_>) -> Result<(), ViewError> {
-        lock(self.fronts).visit(&self.store, from, visit)
+        self.fronts.lock().visit(&self.store, from, visit)
     }
 
     fn last_key(&self, from: &[u8], to: &[u8]) -> Result<Option<Key>, ViewError> {

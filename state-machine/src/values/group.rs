@@ -2,10 +2,10 @@
 
 use super::FORMAT;
 use crate::{
-    ages::Gains,
     clock::GroupClock,
     codec::{Input, Malformed, put_option, put_text, put_varint},
-    level::{Level, Newer},
+    level::{FormatLevel, Newer},
+    retention::ages::Gains,
     types::{Digest, LogIndex, LogPoint, Term, TimestampMs},
 };
 
@@ -42,15 +42,15 @@ pub struct GroupMeta {
     /// Log indexes at which digests are recorded, oldest first.
     pub marks: Vec<LogIndex>,
     /// The format level: what entries and rows may hold.
-    pub level: Level,
+    pub level: FormatLevel,
     /// The first version that can apply `level`, as given by the command that raised it. Empty at
     /// the first level.
     pub version: String,
     /// Stands still at the first level.
     pub clock: GroupClock,
-    /// How long the group was led since it reached [`Level::CURSORS`], milliseconds. Leases run on it.
+    /// How long the group was led since it reached [`FormatLevel::CURSORS`], milliseconds. Leases run on it.
     pub led_ms: u64,
-    /// What the clock has gained since the group reached [`Level::LOSSES`].
+    /// What the clock has gained since the group reached [`FormatLevel::LOSSES`].
     pub gains: Gains,
 }
 
@@ -59,7 +59,7 @@ impl GroupMeta {
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
         let mut out = Vec::with_capacity(96);
-        let levelled = self.level > Level::FIRST;
+        let levelled = self.level > FormatLevel::FIRST;
         if levelled {
             out.push(FORMAT_LEVELLED);
             put_varint(&mut out, u64::from(self.level.0));
@@ -78,10 +78,10 @@ impl GroupMeta {
         if levelled {
             self.clock.encode_to(&mut out);
         }
-        if self.level >= Level::CURSORS {
+        if self.level >= FormatLevel::CURSORS {
             put_varint(&mut out, self.led_ms);
         }
-        if self.level >= Level::LOSSES {
+        if self.level >= FormatLevel::LOSSES {
             self.gains.encode_to(&mut out);
         }
         out
@@ -94,14 +94,15 @@ impl GroupMeta {
     pub fn decode(bytes: &[u8]) -> Result<Self, Unreadable> {
         let mut input = Input(bytes);
         let (level, version) = match input.u8()? {
-            FORMAT => (Level::FIRST, ""),
+            FORMAT => (FormatLevel::FIRST, ""),
             FORMAT_LEVELLED => {
-                let level = u32::try_from(input.varint()?).ok().filter(|n| *n > Level::FIRST.0);
-                (Level(level.ok_or(Malformed("no level of a group"))?), input.text()?)
+                let level =
+                    u32::try_from(input.varint()?).ok().filter(|n| *n > FormatLevel::FIRST.0);
+                (FormatLevel(level.ok_or(Malformed("no level of a group"))?), input.text()?)
             }
             _ => return Err(Malformed("a format version this build does not know").into()),
         };
-        if level > Level::HIGHEST {
+        if level > FormatLevel::HIGHEST {
             let (what, install) = (format!("a group of format level {level}"), version.to_owned());
             return Err(Newer { what, install }.into());
         }
@@ -123,13 +124,13 @@ impl GroupMeta {
         for _ in 0..input.varint()? {
             this.marks.push(LogIndex(input.varint()?));
         }
-        if level > Level::FIRST {
+        if level > FormatLevel::FIRST {
             this.clock = GroupClock::decode(&mut input)?;
         }
-        if level >= Level::CURSORS {
+        if level >= FormatLevel::CURSORS {
             this.led_ms = input.varint()?;
         }
-        if level >= Level::LOSSES {
+        if level >= FormatLevel::LOSSES {
             this.gains = Gains::decode(&mut input)?;
         }
         input.end()?;

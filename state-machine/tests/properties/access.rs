@@ -13,8 +13,11 @@ use quorate_state_machine::{
     access::{Action, Logs, Principal, PrincipalName, Rule},
     apply::ApplyItem,
     batch::{RecordRef, encode},
-    command::{AccessChange, AppendPart, Command},
-    level::Level,
+    command::{
+        AccessChange, AppendPart, Command, CreateLog, DeleteLog, Fence, MarkDigest, RaiseLevel,
+        SetReadLevel, TrimLog,
+    },
+    level::FormatLevel,
     outcome::{Outcome, Refused},
     types::{AccessRevision, Batch, LogIndex, LogName, LogPoint, Offset, Term},
 };
@@ -126,7 +129,7 @@ fn command(plain: &Plain, ask: &Ask) -> Command {
     let name = |log: &str| LogName::new(log).expect("a valid name");
     let (action, logs) = match ask {
         Ask::OnLogs(action, logs) => (action, logs),
-        Ask::Mark => return Command::MarkDigest,
+        Ask::Mark => return Command::MarkDigest(MarkDigest),
         Ask::Change { changes, enforced, stale } => {
             let rule = |(actions, logs): &(Vec<Action>, &str)| Rule {
                 actions: actions.iter().copied().collect(),
@@ -165,13 +168,18 @@ fn command(plain: &Plain, ask: &Ask) -> Command {
             };
             Command::Append(logs.iter().map(part).collect())
         }
-        Action::Create => {
-            Command::CreateLog { name: log, if_absent: true, read_level: None, retention: None }
+        Action::Create => Command::CreateLog(CreateLog {
+            name: log,
+            if_absent: true,
+            read_level: None,
+            retention: None,
+        }),
+        Action::Delete => Command::DeleteLog(DeleteLog { name: log, incarnation }),
+        Action::Trim => Command::TrimLog(TrimLog { name: log, before: Offset(1), incarnation }),
+        Action::Fence => Command::Fence(Fence { name: log, min_epoch: None, incarnation }),
+        Action::Configure => {
+            Command::SetReadLevel(SetReadLevel { name: log, read_level: None, incarnation })
         }
-        Action::Delete => Command::DeleteLog { name: log, incarnation },
-        Action::Trim => Command::TrimLog { name: log, before: Offset(1), incarnation },
-        Action::Fence => Command::Fence { name: log, min_epoch: None, incarnation },
-        Action::Configure => Command::SetReadLevel { name: log, read_level: None, incarnation },
         other => unreachable!("no command needs {other} on a log"),
     }
 }
@@ -211,7 +219,10 @@ fn first(plain: &mut Plain) -> Vec<Command> {
     let ask = Ask::Change { changes, enforced: true, stale: false };
     let change = command(plain, &ask);
     assert_eq!(plain.judge(None, 1, &ask), None);
-    vec![Command::RaiseLevel { level: Level::ACCESS, version: "0.3.0".to_owned() }, change]
+    vec![
+        Command::RaiseLevel(RaiseLevel { level: FormatLevel::ACCESS, version: "0.3.0".to_owned() }),
+        change,
+    ]
 }
 
 proptest! {

@@ -9,10 +9,13 @@ use quorate_state_machine::{
     apply::ApplyItem,
     batch::{RecordRef, encode},
     clock::Tenure,
-    command::{AccessChange, AppendPart, Command, CursorCommand, CursorId},
+    command::{
+        AccessChange, AppendPart, ClaimRecords, Command, CreateLog, CursorId, DeleteCursor,
+        RaiseLevel, Release, Retain, SetCursor, TrimLog,
+    },
     cursor::{Ack, Ask, CursorName, Hold, Mode, Span, Start},
     entry::EntryBuilder,
-    level::Level,
+    level::FormatLevel,
     limits::MAX_CURSORS_PER_LOG,
     outcome::{Outcome, Refused},
     retention::Retention,
@@ -103,7 +106,8 @@ fn step() -> impl Strategy<Value = Step> {
 
 /// Before anything else: the level, an owner with a limit, and its logs.
 fn beginning() -> Vec<Command> {
-    let raise = Command::RaiseLevel { level: Level::LOSSES, version: "0.7.0".to_owned() };
+    let raise =
+        Command::RaiseLevel(RaiseLevel { level: FormatLevel::LOSSES, version: "0.7.0".to_owned() });
     let admin = Rule { actions: [Action::Admin].into_iter().collect(), logs: Logs::All };
     let quotas = Quotas { stored_bytes: Some(MOST_STORED), ..Quotas::default() };
     let principal = Principal { rules: vec![admin], quotas, ..Principal::default() };
@@ -118,12 +122,12 @@ fn beginning() -> Vec<Command> {
     let retention = Retention { max_records: Some(5), ..Retention::default() };
     let create = |log, retention| Command::As {
         principal: owner(),
-        command: Box::new(Command::CreateLog {
+        command: Box::new(Command::CreateLog(CreateLog {
             name: log_name(log),
             if_absent: false,
             read_level: None,
             retention,
-        }),
+        })),
     };
     vec![raise, access, create(LOG, Some(retention)), create(OUT, None)]
 }
@@ -163,19 +167,22 @@ fn items(steps: &[Step]) -> (Vec<ApplyItem>, Vec<Option<(u8, u64)>>) {
                 continue;
             }
             Step::Append(records) => Command::Append(vec![part(LOG, *records)]),
-            Step::Retain => Command::Retain { name: log_name(LOG), incarnation },
-            Step::Trim(before) => {
-                Command::TrimLog { name: log_name(LOG), before: Offset(*before), incarnation: None }
-            }
-            Step::Claim { cursor, worker } => Command::Cursor(id(*cursor), {
-                CursorCommand::Claim(Ask {
+            Step::Retain => Command::Retain(Retain { name: log_name(LOG), incarnation }),
+            Step::Trim(before) => Command::TrimLog(TrimLog {
+                name: log_name(LOG),
+                before: Offset(*before),
+                incarnation: None,
+            }),
+            Step::Claim { cursor, worker } => Command::from(ClaimRecords {
+                id: id(*cursor),
+                ask: Ask {
                     attempt: [*worker; 16],
                     worker: format!("w{worker}").into(),
                     lease_ms: 30_000,
                     max_records: 4,
                     max_deliveries: (*worker > 0).then_some(2),
                     create: Some((mode(*cursor), Start::Oldest)),
-                })
+                },
             }),
             Step::Done { cursor, claim, to } => Command::Step {
                 parts: vec![part(OUT, 1)],
@@ -188,19 +195,18 @@ fn items(steps: &[Step]) -> (Vec<ApplyItem>, Vec<Option<(u8, u64)>>) {
                     },
                 )],
             },
-            Step::Release { cursor, claim, from } => Command::Cursor(
-                id(*cursor),
-                CursorCommand::Release { claim: *claim, untried_from: Offset(*from) },
-            ),
-            Step::Hold { cursor, bytes } => Command::Cursor(
-                id(*cursor),
-                CursorCommand::Set {
-                    mode: mode(*cursor),
-                    to: None,
-                    hold: Some(Hold { bytes: *bytes, age_ms: None }),
-                },
-            ),
-            Step::Delete { cursor } => Command::Cursor(id(*cursor), CursorCommand::Delete),
+            Step::Release { cursor, claim, from } => Command::from(Release {
+                id: id(*cursor),
+                claim: *claim,
+                untried_from: Offset(*from),
+            }),
+            Step::Hold { cursor, bytes } => Command::from(SetCursor {
+                id: id(*cursor),
+                mode: mode(*cursor),
+                to: None,
+                hold: Some(Hold { bytes: *bytes, age_ms: None }),
+            }),
+            Step::Delete { cursor } => DeleteCursor { id: id(*cursor) }.into(),
         };
         acked.push(match step {
             Step::Done { cursor, to, .. } => Some((*cursor, to - 1)),
@@ -256,13 +262,14 @@ proptest! {
 
 #[test]
 fn a_log_refuses_one_cursor_too_many_until_another_is_deleted() {
-    let command = |n: u64, command| {
+    let nth = |n: u64| {
         let name = CursorName::new(&format!("c{n}")).expect("a valid name");
-        Command::Cursor(CursorId { name, ..id(0) }, command)
+        CursorId { name, ..id(0) }
     };
-    let set = |n| command(n, CursorCommand::Set { mode: Mode::Ordered, to: None, hold: None });
+    let set =
+        |n| Command::from(SetCursor { id: nth(n), mode: Mode::Ordered, to: None, hold: None });
     let most = MAX_CURSORS_PER_LOG;
-    let more = [set(0), command(0, CursorCommand::Delete), set(most)];
+    let more = [set(0), DeleteCursor { id: nth(0) }.into(), set(most)];
     let (mut items, _) = items(&[]);
     let before = items.len();
     for command in (0..=most).map(set).chain(more) {

@@ -10,12 +10,12 @@ use quorate_state_machine::{
     apply::{ApplyItem, commit},
     batch::{RecordRef, encode, records},
     clock::GroupClock,
-    dedupe::{Head, Remembered, decode_chunk},
     entry::{CommandView, EntryView, PartHeader},
     keys::{self, BatchKey},
-    level::Level,
+    level::FormatLevel,
     memory::Memory,
     outcome::{Outcome, Refused},
+    producers::{Head, Remembered, decode_chunk},
     retention::{OnFull, Retained, Retention},
     types::{
         Batch, Digest, Incarnation, LogIndex, LogName, LogPoint, Offset, ReadLevel, Term,
@@ -199,7 +199,7 @@ fn stored() -> Vec<Vec<u8>> {
         ..GroupMeta::default()
     };
     let raised = GroupMeta {
-        level: Level::HIGHEST,
+        level: FormatLevel::HIGHEST,
         version: "0.2.0".to_owned(),
         clock: GroupClock::starting(TimestampMs(1 << 41), Term(7)),
         ..group.clone()
@@ -421,20 +421,24 @@ fn check_undecodable(item: &ApplyItem, outcomes: &[Outcome]) -> Result<(), TestC
 fn of_the_first_level(command: &CommandView<'_>) -> bool {
     match command {
         CommandView::Append(_)
-        | CommandView::DeleteLog { .. }
-        | CommandView::TrimLog { .. }
-        | CommandView::Fence { .. }
-        | CommandView::SetReadLevel { .. }
-        | CommandView::MarkDigest
-        | CommandView::RaiseLevel { .. } => true,
-        CommandView::CreateLog { retention, .. } => retention.is_none(),
-        CommandView::SetRetention { .. }
+        | CommandView::DeleteLog(_)
+        | CommandView::TrimLog(_)
+        | CommandView::Fence(_)
+        | CommandView::SetReadLevel(_)
+        | CommandView::MarkDigest(_)
+        | CommandView::RaiseLevel(_) => true,
+        CommandView::CreateLog(create) => create.retention.is_none(),
+        CommandView::SetRetention(_)
         | CommandView::Seal(_)
-        | CommandView::Retain { .. }
-        | CommandView::EndProducer { .. }
+        | CommandView::Retain(_)
+        | CommandView::EndProducer(_)
         | CommandView::As { .. }
         | CommandView::SetAccess(_)
-        | CommandView::Cursor(_)
+        | CommandView::ClaimRecords(_)
+        | CommandView::Acknowledge(_)
+        | CommandView::Release(_)
+        | CommandView::SetCursor(_)
+        | CommandView::DeleteCursor(_)
         | CommandView::Step { .. } => false,
     }
 }

@@ -4,10 +4,10 @@
 use quorate_state_machine::{
     apply::ApplyItem,
     batch::{RecordRef, encode},
-    command::{AppendPart, Command},
-    dedupe::Head,
+    command::{AppendPart, Command, CreateLog, DeleteLog, Fence, TrimLog},
     keys::{self, Key},
     memory::Memory,
+    producers::Head,
     types::{
         Batch, Digest, LogIndex, LogName, LogPoint, Offset, ProducerId, ReadLevel, Sequence, Term,
         TimestampMs, WriterEpoch,
@@ -50,9 +50,14 @@ fn sound() -> Memory {
     let mut memory = Memory::new();
     apply(
         &mut memory,
-        &[Command::CreateLog { name: name(), if_absent: false, read_level: None, retention: None }],
+        &[Command::CreateLog(CreateLog {
+            name: name(),
+            if_absent: false,
+            read_level: None,
+            retention: None,
+        })],
     );
-    let fence = Command::Fence { name: name(), min_epoch: None, incarnation: None };
+    let fence = Command::Fence(Fence { name: name(), min_epoch: None, incarnation: None });
     apply(&mut memory, &[fence, append("first", 0), append("second", 1)]);
     memory
 }
@@ -113,9 +118,14 @@ fn a_log_that_is_missing_or_too_many() {
     missing.write(Writes(vec![Write::Delete(keys::log("a"))]));
     for command in [
         append("third", 2),
-        Command::CreateLog { name: name(), if_absent: true, read_level: None, retention: None },
-        Command::DeleteLog { name: name(), incarnation: None },
-        Command::TrimLog { name: name(), before: Offset(0), incarnation: None },
+        Command::CreateLog(CreateLog {
+            name: name(),
+            if_absent: true,
+            read_level: None,
+            retention: None,
+        }),
+        Command::DeleteLog(DeleteLog { name: name(), incarnation: None }),
+        Command::TrimLog(TrimLog { name: name(), before: Offset(0), incarnation: None }),
     ] {
         assert!(found(&sound, &missing, std::slice::from_ref(&command)), "{command:?}");
     }

@@ -11,8 +11,8 @@ use proptest::{
 use quorate_state_machine::{
     access::{Action, Logs, Principal, PrincipalName, Quotas, Rule},
     apply::ApplyItem,
-    command::{AccessChange, Command},
-    level::Level,
+    command::{AccessChange, Command, RaiseLevel},
+    level::FormatLevel,
     types::{AccessRevision, LogIndex, LogPoint, Term},
 };
 
@@ -92,7 +92,7 @@ proptest! {
         let mut table: Table = NAMES.into_iter().zip(first).collect();
         let root = Principal { rules: vec![rule(&[Action::Admin], "*")], ..Principal::default() };
         let all = table.iter().map(|(name, p)| (*name, Some(p.clone()))).chain([("root", Some(root))]);
-        let raise = Command::RaiseLevel { level: Level::HIGHEST, version: String::new() };
+        let raise = Command::RaiseLevel(RaiseLevel { level: FormatLevel::HIGHEST, version: String::new() });
         let mut items = vec![item(1, &[raise, change(0, true, &all.collect::<Vec<_>>())])];
         let mut revision = 1;
         for (index, (by, name, new, enforced)) in (2..).zip(calls) {

@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_state_machine::{
-    command::{AppendPart, Command},
+    command::{AppendPart, Command, CreateLog, DeleteLog, Fence, SetReadLevel, TrimLog},
     outcome::{Accepted, Appended, LogDescription, Outcome, Refused},
     types::{
         Batch, Incarnation, LogIndex, LogName, LogPoint, Offset, ProducerId, ReadLevel, Sequence,
@@ -118,37 +118,41 @@ impl Model {
     ) -> Outcome {
         let (about, result) = match command {
             Command::Append(parts) => self.append(timestamp, parts),
-            Command::CreateLog { name, if_absent, read_level, .. } => {
+            Command::CreateLog(CreateLog { name, if_absent, read_level, .. }) => {
                 let incarnation = Incarnation((at.index.0 << 16) + position as u64);
                 (Some(name.clone()), self.create(name, *if_absent, *read_level, incarnation))
             }
-            Command::DeleteLog { name, incarnation } => {
+            Command::DeleteLog(DeleteLog { name, incarnation }) => {
                 (Some(name.clone()), self.delete(name, *incarnation))
             }
-            Command::TrimLog { name, before, incarnation } => {
+            Command::TrimLog(TrimLog { name, before, incarnation }) => {
                 (Some(name.clone()), self.trim(name, before.0, *incarnation))
             }
-            Command::Fence { name, min_epoch, incarnation } => {
+            Command::Fence(Fence { name, min_epoch, incarnation }) => {
                 (Some(name.clone()), self.fence(name, *min_epoch, *incarnation))
             }
-            Command::SetReadLevel { name, read_level, incarnation } => {
+            Command::SetReadLevel(SetReadLevel { name, read_level, incarnation }) => {
                 (Some(name.clone()), self.set_read_level(name, *read_level, *incarnation))
             }
-            Command::MarkDigest => {
+            Command::MarkDigest(_) => {
                 if self.marks.last() != Some(&at.index) {
                     self.marks.push(at.index);
                 }
                 (None, Ok(Accepted::Marked(at.index)))
             }
-            Command::RaiseLevel { .. }
+            Command::RaiseLevel(_)
             | Command::Seal(_)
-            | Command::EndProducer { .. }
+            | Command::EndProducer(_)
             | Command::As { .. }
             | Command::SetAccess(_)
-            | Command::SetRetention { .. }
-            | Command::Cursor(..)
+            | Command::SetRetention(_)
+            | Command::ClaimRecords(_)
+            | Command::Acknowledge(_)
+            | Command::Release(_)
+            | Command::SetCursor(_)
+            | Command::DeleteCursor(_)
             | Command::Step { .. }
-            | Command::Retain { .. } => {
+            | Command::Retain(_) => {
                 unreachable!("the streams are those of the first level")
             }
         };

@@ -4,7 +4,10 @@
 use proptest::{prelude::*, sample::Index};
 use quorate_state_machine::{
     apply::ApplyItem,
-    command::Command,
+    command::{
+        Acknowledge, ClaimRecords, Command, CreateLog, DeleteCursor, DeleteLog, EndProducer, Fence,
+        RaiseLevel, Release, Retain, SetCursor, SetReadLevel, SetRetention, TrimLog,
+    },
     memory::Memory,
     outcome::Outcome,
     types::{Digest, Incarnation, LogName, Offset, ProducerId, ReadLevel, Sequence, WriterEpoch},
@@ -54,48 +57,52 @@ fn changed(command: &Command, choice: usize) -> Command {
     let flip = |n: u64| n ^ 1;
     let mut command = command.clone();
     match &mut command {
-        Command::MarkDigest | Command::Seal(_) => {
-            command = Command::CreateLog {
+        Command::MarkDigest(_) | Command::Seal(_) => {
+            command = Command::CreateLog(CreateLog {
                 name: LogName::new("new").expect("a valid name"),
                 if_absent: false,
                 read_level: None,
                 retention: None,
-            }
+            })
         }
-        Command::CreateLog { name, if_absent, read_level, .. } => match choice % 3 {
+        Command::CreateLog(CreateLog { name, if_absent, read_level, .. }) => match choice % 3 {
             0 => *name = other(name),
             1 => *if_absent = !*if_absent,
             _ => *read_level = other_level(*read_level),
         },
-        Command::SetReadLevel { name, read_level, incarnation } => match choice % 3 {
+        Command::SetReadLevel(SetReadLevel { name, read_level, incarnation }) => match choice % 3 {
             0 => *name = other(name),
             1 => *read_level = other_level(*read_level),
             _ => *incarnation = Some(Incarnation(incarnation.map_or(0, |i| flip(i.0)))),
         },
-        Command::DeleteLog { name, incarnation } => match choice % 2 {
+        Command::DeleteLog(DeleteLog { name, incarnation }) => match choice % 2 {
             0 => *name = other(name),
             _ => *incarnation = Some(Incarnation(incarnation.map_or(0, |i| flip(i.0)))),
         },
-        Command::TrimLog { name, before, incarnation } => match choice % 3 {
+        Command::TrimLog(TrimLog { name, before, incarnation }) => match choice % 3 {
             0 => *name = other(name),
             1 => *before = Offset(flip(before.0)),
             _ => *incarnation = Some(Incarnation(incarnation.map_or(0, |i| flip(i.0)))),
         },
-        Command::Fence { name, min_epoch, incarnation } => match choice % 3 {
+        Command::Fence(Fence { name, min_epoch, incarnation }) => match choice % 3 {
             0 => *name = other(name),
             1 => *min_epoch = Some(WriterEpoch(min_epoch.map_or(0, |e| flip(e.0)))),
             _ => *incarnation = Some(Incarnation(incarnation.map_or(0, |i| flip(i.0)))),
         },
-        Command::SetRetention { retention, .. } => {
+        Command::SetRetention(SetRetention { retention, .. }) => {
             let retention = retention.get_or_insert_default();
             retention.max_bytes = Some(retention.max_bytes.map_or(0, flip));
         }
-        Command::Retain { incarnation, .. } => incarnation.0 = flip(incarnation.0),
-        Command::RaiseLevel { level, .. } => level.0 = flip(level.0.into()) as u32,
-        Command::EndProducer { producer, .. } => producer.0[0] ^= 1,
+        Command::Retain(Retain { incarnation, .. }) => incarnation.0 = flip(incarnation.0),
+        Command::RaiseLevel(RaiseLevel { level, .. }) => level.0 = flip(level.0.into()) as u32,
+        Command::EndProducer(EndProducer { producer, .. }) => producer.0[0] ^= 1,
         Command::As { command, .. } => **command = changed(command, choice),
         Command::SetAccess(change) => change.expected.0 ^= 1,
-        Command::Cursor(id, _) => id.log = other(&id.log),
+        Command::ClaimRecords(ClaimRecords { id, .. })
+        | Command::Acknowledge(Acknowledge { id, .. })
+        | Command::Release(Release { id, .. })
+        | Command::SetCursor(SetCursor { id, .. })
+        | Command::DeleteCursor(DeleteCursor { id, .. }) => id.log = other(&id.log),
         Command::Step { acks, .. } => drop(acks.pop()),
         Command::Append(parts) => {
             let at = choice / 8 % parts.len();

@@ -6,9 +6,9 @@ use quorate_state_machine::{
     apply::ApplyItem,
     batch::{RecordRef, encode},
     clock::Tenure,
-    command::{AppendPart, Command},
+    command::{AppendPart, Command, CreateLog, RaiseLevel, Retain, SetRetention, TrimLog},
     entry::EntryBuilder,
-    level::Level,
+    level::FormatLevel,
     retention::{OnFull, Retention},
     types::{Batch, Incarnation, LogIndex, LogName, LogPoint, Offset, Term, TimestampMs},
 };
@@ -139,7 +139,7 @@ proptest! {
 
     #[test]
     fn records_go_as_a_plain_list_says(steps in vec(step(), 1..60), cuts in vec(any::<bool>(), 64)) {
-        let raise = Command::RaiseLevel { level: Level::RETENTION, version: "0.4.0".to_owned() };
+        let raise = Command::RaiseLevel(RaiseLevel { level: FormatLevel::RETENTION, version: "0.4.0".to_owned() });
         let mut first = EntryBuilder::new();
         first.push(&raise);
         let first = ApplyItem {
@@ -147,12 +147,12 @@ proptest! {
             payload: Some(first.finish(TimestampMs(START))),
             membership: None,
         };
-        let create = || Command::CreateLog {
+        let create = || Command::CreateLog(CreateLog {
             name: name(),
             if_absent: false,
             read_level: None,
             retention: None,
-        };
+        });
         let mut items = vec![first, entry(2, START, &[create()])];
         let mut incarnation = Incarnation(2 << 16);
         let mut plain = Plain { created: START, ..Plain::default() };
@@ -191,19 +191,19 @@ proptest! {
                         plain.retention = *retention;
                         plain.since = now;
                     }
-                    Command::SetRetention { name: name(), retention: *retention, incarnation: None }
+                    Command::SetRetention(SetRetention { name: name(), retention: *retention, incarnation: None })
                 }
                 Step::Trim(before) => {
                     if *before <= plain.next() {
                         plain.start = plain.start.max(*before);
                     }
-                    Command::TrimLog { name: name(), before: Offset(*before), incarnation: None }
+                    Command::TrimLog(TrimLog { name: name(), before: Offset(*before), incarnation: None })
                 }
                 Step::Retain => {
                     if plain.retain(now) {
                         index += 1;
                         items.push(entry(index, now, &[
-                            Command::Retain { name: name(), incarnation },
+                            Command::Retain(Retain { name: name(), incarnation }),
                             create(),
                         ]));
                         incarnation = Incarnation((index << 16) + 1);
@@ -211,7 +211,7 @@ proptest! {
                         expected.push((plain.clone(), now));
                         continue;
                     }
-                    Command::Retain { name: name(), incarnation }
+                    Command::Retain(Retain { name: name(), incarnation })
                 }
             };
             index += 1;

@@ -8,7 +8,9 @@ use proptest::{collection::vec, option, prelude::*};
 use quorate_state_machine::{
     apply::ApplyItem,
     batch::{RecordRef, encode},
-    command::{AppendPart, Command},
+    command::{
+        AppendPart, Command, CreateLog, DeleteLog, Fence, MarkDigest, SetReadLevel, TrimLog,
+    },
     entry::EntryBuilder,
     outcome::Outcome,
     types::{
@@ -273,36 +275,38 @@ impl Resolver {
             Intent::Create { log, if_absent } => {
                 // Every second log has a read level from the start.
                 let read_level = (*log % 2 == 1).then_some(ReadLevel::Eventual);
-                Command::CreateLog {
+                Command::CreateLog(CreateLog {
                     name: name(*log),
                     if_absent: *if_absent,
                     read_level,
                     retention: None,
-                }
+                })
             }
-            Intent::SetReadLevel { log, level, incarnation } => Command::SetReadLevel {
+            Intent::SetReadLevel { log, level, incarnation } => {
+                Command::SetReadLevel(SetReadLevel {
+                    name: name(*log),
+                    read_level: level.map(|ms| ReadLevel::Bounded { max_staleness_ms: ms }),
+                    incarnation: self.incarnation(*log, *incarnation),
+                })
+            }
+            Intent::Delete { log, incarnation } => Command::DeleteLog(DeleteLog {
                 name: name(*log),
-                read_level: level.map(|ms| ReadLevel::Bounded { max_staleness_ms: ms }),
                 incarnation: self.incarnation(*log, *incarnation),
-            },
-            Intent::Delete { log, incarnation } => Command::DeleteLog {
-                name: name(*log),
-                incarnation: self.incarnation(*log, *incarnation),
-            },
+            }),
             Intent::Trim { log, percent, incarnation } => {
                 let end = self.model.logs.get(&name(*log)).map_or(3, |log| log.next());
-                Command::TrimLog {
+                Command::TrimLog(TrimLog {
                     name: name(*log),
                     before: Offset(end * percent / 100),
                     incarnation: self.incarnation(*log, *incarnation),
-                }
+                })
             }
-            Intent::Fence { log, min, incarnation } => Command::Fence {
+            Intent::Fence { log, min, incarnation } => Command::Fence(Fence {
                 name: name(*log),
                 min_epoch: min.map(WriterEpoch),
                 incarnation: self.incarnation(*log, *incarnation),
-            },
-            Intent::Mark => Command::MarkDigest,
+            }),
+            Intent::Mark => Command::MarkDigest(MarkDigest),
             Intent::Append(parts) => {
                 Command::Append(parts.iter().map(|part| self.part(part)).collect())
             }

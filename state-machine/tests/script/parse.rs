@@ -5,9 +5,13 @@ use std::ops::Range;
 use quorate_state_machine::{
     access::{Action, Logs, Principal, PrincipalName, Quotas, Rule},
     batch::{RecordRef, encode},
-    command::{AccessChange, AppendPart, Command, CursorCommand, CursorId},
+    command::{
+        AccessChange, Acknowledge, AppendPart, ClaimRecords, Command, CreateLog, CursorId,
+        DeleteCursor, DeleteLog, EndProducer, Fence, MarkDigest, RaiseLevel, Release, Retain,
+        SetCursor, SetReadLevel, SetRetention, TrimLog,
+    },
     cursor::{Ack, Ask, CursorName, Hold, Mode, Span, Start},
-    level::Level,
+    level::FormatLevel,
     retention::{OnFull, Retention},
     types::{
         AccessRevision, Batch, Incarnation, LogName, Offset, ProducerId, ReadLevel, Sequence,
@@ -92,35 +96,40 @@ fn command(text: &str) -> Command {
     let option = |key: &str| option(&words, key);
     let name = || name(words.get(1).unwrap_or_else(|| panic!("no name in {text:?}")));
     let inc = option("inc").map(incarnation);
-    let cursor = |command| {
+    let id = || {
         let cursor = CursorName::new(words[2]).expect("a script uses valid names");
-        Command::Cursor(CursorId { log: name(), incarnation: inc, name: cursor }, command)
+        CursorId { log: name(), incarnation: inc, name: cursor }
     };
     let mode = if words.contains(&"shared") { Mode::Shared } else { Mode::Ordered };
     match words[0] {
         "claim" => {
             let worker = option("by").expect("by=WORKER");
-            cursor(CursorCommand::Claim(Ask {
-                attempt: producer(option("attempt").unwrap_or(worker)).0,
-                worker: worker.into(),
-                lease_ms: option("lease").map_or(1000, number),
-                max_records: option("n").map_or(2, |n| number(n) as u32),
-                max_deliveries: option("tries").map(|n| number(n) as u32),
-                create: (!words.contains(&"existing")).then_some((mode, Start::Oldest)),
-            }))
+            Command::from(ClaimRecords {
+                id: id(),
+                ask: Ask {
+                    attempt: producer(option("attempt").unwrap_or(worker)).0,
+                    worker: worker.into(),
+                    lease_ms: option("lease").map_or(1000, number),
+                    max_records: option("n").map_or(2, |n| number(n) as u32),
+                    max_deliveries: option("tries").map(|n| number(n) as u32),
+                    create: (!words.contains(&"existing")).then_some((mode, Start::Oldest)),
+                },
+            })
         }
-        "ack" => cursor(CursorCommand::Ack(ack(&words[3..]))),
+        "ack" => Acknowledge { id: id(), ack: ack(&words[3..]) }.into(),
         // release LOG CURSOR CLAIM UNTRIED_FROM
-        "release" => cursor(CursorCommand::Release {
+        "release" => Command::from(Release {
+            id: id(),
             claim: number(words[3]),
             untried_from: Offset(number(words[4])),
         }),
-        "cursor" => cursor(CursorCommand::Set {
+        "cursor" => Command::from(SetCursor {
+            id: id(),
             mode,
             to: option("to").map(|to| Start::At(Offset(number(to)))),
             hold: option("hold").map(|n| Hold { bytes: Some(number(n)), age_ms: None }),
         }),
-        "forget" => cursor(CursorCommand::Delete),
+        "forget" => DeleteCursor { id: id() }.into(),
         // step LOG CURSOR CLAIM DONE : PART
         "step" => {
             let colon =
@@ -132,39 +141,47 @@ fn command(text: &str) -> Command {
                 acks: vec![(id, ack(&words[3..colon]))],
             }
         }
-        "create" => Command::CreateLog {
+        "create" => Command::CreateLog(CreateLog {
             name: name(),
             if_absent: words.contains(&"absent"),
             read_level: option("level").and_then(read_level),
             retention: retention(&words),
-        },
-        "keep" => {
-            Command::SetRetention { name: name(), retention: retention(&words), incarnation: inc }
+        }),
+        "keep" => Command::SetRetention(SetRetention {
+            name: name(),
+            retention: retention(&words),
+            incarnation: inc,
+        }),
+        "retain" => {
+            Command::Retain(Retain { name: name(), incarnation: inc.expect("inc=INDEX.POSITION") })
         }
-        "retain" => Command::Retain { name: name(), incarnation: inc.expect("inc=INDEX.POSITION") },
-        "level" => Command::SetReadLevel {
+        "level" => Command::SetReadLevel(SetReadLevel {
             name: name(),
             read_level: read_level(words[2]),
             incarnation: inc,
-        },
-        "delete" => Command::DeleteLog { name: name(), incarnation: inc },
-        "trim" => {
-            Command::TrimLog { name: name(), before: Offset(number(words[2])), incarnation: inc }
-        }
-        "fence" => Command::Fence {
+        }),
+        "delete" => Command::DeleteLog(DeleteLog { name: name(), incarnation: inc }),
+        "trim" => Command::TrimLog(TrimLog {
+            name: name(),
+            before: Offset(number(words[2])),
+            incarnation: inc,
+        }),
+        "fence" => Command::Fence(Fence {
             name: name(),
             min_epoch: option("min").map(|n| WriterEpoch(number(n))),
             incarnation: inc,
-        },
-        "mark" => Command::MarkDigest,
+        }),
+        "mark" => Command::MarkDigest(MarkDigest),
         "raise" => {
-            let level = Level(u32::try_from(number(words[1])).expect("a level"));
+            let level = FormatLevel(u32::try_from(number(words[1])).expect("a level"));
             let version = level.version().unwrap_or("9.9.9").to_owned();
-            Command::RaiseLevel { level, version }
+            Command::RaiseLevel(RaiseLevel { level, version })
         }
-        "end" => {
-            Command::EndProducer { name: name(), producer: producer(words[2]), incarnation: inc }
-        }
+        "end" => Command::EndProducer(EndProducer {
+            name: name(),
+            producer: producer(words[2]),
+            incarnation: inc,
+        }),
         "as" => Command::As {
             principal: principal(words[1]),
             command: Box::new(command(&words[2..].join(" "))),

@@ -6,11 +6,11 @@ use std::collections::BTreeSet;
 use quorate_state_machine::{
     apply::ApplyItem,
     clock::Tenure,
-    dedupe::{Head, Remembered},
     entry::EntryBuilder,
     keys,
     memory::Memory,
     outcome::Outcome,
+    producers::{Head, Remembered},
     types::{LogIndex, LogPoint, Offset, Term, TimestampMs, WriterEpoch},
     values::{GroupMeta, LogMeta},
     view::{View, ViewError, Write, Writes},

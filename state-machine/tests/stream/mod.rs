@@ -6,7 +6,7 @@ use bytes::Bytes;
 use quorate_state_machine::{
     apply::ApplyItem,
     batch::{RecordRef, encode},
-    command::{AppendPart, Command},
+    command::{AppendPart, Command, CreateLog, DeleteLog, Fence, TrimLog},
     entry::EntryBuilder,
     outcome::LogDescription,
     read::{Reader, StoredBatch},
@@ -47,19 +47,28 @@ pub fn produce(log: &str, producer: u8, sequence: u64, batch: Batch) -> Command 
 }
 
 pub fn create(log: &str) -> Command {
-    Command::CreateLog { name: name(log), if_absent: true, read_level: None, retention: None }
+    Command::CreateLog(CreateLog {
+        name: name(log),
+        if_absent: true,
+        read_level: None,
+        retention: None,
+    })
 }
 
 pub fn delete(log: &str) -> Command {
-    Command::DeleteLog { name: name(log), incarnation: None }
+    Command::DeleteLog(DeleteLog { name: name(log), incarnation: None })
 }
 
 pub fn trim(log: &str, before: u64) -> Command {
-    Command::TrimLog { name: name(log), before: Offset(before), incarnation: None }
+    Command::TrimLog(TrimLog { name: name(log), before: Offset(before), incarnation: None })
 }
 
 pub fn fence(log: &str, min_epoch: Option<u64>) -> Command {
-    Command::Fence { name: name(log), min_epoch: min_epoch.map(WriterEpoch), incarnation: None }
+    Command::Fence(Fence {
+        name: name(log),
+        min_epoch: min_epoch.map(WriterEpoch),
+        incarnation: None,
+    })
 }
 
 pub fn at(index: u64) -> LogPoint {

@@ -6,7 +6,7 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use quorate_state_machine::{
     access::{Action, Logs, Principal, PrincipalName, Rule},
     command::{AccessChange, Command},
-    level::Level,
+    level::FormatLevel,
     store::ReadView,
     types::{AccessRevision, GroupId},
 };
@@ -37,7 +37,7 @@ pub async fn copy_to(context: Arc<Context>, group: Group, proposer: Proposer) {
         if id == GroupId(0) && !lacks_first_table(&context) {
             return;
         }
-        if group.role() == Role::Leader && group.state().level() >= Level::ACCESS {
+        if group.role() == Role::Leader && group.state().level() >= FormatLevel::ACCESS {
             let change = match id {
                 GroupId(0) => first_table(&context),
                 _ => next_copy(context.replicas.first().group(), &group),

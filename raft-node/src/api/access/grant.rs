@@ -21,7 +21,7 @@ use quorate_proto::admin::v1::{TransferLeaderRequest, admin_service_client::Admi
 use quorate_state_machine::{
     access::{Action, Logs, Principal, PrincipalName, Rule, Token},
     command::{AccessChange, Command},
-    level::Level,
+    level::FormatLevel,
     limits::MAX_TOKENS,
     types::{GroupId, TimestampMs},
 };
@@ -151,7 +151,7 @@ async fn step(context: &Context, dialer: &Dialer, request: &Request) -> Result<b
     if request.is_fulfilled(&table) {
         return Ok(true);
     }
-    levels::needs(context, GroupId(0), Level::ACCESS, "a change of principals").await?;
+    levels::needs(context, GroupId(0), FormatLevel::ACCESS, "a change of principals").await?;
     let group = context.replicas.first().group();
     if group.role() != Role::Leader {
         lead(context, dialer).await?;
@@ -170,7 +170,7 @@ async fn step(context: &Context, dialer: &Dialer, request: &Request) -> Result<b
         audit: Some(audit::record(&by, &table, &changes, table.enforced, now_ms)),
         changes,
     };
-    let command = Judged(Command::SetAccess(change));
+    let command = Judged { command: change.into(), answer: Some };
     context.execute(GroupId(0), command, Deadline::within(CHANGE)).await?;
     Ok(false)
 }

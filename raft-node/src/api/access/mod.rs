@@ -34,7 +34,8 @@ use std::{
 use quorate_proto::v1::ErrorKind;
 use quorate_state_machine::{
     access::{Action, Principal, PrincipalName},
-    command::Command,
+    command::{self, Command},
+    outcome::Accepted,
 };
 
 use self::{quota::Spent, table::Table};
@@ -87,7 +88,11 @@ pub struct Caller {
 
 /// A command of a caller that was judged.
 #[derive(Debug)]
-pub struct Judged(pub(super) Command);
+pub struct Judged<A> {
+    pub(super) command: Command,
+    /// Takes the command's answer out of its outcome.
+    pub(super) answer: fn(Accepted) -> Option<A>,
+}
 
 impl Caller {
     fn unrestricted(shown: Option<PrincipalName>) -> Self {
@@ -102,13 +107,15 @@ impl Caller {
 
     /// The command on behalf of this caller.
     #[must_use]
-    pub fn asks(&self, command: Command) -> Judged {
-        Judged(match &self.principal {
+    pub fn asks<R: command::Request>(&self, request: R) -> Judged<R::Answer> {
+        let command = request.into();
+        let command = match &self.principal {
             Some(principal) => {
                 Command::As { principal: principal.clone(), command: Box::new(command) }
             }
             None => command,
-        })
+        };
+        Judged { command, answer: R::answer }
     }
 
     /// Its name. `None` where nobody has to have one.

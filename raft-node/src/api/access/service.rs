@@ -9,10 +9,9 @@ use quorate_proto::{
 };
 use quorate_state_machine::{
     access::{Action, Logs, Principal, PrincipalName, Quotas, Rule, Token},
-    command::{AccessChange, Command},
-    level::Level,
+    command::AccessChange,
+    level::FormatLevel,
     limits::{MAX_RULES, MAX_TOKENS},
-    outcome::Accepted,
     types::{AccessRevision, GroupId, TimestampMs},
 };
 
@@ -105,7 +104,7 @@ fn wire_principal(name: &PrincipalName, principal: &Principal) -> wire::Principa
 }
 
 /// Refuses a change that would give anybody more than the caller has. The change takes effect only on this `table`.
-/// Apply checks most of this again, from [`Level::SEALS`] on.
+/// Apply checks most of this again, from [`FormatLevel::SEALS`] on.
 fn check_giver(
     (table, configured): (&Table, &[PrincipalName]),
     caller: &Caller,
@@ -213,7 +212,7 @@ impl Admin {
         if group.role() != Role::Leader {
             return Err(ApiError::not_leader(group.leader(), Effect::None));
         }
-        levels::needs(context, GroupId(0), Level::ACCESS, "a change of principals").await?;
+        levels::needs(context, GroupId(0), FormatLevel::ACCESS, "a change of principals").await?;
         let table = context.access.table(context)?;
         let set = request.set.iter().map(|wire| {
             let (name, mut new) = principal(wire)?;
@@ -232,14 +231,19 @@ impl Admin {
         {
             // All groups get the table, and none may find something in it that it does not know.
             for group in context.replicas.all_groups()? {
-                if group.state().level() < Level::CURSORS {
-                    levels::needs(context, GroupId(0), Level::CURSORS, "a limit on stored bytes")
-                        .await?;
+                if group.state().level() < FormatLevel::CURSORS {
+                    levels::needs(
+                        context,
+                        GroupId(0),
+                        FormatLevel::CURSORS,
+                        "a limit on stored bytes",
+                    )
+                    .await?;
                     return Err(ApiError::unsupported(format!(
                         "group {} has format level {}, and a limit on stored bytes needs level {}",
                         group.id,
                         group.state().level(),
-                        Level::CURSORS
+                        FormatLevel::CURSORS
                     )));
                 }
             }
@@ -271,11 +275,8 @@ impl Admin {
             changes,
             audit: Some(audit),
         };
-        let command = caller.asks(Command::SetAccess(change));
-        let (_, accepted) = context.execute(GroupId(0), command, deadline).await?;
-        let Accepted::AccessSet(revision, _) = accepted else {
-            unreachable!("a change of principals is answered with AccessSet");
-        };
+        let command = caller.asks(change);
+        let (_, (revision, _)) = context.execute(GroupId(0), command, deadline).await?;
         let unconfirmed_nodes = self.spread(revision, deadline).await?;
         Ok(wire::ChangeAccessResponse { revision: revision.0, unconfirmed_nodes })
     }

@@ -1,10 +1,16 @@
 //! The store of a group's state that a node uses: RocksDB, or (without the feature `rocksdb`) one
 //! file with an image of the whole state. Both have the same functions.
 
+pub(crate) mod error;
+
+pub use self::error::StoreError;
 #[cfg(not(feature = "rocksdb"))]
-pub use crate::image::{ReadView, Store, StoreError, StoreOptions};
+pub use crate::image::{ReadView, Store, StoreOptions};
 #[cfg(feature = "rocksdb")]
-pub use crate::rocks::{ReadView, Store, StoreError, StoreOptions};
+pub use crate::rocks::{ReadView, Store, StoreOptions};
+
+/// Version of the store's format, which is in its first row.
+pub(crate) const FORMAT: u8 = 1;
 
 /// Compression of what is stored.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]

@@ -1,0 +1,110 @@
+//! The permission check that precedes every command.
+
+use super::{AUDIT_KEPT_MS, AUDIT_LOG, Action};
+use crate::{
+    apply::Session,
+    codec::owned,
+    command::CommandView,
+    level::FormatLevel,
+    outcome::Refused,
+    planted,
+    types::{LogName, Offset, TimestampMs},
+    view::{View, ViewError},
+};
+
+/// An action and its log; `None` for the cluster.
+type Need<'a> = (Action, Option<&'a str>);
+
+/// What a command requires of its caller.
+pub(crate) struct Permission<'a> {
+    needs: Vec<Need<'a>>,
+    /// Nodes propose the command themselves, without a principal.
+    by_nodes: bool,
+    /// The level from which the command may name the audit log. Reading may from [`FormatLevel::SEALS`] on.
+    audit_log_since: Option<FormatLevel>,
+}
+
+impl<'a> Permission<'a> {
+    pub(crate) fn all(needs: impl IntoIterator<Item = Need<'a>>) -> Self {
+        Self { needs: needs.into_iter().collect(), by_nodes: false, audit_log_since: None }
+    }
+
+    pub(crate) fn on_log(action: Action, log: &'a LogName) -> Self {
+        Self::all([(action, Some(log.as_str()))])
+    }
+
+    pub(crate) fn on_cluster(action: Action) -> Self {
+        Self::all([(action, None)])
+    }
+
+    pub(crate) fn or_a_node(self) -> Self {
+        Self { by_nodes: true, ..self }
+    }
+
+    pub(crate) fn on_audit_log_since(self, level: FormatLevel) -> Self {
+        Self { audit_log_since: Some(level), ..self }
+    }
+}
+
+/// Why the command is refused, regardless of the state of the logs that it names. `None`: it is allowed.
+pub(crate) fn authorize<V: View>(
+    session: &mut Session<'_, V>,
+    command: &CommandView<'_>,
+) -> Result<Option<Refused>, ViewError> {
+    if !session.has(FormatLevel::ACCESS) {
+        return Ok(None);
+    }
+    let principal = command.principal();
+    let Permission { needs, by_nodes, audit_log_since } = command.permission();
+    assert!(!needs.is_empty(), "every command needs a permission");
+    let refused = |(action, log): &Need<'_>| Refused::NotAllowed {
+        principal: principal.map(str::to_owned),
+        action: *action,
+        log: log.map(str::to_owned),
+    };
+    let forbidden = match principal {
+        _ if planted::is("access_judged_by_the_edge") => None,
+        None if by_nodes || !session.access()?.enforced => None,
+        None => needs.first(),
+        Some(name) => {
+            let principal = session.principal(name)?;
+            let may = |(action, log): &&Need<'_>| principal.is_some_and(|p| p.may(*action, *log));
+            needs.iter().find(|need| !may(need))
+        }
+    };
+    if let Some(need) = forbidden {
+        return Ok(Some(refused(need)));
+    }
+    // Cursors change no record, and are how the audit log is shipped elsewhere.
+    let may_name_audit_log = |action| {
+        action == Action::Read && session.has(FormatLevel::SEALS)
+            || audit_log_since.is_some_and(|level| session.has(level))
+    };
+    let protected =
+        needs.iter().any(|(action, log)| *log == Some(AUDIT_LOG) && !may_name_audit_log(*action));
+    Ok(protected.then(|| Refused::Protected {
+        log: owned(AUDIT_LOG),
+        why: "it can be read, and trimmed after 90 days",
+    }))
+}
+
+/// Why a trim to `before` is refused, if it concerns records that have to be kept.
+pub(crate) fn check_trim<V: View>(
+    session: &mut Session<'_, V>,
+    name: &str,
+    before: Offset,
+) -> Result<Option<Refused>, ViewError> {
+    if name != AUDIT_LOG || !session.has(FormatLevel::ACCESS) || before == Offset(0) {
+        return Ok(None);
+    }
+    let Some(log) = session.log(name)?.cloned() else { return Ok(None) };
+    // It removes nothing. Below this level, the answer depends on whether the view still shows trimmed batches.
+    if before <= log.start_offset && session.has(FormatLevel::LOSSES) {
+        return Ok(None);
+    }
+    let newest = session.batch_at(&log, Offset(before.0 - 1))?;
+    let kept_until = |at: TimestampMs| at.0.saturating_add(AUDIT_KEPT_MS);
+    Ok(newest
+        .filter(|batch| kept_until(batch.timestamp) > session.group.clock.now().0)
+        .map(|_| Refused::Protected { log: owned(name), why: "records of the last 90 days stay" }))
+}

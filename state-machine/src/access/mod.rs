@@ -1,0 +1,29 @@
+//! Permissions. Rules only allow: anything that no rule allows is refused.
+//!
+//! Each group keeps the table of principals in its replicated state and checks every write against it
+//! in apply, so no path around the check exists and a committed revocation holds for every later
+//! entry. Reads are checked where they are served, against the same table.
+
+mod authorize;
+pub(crate) mod commands;
+mod principal;
+mod rules;
+
+#[cfg(test)]
+mod tests;
+
+pub(crate) use self::{
+    authorize::{Permission, authorize, check_trim},
+    principal::read_name,
+};
+pub use self::{
+    principal::{AccessMeta, Principal, PrincipalName, Quotas, Token},
+    rules::{Action, Actions, Logs, NoLogs, Rule},
+};
+
+/// The log that each change of the table of principals is recorded in. Only such changes append to it,
+/// and nobody can trim what is younger than [`AUDIT_KEPT_MS`].
+pub const AUDIT_LOG: &str = "_quorate/audit";
+
+/// 90 days.
+pub const AUDIT_KEPT_MS: u64 = 90 * 24 * 3_600_000;

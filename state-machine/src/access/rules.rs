@@ -1,0 +1,182 @@
+//! Rules: which actions are allowed on which logs.
+
+use std::fmt;
+
+use crate::limits::check_log_name;
+
+macro_rules! actions {
+    ($($(#[$doc:meta])* $name:ident = $bit:literal, $text:literal, $of_logs:literal;)+) => {
+        /// Something that may be allowed.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+        pub enum Action { $($(#[$doc])* $name,)+ }
+
+        impl Action {
+            /// All of them.
+            pub const ALL: &[Self] = &[$(Self::$name,)+];
+
+            const fn bit(self) -> u16 {
+                match self { $(Self::$name => 1 << $bit,)+ }
+            }
+
+            /// As people write it.
+            #[must_use]
+            pub const fn name(self) -> &'static str {
+                match self { $(Self::$name => $text,)+ }
+            }
+
+            /// Whether it is allowed for single logs. The others concern the whole cluster.
+            #[must_use]
+            pub const fn concerns_logs(self) -> bool {
+                match self { $(Self::$name => $of_logs,)+ }
+            }
+        }
+    };
+}
+
+// The bits are stored: none is used twice or changes its meaning.
+actions! {
+    /// Read records, and what a log is like.
+    Read = 0, "read", true;
+    /// Append records; end a producer.
+    Append = 1, "append", true;
+    /// Raise a log's writer epoch.
+    Fence = 2, "fence", true;
+    /// Make old records unreadable.
+    Trim = 3, "trim", true;
+    /// Create logs.
+    Create = 4, "create", true;
+    /// Delete logs.
+    Delete = 5, "delete", true;
+    /// Change what a log promises its readers.
+    Configure = 6, "configure", true;
+    /// See how the cluster is doing.
+    Observe = 7, "observe", false;
+    /// Change members, leaders and levels; take snapshots.
+    Operate = 8, "operate", false;
+    /// Give others what one may do oneself.
+    Access = 9, "access", false;
+    /// Everything.
+    Admin = 10, "admin", false;
+}
+
+impl fmt::Display for Action {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.name())
+    }
+}
+
+/// A set of actions.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+pub struct Actions(pub(super) u16);
+
+impl Actions {
+    /// Whether `action` is one of them, or all are.
+    #[must_use]
+    pub fn allow(self, action: Action) -> bool {
+        self.0 & (action.bit() | Action::Admin.bit()) != 0
+    }
+
+    /// The actions, in the order of [`Action::ALL`].
+    pub fn iter(self) -> impl Iterator<Item = Action> {
+        Action::ALL.iter().copied().filter(move |action| self.0 & action.bit() != 0)
+    }
+}
+
+impl FromIterator<Action> for Actions {
+    fn from_iter<I: IntoIterator<Item = Action>>(actions: I) -> Self {
+        Self(actions.into_iter().fold(0, |all, action| all | action.bit()))
+    }
+}
+
+/// The logs that a rule is about.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub enum Logs {
+    /// `*`
+    All,
+    /// The log of exactly this name.
+    Named(Box<str>),
+    /// `PREFIX*`: the prefix ends with a separator, so that rules for `orders/*` say nothing about
+    /// `orders-archive`.
+    Below(Box<str>),
+}
+
+/// Characters that a prefix may end with.
+pub(super) const SEPARATORS: [char; 3] = ['/', ':', '.'];
+
+/// Why a text names no set of logs.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "{0:?} names no logs: write an exact name, a prefix that ends with '/', ':' or '.' and a '*' \
+     (orders/*), or '*' alone"
+)]
+pub struct NoLogs(pub String);
+
+impl Logs {
+    /// Reads what [`fmt::Display`] writes.
+    ///
+    /// # Errors
+    /// [`NoLogs`]
+    pub fn parse(text: &str) -> Result<Self, NoLogs> {
+        let wrong = || NoLogs(text.to_owned());
+        match text.strip_suffix('*') {
+            Some("") => Ok(Self::All),
+            Some(prefix) if prefix.ends_with(SEPARATORS) && check_log_name(prefix).is_ok() => {
+                Ok(Self::Below(prefix.into()))
+            }
+            Some(_) => Err(wrong()),
+            None => check_log_name(text).map(|()| Self::Named(text.into())).map_err(|_| wrong()),
+        }
+    }
+
+    /// Whether `log` is one of them.
+    #[must_use]
+    pub fn contain(&self, log: &str) -> bool {
+        match self {
+            Self::All => true,
+            Self::Named(name) => **name == *log,
+            Self::Below(prefix) => log.starts_with(&**prefix),
+        }
+    }
+
+    /// Whether all of `other` are among them.
+    #[must_use]
+    pub fn cover(&self, other: &Self) -> bool {
+        match (self, other) {
+            (Self::All, _) => true,
+            (Self::Below(prefix), Self::Below(inner) | Self::Named(inner)) => {
+                inner.starts_with(&**prefix)
+            }
+            (Self::Named(name), Self::Named(inner)) => name == inner,
+            (Self::Named(_), _) | (Self::Below(_), Self::All) => false,
+        }
+    }
+}
+
+impl fmt::Display for Logs {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::All => f.write_str("*"),
+            Self::Named(name) => f.write_str(name),
+            Self::Below(prefix) => write!(f, "{prefix}*"),
+        }
+    }
+}
+
+/// Allows these actions on these logs.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct Rule {
+    /// What is allowed.
+    pub actions: Actions,
+    /// Where. Actions that concern the cluster are allowed by rules about all logs only.
+    pub logs: Logs,
+}
+
+impl Rule {
+    pub(super) fn allows(&self, action: Action, log: Option<&str>) -> bool {
+        let here = match log {
+            Some(log) if action.concerns_logs() => self.logs.contain(log),
+            _ => self.logs == Logs::All,
+        };
+        here && self.actions.allow(action)
+    }
+}

@@ -1,0 +1,106 @@
+use proptest::prelude::*;
+
+use super::*;
+use crate::{limits::MAX_TOKENS, types::TimestampMs};
+
+fn principal(rules: &[(&[Action], &str)]) -> Principal {
+    let rules = rules.iter().map(|(actions, logs)| Rule {
+        actions: actions.iter().copied().collect(),
+        logs: Logs::parse(logs).unwrap(),
+    });
+    Principal { rules: rules.collect(), ..Principal::default() }
+}
+
+#[test]
+fn rules_allow_what_they_name_and_nothing_else() {
+    use Action::{Admin, Append, Observe, Read, Trim};
+    let p = principal(&[(&[Read], "a"), (&[Read, Append], "orders/*"), (&[Observe], "*")]);
+    let table: [(Action, Option<&str>, bool); 12] = [
+        (Read, Some("a"), true),
+        (Read, Some("ab"), false),
+        (Read, Some("a/b"), false),
+        (Append, Some("a"), false),
+        (Append, Some("orders/eu"), true),
+        (Append, Some("orders"), false),
+        (Append, Some("orders-eu"), false),
+        (Trim, Some("orders/eu"), false),
+        (Observe, None, true),
+        // Allowed on no logs, and so not on all.
+        (Read, None, false),
+        (Admin, None, false),
+        (Read, Some("*"), false),
+    ];
+    for (action, log, allowed) in table {
+        assert_eq!(p.may(action, log), allowed, "{action} {log:?}");
+    }
+    let admin = principal(&[(&[Admin], "*")]);
+    assert!(Action::ALL.iter().all(|a| admin.may(*a, Some("x")) && admin.may(*a, None)));
+    // Everything on some logs is not everything.
+    let local = principal(&[(&[Admin], "orders/*")]);
+    assert!(local.may(Trim, Some("orders/eu")) && !local.may(Observe, None));
+}
+
+#[test]
+fn a_prefix_ends_with_a_separator() {
+    for good in ["*", "a", "a/*", "a:b.*", "a/b"] {
+        assert_eq!(Logs::parse(good).unwrap().to_string(), good);
+    }
+    for bad in ["", "a*", "*a", "a/*/b", "**", "a/**", "a b", "/*x", "é"] {
+        assert_eq!(Logs::parse(bad), Err(NoLogs(bad.to_owned())));
+    }
+}
+
+#[test]
+fn nobody_gives_away_more_than_it_has() {
+    use Action::{Access, Admin, Append, Read};
+    let giver = principal(&[(&[Read, Access], "*"), (&[Append], "orders/*")]);
+    for (rules, may) in [
+        (&[(&[Read][..], "*")][..], true),
+        (&[(&[Read, Append], "orders/eu")], true),
+        (&[(&[Append], "orders/eu/*")], true),
+        (&[(&[Append], "*")], false),
+        (&[(&[Append], "orders")], false),
+        (&[(&[Admin], "orders/eu")], false),
+        (&[], true),
+    ] {
+        assert_eq!(giver.covers(&principal(rules)), may, "{rules:?}");
+    }
+}
+
+fn logs() -> impl Strategy<Value = Logs> {
+    prop_oneof![Just("*".to_owned()), "[ab/]{1,4}", "[ab/]{0,3}/\\*",]
+        .prop_map(|text| Logs::parse(&text).expect("such texts name logs"))
+}
+
+proptest! {
+    #[test]
+    fn what_covers_a_rule_contains_its_logs(outer in logs(), inner in logs(), log in "[ab/]{1,5}") {
+        prop_assert!(!(outer.cover(&inner) && inner.contain(&log)) || outer.contain(&log));
+    }
+
+    #[test]
+    fn a_row_reads_back_and_damage_is_no_panic(
+        rules in prop::collection::vec((0..1_u16 << 11, logs()), 0..9),
+        expires in prop::collection::vec(any::<u64>(), 0..=MAX_TOKENS),
+        quota in any::<Option<u64>>(),
+        stored_bytes in any::<Option<u64>>(),
+        at in any::<prop::sample::Index>(),
+        bits in 1..=u8::MAX,
+    ) {
+        let rules = rules.into_iter().map(|(actions, logs)| Rule { actions: Actions(actions), logs });
+        let token = |expires| Token { hash: [7; 32], expires: TimestampMs(expires) };
+        let principal = Principal {
+            rules: rules.collect(),
+            tokens: expires.into_iter().map(token).collect(),
+            quotas: Quotas { appends_per_s: quota, bytes_per_s: None, stored_bytes },
+        };
+        let mut row = Vec::new();
+        principal.encode_to(&mut row);
+        prop_assert_eq!(row.len(), principal.encoded_len());
+        prop_assert_eq!(Principal::decode(&row), Ok(principal));
+        let at = at.index(row.len());
+        row[at] ^= bits;
+        let _ = Principal::decode(&row);
+        prop_assert!(Principal::decode(&row[..at]).is_err());
+    }
+}

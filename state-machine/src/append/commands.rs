@@ -1,0 +1,190 @@
+//! The append command and its parts.
+
+use bytes::Bytes;
+
+use super::header::PartHeader;
+use crate::{
+    access::{Action, Permission},
+    codec::{Input, Malformed, Output, owned, put_text},
+    command::{Command, CommandView, CursorId, Kinds, answer},
+    cursor::{self, Ack},
+    level::FormatLevel,
+    outcome::Appended,
+    types::{Batch, Incarnation, LogName, Offset, ProducerId, Sequence, WriterEpoch},
+};
+
+pub(crate) const APPEND: u8 = 1;
+/// Acknowledgements, then the parts.
+const STEP: u8 = 20;
+/// [`STEP`], with the name of a dead-letter log, or an empty one, after each acknowledgement.
+const STEP_DEAD_LETTERS: u8 = 26;
+
+/// Appends one batch to each of one or more logs, and acknowledges records of cursors: all or nothing. A
+/// deduplicated retry acknowledges nothing again.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Append {
+    /// At least one.
+    pub parts: Vec<AppendPart>,
+    /// At most one for each cursor.
+    pub acks: Vec<(CursorId, Ack)>,
+}
+
+answer!(Append => Appended(parts: Vec<Appended>));
+
+impl From<Append> for Command {
+    fn from(Append { parts, acks }: Append) -> Self {
+        if acks.is_empty() { Self::Append(parts) } else { Self::Step { parts, acks } }
+    }
+}
+
+impl Append {
+    pub(crate) const KINDS: Kinds = &[
+        (APPEND, FormatLevel::FIRST),
+        (STEP, FormatLevel::CURSORS),
+        (STEP_DEAD_LETTERS, FormatLevel::SEALS),
+    ];
+
+    /// An append to one log.
+    #[must_use]
+    pub fn one(part: AppendPart) -> Self {
+        Self { parts: vec![part], acks: Vec::new() }
+    }
+
+    pub(crate) fn encode(
+        parts: &[AppendPart],
+        acks: Option<&[(CursorId, Ack)]>,
+        out: &mut impl Output,
+    ) {
+        match acks {
+            None => out.push(APPEND),
+            Some(acks) => {
+                let dead_letters = acks.iter().any(|(_, ack)| ack.dead_letter_log.is_some());
+                out.push(if dead_letters { STEP_DEAD_LETTERS } else { STEP });
+                cursor::codec::put_acks(out, acks, dead_letters);
+            }
+        }
+        let count = u8::try_from(parts.len()).ok().filter(|n| *n > 0);
+        out.push(count.expect("an append has 1 to 255 parts"));
+        parts.iter().for_each(|part| part.encode(out));
+    }
+
+    pub(crate) fn decode<'a>(
+        kind: u8,
+        entry: &Bytes,
+        input: &mut Input<'a>,
+    ) -> Result<CommandView<'a>, Malformed> {
+        let acks = (kind != APPEND)
+            .then(|| cursor::codec::acks(input, kind == STEP_DEAD_LETTERS))
+            .transpose()?;
+        let count = input.u8()?;
+        if count == 0 {
+            return Err(Malformed("an append without parts"));
+        }
+        let parts = (0..count).map(|_| PartView::decode(entry, input)).collect::<Result<_, _>>()?;
+        Ok(match acks {
+            None => CommandView::Append(parts),
+            Some(acks) => CommandView::Step { parts, acks },
+        })
+    }
+
+    pub(crate) fn permission<'a>(
+        parts: &'a [PartView<'_>],
+        acks: &'a [(CursorId, Ack)],
+    ) -> Permission<'a> {
+        let appended = parts.iter().map(|part| (Action::Append, Some(part.log)));
+        let acknowledged = acks.iter().map(|(id, _)| (Action::Read, Some(id.log.as_str())));
+        Permission::all(appended.chain(acknowledged))
+    }
+}
+
+/// The part of an [`Append`] for one log. Every condition that is set must hold.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct AppendPart {
+    /// The log.
+    pub log: LogName,
+    /// Must equal the log's next offset.
+    pub expected_offset: Option<Offset>,
+    /// Must equal the log's writer epoch; required once the log is fenced.
+    pub writer_epoch: Option<WriterEpoch>,
+    /// Deduplication.
+    pub producer: Option<(ProducerId, Sequence)>,
+    /// Must equal the log's incarnation.
+    pub incarnation: Option<Incarnation>,
+    /// The records.
+    pub batch: Batch,
+}
+
+impl AppendPart {
+    pub(crate) fn encode(&self, out: &mut impl Output) {
+        let header = PartHeader {
+            expected_offset: self.expected_offset,
+            writer_epoch: self.writer_epoch,
+            producer: self.producer,
+            incarnation: self.incarnation,
+            count: self.batch.count,
+            crc32c: self.batch.crc32c,
+        };
+        let length = header.encoded_len() + self.batch.bytes.len();
+        let length = u32::try_from(length).expect("edge limits keep parts below 4 GiB");
+        put_text(out, self.log.as_str());
+        out.extend_from_slice(&length.to_le_bytes());
+        out.put_with(header.encoded_len(), |out| header.put(out));
+        out.extend_from_slice(&self.batch.bytes);
+    }
+}
+
+/// A part of an append, borrowed from its entry. The batch has been checked against its checksum.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PartView<'a> {
+    /// The log's name; satisfies [`crate::limits::check_log_name`].
+    pub log: &'a str,
+    /// Conditions, count and checksum.
+    pub header: PartHeader,
+    /// Header and batch: the value to store, a slice of the entry.
+    pub stored: Bytes,
+    /// Where the batch begins in `stored`.
+    batch_at: usize,
+}
+
+impl<'a> PartView<'a> {
+    pub(crate) fn decode(entry: &Bytes, input: &mut Input<'a>) -> Result<Self, Malformed> {
+        let log = input.log_str()?;
+        let length = input.u32()?;
+        let part = input.bytes(length as usize)?;
+        let (header, batch_at) = PartHeader::parse(part)?;
+        // An end-to-end check: the bytes to store are those that were accepted from the client.
+        if crc32c::crc32c(&part[batch_at..]) != header.crc32c {
+            return Err(Malformed("a batch does not have its checksum"));
+        }
+        Ok(Self { log, header, stored: entry.slice_ref(part), batch_at })
+    }
+
+    /// The serialized batch: a slice of the entry.
+    #[must_use]
+    pub fn batch(&self) -> Bytes {
+        self.stored.slice(self.batch_at..)
+    }
+
+    /// The encoded [`Self::header`].
+    pub(crate) fn header_bytes(&self) -> &[u8] {
+        &self.stored[..self.batch_at]
+    }
+
+    /// Bytes of the serialized batch.
+    #[must_use]
+    pub fn batch_len(&self) -> usize {
+        self.stored.len() - self.batch_at
+    }
+
+    pub(crate) fn to_part(&self) -> AppendPart {
+        let h = &self.header;
+        AppendPart {
+            log: owned(self.log),
+            expected_offset: h.expected_offset,
+            writer_epoch: h.writer_epoch,
+            producer: h.producer,
+            incarnation: h.incarnation,
+            batch: Batch { bytes: self.batch(), count: h.count, crc32c: h.crc32c },
+        }
+    }
+}

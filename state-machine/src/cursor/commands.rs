@@ -1,0 +1,359 @@
+//! The commands about cursors.
+
+use bytes::Bytes;
+
+use super::{
+    Ack, Ask, Claimed, Cursor, CursorName, Hold, Mode, Start,
+    apply::{
+        acknowledge, beyond, count, load, offset_of, scene, settle, store, store_acknowledged,
+        summary, wrong_mode,
+    },
+    codec::{ack, id, mode, put_ack, put_id, put_start, start},
+};
+use crate::{
+    access::{Action, Permission},
+    apply::{Applied, Context, Done, Session},
+    codec::{Input, Malformed, Output, put_option, put_text},
+    command::{Kinds, Replicated, answer},
+    keys::{self, HOLD},
+    level::FormatLevel,
+    limits::MAX_WORKER_BYTES,
+    logs,
+    outcome::Refused,
+    retention,
+    types::{Incarnation, LogName, Offset},
+    view::View,
+};
+
+const CLAIM: u8 = 16;
+const ACK: u8 = 17;
+const SET_CURSOR: u8 = 18;
+const DELETE_CURSOR: u8 = 19;
+/// [`CLAIM`], followed by a limit on deliveries.
+const CLAIM_LIMITED: u8 = 21;
+const RELEASE: u8 = 22;
+
+/// Identifies a cursor.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct CursorId {
+    /// The log.
+    pub log: LogName,
+    /// Refuse if the log's name belongs to another incarnation.
+    pub incarnation: Option<Incarnation>,
+    /// The cursor's name.
+    pub name: CursorName,
+}
+
+/// Claims records for a worker.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ClaimRecords {
+    pub id: CursorId,
+    pub ask: Ask,
+}
+
+answer!(ClaimRecords => Claimed(incarnation: Incarnation, claimed: Box<Claimed>));
+
+impl Replicated for ClaimRecords {
+    const KINDS: Kinds = &[(CLAIM, FormatLevel::CURSORS), (CLAIM_LIMITED, FormatLevel::DELIVERIES)];
+
+    fn encode(&self, out: &mut impl Output) {
+        let Self { id, ask } = self;
+        out.push(if ask.max_deliveries.is_some() { CLAIM_LIMITED } else { CLAIM });
+        put_id(out, id);
+        out.extend_from_slice(&ask.attempt);
+        put_text(out, &ask.worker);
+        out.extend_from_slice(&ask.lease_ms.to_le_bytes());
+        out.extend_from_slice(&ask.max_records.to_le_bytes());
+        out.push(u8::from(ask.create.is_some()));
+        if let Some((mode, start)) = ask.create {
+            out.push(u8::from(mode == Mode::Shared));
+            put_start(out, start);
+        }
+        if let Some(most) = ask.max_deliveries {
+            out.extend_from_slice(&most.to_le_bytes());
+        }
+    }
+
+    fn decode(kind: u8, input: &mut Input<'_>) -> Result<Self, Malformed> {
+        let id = id(input)?;
+        let (attempt, worker) = (input.array()?, input.text()?);
+        if worker.len() > MAX_WORKER_BYTES {
+            return Err(Malformed("a worker's name that is too long"));
+        }
+        let ask = Ask {
+            attempt,
+            worker: worker.into(),
+            lease_ms: input.u64()?,
+            max_records: input.u32()?,
+            create: if input.flag()? { Some((mode(input)?, start(input)?)) } else { None },
+            max_deliveries: (kind == CLAIM_LIMITED).then(|| input.u32()).transpose()?,
+        };
+        Ok(Self { id, ask })
+    }
+
+    fn permission(&self) -> Permission<'_> {
+        Permission::on_log(Action::Read, &self.id.log)
+    }
+
+    fn apply<V: View>(&self, session: &mut Session<'_, V>, _: Context<'_>) -> Applied<Self> {
+        let Self { id, ask } = self;
+        let log = match logs::find(session, id.log.as_str(), id.incarnation)? {
+            Ok(log) => log,
+            Err(done) => return Ok(done),
+        };
+        let (of, name) = (log.incarnation, id.name.as_str());
+        let found = load(session, of, name)?;
+        let exists = found.is_some();
+        let refuse = |refused| Ok(Done::refused(Some(&log), refused));
+        let mut cursor = match (found, ask.create) {
+            (Some(cursor), _) => cursor,
+            (None, Some((mode, start))) => {
+                Cursor::new(mode, offset_of(&log, start), summary(session, of)?.first_claim)
+            }
+            (None, None) => {
+                let (log, cursor) = (id.log.clone(), id.name.clone());
+                return refuse(Refused::CursorNotFound { log, cursor });
+            }
+        };
+        if let Some((mode, _)) = ask.create
+            && mode != cursor.mode
+        {
+            return refuse(wrong_mode(id, cursor.mode));
+        }
+        if cursor.position > log.next_offset {
+            return refuse(beyond(id, cursor.position, &log));
+        }
+        // Creating a cursor by a claim needs only the permission to read.
+        if !exists
+            && log.trims_acknowledged()
+            && cursor.position > log.start_offset
+            && summary(session, of)?.cursors == 0
+        {
+            let why = "as the only cursor of a log that trims acknowledged records, it must start at the oldest \
+                           record, or the earlier ones would be trimmed unread";
+            return refuse(Refused::CursorUse { cursor: id.name.clone(), why: why.to_owned() });
+        }
+        if !exists && let Err(refused) = count(session, &log, &id.log, (1, 0), None)? {
+            return refuse(refused);
+        }
+        let mut claimed = cursor.claim(ask, scene(session, &log));
+        assert!(
+            claimed.claim.is_some() || claimed.handed.is_empty(),
+            "records are handed out only under a claim"
+        );
+        if session.has(FormatLevel::DELIVERIES) {
+            cursor.discount_idle_claims(&mut claimed, log.next_offset);
+        }
+        store(session, of, name, Some(&cursor));
+        retention::apply::cursor_changed(session, id.log.as_str(), Some(cursor.position))?;
+        Ok(Done::accepted(Some(&log), (of, Box::new(claimed))))
+    }
+}
+
+/// Acknowledges claimed records, returns them, or renews the lease.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Acknowledge {
+    pub id: CursorId,
+    pub ack: Ack,
+}
+
+answer!(Acknowledge => Acknowledged(incarnation: Incarnation, position: Offset));
+
+impl Replicated for Acknowledge {
+    const KINDS: Kinds = &[(ACK, FormatLevel::CURSORS)];
+
+    fn encode(&self, out: &mut impl Output) {
+        out.push(ACK);
+        put_id(out, &self.id);
+        put_ack(out, &self.ack);
+    }
+
+    fn decode(_: u8, input: &mut Input<'_>) -> Result<Self, Malformed> {
+        Ok(Self { id: id(input)?, ack: ack(input)? })
+    }
+
+    fn permission(&self) -> Permission<'_> {
+        Permission::on_log(Action::Read, &self.id.log)
+    }
+
+    fn apply<V: View>(&self, session: &mut Session<'_, V>, _: Context<'_>) -> Applied<Self> {
+        match acknowledge(session, &self.id, &self.ack, false)? {
+            Ok(acknowledged) => store_acknowledged(session, acknowledged),
+            Err(done) => Ok(done),
+        }
+    }
+}
+
+/// Returns what is left of a claim, and ends it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Release {
+    pub id: CursorId,
+    pub claim: u64,
+    /// The claim does not count as a delivery of the records from this offset on.
+    pub untried_from: Offset,
+}
+
+answer!(Release => Acknowledged(incarnation: Incarnation, position: Offset));
+
+impl Replicated for Release {
+    const KINDS: Kinds = &[(RELEASE, FormatLevel::DELIVERIES)];
+
+    fn encode(&self, out: &mut impl Output) {
+        out.push(RELEASE);
+        put_id(out, &self.id);
+        out.extend_from_slice(&self.claim.to_le_bytes());
+        out.extend_from_slice(&self.untried_from.0.to_le_bytes());
+    }
+
+    fn decode(_: u8, input: &mut Input<'_>) -> Result<Self, Malformed> {
+        Ok(Self { id: id(input)?, claim: input.u64()?, untried_from: Offset(input.u64()?) })
+    }
+
+    fn permission(&self) -> Permission<'_> {
+        Permission::on_log(Action::Read, &self.id.log)
+    }
+
+    fn apply<V: View>(&self, session: &mut Session<'_, V>, _: Context<'_>) -> Applied<Self> {
+        let release = |cursor: &mut Cursor, scene| {
+            cursor.release_untried(self.claim, self.untried_from, scene)
+        };
+        match settle(session, &self.id, self.claim, release)? {
+            Ok(acknowledged) => store_acknowledged(session, acknowledged),
+            Err(done) => Ok(done),
+        }
+    }
+}
+
+/// Creates a cursor, moves it, or changes its hold.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct SetCursor {
+    pub id: CursorId,
+    /// The mode of a new cursor. An existing one must have the same.
+    pub mode: Mode,
+    /// `None`: an existing cursor stays where it is, and a new one starts at the oldest record.
+    pub to: Option<Start>,
+    /// `None` leaves the hold unchanged.
+    pub hold: Option<Hold>,
+}
+
+answer!(SetCursor => CursorSet(incarnation: Incarnation, cursor: Box<Cursor>));
+
+impl Replicated for SetCursor {
+    const KINDS: Kinds = &[(SET_CURSOR, FormatLevel::CURSORS)];
+
+    fn encode(&self, out: &mut impl Output) {
+        let Self { id, mode, to, hold } = self;
+        out.push(SET_CURSOR);
+        put_id(out, id);
+        out.push(u8::from(*mode == Mode::Shared));
+        out.push(u8::from(to.is_some()));
+        if let Some(to) = to {
+            put_start(out, *to);
+        }
+        out.push(u8::from(hold.is_some()));
+        if let Some(hold) = hold {
+            put_option(out, hold.bytes);
+            put_option(out, hold.age_ms);
+        }
+    }
+
+    fn decode(_: u8, input: &mut Input<'_>) -> Result<Self, Malformed> {
+        Ok(Self {
+            id: id(input)?,
+            mode: mode(input)?,
+            to: if input.flag()? { Some(start(input)?) } else { None },
+            hold: match input.flag()? {
+                true => Some(Hold { bytes: input.option()?, age_ms: input.option()? }),
+                false => None,
+            },
+        })
+    }
+
+    fn permission(&self) -> Permission<'_> {
+        Permission::on_log(Action::Configure, &self.id.log).on_audit_log_since(FormatLevel::SEALS)
+    }
+
+    fn apply<V: View>(&self, session: &mut Session<'_, V>, _: Context<'_>) -> Applied<Self> {
+        let Self { id, mode, to, hold } = self;
+        let log = match logs::find(session, id.log.as_str(), id.incarnation)? {
+            Ok(log) => log,
+            Err(done) => return Ok(done),
+        };
+        let (of, name) = (log.incarnation, id.name.as_str());
+        let found = load(session, of, name)?;
+        let exists = found.is_some();
+        let refuse = |refused| Ok(Done::refused(Some(&log), refused));
+        let held = found.as_ref().is_some_and(|cursor| cursor.hold.is_some());
+        let mut cursor = match found {
+            Some(cursor) => cursor,
+            None => Cursor::new(*mode, log.start_offset, summary(session, of)?.first_claim),
+        };
+        if cursor.mode != *mode {
+            return refuse(wrong_mode(id, cursor.mode));
+        }
+        if let Some(to) = to {
+            let to = offset_of(&log, *to);
+            if to > log.next_offset {
+                return refuse(beyond(id, to, &log));
+            }
+            cursor.move_to(to);
+        }
+        cursor.hold = hold.unwrap_or(cursor.hold);
+        let holds = i64::from(cursor.hold.is_some()) - i64::from(held);
+        if let Err(refused) = count(session, &log, &id.log, (i64::from(!exists), holds), None)? {
+            return refuse(refused);
+        }
+        let kept = cursor.hold.is_some().then(Bytes::new);
+        session.set_row(keys::cursor(HOLD, of, name), kept);
+        store(session, of, name, Some(&cursor));
+        retention::apply::cursor_changed(session, id.log.as_str(), Some(cursor.position))?;
+        Ok(Done::accepted(Some(&log), (of, Box::new(cursor))))
+    }
+}
+
+/// Deletes a cursor.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct DeleteCursor {
+    pub id: CursorId,
+}
+
+answer!(DeleteCursor => CursorDeleted(incarnation: Incarnation, existed: bool));
+
+impl Replicated for DeleteCursor {
+    const KINDS: Kinds = &[(DELETE_CURSOR, FormatLevel::CURSORS)];
+
+    fn encode(&self, out: &mut impl Output) {
+        out.push(DELETE_CURSOR);
+        put_id(out, &self.id);
+    }
+
+    fn decode(_: u8, input: &mut Input<'_>) -> Result<Self, Malformed> {
+        Ok(Self { id: id(input)? })
+    }
+
+    fn permission(&self) -> Permission<'_> {
+        Permission::on_log(Action::Configure, &self.id.log).on_audit_log_since(FormatLevel::SEALS)
+    }
+
+    fn apply<V: View>(&self, session: &mut Session<'_, V>, _: Context<'_>) -> Applied<Self> {
+        let id = &self.id;
+        let log = match logs::find(session, id.log.as_str(), id.incarnation)? {
+            Ok(log) => log,
+            Err(done) => return Ok(done),
+        };
+        let (of, name) = (log.incarnation, id.name.as_str());
+        let found = load(session, of, name)?;
+        let exists = found.is_some();
+        let refuse = |refused| Ok(Done::refused(Some(&log), refused));
+        if let Some(cursor) = &found {
+            let holds = i64::from(cursor.hold.is_some());
+            if let Err(refused) = count(session, &log, &id.log, (-1, -holds), Some(cursor))? {
+                return refuse(refused);
+            }
+            session.set_row(keys::cursor(HOLD, of, name), None);
+            store(session, of, name, None);
+            retention::apply::cursor_changed(session, id.log.as_str(), None)?;
+        }
+        Ok(Done::accepted(Some(&log), (of, exists)))
+    }
+}

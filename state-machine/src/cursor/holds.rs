@@ -1,0 +1,97 @@
+//! How cursors affect a log's retention: the records that they hold, and those that all of them have acknowledged.
+
+use std::{
+    collections::BTreeMap,
+    ops::ControlFlow::{Break, Continue},
+};
+
+use super::{Cursor, Hold, apply::load};
+use crate::{
+    apply::Session,
+    keys::{self, CURSOR, HOLD},
+    planted,
+    retention::Retention,
+    types::{Offset, TimestampMs},
+    values::LogMeta,
+    view::{View, ViewError},
+};
+
+/// The lowest position of the log's cursors. `None` if there are no cursors, or if it is not past `start`.
+pub(crate) fn acknowledged_by_all<V: View>(
+    session: &Session<'_, V>,
+    log: &LogMeta,
+    start: Offset,
+) -> Result<Option<Offset>, ViewError> {
+    let of = log.incarnation;
+    let (summary, end) = (keys::cursor(CURSOR, of, ""), keys::after_incarnation(CURSOR, of));
+    let changed = session.rows.range(summary.clone()..end.clone());
+    let changed: BTreeMap<&[u8], _> = changed.map(|(key, row)| (key.as_slice(), row)).collect();
+    let mut lowest = Ok(None::<Offset>);
+    let mut visit = |key: &[u8], row: &[u8]| {
+        if key != summary.as_slice()
+            && let Ok(before) = lowest
+        {
+            let position = Cursor::decode(row).map(|cursor| cursor.position);
+            lowest = position.map(|at| Some(before.map_or(at, |before| before.min(at))));
+        }
+        match lowest {
+            Ok(lowest) if lowest.is_none_or(|lowest| lowest > start) => Continue(()),
+            _ => Break(()),
+        }
+    };
+    let mut stored = changed.iter().filter_map(|(key, row)| Some((*key, row.as_deref()?)));
+    if stored.try_for_each(|(key, row)| visit(key, row)).is_continue() {
+        session.view.scan(&summary, &end, &mut |key, row| match changed.contains_key(key) {
+            true => Continue(()),
+            false => visit(key, row),
+        })?;
+    }
+    let lowest = lowest.map_err(ViewError::damaged("the row of a cursor"))?;
+    if lowest.is_some_and(|lowest| lowest > log.next_offset) {
+        return Err(ViewError::corrupt("the row of a cursor", "it is past the end of its log"));
+    }
+    Ok(lowest.filter(|lowest| *lowest > start))
+}
+
+/// The first record that cursors keep, if any is below `first`. Each keeps records within its own limits
+/// only.
+pub(crate) fn held<V: View>(
+    session: &Session<'_, V>,
+    log: &LogMeta,
+    first: Offset,
+    now: TimestampMs,
+    batch: impl Fn(Offset) -> Result<keys::BatchKey, ViewError>,
+) -> Result<Option<Offset>, ViewError> {
+    if planted::is("hold_ignored") {
+        return Ok(None);
+    }
+    let of = log.incarnation;
+    let (from, to) = (keys::cursor(HOLD, of, ""), keys::after_incarnation(HOLD, of));
+    let mut names = std::collections::BTreeSet::new();
+    session.view.front(&from, &mut |key| {
+        names.insert(key.to_vec());
+        Continue(())
+    })?;
+    for (key, row) in session.rows.range(from..to) {
+        match row {
+            Some(_) => names.insert(key.to_vec()),
+            None => names.remove(key.as_slice()),
+        };
+    }
+    let mut kept: Option<Offset> = None;
+    for key in names {
+        let name = keys::parse_cursor(&key).map_err(ViewError::damaged("a cursor that keeps"))?;
+        let cursor = load(session, of, name)?.ok_or_else(|| {
+            ViewError::corrupt(format!("cursor {name:?}"), "it keeps records and is missing")
+        })?;
+        if cursor.position >= first {
+            continue;
+        }
+        let Hold { bytes: max_bytes, age_ms: max_age_ms } = cursor.hold;
+        let limits = Retention { max_bytes, max_age_ms, ..Retention::default() };
+        let allowed = limits.first_kept(log, (now, &session.group.gains), &batch)?;
+        let keeps = allowed.max(cursor.position);
+        kept = Some(kept.map_or(keeps, |kept| kept.min(keeps)));
+    }
+    Ok(kept.filter(|kept| *kept < first))
+}

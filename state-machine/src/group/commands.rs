@@ -1,0 +1,136 @@
+//! The commands about a group as a whole.
+
+use crate::{
+    access::{Action, Permission},
+    apply::{Applied, Context, Done, Session},
+    clock::GroupClock,
+    codec::{Input, Malformed, Output, put_text},
+    command::{Kinds, Replicated, Request, answer},
+    level::{FormatLevel, Newer},
+    limits::MAX_VERSION_BYTES,
+    outcome::Accepted,
+    types::LogIndex,
+    view::View,
+};
+
+const MARK: u8 = 6;
+/// Groups of the first level apply it too: it is how they leave that level.
+pub(crate) const RAISE: u8 = 8;
+const SEAL: u8 = 23;
+
+/// Records the digests at this log index, for comparison between replicas.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct MarkDigest;
+
+answer!(MarkDigest => Marked(index: LogIndex));
+
+impl Replicated for MarkDigest {
+    const KINDS: Kinds = &[(MARK, FormatLevel::FIRST)];
+
+    fn encode(&self, out: &mut impl Output) {
+        out.push(MARK);
+    }
+
+    fn decode(_: u8, _: &mut Input<'_>) -> Result<Self, Malformed> {
+        Ok(Self)
+    }
+
+    fn permission(&self) -> Permission<'_> {
+        Permission::on_cluster(Action::Operate).or_a_node()
+    }
+
+    fn apply<V: View>(&self, session: &mut Session<'_, V>, context: Context<'_>) -> Applied<Self> {
+        session.mark(context.at.index)?;
+        Ok(Done::accepted(None, context.at.index))
+    }
+}
+
+/// Changes nothing. It states that the entries up to an index are committed, so a replica that has it on disk
+/// applies them at its next start without a leader.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Seal {
+    pub upto: LogIndex,
+}
+
+impl Request for Seal {
+    type Answer = ();
+
+    fn accepted((): ()) -> Accepted {
+        Accepted::Sealed
+    }
+
+    fn answer(accepted: Accepted) -> Option<()> {
+        (accepted == Accepted::Sealed).then_some(())
+    }
+}
+
+impl Replicated for Seal {
+    const KINDS: Kinds = &[(SEAL, FormatLevel::SEALS)];
+
+    fn encode(&self, out: &mut impl Output) {
+        out.push(SEAL);
+        out.extend_from_slice(&self.upto.0.to_le_bytes());
+    }
+
+    fn decode(_: u8, input: &mut Input<'_>) -> Result<Self, Malformed> {
+        Ok(Self { upto: LogIndex(input.u64()?) })
+    }
+
+    fn permission(&self) -> Permission<'_> {
+        Permission::on_cluster(Action::Operate).or_a_node()
+    }
+
+    fn apply<V: View>(&self, _: &mut Session<'_, V>, _: Context<'_>) -> Applied<Self> {
+        Ok(Done::accepted(None, ()))
+    }
+}
+
+/// Raises the group's format level ([`crate::level`]), which never falls. Every member must be able to apply the
+/// new level: one that can't stops at this command.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RaiseLevel {
+    pub level: FormatLevel,
+    /// The first version that can apply it; at most [`MAX_VERSION_BYTES`].
+    pub version: String,
+}
+
+answer!(RaiseLevel => Raised(level: FormatLevel));
+
+impl Replicated for RaiseLevel {
+    const KINDS: Kinds = &[(RAISE, FormatLevel::PRODUCERS)];
+
+    fn encode(&self, out: &mut impl Output) {
+        assert!(self.version.len() <= MAX_VERSION_BYTES, "a version is a few bytes");
+        out.push(RAISE);
+        out.extend_from_slice(&self.level.0.to_le_bytes());
+        put_text(out, &self.version);
+    }
+
+    fn decode(_: u8, input: &mut Input<'_>) -> Result<Self, Malformed> {
+        let (level, version) = (FormatLevel(input.u32()?), input.text()?);
+        if version.len() > MAX_VERSION_BYTES {
+            return Err(Malformed("a version that is too long"));
+        }
+        Ok(Self { level, version: version.to_owned() })
+    }
+
+    fn permission(&self) -> Permission<'_> {
+        Permission::on_cluster(Action::Operate).or_a_node()
+    }
+
+    fn apply<V: View>(&self, session: &mut Session<'_, V>, context: Context<'_>) -> Applied<Self> {
+        let (level, version) = (self.level, &self.version);
+        if level > FormatLevel::HIGHEST {
+            let (what, install) = (format!("format level {level}"), version.to_owned());
+            return Err(Newer { what, install }.into());
+        }
+        let group = &mut session.group;
+        if group.level < FormatLevel::PRODUCERS && level >= FormatLevel::PRODUCERS {
+            group.clock = GroupClock::starting(group.log_time, context.at.term);
+        }
+        if level > group.level {
+            (group.level, group.version) = (level, version.to_owned());
+        }
+        Ok(Done::accepted(None, group.level))
+    }
+}

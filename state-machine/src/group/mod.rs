@@ -1,0 +1,3 @@
+//! The group as a whole: digest marks, seals and its format level.
+
+pub(crate) mod commands;
