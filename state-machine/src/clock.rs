@@ -40,7 +40,6 @@ pub struct Tenure {
     pub ms: u64,
 }
 
-/// See the module.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct GroupClock {
     /// Tenths of a millisecond, so that nothing is lost between two entries.
@@ -58,7 +57,6 @@ impl GroupClock {
         Self { tenths: now.0.saturating_mul(10), term, tenure_ms: None }
     }
 
-    /// The time.
     #[must_use]
     pub fn now(&self) -> TimestampMs {
         TimestampMs(self.tenths / 10)

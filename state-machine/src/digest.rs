@@ -30,7 +30,7 @@ pub fn of_entry(before: Digest, at: LogPoint, decided: &[u8]) -> Digest {
     of(&hasher)
 }
 
-/// A log's digest after a batch. It covers the batch's place and every byte of it.
+/// A log's digest after a batch. It covers the batch's offset and every byte of it.
 #[must_use]
 pub fn of_batch(before: Digest, key: &BatchKey, stored: &[u8]) -> Digest {
     let mut hasher = Xxh3::new();

@@ -59,7 +59,7 @@ pub const EXPIRY: u8 = b'X';
 pub const MARK: u8 = b'D';
 /// Table of terms by their first entry.
 pub const TERM: u8 = b'T';
-/// Table of logs by when their retention has to be looked at.
+/// Table of logs by when their retention has to be checked.
 pub const DUE: u8 = b'R';
 /// Table of principals.
 pub const ACCESS: u8 = b'A';
@@ -184,11 +184,9 @@ pub fn name(incarnation: Incarnation) -> Key {
 /// The key of a batch, with what apply decided about it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BatchKey {
-    /// The log.
     pub incarnation: Incarnation,
     /// Offset of the batch's last record.
     pub last_offset: Offset,
-    /// The batch's timestamp.
     pub timestamp: TimestampMs,
     /// Bytes of all batches of the log before this one, trimmed ones included.
     pub bytes_before: u64,
@@ -315,7 +313,7 @@ pub fn parse_expiry(key: &[u8]) -> Result<(Incarnation, u64, ProducerId), Malfor
     Ok(parsed)
 }
 
-/// Key of a log that has to be looked at, at the time `due`.
+/// Key of a log that has to be checked at the time `due`.
 #[must_use]
 pub fn due(due: TimestampMs, incarnation: Incarnation) -> Key {
     key(DUE, [due.0, incarnation.0])

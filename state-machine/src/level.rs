@@ -28,15 +28,15 @@ impl FormatLevel {
     /// Adds the end of producers, eviction of those that have been idle longest, the group's clock,
     /// and records that delete their key.
     pub const PRODUCERS: Self = Self(2);
-    /// Principals: writes are judged against a table of who may do what.
+    /// Principals: writes are checked against a table of permissions.
     pub const ACCESS: Self = Self(3);
-    /// Logs give up old records by themselves, and batches have the time of the group's clock.
+    /// Retention trims old records automatically, and batches have the time of the group's clock.
     pub const RETENTION: Self = Self(4);
     /// Cursors, and limits on what principals store.
     pub const CURSORS: Self = Self(5);
     /// Records that no worker has tried don't count as delivered, and a last delivery is made alone.
     pub const DELIVERIES: Self = Self(6);
-    /// A clock that catches up makes no record older, and records that go stay with the worker that has them.
+    /// A clock that catches up makes no record older, and trimmed records stay with the worker that has them.
     pub const LOSSES: Self = Self(7);
     /// Only administrators switch enforcement or raise limits; seals; a cursor's state never goes back;
     /// retention can trim acknowledged records; cursors count dead letters.

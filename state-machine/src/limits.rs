@@ -98,7 +98,7 @@ limits! {
     /// Longest name of a principal, bytes. Names are part of each entry that the principal writes.
     Replicated MAX_PRINCIPAL_NAME_BYTES as "principal_name": usize = 64;
 
-    /// Most rules of one principal. Each write is judged against all of them.
+    /// Most rules of one principal. Each write is checked against all of them.
     Replicated MAX_RULES as "rules": usize = 64;
 
     /// Most tokens of one principal. A token is replaced by adding a new one, deploying it, and
@@ -119,7 +119,7 @@ limits! {
 
     /// Producers that a log forgets at once when it remembers [`MAX_PRODUCERS_PER_LOG`] and a new
     /// one appends. Finding those that have been idle longest means reading all of them, so one
-    /// search makes room for many new producers.
+    /// search frees capacity for many new producers.
     Replicated PRODUCERS_EVICTED: usize = 256;
 
     /// Appends remembered of each producer. A client with this many appends in flight can still
@@ -142,7 +142,7 @@ limits! {
     /// Longest version string in a command that raises the level, bytes.
     Replicated MAX_VERSION_BYTES: usize = 32;
 
-    /// Highest epoch that a `Fence` may ask for. It leaves room for 2^62 more fences, so no single
+    /// Highest epoch that a `Fence` may ask for. It allows 2^62 more fences, so no single
     /// call can use up a log's epochs.
     Replicated MAX_MIN_EPOCH: u64 = 1 << 62;
 
@@ -152,7 +152,7 @@ limits! {
     /// Most cursors of one log.
     Replicated MAX_CURSORS_PER_LOG as "cursors": u64 = 10_000;
 
-    /// Most cursors of one log that keep records which retention would remove. Each look at the log's
+    /// Most cursors of one log that keep records which retention would remove. Each check of the log's
     /// retention reads all of them.
     Replicated MAX_HOLDING_CURSORS as "holding_cursors": u64 = 64;
 
@@ -160,7 +160,7 @@ limits! {
     /// each acknowledgement writes all of them.
     Replicated MAX_CURSOR_PIECES as "cursor_pieces": usize = 4096;
 
-    /// Longest state of a cursor, bytes. It is for a place in some other source, not for data.
+    /// Longest state of a cursor, bytes. It is for a position in another source, not for data.
     Replicated MAX_CURSOR_STATE_BYTES as "cursor_state": usize = 4096;
 
     /// Longest name that a worker gives itself, bytes.

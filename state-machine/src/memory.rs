@@ -39,7 +39,7 @@ impl Memory {
         Ok(outcomes)
     }
 
-    /// Carries out writes, in order.
+    /// Applies writes, in order.
     pub fn write(&mut self, writes: Writes) {
         for write in writes.0 {
             match write {

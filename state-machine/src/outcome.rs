@@ -22,7 +22,6 @@ pub struct Outcome {
     pub next_offset: Offset,
     /// The log's writer epoch after the command, if it was ever fenced.
     pub writer_epoch: Option<WriterEpoch>,
-    /// Accepted or refused.
     pub result: Result<Accepted, Refused>,
 }
 
@@ -39,7 +38,6 @@ pub enum Accepted {
     Trimmed(Incarnation, Offset),
     /// A log's retention was enforced.
     Retained {
-        /// The log.
         incarnation: Incarnation,
         /// Its first readable offset.
         start: Offset,
@@ -82,20 +80,16 @@ pub struct Appended {
     pub first_offset: Offset,
     /// One past the batch's last record.
     pub next_offset: Offset,
-    /// The batch's timestamp.
     pub timestamp: TimestampMs,
     /// It was appended by an earlier attempt with the same producer and sequence.
     pub deduplicated: bool,
-    /// The log's incarnation.
     pub incarnation: Incarnation,
 }
 
 /// A log, without its records.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LogDescription {
-    /// Name.
     pub name: LogName,
-    /// Incarnation.
     pub incarnation: Incarnation,
     /// First readable offset.
     pub start_offset: Offset,
@@ -113,7 +107,7 @@ pub struct LogDescription {
     pub producers: u64,
     /// The level of reads that don't ask for one; `None` for the cluster's default.
     pub read_level: Option<ReadLevel>,
-    /// The records that it gives up by itself; `None`: none.
+    /// `None` keeps all records.
     pub retention: Option<Retention>,
 }
 
@@ -129,37 +123,21 @@ pub enum Refused {
     /// The name belongs to another incarnation.
     #[error("log {name:?} was deleted and created again: incarnation is {actual}, not {asked}")]
     LogRecreated {
-        /// Name.
         name: LogName,
-        /// The expected one.
         asked: Incarnation,
         /// The one that has the name.
         actual: Incarnation,
     },
     /// The expected offset is not the next offset.
     #[error("expected offset {expected}, but the next offset of {log:?} is {actual}")]
-    OffsetMismatch {
-        /// Log.
-        log: LogName,
-        /// As asked.
-        expected: Offset,
-        /// As is.
-        actual: Offset,
-    },
+    OffsetMismatch { log: LogName, expected: Offset, actual: Offset },
     /// A lower epoch, or none on a fenced log.
     #[error("log {log:?} is fenced at writer epoch {current}")]
-    Fenced {
-        /// Log.
-        log: LogName,
-        /// The current epoch.
-        current: WriterEpoch,
-    },
+    Fenced { log: LogName, current: WriterEpoch },
     /// The epoch was never granted.
     #[error("writer epoch {asked} of log {log:?} was never granted")]
     EpochNotGranted {
-        /// Log.
         log: LogName,
-        /// As asked.
         asked: WriterEpoch,
         /// Current epoch, if any.
         current: Option<WriterEpoch>,
@@ -167,9 +145,7 @@ pub enum Refused {
     /// The sequence is higher than the next one.
     #[error("producer sequence {got} of log {log:?} leaves a gap: {expected} is next")]
     SequenceGap {
-        /// Log.
         log: LogName,
-        /// As asked.
         got: Sequence,
         /// The next one to come.
         expected: Sequence,
@@ -179,63 +155,40 @@ pub enum Refused {
         "producer sequence {got} of log {log:?} was appended, but its offsets are forgotten (next is {expected})"
     )]
     SequenceStale {
-        /// Log.
         log: LogName,
-        /// As asked.
         got: Sequence,
         /// The next one to come.
         expected: Sequence,
     },
     /// The sequence was appended with other bytes.
     #[error("producer sequence {got} of log {log:?} was appended with other content")]
-    SequenceReused {
-        /// Log.
-        log: LogName,
-        /// As asked.
-        got: Sequence,
-    },
+    SequenceReused { log: LogName, got: Sequence },
     /// The log doesn't know the producer, and the sequence is not 0.
     #[error(
         "log {log:?} does not know this producer (never seen, or expired), so sequence {got} can't be checked"
     )]
-    ProducerUnknown {
-        /// Log.
-        log: LogName,
-        /// As asked.
-        got: Sequence,
-    },
+    ProducerUnknown { log: LogName, got: Sequence },
     /// The log remembers as many producers as it may. Only in groups of the first level: later ones
     /// forget the producers that have been idle longest.
     #[error("log {log:?} remembers {limit} live producers, which is the limit")]
-    TooManyProducers {
-        /// Log.
-        log: LogName,
-        /// The limit.
-        limit: u64,
-    },
+    TooManyProducers { log: LogName, limit: u64 },
     /// The trim offset is past the log's end.
     #[error("trim offset {asked} of log {log:?} is beyond its end {next_offset}")]
     TrimBeyondEnd {
-        /// Log.
         log: LogName,
-        /// As asked.
         asked: Offset,
         /// The log's end.
         next_offset: Offset,
     },
     /// The group holds as many logs as it may.
     #[error("the group holds {limit} logs, which is the limit")]
-    TooManyLogs {
-        /// The limit.
-        limit: u64,
-    },
+    TooManyLogs { limit: u64 },
     /// A multi-append has two parts for the same log.
     #[error("log {0:?} appears twice in one append")]
     DuplicateLog(LogName),
     /// A counter of the log would overflow.
     #[error("{what} of log {log:?} would exceed its range")]
     Overflow {
-        /// Log.
         log: LogName,
         /// Which counter.
         what: &'static str,
@@ -243,25 +196,20 @@ pub enum Refused {
     /// The command's bytes are damaged, or of a higher level than the group's.
     #[error("the command could not be decoded: {0}")]
     Undecodable(String),
-    /// It has all that it may have, and gives up nothing by itself.
+    /// The log is at a retention limit, and is set to refuse appends instead of trimming.
     #[error("log {log:?} is full: {limit}")]
-    LogFull {
-        /// Log.
-        log: LogName,
-        /// The limit.
-        limit: crate::retention::Full,
-    },
+    LogFull { log: LogName, limit: crate::retention::Full },
     /// No rule allows it.
     #[error("{}", not_allowed(.principal.as_deref(), *.action, .log.as_deref()))]
     NotAllowed {
-        /// Who asked; `None`: nobody was named where everybody has to be.
+        /// The caller; `None` if it has no principal although access is enforced.
         principal: Option<String>,
         /// What was asked for.
         action: Action,
         /// On which log; `None` for what concerns the cluster.
         log: Option<String>,
     },
-    /// The table of principals was changed by somebody else meanwhile.
+    /// The table of principals was changed concurrently.
     #[error(
         "the table of principals has revision {actual}, not {expected}: it was changed meanwhile"
     )]
@@ -271,31 +219,21 @@ pub enum Refused {
         /// The one in force.
         actual: AccessRevision,
     },
-    /// Nobody would be left who may change everything.
-    #[error("this would leave nobody who may do everything (action admin on *)")]
+    /// No administrator would be left.
+    #[error("this would leave no administrator (action admin on *)")]
     LastAdministrator,
     /// The cluster has as many principals as it may have.
     #[error("the cluster has {limit} principals, which is the limit")]
-    TooManyPrincipals {
-        /// The limit.
-        limit: u64,
-    },
+    TooManyPrincipals { limit: u64 },
     /// The log has no cursor of that name.
     #[error("log {log:?} has no cursor {:?}", .cursor.as_str())]
-    CursorNotFound {
-        /// Log.
-        log: LogName,
-        /// Cursor.
-        cursor: CursorName,
-    },
-    /// Another worker took the claim over, or nobody ever had it.
+    CursorNotFound { log: LogName, cursor: CursorName },
+    /// Another worker took the claim over, or it never existed.
     #[error("{}", claim_lost(.cursor, *.claim, .holder.as_deref()))]
     ClaimLost {
-        /// Cursor.
         cursor: CursorName,
-        /// The claim.
         claim: u64,
-        /// Who has its records now, if anybody.
+        /// The worker that holds its records, if any.
         holder: Option<String>,
     },
     /// What was to be done together with an append was acknowledged before.
@@ -307,7 +245,6 @@ pub enum Refused {
     /// The cursor can't be used like this.
     #[error("cursor {:?}: {why}", .cursor.as_str())]
     CursorUse {
-        /// Cursor.
         cursor: CursorName,
         /// What is wrong, and what is right.
         why: String,
@@ -315,30 +252,26 @@ pub enum Refused {
     /// A number of cursors, or of their parts, would exceed its limit.
     #[error("log {log:?} would have more than {limit} {what}, which is the limit")]
     TooManyCursors {
-        /// Log.
         log: LogName,
         /// Of what there would be too many.
         what: &'static str,
-        /// The limit.
         limit: u64,
     },
-    /// The log's owner has no room for more records.
+    /// The log's owner has reached its storage quota.
     #[error(
         "{owner:?} stores {stored_bytes} bytes in the logs that it created, and may store {limit}: trim \
          or delete some, or have its limit raised"
     )]
     NoRoom {
-        /// Who created the log.
+        /// The principal that created the log.
         owner: String,
         /// Bytes of the batches in all its logs of this group.
         stored_bytes: u64,
-        /// The limit.
         limit: u64,
     },
     /// The log is kept by the cluster itself.
     #[error("log {log:?} is kept by the cluster: {why}")]
     Protected {
-        /// Log.
         log: LogName,
         /// What is possible instead.
         why: &'static str,

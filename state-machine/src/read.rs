@@ -27,15 +27,13 @@ use crate::{
 /// A cursor, and how far it is behind.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CursorDescription {
-    /// Its name.
     pub name: CursorName,
-    /// Its row.
     pub cursor: Cursor,
-    /// Records that nobody has acknowledged.
+    /// Records that are unacknowledged.
     pub records: u64,
     /// Bytes of the batches from its position on.
     pub bytes: u64,
-    /// Records that went before anybody acknowledged them.
+    /// Records that were trimmed before they were acknowledged.
     pub missed: u64,
     /// When the first unacknowledged record was appended; `None`: it is at the end.
     pub oldest: Option<TimestampMs>,
@@ -100,9 +98,6 @@ impl<V: View> Reader<V> {
     }
 
     /// The log with this name.
-    ///
-    /// # Errors
-    /// [`ViewError`].
     pub fn log(&self, name: &LogName) -> Result<Option<LogDescription>, ViewError> {
         let Some(row) = self.view.get(&keys::log(name.as_str()))? else { return Ok(None) };
         let meta = LogMeta::decode(&row)
@@ -111,9 +106,6 @@ impl<V: View> Reader<V> {
     }
 
     /// All principals, and the row about them.
-    ///
-    /// # Errors
-    /// [`ViewError`].
     pub fn principals(&self) -> Result<(AccessMeta, Vec<(PrincipalName, Principal)>), ViewError> {
         let (mut meta, mut principals, mut damage) = (AccessMeta::default(), Vec::new(), None);
         self.view.scan(&keys::principal(""), &keys::after_principals(), &mut |key, row| {
@@ -140,9 +132,6 @@ impl<V: View> Reader<V> {
     }
 
     /// The version of the table of principals.
-    ///
-    /// # Errors
-    /// [`ViewError`].
     pub fn access_revision(&self) -> Result<AccessRevision, ViewError> {
         let row = self.view.get(&keys::principal(""))?;
         let meta = row.map(|row| AccessMeta::decode(&row)).transpose();
@@ -150,11 +139,8 @@ impl<V: View> Reader<V> {
         Ok(meta.unwrap_or_default().revision)
     }
 
-    /// Up to `limit` logs whose retention has to be looked at by the time `until`, the most urgent first.
+    /// Up to `limit` logs whose retention has to be checked by the time `until`, the most urgent first.
     /// `after`: the time and the log with which the previous page ended.
-    ///
-    /// # Errors
-    /// [`ViewError`].
     pub fn due(
         &self,
         after: Option<(TimestampMs, Incarnation)>,
@@ -184,9 +170,6 @@ impl<V: View> Reader<V> {
     }
 
     /// The first offset of a log that `retention` and its cursors would keep at the wall-clock time `wall`.
-    ///
-    /// # Errors
-    /// [`ViewError`].
     pub fn first_kept(
         &self,
         name: &LogName,
@@ -197,9 +180,6 @@ impl<V: View> Reader<V> {
     }
 
     /// Up to `limit` cursors of a log whose names sort after `after`, in order of their names.
-    ///
-    /// # Errors
-    /// [`ViewError`].
     pub fn cursors(
         &self,
         log: &LogDescription,
@@ -225,9 +205,6 @@ impl<V: View> Reader<V> {
     }
 
     /// The cursor of this name.
-    ///
-    /// # Errors
-    /// [`ViewError`].
     pub fn cursor(
         &self,
         log: &LogDescription,
@@ -270,9 +247,6 @@ impl<V: View> Reader<V> {
     }
 
     /// Bytes of the batches in all logs of this group that a principal created.
-    ///
-    /// # Errors
-    /// [`ViewError`].
     pub fn stored_by(&self, owner: &PrincipalName) -> Result<u64, ViewError> {
         let row = self.view.get(&keys::stored(owner.as_str()))?;
         let bytes = row.map(|row| row.as_ref().try_into().map(u64::from_le_bytes)).transpose();
@@ -282,18 +256,12 @@ impl<V: View> Reader<V> {
     }
 
     /// Whether the log with this incarnation still exists.
-    ///
-    /// # Errors
-    /// [`ViewError`].
     pub fn exists(&self, incarnation: Incarnation) -> Result<bool, ViewError> {
         Ok(self.view.get(&keys::name(incarnation))?.is_some())
     }
 
     /// Up to `limit` logs whose names start with `prefix` and sort after `after`, in order of their
     /// names.
-    ///
-    /// # Errors
-    /// [`ViewError`].
     pub fn list(
         &self,
         prefix: &str,
@@ -329,9 +297,6 @@ impl<V: View> Reader<V> {
 
     /// The offset of the first readable record with a timestamp of `time` or later, if there is
     /// one.
-    ///
-    /// # Errors
-    /// [`ViewError`].
     pub fn offset_for_timestamp(
         &self,
         log: &LogDescription,
@@ -361,9 +326,6 @@ impl<V: View> Reader<V> {
     }
 
     /// The term of the entry at `index`, if it is applied.
-    ///
-    /// # Errors
-    /// [`ViewError`].
     pub fn term_at(&self, index: LogIndex) -> Result<Option<Term>, ViewError> {
         if self.group.applied.is_none_or(|applied| index > applied.index) {
             return Ok(None);
@@ -372,9 +334,6 @@ impl<V: View> Reader<V> {
     }
 
     /// The first entry and the number of the last entry's term.
-    ///
-    /// # Errors
-    /// [`ViewError`].
     pub fn last_term(&self) -> Result<Option<(LogIndex, Term)>, ViewError> {
         self.group.applied.map_or(Ok(None), |applied| self.term_before(applied.index))
     }
@@ -395,9 +354,6 @@ impl<V: View> Reader<V> {
     }
 
     /// The digests recorded at a log index, if they are still there.
-    ///
-    /// # Errors
-    /// [`ViewError`].
     pub fn digest_mark(&self, index: LogIndex) -> Result<Option<DigestMark>, ViewError> {
         let row = self.view.get(&keys::mark(index))?;
         row.map(|row| DigestMark::decode(&row))

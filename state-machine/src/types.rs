@@ -81,7 +81,6 @@ impl LogName {
         Ok(Self(name.into()))
     }
 
-    /// The name.
     #[must_use]
     pub fn as_str(&self) -> &str {
         &self.0
@@ -144,7 +143,7 @@ pub struct Batch {
     pub crc32c: u32,
 }
 
-/// The place of an entry in the Raft log of its group.
+/// The term and index of an entry in the Raft log of its group.
 #[derive(
     Clone,
     Copy,
@@ -160,7 +159,6 @@ pub struct Batch {
 pub struct LogPoint {
     /// Term of the entry.
     pub term: Term,
-    /// Its index.
     pub index: LogIndex,
 }
 

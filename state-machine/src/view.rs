@@ -24,7 +24,6 @@ pub enum ViewError {
     Corrupt {
         /// What is damaged.
         what: String,
-        /// What is wrong with it.
         why: String,
     },
     /// Only a later build can read this state, or apply this entry. Nothing is damaged.
@@ -60,9 +59,6 @@ pub type VisitKey<'a> = dyn FnMut(&[u8]) -> ControlFlow<()> + 'a;
 /// An ordered map of bytes, as of one moment.
 pub trait View {
     /// The value under `key`.
-    ///
-    /// # Errors
-    /// [`ViewError`].
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>, ViewError>;
 
     /// Visits the rows from `from` (inclusive) to `to` (exclusive) in ascending order.
@@ -72,9 +68,6 @@ pub trait View {
     fn scan(&self, from: &[u8], to: &[u8], visit: &mut Visit<'_>) -> Result<(), ViewError>;
 
     /// The key of the first row from `from` (inclusive) to `to` (exclusive).
-    ///
-    /// # Errors
-    /// [`ViewError`].
     fn first_key(&self, from: &[u8], to: &[u8]) -> Result<Option<Key>, ViewError> {
         let mut first = None;
         self.scan(from, to, &mut |key, _| {
@@ -94,9 +87,6 @@ pub trait View {
     }
 
     /// The key of the last row from `from` (inclusive) to `to` (exclusive).
-    ///
-    /// # Errors
-    /// [`ViewError`].
     fn last_key(&self, from: &[u8], to: &[u8]) -> Result<Option<Key>, ViewError>;
 }
 

@@ -238,7 +238,7 @@ fn an_entry_holds_as_many_commands_as_it_can_count() {
 }
 
 #[test]
-#[should_panic(expected = "an entry has room for 65,535 commands")]
+#[should_panic(expected = "an entry holds at most 65,535 commands")]
 fn one_command_more_is_a_mistake_of_the_caller() {
     pack(0, &vec![Command::MarkDigest(MarkDigest); MAX_ENTRY_COMMANDS + 1]);
 }

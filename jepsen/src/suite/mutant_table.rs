@@ -247,7 +247,7 @@ pub const ALL: &[Mutant] = &[
     },
     Mutant {
         name: "hold_ignored",
-        what: "a log gives up records that a cursor keeps",
+        what: "a log trims records that a cursor holds",
         breaks: "P17",
         workload: Workload::Retention,
         concurrency: 12,

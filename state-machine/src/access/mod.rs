@@ -22,7 +22,7 @@ pub use self::{
 };
 
 /// The log that each change of the table of principals is recorded in. Only such changes append to it,
-/// and nobody can trim what is younger than [`AUDIT_KEPT_MS`].
+/// and its records can't be trimmed before they are as old as [`AUDIT_KEPT_MS`].
 pub const AUDIT_LOG: &str = "_quorate/audit";
 
 /// 90 days.

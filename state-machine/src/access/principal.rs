@@ -40,7 +40,6 @@ impl PrincipalName {
         Ok(Self(name.into()))
     }
 
-    /// The name.
     #[must_use]
     pub fn as_str(&self) -> &str {
         &self.0
@@ -59,7 +58,7 @@ impl fmt::Display for PrincipalName {
     }
 }
 
-/// A token, as far as it is kept: the token itself is shown once, to whoever asked for it.
+/// The stored part of a token: the token itself is shown once, to the caller that requested it.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Token {
     /// SHA-256 of the token.
@@ -68,7 +67,7 @@ pub struct Token {
     pub expires: TimestampMs,
 }
 
-/// Most that a principal may do. `None`: as much as the cluster takes.
+/// A principal's limits. `None`: unlimited.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Quotas {
     /// Appends a second, at each node.
@@ -79,12 +78,12 @@ pub struct Quotas {
     pub stored_bytes: Option<u64>,
 }
 
-/// Somebody who may do something.
+/// An identity with its permissions.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Principal {
     /// What it may do.
     pub rules: Vec<Rule>,
-    /// What it may show instead of a certificate.
+    /// What it may present instead of a certificate.
     pub tokens: Vec<Token>,
     /// How much it may do.
     pub quotas: Quotas,
@@ -105,9 +104,9 @@ pub struct AccessMeta {
     pub enforced: bool,
     /// Number of principals.
     pub principals: u64,
-    /// Those that may do everything.
+    /// Number of administrators.
     pub administrators: u64,
-    /// What the cluster's nodes show when they call each other as clients do. All zeros: nothing.
+    /// The secret that nodes present when they call each other's client API. All zeros: none.
     pub node_secret: [u8; 32],
 }
 
@@ -149,7 +148,7 @@ impl Principal {
         self.rules.iter().any(|rule| rule.allows(action, log))
     }
 
-    /// Whether it may do everything that `other` may, and so may give it to others.
+    /// Whether it holds every permission of `other`, and so may grant them.
     #[must_use]
     pub fn covers(&self, other: &Self) -> bool {
         self.is_administrator()

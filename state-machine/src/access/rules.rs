@@ -11,7 +11,6 @@ macro_rules! actions {
         pub enum Action { $($(#[$doc])* $name,)+ }
 
         impl Action {
-            /// All of them.
             pub const ALL: &[Self] = &[$(Self::$name,)+];
 
             const fn bit(self) -> u16 {
@@ -35,7 +34,7 @@ macro_rules! actions {
 
 // The bits are stored: none is used twice or changes its meaning.
 actions! {
-    /// Read records, and what a log is like.
+    /// Read records, and describe logs.
     Read = 0, "read", true;
     /// Append records; end a producer.
     Append = 1, "append", true;
@@ -47,13 +46,13 @@ actions! {
     Create = 4, "create", true;
     /// Delete logs.
     Delete = 5, "delete", true;
-    /// Change what a log promises its readers.
+    /// Change a log's read level, retention and cursors.
     Configure = 6, "configure", true;
-    /// See how the cluster is doing.
+    /// See the cluster's status.
     Observe = 7, "observe", false;
     /// Change members, leaders and levels; take snapshots.
     Operate = 8, "operate", false;
-    /// Give others what one may do oneself.
+    /// Grant permissions that the principal holds itself.
     Access = 9, "access", false;
     /// Everything.
     Admin = 10, "admin", false;
@@ -113,9 +112,6 @@ pub struct NoLogs(pub String);
 
 impl Logs {
     /// Reads what [`fmt::Display`] writes.
-    ///
-    /// # Errors
-    /// [`NoLogs`]
     pub fn parse(text: &str) -> Result<Self, NoLogs> {
         let wrong = || NoLogs(text.to_owned());
         match text.strip_suffix('*') {
@@ -165,7 +161,6 @@ impl fmt::Display for Logs {
 /// Allows these actions on these logs.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Rule {
-    /// What is allowed.
     pub actions: Actions,
     /// Where. Actions that concern the cluster are allowed by rules about all logs only.
     pub logs: Logs,

@@ -100,17 +100,15 @@ impl Append {
 /// The part of an [`Append`] for one log. Every condition that is set must hold.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AppendPart {
-    /// The log.
     pub log: LogName,
     /// Must equal the log's next offset.
     pub expected_offset: Option<Offset>,
     /// Must equal the log's writer epoch; required once the log is fenced.
     pub writer_epoch: Option<WriterEpoch>,
-    /// Deduplication.
+    /// Identifies a retry, for deduplication.
     pub producer: Option<(ProducerId, Sequence)>,
     /// Must equal the log's incarnation.
     pub incarnation: Option<Incarnation>,
-    /// The records.
     pub batch: Batch,
 }
 

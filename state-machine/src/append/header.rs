@@ -30,7 +30,7 @@ pub struct PartHeader {
     pub expected_offset: Option<Offset>,
     /// Must equal the log's writer epoch.
     pub writer_epoch: Option<WriterEpoch>,
-    /// Deduplication.
+    /// Identifies a retry, for deduplication.
     pub producer: Option<(ProducerId, Sequence)>,
     /// Must equal the log's incarnation.
     pub incarnation: Option<Incarnation>,

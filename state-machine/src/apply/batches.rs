@@ -23,7 +23,7 @@ pub(crate) struct Trim {
     pub start: Offset,
     /// Its batch; `None`: nothing stays.
     pub first: Option<BatchKey>,
-    /// The batches that go, if they are few.
+    /// The batches to delete, if they are few.
     gone: Option<Vec<BatchKey>>,
 }
 
@@ -88,13 +88,13 @@ impl<V: View> Session<'_, V> {
         self.batch_at(log, offset)?.ok_or_else(|| missing(name, offset))
     }
 
-    /// The trim that removes the oldest batches as long as `goes` holds, found without a search. `goes` gets a batch
+    /// The trim that removes the oldest batches as long as `expired` holds, found without a search. `expired` gets a batch
     /// and its first record that is still there. `None`: the trim would not be small.
     pub(crate) fn small_trim(
         &self,
         name: &str,
         log: &LogMeta,
-        goes: impl Fn(Offset, &BatchKey) -> bool,
+        expired: impl Fn(Offset, &BatchKey) -> bool,
     ) -> Result<Option<Trim>, ViewError> {
         let is_small = |start: Offset, bytes_before: u64| {
             start.0 - log.start_offset.0 <= SMALL_TRIM_RECORDS
@@ -102,7 +102,7 @@ impl<V: View> Session<'_, V> {
         };
         let (mut start, mut first, mut gone) = (log.start_offset, None, Vec::new());
         self.walk(log, |batch| {
-            if !is_small(start, batch.bytes_before) || !goes(start, &batch) {
+            if !is_small(start, batch.bytes_before) || !expired(start, &batch) {
                 first = Some(batch);
                 return Break(());
             }
@@ -134,7 +134,7 @@ impl<V: View> Session<'_, V> {
         Ok(Trim { start, first, gone: None })
     }
 
-    /// Carries out a trim. The caller stores the log.
+    /// Applies a trim. The caller stores the log.
     pub(crate) fn remove_batches(
         &mut self,
         name: &str,

@@ -29,7 +29,7 @@ use crate::{
 /// A committed entry. A blank one has neither `payload` nor `membership`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ApplyItem {
-    /// Its place in the Raft log.
+    /// Its term and index in the Raft log.
     pub at: LogPoint,
     /// A packed entry ([`crate::entry`]).
     pub payload: Option<Bytes>,
@@ -37,7 +37,7 @@ pub struct ApplyItem {
     pub membership: Option<Bytes>,
 }
 
-/// Applies entries to the state in `view`. The caller carries out the writes atomically. There is
+/// Applies entries to the state in `view`. The caller stores the writes atomically. There is
 /// one list of outcomes per entry, with one outcome per command.
 ///
 /// # Errors
@@ -221,7 +221,7 @@ impl<T> Done<T> {
 }
 
 impl Done<Accepted> {
-    /// Makes it an outcome, and adds to the digest what must be the same on every replica.
+    /// Turns it into an outcome, and adds to the digest what must be the same on every replica.
     fn outcome<V>(self, session: &mut Session<'_, V>, at: LogPoint) -> Outcome {
         let code = match &self.result {
             Ok(_) => ACCEPTED,

@@ -8,7 +8,6 @@ use super::walk::{DELETED, FIELD_1, FIELD_2, FIELD_3};
 /// A record to encode.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RecordRef<'a> {
-    /// The value.
     pub value: &'a [u8],
     /// The key, if there is one.
     pub key: Option<&'a [u8]>,

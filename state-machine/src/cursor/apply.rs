@@ -17,7 +17,7 @@ use crate::{
     view::{View, ViewError},
 };
 
-/// An acknowledgement that holds, and the cursor after it.
+/// A valid acknowledgement, and the cursor after it.
 pub(crate) type Acknowledged<'a> = (&'a CursorId, Incarnation, Cursor);
 
 pub(super) fn load<V: View>(
@@ -95,7 +95,7 @@ pub(super) fn scene<V: View>(session: &Session<'_, V>, log: &LogMeta) -> Scene {
     Scene { start, end, now: session.lease_time(), level: session.group.level }
 }
 
-/// Judges an acknowledgement without carrying it out.
+/// Checks an acknowledgement without storing its result.
 pub(crate) fn acknowledge<'a, V: View, T>(
     session: &mut Session<'_, V>,
     id: &'a CursorId,
@@ -105,7 +105,7 @@ pub(crate) fn acknowledge<'a, V: View, T>(
     settle(session, id, ack.claim, |cursor, scene| cursor.ack(ack, scene, strict))
 }
 
-/// Judges what the worker of `claim` reports.
+/// Checks what the worker of `claim` reports.
 pub(super) fn settle<'a, V: View, T>(
     session: &mut Session<'_, V>,
     id: &'a CursorId,

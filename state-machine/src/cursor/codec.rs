@@ -95,7 +95,7 @@ pub(super) fn start(input: &mut Input<'_>) -> Result<Start, Malformed> {
         0 => Ok(Start::Oldest),
         1 => Ok(Start::End),
         2 => Ok(Start::At(Offset(input.u64()?))),
-        _ => Err(Malformed("a place that this build does not know")),
+        _ => Err(Malformed("a start position that this build does not know")),
     }
 }
 

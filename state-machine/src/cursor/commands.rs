@@ -36,11 +36,9 @@ const RELEASE: u8 = 22;
 /// Identifies a cursor.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CursorId {
-    /// The log.
     pub log: LogName,
     /// Refuse if the log's name belongs to another incarnation.
     pub incarnation: Option<Incarnation>,
-    /// The cursor's name.
     pub name: CursorName,
 }
 

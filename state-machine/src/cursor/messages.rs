@@ -12,11 +12,11 @@ pub struct Ask {
     pub attempt: [u8; 16],
     /// See [`super::Claim::worker`].
     pub worker: Box<str>,
-    /// How long nobody else may take over.
+    /// How long no other worker may take over.
     pub lease_ms: u64,
     /// Shared: most records.
     pub max_records: u32,
-    /// Shared: the worker gives up on a record after this many deliveries.
+    /// Shared: the maximum number of deliveries of a record.
     pub max_deliveries: Option<u32>,
     /// The cursor is made with this if there is none.
     pub create: Option<(Mode, Start)>,
@@ -29,7 +29,6 @@ pub enum Start {
     Oldest,
     /// After the newest record.
     End,
-    /// Here.
     At(Offset),
 }
 
@@ -40,7 +39,7 @@ pub struct Claimed {
     pub claim: Option<u64>,
     /// What it has to do.
     pub handed: Vec<Handed>,
-    /// Who has it instead, if anybody.
+    /// The worker that holds it instead, if any.
     pub holder: Option<Box<str>>,
     /// Without new records, there will be something at the earliest after this time.
     pub retry_ms: Option<u64>,
@@ -55,7 +54,6 @@ pub struct Claimed {
 /// What a worker has done.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Ack {
-    /// The claim.
     pub claim: u64,
     /// Done. For an ordered cursor, everything up to the last end.
     pub done: Vec<Span>,
@@ -76,9 +74,9 @@ pub struct Ack {
 /// Why an acknowledgement has no effect.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum AckRefused {
-    /// Somebody else took the claim over: this one has it now, if anybody.
+    /// The claim was taken over; names the current holder, if any.
     Lost(Option<Box<str>>),
-    /// All of it was acknowledged before. Only where something else hangs on it.
+    /// All of it was acknowledged before. Only when an append depends on it.
     Repeated,
     /// It has no records, and a state that its claim has stored that way and replaced since.
     StateReplaced,

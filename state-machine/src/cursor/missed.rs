@@ -1,19 +1,19 @@
-//! Records that go, by a trim or by retention, before a cursor has acknowledged them. Each is counted once,
+//! Records that are trimmed or expire before a cursor has acknowledged them. Each is counted once,
 //! and reported with every claim until a worker that got the report has acknowledged something.
 //!
-//! From [`FormatLevel::LOSSES`] on, records stay with a worker whose lease runs, also when they go: it may have read
+//! From [`FormatLevel::LOSSES`] on, records stay with a worker whose lease runs, even if they are trimmed: it may have read
 //! them already. If it has not, it finds that out when it reads.
 
 use super::{Cursor, FormatLevel, Mode, Offset, Piece, Scene, Span, Status};
 
-/// Records that were gone before somebody acknowledged them.
+/// Records that were trimmed before they were acknowledged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Missed {
     /// From the first to the last of them.
     pub span: Span,
     /// Their number: others in between were acknowledged, or are with a worker.
     pub records: u64,
-    /// Workers with this claim, or a later one, were told.
+    /// Workers with this claim, or a later one, got the report.
     pub(super) since: u64,
 }
 
@@ -31,7 +31,7 @@ impl Cursor {
         }
     }
 
-    /// Passes over everything below `start`, whoever has it.
+    /// Skips everything below `start`, claimed or not.
     fn skip_all(&mut self, start: Offset) {
         let mut gone = self.cut_before(start);
         let next = gone.last().map_or(self.position, |piece| piece.span.to);
@@ -48,7 +48,7 @@ impl Cursor {
         }
     }
 
-    /// Passes over what is below `start` and with nobody. Expired claims that have such records are lost.
+    /// Skips the unclaimed records below `start`. Expired claims that have such records are lost.
     fn skip_unheld(&mut self, start: Offset, now: u64) {
         let next = self.next();
         if next < start {
@@ -80,7 +80,7 @@ impl Cursor {
     }
 
     /// Counts the records below `gone` that the worker of an ordered cursor leaves out of `done`. They need no
-    /// report: the worker has either read them, or was told when it tried.
+    /// report: the worker has either read them, or got an error when it tried.
     pub(super) fn count_passed_over(&mut self, done: &[Span], gone: Offset) {
         let mut done = done.to_vec();
         done.sort_unstable_by_key(|span| span.from);

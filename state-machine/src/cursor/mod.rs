@@ -1,19 +1,19 @@
-//! Cursors: named positions in a log, and who works on the records that follow.
+//! Cursors: named positions in a log, and the workers' claims on the records that follow.
 //!
-//! An *ordered* cursor has one worker at a time, which gets everything behind the position. A *shared*
+//! An *ordered* cursor has one worker at a time, which gets everything after the position. A *shared*
 //! one is a work queue: each worker gets some records, acknowledges them or gives them back, and what is
 //! not acknowledged is handed out again.
 //!
 //! Claims are fenced by their number, not by time: a lease only decides when others may take over. An
-//! expired claim that nobody took over is still good. Leases run on the time that the group was led
+//! expired claim that was not taken over is still valid. Leases run on the time that the group was led
 //! ([`crate::values::GroupMeta::led_ms`]), so an election ends none.
 //!
 //! - `commands`, `codec`, `apply`: the commands, and the fields and steps that they share.
 //! - `holds`: how cursors affect retention.
 //! - `deliveries`: which claims don't count as deliveries.
 //! - `messages`: what workers send, and the answers.
-//! - `missed`: records that go before they are acknowledged.
-//! - `pieces`: which records of a shared cursor are with whom.
+//! - `missed`: records that are trimmed before they are acknowledged.
+//! - `pieces`: which claim holds which records of a shared cursor.
 //! - `row`: the stored form.
 //! - `state`: a late copy of an acknowledgement does not put the state back.
 
@@ -62,14 +62,13 @@ impl CursorName {
         Ok(Self(name.into()))
     }
 
-    /// The name.
     #[must_use]
     pub fn as_str(&self) -> &str {
         &self.0
     }
 }
 
-/// How the records behind a cursor are handed out.
+/// How the records after a cursor are handed out.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Mode {
     /// To one worker at a time, in order.
@@ -81,7 +80,6 @@ pub enum Mode {
 /// Records from `from` to `to`, without `to`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Span {
-    /// The first.
     pub from: Offset,
     /// One past the last.
     pub to: Offset,
@@ -121,14 +119,14 @@ impl Hold {
     }
 }
 
-/// Somebody who works on records.
+/// A worker's lease on records.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Claim {
     /// Its number in this cursor. Later claims have higher ones.
     pub number: u64,
     /// What the worker calls itself.
     pub worker: Box<str>,
-    /// Chosen by the worker. Who asks again with it gets this claim again.
+    /// Chosen by the worker. A retry with the same value gets the same claim.
     pub attempt: [u8; 16],
     /// When others may take over, on the clock of leases.
     pub expires_ms: u64,
@@ -145,9 +143,9 @@ pub struct Cursor {
     pub hold: Hold,
     /// Kept for the workers, who change it with an acknowledgement.
     pub state: Bytes,
-    /// Who works on it, oldest first.
+    /// The current claims, oldest first.
     pub claims: Vec<Claim>,
-    /// What the next claim will be told.
+    /// Reported to the next claim.
     pub missed: Option<Missed>,
     /// Number of all records ever missed.
     pub missed_records: u64,
@@ -158,7 +156,7 @@ pub struct Cursor {
     /// Ordered: nothing is handed out before, after a claim was given back.
     rests_until_ms: u64,
     next_claim: u64,
-    /// Shared: what lies between the position and the first record that nobody has claimed yet.
+    /// Shared: what lies between the position and the first unclaimed record.
     pieces: Vec<Piece>,
     /// Claims that others took over, oldest first; the last ones.
     lost: Vec<u64>,
@@ -167,7 +165,7 @@ pub struct Cursor {
 }
 
 /// Lost claims that are remembered. Older ones are lost as well; only a worker that repeats an
-/// acknowledgement of records that somebody has acknowledged is then told that all is well.
+/// acknowledgement of acknowledged records then gets a success instead of an error.
 const LOST: usize = 256;
 
 /// Most separate spans that one claim gets.
@@ -215,13 +213,13 @@ impl Cursor {
         self.next_claim
     }
 
-    /// The first record that nobody has claimed yet.
+    /// The first unclaimed record.
     #[must_use]
     pub fn next(&self) -> Offset {
         self.pieces.last().map_or(self.position, |piece| piece.span.to)
     }
 
-    /// The number of records from `from` to `to` (exclusive) that nobody has acknowledged.
+    /// The number of records from `from` to `to` (exclusive) that are unacknowledged.
     #[must_use]
     pub fn unacknowledged(&self, from: Offset, to: Offset) -> u64 {
         let within = |span: Span| span.to.min(to).0.saturating_sub(span.from.max(from).0);
@@ -313,14 +311,14 @@ impl Cursor {
         leases.chain(rests).chain(rest).min().map(|at| at.saturating_sub(now))
     }
 
-    /// Who has the first of these records, or anything at all.
+    /// The worker that holds the first of these records, or else the newest claim.
     fn holder(&self, spans: &[Span]) -> Option<Box<str>> {
         let first = spans.first().and_then(|span| self.holder_of(span.from));
         let of = |number| self.claims.iter().find(|claim| claim.number == number);
         first.and_then(of).or(self.claims.last()).map(|claim| claim.worker.clone())
     }
 
-    /// Takes an acknowledgement. `strict`: something else hangs on it, which must not be done twice.
+    /// Takes an acknowledgement. `strict`: an append depends on it, so a repetition is refused.
     ///
     /// After an error, the cursor has to be thrown away.
     pub(crate) fn ack(&mut self, ack: &Ack, scene: Scene, strict: bool) -> Result<(), AckRefused> {
@@ -340,7 +338,7 @@ impl Cursor {
         if let Some(lease_ms) = ack.lease_ms {
             claim.expires_ms = now.saturating_add(lease_ms);
         }
-        // An SDK renews and releases by itself, which doesn't show that its program has seen the report.
+        // An SDK renews and releases automatically, which doesn't show that its program has seen the report.
         if !exact || !ack.done.is_empty() {
             self.missed.take_if(|missed| missed.since <= number);
         }

@@ -1,13 +1,12 @@
-//! The records between the position of a shared cursor and the first one that nobody has claimed yet:
-//! spans without gaps, each with the same place.
+//! The records between the position of a shared cursor and the first unclaimed record:
+//! spans without gaps, each with one status.
 
 use super::{AckRefused, Ask, CLAIMS, Cursor, Handed, Offset, SPANS, Span};
 use crate::limits::MAX_CURSOR_PIECES;
 
-/// Where records are.
+/// The status of records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Status {
-    /// Acknowledged.
     Done,
     /// With this claim.
     Held(u64),
@@ -26,7 +25,7 @@ pub(super) enum Again {
     Always,
 }
 
-/// Neighbouring records with one place.
+/// Neighbouring records with the same status.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Piece {
     pub span: Span,
@@ -84,14 +83,14 @@ impl Cursor {
         }
     }
 
-    /// Whether somebody has acknowledged all of these records.
+    /// Whether all of these records are acknowledged.
     pub(super) fn is_done(&self, span: Span) -> bool {
         let open = |piece: &&Piece| piece.status != Status::Done && piece.span.to > span.from;
         let first_open = self.pieces.iter().find(open).map_or(self.next(), |piece| piece.span.from);
         span.to <= first_open.max(self.position)
     }
 
-    /// Hands records to a new claim: first those that come back, then new ones. Whoever had them with an
+    /// Hands records to a new claim: first those that come back, then new ones. A worker that held them under an
     /// expired lease loses its claim. False if there are none.
     pub(super) fn take_some(&mut self, number: u64, ask: &Ask, end: Offset, now: u64) -> bool {
         if self.claims.len() >= CLAIMS {
@@ -133,7 +132,7 @@ impl Cursor {
         }
         let next = self.next();
         let fresh = (end.0 - next.0).min(left);
-        // Some room stays for acknowledgements, which cut pieces in two.
+        // Leave capacity for acknowledgements, which cut pieces in two.
         if fresh > 0 && taken.len() < SPANS && self.pieces.len() < MAX_CURSOR_PIECES / 2 {
             let span = Span { from: next, to: Offset(next.0 + fresh) };
             self.pieces.push(Piece { span, status: Status::Held(number), deliveries: 1 });

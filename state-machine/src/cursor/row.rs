@@ -20,7 +20,6 @@ const FORM_DEAD_LETTERS: u8 = 3;
 /// The row about all cursors of a log.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Summary {
-    /// Their number.
     pub cursors: u64,
     /// Those that keep records.
     pub holding: u64,
@@ -66,7 +65,7 @@ fn status(input: &mut Input<'_>) -> Result<Status, Malformed> {
         0 => Ok(Status::Done),
         1 => Ok(Status::Held(number)),
         2 => Ok(Status::Back(number)),
-        _ => Err(Malformed("records in a place that this build does not know")),
+        _ => Err(Malformed("a record status that this build does not know")),
     }
 }
 

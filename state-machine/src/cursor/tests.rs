@@ -1,4 +1,4 @@
-//! A shared cursor does what a plain list with one place for each record does.
+//! A shared cursor does what a plain list with one status for each record does.
 
 use proptest::{collection::vec, prelude::*};
 
@@ -14,7 +14,7 @@ enum Step {
     Wait(u64),
     /// A worker claims up to so many.
     Claim { attempt: u8, most: u32 },
-    /// The claim at this place acknowledges, or gives back, every n-th of its records.
+    /// The claim at this index acknowledges, or gives back, every n-th of its records.
     Ack { claim: usize, every: u64, back: Option<u64>, release: bool, strict: bool },
 }
 
@@ -26,7 +26,7 @@ enum At {
     Back(u64),
 }
 
-/// One place for each record.
+/// One status for each record.
 #[derive(Default)]
 struct Plain {
     start: u64,

@@ -43,7 +43,7 @@ impl EntryBuilder {
     /// # Panics
     /// If the entry has [`MAX_ENTRY_COMMANDS`] already, or an append has no parts or more than 255.
     pub fn push(&mut self, command: &Command) {
-        assert!(self.commands() < MAX_ENTRY_COMMANDS, "an entry has room for 65,535 commands");
+        assert!(self.commands() < MAX_ENTRY_COMMANDS, "an entry holds at most 65,535 commands");
         self.commands += 1;
         let length = command.encoded_len();
         self.out.reserve(length);

@@ -42,9 +42,9 @@ const HEADER_BYTES: usize = 1 + 8 + 2;
 /// Bytes that the second version adds to them.
 const TENURE_BYTES: usize = 8 + 8;
 
-/// Most bytes of an entry that carries one append, besides its parts.
+/// Most bytes of an entry that carries one append, excluding its parts.
 pub const ENTRY_OVERHEAD: usize = HEADER_BYTES + TENURE_BYTES + 4 + 1 + 1;
 
-/// Most bytes that a part of an append takes in an entry besides its batch.
+/// Most bytes that a part of an append takes in an entry in addition to its batch.
 pub const MAX_PART_OVERHEAD: usize =
     1 + crate::limits::MAX_LOG_NAME_BYTES + 4 + MAX_PART_HEADER_BYTES;

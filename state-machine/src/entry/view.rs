@@ -75,7 +75,7 @@ impl EntryView {
         usize::from(self.commands)
     }
 
-    /// How many commands carry out retention, if all others are appends. An append mostly needs rows that were
+    /// How many commands enforce retention, if all others are appends. An append mostly needs rows that were
     /// written recently; other commands may have to read old ones from the disk.
     #[must_use]
     pub fn retains_among_appends(&self) -> Option<usize> {

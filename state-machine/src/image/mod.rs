@@ -87,9 +87,6 @@ struct State {
 
 impl Store {
     /// Opens the store in `dir`, and creates it if there is none.
-    ///
-    /// # Errors
-    /// [`StoreError`].
     pub fn open(dir: &Path, options: &StoreOptions) -> Result<Self, StoreError> {
         fs::create_dir_all(dir).map_err(error::io(dir))?;
         if !file::path(dir).try_exists().map_err(error::io(dir))? {
@@ -180,17 +177,11 @@ impl Store {
     }
 
     /// The Raft membership as of the last entry applied; opaque here.
-    ///
-    /// # Errors
-    /// [`StoreError`].
     pub fn raft_meta(&self) -> Result<Option<Bytes>, StoreError> {
         self.state().rows.get(&keys::membership()).map_err(error::view(&self.dir))
     }
 
     /// A view of the current state. Later writes don't change it.
-    ///
-    /// # Errors
-    /// [`StoreError`].
     pub fn view(&self) -> Result<ReadView, StoreError> {
         let mut rows = self.state().rows.clone();
         if self.flipped.load(Ordering::Relaxed) {
@@ -212,9 +203,6 @@ impl Store {
     }
 
     /// Makes everything applied before the call durable, and returns the last of those entries.
-    ///
-    /// # Errors
-    /// [`StoreError`].
     pub fn flush(&self) -> Result<Option<LogPoint>, StoreError> {
         let mut state = self.state();
         file::write(&self.dir, &state.rows).map_err(error::io(&self.dir))?;
@@ -224,9 +212,6 @@ impl Store {
 
     /// Makes a copy in `dest`, which must not exist. It contains everything applied before the
     /// call.
-    ///
-    /// # Errors
-    /// [`StoreError`].
     pub fn checkpoint(&self, dest: &Path) -> Result<(), StoreError> {
         if dest.try_exists().map_err(error::io(dest))? {
             return Err(StoreError::Exists { dir: dest.to_owned() });

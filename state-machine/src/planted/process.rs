@@ -23,7 +23,7 @@ pub const FAULTS: &[(&str, &str)] = &[
     ("no_leadership_confirmation", "a leader proves ages without asking whether it leads"),
     ("no_wait_for_apply", "a read doesn't wait until what it must reflect is applied"),
     ("token_ignored", "a read doesn't wait for the position that its client has seen"),
-    ("hold_ignored", "a log gives up records that a cursor keeps"),
+    ("hold_ignored", "a log trims records that a cursor holds"),
     ("ack_by_cursor", "whoever acknowledges is taken for the worker that has the claim"),
     ("lease_lost_at_election", "all leases end when a leader is elected"),
     ("all_is_a_quorum", "an append that asks for all voters is acknowledged by a quorum"),

@@ -164,7 +164,7 @@ impl<V: View> Session<'_, V> {
             .collect()
     }
 
-    /// The producers of a log, each with the offset of its last append and its place in the expiry
+    /// The producers of a log, each with the offset of its last append and its bucket in the expiry
     /// index.
     pub(crate) fn last_uses(
         &self,

@@ -35,7 +35,6 @@ pub struct Remembered {
     pub first_offset: Offset,
     /// Number of its records.
     pub count: u32,
-    /// Its timestamp.
     pub timestamp: TimestampMs,
     /// CRC32C of its batch. It tells a retry from another batch with the same sequence.
     pub crc32c: u32,

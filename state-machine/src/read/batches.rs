@@ -20,7 +20,6 @@ pub struct StoredBatch {
     pub first_offset: Offset,
     /// Number of its records.
     pub count: u32,
-    /// Its timestamp.
     pub timestamp: TimestampMs,
     /// The serialized `RecordBatch`, as the producer encoded it.
     pub bytes: Bytes,
@@ -73,7 +72,6 @@ pub struct BatchChecksum {
     pub first_offset: Offset,
     /// Number of its records.
     pub count: u32,
-    /// Its timestamp.
     pub timestamp: TimestampMs,
     /// Of the stored bytes.
     pub computed_crc32c: u32,

@@ -38,9 +38,6 @@ pub struct LaggingCursors {
 
 impl<V: View> Reader<V> {
     /// Summarises up to `limit` cursors, those of the oldest logs first. Logs that never had one are not read.
-    ///
-    /// # Errors
-    /// [`ViewError`].
     pub fn cursor_lag(&self, limit: usize) -> Result<CursorLag, ViewError> {
         let mut lag = CursorLag::default();
         self.visit_cursors(limit, |_, found| {
@@ -54,9 +51,6 @@ impl<V: View> Reader<V> {
     }
 
     /// Of the cursors that [`Self::cursor_lag`] covers, the `top` with the most unacknowledged records.
-    ///
-    /// # Errors
-    /// [`ViewError`].
     pub fn lagging_cursors(&self, limit: usize, top: usize) -> Result<LaggingCursors, ViewError> {
         let (mut measured, mut worst) = (0, Vec::<(LogName, CursorDescription)>::new());
         let rank = |cursor: &CursorDescription| (Reverse(cursor.records), cursor.oldest);

@@ -10,15 +10,15 @@ use crate::{
     types::TimestampMs,
 };
 
-/// Spells that are kept apart. Beyond that, small ones are merged into later ones, which can only make things seem younger.
-const SPELLS: usize = 4;
+/// Periods that are tracked separately. Beyond that, small ones are merged into later ones, which can only make things seem younger.
+const PERIODS: usize = 4;
 
-/// Gains with less time between them belong to one spell, milliseconds.
-const SAME_SPELL_MS: u64 = 60_000;
+/// Gains with less time between them belong to one period, milliseconds.
+const SAME_PERIOD_MS: u64 = 60_000;
 
 /// A stretch of time in which the clock ran fast.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Spell {
+struct Period {
     /// What the clock showed at its end.
     until: TimestampMs,
     /// Tenths of a millisecond that it gained.
@@ -27,20 +27,20 @@ struct Spell {
 
 /// What the group's clock has gained, oldest first. Empty in most groups.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Gains(Vec<Spell>);
+pub struct Gains(Vec<Period>);
 
 impl Gains {
     /// Notes that the clock gained `tenths` of a millisecond on its way from `from` to `until`.
     pub(crate) fn note(&mut self, from: TimestampMs, until: TimestampMs, tenths: u64) {
         match self.0.last_mut() {
             _ if tenths == 0 => {}
-            Some(last) if from.0.saturating_sub(last.until.0) < SAME_SPELL_MS => {
-                *last = Spell { until, tenths: last.tenths.saturating_add(tenths) };
+            Some(last) if from.0.saturating_sub(last.until.0) < SAME_PERIOD_MS => {
+                *last = Period { until, tenths: last.tenths.saturating_add(tenths) };
             }
-            _ => self.0.push(Spell { until, tenths }),
+            _ => self.0.push(Period { until, tenths }),
         }
-        if self.0.len() > SPELLS {
-            let at = (0..SPELLS).min_by_key(|at| self.0[*at].tenths).expect("there are spells");
+        if self.0.len() > PERIODS {
+            let at = (0..PERIODS).min_by_key(|at| self.0[*at].tenths).expect("there are periods");
             let smallest = self.0.remove(at);
             self.0[at].tenths = self.0[at].tenths.saturating_add(smallest.tenths);
         }
@@ -50,9 +50,9 @@ impl Gains {
     /// The result does not fall when `from` rises, so the batches of a log get old in their order.
     pub(crate) fn reaches(&self, from: TimestampMs, age_ms: u64) -> TimestampMs {
         // The clock gains at most one in eleven of the milliseconds that it shows.
-        let fast_ms = self.0.iter().map(|spell| {
-            let most_ms = spell.tenths.saturating_mul(TENTHS_PER_MS).div_ceil(10);
-            spell.until.0.saturating_sub(from.0).min(most_ms)
+        let fast_ms = self.0.iter().map(|period| {
+            let most_ms = period.tenths.saturating_mul(TENTHS_PER_MS).div_ceil(10);
+            period.until.0.saturating_sub(from.0).min(most_ms)
         });
         let gained_ms = fast_ms.fold(0, u64::saturating_add) / TENTHS_PER_MS;
         TimestampMs(from.0.saturating_add(age_ms).saturating_add(gained_ms))
@@ -61,20 +61,21 @@ impl Gains {
     /// Appends the stored form.
     pub(crate) fn encode_to(&self, out: &mut Vec<u8>) {
         put_varint(out, self.0.len() as u64);
-        for spell in &self.0 {
-            put_varint(out, spell.until.0);
-            put_varint(out, spell.tenths);
+        for period in &self.0 {
+            put_varint(out, period.until.0);
+            put_varint(out, period.tenths);
         }
     }
 
     /// Reads the stored form.
     pub(crate) fn decode(input: &mut Input<'_>) -> Result<Self, Malformed> {
-        let spells = input.varint()?;
-        if spells > SPELLS as u64 {
+        let periods = input.varint()?;
+        if periods > PERIODS as u64 {
             return Err(Malformed("more gains of a clock than are kept"));
         }
-        let spell = |_| Ok(Spell { until: TimestampMs(input.varint()?), tenths: input.varint()? });
-        (0..spells).map(spell).collect::<Result<_, _>>().map(Self)
+        let period =
+            |_| Ok(Period { until: TimestampMs(input.varint()?), tenths: input.varint()? });
+        (0..periods).map(period).collect::<Result<_, _>>().map(Self)
     }
 }
 
@@ -113,8 +114,8 @@ mod tests {
         ) {
             let (gains, times) = lead(&entries);
             let (led, now) = times[entries.len()];
-            // The clock may make up so little without a note of it, at the end of each spell.
-            let unnoted = BEHIND_MS * entries.len() as u64 + SPELLS as u64;
+            // The clock may make up so little without a note of it, at the end of each period.
+            let unnoted = BEHIND_MS * entries.len() as u64 + PERIODS as u64;
             for pair in times.windows(2) {
                 let (then, at) = pair[0];
                 prop_assert!(gains.reaches(at, led - then + unnoted) > now);
@@ -135,11 +136,11 @@ mod tests {
     }
 
     #[test]
-    fn an_old_spell_does_not_count_for_what_came_after_it() {
-        let small_spells = [(HOUR, 0), (HOUR, 5000)].repeat(2 * SPELLS);
-        let (gains, times) = lead(&[&[(100 * HOUR, 10 * HOUR)], &small_spells[..]].concat());
+    fn an_old_period_does_not_count_for_what_came_after_it() {
+        let small_periods = [(HOUR, 0), (HOUR, 5000)].repeat(2 * PERIODS);
+        let (gains, times) = lead(&[&[(100 * HOUR, 10 * HOUR)], &small_periods[..]].concat());
         let at = times[2].1;
-        assert_eq!(gains.reaches(at, 0).0, at.0 + 2 * SPELLS as u64 * 5000);
+        assert_eq!(gains.reaches(at, 0).0, at.0 + 2 * PERIODS as u64 * 5000);
     }
 
     #[test]

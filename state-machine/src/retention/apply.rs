@@ -1,4 +1,4 @@
-//! Carries out what [`crate::retention`] decides.
+//! Schedules logs for retention checks, and finds what a check trims.
 
 use bytes::Bytes;
 
@@ -12,7 +12,7 @@ use crate::{
     view::{View, ViewError},
 };
 
-/// Sets when a log has to be looked at next. `oldest`: its first batch. The caller stores the log.
+/// Sets when a log has to be checked next. `oldest`: its first batch. The caller stores the log.
 pub(crate) fn schedule<V: View>(
     session: &mut Session<'_, V>,
     log: &mut LogMeta,
@@ -107,7 +107,7 @@ pub(crate) fn appended<V: View>(
     }
 }
 
-/// What goes at the time `now`, and whether a cursor keeps more.
+/// What is trimmed at the time `now`, and whether a cursor keeps more.
 pub(super) fn decide<V: View>(
     session: &Session<'_, V>,
     name: &str,
@@ -117,8 +117,8 @@ pub(super) fn decide<V: View>(
 ) -> Result<(Trim, bool), ViewError> {
     let time = (now, &session.group.gains);
     let find = |offset| session.batch(name, log, offset);
-    let goes = |first, batch: &BatchKey| retention.gives_up(log, time, first, batch);
-    let trim = match session.small_trim(name, log, goes)? {
+    let expired = |first, batch: &BatchKey| retention.expires(log, time, first, batch);
+    let trim = match session.small_trim(name, log, expired)? {
         Some(trim) => trim,
         None => session.trim_to(name, log, retention.first_kept(log, time, find)?)?,
     };
@@ -135,7 +135,7 @@ pub(super) fn decide<V: View>(
 }
 
 /// The first record of a log that would stay under `retention`, if an entry made at the wall-clock time `wall`
-/// carried it out. `None`: there is no such log.
+/// enforced it. `None`: there is no such log.
 pub(crate) fn preview<V: View>(
     view: &V,
     name: &str,

@@ -1,6 +1,6 @@
-//! Which records a log gives up by itself, and when.
+//! When the records of a log expire.
 //!
-//! Apply decides everything at one log index: the leader only proposes that a log is looked at. Ages are
+//! Apply decides everything at one log index: the leader only proposes that a log is checked. Ages are
 //! measured on the group's clock ([`ages`]), and a wrong wall clock adds only minutes to them.
 
 pub mod ages;
@@ -16,20 +16,20 @@ use crate::{
     view::ViewError,
 };
 
-/// What becomes of an append for which a full log has no room.
+/// What happens to an append to a full log.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub enum OnFull {
-    /// It is accepted, and the oldest records go.
+    /// It is accepted, and the oldest records are trimmed.
     #[default]
     TrimOldest,
     /// It is refused.
     RefuseAppends,
 }
 
-/// Limits of a log. Whole batches go, the oldest first, as soon as one limit is passed.
+/// Limits of a log. Whole batches are trimmed, oldest first, as soon as one limit is exceeded.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Retention {
-    /// Records that are older go.
+    /// Older records expire.
     pub max_age_ms: Option<u64>,
     /// Bytes of the stored batches. The newest batch stays, whatever its size.
     pub max_bytes: Option<u64>,
@@ -37,7 +37,7 @@ pub struct Retention {
     pub max_records: Option<u64>,
     /// For the limits of bytes and records.
     pub on_full: OnFull,
-    /// A log without records goes itself when nothing was appended for so long.
+    /// An empty log is deleted when nothing was appended for this long.
     pub delete_idle_ms: Option<u64>,
     /// Records that all cursors have acknowledged are trimmed, also in the middle of a batch. It is not among the
     /// encoded limits: the kind of the command or the form of the row carries it.
@@ -54,26 +54,25 @@ pub struct Full {
     max: u64,
 }
 
-/// Retention of a log, with what is needed to carry it out.
+/// Retention of a log, with what is needed to enforce it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Retained {
-    /// The limits.
     pub retention: Retention,
     /// When they were set.
     pub since: TimestampMs,
-    /// When the log has to be looked at next: its place in the table of due logs. `None`: not before
+    /// When the log has to be checked next: its key in the table of due logs. `None`: not before
     /// something is appended.
     pub due: Option<TimestampMs>,
 }
 
-/// The place of logs that have more than they may have.
+/// The due time of logs that exceed a limit.
 pub(crate) const AT_ONCE: TimestampMs = TimestampMs(0);
 
-/// Each look at a log removes at least this part of its greatest age, so that a busy log is not looked at
+/// Each check trims at least this fraction of a log's maximum age, so that a busy log is not checked
 /// for every batch.
 const STEPS: u64 = 100;
 
-/// The shortest time between two such looks, milliseconds.
+/// The shortest time between two such checks, milliseconds.
 const SHORTEST_STEP_MS: u64 = 1000;
 
 impl Retention {
@@ -98,14 +97,14 @@ impl Retention {
             .filter(|_| self.on_full == OnFull::RefuseAppends)
     }
 
-    /// Whether the log has more than it may have, and the oldest records have to go.
-    fn is_passed(&self, log: &LogMeta) -> bool {
+    /// Whether the log exceeds a limit, so that its oldest records have to be trimmed.
+    fn is_exceeded(&self, log: &LogMeta) -> bool {
         self.on_full == OnFull::TrimOldest
             && (self.max_bytes.is_some_and(|max| log.stored_bytes() > max)
                 || self.max_records.is_some_and(|max| log.records() > max))
     }
 
-    /// When the log has to be looked at next. `oldest`: its first batch.
+    /// When the log has to be checked next. `oldest`: its first batch.
     pub(crate) fn due(
         &self,
         log: &LogMeta,
@@ -117,7 +116,7 @@ impl Retention {
             let quiet = log.created.max(log.last_timestamp).max(since);
             return self.delete_idle_ms.map(|idle| gains.reaches(quiet, idle));
         };
-        if self.is_passed(log) && !is_newest(log, oldest) {
+        if self.is_exceeded(log) && !is_newest(log, oldest) {
             return Some(AT_ONCE);
         }
         self.max_age_ms.map(|age| {
@@ -126,9 +125,9 @@ impl Retention {
         })
     }
 
-    /// Whether a batch goes at the time `now`, once all older ones are gone. `first`: its first record that is
+    /// Whether a batch expires at the time `now`, once all older ones are gone. `first`: its first record that is
     /// still there.
-    pub(crate) fn gives_up(
+    pub(crate) fn expires(
         &self,
         log: &LogMeta,
         (now, gains): (TimestampMs, &Gains),
@@ -153,11 +152,11 @@ impl Retention {
         let mut from = log.start_offset;
         if let Some(max) = self.max_records.filter(|max| log.records() > *max) {
             let newest = Offset(log.next_offset.0 - max - 1);
-            if self.gives_up(log, time, newest, &batch(newest)?) {
+            if self.expires(log, time, newest, &batch(newest)?) {
                 from = newest;
             }
         }
-        search(log, from, &batch, |offset, batch| self.gives_up(log, time, offset, batch))
+        search(log, from, &batch, |offset, batch| self.expires(log, time, offset, batch))
     }
 
     fn numbers(&self) -> [Option<u64>; 4] {
@@ -190,20 +189,20 @@ fn is_newest(log: &LogMeta, batch: &BatchKey) -> bool {
     batch.last_offset.0.checked_add(1) == Some(log.next_offset.0)
 }
 
-/// The first offset from `from` on whose batch stays. All batches that go are older than those that stay.
-/// `goes` may be false for a later offset of a batch that goes: the search then meets that batch again.
-/// Mostly only few go, so the search begins at the start and takes longer and longer steps.
+/// The first offset from `from` on whose batch stays. All expired batches are older than those that stay.
+/// `expired` may be false for a later offset of an expired batch: the search then meets that batch again.
+/// Usually only a few expire, so the search begins at the start and takes longer and longer steps.
 fn search(
     log: &LogMeta,
     from: Offset,
     batch: &impl Fn(Offset) -> Result<BatchKey, ViewError>,
-    goes: impl Fn(Offset, &BatchKey) -> bool,
+    expired: impl Fn(Offset, &BatchKey) -> bool,
 ) -> Result<Offset, ViewError> {
     let (mut low, mut high, mut reach) = (from.0, log.next_offset.0, 0_u64);
     while low < high {
         let middle = low + reach.min((high - low) / 2);
         let batch = batch(Offset(middle))?;
-        if goes(Offset(middle), &batch) {
+        if expired(Offset(middle), &batch) {
             low = batch.last_offset.0 + 1;
             reach = reach.saturating_mul(4).max(u64::from(reach < u64::MAX));
         } else {
@@ -245,7 +244,7 @@ mod tests {
     proptest! {
         /// The search finds what going through all batches finds.
         #[test]
-        fn the_oldest_batches_go_while_a_limit_is_passed(
+        fn the_oldest_batches_go_while_a_limit_is_exceeded(
             batches in vec((1_u64..5, 1_u64..9, 0_u64..5), 0..40),
             trimmed in 0_u64..100,
             later in 0_u64..20,
@@ -284,7 +283,7 @@ mod tests {
             after.start_offset = kept;
             after.trimmed_bytes = oldest.map_or(after.total_bytes, |key| key.bytes_before);
             let due = retention.due(&after, now, oldest, &gains);
-            prop_assert!(due.is_none_or(|due| due > now), "it would be looked at again at once");
+            prop_assert!(due.is_none_or(|due| due > now), "it would be checked again at once");
         }
     }
 }

@@ -1,4 +1,4 @@
-//! The first few keys of the logs that retention has looked at ([`View::front`]).
+//! The first few keys of the logs that retention has checked ([`View::front`]).
 //!
 //! A log at its limit loses a batch for each new one, and a seek in RocksDB costs more than all the rest of that. So
 //! a seek also fetches the keys that will be needed next.
@@ -56,7 +56,7 @@ impl Fronts {
         assert!(TABLES.contains(&prefix[0]), "writes are followed in these tables only");
         // Logs take turns, so evicting the one that was used longest ago would evict each just before its turn.
         if self.0.len() == MAX_FRONTS && !self.0.contains_key(prefix) {
-            // Of the same table, so that the two fronts of each log share the room.
+            // Of the same table, so that the two fronts of each log share the capacity.
             let mut of_table = Prefix::default();
             of_table[0] = prefix[0];
             let mut others = self.0.range(of_table..).chain(&self.0).map(|(other, _)| *other);
@@ -114,7 +114,7 @@ impl Front {
             if stopped { Break(()) } else { Continue(()) }
         });
         self.complete = read.is_ok() && !stopped;
-        // Whoever needs the keys that could not be fetched ahead will meet the failure again.
+        // A caller that needs the keys that could not be fetched ahead will meet the failure again.
         if ahead.is_some() { Ok(()) } else { read }
     }
 

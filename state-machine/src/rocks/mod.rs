@@ -239,17 +239,11 @@ impl Store {
     }
 
     /// The Raft membership as of the last entry applied; opaque here.
-    ///
-    /// # Errors
-    /// [`StoreError`].
     pub fn raft_meta(&self) -> Result<Option<Bytes>, StoreError> {
         Live(&self.db).get(&keys::membership()).map_err(error::view(&self.dir))
     }
 
     /// A view of the current state. Later writes don't change it.
-    ///
-    /// # Errors
-    /// [`StoreError`].
     pub fn view(&self) -> Result<ReadView, StoreError> {
         let frozen = Frozen::new(self.db.clone(), self.guard.clone());
         Reader::new(frozen).map_err(error::view(&self.dir))
@@ -257,9 +251,6 @@ impl Store {
 
     /// Makes everything applied before the call durable. Returns the last entry that is known to be
     /// durable.
-    ///
-    /// # Errors
-    /// [`StoreError`].
     pub fn flush(&self) -> Result<Option<LogPoint>, StoreError> {
         // Read before the flush: it may or may not include what is applied meanwhile.
         let applied = self.applied();
@@ -281,7 +272,7 @@ impl Store {
     }
 
     /// Whether RocksDB takes no writes, so that [`Self::apply`] waits. This lasts moments if
-    /// flushes can't keep up. If they fail, it lasts until the disk has room again, and
+    /// flushes can't keep up. If they fail, it lasts until the disk has space again, and
     /// [`Self::flush`] returns the error.
     #[must_use]
     pub fn is_stopped(&self) -> bool {
@@ -314,9 +305,6 @@ impl Store {
 
     /// Makes a copy in `dest`, which must not exist, mostly of hard links. It contains everything
     /// applied before the call, and may contain later entries: see its own [`Self::applied`].
-    ///
-    /// # Errors
-    /// [`StoreError`].
     pub fn checkpoint(&self, dest: &Path) -> Result<(), StoreError> {
         if dest.try_exists().map_err(error::io(dest))? {
             return Err(StoreError::Exists { dir: dest.to_owned() });

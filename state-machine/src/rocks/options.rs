@@ -26,7 +26,7 @@ pub(super) fn blob_gc(on: bool) -> Settings {
 }
 
 /// Has compactions copy the live batches in this share of the blob files, oldest first, and RocksDB begin none for
-/// that by itself. `None`: the usual settings.
+/// that automatically. `None`: the usual settings.
 pub(super) fn copy_blobs(share: Option<f64>) -> Settings {
     let forced = if share.is_some() { 1.0 } else { BLOB_GC_GARBAGE };
     let mut settings = blob_gc(share.is_some());

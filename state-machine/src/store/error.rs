@@ -14,67 +14,44 @@ pub enum StoreError {
     /// There are files, but no complete store: a part of it is missing, or the path is wrong. With
     /// a new store there, the replica would have lost everything that the group has acknowledged.
     #[error("{} is not empty and holds no complete store; nothing was changed", dir.display())]
-    NotAStore {
-        /// Where.
-        dir: PathBuf,
-    },
+    NotAStore { dir: PathBuf },
     /// Written by another version.
     #[error(
         "the state in {} has format {found}, but this build knows format {FORMAT}; start it with \
          the version that wrote it",
         dir.display()
     )]
-    Format {
-        /// Which store.
-        dir: PathBuf,
-        /// As stored.
-        found: String,
-    },
+    Format { dir: PathBuf, found: String },
     /// Only a later build can read this state, or apply this entry. Nothing is damaged.
     #[error("the state in {}: {newer}", dir.display())]
     Newer {
-        /// Which store.
         dir: PathBuf,
         /// What it is, and which version to install.
         newer: Newer,
     },
     /// The stored state is damaged. It is never served, and the replica has to be rebuilt.
     #[error("the state in {} is damaged: {why}", dir.display())]
-    Damaged {
-        /// Which store.
-        dir: PathBuf,
-        /// What is wrong with it.
-        why: String,
-    },
+    Damaged { dir: PathBuf, why: String },
     /// RocksDB failed for another reason, such as a full or failing disk.
     #[error("the state in {} failed: {why}", dir.display())]
     Failed {
-        /// Which store.
         dir: PathBuf,
         /// RocksDB's message.
         why: String,
     },
     /// There is something at the destination of a checkpoint.
     #[error("{} exists, so no checkpoint can be made there", dir.display())]
-    Exists {
-        /// Where.
-        dir: PathBuf,
-    },
+    Exists { dir: PathBuf },
     /// A store that was opened for reading applies nothing.
     #[error("the state in {} was opened for reading only", dir.display())]
     ReadOnly { dir: PathBuf },
     /// The file system failed.
     #[error("{}: {source}", dir.display())]
-    Io {
-        /// Which directory.
-        dir: PathBuf,
-        /// Its error.
-        source: io::Error,
-    },
+    Io { dir: PathBuf, source: io::Error },
 }
 
 impl StoreError {
-    /// The version to install, if only a later build can go on.
+    /// The version to install, if only a later build can continue.
     #[must_use]
     pub fn newer(&self) -> Option<&Newer> {
         match self {

@@ -32,7 +32,6 @@ mod addition {
 /// A log's row.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LogMeta {
-    /// Its incarnation.
     pub incarnation: Incarnation,
     /// First readable offset.
     pub start_offset: Offset,
@@ -54,9 +53,9 @@ pub struct LogMeta {
     pub digest: Digest,
     /// The level of reads that don't ask for one; `None` for the cluster's default.
     pub read_level: Option<ReadLevel>,
-    /// The records that it gives up by itself; `None`: none.
+    /// `None` keeps all records.
     pub retained: Option<Retained>,
-    /// Who created it, and so has to have room for its records; `None`: nobody in particular.
+    /// The principal that created it, whose storage quota its records count against.
     pub owner: Option<PrincipalName>,
 }
 

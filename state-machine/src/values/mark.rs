@@ -19,9 +19,7 @@ pub struct DigestMark {
 /// One log in a [`DigestMark`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MarkedLog {
-    /// Name.
     pub name: LogName,
-    /// Incarnation.
     pub incarnation: Incarnation,
     /// First readable offset.
     pub start_offset: Offset,
