@@ -8,7 +8,11 @@
 
 use std::{fmt, sync::Arc, time::Duration};
 
-use quorate_state_machine::{command::Command, level::FormatLevel, planted};
+use quorate_state_machine::{
+    command::{Command, RaiseLevel},
+    level::FormatLevel,
+    planted,
+};
 
 use super::{
     admission::Admission,

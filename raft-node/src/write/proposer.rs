@@ -13,7 +13,7 @@ use std::{collections::VecDeque, sync::Arc, time::Duration};
 
 use quorate_state_machine::{
     clock::Tenure,
-    command::{Command, MarkDigest},
+    command::Command,
     entry::EntryBuilder,
     level::FormatLevel,
     limits::{MAX_ENTRY_COMMANDS, TARGET_ENTRY_BYTES},
@@ -223,6 +223,8 @@ fn answer_all(
 
 #[cfg(test)]
 mod tests {
+    use quorate_state_machine::command::MarkDigest;
+
     use super::*;
     use crate::write::admission::Admission;
 
@@ -239,11 +241,7 @@ mod tests {
             let (queue, mut waiting) = mpsc::unbounded_channel();
             let proposer = Proposer { queue };
             for chore in chores {
-                drop(proposer.enqueue(
-                    Command::MarkDigest(MarkDigest),
-                    admission.admit(1).unwrap(),
-                    *chore,
-                ));
+                drop(proposer.enqueue(MarkDigest.into(), admission.admit(1).unwrap(), *chore));
             }
             let (mut taken, began) = ([waiting.try_recv().unwrap()].into(), runtime::now());
             wait_for_company(&mut taken, &mut waiting).await;

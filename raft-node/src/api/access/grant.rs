@@ -20,7 +20,7 @@ use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
 use quorate_proto::admin::v1::{TransferLeaderRequest, admin_service_client::AdminServiceClient};
 use quorate_state_machine::{
     access::{Action, Logs, Principal, PrincipalName, Rule, Token},
-    command::{AccessChange, Command},
+    command::AccessChange,
     level::FormatLevel,
     limits::MAX_TOKENS,
     types::{GroupId, TimestampMs},
