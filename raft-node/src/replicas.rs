@@ -35,7 +35,7 @@ pub struct Replica {
     /// When its leader was last heard.
     pub contact: Contact,
     /// Every member shows everything up to this log index, also right after a crash (`api::copies`).
-    pub shown_for_good: AtomicU64,
+    pub durable_applied_index: AtomicU64,
     /// The tasks of the proposer and the reader are not listed: they end with their handles.
     tasks: Mutex<Vec<Task<()>>>,
     /// Cancelled when it leaves the registry.
@@ -45,8 +45,8 @@ pub struct Replica {
 impl Replica {
     #[must_use]
     pub fn new(proposer: Proposer, reader: Reader, contact: Contact) -> Self {
-        let (shown_for_good, tasks, removed) = Default::default();
-        Self { proposer, reader, contact, shown_for_good, tasks, removed }
+        let (durable_applied_index, tasks, removed) = Default::default();
+        Self { proposer, reader, contact, durable_applied_index, tasks, removed }
     }
 
     #[must_use]

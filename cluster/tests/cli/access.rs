@@ -42,7 +42,7 @@ fn from_certificates_to_principals_to_tokens_to_revocation() {
         .output();
     let output = output.expect("quorate runs");
     assert_eq!(output.status.code(), Some(1), "{output:?}");
-    assert!(text(&output.stderr).contains("wants to know who calls"), "{output:?}");
+    assert!(text(&output.stderr).contains("requires authentication"), "{output:?}");
     let output = cluster::program(cluster.endpoints(), &["log", "list"]).output();
     assert_eq!(output.expect("quorate runs").status.code(), Some(1));
 
@@ -123,7 +123,7 @@ fn a_running_cluster_is_closed_without_an_interruption() {
     };
     assert_eq!(run(&billing, &["access", "enforce"]), Some(1), "it is no administrator");
     assert_eq!(run(&root, &["access", "enforce"]), Some(0));
-    assert!(cluster.fails(&["log", "list"], 1).contains("wants to know who calls"));
+    assert!(cluster.fails(&["log", "list"], 1).contains("requires authentication"));
     assert_eq!(run(&billing, &["read", "l"]), Some(0));
     assert_eq!(run(&root, &["access", "enforce", "--off"]), Some(0));
     cluster.ok(&["log", "list"]);

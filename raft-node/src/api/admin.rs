@@ -25,7 +25,7 @@ use crate::{
     runtime,
 };
 
-/// Between checks while an RPC waits for progress.
+/// Time between checks while an RPC waits for progress.
 const POLL: Duration = Duration::from_millis(20);
 
 /// What `Status` reports about the node itself.
@@ -54,9 +54,9 @@ pub struct Admin {
     pub peers: Arc<PeerClient>,
     /// Nodes that were removed and must not come back.
     pub past_members: Arc<PastMembers>,
-    /// Takes new nodes in; `None`: no node can join here.
+    /// Admits new nodes; `None`: no node can join here.
     pub joining: Option<Arc<Joining>>,
-    /// How the node has been doing; `None`: nobody watches it.
+    /// Alarms and recent activity; `None`: not monitored.
     pub monitor: Option<Arc<Monitor>>,
     /// Fixed facts.
     pub facts: NodeFacts,
@@ -151,7 +151,7 @@ impl AdminService for Admin {
             if why.0.kind() != ErrorKind::NotAuthenticated {
                 return Err(why.into());
             }
-            // Nodes recognise each other by this, also before they have the same principals.
+            // Nodes recognise each other by this, even before they have the same principals.
             status = wire::StatusResponse {
                 cluster_id: status.cluster_id,
                 node_id: status.node_id,
@@ -296,7 +296,7 @@ impl AdminService for Admin {
         Ok(Response::new(self.explain_access(&request)?))
     }
 
-    /// The only request that no principal sends: its secret is judged instead.
+    /// The only request that no principal sends: its secret is checked instead.
     async fn join(
         &self,
         request: Request<wire::JoinRequest>,

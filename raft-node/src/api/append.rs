@@ -121,7 +121,7 @@ pub(super) struct Acknowledge {
 }
 
 impl Acknowledge {
-    /// Waits for the copies that the caller wants, and names those that there are.
+    /// Waits for the copies that the caller wants, and reports which exist.
     pub(super) async fn reached(
         self,
         context: &Context,

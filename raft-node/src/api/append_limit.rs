@@ -225,7 +225,7 @@ mod tests {
         first.await.unwrap();
         let third = limit.call(of(append));
         assert_eq!(slow.0.lock().unwrap().len(), 3, "there is room again");
-        // A caller that hangs up makes room, too.
+        // A caller that hangs up frees its slot, too.
         drop((second, third));
         drop((limit.call(of(append)), limit.call(of(append))));
         let again = limit.call(of(append));

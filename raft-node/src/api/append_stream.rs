@@ -134,7 +134,7 @@ async fn submit(
     credentials: &Credentials,
     request: AppendStreamRequest,
 ) -> Result<Pending, ApiError> {
-    let caller = context.access.judge(context, credentials, &request)?;
+    let caller = context.access.authorize(context, credentials, &request)?;
     let append = request.append.ok_or_else(|| ApiError::invalid("the request has no `append`"))?;
     let acknowledge = Acknowledge { ack: copies::level(append.ack)?, receipt: append.receipt };
     let wire = append.part.ok_or_else(|| ApiError::invalid("the append has no part"))?;

@@ -43,8 +43,8 @@ use crate::{
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Work ends this much before the caller's deadline, so that the typed answer arrives before the
-/// caller's library gives up, even if both machines are busy: a twentieth of the time, within these
-/// limits.
+/// caller's library times out, even if both machines are busy: a twentieth of the time, within
+/// these limits.
 const ANSWER_MARGIN: [Duration; 2] = [Duration::from_millis(5), Duration::from_millis(100)];
 
 /// How long a stopping node waits for the appends that it has accepted. The effect of those without
@@ -58,11 +58,11 @@ pub const LAST_READS: Duration = Duration::from_secs(2);
 pub struct LastCall(Option<BoxFuture<'static, ()>>);
 
 impl LastCall {
-    fn after(context: &Context, patience: Duration) -> Self {
+    fn after(context: &Context, timeout: Duration) -> Self {
         let stop = context.stop.clone();
         Self(Some(Box::pin(async move {
             stop.cancelled().await;
-            runtime::sleep(patience).await;
+            runtime::sleep(timeout).await;
         })))
     }
 
@@ -110,10 +110,10 @@ pub struct Context {
     pub levels: Arc<Levels>,
     /// What the other nodes report about themselves.
     pub peer_facts: Arc<PeerFacts>,
-    /// Whether this node is out of use.
+    /// Whether this node is drained.
     pub drained: Drained,
     /// Refuses appends while disks are nearly full.
-    pub room: DiskAdmission,
+    pub disk: DiskAdmission,
     /// Forwards reads to leaders.
     pub forwarder: Forwarder,
     /// The operator's minimum: every read satisfies at least this level.
@@ -124,7 +124,7 @@ pub struct Context {
     pub metrics: Arc<Metrics>,
 }
 
-/// Judges a request and takes it apart. Handlers get their requests only from here.
+/// Authorizes a request and unpacks it. Handlers get their requests only from here.
 ///
 /// # Errors
 /// The caller is unknown, or may not do this.
@@ -135,13 +135,13 @@ pub(super) fn open<Q: Needs>(
     let deadline = Deadline::of(request.metadata());
     let credentials = Credentials::of(&request);
     let request = request.into_inner();
-    Ok((context.access.judge(context, &credentials, &request)?, request, deadline))
+    Ok((context.access.authorize(context, &credentials, &request)?, request, deadline))
 }
 
 /// Answers a request by its caller's deadline, if the caller may send it.
 ///
 /// # Errors
-/// Those of [`open`] and `handler`.
+/// The errors of [`open`] and `handler`.
 pub(super) async fn respond<Q: Needs, A, E, F>(
     context: &Context,
     request: Request<Q>,
@@ -191,7 +191,7 @@ impl Deadline {
     /// Runs `work` until the deadline.
     ///
     /// # Errors
-    /// Those of `work`, or a missed deadline.
+    /// The errors of `work`, or a missed deadline.
     pub async fn run<T>(
         self,
         work: impl Future<Output = Result<T, ApiError>>,
@@ -226,12 +226,13 @@ fn parse_timeout(value: &str) -> Option<Duration> {
     })
 }
 
-/// Whether a command stores records. All others go on when disks are full: some make room.
-fn takes_room(command: &Command) -> bool {
+/// Whether a command stores records. All other commands still work when disks are full, and some
+/// free space.
+fn needs_disk_space(command: &Command) -> bool {
     match command {
         Command::Append(_) => true,
         Command::Step { parts, .. } => !parts.is_empty(),
-        Command::As { command, .. } => takes_room(command),
+        Command::As { command, .. } => needs_disk_space(command),
         _ => false,
     }
 }
@@ -261,8 +262,8 @@ impl Context {
         }
         let replica = self.replicas.get(group)?;
         self.access.charge(self, &command)?;
-        if takes_room(&command) {
-            self.room.check(replica.group())?;
+        if needs_disk_space(&command) {
+            self.disk.check(replica.group())?;
         }
         let permit: Permit = self
             .admission
@@ -272,7 +273,7 @@ impl Context {
     }
 
     /// Submits a command and waits for its outcome. If the deadline passes first, the effect is
-    /// unknown, because the command stays under way.
+    /// unknown, because the command stays in flight.
     ///
     /// # Errors
     /// As [`Self::submit`], the write's failure, or the state machine's refusal.

@@ -1,10 +1,11 @@
 //! How many copies an acknowledgement means (`Ack`). A quorum has the records on disk in any case; here the
 //! answer waits for the others.
 //!
-//! A node stores its commit index only with its next entry, and after a crash it applies no further than that until it
-//! hears from a leader. So for `ALL_APPLIED` one more entry follows, the *seal*, which names the commit index. A member
-//! that has the seal on disk shows the records after any restart (`crate::raft::seals`). Only then is it asked what it
-//! has applied: an earlier answer may be of a process that has crashed since.
+//! A node stores its commit index only with its next entry, and after a crash it applies no further
+//! than that until it hears from a leader. So for `ALL_APPLIED` one more entry follows, the *seal*,
+//! which names the commit index. A member that has the seal on disk shows the records after any
+//! restart (`crate::raft::seals`). Only then is it asked what it has applied: an earlier answer may
+//! come from a process that has crashed since.
 //!
 //! Below format level 8 there are no seals. An entry that changes nothing follows when all members have just reported
 //! the records as applied, and takes their commit index to the disk. A member that crashes in between can miss it.
@@ -33,20 +34,21 @@ use crate::{
     runtime,
 };
 
-/// Between two looks at the replicas: the first, and the longest.
+/// The first and the longest pause between checks of the replicas.
 const PAUSE: [Duration; 2] = [Duration::from_millis(1), Duration::from_millis(20)];
 
-/// So many looks at the voters follow the group's changes at once. A voter that is still missing then is late, and
-/// the many callers that wait for it must not all wake with each change.
-const EAGER_LOOKS: usize = 8;
+/// This many checks of the voters run immediately after each change in the group. A voter that is
+/// still missing after that is slow, and the many callers waiting for it must not all wake at every
+/// change.
+const EAGER_CHECKS: usize = 8;
 
-/// Members are asked for this long, before leadership and membership are looked at again.
+/// Members are asked for this long, before leadership and membership are checked again.
 const ASK_FOR: Duration = Duration::from_secs(2);
 
 /// The level that a request asks for.
 ///
 /// # Errors
-/// It is of a later release.
+/// The level is from a later release.
 pub(super) fn level(ack: i32) -> Result<Ack, ApiError> {
     Ack::try_from(ack).map_err(|_| {
         ApiError::unsupported(format!("this node does not know acknowledgement {ack}"))
@@ -122,7 +124,7 @@ impl Wait<'_> {
         } else if self.ack == Ack::All {
             return Missing::Nothing;
         }
-        if self.replica.shown_for_good.load(Ordering::Relaxed) >= self.index.0 {
+        if self.replica.durable_applied_index.load(Ordering::Relaxed) >= self.index.0 {
             return Missing::Nothing;
         }
         let members = [&vitals.voters[..], &vitals.learners].concat();
@@ -142,7 +144,7 @@ impl Wait<'_> {
         } else if !late.is_empty() {
             return Missing::Applies(late);
         }
-        self.replica.shown_for_good.fetch_max(self.index.0, Ordering::Relaxed);
+        self.replica.durable_applied_index.fetch_max(self.index.0, Ordering::Relaxed);
         Missing::Nothing
     }
 
@@ -182,13 +184,13 @@ impl Wait<'_> {
         loop {
             let (look, pause) = looks.next().expect("the pauses don't end");
             let change = self.replica.group().next_change();
-            // Whether these end in time or not, the next look decides.
+            // Whether or not these finish in time, the next check decides.
             match self.missing() {
-                Missing::Copies(_) if look < EAGER_LOOKS => {
+                Missing::Copies(_) if look < EAGER_CHECKS => {
                     drop(runtime::timeout(pause, change).await)
                 }
                 Missing::Copies(_) => runtime::sleep(pause).await,
-                // Each by itself, so that a silent one does not make the others seem late.
+                // Asked separately, so that a silent member doesn't make the others look late.
                 Missing::Applies(members) => {
                     let asked = join_all(members.into_iter().map(|node| self.ask(node)));
                     drop(runtime::timeout(ASK_FOR, asked).await);
@@ -249,7 +251,8 @@ pub(super) async fn wait(
             count("deadline");
             (
                 ErrorKind::Deadline,
-                "the time was up before all nodes had noted that they show them".to_owned(),
+                "the deadline passed before all nodes had durably recorded them as applied"
+                    .to_owned(),
             )
         }
         Missing::Unknown => {
@@ -260,7 +263,7 @@ pub(super) async fn wait(
     let message = format!("the records are appended, and durable on a quorum, but {why}");
     let mut error = ApiError::of(kind, message);
     error.0.set_effect(Effect::Applied);
-    // A repetition would append them again.
+    // A retry would append them again.
     error.0.retryable = false;
     Err(error)
 }

@@ -1,4 +1,4 @@
-//! Cursors: claiming records, acknowledging them, and looking after the cursors themselves.
+//! Cursors: claiming records, acknowledging them, and managing the cursors themselves.
 
 use bytes::Bytes;
 use quorate_proto::v1::{
@@ -28,7 +28,7 @@ use crate::observe::metrics::Name;
 const LEASE_MS: u64 = 30_000;
 const MAX_RECORDS: u32 = 1000;
 
-/// Longest lease and longest delay: a day. Who needs more would rather stop the workers.
+/// Longest lease and longest delay: a day. To pause for longer, stop the workers.
 const LONGEST_MS: u64 = 86_400_000;
 
 fn id(
@@ -46,7 +46,7 @@ async fn needs_level(context: &Context, group: GroupId) -> Result<(), ApiError> 
     levels::needs(context, group, FormatLevel::CURSORS, "a cursor").await
 }
 
-/// Whether the group counts deliveries precisely. Until then, workers go on without that.
+/// Whether the group counts deliveries precisely. Until then, workers continue without that.
 fn counts_precisely(context: &Context, group: GroupId) -> bool {
     let replica = context.replicas.get(group);
     replica.is_ok_and(|replica| replica.group().state().level() >= FormatLevel::DELIVERIES)
@@ -83,15 +83,15 @@ fn spans(what: &str, spans: Vec<OffsetSpan>) -> Result<Vec<Span>, ApiError> {
     let span = |span: OffsetSpan| match span.from_offset < span.to_offset {
         true => Ok(Span { from: Offset(span.from_offset), to: Offset(span.to_offset) }),
         false => Err(ApiError::invalid(format!(
-            "a span in `{what}` goes from {} to {}, and has no records: `to_offset` is one more than the \
-             last one",
+            "a span in `{what}` goes from {} to {}, and is empty: `to_offset` is one more than \
+             the last one",
             span.from_offset, span.to_offset
         ))),
     };
     spans.into_iter().map(span).collect()
 }
 
-/// An acknowledgement as a command has it.
+/// An acknowledgement in the form that a command carries.
 fn ack(context: &Context, wire: Acknowledgement) -> Result<(GroupId, CursorId, Ack), ApiError> {
     let (group, id) = id(context, &wire.log, &wire.cursor, wire.incarnation)?;
     at_most("delay_ms", wire.delay_ms, LONGEST_MS)?;

@@ -91,7 +91,7 @@ impl Admin {
                     return;
                 }
                 // This RPC exists to find damage: it reports the computed and the stored checksums
-                // and leaves the judgement to the caller.
+                // and leaves the comparison to the caller.
                 let to = Offset(end.0.min(next.0.saturating_add(CHUNK_RECORDS)));
                 let chunk = view.checksums(incarnation, next, to, CHUNK_BYTES);
                 let message = match chunk {

@@ -1,9 +1,10 @@
-//! Takes a node out of use for a while: it leads nothing, and load balancers send nobody to it.
+//! Drains a node for maintenance: it leads no group, and load balancers send it no traffic.
 //!
-//! The leader of group 0 decides whether the node is safe to stop (`crate::membership::caught_up`), and records that in
-//! the members list, so of two drains at once one sees the other. The node has the record removed when it is back.
+//! The leader of group 0 decides whether the node is safe to stop (`crate::membership::caught_up`),
+//! and records that in the members list, so that concurrent drains see each other. The node has the
+//! record removed when it is back.
 //!
-//! Appends matter more than that: a drained node does lead a group that no other node can lead.
+//! Availability comes first: a drained node does lead a group that no other node can lead.
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
@@ -35,33 +36,33 @@ use crate::{
     runtime::{self, Instant},
 };
 
-/// Between two looks whether the node still leads, or whether anything is still under way.
-const LOOK_EVERY: Duration = Duration::from_millis(50);
+/// Time between checks of whether the node still leads, or still has requests in flight.
+const CHECK_EVERY: Duration = Duration::from_millis(50);
 
-/// Between two looks at who leads a group, while the node is drained.
+/// Time between checks of who leads a group, while the node is drained.
 const WATCH_EVERY: Duration = Duration::from_millis(250);
 
-/// For the answer of the leader of group 0.
+/// Timeout for the answer of the leader of group 0.
 const ASK_FOR: Duration = Duration::from_secs(6);
 
 /// Election timeouts that the other voters get to elect a leader among themselves.
 const HEAD_START: u32 = 3;
 
-/// Without a time in the request.
+/// The duration if the request gives none.
 const HOUR_MS: u64 = 3_600_000;
 
-/// Longest time. Who needs more removes the node.
+/// The longest drain. For a longer absence, remove the node.
 const LONGEST_MS: u64 = 7 * 24 * HOUR_MS;
 
-/// Until when the node is out of use.
+/// When the drain ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Until {
     at: Instant,
-    /// The same on the clock on the wall.
+    /// The same in wall-clock time.
     ms: u64,
 }
 
-/// Whether this node is out of use. One per node.
+/// Whether this node is drained. One per node.
 #[derive(Debug, Default)]
 pub struct Drained {
     until: Mutex<Option<Until>>,
@@ -78,24 +79,25 @@ impl Drained {
         *self.until.lock() = until;
     }
 
-    /// Until when the node is out of use, milliseconds since the Unix epoch; `None`: it is not.
+    /// When the drain ends, milliseconds since the Unix epoch; `None`: the node is not drained.
     #[must_use]
     pub fn until_ms(&self) -> Option<u64> {
         self.until().map(|until| until.ms)
     }
 }
 
-/// Sets it, and has the other nodes know it from the next Hello on.
+/// Sets it. The other nodes learn of it with the next Hello.
 fn set(context: &Context, until: Option<Until>) {
     context.drained.set(until);
-    context.room.builds.set_drained(until.is_some());
+    context.disk.builds.set_drained(until.is_some());
 }
 
-/// The voter that should lead instead of this node: it answers, is in use, and has the log up to `index`. A
-/// leader that begins a hand-over proposes nothing more, so it must not try any other.
+/// The voter that should lead instead of this node: it answers, is not drained, and has the log up
+/// to `index`. A leader that begins a hand-over proposes nothing more, so it must not try any
+/// other.
 async fn successor(context: &Context, group: &Group, index: LogIndex) -> Option<NodeId> {
     context.peer_facts.ask(std::slice::from_ref(group)).await;
-    let (vitals, builds) = (group.vitals(), &context.room.builds);
+    let (vitals, builds) = (group.vitals(), &context.disk.builds);
     let able = vitals.matched.into_iter().filter(|(node, matched)| {
         *node != context.node_id
             && vitals.voters.contains(node)
@@ -108,7 +110,7 @@ async fn successor(context: &Context, group: &Group, index: LogIndex) -> Option<
 /// Leaves the leadership of a group to the others, as far as they can take it, while this drain lasts.
 async fn stand_back(context: &Context, monitor: Option<&Monitor>, id: GroupId, mine: Until) {
     let mut last_led = runtime::now();
-    // Of the previous look: under load, a healthy follower may never have the very latest entry.
+    // From the previous check: under load, a healthy follower may never have the very latest entry.
     let mut committed = None;
     while context.drained.until() == Some(mine) && runtime::now() < mine.at {
         if let Ok(replica) = context.replicas.get(id) {
@@ -129,15 +131,15 @@ async fn stand_back(context: &Context, monitor: Option<&Monitor>, id: GroupId, m
     }
 }
 
-/// Keeps leaderships away until the time is over or somebody ends it.
+/// Keeps leaderships away until the drain expires or is ended.
 async fn keep_away(context: Arc<Context>, monitor: Option<Arc<Monitor>>, mine: Until) {
     let each = context.replicas.ids().map(|id| stand_back(&context, monitor.as_deref(), id, mine));
     futures::future::join_all(each).await;
-    // A later request has a task of its own.
+    // A later request has its own task.
     if context.drained.until().is_none_or(|until| until == mine) {
         set(&context, None);
         context.replicas.local_groups().iter().for_each(|group| group.stand_for_election(true));
-        tracing::info!("this node is in use again");
+        tracing::info!("this node is no longer drained");
     }
 }
 
@@ -147,10 +149,10 @@ async fn check(context: &Context, node: NodeId, first: &Members) -> Result<(), A
         return Ok(());
     }
     let (groups, builds, me) =
-        (context.replicas.all_groups()?, &context.room.builds, context.node_id);
+        (context.replicas.all_groups()?, &context.disk.builds, context.node_id);
     let build = |voter| if voter == me { Some(builds.mine()) } else { builds.of(voter) };
     let is_full =
-        |voter| if voter == me { context.room.reserve.is_full() } else { builds.is_full(voter) };
+        |voter| if voter == me { context.disk.reserve.is_full() } else { builds.is_full(voter) };
     let applied = |voter, group: &Group| match voter == me {
         true => group.watch_applied().borrow().index,
         false => builds.applied(voter, group.id).unwrap_or_default(),
@@ -197,12 +199,12 @@ async fn check(context: &Context, node: NodeId, first: &Members) -> Result<(), A
             return Ok(());
         } else if began.elapsed() >= caught_up::WITHIN {
             let message = format!(
-                "{}, so this node is needed. Bring the other voters back into use first, or force the drain",
+                "{}, so this node is needed. Restore the other voters first, or force the drain",
                 Vec::from_iter(reasons).join(" and ")
             );
             return Err(ApiError::of(ErrorKind::Conflict, message));
         }
-        runtime::sleep(LOOK_EVERY).await;
+        runtime::sleep(CHECK_EVERY).await;
         context.peer_facts.ask(&groups).await;
     }
 }
@@ -222,8 +224,9 @@ pub(super) async fn record(
             check(context, node_id, &members).await?;
         }
         let member = members.nodes.get_mut(&node_id);
-        member.ok_or_else(|| ApiError::invalid(format!("node {node_id} is no member")))?.drained =
-            drained;
+        member
+            .ok_or_else(|| ApiError::invalid(format!("node {node_id} is not a member")))?
+            .drained = drained;
         Ok((members, ()))
     };
     let (members, ()) = members::amend(context, edit).await?;
@@ -258,7 +261,7 @@ async fn ask_leader(
     })
 }
 
-/// Has the record of a drain removed once this node is in use again: after a restart, or when the time is over.
+/// Removes the record of a drain once it is over: after a restart, or when it expires.
 pub async fn report_back(context: Arc<Context>, dialer: Dialer) {
     let group = context.replicas.first().group();
     while !context.stop.is_cancelled() {
@@ -292,9 +295,9 @@ async fn decide(context: &Context, dialer: &Dialer, force: bool) -> Result<(), A
         return Ok(());
     }
     // Older releases would drop the record. Each node says so before it asks, so at most one of two succeeds.
-    context.room.builds.set_drained(true);
+    context.disk.builds.set_drained(true);
     let checked = check(context, context.node_id, &first.members()).await;
-    context.room.builds.set_drained(checked.is_ok() || context.drained.until().is_some());
+    context.disk.builds.set_drained(checked.is_ok() || context.drained.until().is_some());
     checked
 }
 
@@ -347,7 +350,7 @@ impl Admin {
                 groups.any(|group| group.role() == Role::Leader && group.vitals().voters.len() > 1)
             };
             while leads() || context.admission.in_flight_bytes() > 0 {
-                runtime::sleep(LOOK_EVERY).await;
+                runtime::sleep(CHECK_EVERY).await;
             }
             Ok(DrainResponse { until_ms: until.ms })
         };

@@ -86,10 +86,9 @@ fn begin(
     why: &ApiError,
 ) -> Result<(ForwardPermit, LogServiceClient<Channel>), ApiError> {
     if context.access.is_enforced(context)? {
-        // The leader has to know who reads, and not from what another node says about it.
+        // The leader must authenticate the reader itself, and not take another node's word for it.
         let mut error = why.clone();
-        error.0.message +=
-            ". It was not forwarded: in this cluster callers show the leader who they are";
+        error.0.message += ". It was not forwarded: in this cluster callers must authenticate to the leader directly";
         return Err(error);
     }
     let replica = context.replicas.get(group)?;
@@ -114,7 +113,7 @@ fn for_the_leader(consistency: Option<Consistency>) -> Option<Consistency> {
     consistency.map(|c| Consistency { on_unmet: OnUnmet::Wait.into(), ..c })
 }
 
-/// Its deadline ends before the caller's. If the caller gave up first, a leader that does not
+/// Its deadline ends before the caller's. If the caller timed out first, a leader that does not
 /// answer could not be told from a caller that went away.
 fn request<T>(message: T, deadline: Deadline) -> Request<T> {
     let left = deadline.left();
@@ -126,7 +125,7 @@ fn request<T>(message: T, deadline: Deadline) -> Request<T> {
 /// Reports the result to the circuit breaker. A refusal with details is the leader's answer.
 /// Without them the leader did not answer, and the caller gets `why`, the refusal that made
 /// forwarding necessary.
-fn judge<T>(
+fn record<T>(
     context: &Context,
     group: GroupId,
     permit: ForwardPermit,
@@ -140,7 +139,7 @@ fn judge<T>(
                 Code::Unavailable | Code::DeadlineExceeded | Code::Cancelled | Code::Unknown => {
                     permit.failed(context.replicas.first().reader.freshness().now());
                 }
-                // The leader is there, and would answer other reads.
+                // The leader is up, and would answer other reads.
                 _ => permit.succeeded(),
             }
             Err(offering(context, group, why).forwarding_failed(&status).into())
@@ -169,7 +168,7 @@ pub(super) async fn read(
         Ok((first, stream))
     }
     .await;
-    let (mut first, rest) = judge(context, group, permit, first, why)?;
+    let (mut first, rest) = record(context, group, permit, first, why)?;
     complete(first.header.as_mut());
     let header = first.header.clone().unwrap_or_default();
     let stream = futures::stream::once(std::future::ready(Ok(first))).chain(rest);
@@ -187,7 +186,7 @@ pub(super) async fn describe(
     let message =
         DescribeLogRequest { consistency: for_the_leader(message.consistency), ..message };
     let answer = client.describe_log(request(message, deadline)).await;
-    let mut answer = judge(context, group, permit, answer, why)?.into_inner();
+    let mut answer = record(context, group, permit, answer, why)?.into_inner();
     complete(answer.header.as_mut());
     Ok(answer)
 }

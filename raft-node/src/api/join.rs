@@ -1,8 +1,8 @@
-//! Takes new nodes into the cluster: `quorate-node join` calls this.
+//! Admits new nodes to the cluster: `quorate-node join` calls this.
 //!
-//! The caller can have no principal, so the secret of its join token is judged instead. It gets an id
-//! and a certificate if this node has the authority's key, and can call it back. From then on this node
-//! asks the groups' leaders to add it, first as a learner, then with a vote.
+//! The caller has no principal yet, so the secret of its join token is checked instead. It gets an
+//! id and a certificate if this node has the authority's key, and can call it back. From then on
+//! this node asks the groups' leaders to add it, first as a learner, then as a voter.
 //!
 //! - `by_name`: the same for nodes that have a name and addresses in their configuration.
 //! - `ids`: no id is given twice.
@@ -48,20 +48,20 @@ use crate::{
 
 pub use self::by_name::ByName;
 
-/// For a connection to the new node, or to a leader.
+/// Timeout for connecting to the new node, or to a leader.
 const CONNECT: Duration = Duration::from_secs(3);
 
-/// For a change of members.
+/// Timeout for a membership change.
 const CHANGE: Duration = Duration::from_secs(10);
 
-/// Between two attempts.
+/// Pause between attempts.
 const PAUSE: Duration = Duration::from_millis(300);
 
-/// Between two log lines about a node that is not there yet.
+/// Time between log lines about a node that has not arrived yet.
 const REMIND: Duration = Duration::from_secs(60);
 
-/// A node that is no voter after this long is left to the operator.
-const PATIENCE_MS: u64 = 24 * 3_600_000;
+/// A node that is not a voter after this long is left to the operator.
+const ABANDON_AFTER_MS: u64 = 24 * 3_600_000;
 
 /// See the module.
 pub struct Joining {
@@ -80,7 +80,7 @@ pub struct Joining {
     rules: Rules,
 }
 
-/// A node that gets into all groups.
+/// A node that is being added to all groups.
 struct Target {
     id: NodeId,
     address: NodeAddress,
@@ -93,7 +93,7 @@ impl From<NotInvited> for ApiError {
             _ => Self::of(
                 ErrorKind::NotAuthenticated,
                 format!(
-                    "{why}. Make a new one on the machine that has the authority's key: \
+                    "{why}. Create a new one on the machine that has the authority's key: \
                      quorate-node join-token"
                 ),
             ),
@@ -116,7 +116,7 @@ async fn call_back(address: &str) -> Result<(), ApiError> {
     };
     Err(ApiError::invalid(format!(
         "this node can't call the new one at {address} ({why}). Check its --address, and that no \
-         firewall is in between; the join token is still good"
+         firewall is in between; the join token is still valid"
     )))
 }
 
@@ -167,8 +167,8 @@ impl Joining {
         let read = |file: &PathBuf| {
             material::text(file).map_err(|why| {
                 unavailable(format!(
-                    "this node can't read {} ({why}). Put the authority's key there for as long as \
-                     nodes join",
+                    "this node can't read {} ({why}). Put the authority's key there while nodes \
+                     are joining",
                     file.display()
                 ))
             })
@@ -276,7 +276,7 @@ impl Joining {
         Ok(authority.sign(request, &wanted)?)
     }
 
-    /// Gets a new node into all groups, and a vote in each.
+    /// Adds a new node to all groups, and promotes it to a voter in each.
     async fn add(self: Arc<Self>, newcomer: Newcomer) {
         let node = newcomer.id;
         let target = Target { id: node, address: newcomer.address.clone() };
@@ -296,17 +296,21 @@ impl Joining {
                     Err(why) => missing = Some(format!("group {}: {why}", group.id)),
                 }
             }
-            let given_up = SystemClock.wall_ms().saturating_sub(newcomer.since_ms) > PATIENCE_MS;
+            let given_up =
+                SystemClock.wall_ms().saturating_sub(newcomer.since_ms) > ABANDON_AFTER_MS;
             match missing {
-                None => tracing::info!(node, "the new node has a vote in all groups"),
+                None => tracing::info!(node, "the new node is a voter in all groups"),
                 Some(why) if given_up => tracing::error!(
                     node,
-                    "the new node has no vote in all groups after a day, and is not waited for any \
-                     longer ({why}); add it with `quorate member add`"
+                    "the new node is still not a voter in all groups after a day, so it won't be \
+                     added automatically ({why}); add it with `quorate member add`"
                 ),
                 Some(why) => {
                     if logged.elapsed() >= REMIND {
-                        tracing::warn!(node, "the new node has no vote in all groups yet: {why}");
+                        tracing::warn!(
+                            node,
+                            "the new node is not yet a voter in all groups: {why}"
+                        );
                         logged = runtime::now();
                     }
                     runtime::sleep(PAUSE).await;
@@ -315,7 +319,7 @@ impl Joining {
             }
             let this = self.clone();
             if let Err(error) = runtime::blocking(move || this.invitations.settle(node)).await {
-                tracing::warn!(node, %error, "can't note that the node has joined");
+                tracing::warn!(node, %error, "can't record that the node has joined");
             }
             return;
         }

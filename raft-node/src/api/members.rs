@@ -43,7 +43,7 @@ impl From<ChangeFailure> for ApiError {
             ChangeFailure::NotLeader(leader) => Self::not_leader(leader, Effect::None),
             ChangeFailure::Refused(why) => {
                 let mut error = Self::invalid(why.to_string());
-                // The only invalid requests that become valid by themselves.
+                // The only invalid requests that become valid with time.
                 error.0.retryable =
                     matches!(why, Refusal::Lagging { .. } | Refusal::NoQuorum { .. });
                 error
@@ -100,7 +100,7 @@ where
         }
         let members = group.members();
         let failure = match members.changing {
-            true => ChangeFailure::NotNow("another change is under way".to_owned()),
+            true => ChangeFailure::NotNow("another change is in progress".to_owned()),
             false => {
                 let (amended, result) = edit(members).await?;
                 match group.amend(amended).await {
@@ -183,7 +183,7 @@ impl Admin {
         Ok(MembersResponse { members: Some(wire(&self.context, members)) })
     }
 
-    /// Whether this node was a member. One that is on its way into the groups is still in some.
+    /// Whether this node was a member. A node that is still joining is in some of the groups.
     fn was_removed(&self, node: NodeId) -> bool {
         let mut groups = self.context.replicas.local_groups().into_iter().map(|g| g.members());
         self.past_members.was_member(node) && !groups.any(|group| group.nodes.contains_key(&node))

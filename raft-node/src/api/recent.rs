@@ -1,5 +1,5 @@
-//! How this node has been doing: its alarms, the last 15 minutes, and the logs and cursors of the groups that
-//! it leads.
+//! This node's recent activity: its alarms, the last 15 minutes, and the logs and cursors of the
+//! groups that it leads.
 
 use std::collections::BTreeMap;
 
@@ -17,8 +17,8 @@ use crate::{
     runtime,
 };
 
-/// Logs of each group that are looked at: all, while there are no more; else those that changed last, and the
-/// first ones by name.
+/// Logs of each group that are examined: all, if there are no more than this; otherwise the most
+/// recently changed and the first by name.
 const LOGS: usize = 1000;
 
 /// Cursors of a log that are counted.
@@ -81,10 +81,10 @@ fn logs_of(group: &Group) -> Result<Vec<(LogDescription, usize)>, ApiError> {
 }
 
 impl Admin {
-    /// What an operator should look at.
+    /// The active alarms.
     pub(super) fn alarms(&self) -> Vec<wire::Alarm> {
         let alarms = self.monitor.iter().flat_map(|monitor| monitor.alarms());
-        // What concerns no node in particular concerns this one, if it is about its own disk, say.
+        // An alarm that names no node, such as one about the disk, may concern this node.
         let named = alarms.map(|alarm| match (alarm.node, alarm.group) {
             (None, None) => Alarm { node: Some(self.context.node_id), ..alarm },
             _ => alarm,

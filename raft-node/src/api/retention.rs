@@ -1,4 +1,4 @@
-//! Sets which records a log gives up by itself.
+//! Sets a log's retention.
 
 use quorate_proto::v1::{self as wire, SetRetentionRequest, SetRetentionResponse};
 use quorate_state_machine::{
@@ -45,8 +45,8 @@ pub(super) fn from_wire(retention: Option<wire::Retention>) -> Result<Option<Ret
     ];
     if let Some((what, _)) = limits.iter().find(|(_, limit)| *limit == Some(0)) {
         return Err(ApiError::invalid(format!(
-            "{what} of a retention is at least 1. To have no such limit, leave it out; to remove all \
-             records now, trim the log"
+            "{what} of a retention must be at least 1. To have no such limit, leave it out; to \
+             remove all records now, trim the log"
         )));
     }
     let on_full = match wire::OnFull::try_from(asked.on_full) {
@@ -93,7 +93,7 @@ pub(super) async fn set(
     let retention = from_wire(request.retention)?;
     needs_level(context, group, retention).await?;
     let incarnation = request.incarnation.map(Incarnation);
-    // Linearizable: what is shown, or goes, is what was acknowledged.
+    // Linearizable, so that it reports or trims exactly what was acknowledged.
     let before = read::view(context, group, None, deadline).await?;
     let first_kept = match &retention {
         Some(retention) => {

@@ -19,7 +19,7 @@ use crate::{disk::volume::Volume, read::forward::MAX_FORWARDED, replicas::Replic
 const PROOF_AGE: Duration = Duration::from_millis(100);
 
 /// Longest wait for a proof: a status is wanted most where no quorum answers.
-const PROOF_PATIENCE: Duration = Duration::from_millis(300);
+const PROOF_TIMEOUT: Duration = Duration::from_millis(300);
 
 impl Admin {
     pub(super) async fn node_status(&self) -> Result<StatusResponse, ApiError> {
@@ -81,7 +81,7 @@ impl Admin {
         let group = reader.group();
         let v = group.vitals();
         // After a time without reads there is no recent proof.
-        reader.freshness().lag(PROOF_AGE, PROOF_PATIENCE).await;
+        reader.freshness().lag(PROOF_AGE, PROOF_TIMEOUT).await;
         let view = group.view()?;
         let applied = view.applied().unwrap_or_default().index;
         let standing = self.context.levels.of(group);

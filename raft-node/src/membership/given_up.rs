@@ -43,7 +43,7 @@ pub enum Stuck {
          --delete-old-data",
         dir.display()
     )]
-    NoRoom {
+    NoSpace {
         /// The data directory.
         dir: PathBuf,
         why: String,
@@ -78,7 +78,7 @@ impl GivenUp {
         let bytes = if has_data { size(&dir) } else { 0 };
         let mut this = Self { dir, owner, has_data, new: None, bytes, _lock: lock };
         if has_data && fate == Fate::Keep {
-            this.prepare_move().map_err(|why| Stuck::NoRoom { dir: this.dir.clone(), why })?;
+            this.prepare_move().map_err(|why| Stuck::NoSpace { dir: this.dir.clone(), why })?;
         }
         Ok(this)
     }
@@ -119,7 +119,7 @@ impl GivenUp {
     ///
     /// # Errors
     /// The file system's. The command can be repeated.
-    pub fn make_room(
+    pub fn replace_with(
         mut self,
         place: &Place,
         today: &str,

@@ -56,7 +56,7 @@ fn old_data_is_kept_next_to_the_new_place() {
     for end in ["old-2026-12-22", "old-2026-12-22-2"] {
         let data = GivenUp::open(&config, Fate::Keep).unwrap();
         assert!(data.bytes >= 5000, "{data:?}");
-        let old = data.make_room(&place(), "2026-12-22").unwrap().expect("it is kept");
+        let old = data.replace_with(&place(), "2026-12-22").unwrap().expect("it is kept");
         assert_eq!(old, dir.path().canonicalize().unwrap().join(format!("node3.{end}")));
         assert_eq!(fs::read(old.join("log/1.log")).unwrap(), [7; 5000]);
         assert_eq!(names(&config.data_dir), ["place.json"]);
@@ -78,7 +78,7 @@ fn old_data_is_deleted_only_on_request_and_only_when_the_place_is_there() {
     assert_eq!(names(dir.path()), ["node3"], "nothing was changed");
     assert!(config.data_dir.join("log/1.log").exists());
     let data = GivenUp::open(&config, Fate::Delete).unwrap();
-    assert_eq!(data.make_room(&place(), "2026-12-22").unwrap(), None);
+    assert_eq!(data.replace_with(&place(), "2026-12-22").unwrap(), None);
     assert_eq!(names(&config.data_dir), ["LOCK", "place.json"]);
     assert_eq!(names(dir.path()), ["node3"]);
 }
@@ -88,7 +88,7 @@ fn a_lost_disk_needs_no_room() {
     let dir = tempfile::tempdir().unwrap();
     let config = config(&dir.path().join("node3"));
     let data = GivenUp::open(&config, Fate::Keep).unwrap();
-    assert_eq!((data.bytes, data.make_room(&place(), "2026-12-22").unwrap()), (0, None));
+    assert_eq!((data.bytes, data.replace_with(&place(), "2026-12-22").unwrap()), (0, None));
     assert_eq!(names(&config.data_dir), ["LOCK", "place.json"]);
     assert_eq!(super::super::place::find(&config.data_dir, 3).unwrap(), Some(place()));
 }

@@ -1,4 +1,4 @@
-//! Joins the parts of a node: its groups, its peers, its reads and writes.
+//! Wires together the parts of a node: its groups, its peers, its reads and writes.
 //!
 //! The server (`running_node`) and the simulation of whole clusters (`jepsen/sim`) call the same
 //! [`assemble`]. What differs between them comes in as [`Seams`]. Nothing here opens a socket or
@@ -99,7 +99,7 @@ pub struct Settings {
     pub peer_options: PeerOptions,
     /// Who may do what before there are principals, and how old rules may be.
     pub access: AccessSettings,
-    /// The room on the disk with the data.
+    /// The free space on the data disk.
     pub reserve: Arc<Reserve>,
 }
 
@@ -121,7 +121,7 @@ pub struct Assembly<L = GroupLog> {
     pub context: Arc<Context>,
 }
 
-/// Opens the states, starts the groups' cores, and joins everything that works with them.
+/// Opens the states, starts the groups' cores, and wires up everything that works with them.
 ///
 /// # Errors
 /// [`Fatal`] if files can't be read, don't belong together, or were written by a later version.
@@ -190,7 +190,7 @@ pub async fn assemble<L: RaftLog + LogSize>(
         admission: Admission::new(settings.inflight_bytes),
         stop: CancellationToken::new(),
         drained: Drained::default(),
-        room: DiskAdmission { reserve: settings.reserve.clone(), builds: host.builds().clone() },
+        disk: DiskAdmission { reserve: settings.reserve.clone(), builds: host.builds().clone() },
         levels: Arc::new(Levels::new(peer_facts.clone())),
         peer_facts,
         forwarder: Forwarder::new(settings.peer_options.dialer.clone()),
@@ -212,7 +212,7 @@ pub(super) fn storage(what: &str, error: impl std::fmt::Display) -> Fatal {
     Fatal::new(ExitCode::Io, format!("{what}: {error}"))
 }
 
-/// How old the proof may be that this replica knows the members, and how long one is waited for.
+/// How old the proof may be that this replica knows the members, and how long to wait for one.
 const MEMBERS_AGE: Duration = Duration::from_secs(5);
 const MEMBERS_WITHIN: Duration = Duration::from_millis(500);
 

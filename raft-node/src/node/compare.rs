@@ -2,7 +2,7 @@
 //! majority of the replicas agrees on a different state (G9).
 //!
 //! Each round replicates a marker, asks every node for its digest at that marker, and decides about
-//! this node only: every node finds out by itself that it differs. A node that has left service
+//! this node only: every node finds out for itself that it differs. A node that has left service
 //! stays out, because its answers can't be trusted: a file in its data directory prevents the next
 //! start.
 
@@ -37,13 +37,13 @@ enum Verdict {
     Same,
     /// These replicas, a majority of all, agree on a different state.
     Different(Vec<u64>),
-    /// These replicas have a different state, and they are no majority that agrees.
+    /// These replicas have a different state, and no majority agrees on one.
     Disputed(Vec<u64>),
 }
 
 /// Compares this replica's digest with those of the others. `replicas` is the number of all voters,
 /// including this one and those that did not answer.
-fn judge(mine: &[u8], others: &[(u64, Vec<u8>)], replicas: usize) -> Verdict {
+fn verdict_of(mine: &[u8], others: &[(u64, Vec<u8>)], replicas: usize) -> Verdict {
     let differ: Vec<u64> =
         others.iter().filter(|(_, digest)| digest != mine).map(|(node, _)| *node).collect();
     if differ.is_empty() {
@@ -150,7 +150,7 @@ async fn round(context: &Context, known: &mut Nodes) -> Option<Difference> {
             }
         }
         let Some(mine) = mine else { continue };
-        match judge(&mine, &others, nodes.len()) {
+        match verdict_of(&mine, &others, nodes.len()) {
             Verdict::Same => tracing::debug!(group, log_index, with = others.len(), "same state"),
             Verdict::Different(with) => return Some(Difference { group, log_index, with }),
             Verdict::Disputed(with) => tracing::error!(
@@ -191,8 +191,8 @@ pub(super) async fn until_different(
     let Difference { group, log_index, with } = different;
     let why = format!(
         "at log index {log_index} of group {group} its state differed from that of {}, which \
-         agree. Nothing acknowledged is lost: they have it, and `quorate-node rebuild` gets it from \
-         them. The usual cause is a disk or memory that changes bits",
+         agree. Nothing acknowledged is lost: they have it, and `quorate-node rebuild` gets it \
+         from them. The usual cause is a disk or memory that corrupts data",
         list(&with)
     );
     if let Err(error) = remember(&config.data_dir, &why) {
@@ -218,7 +218,7 @@ mod tests {
             (3, 1, &[(2, 1)], Verdict::Same),
             (3, 1, &[], Verdict::Same),
             (3, 9, &[(2, 1), (3, 1)], Verdict::Different(vec![2, 3])),
-            // One other replica is no majority of three.
+            // One other replica is not a majority of three.
             (3, 9, &[(2, 1)], Verdict::Disputed(vec![2])),
             (3, 1, &[(2, 9), (3, 1)], Verdict::Disputed(vec![2])),
             (3, 1, &[(2, 2), (3, 3)], Verdict::Disputed(vec![2, 3])),
@@ -226,7 +226,11 @@ mod tests {
             (5, 9, &[(2, 1), (3, 1), (4, 9)], Verdict::Disputed(vec![2, 3])),
         ];
         for (replicas, mine, others, expected) in table {
-            assert_eq!(judge(&[mine], &digests(others), replicas), expected, "{mine} {others:?}");
+            assert_eq!(
+                verdict_of(&[mine], &digests(others), replicas),
+                expected,
+                "{mine} {others:?}"
+            );
         }
     }
 

@@ -1,7 +1,8 @@
 //! Moves leaderships into the zones that the cluster prefers (`quorate leaders prefer`).
 //!
-//! The preference is in the members list of group 0, so every node knows it. A leader hands over by itself
-//! when a voter in a better zone could lead. Votes know no zones: whoever is there may lead after a failure.
+//! The preference is in the members list of group 0, so every node knows it. A leader hands over
+//! automatically when a voter in a better zone could lead. Elections ignore zones: after a failure,
+//! any voter may lead.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -17,14 +18,14 @@ use crate::{
     runtime::{self, Instant},
 };
 
-/// Between two looks. At each, a node hands over one group at most.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+/// Time between checks. At each, a node hands over at most one group.
+const CHECK_EVERY: Duration = Duration::from_secs(1);
 
 /// How long the same voter must have been the better leader. By then all nodes have said Hello to each
 /// other, so that the next leader finds no reason to hand back.
-const CALM: Duration = neighbours::PAUSE.saturating_add(LOOK_EVERY);
+const CALM: Duration = neighbours::PAUSE.saturating_add(CHECK_EVERY);
 
-/// For the Hello of the next leader.
+/// Timeout for the Hello to the next leader.
 const ANSWER_WITHIN: Duration = Duration::from_secs(1);
 
 /// A voter, as the leader of its group knows it.
@@ -35,7 +36,7 @@ struct Voter {
     zone: String,
     /// It answers, and has nearly everything.
     is_there: bool,
-    /// It is in use, and has room on its disk.
+    /// It is not drained, and has disk space.
     may_lead: bool,
 }
 
@@ -62,13 +63,13 @@ struct Better {
     since: Instant,
 }
 
-/// Looks after the groups that this node leads, until it stops.
+/// Watches the groups that this node leads, until it stops.
 pub(super) async fn run(context: Arc<Context>, client: Arc<PeerClient>) {
     let mut found: BTreeMap<GroupId, Better> = BTreeMap::new();
-    // The commit indexes at the previous look.
+    // The commit indexes at the previous check.
     let mut before = BTreeMap::new();
     while !context.stop.is_cancelled() {
-        runtime::next_beat(LOOK_EVERY).await;
+        runtime::next_beat(CHECK_EVERY).await;
         let zones = context.replicas.first().group().members().leaders_in;
         if zones.is_empty() || context.drained.until_ms().is_some() {
             found.clear();
@@ -90,7 +91,7 @@ pub(super) async fn run(context: Arc<Context>, client: Arc<PeerClient>) {
                 continue;
             }
             found.remove(&group.id);
-            // It may have changed its mind since its last Hello.
+            // Its state may have changed since its last Hello.
             if greet(&client, group, node).await
                 && better(&context, group, &zones, committed) == Some((term, node))
             {
@@ -124,7 +125,7 @@ fn better(
 }
 
 fn voters(context: &Context, members: &Members, leading: Leading) -> Vec<Voter> {
-    let builds = &context.room.builds;
+    let builds = &context.disk.builds;
     let voters = members.nodes.iter().filter(|(_, member)| member.voter);
     let voter = |(node, member): (&NodeId, &Member)| Voter {
         node: *node,
@@ -199,11 +200,11 @@ mod tests {
         three[2].may_lead = false;
         assert_eq!(next(1, &["eu-1", "eu-2"], &three), Some(2));
         assert_eq!(next(1, &["eu-1"], &three), None);
-        // Whoever leads is asked nothing: somebody has to.
+        // Nothing is required of the current leader: some node has to lead.
         assert_eq!(next(3, &["eu-1", "eu-2"], &three), None);
     }
 
-    /// Who took over has no reason to hand back, whoever else is there.
+    /// The new leader has no reason to hand back, whichever other voters are up.
     #[test]
     fn a_leadership_moves_once() {
         let all = ["eu-1", "eu-2", "us-1"];

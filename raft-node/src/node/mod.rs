@@ -1,15 +1,15 @@
 //! Builds a node, runs it, and stops it in order.
 //!
 //! - `running_node`: opens the node's files, in order: identity and lock, Raft log, states.
-//! - `assembly`: joins the parts of a node; the simulation of whole clusters uses it as well.
+//! - `assembly`: wires together the parts of a node; the simulation of whole clusters uses it as well.
 //! - `groups`: starts and stops its groups.
 //! - `bootstrap`: creates the cluster at its first start.
-//! - `rebuild`: gives up the node's data, and gets a new place.
+//! - `rebuild`: discards the node's data, and gets a new place.
 //! - `compare`: compares this replica with the others, and stops it if it differs.
 //! - `leader_zones`: moves leaderships into the zones that the cluster prefers.
 //! - `neighbours`: keeps in touch with the other nodes, also when they move.
 //! - `other_nodes`: calls their services for operators.
-//! - `overview`: asks all nodes how they are, for the status page.
+//! - `overview`: collects the state of all nodes, for the status page.
 //! - `serve`: the listeners.
 //! - `stalled`: detects a state that has stopped accepting writes.
 //! - `stop`: the shutdown: refuse, drain, hand leaderships over, stop the cores, flush, close.
@@ -143,7 +143,7 @@ async fn live(config: Config, edge: Edge) -> Result<(), Fatal> {
     Ok(())
 }
 
-/// The end of a node that a peer refuses to work with.
+/// The fatal error of a node that a peer refuses to work with.
 fn refused_by_a_peer(config: &Config, refusal: &Refusal) -> Fatal {
     let Refusal { address, reason, message } = refusal;
     if *reason == IdentityReason::CopiedDisk
@@ -172,7 +172,7 @@ fn log_failed(why: &str) -> Fatal {
     )
 }
 
-/// The end of a node after the core of a group has stopped.
+/// The fatal error after the core of a group has stopped.
 fn group_stopped(group: impl std::fmt::Display, stopped: &Stopped) -> Fatal {
     match stopped {
         Stopped::Storage(why) => Fatal::new(
@@ -191,7 +191,7 @@ async fn watch(parts: &RunningNode) -> Fatal {
     let log = async {
         match failed.wait_for(Option::is_some).await {
             Ok(why) => why.clone().unwrap_or_default(),
-            Err(_) => "its thread has ended".to_owned(),
+            Err(_) => "its thread has exited".to_owned(),
         }
     };
     let mut refusals = parts.peer_client.refusals().subscribe();

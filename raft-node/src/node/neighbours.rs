@@ -5,8 +5,8 @@
 //! - nodes that have moved find each other: at the address that they or others report, or at the
 //!   configured one. The node that answers there proves its identity.
 //!
-//! A start that lasts raises its number here (`crate::membership::start`), and the members are remembered
-//! (`crate::membership::remembered`).
+//! A long-running node raises its number here (`crate::membership::start`), and the members are
+//! remembered (`crate::membership::remembered`).
 //!
 //! Where this node leads, it updates the members list for nodes that have moved. A new address is
 //! used only if the node does not answer at the old one.
@@ -44,10 +44,10 @@ use crate::{
 /// Time limit for one Hello, or for asking which node serves clients at an address.
 const CALL: Duration = Duration::from_secs(2);
 
-/// Pause between two rounds while all nodes answer at their addresses.
+/// Pause between rounds while all nodes answer at their addresses.
 pub(super) const PAUSE: Duration = Duration::from_secs(5);
 
-/// Pause after the first round in which a node was missing; it doubles with each further round.
+/// Pause after the first round in which a node was down; it doubles with each further round.
 const SHORT_PAUSE: Duration = Duration::from_millis(200);
 
 /// A start raises its number each time this has passed, so that older backups are recognised.

@@ -1,6 +1,6 @@
-//! Whether a replica is ready to serve, judged by evidence. That the process runs and that a node
-//! believes itself the leader prove nothing: an isolated leader believes so indefinitely. This is the first half;
-//! the second is that it has caught up (`crate::membership::caught_up`).
+//! Whether a replica is ready to serve, based on evidence. It proves nothing that the process is
+//! running or that a node considers itself the leader: an isolated leader believes so indefinitely.
+//! This is the first half; the second is that it has caught up (`crate::membership::caught_up`).
 
 use std::time::Duration;
 
@@ -24,7 +24,7 @@ pub(super) fn check(
         return Err(format!("stopped: {why}"));
     }
     if vitals.role == Role::Candidate {
-        return Err("has no leader: an election is under way".to_owned());
+        return Err("has no leader: an election is in progress".to_owned());
     }
     let mut members = vitals.voters.iter().chain(&vitals.learners).peekable();
     if members.peek().is_some() && !members.any(|member| *member == me) {
@@ -72,7 +72,7 @@ mod tests {
                 "candidate",
                 GroupVitals { role: Role::Candidate, ..good.clone() },
                 fresh,
-                no("has no leader: an election is under way"),
+                no("has no leader: an election is in progress"),
             ),
             (
                 "stopped",

@@ -147,7 +147,7 @@ impl RunningNode {
             book: self.book.clone(),
             replicas: self.context.replicas.clone(),
             monitor: self.monitor.clone(),
-            reserve: self.context.room.reserve.clone(),
+            reserve: self.context.disk.reserve.clone(),
         }
     }
 
@@ -187,7 +187,7 @@ fn watch(
         metrics: context.metrics.clone(),
         log: log.clone(),
         data_dir: config.data_dir.clone(),
-        reserve: context.room.reserve.clone(),
+        reserve: context.disk.reserve.clone(),
         clock: Arc::new(SystemClock),
         refused_files: Box::new({
             let security = security.clone();
@@ -261,15 +261,15 @@ fn settings(
     }
 }
 
-/// Log that a node at its peak writes between two looks at what can be purged, bytes.
-const BETWEEN_LOOKS: u64 = 256 << 20;
+/// Bytes of log that a node writes at peak load between two purge checks.
+const BETWEEN_CHECKS: u64 = 256 << 20;
 
 /// Segments that one purge frees: a snapshot is taken after half of the retention, and the log that
 /// it covers is purged at once, with what was written since the rule was last checked. Never more
-/// than the retention itself: a node that keeps little log has little room for it.
+/// than the retention itself: a node that keeps little log has little disk space for it.
 fn given_back_at_once(log: crate::config::Log) -> usize {
     let retained = log.retain_bytes();
-    let bytes = (retained / 2).saturating_add(BETWEEN_LOOKS).min(retained);
+    let bytes = (retained / 2).saturating_add(BETWEEN_CHECKS).min(retained);
     usize::try_from(bytes / log.segment_bytes()).unwrap_or(usize::MAX)
 }
 
@@ -313,7 +313,7 @@ fn store_options(config: &Config, log: &LogStore) -> StoreOptions {
             crate::config::Compression::Zstd => Compression::Zstd,
         },
     );
-    // What the log tried out holds for the state if it is on the same file system.
+    // What the log found out about its file system also holds for the state, if they share it.
     let device = |dir: &Path| std::fs::metadata(dir).map(|found| found.dev()).ok();
     let log_on = device(&config.data_dir.join(identity::LOG_DIR));
     let groups = config.data_dir.join(identity::group_dir(0));

@@ -11,8 +11,8 @@ use crate::{
 
 const CHECK_EVERY: Duration = Duration::from_secs(1);
 
-/// Resolves when a group's state accepts no writes because it can't be flushed, and room on the disk would
-/// not help. RocksDB would silently wait, and every append with it.
+/// Resolves when a group's state accepts no writes because it can't be flushed, and more disk space
+/// would not help. RocksDB would silently wait, and every append with it.
 pub(super) async fn until_stalled(replicas: &Replicas) -> Fatal {
     loop {
         runtime::next_beat(CHECK_EVERY).await;

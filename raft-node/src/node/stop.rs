@@ -13,10 +13,10 @@ use crate::{
 /// Appends that were admitted are answered within this time, or their effect is unknown.
 const DRAIN: Duration = LAST_APPENDS;
 
-/// For handing over the leadership of all groups.
+/// Timeout for handing over the leadership of all groups.
 const HAND_OVER: Duration = Duration::from_secs(2);
 
-/// For the end of clients' calls and streams.
+/// Timeout for clients' calls and streams to end.
 const CLOSE_CLIENTS: Duration = Duration::from_secs(3);
 
 const _: () = assert!(
@@ -24,10 +24,10 @@ const _: () = assert!(
     "streams end before their connections are closed"
 );
 
-/// For the cores, and then for the peers.
+/// Timeout for the cores, and then for the peers.
 const CLOSE_PEERS: Duration = Duration::from_secs(3);
 
-/// For writing the states' memory to disk.
+/// Timeout for flushing the states.
 const FLUSH: Duration = Duration::from_secs(20);
 
 const POLL: Duration = Duration::from_millis(5);

@@ -1,7 +1,8 @@
 //! Reports to systemd (`sd_notify(3)`). Without its environment variables, nothing runs here.
 //!
-//! The watchdog ends a node only where a restart helps: when the core of a group is stuck. A core without a
-//! quorum still answers. The variables stay set, because a node that rebuilds itself executes this program again.
+//! The watchdog kills a node only where a restart helps: when the core of a group is stuck. A core
+//! without a quorum still answers. The variables stay set, because a node that rebuilds itself
+//! executes this program again.
 
 use std::{
     sync::{Arc, OnceLock},
@@ -48,7 +49,7 @@ impl Systemd {
             runtime::sleep(START).await;
             notify(&[NotifyState::Ready]).await;
         };
-        // Not on the thread of consensus, which a start may keep busy.
+        // Not on the consensus thread, which a start may keep busy.
         let task = edge.spawn(async {
             tokio::join!(watchdog, slow_start);
         });
@@ -86,8 +87,8 @@ async fn feed_watchdog(running: Running) {
         if let Some((config, context)) = running.get() {
             let groups = context.replicas.local_groups();
             let cores = groups.iter().map(|group| runs(group, pause));
-            if join_all(cores).await.contains(&false) && !lacks_room(config, context).await {
-                tracing::error!("consensus is stuck; systemd restarts this node if that lasts");
+            if join_all(cores).await.contains(&false) && !lacks_space(config, context).await {
+                tracing::error!("consensus is stuck; systemd restarts this node if that persists");
                 continue;
             }
         }
@@ -104,11 +105,11 @@ async fn runs(group: &Group, within: Duration) -> bool {
 }
 
 /// Whether a core may be waiting for disk space. The reserve alone can't tell, because it may be turned off.
-async fn lacks_room(config: &Config, context: &Context) -> bool {
+async fn lacks_space(config: &Config, context: &Context) -> bool {
     let file_bytes = config.log.segment_mb.max(config.state.memtable_mb) << 20;
     let dirs = [LOG_DIR, GROUPS_DIR].map(|part| config.data_dir.join(part));
     let no_file_fits = move || {
         dirs.iter().any(|dir| Volume::of(dir).is_ok_and(|volume| volume.free_bytes < file_bytes))
     };
-    context.room.reserve.is_full() || runtime::blocking(no_file_fits).await
+    context.disk.reserve.is_full() || runtime::blocking(no_file_fits).await
 }

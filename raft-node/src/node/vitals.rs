@@ -21,7 +21,7 @@ use crate::{
 };
 
 /// How long a probe waits for a fresh proof: well below what load balancers wait for their answer.
-const CHECK_PATIENCE: Duration = Duration::from_millis(500);
+const PROOF_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// The same for readiness, which has to be possible with a distant leader. Kubernetes waits for a second.
 const PROOF_WAIT: Duration = Duration::from_millis(800);
@@ -135,7 +135,7 @@ impl Health for NodeVitals {
                 return GroupLag { group, now: None, worst: None };
             };
             let freshness = replica.reader.freshness();
-            let now = freshness.lag(bound, CHECK_PATIENCE).await;
+            let now = freshness.lag(bound, PROOF_TIMEOUT).await;
             GroupLag { group, now, worst: now }
         });
         futures::future::join_all(checks).await
@@ -147,7 +147,7 @@ impl Health for NodeVitals {
                 return GroupLag { group, now: None, worst: None };
             };
             let freshness = replica.reader.freshness();
-            let lag = freshness.lag_on_probation(bound, CHECK_PATIENCE, self.probation).await;
+            let lag = freshness.lag_on_probation(bound, PROOF_TIMEOUT, self.probation).await;
             GroupLag { group, now: lag.now, worst: lag.worst }
         });
         futures::future::join_all(checks).await

@@ -5,7 +5,7 @@
 //! <group dir>/state-3/             the RocksDB instance
 //! <group dir>/snapshots/7/         files of a snapshot, complete only if
 //! <group dir>/snapshots/7.meta     this exists, which is written last
-//! <group dir>/incoming/            transfers under way (`peer`)
+//! <group dir>/incoming/            transfers in progress (`peer`)
 //! ```
 //! A generation or a snapshot that a crash left incomplete is not named by `CURRENT`, or has no
 //! `.meta`. The next start removes it.

@@ -326,7 +326,7 @@ async fn neither_strangers_nor_nodes_of_other_clusters_join() {
     nodes.first_line = format!("cluster_id = \"{}\"", uuid::Uuid::new_v4());
     let third = nodes.start(2);
     until("the third is refused", &[&first, &third], async || {
-        third.output().unwrap().contains("cluster_id names another one")
+        third.output().unwrap().contains("cluster_id names a different one")
     })
     .await;
 }

@@ -419,7 +419,7 @@ async fn reads_are_not_forwarded_in_the_name_of_others() {
     let refusal = cluster.logs(follower).read(read).await.expect_err("the leader is stopped");
     cluster.resume(leader);
     assert!(
-        detail(&refusal).message.contains("callers show the leader who they are"),
+        detail(&refusal).message.contains("callers must authenticate to the leader"),
         "{refusal:?}"
     );
     let answered = "quorate_read_forwarded_total{outcome=\"answered\"}";

@@ -29,7 +29,8 @@ fn described(principal: &Principal) -> Value {
     })
 }
 
-/// What `by` makes of the table `before`. Earlier records show what each principal was.
+/// The audit record for `by`'s change to the table `before`. Earlier records show each principal's
+/// previous state.
 pub(super) fn record(
     by: &str,
     before: &Table,

@@ -1,5 +1,5 @@
-//! Keeps the tables of principals together: group 0 has the original, the leaders of the other groups
-//! copy it, and each node proves how old its own may be.
+//! Keeps the groups' tables of principals in sync: group 0 has the original, the leaders of the
+//! other groups copy it, and each node proves how old its own may be.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -19,13 +19,13 @@ use crate::{
     write::proposer::Proposer,
 };
 
-/// Between two looks at the tables.
+/// Time between checks of the tables.
 const CHECK_EVERY: Duration = Duration::from_millis(200);
 
 /// Principals that one command copies: with the largest rules, some MiB.
 const AT_A_TIME: usize = 128;
 
-/// How old a proof of the table may be, and how long one is waited for.
+/// How old a proof of the table may be, and how long to wait for one.
 const PROOF_AGE: Duration = Duration::from_secs(5);
 const PROOF_WITHIN: Duration = Duration::from_secs(2);
 
@@ -57,7 +57,7 @@ async fn propose(context: &Context, id: GroupId, proposer: &Proposer, change: Ac
         let answer = proposer.submit(command, permit).await;
         tracing::debug!(group = id.0, ?answer, "principals were proposed");
     }
-    // What was refused or lost is seen at the next look.
+    // A refused or lost command is noticed at the next check.
     runtime::sleep(CHECK_EVERY).await;
 }
 
@@ -96,7 +96,7 @@ fn first_table(context: &Context) -> Option<AccessChange> {
 
 type Rows = BTreeMap<PrincipalName, Principal>;
 
-/// The next part of what a group lacks of group 0's table, as far as this node has applied that.
+/// The next part of what a group lacks of group 0's table, as far as this node has applied it.
 fn next_copy(first: &Group, group: &Group) -> Option<AccessChange> {
     if group.state().access_revision() >= first.state().access_revision() {
         return None;
@@ -114,7 +114,7 @@ fn next_copy(first: &Group, group: &Group) -> Option<AccessChange> {
     let gone = gone.map(|name| (name.clone(), None));
     let new = wanted.iter().filter(|(name, principal)| present.get(*name) != Some(*principal));
     let new = new.map(|(name, principal)| (name.clone(), Some(principal.clone())));
-    // What is taken away comes first.
+    // Revocations go first.
     let mut changes: Vec<_> = gone.chain(new).take(AT_A_TIME + 1).collect();
     let whole = changes.len() <= AT_A_TIME;
     changes.truncate(AT_A_TIME);
@@ -128,7 +128,7 @@ fn next_copy(first: &Group, group: &Group) -> Option<AccessChange> {
     })
 }
 
-/// Proves again and again that this node has the cluster's table, until the node stops.
+/// Repeatedly proves that this node has the cluster's table, until the node stops.
 pub async fn maintain(context: Arc<Context>) {
     let access = &context.access;
     let every =
@@ -143,7 +143,7 @@ pub async fn maintain(context: Arc<Context>) {
             let proven = u64::try_from(proven.as_micros()).unwrap_or(u64::MAX).max(1);
             access.proven_us.fetch_max(proven, Ordering::AcqRel);
         }
-        // Until the first proof, nobody is served who needs a permission.
+        // Until the first proof, every call that needs a permission is refused.
         let pause = if proven.is_some() { every } else { CHECK_EVERY };
         let _ = runtime::timeout(pause, context.stop.cancelled()).await;
     }

@@ -1,4 +1,4 @@
-//! What a call shows of its caller: a certificate, or a token in the header `authorization`.
+//! A call's credentials: a certificate, or a token in the header `authorization`.
 
 use quorate_proto::v1::ErrorKind;
 use quorate_state_machine::access::PrincipalName;
@@ -8,7 +8,7 @@ use tonic::Request;
 use super::{super::errors::ApiError, table::Table};
 use crate::connections::ClientInfo;
 
-/// What was shown, not yet judged. A stream keeps it, and each of its requests is judged anew.
+/// Credentials that are not checked yet. A stream keeps them, and authorizes each request separately.
 #[derive(Clone, Debug, Default)]
 pub struct Credentials {
     /// The principal that the connection's certificate names.
@@ -22,7 +22,7 @@ fn not_authenticated(why: &str) -> ApiError {
 }
 
 impl Credentials {
-    /// What a request shows.
+    /// The credentials of a request.
     #[must_use]
     pub fn of<T>(request: &Request<T>) -> Self {
         let info = request.extensions().get::<ClientInfo>();
@@ -36,18 +36,18 @@ impl Credentials {
         Self { certificate, token }
     }
 
-    /// Whether it shows the token with this hash.
+    /// Whether it presents the token with this hash.
     pub(super) fn has_token(&self, hash: [u8; 32]) -> bool {
         self.token == Some(Ok(hash))
     }
 
-    /// Whether a node of the cluster calls.
+    /// Whether the caller is a node of the cluster.
     pub(super) fn is_node(&self, table: &Table) -> bool {
         matches!((&self.token, table.node_token), (Some(Ok(shown)), Some(known)) if *shown == known)
     }
 
-    /// The principal that was shown. A token counts more than a certificate, which may be the
-    /// machine's and not the program's.
+    /// The authenticated principal. A token takes precedence over a certificate, which may belong
+    /// to the machine rather than the program.
     pub(super) fn principal(&self, table: &Table, now_ms: u64) -> Result<PrincipalName, ApiError> {
         match (&self.token, &self.certificate) {
             (Some(Ok(hash)), _) => match table.tokens.get(hash) {
@@ -64,8 +64,8 @@ impl Credentials {
             )),
             (None, Some(name)) => Ok(name.clone()),
             (None, None) => Err(not_authenticated(
-                "this cluster wants to know who calls: show a client certificate, or a token in the \
-                 header `authorization`",
+                "this cluster requires authentication: present a client certificate, or a token \
+                 in the header `authorization`",
             )),
         }
     }

@@ -1,9 +1,9 @@
 //! `quorate-node --grant-admin`: the way back into a cluster whose administrators are all lost.
 //!
-//! The command leaves a request in the data directory. At its next start, the node makes the change as
-//! soon as it can commit one, and removes the request. Nobody can ask for this over the network, and
-//! whoever can write to the disk of a node controls the cluster anyway. Until then the token reads at this node, so
-//! that its records can be saved without a majority.
+//! The command leaves a request in the data directory. At its next start, the node makes the change
+//! as soon as it can commit one, and removes the request. Nobody can ask for this over the network,
+//! and whoever can write to the disk of a node controls the cluster anyway. Until then the token
+//! can read from this node, so that its records can be saved without a majority.
 
 use std::{
     fs, io,
@@ -39,25 +39,25 @@ use crate::{connections::dial::Dialer, durable, membership::identity, raft::grou
 /// Inside the data directory.
 const FILE: &str = "grant-admin.json";
 
-/// How long the request and its token are good. A copy of the data directory may bring back a request
-/// that was fulfilled.
+/// How long the request and its token are valid. A copy of the data directory may bring back a
+/// request that was fulfilled.
 const VALID_MS: u64 = 24 * 3_600_000;
 
-/// For a connection to the leader, and for a change.
+/// Timeout for connecting to the leader, and for a change.
 const CONNECT: Duration = Duration::from_secs(1);
 const CHANGE: Duration = Duration::from_secs(10);
 
-/// Between two steps.
+/// Pause between steps.
 const PAUSE: Duration = Duration::from_millis(500);
 
-/// Between two log lines about what is missing. A node needs less for its usual start.
+/// Time between log lines about what is missing. A normal start takes less.
 const REMIND: Duration = Duration::from_secs(15);
 
 /// What the command asks of the node.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Request {
     principal: PrincipalName,
-    /// SHA-256 of the token that the command has shown.
+    /// SHA-256 of the token that the command printed.
     token: [u8; 32],
     expires_ms: u64,
     /// The node has stopped working on it.
@@ -103,7 +103,7 @@ fn read(path: &Path) -> io::Result<Option<Request>> {
     };
     let owner = fs::metadata(path.parent().expect("a file is in a directory"))?.uid();
     if !found.is_file() || found.mode() & 0o022 != 0 || ![owner, 0].contains(&found.uid()) {
-        return Err(io::Error::other("others than the node's user can write it"));
+        return Err(io::Error::other("users other than the node's can write it"));
     }
     Ok(Some(serde_json::from_slice(&fs::read(path)?)?))
 }
@@ -114,7 +114,7 @@ fn remove(path: &Path) -> io::Result<()> {
 }
 
 impl Request {
-    /// Whether a call shows its token, in time.
+    /// Whether a call presents the request's token before it expires.
     pub(super) fn is_shown(&self, credentials: &Credentials, now_ms: u64) -> bool {
         credentials.has_token(self.token) && now_ms < self.expires_ms
     }
@@ -145,7 +145,7 @@ impl Request {
     }
 }
 
-/// One step towards the change. True: it is made.
+/// One step towards the change. Returns true when it is made.
 async fn step(context: &Context, dialer: &Dialer, request: &Request) -> Result<bool, ApiError> {
     let table = context.access.table(context)?;
     if request.is_fulfilled(&table) {
@@ -175,7 +175,8 @@ async fn step(context: &Context, dialer: &Dialer, request: &Request) -> Result<b
     Ok(false)
 }
 
-/// Has this node lead group 0: no other node would make a change that no caller may ask for.
+/// Makes this node the leader of group 0, because no other node would make a change that no caller
+/// is allowed to request.
 async fn lead(context: &Context, dialer: &Dialer) -> Result<(), ApiError> {
     let unavailable = |why: String| ApiError::of(quorate_proto::v1::ErrorKind::Unavailable, why);
     let leader = context.replicas.first().group().leader();

@@ -1,15 +1,15 @@
-//! Who calls, and whether that is allowed.
+//! Authentication and authorization.
 //!
-//! Every handler gets its request together with a [`Caller`] that was judged: nothing else can be
-//! submitted to a group or read from it. Writes are judged once more in apply
+//! Every handler gets its request together with a [`Caller`] that was authorized: nothing else can
+//! be submitted to a group or read from it. Writes are authorized again in apply
 //! (`quorate_state_machine::access`), which is what a revocation relies on.
 //!
-//! - `credentials`: what a call shows, a certificate or a token.
+//! - `credentials`: a call's credentials, a certificate or a token.
 //! - `needs`: what each request does, and to which logs.
 //! - `table`: the principals of the cluster, as this node has applied them.
 //! - `quota`: how much a principal appends.
-//! - `copy`: takes changes from group 0 to the other groups.
-//! - `ports`: which ports everybody can use.
+//! - `copy`: copies changes from group 0 to the other groups.
+//! - `ports`: which ports are open to everyone.
 //! - `grant`: a new administrator, if all are lost.
 //! - `audit`: the record of a change.
 //! - `service`: the RPCs that show and change principals.
@@ -57,7 +57,7 @@ use crate::{
 /// A node's settings for access.
 #[derive(Clone, Debug, Default)]
 pub struct AccessSettings {
-    /// Who may do everything until there is a table of principals.
+    /// Principals with full access until there is a table of principals.
     pub administrators: Vec<PrincipalName>,
     /// Calls that need a permission are refused when the table may be older than this.
     pub max_rules_age: Duration,
@@ -65,7 +65,7 @@ pub struct AccessSettings {
     pub plaintext: bool,
 }
 
-/// The judge of all calls. One per node.
+/// Authorizes all calls. One per node.
 pub struct Access {
     settings: AccessSettings,
     clock: Arc<dyn Clock>,
@@ -73,20 +73,20 @@ pub struct Access {
     /// Until when the table was proven to be the cluster's, microseconds since boot; 0: never.
     proven_us: AtomicU64,
     spent: Spent,
-    /// What `--grant-admin` has asked for. Its token reads here while the change waits for a majority.
+    /// What `--grant-admin` has asked for. Its token can read here while the change waits for a majority.
     granted: OnceLock<grant::Request>,
 }
 
-/// Who asks, after it was found to be allowed. Only [`Access::judge`] makes one.
+/// An authorized caller. Only [`Access::authorize`] creates one.
 #[derive(Clone, Debug)]
 pub struct Caller {
     /// Whose rules apply. `None`: there are none that could refuse it.
     principal: Option<PrincipalName>,
-    /// The name that it has shown where it needed none, for the audit log.
+    /// The name that it presented although none was required, for the audit log.
     shown: Option<PrincipalName>,
 }
 
-/// A command of a caller that was judged.
+/// A command from an authorized caller.
 #[derive(Debug)]
 pub struct Judged<A> {
     pub(super) command: Command,
@@ -102,7 +102,7 @@ impl Caller {
     /// Who has made a change.
     fn author(&self) -> &str {
         let name = self.principal.as_ref().or(self.shown.as_ref());
-        name.map_or("a caller without a name", PrincipalName::as_str)
+        name.map_or("an anonymous caller", PrincipalName::as_str)
     }
 
     /// The command on behalf of this caller.
@@ -118,7 +118,7 @@ impl Caller {
         Judged { command, answer: R::answer }
     }
 
-    /// Its name. `None` where nobody has to have one.
+    /// Its name. `None` if authentication isn't required.
     #[must_use]
     pub fn name(&self) -> Option<&str> {
         self.principal.as_ref().map(PrincipalName::as_str)
@@ -157,7 +157,7 @@ impl Access {
         Ok(read)
     }
 
-    /// Lets another node know that a node calls it.
+    /// Identifies a call to another node as coming from a node.
     pub fn sign<T>(&self, context: &Context, request: &mut Request<T>) {
         let header = self.table(context).ok().and_then(|table| table.node_header.clone());
         if let Some(header) = header {
@@ -165,7 +165,7 @@ impl Access {
         }
     }
 
-    /// The time on the wall, for what lasts until then.
+    /// Wall-clock time, for expiry.
     #[must_use]
     pub fn wall_ms(&self) -> u64 {
         self.clock.wall_ms()
@@ -191,7 +191,7 @@ impl Access {
     ///
     /// # Errors
     /// `NOT_AUTHENTICATED` or `NOT_ALLOWED`. Neither depends on the logs that the request names.
-    pub fn judge(
+    pub fn authorize(
         &self,
         context: &Context,
         credentials: &Credentials,
@@ -258,8 +258,8 @@ impl Access {
                 ErrorKind::Unavailable,
                 format!(
                     "this node can't prove that its rules are younger than {age} s \
-                     (auth.max_rules_age_s), because it does not reach the leader of group 0; ask \
-                     another node. Only those in its auth.administrators can still read here"
+                     (auth.max_rules_age_s), because it can't reach the leader of group 0; ask \
+                     another node. Only principals in its auth.administrators can still read here"
                 ),
             ));
         }
@@ -274,10 +274,10 @@ impl Access {
         }
     }
 
-    /// Takes a command out of its principal's share.
+    /// Charges a command to its principal's quota.
     ///
     /// # Errors
-    /// The share of this second is used up.
+    /// This second's quota is used up.
     pub(super) fn charge(&self, context: &Context, command: &Command) -> Result<(), ApiError> {
         let Command::As { principal, command } = command else { return Ok(()) };
         if !matches!(**command, Command::Append(_) | Command::Step { .. }) {

@@ -1,6 +1,7 @@
 //! What each request does, and to which logs. A request without an entry here can't be served,
-//! because no handler gets it. The exceptions are `Join` and `JoinByName`: a new node has no principal, and
-//! the secret of its join token is judged instead, or its certificate (`crate::api::join`).
+//! because no handler gets it. The exceptions are `Join` and `JoinByName`: a new node has no
+//! principal, and the secret of its join token is checked instead, or its certificate
+//! (`crate::api::join`).
 
 use quorate_proto::{admin::v1 as admin, v1 as wire};
 use quorate_state_machine::access::Action;
@@ -8,13 +9,13 @@ use quorate_state_machine::access::Action;
 /// An action, and the log that it concerns; `None`: the cluster.
 pub type Need<'a> = (Action, Option<&'a str>);
 
-/// A request that can be judged.
+/// A request that can be authorized.
 pub trait Needs {
-    /// Adds everything that the caller has to be allowed. Nothing: everybody may send it who has a
-    /// name.
+    /// Adds every permission that the caller needs. If there is none, any authenticated caller may
+    /// send the request.
     fn needs<'a>(&'a self, needs: &mut Vec<Need<'a>>);
 
-    /// An action that is as good as those, on the same logs.
+    /// An action that is also sufficient, on the same logs.
     fn instead(&self) -> Option<Action> {
         None
     }
@@ -77,7 +78,7 @@ needs! {
     admin::ExplainAccessRequest => Access;
 }
 
-/// Whoever appends has to know the log's incarnation, and gets its offsets with each answer.
+/// A writer has to know the log's incarnation, and gets its offsets with each answer.
 impl Needs for wire::DescribeLogRequest {
     fn needs<'a>(&'a self, needs: &mut Vec<Need<'a>>) {
         needs.push((Action::Read, Some(self.name.as_str())));

@@ -1,5 +1,5 @@
-//! Which ports of the node everybody can use who reaches them: `Status`, a metric and the log tell it
-//! for as long as it lasts.
+//! Which of the node's ports are open to anyone who can reach them. `Status`, a metric and the log
+//! report this for as long as it lasts.
 
 use std::{sync::Arc, time::Duration};
 
@@ -8,10 +8,10 @@ use quorate_proto::admin::v1::OpenPort;
 use super::{Access, Context};
 use crate::runtime::{self, Instant};
 
-/// Between two looks at the ports.
-const LOOK_EVERY: Duration = Duration::from_secs(5);
+/// Time between checks of the ports.
+const CHECK_EVERY: Duration = Duration::from_secs(5);
 
-/// Between two log lines about the same ports.
+/// Time between log lines about the same ports.
 const REMIND: Duration = Duration::from_secs(24 * 3_600);
 
 /// Who can use a port.
@@ -21,12 +21,12 @@ pub struct Port {
     pub name: &'static str,
     /// It accepts connections without TLS.
     pub plaintext: bool,
-    /// It serves callers that are no principal.
+    /// It serves unauthenticated callers.
     pub anonymous: bool,
 }
 
 impl Port {
-    /// Whether everybody can use it who reaches it.
+    /// Whether anyone who can reach it can use it.
     #[must_use]
     pub fn is_open(&self) -> bool {
         self.plaintext || self.anonymous
@@ -40,8 +40,8 @@ impl Port {
     }
 }
 
-/// Peers are told apart by their certificates, and what the HTTP port shows is no secret: only clients
-/// are principals.
+/// Peers are told apart by their certificates, and what the HTTP port shows is not secret: only
+/// clients are principals.
 fn ports(plaintext: bool, anonymous: bool) -> [Port; 3] {
     let port = |name, anonymous| Port { name, plaintext, anonymous };
     [port("client", anonymous), port("peer", false), port("http", false)]
@@ -100,7 +100,7 @@ pub async fn report(context: Arc<Context>, local: bool) {
             None => {}
         }
         // An error is the usual end of the pause.
-        let _ = runtime::timeout(LOOK_EVERY, context.stop.cancelled()).await;
+        let _ = runtime::timeout(CHECK_EVERY, context.stop.cancelled()).await;
     }
 }
 

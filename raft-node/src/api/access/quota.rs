@@ -1,4 +1,4 @@
-//! Limits on how much a principal appends at this node.
+//! Quotas on how much a principal appends at this node.
 
 use std::{collections::HashMap, time::Duration};
 
@@ -9,7 +9,7 @@ use quorate_state_machine::access::{PrincipalName, Quotas};
 use super::super::errors::ApiError;
 use crate::clock::BootInstant;
 
-/// What is left of a second's share. Below zero after a batch that was larger than the rest.
+/// What is left of a second's quota. Below zero after a batch that was larger than the rest.
 struct Rest {
     appends: f64,
     bytes: f64,
@@ -21,7 +21,7 @@ struct Rest {
 pub(super) struct Spent(Mutex<HashMap<PrincipalName, Rest>>);
 
 impl Spent {
-    /// Takes an append of `bytes` out of the principal's share, or refuses it.
+    /// Charges an append of `bytes` to the principal's quota, or refuses it.
     pub(super) fn charge(
         &self,
         principal: &PrincipalName,
@@ -47,7 +47,7 @@ impl Spent {
             bytes: refill(rest.bytes, per_byte),
             at: now,
         };
-        // An append needs a whole one. Bytes may be owed, or a large batch would never be taken.
+        // An append needs a whole token. Bytes may go into debt, or a large batch would never be accepted.
         for (name, left, needed, limit) in [
             ("appends_per_s", rest.appends, 1.0 - 1e-6, appends),
             ("bytes_per_s", rest.bytes, f64::MIN_POSITIVE, per_byte),
@@ -55,7 +55,7 @@ impl Spent {
             if left < needed {
                 let wait = Duration::from_secs_f64((1.0 - left).max(1.0) / limit);
                 let message = format!(
-                    "{principal} may append no more at the moment: {name} is {limit}. The append had \
+                    "{principal} has reached its append quota: {name} is {limit}. The append had \
                      no effect; try again after a moment"
                 );
                 let mut error = ApiError::of(ErrorKind::ResourceExhausted, message)
@@ -83,13 +83,13 @@ mod tests {
             let tries = (from..to).step_by(10);
             tries.filter(|ms| spent.charge(&name, quotas, bytes, at(*ms)).is_ok()).count()
         };
-        // The whole share at once, and then as it grows again.
+        // The whole quota at once, and then as it refills.
         assert_eq!(accepted(1_000, 1_010, few, 1), 1);
         assert_eq!(accepted(1_010, 11_010, few, 1), 2 + 30);
         let refused = spent.charge(&name, few, 1, at(11_010)).unwrap_err();
         assert_eq!((refused.0.limit.as_str(), refused.0.limit_value), ("appends_per_s", 3));
         assert!(refused.0.retry_after_ms > 0);
-        // A batch of three seconds' bytes is taken, and paid for afterwards.
+        // A batch of three seconds' bytes is accepted, and paid for afterwards.
         let bytes = Quotas { bytes_per_s: Some(1_000), ..Quotas::default() };
         assert_eq!(accepted(20_000, 32_000, bytes, 3_000), 5);
         assert_eq!(accepted(32_000, 33_000, Quotas::default(), 1 << 30), 100);

@@ -18,9 +18,9 @@ pub(super) struct Table {
     /// Calls without a principal are refused.
     pub enforced: bool,
     pub principals: HashMap<PrincipalName, Principal>,
-    /// Hash of what nodes show.
+    /// Hash of the secret that nodes present.
     pub node_token: Option<[u8; 32]>,
-    /// What this node shows to others.
+    /// The secret that this node presents to others.
     pub node_header: Option<AsciiMetadataValue>,
     /// By the hash of the token.
     pub tokens: HashMap<[u8; 32], (PrincipalName, TimestampMs)>,
@@ -44,7 +44,7 @@ impl Table {
         Ok(this)
     }
 
-    /// Whose token somebody else would get by these changes.
+    /// The owner of a token that these changes would give to another principal.
     pub(super) fn robbed(&self, changes: &[(PrincipalName, Option<Principal>)]) -> Option<&str> {
         changes.iter().find_map(|(name, new)| {
             let tokens = new.iter().flat_map(|new| &new.tokens);

@@ -42,7 +42,7 @@ impl ApiError {
         Self(Box::new(Refusal::of(kind).detail(message)))
     }
 
-    /// The same for a write. `effect` is unknown if the write was under way when it was refused.
+    /// The same for a write. `effect` is unknown if the write was in flight when it was refused.
     pub(super) fn of_write(kind: ErrorKind, effect: Effect, message: impl Into<String>) -> Self {
         let refusal = match effect {
             Effect::Unknown => Refusal::of(kind).in_doubt(),
@@ -58,7 +58,7 @@ impl ApiError {
         self
     }
 
-    /// The same, for a limit on what the node does at a time: there is room again in a moment.
+    /// The same, for a concurrency limit: capacity frees up in a moment.
     pub(super) fn overloaded(self, name: &str, value: u64) -> Self {
         let mut error = self.limited_by(name, value);
         error.0.retry_after_ms = OVERLOAD_RETRY_MS;
@@ -192,8 +192,8 @@ impl ApiError {
     pub fn shutting_down() -> Self {
         Self::of(
             ErrorKind::ShuttingDown,
-            "this node is shutting down and takes no new requests. Requests without an answer had \
-             no effect: send them to another node",
+            "this node is shutting down and accepts no new requests. Requests without an answer \
+             had no effect: send them to another node",
         )
     }
 
@@ -232,7 +232,7 @@ impl ApiError {
         error
     }
 
-    /// This node will never learn what became of a write.
+    /// This node will never learn the outcome of a write.
     pub fn write_lost(why: &str) -> Self {
         Self::of_write(
             ErrorKind::Unavailable,

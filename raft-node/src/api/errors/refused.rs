@@ -42,7 +42,7 @@ pub fn refused(group: GroupId, outcome: &Outcome, refused: &Refused) -> ApiError
         | Refused::Undecodable(_)
         | Refused::LastAdministrator
         | Refused::TooManyPrincipals { .. } => ErrorKind::Invalid,
-        // Calls without a principal were judged before the cluster had its rules (`api::access`).
+        // Calls without a principal were authorized before the cluster had its rules (`api::access`).
         Refused::NotAllowed { principal: None, .. } => ErrorKind::Unavailable,
         Refused::NotAllowed { .. } | Refused::Protected { .. } => ErrorKind::NotAllowed,
         Refused::AccessChanged { .. } => ErrorKind::Conflict,
@@ -55,7 +55,7 @@ pub fn refused(group: GroupId, outcome: &Outcome, refused: &Refused) -> ApiError
     };
     let message = match refused {
         Refused::NotAllowed { principal: None, .. } => {
-            "the cluster began to ask who calls while this request was on its way; send it again"
+            "the cluster began to require authentication while this request was in flight; send it again"
                 .into()
         }
         _ => refused.to_string(),
@@ -70,7 +70,7 @@ pub fn refused(group: GroupId, outcome: &Outcome, refused: &Refused) -> ApiError
         }
         Refused::TooManyLogs { limit } => {
             error = error.limited_by("MAX_LOGS_PER_GROUP", *limit);
-            // Unlike other exhausted resources, logs don't end by themselves.
+            // Unlike other exhausted resources, the number of logs doesn't fall with time.
             error.0.retryable = false;
         }
         Refused::TooManyCursors { what, limit, .. } => error = error.limited_by(what, *limit),

@@ -1,8 +1,7 @@
-//! Nodes that join by their name. The leader of group 0 decides
-//! (`crate::join::newcomer`) and adds the new node to group 0 before it answers: a
-//! change of the members can't be made by two leaders, so no id is given twice. In the same step the node
-//! whose place it takes leaves. From then on the members list of group 0 says what remains to be done, and
-//! whoever leads group 0 does it.
+//! Nodes that join by their name. The leader of group 0 decides (`crate::join::newcomer`) and adds
+//! the new node to group 0 before it answers: a change of the members can't be made by two leaders,
+//! so no id is given twice. In the same step the node that it replaces leaves. From then on the
+//! members list of group 0 says what remains to be done, and whoever leads group 0 does it.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -40,13 +39,13 @@ use crate::{
     runtime,
 };
 
-/// Between two looks at the members list.
-const LOOK: Duration = Duration::from_millis(500);
+/// Time between checks of the members list.
+const CHECK_EVERY: Duration = Duration::from_millis(500);
 
-/// What decides about nodes that join by their name.
+/// The rules for nodes that join by name.
 pub(super) struct Rules {
     replace_after: Duration,
-    /// Whether new nodes have to show certificates.
+    /// Whether new nodes must present certificates.
     has_certificates: bool,
     /// Whether there are principals, by the configuration.
     has_administrators: bool,
@@ -106,7 +105,8 @@ pub(super) fn newcomer(request: JoinByNameRequest) -> Result<Newcomer, ApiError>
     let address = NodeAddress { peer: request.peer_address, client: request.client_address };
     let old = (request.rebuild && request.old_node_id > 0).then_some(request.old_node_id);
     if !request.certificate_request.is_empty() && nonce != nonce_of(&request.certificate_request) {
-        // The new node is called back and shows the nonce: this way the certificate is for its key.
+        // The new node is called back and returns the nonce, which proves that the certificate is
+        // for its key.
         return Err(ApiError::invalid(
             "the nonce does not belong to the request for a certificate",
         ));
@@ -147,7 +147,7 @@ impl Joining {
         }
         if !request.cluster_id.is_empty() && request.cluster_id != self.context.cluster[..] {
             let cluster = Uuid::from_bytes(self.context.cluster);
-            let why = format!("this is cluster {cluster}, and cluster_id names another one");
+            let why = format!("this is cluster {cluster}, and cluster_id names a different one");
             return Err(ApiError::invalid(why).into());
         }
         let newcomer = newcomer(request)?;
@@ -155,8 +155,8 @@ impl Joining {
         self.call_newcomer(&newcomer).await?;
         let node = self.give_id(&newcomer).await?;
         let nodes = members::wire(&self.context, group.members()).nodes;
-        // Without the members: a new node that knows them before it has their list would take them for
-        // removed.
+        // Without the members: a new node that knows them before it has their list would consider
+        // them removed.
         let past_members = self.past_members.all().difference(&self.members()).copied().collect();
         let place = NodePlace {
             cluster_id: self.context.cluster.to_vec().into(),
@@ -173,7 +173,7 @@ impl Joining {
         self.context.replicas.first().group()
     }
 
-    /// A cluster that wants to know its callers needs certificates to know its new nodes.
+    /// A cluster that requires authentication needs certificates to authenticate new nodes.
     fn check_open(&self) -> Result<(), ApiError> {
         let rules = &self.rules;
         let is_closed =
@@ -183,14 +183,14 @@ impl Joining {
         }
         Err(ApiError::of(
             ErrorKind::NotAuthenticated,
-            "this cluster has principals, but its nodes have no certificates (tls.certificate) by which \
-             they could recognise a new one: add the node with `quorate member add`",
+            "this cluster has principals, but its nodes have no certificates (tls.certificate) \
+             with which to authenticate a new one: add the node with `quorate member add`",
         ))
     }
 
-    /// Calls the new node back at both addresses. With certificates, it has to show one that is valid for
-    /// the address and names no node: one that does belongs to that node's id. If that is the id that it gives
-    /// up, it may.
+    /// Calls the new node back at both addresses. With certificates, it must present one that is
+    /// valid for the address and names no node: one that does belongs to that node's id. The
+    /// exception is the id that it is replacing.
     async fn call_newcomer(&self, newcomer: &Newcomer) -> Result<(), ApiError> {
         /// No node has it.
         const NONE: NodeId = 0;
@@ -209,9 +209,9 @@ impl Joining {
             };
             let advice = match (self.rules.has_certificates, newcomer.old) {
                 (true, None) => {
-                    ". Its certificate has to be valid for this address, and to name no node id"
+                    ". Its certificate must be valid for this address, and must not name a node id"
                 }
-                (true, Some(_)) => ". It has to show the certificate of the node that it was",
+                (true, Some(_)) => ". It must present the certificate of the node that it replaces",
                 (false, _) => "",
             };
             return Err(not_now(format!(
@@ -244,8 +244,8 @@ impl Joining {
         if let Some(old) = newcomer.old.filter(|old| !replaces.contains(old)) {
             // It was called with the certificate of a node that has nothing to do with this place.
             let why = format!(
-                "node {old} is no member of the cluster any more. Add this machine as a new node, with an \
-                 empty data directory"
+                "node {old} is no longer a member of the cluster. Add this machine as a new node, \
+                 with an empty data directory"
             );
             return Err(not_now(why));
         }
@@ -283,7 +283,7 @@ impl Joining {
         // When a line about a node was written last.
         let mut logged = BTreeMap::new();
         while !self.context.stop.is_cancelled() {
-            runtime::sleep(LOOK).await;
+            runtime::sleep(CHECK_EVERY).await;
             let group = self.first_group();
             if group.role() != Role::Leader {
                 continue;
@@ -306,7 +306,7 @@ impl Joining {
                             node,
                             name,
                             silent_s,
-                            "the new node has no vote in all groups yet: {why}"
+                            "the new node is not yet a voter in all groups: {why}"
                         );
                         *noted = runtime::now();
                     }
@@ -332,7 +332,7 @@ impl Joining {
         missing
     }
 
-    /// Removes a node whose place was taken from another group.
+    /// Removes a replaced node from another group.
     async fn remove(&self, group: &Group, old: NodeId) -> Result<(), String> {
         let leader = group.leader().ok_or("it has no leader")?;
         let channel = self.dialer.channel(&leader.client_address, CONNECT);

@@ -9,7 +9,7 @@ use crate::{
     membership::{change::Members, past::PastMembers},
 };
 
-/// JSON readers keep higher numbers inexactly.
+/// JSON readers lose precision above this.
 const HIGHEST: NodeId = 1 << 53;
 
 /// The id after all that are or were in use. `first`: the members of group 0.

@@ -1,5 +1,6 @@
-//! What is special about a node that is rebuilt (`crate::node::rebuild`): its operator is about to put its data
-//! away, so every group must have a majority without it; and its certificate may name its old id.
+//! What is special about a node that is rebuilt (`crate::node::rebuild`): its operator is about to
+//! discard its data, so every group must have a majority without it; and its certificate may name
+//! its old id.
 
 use std::time::Duration;
 
@@ -44,8 +45,9 @@ impl Joining {
         Ok(answer)
     }
 
-    /// Checks for each other group what the change of group 0 checks itself: that it has a majority without
-    /// `old`. Its leader knows how far the replicas are, and this node who is alive (`heard`).
+    /// Checks for each other group what the change of group 0 checks itself: that it has a majority
+    /// without `old`. Its leader knows the replicas' progress, and this node knows which are alive
+    /// (`heard`).
     pub(super) async fn go_on_without(&self, old: NodeId, heard: &Members) -> Result<(), ApiError> {
         for group in &self.context.replicas.all_groups()?[1..] {
             let no_leader = || not_now(format!("group {} has no leader right now", group.id));
@@ -76,8 +78,8 @@ impl Joining {
     }
 }
 
-/// The members of a group with what its leader's status says about their logs. Who is alive, this node (`own`) knows
-/// from group 0 (`heard`).
+/// The members of a group with what its leader's status says about their logs. This node (`own`)
+/// knows from group 0 which members are alive (`heard`).
 fn as_its_leader_knows(
     mut members: Members,
     status: &GroupStatus,

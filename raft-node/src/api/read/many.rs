@@ -155,7 +155,7 @@ async fn read_one(
     deadline: Deadline,
 ) -> Result<Answer, ApiError> {
     let request = read.ok_or_else(|| ApiError::invalid("the tagged read has no `read`"))?;
-    context.access.judge(context, credentials, &request)?;
+    context.access.authorize(context, credentials, &request)?;
     Ok(match serve::read_at_once(context, &request, deadline).await? {
         Ok(whole) => Answer::Ok(whole),
         Err(instead) => Answer::CallRead(instead.into()),

@@ -208,7 +208,7 @@ impl Tail {
             return Err(ApiError::shutting_down());
         }
         self.replica.check_present()?;
-        self.context.access.judge(&self.context, &self.credentials, &self.request).map(drop)
+        self.context.access.authorize(&self.context, &self.credentials, &self.request).map(drop)
     }
 
     /// Sends the records of a view. `None`: all were sent.

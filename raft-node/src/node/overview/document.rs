@@ -48,7 +48,7 @@ struct Node {
     uptime_ms: Option<u64>,
     free_bytes: Option<u64>,
     disk_bytes: Option<u64>,
-    /// When its certificate ends.
+    /// When its certificate expires.
     certificate_ms: Option<u64>,
     groups: Vec<Group>,
 }
@@ -216,7 +216,7 @@ impl Document {
             now_ms,
             cluster: Uuid::from_bytes(cluster),
             node: node_id,
-            verdict: verdict::judge(now_ms, &groups(answers, &alarms), &missing, &alarms),
+            verdict: verdict::summarize(now_ms, &groups(answers, &alarms), &missing, &alarms),
             nodes: answers.iter().map(|answer| node(answer, committed)).collect(),
             leader_changes: changes
                 .update(recent.clone().flat_map(|recent| &recent.leader_changes)),

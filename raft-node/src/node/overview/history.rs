@@ -18,7 +18,7 @@ const LEADER_SUMS: [&str; 3] = ["appends", "bytes", "refused"];
 /// The count to which every running node contributes. All other series are times, of which the worst counts.
 const READS: &str = "reads";
 
-/// A node whose clock differs by more is taken to speak of the same moment.
+/// A node whose clock differs by more than this is assumed to report the same moment.
 const SKEW: usize = 10;
 
 /// One value a second for each series.
@@ -105,7 +105,7 @@ impl History {
         Self { until_ms, step_ms: STEP_MS, series: series.collect() }
     }
 
-    /// Only what came after a moment.
+    /// Only the values after a given time.
     pub(super) fn after(&self, since_ms: u64) -> Self {
         let new = self.until_ms.saturating_sub(since_ms).div_ceil(STEP_MS) as usize;
         let cut = |values: &Vec<f32>| values[values.len().saturating_sub(new)..].to_vec();

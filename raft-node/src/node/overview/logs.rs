@@ -11,7 +11,7 @@ use crate::runtime::Instant;
 /// Logs that are shown.
 const SHOWN: usize = 20;
 
-/// Rates are those of the time since the last look, if that is not too short.
+/// Rates cover the time since the last check, unless that is too short.
 const LEAST: Duration = Duration::from_secs(2);
 
 /// A log that no leader reports, as during an election, keeps its baseline for this long.

@@ -1,4 +1,4 @@
-//! Asks all nodes how they are, for the status page.
+//! Collects the state of all nodes, for the status page.
 //!
 //! - `verdict`: the answer in words.
 //! - `history`: joins the last 15 minutes of all nodes.
@@ -6,8 +6,8 @@
 //! - `cursors`: the cursors that lag most.
 //! - `document`: what the page shows, as JSON.
 //!
-//! Each node is asked through its port for clients, as an operator would ask it. Whoever looks at the page of
-//! a node that is cut off sees the cluster as that node does.
+//! Each node is asked through its port for clients, as an operator would ask it. The page of a
+//! partitioned node shows the cluster as that node sees it.
 mod cursors;
 mod document;
 mod history;
@@ -38,7 +38,7 @@ use crate::{
 /// Longest wait for a node.
 const CALL: Duration = Duration::from_secs(2);
 
-/// Answers are used for so long: however many people look, each node is asked once a second.
+/// Answers are cached for this long, so each node is asked once a second however many pages are open.
 const FRESH: Duration = Duration::from_millis(900);
 
 /// A node's answers; `None`: there was none.

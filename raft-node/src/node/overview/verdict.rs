@@ -30,11 +30,11 @@ pub(super) struct Group {
 }
 
 impl Group {
-    fn lacks_room(self) -> bool {
+    fn lacks_space(self) -> bool {
         full::refuses_appends(self.leader_is_full, self.full, self.voters)
     }
 
-    /// Voters that may still fail; `None`: too many are missing already.
+    /// Voters that may still fail; `None`: too many are already down.
     fn spare(self) -> Option<usize> {
         self.up.checked_sub(self.voters / 2 + 1)
     }
@@ -93,8 +93,8 @@ fn degraded(cause: &str, spare: Option<usize>) -> Verdict {
     because("warning", cause, &format!(". Appends work, {effect}."))
 }
 
-/// Judges all groups by the one that is worst off.
-pub(super) fn judge(
+/// The verdict for all groups is that of the worst one.
+pub(super) fn summarize(
     now_ms: u64,
     groups: &[Group],
     missing: &[Missing],
@@ -102,11 +102,11 @@ pub(super) fn judge(
 ) -> Verdict {
     let say = |level, text| Verdict { level, text };
     let Some(worst) = groups.iter().min_by_key(|group| (group.spare(), group.has_leader)) else {
-        let text = "This node is in no cluster yet. It waits until the first nodes all run.";
+        let text = "This node is in no cluster yet. It is waiting for all initial nodes to be up.";
         return say("warning", text.to_owned());
     };
     let failed =
-        groups.iter().filter(|g| g.spare().is_none() || !g.has_leader || g.lacks_room()).count();
+        groups.iter().filter(|g| g.spare().is_none() || !g.has_leader || g.lacks_space()).count();
     let appends_fail = match (failed, groups.len()) {
         (failed, all) if failed < all => format!(", so appends to {failed} of {all} groups fail."),
         _ => ", so appends fail.".to_owned(),
@@ -117,7 +117,7 @@ pub(super) fn judge(
         let cause = format!("{gone} of {} nodes {verb} down", worst.voters);
         return because("critical", &cause, &appends_fail);
     };
-    if groups.iter().any(|group| group.lacks_room()) {
+    if groups.iter().any(|group| group.lacks_space()) {
         return because("critical", &full_disks(alarms), &appends_fail);
     }
     let and_down = |cause: String| match missing {
@@ -289,11 +289,11 @@ mod tests {
                 &[],
                 &[],
                 "warning",
-                "This node is in no cluster yet. It waits until the first nodes all run.",
+                "This node is in no cluster yet. It is waiting for all initial nodes to be up.",
             ),
         ];
         for (groups, missing, alarms, level, text) in table {
-            let verdict = judge(NOW, groups, missing, alarms);
+            let verdict = summarize(NOW, groups, missing, alarms);
             assert_eq!((verdict.level, verdict.text.as_str()), (*level, *text));
         }
     }

@@ -1,8 +1,8 @@
-//! `membership.auto_replace`: a node whose data was proved to be wrong gets everything anew from the others, without
-//! an operator. The process starts anew for that, because only then nothing has the old data open.
+//! `membership.auto_replace`: a node whose data was proved to be wrong copies all data from the
+//! others, without an operator. The process restarts first, so that nothing has the old data open.
 //!
-//! It waits until the others are a majority that is up to date. Damage that comes back within a day is left to the
-//! operator: the machine changes bits.
+//! It waits until the others are a majority that is up to date. Damage that comes back within a day
+//! is left to the operator: the machine is corrupting data.
 
 use std::{fs, io, path::Path, time::Duration};
 
@@ -18,22 +18,22 @@ use crate::{
     runtime,
 };
 
-/// Contains the damage that a start has found. One that differs has a file of its own.
+/// Contains the damage that a start has found. A replica that differs from the others uses another file.
 const FILE: &str = "DAMAGED";
 
-/// Between two times that a node is rebuilt by itself.
+/// Minimum time between automatic rebuilds.
 const DAY: Duration = Duration::from_secs(86_400);
 
-/// Between two attempts, while the others are no majority.
+/// Pause between attempts while the others don't form a majority.
 const PAUSE: Duration = Duration::from_secs(30);
 
-/// Has the process start anew, after the reason was noted.
+/// Records the reason, and makes the process restart.
 pub(in crate::node) fn prepare(fatal: Fatal, data_dir: &Path) -> Fatal {
     let path = data_dir.join(FILE);
     match durable::write(&path, format!("{}\n", fatal.message).as_bytes()) {
         Ok(()) => Fatal { start_again: true, ..fatal },
         Err(error) => {
-            tracing::error!(path = %path.display(), %error, "can't note the damage: rebuild this node");
+            tracing::error!(path = %path.display(), %error, "can't record the damage: rebuild this node");
             fatal
         }
     }
@@ -44,7 +44,7 @@ pub(in crate::node) fn forget(data_dir: &Path) {
     let path = data_dir.join(FILE);
     match fs::remove_file(&path) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => {
-            tracing::warn!(path = %path.display(), %error, "can't remove what is outdated: do it by hand");
+            tracing::warn!(path = %path.display(), %error, "can't remove an outdated file: remove it by hand");
         }
         _ => {}
     }
@@ -75,17 +75,18 @@ pub(in crate::node) async fn run(config: &Config) -> Result<(), Fatal> {
         return Err(Fatal::new(
             ExitCode::Config,
             format!(
-                "the data of this node is wrong again ({why}), less than a day after it was rebuilt by \
-                 itself. Check the disk and the memory of this machine, then use `quorate-node rebuild`"
+                "the data of this node is wrong again ({why}), less than a day after it was \
+                 rebuilt automatically. Check the disk and the memory of this machine, then use \
+                 `quorate-node rebuild`"
             ),
         ));
     }
-    tracing::warn!("this node is rebuilt by itself (membership.auto_replace): {why}");
+    tracing::warn!("this node is being rebuilt automatically (membership.auto_replace): {why}");
     loop {
         let progress = |why: &str| tracing::info!("waiting for the others: {why}");
         match rebuild(config, &[], Fate::Keep, Cause::Itself(now_ms), progress).await {
             Ok(done) => {
-                tracing::warn!("{done}. Delete that when you have found the cause");
+                tracing::warn!("{done}. Delete it when you have found the cause");
                 return Ok(());
             }
             Err(fatal) if fatal.code == ExitCode::NotYet => tracing::warn!("{fatal}"),

@@ -146,13 +146,13 @@ pub(super) struct Staged([Replacement; 2]);
 impl Staged {
     /// Puts them where the old ones were.
     pub(super) fn install(mut self) -> Result<(), IdentityError> {
-        // From here on the node needs them, also if this fails.
+        // From here on the node needs them, even if this fails.
         self.0.iter_mut().for_each(|file| file.is_needed = true);
         self.0.into_iter().try_for_each(Replacement::install)
     }
 }
 
-/// A file that takes the place of another one, with the same owner and permissions.
+/// A file that replaces another, with the same owner and permissions.
 struct Replacement {
     path: PathBuf,
     new: PathBuf,
@@ -162,7 +162,7 @@ struct Replacement {
 
 impl Replacement {
     fn prepare(path: &Path) -> io::Result<Self> {
-        // A link stays one.
+        // A symbolic link stays a link.
         let path = fs::canonicalize(path)?;
         let old = fs::metadata(&path)?;
         let new = staged(&path);

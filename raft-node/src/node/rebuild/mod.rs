@@ -1,12 +1,12 @@
-//! `quorate-node rebuild`: gives up the data of a node that does not run, and gets it a new place in its cluster. At
-//! its next start it is empty, and gets everything from the others.
+//! `quorate-node rebuild`: discards the data of a stopped node, and gets it a new place in its
+//! cluster. At its next start it is empty, and copies all data from the others.
 //!
 //! 1. Everything that can fail on this machine is prepared: the data directory, the ports, the certificate.
 //! 2. The others are asked for the place. The leader refuses as long as there is no majority without this node that
 //!    is up to date (`crate::api::join`). In the same step as it gives a new id, the old one leaves.
-//! 3. Only then the old data makes room (`crate::membership::given_up`).
+//! 3. Only then is the old data moved or deleted (`crate::membership::given_up`).
 //!
-//! Interrupted in between, the command can be repeated: an id that was never used is given up at once.
+//! If it is interrupted, the command can be repeated: an id that was never used is replaced at once.
 //!
 //! - `automatic`: does this without a command, for a node whose data was proved to be wrong.
 //! - `certificate`: a new one, if the present one names the old id.
@@ -47,16 +47,16 @@ use crate::{
     runtime,
 };
 
-/// For the others to agree. They need a second after a leader was lost.
-const PATIENCE: Duration = Duration::from_secs(10);
+/// Timeout for the others to agree. They need a second after losing a leader.
+const TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Between two rounds of questions.
+/// Pause between rounds of requests.
 const PAUSE: Duration = Duration::from_millis(500);
 
 /// What was done.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Rebuilt {
-    /// The id that was given up, if it is known.
+    /// The old id, if it is known.
     pub old: Option<NodeId>,
     /// The new one.
     pub new: NodeId,
@@ -82,12 +82,12 @@ impl fmt::Display for Rebuilt {
 fn stuck(why: Stuck) -> Fatal {
     match why {
         Stuck::Identity(why) => refused(why),
-        Stuck::NoRoom { .. } => Fatal::new(ExitCode::Config, why.to_string()),
+        Stuck::NoSpace { .. } => Fatal::new(ExitCode::Config, why.to_string()),
     }
 }
 
-/// Where the node was until now: its place, if it has one, and the configuration with it. What is damaged is given
-/// up anyway.
+/// Where the node was until now: its place, if it has one, and the configuration with it. What is
+/// damaged is discarded anyway.
 fn before(config: &Config) -> Result<Config, IdentityError> {
     match place::find(&config.data_dir, config.node_id) {
         Ok(Some(place)) => Ok(place.complete(config.clone())),
@@ -96,7 +96,7 @@ fn before(config: &Config) -> Result<Config, IdentityError> {
     }
 }
 
-/// Who wants it.
+/// Who requested the rebuild.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Cause {
     /// An operator, with the command.
@@ -132,7 +132,7 @@ pub async fn rebuild(
         name: config.name.clone().unwrap_or_else(|| format!("node-{configured}")),
         nonce: certificate.as_ref().map_or_else(Uuid::new_v4, NewCertificate::nonce),
         client: config.advertise_client().to_owned(),
-        // So that nobody takes this node for one without data, and creates a cluster.
+        // So that no other node mistakes this one for an empty node and creates a cluster.
         join: BTreeSet::new(),
     };
     let ports = ReservedPorts::reserve(&config.listen, listen::BIND_TIMEOUT).await?;
@@ -159,7 +159,7 @@ pub async fn rebuild(
         let staged = certificate
             .map(|certificate| certificate.stage(&config, &place, issued))
             .transpose()?;
-        let old = data.make_room(&place, today)?;
+        let old = data.replace_with(&place, today)?;
         staged.map(Staged::install).transpose()?;
         // The node may not be allowed to write next to its configuration.
         let config = Config { cluster_id: place.cluster_id, ..config };
@@ -187,7 +187,7 @@ fn others(config: &Config, ask: &[String], progress: impl Fn(&str)) -> BTreeSet<
     listed.chain(&config.join).filter(|address| *address != own).cloned().collect()
 }
 
-/// Asks for a place until there is one or the time is over.
+/// Asks for a place until there is one or the timeout expires.
 async fn search(
     security: &Security,
     others: &BTreeSet<String>,
@@ -207,7 +207,7 @@ async fn search(
                 Asked::Other(Answer::Waiting(there))
                     if there.nonce.as_bytes()[..] == request.nonce =>
                 {
-                    "it still takes this node for the leader".to_owned()
+                    "it still considers this node the leader".to_owned()
                 }
                 Asked::Other(Answer::Waiting(_)) => "it is in no cluster either".to_owned(),
             };
@@ -215,15 +215,15 @@ async fn search(
         }
         let reasons = reasons.iter().map(|(why, from)| format!("{}: {why}", from.join(", ")));
         let why = reasons.collect::<Vec<_>>().join("; ");
-        if began.elapsed() >= PATIENCE || others.is_empty() {
+        if began.elapsed() >= TIMEOUT || others.is_empty() {
             let none = "this node knows no other: name one with --ask HOST:PORT";
             let why = if others.is_empty() { none } else { &*why };
             return Err(Fatal::new(
                 ExitCode::NotYet,
                 format!(
-                    "the other nodes don't let this one be rebuilt, and its data was not touched ({why}). \
-                     Also, a majority of the cluster has to run and be up to date without this node, because \
-                     what it has is given up"
+                    "the other nodes don't let this one be rebuilt, and its data was not touched \
+                     ({why}). Also, a majority of the cluster has to run and be up to date \
+                     without this node, because its data is discarded"
                 ),
             ));
         }

@@ -3,7 +3,7 @@
 //! | Path | Answer |
 //! |---|---|
 //! | `GET /` | the status page: whether all is well, the nodes, the last 15 minutes, changes of leader, the cursors that lag most, the busiest logs |
-//! | `GET /alarms` | what needs a look in the whole cluster, a line each, or JSON if `Accept` asks for `application/json`; `no alarms` if nothing does |
+//! | `GET /alarms` | the alarms of the whole cluster, one a line, or JSON if `Accept` asks for `application/json`; `no alarms` if there are none |
 //! | `GET /overview` | what the status page shows (JSON); with `?since=MS` (Unix milliseconds) only the newer values of the last 15 minutes |
 //! | `GET /metrics` | OpenMetrics text, or Prometheus's older format if `Accept` prefers it |
 //! | `GET /livez` | 200: the event loop answers |
