@@ -4,16 +4,13 @@ use quorate_proto::v1::{self as wire, ReadFrom, read_from::From};
 use quorate_state_machine::{
     outcome::LogDescription,
     read::StoredBatch,
-    store::ReadView,
-    types::{Incarnation, Offset, TimestampMs},
+    types::{Offset, TimestampMs},
 };
 
-use super::MAX_ANSWER_BYTES;
+use super::{MAX_ANSWER_BYTES, source::Source};
 use crate::{
     api::errors::ApiError,
     observe::{Metrics, metrics::Name},
-    raft::tail_cache::TailCache,
-    read::consistency::ConsistentView,
 };
 
 /// Bytes of batches in one message: large enough to stream at full rate, small enough to interleave
@@ -33,27 +30,29 @@ const _: () = assert!(
     "clients must be able to accept an answer"
 );
 
-/// Counts the records that a refused read came too late for.
+/// Counts the records that were trimmed before a read asked for them.
 pub(super) fn count_missed(metrics: &Metrics, log: &LogDescription, from: Option<ReadFrom>) {
-    if let Some(From::Offset(offset)) = from.and_then(|from| from.from) {
-        metrics.add(Name::ReadMissed, (), log.start_offset.0.saturating_sub(offset));
+    if let Some(From::Offset(offset)) = from.and_then(|from| from.from)
+        && offset < log.start_offset.0
+    {
+        metrics.add(Name::ReadMissed, (), log.start_offset.0 - offset);
     }
 }
 
 /// The first offset of a read. An offset that was trimmed and one beyond the end are different
-/// errors. `seek` finds the first record of a time or later.
+/// errors. `None`: the source can't find the time that was asked for.
 pub(super) fn start_of(
     log: &LogDescription,
     from: Option<ReadFrom>,
     default: Offset,
-    seek: impl FnOnce(TimestampMs) -> Result<Option<Offset>, ApiError>,
-) -> Result<Offset, ApiError> {
+    source: Source<'_>,
+) -> Result<Option<Offset>, ApiError> {
     let (start, next) = (log.start_offset, log.next_offset);
     let offset = match from.and_then(|f| f.from) {
         None => default,
         Some(From::Offset(offset)) => Offset(offset),
         Some(From::Last(n)) => Offset(next.0.saturating_sub(n).max(start.0)),
-        Some(From::TimestampMs(at)) => seek(TimestampMs(at))?.unwrap_or(next).max(start),
+        Some(From::TimestampMs(at)) => return source.seek(TimestampMs(at)),
     };
     if offset < start {
         return Err(ApiError::trimmed(log.name.as_str(), offset.0, start.0, next.0));
@@ -61,15 +60,7 @@ pub(super) fn start_of(
     if offset > next {
         return Err(ApiError::out_of_range(log.name.as_str(), offset.0, start.0, next.0));
     }
-    Ok(offset)
-}
-
-/// Finds a time in a view.
-pub(super) fn seek_in<'a>(
-    view: &'a ReadView,
-    log: &'a LogDescription,
-) -> impl FnOnce(TimestampMs) -> Result<Option<Offset>, ApiError> + 'a {
-    |at| Ok(view.offset_for_timestamp(log, at)?)
+    Ok(Some(offset))
 }
 
 fn on_wire(batch: StoredBatch, from: Offset, to: Offset) -> wire::StoredBatch {
@@ -109,54 +100,19 @@ impl Cursor {
         self.next >= self.end || self.records_left == 0 || self.bytes_left == 0
     }
 
-    /// Reads the batches of the next message.
+    /// Reads the batches of the next message; none at the end. `None`: the source does not have them.
     pub(super) fn step(
         &mut self,
-        view: &ConsistentView,
-        log: &LogDescription,
-        recent: &TailCache,
-        metrics: &Metrics,
-    ) -> Result<Vec<wire::StoredBatch>, ApiError> {
-        if let Some(batches) = self.step_in_memory(log.incarnation, recent, metrics) {
-            return Ok(batches);
+        source: Source<'_>,
+    ) -> Result<Option<Vec<wire::StoredBatch>>, ApiError> {
+        if self.done() {
+            return Ok(Some(Vec::new()));
         }
-        let (end, to, bytes) = self.bounds();
-        let batches = view.state.batches(log.incarnation, self.next, to, bytes)?;
-        metrics.batches_read("disk", batches.len());
-        if batches.is_empty() {
-            return Err(ApiError::corrupt(format!(
-                "log {:?} should have records from offset {} on, but this node has none. Ask \
-                 another node, and have the damage examined with `quorate verify --deep`",
-                log.name.as_str(),
-                self.next
-            )));
-        }
-        Ok(self.advance(batches, end))
-    }
-
-    /// The same without access to the storage; `None` if the next batch is not in memory.
-    pub(super) fn step_in_memory(
-        &mut self,
-        incarnation: Incarnation,
-        recent: &TailCache,
-        metrics: &Metrics,
-    ) -> Option<Vec<wire::StoredBatch>> {
-        let (end, to, bytes) = self.bounds();
-        let batches = recent.batches(incarnation, self.next, to, bytes)?;
-        metrics.batches_read("memory", batches.len());
-        Some(self.advance(batches, end))
-    }
-
-    /// The end of the read, and two limits of the next message: the end of its last batch's start,
-    /// and its bytes.
-    fn bounds(&self) -> (Offset, Offset, usize) {
         let end = Offset(self.end.0.min(self.next.0.saturating_add(self.records_left)));
+        // A message's last batch starts below this offset.
         let to = Offset(end.0.min(self.next.0.saturating_add(MESSAGE_RECORDS)));
-        let bytes = usize::try_from(self.bytes_left).unwrap_or(usize::MAX);
-        (end, to, MESSAGE_BYTES.min(bytes))
-    }
-
-    fn advance(&mut self, batches: Vec<StoredBatch>, end: Offset) -> Vec<wire::StoredBatch> {
+        let bytes = usize::try_from(self.bytes_left).unwrap_or(usize::MAX).min(MESSAGE_BYTES);
+        let Some(batches) = source.batches(self.next, to, bytes)? else { return Ok(None) };
         let last = batches.last().expect("a step has a batch");
         let reached = last.next_offset().min(end);
         let bytes: u64 = batches.iter().map(|b| b.bytes.len() as u64).sum();
@@ -164,7 +120,7 @@ impl Cursor {
         self.records_left = self.records_left.saturating_sub(reached.0 - from.0);
         self.bytes_left = self.bytes_left.saturating_sub(bytes);
         self.next = reached;
-        batches.into_iter().map(|b| on_wire(b, from, end)).collect()
+        Ok(Some(batches.into_iter().map(|b| on_wire(b, from, end)).collect()))
     }
 }
 

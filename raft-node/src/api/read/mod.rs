@@ -1,12 +1,14 @@
 //! `Read`, `ReadMany` and `Tail`, and what they share with the other RPCs that read.
 //!
 //! - `consistency`: what a request requires, and what its answer reports about its freshness.
+//! - `source`: where batches come from.
 //! - `cursor`: which batches go into the next message.
 //! - `serve`, `many`, `tail`: the RPCs.
 mod consistency;
 mod cursor;
 mod many;
 mod serve;
+mod source;
 mod tail;
 
 use std::pin::Pin;

@@ -12,8 +12,10 @@ use tonic::Status;
 
 use super::{
     AHEAD, Answers, Found, LogQuery,
-    cursor::{Cursor, count_missed, or_unlimited, seek_in, start_of},
-    find, header, stream_of,
+    cursor::{Cursor, count_missed, or_unlimited, start_of},
+    find, header,
+    source::{COMPLETE, Source},
+    stream_of,
 };
 use crate::{
     api::{
@@ -46,7 +48,8 @@ pub(in crate::api) async fn read(
     let replica = context.replicas.get(group).map_err(ApiError::from)?;
     let (sender, receiver) = mpsc::channel(AHEAD);
     runtime::spawn(async move {
-        let recent = replica.group().recent();
+        let source =
+            Source::memory(&context, &replica, log.incarnation).with_state(&view.state, &log);
         let mut last_call = LastCall::for_reads(&context);
         let mut message = Ok(first);
         loop {
@@ -56,7 +59,7 @@ pub(in crate::api) async fn read(
             }
             let batches = match futures::poll!(pin!(last_call.over())) {
                 Poll::Ready(()) => Err(ApiError::shutting_down()),
-                Poll::Pending => cursor.step(&view, &log, recent, &context.metrics),
+                Poll::Pending => cursor.step(source).map(|batches| batches.expect(COMPLETE)),
             };
             message = batches
                 .map(|batches| ReadResponse { batches, ..ReadResponse::default() })
@@ -101,56 +104,35 @@ async fn begin(
 ) -> Result<(ReadResponse, Option<Rest>), ApiError> {
     let consistency = request.consistency.clone();
     let query = LogQuery { group, name, consistency, incarnation: request.incarnation };
-    let quick =
-        |shown: &Provenance, log: &LogDescription| at_once(context, group, request, shown, log);
-    let (view, log) = match find(context, query, deadline, quick).await? {
+    let replica = context.replicas.get(group)?;
+    // The first message and the cursor after it. `None`: the source lacks something.
+    let first = |source: Source<'_>, shown: &Provenance, log: &LogDescription| {
+        let from = start_of(log, request.from, log.start_offset, source);
+        let refused = |error: ApiError| error.decided_by(header(context, group, shown, Some(log)));
+        let Some(from) = from.map_err(refused)? else { return Ok(None) };
+        let mut cursor = cursor_of(request, log, from)?;
+        let Some(batches) = cursor.step(source)? else { return Ok(None) };
+        // Made after the records were read, because it states the age as of now.
+        let header = Some(header(context, group, shown, Some(log)));
+        Ok::<_, ApiError>(Some((
+            ReadResponse { header, batches, ..ReadResponse::default() },
+            cursor,
+        )))
+    };
+    // Most reads of new records are one message from memory. Errors are left to the view.
+    let from_memory = |shown: &Provenance, log: &LogDescription| {
+        let (whole, cursor) =
+            first(Source::memory(context, &replica, log.incarnation), shown, log).ok()??;
+        cursor.done().then_some(whole)
+    };
+    let (view, log) = match find(context, query, deadline, from_memory).await? {
         Found::Answer(whole) => return Ok((whole, None)),
         Found::View(view, log) => (view, log),
     };
-    let refused =
-        |error: ApiError| error.decided_by(header(context, group, &view.provenance, Some(&log)));
-    let from = start_of(&log, request.from, log.start_offset, seek_in(&view.state, &log))
-        .inspect_err(|_| count_missed(&context.metrics, &log, request.from))
-        .map_err(refused)?;
-    let mut cursor = cursor_of(request, &log, from)?;
-    let replica = context.replicas.get(group)?;
-    let recent = replica.group().recent();
-    let batches = match cursor.done() {
-        true => Vec::new(),
-        false => cursor.step(&view, &log, recent, &context.metrics)?,
-    };
-    // Made after the first records were read, and sent even if there are none.
-    let header = header(context, group, &view.provenance, Some(&log));
-    let first = ReadResponse { header: Some(header), batches, ..ReadResponse::default() };
-    let rest = (!cursor.done()).then(|| Rest { view, log, cursor });
-    Ok((first, rest))
-}
-
-/// The whole answer if it is one message and all in memory, which holds for most reads of new
-/// records. It needs no access to the storage.
-fn at_once(
-    context: &Context,
-    group: GroupId,
-    request: &ReadRequest,
-    shown: &Provenance,
-    log: &LogDescription,
-) -> Option<ReadResponse> {
-    // Only the storage can find a time. The error is not shown to anybody.
-    let seek = |_| Err(ApiError::internal("not in memory"));
-    let from = start_of(log, request.from, log.start_offset, seek).ok()?;
-    let mut cursor = cursor_of(request, log, from).ok()?;
-    let mut batches = Vec::new();
-    if !cursor.done() {
-        let replica = context.replicas.get(group).ok()?;
-        let recent = replica.group().recent();
-        batches = cursor.step_in_memory(log.incarnation, recent, &context.metrics)?;
-    }
-    if !cursor.done() {
-        return None;
-    }
-    // Made after the data was read, because it states the age as of now.
-    let header = header(context, group, shown, Some(log));
-    Some(ReadResponse { header: Some(header), batches, ..ReadResponse::default() })
+    count_missed(&context.metrics, &log, request.from);
+    let source = Source::memory(context, &replica, log.incarnation).with_state(&view.state, &log);
+    let (first, cursor) = first(source, &view.provenance, &log)?.expect(COMPLETE);
+    Ok((first, (!cursor.done()).then(|| Rest { view, log, cursor })))
 }
 
 /// The records that a read covers.

@@ -14,8 +14,10 @@ use tonic::Status;
 
 use super::{
     AHEAD, Answers, LogQuery,
-    cursor::{Cursor, count_missed, seek_in, start_of},
-    header, stream_of, view_of_log,
+    cursor::{Cursor, count_missed, start_of},
+    header,
+    source::{COMPLETE, Source},
+    stream_of, view_of_log,
 };
 use crate::{
     api::{
@@ -37,7 +39,7 @@ const HEADER_INTERVAL: Duration = Duration::from_secs(1);
 /// Shortest time between headers, whatever the request says.
 const MIN_HEADER_INTERVAL: Duration = Duration::from_millis(10);
 
-/// A quiet tail looks this often whether its caller may still read the log.
+/// A quiet tail checks this often whether its caller may still read the log.
 const RULES_CHECKED: Duration = Duration::from_secs(1);
 
 /// Serves a tail until the caller ends it.
@@ -61,10 +63,12 @@ pub(in crate::api) async fn tail(
         incarnation: request.incarnation,
     };
     let (view, log) = view_of_log(&context, query, deadline).await?;
-    let seek = seek_in(&view.state, &log);
-    let from = start_of(&log, request.from, log.next_offset, seek)
-        .inspect_err(|_| count_missed(&context.metrics, &log, request.from))
-        .map_err(|error| error.decided_by(header(&context, group, &view.provenance, Some(&log))))?;
+    count_missed(&context.metrics, &log, request.from);
+    let replica = context.replicas.get(group)?;
+    let source = Source::memory(&context, &replica, log.incarnation).with_state(&view.state, &log);
+    let from = start_of(&log, request.from, log.next_offset, source)
+        .map_err(|error| error.decided_by(header(&context, group, &view.provenance, Some(&log))))?
+        .expect(COMPLETE);
     // If the time is in the future, the view has no record of it, and older ones may still come.
     let not_before_ms = match request.from.as_ref().and_then(|from| from.from) {
         Some(From::TimestampMs(ms)) => ms,
@@ -78,7 +82,7 @@ pub(in crate::api) async fn tail(
     let (sender, receiver) = mpsc::channel(AHEAD);
     let consistency = request.consistency.clone();
     let tail = Tail {
-        replica: context.replicas.get(group)?,
+        replica,
         context,
         credentials,
         request,
@@ -222,10 +226,8 @@ impl Tail {
     ) -> Result<Option<Then>, ApiError> {
         while header_due || !cursor.done() {
             self.check_running()?;
-            let batches = match cursor.done() {
-                true => Vec::new(),
-                false => cursor.step(view, log, self.recent(), &self.context.metrics)?,
-            };
+            let source = Source::memory(&self.context, &self.replica, log.incarnation);
+            let batches = cursor.step(source.with_state(&view.state, log))?.expect(COMPLETE);
             // Made after its records were read.
             let header =
                 header_due.then(|| header(&self.context, self.group, &view.provenance, Some(log)));
@@ -270,10 +272,8 @@ impl Tail {
             cursor.end = cursor.end.max(head.next);
             while !cursor.done() {
                 self.check_running()?;
-                let metrics = &self.context.metrics;
-                let batches =
-                    cursor.step_in_memory(following.incarnation(), self.recent(), metrics);
-                let Some(batches) = batches else {
+                let source = Source::memory(&self.context, &self.replica, following.incarnation());
+                let Some(batches) = cursor.step(source)? else {
                     return Ok(Then::View { header_due: self.header_due(last_header) });
                 };
                 // The position is the head's: a batch is here before the group's applied point
