@@ -20,6 +20,8 @@ pub struct View {
     /// `trim_oldest` or `refuse_appends`.
     on_full: &'static str,
     delete_idle_ms: Option<u64>,
+    /// Absent unless it is set: programs compare this object with the limits that they have sent.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
     trim_acknowledged: bool,
 }
 

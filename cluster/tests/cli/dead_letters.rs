@@ -44,7 +44,7 @@ fn a_dead_letter_log_that_cannot_work_is_refused_at_the_start() {
         ("{q}idle", "", "deletes it"),
         ("{q}full", "", "it is full"),
         ("_quorate/audit", "", ""),
-        ("{q}forbidden", &as_worker, "may not"),
+        ("{q}forbidden", &as_worker, "no rule allows"),
     ] {
         let message = cluster.fails(&words(&consume(target, options)), 1);
         assert!(
