@@ -10,7 +10,7 @@ use quorate_tls::connector::Connector;
 use tonic::transport::{Channel, Endpoint};
 
 /// The most nodes of a run, as there is one bit for each.
-pub const ROOM: usize = 64;
+pub const CAPACITY: usize = 64;
 
 /// The addresses of all nodes that a run can have, in the order of their ids, and which of them clients
 /// use. Copies share this state, so a change of one reaches all clients.
@@ -27,11 +27,15 @@ impl Endpoints {
     /// All addresses, of which clients use the first `used`.
     ///
     /// # Panics
-    /// `used` is 0, or there are more than [`ROOM`] addresses.
+    /// `used` is 0, or there are more than [`CAPACITY`] addresses.
     #[must_use]
     pub fn new(urls: Vec<String>, used: usize) -> Self {
-        assert!((1..=urls.len()).contains(&used) && urls.len() <= ROOM, "{used} of {}", urls.len());
-        let bits = u64::MAX >> (ROOM - used);
+        assert!(
+            (1..=urls.len()).contains(&used) && urls.len() <= CAPACITY,
+            "{used} of {}",
+            urls.len()
+        );
+        let bits = u64::MAX >> (CAPACITY - used);
         Self { urls: urls.into(), used: Arc::new(AtomicU64::new(bits)), tls: None }
     }
 
@@ -81,7 +85,7 @@ impl Endpoints {
     pub fn nth(&self, number: usize) -> usize {
         let used = self.used.load(Ordering::Relaxed);
         let skip = number % used.count_ones() as usize;
-        let mut places = (0..ROOM).filter(|place| used & 1 << place != 0);
+        let mut places = (0..CAPACITY).filter(|place| used & 1 << place != 0);
         places.nth(skip).expect("it is among those counted")
     }
 
@@ -89,9 +93,9 @@ impl Endpoints {
     #[must_use]
     pub fn after(&self, place: usize) -> usize {
         let used = self.used.load(Ordering::Relaxed);
-        let next = |step: &usize| used & 1 << ((place + step) % ROOM) != 0;
-        let step = (1..=ROOM).find(next).expect("one is always in use");
-        (place + step) % ROOM
+        let next = |step: &usize| used & 1 << ((place + step) % CAPACITY) != 0;
+        let step = (1..=CAPACITY).find(next).expect("one is always in use");
+        (place + step) % CAPACITY
     }
 }
 

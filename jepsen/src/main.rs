@@ -39,20 +39,20 @@ struct Cli {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Do one run: start a cluster, put load and faults on it, and check what its clients saw.
+    /// Run one test: start a cluster, put load and faults on it, and check what its clients saw.
     #[command(after_help = "Example:\n  jepsen/run.sh test --workload append --nemesis \
                             partition,kill,pause,reply-loss --time-limit 25")]
     Test(Options),
-    /// Run every workload once with the given faults, or do a part of a long profile.
+    /// Run every workload once with the given faults, or run a part of a long profile.
     TestAll {
         #[command(flatten)]
         options: Options,
         #[command(flatten)]
         long: Long,
     },
-    /// Do the five short runs of continuous integration, in two to three minutes.
+    /// Run the five short CI tests, in two to three minutes.
     Ci(Ci),
-    /// Do runs with fixed faults, one after the other, half a minute each.
+    /// Run scenarios with fixed faults, one after the other, half a minute each.
     Scenarios {
         /// Their names, as `jepsen list` shows them [default: all].
         names: Vec<String>,

@@ -4,7 +4,7 @@ use std::{net::IpAddr, time::Duration};
 
 use anyhow::{Context as _, Result, ensure};
 use quorate_jepsen_core::{
-    ids::{Epoch, Incarnation, Node, Offset, Stamp},
+    ids::{Epoch, Incarnation, Node, Offset, Stamp, hex},
     op::{Batch, ReplicaLog},
     payload,
 };
@@ -279,10 +279,4 @@ pub fn batch_of(stored: StoredBatch) -> Result<Batch> {
         writer_epoch: stored.writer_epoch.map(Epoch),
         producer: stored.producer.map(|producer| (hex(&producer.id), producer.sequence)),
     })
-}
-
-/// Bytes in hex.
-#[must_use]
-pub fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }

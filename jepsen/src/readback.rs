@@ -1,6 +1,7 @@
 //! Reads all replicas and their digests after a run.
 
 use anyhow::{Result, bail};
+use quorate_jepsen_core::ids::hex;
 use quorate_jepsen_core::{
     check::{Report, Verdict, check},
     history::Event,
@@ -8,8 +9,8 @@ use quorate_jepsen_core::{
 };
 
 use crate::{
-    cluster::{Cluster, PATIENCE, until},
-    node_api::{NodeApi, hex},
+    cluster::{Cluster, TIMEOUT, until},
+    node_api::NodeApi,
     record::Recorder,
 };
 
@@ -52,7 +53,7 @@ pub async fn read_replicas(apis: &[NodeApi], recorder: &Recorder, logs: &[String
     recorder.add(Event::Expect { replicas: apis.len() });
     // The leader may change meanwhile, so all nodes are asked in turns.
     let mut turn = 0;
-    let mark = until("placing a digest marker", PATIENCE, || {
+    let mark = until("placing a digest marker", TIMEOUT, || {
         let mut api = apis[turn % apis.len()].clone();
         turn += 1;
         async move { api.mark_digest(0).await }

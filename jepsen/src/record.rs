@@ -4,11 +4,12 @@ use std::{
     fs::File,
     io::{BufWriter, Write as _},
     path::{Path, PathBuf},
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::Arc,
     time::Instant,
 };
 
 use anyhow::{Context as _, Result};
+use parking_lot::{Mutex, MutexGuard};
 use quorate_jepsen_core::{
     history::{Event, History, write_event},
     ids::{Moment, OpId, Process, RecordId},
@@ -60,7 +61,7 @@ impl Recorder {
 
     fn state(&self) -> MutexGuard<'_, State> {
         // Each change is a single push, so a client that panicked left a consistent state.
-        self.0.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.state.lock()
     }
 
     fn now(&self) -> Moment {

@@ -6,7 +6,7 @@ use anyhow::{Context as _, Result};
 use quorate_jepsen_core::{check::Report, history::History, ids::Node, seed::Seed};
 
 use crate::{
-    cluster::{Cluster, PATIENCE, Settings, Unhealthy, was_killed},
+    cluster::{Cluster, Settings, TIMEOUT, Unhealthy, was_killed},
     readback,
     record::Recorder,
     workload::{Mix, Workload},
@@ -52,7 +52,7 @@ fn fresh_seed() -> Result<u64> {
 pub async fn progress(recorder: &Recorder, appends: usize) -> Result<()> {
     let target = recorder.acknowledged() + appends;
     let what = format!("{appends} more acknowledged appends");
-    crate::cluster::until(&what, PATIENCE, || {
+    crate::cluster::until(&what, TIMEOUT, || {
         let now = recorder.acknowledged();
         async move {
             anyhow::ensure!(now >= target, "{} are missing", target - now);
@@ -119,7 +119,7 @@ impl Run {
             }
             // Refused until the target has caught up.
             let refused = self.cluster.api(leader.node)?.transfer_leader(0, node).await.err();
-            if start.elapsed() > PATIENCE {
+            if start.elapsed() > TIMEOUT {
                 anyhow::bail!("n{node} does not take over: {refused:?}");
             }
         }
@@ -138,7 +138,7 @@ impl Run {
     /// Stops the clients and checks the run. `also` has further conditions of the test.
     ///
     /// # Errors
-    /// A node ended by itself, the replicas did not converge, the verdict is not valid, or `also` failed.
+    /// A node exited unexpectedly, the replicas did not converge, the verdict is not valid, or `also` failed.
     /// Then the folder of the run is kept.
     pub async fn judge(self, also: impl FnOnce(&Report, &History) -> Result<()>) -> Result<Report> {
         let Self { mut cluster, recorder, workload, .. } = self;
@@ -149,7 +149,7 @@ impl Run {
             {
                 let log = cluster.log_since_start(node)?;
                 let last = log.lines().last().unwrap_or_default().to_owned();
-                anyhow::bail!("node {node} ended by itself, {status}: {last}");
+                anyhow::bail!("node {node} exited unexpectedly, {status}: {last}");
             }
         }
         let report = readback::judge(&mut cluster, &recorder, &Workload::logs()).await?;

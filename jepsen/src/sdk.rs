@@ -14,7 +14,7 @@ use tokio::{
     process::{Child, ChildStdin, ChildStdout, Command},
 };
 
-use crate::cluster::{PATIENCE, Unhealthy};
+use crate::cluster::{TIMEOUT, Unhealthy};
 
 /// Says how to start the program of an SDK.
 const SCRIPT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../client/conformance/runner.sh");
@@ -112,7 +112,7 @@ async fn gateway(nodes: &str, dir: &Path) -> Result<(Process, String)> {
     let mut command = gateway_command()?;
     command.args(["--endpoints", nodes]);
     gateway[0].start(command)?;
-    let url = quorate_local::ready(&gateway, PATIENCE, async || {
+    let url = quorate_local::ready(&gateway, TIMEOUT, async || {
         let output = gateway[0].output()?;
         let url = output.lines().find_map(|line| line.strip_prefix("listening on "));
         url.map(str::to_owned).ok_or_else(|| io::Error::other("it does not listen"))
@@ -166,12 +166,12 @@ impl Client {
             self.commands.write_all(format!("{command}\n").as_bytes()).await?;
             self.answers.next_line().await
         };
-        let wrong = match tokio::time::timeout(PATIENCE, answer).await {
+        let wrong = match tokio::time::timeout(TIMEOUT, answer).await {
             Ok(Ok(Some(line))) => {
                 return serde_json::from_str(&line).with_context(|| format!("the answer {line}"));
             }
             Ok(_) => "has ended; clients.log may say why".to_owned(),
-            Err(_) => format!("has not answered within {PATIENCE:?}"),
+            Err(_) => format!("has not answered within {TIMEOUT:?}"),
         };
         Err(Unhealthy(format!("a client {wrong}; it was to {}", command["do"])).into())
     }
@@ -182,7 +182,7 @@ impl Client {
     /// [`Unhealthy`]: it fails or does not end.
     pub async fn end(mut self) -> Result<()> {
         drop(self.commands);
-        match tokio::time::timeout(PATIENCE, self.process.wait()).await {
+        match tokio::time::timeout(TIMEOUT, self.process.wait()).await {
             Ok(status) if status.as_ref().is_ok_and(std::process::ExitStatus::success) => Ok(()),
             ended => Err(Unhealthy(format!("a client did not end as it should: {ended:?}")).into()),
         }

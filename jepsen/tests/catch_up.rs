@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
 use quorate_jepsen::{
-    cluster::{PATIENCE, Settings, until},
+    cluster::{Settings, TIMEOUT, until},
     run::Run,
     workload::Mix,
 };
@@ -86,7 +86,7 @@ async fn by_snapshot_under_load_with_bounded_memory_and_disk() -> Result<()> {
             ));
             break;
         }
-        ensure!(start.elapsed() < 3 * PATIENCE, "purged to {} only: {disk:?}", group.purged_index);
+        ensure!(start.elapsed() < 3 * TIMEOUT, "purged to {} only: {disk:?}", group.purged_index);
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
 
@@ -111,7 +111,7 @@ async fn by_snapshot_under_load_with_bounded_memory_and_disk() -> Result<()> {
                 break;
             }
         }
-        ensure!(start.elapsed() < 2 * PATIENCE, "n{away} does not catch up under load");
+        ensure!(start.elapsed() < 2 * TIMEOUT, "n{away} does not catch up under load");
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
     let meanwhile = run.recorder.acknowledged() - acknowledged;
@@ -128,7 +128,7 @@ async fn by_snapshot_under_load_with_bounded_memory_and_disk() -> Result<()> {
     ));
     let leader = run.cluster.wait_leader().await?.node;
     let api = run.cluster.api(leader)?;
-    until("the Raft log back to its retention", PATIENCE, || {
+    until("the Raft log back to its retention", TIMEOUT, || {
         let mut api = api.clone();
         async move {
             let used = api.status().await?.disk.unwrap_or_default().log_bytes;

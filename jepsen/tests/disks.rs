@@ -6,7 +6,7 @@ use std::process::ExitStatus;
 
 use anyhow::{Context as _, Result, ensure};
 use quorate_jepsen::{
-    cluster::{PATIENCE, Settings},
+    cluster::{Settings, TIMEOUT},
     disk::{Fault, FaultyDisk, batches, damage, tear},
     run::Run,
     workload::Mix,
@@ -18,7 +18,7 @@ const IO_EXIT: i32 = 74;
 
 /// Waits until the node has ended. Returns its last log line, too.
 async fn ended(run: &mut Run, node: Node) -> Result<(ExitStatus, String)> {
-    let status = run.cluster.wait_exit(node, PATIENCE).await?;
+    let status = run.cluster.wait_exit(node, TIMEOUT).await?;
     let log = run.cluster.log_since_start(node)?;
     Ok((status, log.lines().last().unwrap_or_default().to_owned()))
 }

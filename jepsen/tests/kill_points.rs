@@ -12,7 +12,7 @@ use std::{
 
 use anyhow::{Context as _, Result, bail, ensure};
 use quorate_jepsen::{
-    cluster::{PATIENCE, Settings, until, was_killed},
+    cluster::{Settings, TIMEOUT, until, was_killed},
     run::Run,
     workload::Mix,
 };
@@ -83,7 +83,7 @@ fn start_armed(run: &mut Run, node: Node, point: &str) -> Result<()> {
 async fn must_crash(run: &mut Run, node: Node, point: &str) -> Result<()> {
     let status = run
         .cluster
-        .wait_exit(node, PATIENCE)
+        .wait_exit(node, TIMEOUT)
         .await
         .with_context(|| format!("n{node} never reached {point}"))?;
     ensure!(was_killed(status), "n{node} ended with {status} instead of a crash at {point}");
@@ -176,7 +176,7 @@ async fn in_a_conflict(run: &mut Run, point: &str) -> Result<()> {
             if group.is_some_and(|group| group.applied_index > last) {
                 break;
             }
-            ensure!(start.elapsed() < PATIENCE, "n{leader} neither catches up nor crashes");
+            ensure!(start.elapsed() < TIMEOUT, "n{leader} neither catches up nor crashes");
         }
         run.kill(&[leader]).await?;
         run.start_all()?;
@@ -201,7 +201,7 @@ async fn after_a_purge(run: &mut Run, seed: &mut Seed, point: &str) -> Result<()
             run.recorder.fault(format!("log purged up to {purged}; n{node} had {gone_at} at most"));
             break;
         }
-        ensure!(start.elapsed() < PATIENCE, "purged up to {purged} only, {gone_at} was wanted");
+        ensure!(start.elapsed() < TIMEOUT, "purged up to {purged} only, {gone_at} was wanted");
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
     let point = format!("{point}:{}", 1 + if point.ends_with(".file") { seed.below(3) } else { 0 });

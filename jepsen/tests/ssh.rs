@@ -14,7 +14,7 @@ use std::{
 
 use anyhow::{Context as _, Result, ensure};
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Prints what a run has left on a host: table, processes, and files except the server.
 const TRACES: &str = "PATH=$PATH:/usr/sbin; nft list tables | grep quorate; \
@@ -91,7 +91,7 @@ fn done(output: &Output, what: &str) -> Result<String> {
 fn until(what: &str, mut look: impl FnMut() -> Result<bool>) -> Result<()> {
     let start = Instant::now();
     while !look()? {
-        ensure!(start.elapsed() < PATIENCE, "{what}: not within {PATIENCE:?}");
+        ensure!(start.elapsed() < TIMEOUT, "{what}: not within {TIMEOUT:?}");
         thread::sleep(Duration::from_millis(200));
     }
     Ok(())

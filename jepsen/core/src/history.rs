@@ -55,7 +55,7 @@ pub enum Event {
     Claim(Claim),
     /// What a voter had after an append that waited for all of them.
     VoterLog(VoterLog),
-    /// Within what a log may give up records. Without such a line, only trims remove any.
+    /// A log's retention limits. Without such a line, only trims remove any.
     Limits(Limits),
     /// How far the nodes' clocks may run wrong; not at all if there is no such line.
     Clocks {
@@ -97,7 +97,7 @@ pub struct History {
     pub claims: Vec<Claim>,
     /// What voters had after appends that waited for all of them.
     pub voter_logs: Vec<VoterLog>,
-    /// Within what logs may give up records.
+    /// The retention limits of logs.
     pub limits: Vec<Limits>,
     /// How far the nodes' clocks may have run wrong, in millionths.
     pub clock_error_ppm: u64,

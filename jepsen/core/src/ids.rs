@@ -76,3 +76,9 @@ pub struct Stamp {
     /// The log's writer epoch right after that entry; 0 when it was never fenced.
     pub writer_epoch: Epoch,
 }
+
+/// Formats a producer id or a digest as histories record it: in lowercase hex.
+#[must_use]
+pub fn hex(bytes: &[u8]) -> String {
+    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
+}

@@ -1,4 +1,4 @@
-//! Histories of what clients did and saw, and the checkers that judge them.
+//! Histories of what clients did and saw, and the checkers that check them.
 //!
 //! Pure: no clock, no runtime, no network, no RocksDB, so that the runner on real processes and
 //! the simulation share it, and a stored history can be judged again anywhere.
@@ -6,7 +6,7 @@
 //! Read in this order:
 //! - [`ids`]: offsets, epochs, record ids; the words of a history.
 //! - [`op`]: a call, its answer, and the three kinds of outcome (done, refused, unknown).
-//! - [`work`]: claims and acknowledgements of workers, and the limits of logs that give up records.
+//! - [`work`]: claims and acknowledgements of workers, and the limits of logs with retention.
 //! - [`history`]: events as JSON lines, and their pairing into operations.
 //! - [`payload`]: record payloads that identify themselves, so that a reader notices damage.
 //! - [`check`]: the checkers, one property a file, and the verdict.

@@ -1,5 +1,5 @@
 //! What workers do with the records of a log: claims of a cursor, acknowledgements, results that are appended
-//! with them; and the limits within which a log may give up records.
+//! with them; and the limits within which a log may trim records.
 
 use std::ops::Range;
 
@@ -98,7 +98,7 @@ pub struct Input {
     pub records: Vec<RecordId>,
 }
 
-/// Within what a log may give up records by itself.
+/// A log's retention limits.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Limits {
     /// The log.

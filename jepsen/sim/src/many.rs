@@ -1,4 +1,4 @@
-//! Many runs, several at a time, judged in the order of their seeds.
+//! Many runs, several at a time, evaluated in the order of their seeds.
 
 use std::{
     collections::BTreeMap,

@@ -5,7 +5,7 @@ use std::{future::Future, sync::Arc, time::Duration};
 use futures::StreamExt;
 use prost::Message;
 use quorate_jepsen_core::{
-    ids::{Epoch, Moment, Offset, Stamp},
+    ids::{Epoch, Moment, Offset, Stamp, hex},
     op::{Answer, Batch},
     payload,
 };
@@ -201,7 +201,7 @@ pub async fn create(
     .await
 }
 
-/// Sets which records a log gives up by itself.
+/// Sets a log's retention.
 ///
 /// # Errors
 /// [`Failure`].
@@ -376,7 +376,7 @@ fn visible(stored: wire::StoredBatch) -> Batch {
         crc32c: stored.batch_crc32c,
         writer_epoch: stored.writer_epoch.map(Epoch),
         producer: stored.producer.map(|p| {
-            let id: String = p.id.iter().map(|byte| format!("{byte:02x}")).collect();
+            let id = hex(&p.id);
             (id, p.sequence)
         }),
     }

@@ -99,7 +99,7 @@ impl Outcome {
 /// The code under test panicked.
 pub const PANIC: &str = "panic";
 
-/// A group's core stopped by itself.
+/// A group's core stopped unexpectedly.
 pub const STOPPED: &str = "core-stopped";
 
 /// A node does not start with what a crash left.
@@ -300,30 +300,30 @@ impl Run {
         }
         // The clients work on without faults for a while.
         self.go(1000, |_| false);
-        if !self.go(settle::PATIENCE, |_| operator::at_work().is_none()) {
+        if !self.go(settle::TIMEOUT, |_| operator::at_work().is_none()) {
             let job = operator::at_work().map(|job| job.to_string()).unwrap_or_default();
             let why = operator::last_failure();
             return self.no_progress(format!("this does not end: {job}: {why}"));
         }
         workload::stop();
-        if !self.go(settle::PATIENCE, |_| workload::at_work() == 0) {
+        if !self.go(settle::TIMEOUT, |_| workload::at_work() == 0) {
             return self.no_progress(format!("{} clients hang", workload::at_work()));
         }
         settle::append_to_all(&shape);
-        if !self.go(settle::PATIENCE, |run| settle::all_done("append", &run.shape)) {
+        if !self.go(settle::TIMEOUT, |run| settle::all_done("append", &run.shape)) {
             return self.no_progress("a log takes no appends".to_owned());
         }
         let mut standstill = Standstill::default();
-        if !self.go(settle::PATIENCE, |_| standstill.look()) {
+        if !self.go(settle::TIMEOUT, |_| standstill.look()) {
             return self.no_progress(format!(
                 "replicas do not reach one index: {}",
                 standstill.describe()
             ));
         }
         settle::read_back(&shape);
-        self.go(settle::PATIENCE, |run| settle::all_done("read", &run.shape));
+        self.go(settle::TIMEOUT, |run| settle::all_done("read", &run.shape));
         // A leader may have proposed something by itself meanwhile, such as a format level.
-        if !self.go(settle::PATIENCE, |_| standstill.look()) {
+        if !self.go(settle::TIMEOUT, |_| standstill.look()) {
             return self.no_progress(format!("replicas keep moving: {}", standstill.describe()));
         }
         if let Some(cluster) = &self.cluster {

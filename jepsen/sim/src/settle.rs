@@ -27,7 +27,7 @@ pub const NO_PROGRESS: &str = "no-progress";
 pub const BYTES_DIFFER: &str = "replica-bytes-differ";
 
 /// Everything must recover within this, in ticks.
-pub const PATIENCE: u64 = 30_000;
+pub const TIMEOUT: u64 = 30_000;
 
 /// The replicas' applied indexes don't change for so long before they are compared, in ticks.
 const STILL: u64 = 300;

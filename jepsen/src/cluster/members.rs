@@ -35,11 +35,11 @@ impl Cluster {
     /// Installs and starts a node with an empty disk and a new id. It is not a member yet.
     ///
     /// # Errors
-    /// The cluster has no room for it, or it can't be started.
+    /// The cluster is at its maximum size, or it can't be started.
     pub fn start_newcomer(&mut self) -> Result<Node> {
-        let room = self.settings.nodes + self.settings.newcomers;
+        let capacity = self.settings.nodes + self.settings.newcomers;
         let node = Node(self.processes.len() as u64 + 1);
-        ensure!(node.0 as usize <= room, "the cluster has room for {room} nodes only");
+        ensure!(node.0 as usize <= capacity, "the cluster can have at most {capacity} nodes");
         let name = format!("node{node}");
         // All lists of nodes are in the order of their ids.
         self.processes.push(Process::new(node, &self.dir));

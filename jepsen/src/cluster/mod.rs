@@ -35,7 +35,7 @@ pub use config::{Between, Settings};
 use process::Process;
 pub use process::was_killed;
 pub use threads::FrozenThreads;
-pub use wait::{Leader, PATIENCE, Unhealthy, until};
+pub use wait::{Leader, TIMEOUT, Unhealthy, until};
 
 /// A cluster of processes, which are killed when it is dropped.
 #[derive(Debug)]
@@ -88,11 +88,11 @@ impl Cluster {
              a disk",
             dir.display()
         );
-        let room = settings.nodes + settings.newcomers;
-        let addresses = Addresses::take(room, &settings.network)?;
+        let capacity = settings.nodes + settings.newcomers;
+        let addresses = Addresses::take(capacity, &settings.network)?;
         let nodes = || (1..=settings.nodes as u64).map(Node);
         let processes = nodes().map(|node| Process::new(node, &dir)).collect();
-        let all: Vec<_> = (1..=room as u64).map(Node).collect();
+        let all: Vec<_> = (1..=capacity as u64).map(Node).collect();
         let url = |node: &Node| format!("http://{}", addresses.called_by_clients(*node));
         let endpoints = Endpoints::new(all.iter().map(url).collect(), settings.nodes);
         let cluster_id = uuid::Uuid::new_v4().to_string();
@@ -295,13 +295,6 @@ fn work_dir() -> Result<PathBuf> {
 }
 
 fn is_tmpfs(dir: &Path) -> Result<bool> {
-    use std::os::unix::ffi::OsStrExt as _;
-    let path = std::ffi::CString::new(dir.as_os_str().as_bytes())?;
-    // SAFETY: statfs writes into the zeroed struct of its own type; the path is NUL-terminated.
-    let mut stat: libc::statfs = unsafe { std::mem::zeroed() };
-    // SAFETY: as above.
-    if unsafe { libc::statfs(path.as_ptr(), &raw mut stat) } != 0 {
-        return Err(std::io::Error::last_os_error()).context("statfs");
-    }
+    let stat = rustix::fs::statfs(dir).context("statfs")?;
     Ok(i128::from(stat.f_type) == i128::from(libc::TMPFS_MAGIC))
 }

@@ -17,7 +17,7 @@ const LOOK_EVERY: Duration = Duration::from_millis(20);
 
 /// How long a healthy cluster may take to elect a leader, or a replica to catch up, on a slow and busy
 /// machine.
-pub const PATIENCE: Duration = Duration::from_secs(60);
+pub const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The servers did not behave like a healthy cluster. This is a result of the run, not an error of the suite.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -111,7 +111,7 @@ impl Cluster {
         loop {
             match self.leader().await {
                 Ok(leader) => return Ok(leader),
-                Err(reason) if start.elapsed() > PATIENCE => {
+                Err(reason) if start.elapsed() > TIMEOUT => {
                     return Err(Unhealthy(format!("{reason:#}")).into());
                 }
                 Err(_) => {}
@@ -144,7 +144,7 @@ impl Cluster {
             if everywhere && applied.len() == self.nodes().len() {
                 return Ok(leader);
             }
-            if start.elapsed() > PATIENCE {
+            if start.elapsed() > TIMEOUT {
                 let what =
                     format!("replicas did not reach log index {target} in time: {applied:?}");
                 return Err(Unhealthy(what).into());
@@ -167,7 +167,7 @@ impl Cluster {
             {
                 let log = self.log_since_start(node)?;
                 let last = log.lines().last().unwrap_or_default().to_owned();
-                let what = format!("node {node} ended by itself, {status}: {last}");
+                let what = format!("node {node} exited unexpectedly, {status}: {last}");
                 return Err(Unhealthy(what).into());
             }
         }

@@ -15,7 +15,7 @@ use quorate_proto::v1::{
 use super::{Direct, Failure, part_of, stamp_of};
 
 impl Direct {
-    /// Claims records, at most so many of a shared cursor. Whoever asks again with the same `attempt` gets the
+    /// Claims records, at most so many of a shared cursor. A retry with the same `attempt` gets the
     /// same claim.
     ///
     /// # Errors

@@ -96,7 +96,7 @@ pub fn damage(batch: &Found) -> Result<()> {
 /// Adds a torn batch after the last one, as a power loss may leave it: a header and half of the body.
 ///
 /// # Errors
-/// The segment has no room for it, or the file can't be written.
+/// The segment has no space for it, or the file can't be written.
 pub fn tear(log_dir: &Path) -> Result<()> {
     let all = batches(log_dir)?;
     let last = all.last().context("the log is empty")?;

@@ -5,10 +5,10 @@ use std::{
     net::{Ipv4Addr, SocketAddr},
     path::{Path, PathBuf},
     process::Command,
-    sync::{Mutex, PoisonError},
 };
 
 use anyhow::{Context as _, Result, ensure};
+use parking_lot::Mutex;
 use quorate_jepsen_core::ids::Node;
 
 use super::{
@@ -75,7 +75,7 @@ impl Fleet {
 
     /// The number of hosts.
     #[must_use]
-    pub fn room(&self) -> usize {
+    pub fn capacity(&self) -> usize {
         self.hosts.len()
     }
 
@@ -132,7 +132,7 @@ impl Fleet {
     /// # Errors
     /// It can't be run on a host.
     pub fn install(&self, program: &Path) -> Result<String> {
-        let mut hashes = self.hashes.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut hashes = self.hashes.lock();
         if let Some(hash) = hashes.get(program) {
             return Ok(hash.clone());
         }
@@ -265,7 +265,7 @@ impl Fleet {
     /// # Errors
     /// A host failed to, or packet filters can't do it.
     pub fn set(&self, changed: Option<(&[(Caller, Node)], &Condition)>) -> Result<()> {
-        let mut links = self.links.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut links = self.links.lock();
         match changed {
             None => links.clear(),
             Some((changed, condition)) => {

@@ -4,10 +4,12 @@
 use std::{
     io::{BufRead as _, BufReader, Read as _, Write as _},
     process::{Child, ChildStdin, ChildStdout, Stdio},
-    sync::{Arc, Mutex, MutexGuard, PoisonError, mpsc},
+    sync::{Arc, mpsc},
     thread::{self, JoinHandle},
     time::{Duration, Instant},
 };
+
+use parking_lot::{Mutex, MutexGuard};
 
 use super::{error::Why, ssh::Ssh};
 
@@ -56,8 +58,7 @@ impl Keeper {
 
     /// Locks the connection for one or more lines.
     pub(super) fn talk(&self) -> MutexGuard<'_, Talk> {
-        // If a call broke off in the middle, the next one notices.
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// Sends a line and waits for its answer.
@@ -137,7 +138,7 @@ impl Heart {
                 for keeper in &keepers {
                     // If the connection is in use, that counts as a heartbeat, too. A lost connection is
                     // noticed by the next command.
-                    if let Ok(mut talk) = keeper.0.try_lock() {
+                    if let Some(mut talk) = keeper.0.try_lock() {
                         drop(talk.say("beat"));
                     }
                 }

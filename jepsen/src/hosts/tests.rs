@@ -13,7 +13,7 @@ use std::{
 
 use super::survey::{INSTALL, PREPARE, SURVEY, Survey};
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A folder that takes a host's place; whatever of ours runs in it ends with it.
 struct Place(PathBuf);
@@ -139,7 +139,7 @@ impl Drop for Running {
 fn wait(what: &str, mut done: impl FnMut() -> bool) {
     let start = Instant::now();
     while !done() {
-        assert!(start.elapsed() < PATIENCE, "{what} did not come");
+        assert!(start.elapsed() < TIMEOUT, "{what} did not come");
         thread::sleep(Duration::from_millis(20));
     }
 }

@@ -7,7 +7,7 @@ use super::{
     fault::Fault,
     inject::{Ongoing, STOP_WITHIN},
 };
-use crate::cluster::{Cluster, FrozenThreads, PATIENCE, Unhealthy, until, was_killed};
+use crate::cluster::{Cluster, FrozenThreads, TIMEOUT, Unhealthy, until, was_killed};
 
 /// What a fault did.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -50,7 +50,7 @@ impl Ongoing {
             }
             Fault::SyncError { .. } | Fault::DiskFull { .. } | Fault::BitFlip { .. } => {
                 for node in self.hit.clone() {
-                    let status = cluster.wait_exit(node, PATIENCE).await.map_err(|why| {
+                    let status = cluster.wait_exit(node, TIMEOUT).await.map_err(|why| {
                         let kind = self.fault.kind();
                         Unhealthy(format!("n{node} did not stop after {kind}: {why:#}"))
                     })?;

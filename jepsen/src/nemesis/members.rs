@@ -15,7 +15,7 @@ use tokio::{sync::watch, task::JoinHandle};
 
 use super::fault::Target;
 use crate::{
-    cluster::{Cluster, PATIENCE, Unhealthy},
+    cluster::{Cluster, TIMEOUT, Unhealthy},
     node_api::NodeApi,
 };
 
@@ -121,20 +121,20 @@ impl Changing {
     pub(super) async fn reached(&mut self, step: Step) -> Result<()> {
         // The change should not end before this step. If it did, waiting on would block the run.
         let reached = async { self.step.wait_for(|now| *now >= step).await.is_ok() };
-        match tokio::time::timeout(PATIENCE, reached).await {
+        match tokio::time::timeout(TIMEOUT, reached).await {
             Ok(true) => Ok(()),
             Ok(false) => bail!("the change ended before {step:?}"),
-            Err(_) => Err(Unhealthy(format!("{} for {PATIENCE:?}", self.stuck())).into()),
+            Err(_) => Err(Unhealthy(format!("{} for {TIMEOUT:?}", self.stuck())).into()),
         }
     }
 
     /// Waits until the change is complete, and updates the list of members.
     pub(super) async fn end(mut self, cluster: &mut Cluster) -> Result<String> {
-        match tokio::time::timeout(PATIENCE, &mut self.task).await {
+        match tokio::time::timeout(TIMEOUT, &mut self.task).await {
             Ok(ended) => ended.context("the change of members panicked")?,
             Err(_) => {
                 let stuck = self.stuck();
-                return Err(Unhealthy(format!("{stuck} for {PATIENCE:?} after healing")).into());
+                return Err(Unhealthy(format!("{stuck} for {TIMEOUT:?} after healing")).into());
             }
         }
         self.comes.iter().for_each(|node| cluster.joined(*node));

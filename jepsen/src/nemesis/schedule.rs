@@ -66,7 +66,7 @@ impl Schedule {
             }
             if round.is_empty() {
                 round.clone_from(&plan.kinds);
-                // Node ids are never reused, and a cluster has room for only so many.
+                // Node ids are never reused, and a cluster's size is limited.
                 round.retain(|kind| *kind != Kind::Member || newcomers < NEWCOMERS);
                 seed.shuffle(&mut round);
             }

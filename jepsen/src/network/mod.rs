@@ -16,14 +16,10 @@ pub mod lab;
 mod link;
 mod proxy;
 
-use std::{
-    collections::BTreeMap,
-    fmt,
-    net::SocketAddr,
-    sync::{Arc, Mutex, PoisonError},
-};
+use std::{collections::BTreeMap, fmt, net::SocketAddr, sync::Arc};
 
 use anyhow::{Result, ensure};
+use parking_lot::Mutex;
 use quorate_jepsen_core::ids::Node;
 use serde::{Deserialize, Serialize};
 use tokio::task::JoinSet;
@@ -101,7 +97,7 @@ impl Network {
     /// # Errors
     /// It is too small, or its links can't be healed.
     pub fn in_lab(nodes: &[Node], lab: Arc<Lab>) -> Result<Self> {
-        ensure!(nodes.len() <= lab.room(), "the lab has room for {} nodes", lab.room());
+        ensure!(nodes.len() <= lab.capacity(), "the lab can hold at most {} nodes", lab.capacity());
         lab.set(None)?;
         Ok(Self { nodes: nodes.to_vec(), kind: Kind::Lab(lab) })
     }
@@ -111,7 +107,7 @@ impl Network {
     /// # Errors
     /// There are too few hosts, or their links can't be healed.
     pub fn in_fleet(nodes: &[Node], fleet: Arc<Fleet>) -> Result<Self> {
-        ensure!(nodes.len() <= fleet.room(), "there are {} hosts", fleet.room());
+        ensure!(nodes.len() <= fleet.capacity(), "there are {} hosts", fleet.capacity());
         fleet.begin()?;
         Ok(Self { nodes: nodes.to_vec(), kind: Kind::Fleet(fleet) })
     }
@@ -119,7 +115,7 @@ impl Network {
     /// Sets the process of a node, after each start.
     pub fn set_pid(&self, node: Node, pid: u32) {
         if let Kind::Proxies { shared, .. } = &self.kind {
-            shared.pids.lock().unwrap_or_else(PoisonError::into_inner).insert(node, pid);
+            shared.pids.lock().insert(node, pid);
         }
     }
 
@@ -195,6 +191,6 @@ impl Shared {
     }
 
     fn pids(&self) -> BTreeMap<Node, u32> {
-        self.pids.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.pids.lock().clone()
     }
 }

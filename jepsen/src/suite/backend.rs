@@ -4,6 +4,10 @@ use std::sync::Arc;
 
 use anyhow::{Context as _, Result, ensure};
 use clap::ValueEnum as _;
+use rustix::{
+    io::Errno,
+    mount::{MountPropagationFlags, mount_change},
+};
 
 use super::{
     mutants,
@@ -160,19 +164,13 @@ impl Backend {
 /// # Errors
 /// The kernel refuses it to root for another reason.
 pub fn own_mounts() -> Result<()> {
-    // SAFETY: these calls change the calling thread and touch no memory but the literals.
-    let refused = unsafe {
-        if libc::geteuid() != 0 || libc::unshare(libc::CLONE_NEWNS) != 0 {
-            return Ok(());
-        }
-        let (none, all) = (std::ptr::null(), libc::MS_REC | libc::MS_PRIVATE);
-        if libc::mount(none, c"/".as_ptr(), none, all, none.cast()) == 0 {
-            return Ok(());
-        }
-        std::io::Error::last_os_error()
-    };
-    if refused.raw_os_error() != Some(libc::EINVAL) {
-        return Err(refused).context("making mounts private");
+    // SAFETY: unshare with this flag changes the calling thread and touches no memory.
+    if !rustix::process::geteuid().is_root() || unsafe { libc::unshare(libc::CLONE_NEWNS) } != 0 {
+        return Ok(());
+    }
+    match mount_change("/", MountPropagationFlags::REC | MountPropagationFlags::PRIVATE) {
+        Err(Errno::INVAL) => {}
+        result => return result.context("making mounts private"),
     }
     eprintln!("If this run is killed, its mounts stay, because / is not a mount point here.");
     Ok(())

@@ -103,7 +103,7 @@ fn on_hosts(
 ) -> Result<()> {
     let dir = store.join(format!("doctor-{}", std::process::id()));
     let network = Between::Fleet(fleet.clone());
-    let settings = Settings { nodes: fleet.room(), network, ..Settings::default() };
+    let settings = Settings { nodes: fleet.capacity(), network, ..Settings::default() };
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     // The cluster needs one.
     let _entered = runtime.enter();

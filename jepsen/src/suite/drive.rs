@@ -218,7 +218,8 @@ async fn drive(
     mix.wrong_clocks = mix.fast_clocks || kinds.contains(&Kind::ClockJump);
     let pauses = schedule.windows.iter().filter(|window| window.fault.kind() == Kind::Pause);
     let longest = pauses.map(|window| Duration::from_millis(window.for_ms)).max();
-    mix.patience = longest.filter(|pause| *pause > mix.deadline).map(|pause| pause + mix.deadline);
+    mix.long_deadline =
+        longest.filter(|pause| *pause > mix.deadline).map(|pause| pause + mix.deadline);
     let seed = Seed::new(seed);
     let load = workload::Workload::start(cluster.endpoints(), recorder, &seed, &mix).await?;
     let from = recorder.moment();

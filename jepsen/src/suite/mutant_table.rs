@@ -258,7 +258,7 @@ pub const ALL: &[Mutant] = &[
     },
     Mutant {
         name: "ack_by_cursor",
-        what: "whoever acknowledges is taken for the worker that has the claim",
+        what: "any worker's acknowledgement counts as the claim holder's",
         breaks: "P18",
         workload: Workload::Retention,
         concurrency: 12,

@@ -34,9 +34,9 @@ pub enum Workload {
     Trim,
     /// Appends to a log that is deleted and recreated.
     CreateDelete,
-    /// Logs that give up their oldest records, with readers and workers that come late.
+    /// Logs that trim their oldest records, with readers and workers that come late.
     Retention,
-    /// Workers that share the records of a log, and sometimes leave or stand still.
+    /// Workers that share the records of a log, and sometimes leave or stall.
     Queue,
     /// Workers that append a result of each record and acknowledge the record in the same step.
     Pipe,
@@ -140,7 +140,7 @@ pub struct Options {
     /// What clients do.
     #[arg(long, value_enum, default_value = "mixed")]
     pub workload: Workload,
-    /// Judge an SDK: clients append and read through it.
+    /// Test an SDK: clients append and read through it.
     #[arg(long, value_enum, conflicts_with = "workload")]
     #[serde(default)]
     pub sdk: Option<Sdk>,

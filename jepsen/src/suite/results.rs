@@ -36,7 +36,7 @@ pub struct Results {
 }
 
 impl Results {
-    /// Judges a run.
+    /// Checks a run.
     #[must_use]
     pub fn of(history: &History, marks: &[Mark], recovery_limit_ms: u64) -> Self {
         let mut report = check(history);

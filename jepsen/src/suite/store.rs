@@ -4,20 +4,20 @@
 use std::{
     fs,
     path::{Path, PathBuf},
-    time::{SystemTime, UNIX_EPOCH},
 };
 
 use anyhow::{Context as _, Result, bail};
+use jiff::Timestamp;
 
 /// Makes the folder of a new run.
 ///
 /// # Errors
 /// It can't be made.
 pub fn begin(store: &Path, name: &str) -> Result<PathBuf> {
-    let now = SystemTime::now().duration_since(UNIX_EPOCH)?;
+    let now = Timestamp::now().as_millisecond();
     // Another run of the same millisecond takes the next one.
     for more_ms in 0..1000 {
-        let dir = store.join(name).join(stamp(now.as_millis() as u64 + more_ms));
+        let dir = store.join(name).join(stamp(now + more_ms)?);
         if let Some(parent) = dir.parent() {
             fs::create_dir_all(parent).with_context(|| format!("creating {}", parent.display()))?;
         }
@@ -44,31 +44,8 @@ fn link(to: &Path, link: &Path) -> Result<()> {
 }
 
 /// `20261121T081500.123Z`: names sort by time.
-fn stamp(unix_ms: u64) -> String {
-    let (seconds, ms) = (unix_ms / 1000, unix_ms % 1000);
-    let (days, of_day) = (seconds / 86_400, seconds % 86_400);
-    let (year, month, day) = civil(days);
-    let (h, m, s) = (of_day / 3600, of_day / 60 % 60, of_day % 60);
-    format!("{year:04}{month:02}{day:02}T{h:02}{m:02}{s:02}.{ms:03}Z")
-}
-
-/// Days since 1970 as a date (Gregorian, any year from then on).
-fn civil(mut days: u64) -> (u64, u64, u64) {
-    let leap = |year: u64| {
-        year.is_multiple_of(4) && (!year.is_multiple_of(100) || year.is_multiple_of(400))
-    };
-    let mut year = 1970;
-    while days >= 365 + u64::from(leap(year)) {
-        days -= 365 + u64::from(leap(year));
-        year += 1;
-    }
-    let lengths = [31, 28 + u64::from(leap(year)), 31, 30, 31, 30, 31, 31, 30, 31, 30, 31];
-    let mut month = 0;
-    while days >= lengths[month] {
-        days -= lengths[month];
-        month += 1;
-    }
-    (year, month as u64 + 1, days + 1)
+fn stamp(unix_ms: i64) -> Result<String> {
+    Ok(Timestamp::from_millisecond(unix_ms)?.strftime("%Y%m%dT%H%M%S%.3fZ").to_string())
 }
 
 /// All stored runs, oldest first.
@@ -102,9 +79,9 @@ mod tests {
 
     #[test]
     fn stamps_are_dates() {
-        assert_eq!(stamp(0), "19700101T000000.000Z");
-        assert_eq!(stamp(951_782_400_000), "20000229T000000.000Z");
-        assert_eq!(stamp(1_795_248_000_123), "20261121T080000.123Z");
-        assert_eq!(stamp(1_798_761_599_000), "20261231T235959.000Z");
+        assert_eq!(stamp(0).unwrap(), "19700101T000000.000Z");
+        assert_eq!(stamp(951_782_400_000).unwrap(), "20000229T000000.000Z");
+        assert_eq!(stamp(1_795_248_000_123).unwrap(), "20261121T080000.123Z");
+        assert_eq!(stamp(1_798_761_599_000).unwrap(), "20261231T235959.000Z");
     }
 }

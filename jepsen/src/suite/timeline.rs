@@ -5,10 +5,11 @@ use std::{
     fs::File,
     io::{BufRead as _, BufReader, Write as _},
     path::Path,
-    sync::{Arc, Mutex, PoisonError},
+    sync::Arc,
 };
 
 use anyhow::{Context as _, Result};
+use parking_lot::Mutex;
 use quorate_jepsen_core::ids::{Moment, Node};
 use serde::{Deserialize, Serialize};
 
@@ -38,7 +39,7 @@ pub enum Mark {
         to: Moment,
     },
     /// A failure of the servers that is not in the history: a service that did not resume, or a node that
-    /// ended by itself.
+    /// exited unexpectedly.
     Failure {
         /// When it was noticed.
         at: Moment,
@@ -113,7 +114,7 @@ impl Timeline {
     pub fn add(&self, mark: &Mark) -> Result<()> {
         let mut line = serde_json::to_vec(mark)?;
         line.push(b'\n');
-        Ok(self.0.lock().unwrap_or_else(PoisonError::into_inner).write_all(&line)?)
+        Ok(self.0.lock().write_all(&line)?)
     }
 }
 

@@ -1,4 +1,4 @@
-//! Logs that give up their oldest records, and readers that come late.
+//! Logs that trim their oldest records, and readers that come late.
 
 use std::time::Duration;
 
@@ -14,12 +14,12 @@ use quorate_proto::v1::Retention;
 
 use super::{Client, Mix, workers::Job};
 use crate::{
-    cluster::{PATIENCE, until},
+    cluster::{TIMEOUT, until},
     direct::Direct,
     record::Recorder,
 };
 
-/// A worker of a log that gives up records whether it has seen them or not.
+/// A worker of a log that trims records whether it has seen them or not.
 pub const LATE: Job = Job { log: "limited", cursor: "late", shared: false, output: None };
 
 /// A worker whose cursor keeps the records that it has not seen yet.
@@ -44,7 +44,7 @@ pub(super) const LIMITED: [Job; 2] = [LATE, KEEPER];
 pub(super) async fn keep_the_rest(direct: &Direct) -> anyhow::Result<()> {
     for job in LIMITED {
         let mut direct = direct.clone();
-        until("taking the limits of a log away", PATIENCE, || {
+        until("taking the limits of a log away", TIMEOUT, || {
             let mut asking = direct.clone();
             direct.rotate();
             async move {
@@ -79,7 +79,7 @@ pub(super) async fn limit(
         let holds = job == KEEPER;
         limits.hold = holds.then(|| (job.cursor.to_owned(), HELD));
         let mut direct = direct.clone();
-        until("limiting a log", PATIENCE, || {
+        until("limiting a log", TIMEOUT, || {
             let mut asking = direct.clone();
             direct.rotate();
             async move {

@@ -50,7 +50,7 @@ pub struct Mix {
     pub deadline: Duration,
     /// Every second reader with a staleness bound waits for this long instead, to get an answer that a node
     /// had begun before it was paused.
-    pub patience: Option<Duration>,
+    pub long_deadline: Option<Duration>,
 }
 
 impl Default for Mix {
@@ -76,7 +76,7 @@ impl Default for Mix {
             record_bytes: 100,
             pause: Duration::from_millis(2),
             deadline: Duration::from_secs(2),
-            patience: None,
+            long_deadline: None,
         }
     }
 }

@@ -11,10 +11,10 @@
 //! - *trimmers* trim the log to which they append;
 //! - *recreators* delete and recreate a log;
 //! - *workers* claim records of a cursor and acknowledge them;
-//! - *latecomers* read a log that gives up its oldest records;
+//! - *latecomers* read a log that trims its oldest records;
 //! - *feeders* append to the logs of the last two.
 //!
-//! In a run that judges an SDK, producers and readers use that instead.
+//! In a run that tests an SDK, producers and readers use that instead.
 
 mod limited;
 mod mix;
@@ -42,7 +42,7 @@ use quorate_proto::v1::{Ack, Effect, ErrorKind};
 use tokio::task::JoinSet;
 
 use crate::{
-    cluster::{PATIENCE, Unhealthy, until},
+    cluster::{TIMEOUT, Unhealthy, until},
     direct::{Direct, Failure},
     endpoints::Endpoints,
     record::Recorder,
@@ -119,7 +119,7 @@ impl Workload {
         let direct = Direct::new(endpoints, mix.deadline)?;
         for log in Self::created_first().into_iter().chain(mix.worked_on()) {
             let mut direct = direct.clone();
-            until("creating a log", PATIENCE, || {
+            until("creating a log", TIMEOUT, || {
                 let mut asking = direct.clone();
                 direct.rotate();
                 async move { asking.create(log).await.map_err(|why| anyhow::anyhow!("{why:?}")) }
@@ -165,8 +165,8 @@ impl Workload {
         }
         for number in 0..mix.followers {
             let mut reader = client("follower", number);
-            if let Some(patience) = mix.patience.filter(|_| number % 2 == 1) {
-                reader.direct = Direct::new(endpoints, patience)?;
+            if let Some(long_deadline) = mix.long_deadline.filter(|_| number % 2 == 1) {
+                reader.direct = Direct::new(endpoints, long_deadline)?;
             }
             clients.spawn(reader.read_bounded());
         }
@@ -215,13 +215,13 @@ impl Workload {
             }
             Ok::<_, anyhow::Error>(())
         };
-        tokio::time::timeout(PATIENCE, all).await.context("clients do not end")??;
+        tokio::time::timeout(TIMEOUT, all).await.context("clients do not end")??;
         self.through_sdk.ended().await?;
         if self.limited {
             limited::keep_the_rest(&self.direct).await?;
         }
         let rest = futures::future::join_all(self.last.into_iter().map(Worker::finish));
-        let done = tokio::time::timeout(PATIENCE, rest).await;
+        let done = tokio::time::timeout(TIMEOUT, rest).await;
         done.map(drop).map_err(|_| Unhealthy("workers don't get all records".to_owned()).into())
     }
 }

@@ -1,4 +1,4 @@
-//! Clients that append and read through an SDK, which sends again by itself what gets no answer.
+//! Clients that append and read through an SDK, which automatically retries calls that get no answer.
 
 use std::time::Duration;
 

@@ -167,7 +167,7 @@ impl Worker {
                     Answer::Read { batches, .. } => {
                         batches.into_iter().flat_map(|batch| batch.records).flatten().collect()
                     }
-                    // Whoever claims next is told what is gone.
+                    // The next claim reports what was trimmed.
                     Answer::Trimmed { .. } => {
                         self.acknowledge(Ack { release: true, ..self.ack(claim) }).await;
                         return false;

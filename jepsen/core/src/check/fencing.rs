@@ -52,7 +52,7 @@ fn grants(ops: &[&Op]) -> Vec<Grant> {
     grants
 }
 
-/// Judges the granted epochs, and returns them in their order.
+/// Checks the granted epochs, and returns them in their order.
 pub(super) fn granted_once_and_upwards(log: &str, ops: &[&Op], found: &mut Findings) -> Vec<Grant> {
     let grants = grants(ops);
     for pair in grants.windows(2) {

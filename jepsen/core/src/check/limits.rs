@@ -1,7 +1,7 @@
-//! A log gives up by itself only what neither its limits nor a cursor keep, and what is reported as gone is
+//! A log's retention trims only what neither its limits nor a cursor keep, and what is reported as gone is
 //! gone (G13).
 //!
-//! Logs give up whole batches. So the first record that is left may be later than the limits say, by less than
+//! Logs trim whole batches. So the first record that is left may be later than the limits say, by less than
 //! the largest batch.
 
 use super::{

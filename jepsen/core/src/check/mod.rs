@@ -170,7 +170,7 @@ impl Findings {
     }
 }
 
-/// Judges a history.
+/// Checks a history.
 #[must_use]
 pub fn check(history: &History) -> Report {
     let mut found = Findings::default();

@@ -43,19 +43,19 @@ pub const PROPERTIES: &[(&str, &str)] = &[
     ("P14", "Damaged bytes are never served"),
     (
         "P15",
-        "Service resumes when a fault is healed (`--recovery-limit`), no node ends by itself, all catch \
+        "Service resumes when a fault is healed (`--recovery-limit`), no node exits unexpectedly, all catch \
          up",
     ),
     ("P16", "The run covered enough to judge the rest"),
     (
         "P17",
-        "A log gives up by itself only what neither its limits nor a cursor keep, and whoever wanted to \
+        "A log's retention trims only what neither its limits nor a cursor keep, and a client that wanted to \
          read it is told what is gone",
     ),
     (
         "P18",
         "A cursor hands out every record until it is acknowledged, and not afterwards; nobody takes over \
-         before a lease is over, and whoever was replaced acknowledges nothing",
+         before a lease is over, and a replaced worker acknowledges nothing",
     ),
     (
         "P19",

@@ -146,7 +146,7 @@ impl Cluster {
 
     /// Ends a node permanently, with whatever is on its disk.
     pub fn lose(&mut self, id: HostId) {
-        world::trace(format_args!("n{id} is gone for good"));
+        world::trace(format_args!("n{id} is gone permanently"));
         self.crash(id, false, 1);
         self.starts.remove(&id);
         world::set_presence(id, |p| p.powered = false);

@@ -82,7 +82,7 @@ impl Access {
         }
     }
 
-    /// Judges the appends that were made on behalf of `writers`.
+    /// Checks the appends that were made on behalf of `writers`.
     pub fn judge(
         &self,
         history: &History,

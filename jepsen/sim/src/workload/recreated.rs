@@ -7,7 +7,7 @@ use std::{cell::RefCell, collections::BTreeMap};
 
 use quorate_jepsen_core::{
     history::Event,
-    ids::{Epoch, Incarnation, Offset, OpId},
+    ids::{Epoch, Incarnation, Offset, OpId, hex},
     op::{Answer, Call, Identity},
 };
 use quorate_proto::v1 as wire;
@@ -203,7 +203,7 @@ impl Client {
                 }
             }
             let mut append = self.new_append(&log);
-            append.producer = Some(id.iter().map(|byte| format!("{byte:02x}")).collect());
+            append.producer = Some(hex(&id));
             let op = record::invoke(self.process, Call::Append(append.clone()));
             let mut lost = false;
             let result = loop {

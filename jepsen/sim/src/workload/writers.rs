@@ -1,7 +1,7 @@
 //! Writers: plain ones, producers, and those with a writer epoch.
 
 use quorate_jepsen_core::{
-    ids::{Epoch, Offset},
+    ids::{Epoch, Offset, hex},
     op::{Answer, Call},
 };
 use quorate_proto::v1 as wire;
@@ -39,7 +39,7 @@ impl Client {
         let mut sequence = 0;
         while !stopped() {
             let mut append = self.new_append(&log);
-            append.producer = Some(id.iter().map(|byte| format!("{byte:02x}")).collect());
+            append.producer = Some(hex(&id));
             let op = record::invoke(self.process, Call::Append(append.clone()));
             let mut lost = false;
             let result = loop {

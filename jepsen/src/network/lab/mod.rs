@@ -16,10 +16,11 @@ use std::{
     fmt::Write as _,
     net::{IpAddr, Ipv4Addr, SocketAddr},
     process::Command,
-    sync::{Mutex, OnceLock, PoisonError},
+    sync::OnceLock,
 };
 
 use anyhow::{Context as _, Result, ensure};
+use parking_lot::Mutex;
 use quorate_jepsen_core::ids::Node;
 
 use self::{namespace::Namespace, slow::SlowLane};
@@ -127,7 +128,7 @@ impl Lab {
 
     /// The number of hosts for nodes.
     #[must_use]
-    pub fn room(&self) -> usize {
+    pub fn capacity(&self) -> usize {
         self.hosts.len()
     }
 
@@ -168,7 +169,7 @@ impl Lab {
 
     /// Sets the condition of links in one step; `None` heals all.
     pub(super) fn set(&self, changed: Option<(&[(Caller, Node)], &Condition)>) -> Result<()> {
-        let mut links = self.links.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut links = self.links.lock();
         match changed {
             None => links.clear(),
             Some((changed, condition)) => {

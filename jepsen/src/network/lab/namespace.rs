@@ -7,13 +7,14 @@ use std::{
     fs::File,
     io::Write as _,
     os::{
-        fd::{AsRawFd as _, OwnedFd},
+        fd::{AsFd as _, AsRawFd as _, OwnedFd},
         unix::process::CommandExt as _,
     },
     process::{Command, Stdio},
 };
 
 use anyhow::{Context as _, Result, anyhow, ensure};
+use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 
 /// An open network namespace.
 #[derive(Debug)]
@@ -48,11 +49,7 @@ impl Namespace {
     /// # Errors
     /// The kernel refuses.
     pub fn enter(&self) -> std::io::Result<()> {
-        // SAFETY: the descriptor is open as long as `self`; the call touches no memory.
-        match unsafe { libc::setns(self.0.as_raw_fd(), libc::CLONE_NEWNET) } {
-            0 => Ok(()),
-            _ => Err(std::io::Error::last_os_error()),
-        }
+        Ok(move_into_link_name_space(self.0.as_fd(), Some(LinkNameSpaceType::Network))?)
     }
 
     /// Makes a command run in it.

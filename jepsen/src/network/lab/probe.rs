@@ -20,7 +20,7 @@ pub(super) const BACK: Link = (Caller::Node(Node(2)), Node(1));
 /// Data that has not arrived within this time counts as dropped.
 pub(super) const SOON: Duration = Duration::from_millis(300);
 /// Other data arrives within this time, also on a busy machine.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Two hosts, each with an echo server.
 #[derive(Debug)]
@@ -44,7 +44,7 @@ impl Pair {
     }
 
     pub(super) fn dial(&self, link: Link) -> Result<TcpStream> {
-        Ok(self.dial_within(link, PATIENCE)?)
+        Ok(self.dial_within(link, TIMEOUT)?)
     }
 
     pub(super) fn dial_within(&self, link: Link, within: Duration) -> std::io::Result<TcpStream> {
@@ -75,7 +75,7 @@ fn say_back(mut stream: TcpStream) {
 }
 
 pub(super) fn echo(stream: &mut TcpStream) -> std::io::Result<Duration> {
-    echo_within(stream, PATIENCE)
+    echo_within(stream, TIMEOUT)
 }
 
 pub(super) fn echo_within(stream: &mut TcpStream, within: Duration) -> std::io::Result<Duration> {
@@ -110,7 +110,7 @@ pub fn one_way() -> Result<String> {
     ensure!(pair.held(THERE)? >= 2 && pair.held(BACK)? == 0, "the counters are wrong");
     pair.0.set(None)?;
     // TCP retransmits the data.
-    open.set_read_timeout(Some(PATIENCE))?;
+    open.set_read_timeout(Some(TIMEOUT))?;
     open.read_exact(&mut [0; 5]).context("after healing")?;
     pair.dial(THERE)?;
     Ok("calls of one direction were dropped, and arrived after healing".to_owned())
@@ -130,7 +130,7 @@ pub fn partition() -> Result<String> {
     }
     pair.0.set(None)?;
     pair.set(&[THERE], &calls(Gate::Reset))?;
-    let refused = pair.dial_within(THERE, PATIENCE).err().map(|why| why.kind());
+    let refused = pair.dial_within(THERE, TIMEOUT).err().map(|why| why.kind());
     ensure!(refused == Some(ErrorKind::ConnectionRefused), "dialling gave {refused:?}");
     let reset = echo(&mut open).err().map(|why| why.kind());
     ensure!(reset == Some(ErrorKind::ConnectionReset), "an open connection gave {reset:?}");
@@ -167,7 +167,7 @@ pub fn slow() -> Result<String> {
     ensure!(took >= 2 * delay, "a round trip with 40 ms in each direction took only {took:?}");
     ensure!(pair.0.traffic(&[THERE])?[0].delayed >= 2, "the counters did not count it");
     pair.0.set(None)?;
-    let mut best = PATIENCE;
+    let mut best = TIMEOUT;
     for _ in 0..20 {
         best = best.min(echo(&mut open)?);
     }

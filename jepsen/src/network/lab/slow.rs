@@ -7,12 +7,13 @@ use std::{
     cmp::Reverse,
     collections::{BTreeMap, BinaryHeap},
     net::Ipv4Addr,
-    sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError},
+    sync::Arc,
     time::{Duration, Instant},
 };
 
 use anyhow::{Context as _, Result, bail};
 use nfq::{Message, Queue, Verdict};
+use parking_lot::{Condvar, Mutex, MutexGuard};
 use quorate_jepsen_core::seed::Seed;
 
 use super::{CLIENT_PORT, PEER_PORT, namespace::Namespace};
@@ -29,7 +30,7 @@ const HEAD: u16 = 80;
 
 /// The most packets that wait, which is several seconds of a busy cluster. The kernel drops more, as a real
 /// link would.
-const ROOM: u32 = 1 << 16;
+const CAPACITY: u32 = 1 << 16;
 
 /// Between two looks at the queue while links are slow. Delays are accurate to this.
 const LOOK_EVERY: Duration = Duration::from_micros(300);
@@ -55,7 +56,7 @@ struct Shared {
 impl Shared {
     fn state(&self) -> MutexGuard<'_, State> {
         // Each change is a single assignment, so the state is consistent after a panic.
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 }
 
@@ -76,7 +77,7 @@ impl SlowLane {
             let mut queue = Queue::open()?;
             queue.bind(QUEUE)?;
             queue.set_copy_range(QUEUE, HEAD)?;
-            queue.set_queue_max_len(QUEUE, ROOM)?;
+            queue.set_queue_max_len(QUEUE, CAPACITY)?;
             // Packets that the kernel has merged stay merged.
             queue.set_recv_gso(QUEUE, true)?;
             queue.set_nonblocking(true);
@@ -169,7 +170,7 @@ fn carry(mut queue: Queue, shared: &Shared) -> Result<()> {
                 if state.ending {
                     return Ok(());
                 }
-                state = shared.changed.wait(state).unwrap_or_else(PoisonError::into_inner);
+                shared.changed.wait(&mut state);
                 idle_since = Instant::now();
             }
             if state.ending {

@@ -84,7 +84,7 @@ fn holders<'a>(cursor: &'a Cursor<'_>, end: Offset) -> Holders<'a> {
         let Some(claim) = granted.grant.claim else { continue };
         for held in what_is_held(cursor, &granted.grant.handed, end) {
             let holders = holders.entry(held).or_default();
-            // Whoever asks again gets the same claim.
+            // A retry gets the same claim.
             if holders.last().is_none_or(|last| last.claim < claim) {
                 holders.push(Holder { claim, granted, earliest: granted });
             }
@@ -106,7 +106,7 @@ fn what_is_held(cursor: &Cursor<'_>, spans: &[Span], end: Offset) -> impl Iterat
     spans.iter().flat_map(move |span| span.below(end)).chain(whole)
 }
 
-/// Whoever was replaced before it sent an acknowledgement is refused.
+/// A worker that was replaced before it sent an acknowledgement is refused.
 fn replaced_workers_are_refused(
     log: &FinalLog,
     cursor: &Cursor<'_>,

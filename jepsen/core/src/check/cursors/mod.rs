@@ -110,7 +110,7 @@ fn covered<'s>(spans: impl Iterator<Item = &'s Span>, end: Offset) -> Vec<bool> 
     covered
 }
 
-/// Judges all cursors, and returns what is missing for a judgement.
+/// Checks all cursors, and returns what is missing for a judgement.
 pub(super) fn check(
     cursors: &Cursors<'_>,
     logs: &BTreeMap<String, FinalLog>,

@@ -115,7 +115,7 @@ impl<'a> Lives<'a> {
         later.filter(|(returned, _)| *returned < before).min().map(|(_, op)| op)
     }
 
-    /// Judges all logs that are deleted in the history.
+    /// Checks all logs that are deleted in the history.
     pub(super) fn check(
         &self,
         history: &History,
