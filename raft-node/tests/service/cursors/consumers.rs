@@ -90,7 +90,10 @@ async fn a_report_of_missed_records_outlasts_a_worker_that_got_no_records() {
 async fn results_are_appended_for_records_that_went_after_they_were_read() {
     let (_cluster, client) = alone().await;
     client.append("{t}in", ["0", "1", "2"]).await.expect("an append");
-    let consumes = [client.consume("{t}in", "ordered"), client.consume("{t}in", "queue").shared()];
+    let consumes = [
+        client.consume("{t}in", "ordered"),
+        client.consume("{t}in", "queue").shared().max_records(3),
+    ];
     let mut working = Vec::new();
     for consume in &consumes {
         let mut consumer = consume.clone().open().await.expect("a consumer");

@@ -9,7 +9,7 @@ use super::{alone, append, next, values};
 
 fn consume(client: &Client, shared: bool) -> Consume {
     let consume = client.consume("{t}in", &format!("shared-{shared}")).dead_letter(2, "{t}out");
-    if shared { consume.shared() } else { consume }
+    if shared { consume.shared().max_records(1000) } else { consume }
 }
 
 #[tokio::test]
