@@ -224,12 +224,12 @@ mod tests {
         slow.0.lock().unwrap().remove(0).send(()).unwrap();
         first.await.unwrap();
         let third = limit.call(of(append));
-        assert_eq!(slow.0.lock().unwrap().len(), 3, "there is room again");
+        assert_eq!(slow.0.lock().unwrap().len(), 3, "there is capacity again");
         // A caller that hangs up frees its slot, too.
         drop((second, third));
         drop((limit.call(of(append)), limit.call(of(append))));
         let again = limit.call(of(append));
-        assert_eq!(slow.0.lock().unwrap().len(), 6, "each caller that left made room");
+        assert_eq!(slow.0.lock().unwrap().len(), 6, "each caller that left freed capacity");
         drop(again);
     }
 }

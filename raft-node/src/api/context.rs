@@ -19,7 +19,7 @@ use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status, metadata::MetadataMap};
 
 use super::{
-    access::{Access, Caller, Credentials, Judged, Needs},
+    access::{Access, Authorized, Caller, Credentials, Needs},
     drain::Drained,
     errors::{self, ApiError},
     forward::Forwarder,
@@ -255,7 +255,7 @@ impl Context {
     pub fn submit<A>(
         &self,
         group: GroupId,
-        Judged { command, .. }: Judged<A>,
+        Authorized { command, .. }: Authorized<A>,
     ) -> Result<oneshot::Receiver<Answer>, ApiError> {
         if self.stop.is_cancelled() {
             return Err(ApiError::shutting_down());
@@ -280,7 +280,7 @@ impl Context {
     pub async fn execute<A>(
         &self,
         group: GroupId,
-        command: Judged<A>,
+        command: Authorized<A>,
         deadline: Deadline,
     ) -> Result<(Outcome, A), ApiError> {
         let answer = command.answer;

@@ -103,7 +103,7 @@ impl Levels {
                 HeldBack { node, build }
             })
             .collect();
-        judge(group.state().level(), builds)
+        group_level(group.state().level(), builds)
     }
 
     /// On the leader: the levels that the group may be raised to now. `None`: not now.
@@ -194,7 +194,7 @@ pub fn list(by: &[HeldBack]) -> String {
     by.iter().map(HeldBack::to_string).collect::<Vec<_>>().join(", ")
 }
 
-fn judge(level: FormatLevel, members: Vec<HeldBack>) -> GroupLevel {
+fn group_level(level: FormatLevel, members: Vec<HeldBack>) -> GroupLevel {
     let lowest = |of: fn(&Build) -> FormatLevel| {
         let each = members.iter().map(|member| member.build.as_ref().map_or(level, of));
         // Never beyond what this build supports.
@@ -243,7 +243,7 @@ mod tests {
         ];
         for (level, members, (possible, accepted), by) in table {
             let members = (1..).zip(members).map(|(node, levels)| member(node, *levels)).collect();
-            let standing = judge(FormatLevel(level), members);
+            let standing = group_level(FormatLevel(level), members);
             assert_eq!(
                 (standing.possible, standing.accepted, &*list(&standing.held_back_by)),
                 (FormatLevel(possible), FormatLevel(accepted), by)

@@ -31,7 +31,7 @@ use tonic::Request as Call;
 
 use super::{
     super::{context::Deadline, errors::ApiError, levels},
-    Context, Credentials, Judged, audit,
+    Authorized, Context, Credentials, audit,
     table::Table,
 };
 use crate::{connections::dial::Dialer, durable, membership::identity, raft::group::Role, runtime};
@@ -170,7 +170,7 @@ async fn step(context: &Context, dialer: &Dialer, request: &Request) -> Result<b
         audit: Some(audit::record(&by, &table, &changes, table.enforced, now_ms)),
         changes,
     };
-    let command = Judged { command: change.into(), answer: Some };
+    let command = Authorized { command: change.into(), answer: Some };
     context.execute(GroupId(0), command, Deadline::within(CHANGE)).await?;
     Ok(false)
 }

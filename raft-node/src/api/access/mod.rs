@@ -88,7 +88,7 @@ pub struct Caller {
 
 /// A command from an authorized caller.
 #[derive(Debug)]
-pub struct Judged<A> {
+pub struct Authorized<A> {
     pub(super) command: Command,
     /// Takes the command's answer out of its outcome.
     pub(super) answer: fn(Accepted) -> Option<A>,
@@ -107,7 +107,7 @@ impl Caller {
 
     /// The command on behalf of this caller.
     #[must_use]
-    pub fn asks<R: command::Request>(&self, request: R) -> Judged<R::Answer> {
+    pub fn asks<R: command::Request>(&self, request: R) -> Authorized<R::Answer> {
         let command = request.into();
         let command = match &self.principal {
             Some(principal) => {
@@ -115,7 +115,7 @@ impl Caller {
             }
             None => command,
         };
-        Judged { command, answer: R::answer }
+        Authorized { command, answer: R::answer }
     }
 
     /// Its name. `None` if authentication isn't required.

@@ -113,7 +113,7 @@ fn check_giver(
 ) -> Result<(), ApiError> {
     let refuse = |why: String| Err(ApiError::of(ErrorKind::NotAllowed, why));
     let Some(name) = &caller.principal else {
-        // It was judged before the rules were enforced.
+        // It was authorized before the rules were enforced.
         let is_first = caller.shown.as_ref().and_then(|name| table.principals.get(name));
         return match table.enforced && !is_first.is_some_and(Principal::is_administrator) {
             true => refuse("the rules are enforced now: show who calls, and repeat it".to_owned()),

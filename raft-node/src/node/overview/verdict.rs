@@ -185,7 +185,7 @@ mod tests {
             node: Some(1),
             group: None,
             text: text.into(),
-            action: "Make room.".into(),
+            action: "Free disk space.".into(),
         }
     }
 
