@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use quorate_client::{AppendOptions, Batch, Client as Sdk};
+use quorate_kit::{exit::Failure, output::Output};
 use quorate_proto::v1::{AppendPart, AppendRequest};
 use rand::{SeedableRng, rngs::SmallRng};
 
@@ -13,11 +14,7 @@ use super::{
     scratch::Scratch,
     stream,
 };
-use crate::{
-    bench::args::{AppendMode, Load},
-    exit::Failure,
-    output::Output,
-};
+use crate::args::{AppendMode, Load};
 
 /// The settings of this load.
 pub struct Shape {

@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
+use quorate_kit::exit::Failure;
 use tonic::{
     Status,
     transport::{Channel, Endpoint},
 };
 
 use super::plan::Plan;
-use crate::exit::Failure;
 
 /// Connecting over a working network takes milliseconds.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);

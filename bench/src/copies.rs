@@ -3,6 +3,14 @@
 use std::time::{Duration, Instant};
 
 use quorate_client::{AckLevel, AppendOptions, Client, Consistency, Endpoint, Level};
+use quorate_kit::{
+    exit::Failure,
+    output::{
+        Output,
+        table::{Align, Table},
+        units,
+    },
+};
 use serde::{Deserialize, Serialize};
 
 use super::{
@@ -12,15 +20,7 @@ use super::{
     profiles::Profiles,
     report::Latency,
 };
-use crate::{
-    bench::args::CopiesArgs,
-    exit::Failure,
-    output::{
-        Output,
-        table::{Align, Table},
-        units,
-    },
-};
+use crate::args::CopiesArgs;
 
 const LOG: &str = "copies";
 /// Size of each value.

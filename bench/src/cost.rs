@@ -9,15 +9,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use serde::{Deserialize, Serialize};
-
-use super::{
-    append::{self, Shape},
-    local_cluster::{Cluster, load_average},
-    profiles::Profiles,
-};
-use crate::{
-    bench::args::{AppendMode, CostArgs, Load},
+use quorate_kit::{
     exit::Failure,
     output::{
         Output,
@@ -25,6 +17,14 @@ use crate::{
         units,
     },
 };
+use serde::{Deserialize, Serialize};
+
+use super::{
+    append::{self, Shape},
+    local_cluster::{Cluster, load_average},
+    profiles::Profiles,
+};
+use crate::args::{AppendMode, CostArgs, Load};
 
 const LOG: &str = "cost";
 /// Unanswered requests on each stream.

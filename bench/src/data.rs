@@ -7,7 +7,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use crate::{
+use quorate_kit::{
     exit::Failure,
     output::{Color, Format, Output},
 };

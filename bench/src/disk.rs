@@ -9,6 +9,7 @@ use std::{
     time::Instant,
 };
 
+use quorate_kit::{exit::Failure, output::Output};
 use rand::{SeedableRng, rngs::SmallRng};
 
 use super::{
@@ -17,7 +18,7 @@ use super::{
     plan::Plan,
     report::Report,
 };
-use crate::{bench::args::Load, exit::Failure, output::Output};
+use crate::args::Load;
 
 /// Measures the disk that has `dir`, and prints the report.
 ///

@@ -1,6 +1,7 @@
 //! `quorate bench etcd-put` and `etcd-range`: the same loads for etcd, through its v3 API.
 
 use bytes::Bytes;
+use quorate_kit::{exit::Failure, output::Output};
 use rand::{Rng, SeedableRng, rngs::SmallRng};
 use tonic::transport::Channel;
 
@@ -15,11 +16,7 @@ use super::{
     plan::Plan,
     report::{Report, Settings},
 };
-use crate::{
-    bench::args::{Keys, Load},
-    exit::Failure,
-    output::Output,
-};
+use crate::args::{Keys, Load};
 
 #[allow(missing_docs, clippy::doc_lazy_continuation)]
 mod pb {

@@ -10,13 +10,22 @@ mod quorate;
 
 use std::{
     sync::{
-        Arc, Mutex, PoisonError,
+        Arc,
         atomic::{AtomicBool, AtomicU64, Ordering},
     },
     time::{Duration, Instant},
 };
 
 use futures::future::BoxFuture;
+use parking_lot::Mutex;
+use quorate_kit::{
+    exit::Failure,
+    output::{
+        Output,
+        table::{Align, Table},
+        units,
+    },
+};
 use serde::{Deserialize, Serialize};
 
 use super::{
@@ -26,15 +35,7 @@ use super::{
     spread::Spread,
     systems::{self, Program, Running, quorate::Shape},
 };
-use crate::{
-    bench::args::{FailoverArgs, Killed},
-    exit::Failure,
-    output::{
-        Output,
-        table::{Align, Table},
-        units,
-    },
-};
+use crate::args::{FailoverArgs, Killed};
 
 /// Load before each kill, while all nodes run.
 const STEADY: Duration = Duration::from_secs(2);
@@ -174,7 +175,7 @@ impl Stream {
                 tokio::spawn(async move {
                     if append.await {
                         acked.fetch_add(1, Ordering::Relaxed);
-                        let mut acks = acks.lock().unwrap_or_else(PoisonError::into_inner);
+                        let mut acks = acks.lock();
                         acks.add(Instant::now());
                     }
                 });
@@ -185,12 +186,12 @@ impl Stream {
 
     /// The last acknowledgement, and the longest gap since the last [`Stream::forget`].
     fn look(&self) -> (Option<Instant>, Duration) {
-        let acks = self.acks.lock().unwrap_or_else(PoisonError::into_inner);
+        let acks = self.acks.lock();
         (acks.last, acks.longest)
     }
 
     fn forget(&self) {
-        self.acks.lock().unwrap_or_else(PoisonError::into_inner).forget();
+        self.acks.lock().forget();
     }
 
     /// Waits until there were acknowledgements for `time` without a gap of [`RECOVERED`].

@@ -10,6 +10,10 @@ use std::{
 };
 
 use quorate_client::{Client, Endpoint, TailEvent};
+use quorate_kit::{
+    exit::Failure,
+    output::{Output, units},
+};
 use quorate_local::Usage;
 use serde::{Deserialize, Serialize};
 use tokio::task::JoinSet;
@@ -22,11 +26,7 @@ use super::{
     profiles::Profiles,
     spread::Spread,
 };
-use crate::{
-    bench::args::{AppendMode, FanoutArgs, Load},
-    exit::Failure,
-    output::{Output, units},
-};
+use crate::args::{AppendMode, FanoutArgs, Load};
 
 const LOG: &str = "fanout";
 /// Clients that append if no rate is given.

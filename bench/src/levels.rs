@@ -4,6 +4,14 @@ use std::{collections::BTreeMap, time::Duration};
 
 use hdrhistogram::Histogram;
 use quorate_client::{Client as Sdk, Consistency, Endpoint};
+use quorate_kit::{
+    exit::Failure,
+    output::{
+        Output,
+        table::{Align, Table},
+        units,
+    },
+};
 use rand::{Rng, SeedableRng, rngs::SmallRng};
 use serde::{Deserialize, Serialize};
 
@@ -15,15 +23,7 @@ use super::{
     report::Latency,
     spread::Spread,
 };
-use crate::{
-    bench::args::LevelsArgs,
-    exit::Failure,
-    output::{
-        Output,
-        table::{Align, Table},
-        units,
-    },
-};
+use crate::args::LevelsArgs;
 
 const LOG: &str = "levels";
 /// Records in the log, each appended alone: few, so that all are in memory.

@@ -45,11 +45,12 @@ mod turns;
 mod upkeep;
 mod workers;
 
+use quorate_kit::{exit::Failure, options::Global, output::Output, sdk};
+
 use self::{
     args::{BenchArgs, BenchCommand},
     plan::Plan,
 };
-use crate::{args::Global, exit::Failure, output::Output, sdk};
 
 /// Runs `quorate bench ...`.
 ///

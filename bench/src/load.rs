@@ -5,16 +5,16 @@
 use std::{
     future::Future,
     sync::{
-        Arc, Mutex, PoisonError,
+        Arc,
         atomic::{AtomicU8, AtomicU64, Ordering},
     },
     time::{Duration, Instant, SystemTime},
 };
 
 use hdrhistogram::Histogram;
+use parking_lot::Mutex;
+use quorate_kit::exit::Failure;
 use tokio::task::JoinSet;
-
-use crate::exit::Failure;
 
 /// How long to measure.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -123,7 +123,7 @@ impl Run {
         if !counts {
             return;
         }
-        let mut tally = self.shards[client % SHARDS].lock().unwrap_or_else(PoisonError::into_inner);
+        let mut tally = self.shards[client % SHARDS].lock();
         // Larger values are recorded as the histogram's maximum.
         tally.latency_ns.saturating_record(u64::try_from(took.as_nanos()).unwrap_or(u64::MAX));
         tally.work.records += work.records;
@@ -132,7 +132,7 @@ impl Run {
 
     /// A request failed.
     pub fn failed(&self, failure: &Failure) {
-        let mut failures = self.failures.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut failures = self.failures.lock();
         failures.0 += 1;
         failures.1.get_or_insert_with(|| failure.what.clone());
     }
@@ -248,12 +248,12 @@ fn collect(run: &Run, elapsed: Duration, began: SystemTime) -> Measured {
     let mut latency_ns = histogram();
     let mut work = Work::default();
     for shard in &run.shards {
-        let tally = shard.lock().unwrap_or_else(PoisonError::into_inner);
+        let tally = shard.lock();
         latency_ns.add(&tally.latency_ns).expect("the bounds of all histograms are the same");
         work.records += tally.work.records;
         work.bytes += tally.work.bytes;
     }
-    let failures = run.failures.lock().unwrap_or_else(PoisonError::into_inner);
+    let failures = run.failures.lock();
     let (failures, first_failure) = (failures.0, failures.1.clone());
     Measured { latency_ns, work, elapsed, began, failures, first_failure }
 }

@@ -8,6 +8,7 @@ use std::{
 };
 
 use quorate_client::{Client, Consistency};
+use quorate_kit::exit::Failure;
 use quorate_local::{Process, Usage, metrics::Metrics, program, usage::written_by_thread};
 
 use super::{
@@ -18,10 +19,7 @@ use super::{
         quorate::{self, Http, Shape},
     },
 };
-use crate::{
-    bench::args::{Load, LocalClusterArgs},
-    exit::Failure,
-};
+use crate::args::{Load, LocalClusterArgs};
 
 /// The limit for one request, far above any latency worth reporting.
 pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);

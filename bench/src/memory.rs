@@ -1,9 +1,8 @@
 //! The memory of nodes during a load.
 
+use quorate_kit::output::units;
 use quorate_local::Usage;
 use serde::{Deserialize, Serialize};
-
-use crate::output::units;
 
 /// Resident memory of one node, in MiB.
 #[derive(Clone, Copy, Debug, Default, Deserialize, PartialEq, Serialize)]

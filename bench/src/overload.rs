@@ -14,14 +14,19 @@ mod wire;
 
 use std::{
     sync::{
-        Arc, Mutex, PoisonError,
+        Arc,
         atomic::{AtomicU64, Ordering},
     },
     time::{Duration, Instant},
 };
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use quorate_client::{Endpoint, Error, ErrorKind};
+use quorate_kit::{
+    exit::Failure,
+    output::{Output, units},
+};
 use quorate_local::Usage;
 use quorate_proto::v1::AppendResponse;
 
@@ -41,11 +46,7 @@ use super::{
     profiles::Profiles,
     report::Report,
 };
-use crate::{
-    bench::args::{Load, OverloadArgs},
-    exit::Failure,
-    output::{Output, units},
-};
+use crate::args::{Load, OverloadArgs};
 
 /// The numbers of clients with which to look for the peak.
 const CLIENTS: [u32; 4] = [64, 256, 1024, 2048];
@@ -116,13 +117,13 @@ struct Leader(Mutex<Endpoint>);
 
 impl Leader {
     fn now(&self) -> Endpoint {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.0.lock().clone()
     }
 
     /// Takes the leader from a refusal, if it names one.
     fn learn(&self, error: &Error) {
         if let Some(Ok(other)) = error.leader().map(|leader| Endpoint::new(&leader.address)) {
-            *self.0.lock().unwrap_or_else(PoisonError::into_inner) = other;
+            *self.0.lock() = other;
         }
     }
 }
@@ -246,7 +247,7 @@ impl Sender {
                         let (answer, handed) = wire.append(&to, request, REQUEST_TIMEOUT).await;
                         let answer = answer.inspect_err(|error| leader.learn(error));
                         let answer = answer.inspect(|answer| update_end(&acknowledged, answer));
-                        let mut tally = tally.lock().unwrap_or_else(PoisonError::into_inner);
+                        let mut tally = tally.lock();
                         tally.sent(due, late, handed);
                         tally.add(due, answer.err().as_ref());
                         drop(tally);
@@ -275,7 +276,7 @@ impl Sender {
         }
         let unanswered = in_flight.load(Ordering::Relaxed);
         let elections = cluster.elections().await?.0.saturating_sub(term);
-        let mut tally = tally.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut tally = tally.lock();
         let tally = std::mem::replace(&mut *tally, Tally::new(began));
         let memory = watch.done();
         Ok(Offered { tally, sent, unanswered, in_flight_max, elapsed, busy, elections, memory })

@@ -3,12 +3,13 @@
 use std::{sync::Arc, time::Duration};
 
 use quorate_client::{Client, ClientBuilder};
+use quorate_kit::{exit::Failure, options::Global, output::units, sdk};
 
 use super::{
     load::{Extent, Run},
     report::Settings,
 };
-use crate::{args::Global, bench::args::Load, exit::Failure, output::units, sdk};
+use crate::args::Load;
 
 /// The default number of clients on a connection, which keeps about one processor of the server busy.
 const CLIENTS_PER_CONNECTION: u32 = 64;

@@ -3,10 +3,10 @@
 
 use std::{path::Path, process::Command};
 
+use quorate_kit::{exit::Failure, output::Output};
 use serde::Serialize;
 
 use super::{args::LocalClusterArgs, local_cluster::node_program};
-use crate::{exit::Failure, output::Output};
 
 /// The profiles, with the field names of `--output json`.
 #[derive(Clone, Debug, Serialize)]

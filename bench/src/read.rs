@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 
 use bytes::Bytes;
 use quorate_client::{Batch, Client as Sdk, Consistency, Endpoint, Position};
+use quorate_kit::{consistency::Consistency as Level, exit::Failure, output::Output};
 use rand::{Rng, SeedableRng, rngs::SmallRng};
 
 use super::{
@@ -13,12 +14,7 @@ use super::{
     report::Report,
     scratch::Scratch,
 };
-use crate::{
-    args::Consistency as Level,
-    bench::args::{Load, ReadMode},
-    exit::Failure,
-    output::Output,
-};
+use crate::args::{Load, ReadMode};
 
 /// The settings of this load.
 pub struct Shape {

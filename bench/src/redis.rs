@@ -3,6 +3,7 @@
 //! `WAIT` blocks its connection, so each client has its own.
 
 use bytes::{Bytes, BytesMut};
+use quorate_kit::{exit::Failure, output::Output};
 use rand::{SeedableRng, rngs::SmallRng};
 use tokio::{
     io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader},
@@ -19,7 +20,7 @@ use super::{
     plan::Plan,
     report::Report,
 };
-use crate::{bench::args::Load, exit::Failure, output::Output};
+use crate::args::Load;
 
 /// The key of the stream.
 const KEY: &str = "bench";

@@ -3,13 +3,13 @@
 use std::time::{Duration, UNIX_EPOCH};
 
 use hdrhistogram::Histogram;
-use serde::{Deserialize, Serialize};
-
-use super::{load::Measured, profiles::Profiles};
-use crate::{
+use quorate_kit::{
     exit::Failure,
     output::{Output, units},
 };
+use serde::{Deserialize, Serialize};
+
+use super::{load::Measured, profiles::Profiles};
 
 /// The settings, without which the figures mean nothing.
 #[derive(Clone, Debug, Deserialize, Serialize)]
@@ -173,7 +173,7 @@ impl Report {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::bench::load::Work;
+    use crate::load::Work;
 
     #[test]
     fn the_text_of_a_report() {

@@ -7,6 +7,14 @@ use std::{
 };
 
 use quorate_client::{Batch, Client, Consistency, Endpoint};
+use quorate_kit::{
+    exit::Failure,
+    output::{
+        Output,
+        table::{Align, Table},
+        units,
+    },
+};
 use quorate_local::metrics::Metrics;
 use serde::{Deserialize, Serialize};
 
@@ -16,15 +24,7 @@ use super::{
     profiles::Profiles,
     spread::Spread,
 };
-use crate::{
-    bench::args::RestartArgs,
-    exit::Failure,
-    output::{
-        Output,
-        table::{Align, Table},
-        units,
-    },
-};
+use crate::args::RestartArgs;
 
 const LOG: &str = "restart";
 /// Unanswered appends.

@@ -1,8 +1,7 @@
 //! Temporary logs for a measurement.
 
 use quorate_client::Client;
-
-use crate::{exit::Failure, output::Output};
+use quorate_kit::{exit::Failure, output::Output};
 
 /// Logs that were created for one measurement.
 pub struct Scratch {

@@ -6,6 +6,7 @@ use std::{fs, path::Path, time::Duration};
 use quorate_client::{
     AccessRule, AccessToken, ChangeAccessRequest, Client, Endpoint, Principal, TokenHash,
 };
+use quorate_kit::{exit::Failure, output::Output};
 use quorate_local::until;
 use quorate_tls::{
     authority::{Authority, Wanted},
@@ -19,11 +20,7 @@ use super::{
     profiles::Profiles,
     turns::{Rounds, Side, paused_in_turns},
 };
-use crate::{
-    bench::args::{LocalClusterArgs, SecurityArgs},
-    exit::Failure,
-    output::Output,
-};
+use crate::args::{LocalClusterArgs, SecurityArgs};
 
 const LOG: &str = "security";
 /// Principals with as many rules each as a program usually has.

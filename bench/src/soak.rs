@@ -10,6 +10,10 @@ use std::{
 };
 
 use quorate_client::Client;
+use quorate_kit::{
+    exit::Failure,
+    output::{Output, units},
+};
 use serde::{Deserialize, Serialize};
 
 use super::{
@@ -20,11 +24,7 @@ use super::{
     profiles::Profiles,
     report::Latency,
 };
-use crate::{
-    bench::args::{AppendMode, Load, SoakArgs},
-    exit::Failure,
-    output::{Output, units},
-};
+use crate::args::{AppendMode, Load, SoakArgs};
 
 const LOG: &str = "soak";
 /// How often to sample the memory.

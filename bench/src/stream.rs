@@ -5,6 +5,7 @@ use std::{collections::VecDeque, sync::Arc, time::Instant};
 
 use futures::StreamExt;
 use quorate_client::{Answers, Consistency, Error, GrpcTransport, Transport};
+use quorate_kit::exit::Failure;
 use quorate_proto::v1::{
     AppendStreamRequest, AppendStreamResponse, append_stream_response::Result as Answer,
 };
@@ -15,7 +16,6 @@ use super::{
     load::{Run, Ticket, Work, count_failure},
     plan::Plan,
 };
-use crate::exit::Failure;
 
 /// One transport for each connection of the plan: a transport has one connection to each node.
 ///

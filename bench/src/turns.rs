@@ -7,6 +7,14 @@
 use std::time::Duration;
 
 use quorate_client::{Client, ClientBuilder};
+use quorate_kit::{
+    exit::Failure,
+    output::{
+        Output,
+        table::{Align, Table},
+        units,
+    },
+};
 use serde::{Deserialize, Serialize};
 
 use super::{
@@ -16,15 +24,7 @@ use super::{
     plan::Plan,
     spread::{Spread, median_within},
 };
-use crate::{
-    bench::args::{Load, LocalClusterArgs, TurnsArgs},
-    exit::Failure,
-    output::{
-        Output,
-        table::{Align, Table},
-        units,
-    },
-};
+use crate::args::{Load, LocalClusterArgs, TurnsArgs};
 
 /// Measured in each turn.
 const TURN: Duration = Duration::from_millis(100);

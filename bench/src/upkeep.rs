@@ -9,6 +9,7 @@ use quorate_client::{
     AppendOptions, AppendPart, Batch, ClaimOptions, Client, Consistency, CursorMode, CursorPlace,
     LogOptions, Retention,
 };
+use quorate_kit::{exit::Failure, output::Output};
 use quorate_local::until;
 
 use super::{
@@ -17,7 +18,7 @@ use super::{
     profiles::Profiles,
     turns::{Rounds, Side, paused_in_turns},
 };
-use crate::{bench::args::UpkeepArgs, exit::Failure, output::Output};
+use crate::args::UpkeepArgs;
 
 const LOG: &str = "upkeep";
 /// Requests at a time while a cluster is prepared.

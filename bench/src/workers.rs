@@ -10,6 +10,10 @@ use std::{
 };
 
 use quorate_client::{Client, TailEvent};
+use quorate_kit::{
+    exit::Failure,
+    output::{Output, units},
+};
 use serde::{Deserialize, Serialize};
 use tokio::task::JoinSet;
 
@@ -19,11 +23,7 @@ use super::{
     profiles::Profiles,
     spread::Spread,
 };
-use crate::{
-    bench::args::WorkersArgs,
-    exit::Failure,
-    output::{Output, units},
-};
+use crate::args::WorkersArgs;
 
 const LOG: &str = "workers";
 /// Records in each append while the log is filled.

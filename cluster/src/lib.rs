@@ -4,39 +4,23 @@
 //! |---|---|
 //! | [`args`] | the arguments of each command, and their help |
 //! | [`commands`] | the commands, a file or folder for each |
-//! | [`input`] | from the bytes of a file to batches of records |
-//! | [`output`] | tables, records, units, the progress bar |
-//! | [`exit`], [`detail`] | exit codes and error messages, for people and for programs |
-//! | [`sdk`], [`endpoints`], [`profile`] | the client SDK, set up from the global options and the profile |
-//! | [`shell`] | quoting, for commands that users copy |
-//! | [`bench`] | `quorate bench`: the load generator and all measurements |
 //!
-//! The crate `quorate_local` starts nodes on this machine, for measurements and tests.
-//!
-//! `args`, `input` and `output` don't use the network. The commands leave leaders and retries to the
-//! SDK; only `bench` also calls nodes directly.
+//! `quorate gateway` and `quorate bench` are the crates `quorate_gateway` and `quorate_bench`;
+//! `quorate_kit` has what they share with the commands here. `args` doesn't use the network. The
+//! commands leave leaders and retries to the SDK.
 
 pub mod args;
-mod bench;
 mod commands;
-mod detail;
-mod endpoints;
-mod exit;
-mod input;
-mod output;
-mod profile;
-mod sdk;
-mod shell;
 
 use std::ffi::OsString;
 
 use clap::{CommandFactory, FromArgMatches};
-
-use crate::{
-    args::Cli,
+use quorate_kit::{
     exit::{Exit, Failure},
     output::{Color, Format, Output},
 };
+
+use crate::args::Cli;
 
 /// Parses the command line, runs the command, and returns the exit code.
 pub fn run(args: impl IntoIterator<Item = OsString>) -> Exit {

@@ -2,12 +2,13 @@
 
 use std::{
     sync::{
-        Arc, Mutex, PoisonError, RwLock,
+        Arc,
         atomic::{AtomicU64, Ordering},
     },
     time::Duration,
 };
 
+use parking_lot::{Mutex, RwLock};
 use rustls::{
     CertificateError,
     pki_types::{CertificateDer, UnixTime},
@@ -73,13 +74,13 @@ impl Renewal {
     /// What is in force.
     #[must_use]
     pub fn current(&self) -> Arc<Material> {
-        self.current.read().unwrap_or_else(PoisonError::into_inner).clone()
+        self.current.read().clone()
     }
 
     /// Why the files are not in force, if so.
     #[must_use]
     pub fn refused(&self) -> Option<Unusable> {
-        self.refused.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.refused.lock().clone()
     }
 
     /// Compares the files with what is in force, by content. Files that were refused are tried again, because a
@@ -95,12 +96,12 @@ impl Renewal {
     /// The same for a caller that waits for the answer: content that can't be used is reported again.
     pub fn look_again(&self) -> Found {
         let read = self.read();
-        let mut refused = self.refused.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut refused = self.refused.lock();
         *refused = read.as_ref().err().cloned();
         match read {
             Ok(None) => Found::Nothing,
             Ok(Some(new)) => {
-                *self.current.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(new);
+                *self.current.write() = Arc::new(new);
                 self.changes.fetch_add(1, Ordering::Release);
                 Found::New
             }

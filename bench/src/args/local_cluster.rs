@@ -3,9 +3,9 @@
 use std::{path::PathBuf, time::Duration};
 
 use clap::{Args, ValueEnum, value_parser};
+use quorate_kit::output::units;
 
 use super::AppendMode;
-use crate::output::units;
 
 /// The nodes that a measurement starts and stops.
 #[derive(Clone, Debug, Args)]

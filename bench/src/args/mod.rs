@@ -5,14 +5,14 @@ mod local_cluster;
 use std::{path::PathBuf, time::Duration};
 
 use clap::{Args, Subcommand, ValueEnum, value_parser};
+use quorate_kit::{
+    consistency::{Consistency, parse_consistency},
+    output::units,
+};
 
 pub use self::local_cluster::{
     CopiesArgs, CostArgs, FailoverArgs, FanoutArgs, Killed, LevelsArgs, LocalClusterArgs,
     OverloadArgs, RestartArgs, SecurityArgs, SoakArgs, TurnsArgs, UpkeepArgs, WorkersArgs,
-};
-use crate::{
-    args::{Consistency, parse_consistency},
-    output::units,
 };
 
 /// Measure throughput and latency.
@@ -331,4 +331,23 @@ fn parse_warm_up(text: &str) -> Result<Duration, String> {
         return Ok(Duration::ZERO);
     }
     units::parse_duration(text)
+}
+
+#[cfg(test)]
+pub(crate) mod tests {
+    use quorate_kit::options::Global;
+
+    /// The part of `quorate`'s command line that leads to the benchmarks.
+    #[derive(clap::Parser)]
+    pub(crate) struct Cli {
+        #[command(flatten)]
+        global: Global,
+        #[command(subcommand)]
+        pub command: Command,
+    }
+
+    #[derive(clap::Subcommand)]
+    pub(crate) enum Command {
+        Bench(super::BenchArgs),
+    }
 }

@@ -2,8 +2,9 @@
 
 use std::fmt::Write as _;
 
+use quorate_kit::output::units;
+
 use super::document::{Comparison, RowResult};
-use crate::output::units;
 
 const WIDTH: u32 = 900;
 /// The left end of the bars, and the length of the longest one.

@@ -175,7 +175,7 @@ pub(super) mod tests {
     use hdrhistogram::Histogram;
 
     use super::*;
-    use crate::bench::{
+    use crate::{
         compare::sample::Used,
         load::{Measured, Work},
         report::{Report, Settings},

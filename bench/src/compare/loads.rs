@@ -220,7 +220,7 @@ mod tests {
     use clap::Parser;
 
     use super::*;
-    use crate::args::Cli;
+    use crate::args::tests::Cli;
 
     fn system(id: Id) -> Running {
         Running {

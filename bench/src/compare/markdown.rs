@@ -2,12 +2,13 @@
 
 use std::fmt::Write as _;
 
+use quorate_kit::output::units::{self, micros as time, rounded as rate};
+
 use super::{
     super::{failover::Failover, overload::Overload, spread::Spread},
     document::{Comparison, Entry, RowResult},
     summary::Summary,
 };
-use crate::output::units::{self, micros as time, rounded as rate};
 
 /// The system that the last column compares with.
 const YARDSTICK: &str = "etcd";
@@ -200,7 +201,7 @@ fn remarks(entry: &Entry) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::bench::compare::{chart, document::tests::comparison};
+    use crate::compare::{chart, document::tests::comparison};
 
     #[test]
     fn the_page() {

@@ -20,6 +20,12 @@ use std::{
     time::{Duration, SystemTime},
 };
 
+use quorate_kit::{
+    exit::Failure,
+    output::{Output, json_text, units},
+    shell,
+};
+
 use self::{
     document::{Comparison, Entry, Machine, RowResult},
     loads::{Bench, Row, Target},
@@ -30,12 +36,7 @@ use self::{
 use super::{
     data::Data, local_cluster::load_average, report::Report, spread::Spread, systems::Running,
 };
-use crate::{
-    bench::args::CompareArgs,
-    exit::Failure,
-    output::{Output, json_text, units},
-    shell,
-};
+use crate::args::CompareArgs;
 
 /// The pause between two runs, so that flushes and compactions of one are not measured with the next.
 const REST: Duration = Duration::from_millis(500);

@@ -2,10 +2,11 @@
 
 use std::{path::Path, process::Stdio};
 
+use quorate_kit::{exit::Failure, output::Output};
 use serde::de::DeserializeOwned;
 
 use super::super::{failover::Failover, local_cluster::node_program, overload::Overload};
-use crate::{bench::args::CompareArgs, exit::Failure, output::Output};
+use crate::args::CompareArgs;
 
 /// How many times to kill the leader of each system in each round.
 const KILLS: u32 = 3;

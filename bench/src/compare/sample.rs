@@ -66,8 +66,7 @@ pub fn machine_busy(stat: &str) -> Option<Duration> {
     let ticks: Vec<u64> = line.split_whitespace().map_while(|w| w.parse().ok()).collect();
     // user nice system idle iowait irq softirq steal; guests are part of user.
     let busy = [0, 1, 2, 5, 6].iter().map(|i| ticks.get(*i)).sum::<Option<u64>>()?;
-    // SAFETY: sysconf has no preconditions.
-    let per_second = u64::try_from(unsafe { libc::sysconf(libc::_SC_CLK_TCK) }).ok()?;
+    let per_second = rustix::param::clock_ticks_per_second();
     Some(Duration::from_millis(busy * 1000 / per_second.max(1)))
 }
 

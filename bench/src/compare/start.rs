@@ -2,6 +2,8 @@
 
 use std::path::Path;
 
+use quorate_kit::{exit::Failure, output::Output};
+
 use super::{
     super::{
         local_cluster::node_program,
@@ -9,7 +11,7 @@ use super::{
     },
     loads::{Row, Target},
 };
-use crate::{bench::args::CompareArgs, exit::Failure, output::Output};
+use crate::args::CompareArgs;
 
 /// The groups of the cluster with several groups: one for each processor of a small machine.
 const GROUPS: u32 = 4;
@@ -79,16 +81,16 @@ mod tests {
     use clap::Parser;
 
     use super::{super::loads::rows, *};
-    use crate::{
-        args::{Cli, Command},
-        bench::args::BenchCommand,
+    use crate::args::{
+        BenchCommand,
+        tests::{Cli, Command},
     };
 
     /// The other systems are measured without it.
     #[tokio::test]
     async fn a_system_that_does_not_start_is_left_out() {
         let cli = Cli::try_parse_from(["quorate", "bench", "compare", "--node", "true"]);
-        let Command::Bench(bench) = cli.expect("it parses").command else { panic!("a bench") };
+        let Command::Bench(bench) = cli.expect("it parses").command;
         let BenchCommand::Compare(args) = bench.command else { panic!("a comparison") };
         let row = rows().into_iter().find(|row| row.group == "groups").expect("there is one");
         let dir = tempfile::tempdir().expect("a directory");

@@ -9,13 +9,11 @@ use std::{
 };
 
 use futures::{FutureExt, future::BoxFuture};
+use quorate_kit::exit::Failure;
 use tonic::transport::{Channel, Endpoint};
 
 use super::{SIZE, Target};
-use crate::{
-    bench::{etcd as client, payload::Payload},
-    exit::Failure,
-};
+use crate::{etcd as client, payload::Payload};
 
 /// If connecting takes longer, use the next member.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);

@@ -5,15 +5,13 @@ use std::{collections::HashMap, time::Duration};
 
 use bytes::Bytes;
 use futures::{FutureExt, future::BoxFuture};
+use quorate_kit::exit::Failure;
 use tokio::sync::{mpsc, oneshot};
 
 use super::{SIZE, Target};
 use crate::{
-    bench::{
-        nats::{self, Conversation},
-        payload::Payload,
-    },
-    exit::Failure,
+    nats::{self, Conversation},
+    payload::Payload,
 };
 
 const STREAM: &str = "failover";

@@ -4,14 +4,12 @@ use std::sync::Arc;
 
 use futures::{FutureExt, future::BoxFuture};
 use quorate_client::{Batch, Client, Endpoint, GrpcTransport, Producer, Transport};
+use quorate_kit::exit::Failure;
 use quorate_proto::admin::v1::StatusRequest;
 use tokio::sync::oneshot;
 
 use super::{SIZE, Target};
-use crate::{
-    bench::{local_cluster::REQUEST_TIMEOUT, payload::Payload},
-    exit::Failure,
-};
+use crate::{local_cluster::REQUEST_TIMEOUT, payload::Payload};
 
 const LOG: &str = "failover";
 

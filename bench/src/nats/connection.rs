@@ -1,6 +1,7 @@
 //! A connection to a NATS server.
 
 use bytes::{Bytes, BytesMut};
+use quorate_kit::exit::Failure;
 use serde::{Deserialize, Serialize};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
@@ -11,7 +12,6 @@ use super::{
     super::connect,
     protocol::{self, ServerMessage},
 };
-use crate::exit::Failure;
 
 /// How many bytes to read at a time.
 const READ_BYTES: usize = 64 << 10;
@@ -140,7 +140,7 @@ impl Connection {
     /// # Errors
     /// The connection is broken, or no server answers requests to `subject`.
     pub async fn ask(&mut self, subject: &str, request: &impl Serialize) -> Result<Bytes, Failure> {
-        let body = crate::output::json_text(request, false);
+        let body = quorate_kit::output::json_text(request, false);
         let reply_to = self.reply_to(0);
         protocol::publish(subject, &reply_to, body.as_bytes(), &mut self.out);
         self.flush().await?;

@@ -9,6 +9,7 @@ mod stream;
 
 use std::{sync::Arc, time::Instant};
 
+use quorate_kit::{exit::Failure, output::Output};
 use rand::{SeedableRng, rngs::SmallRng};
 
 use self::{
@@ -22,7 +23,7 @@ use super::{
     plan::Plan,
     report::Report,
 };
-use crate::{bench::args::Load, exit::Failure, output::Output};
+use crate::args::Load;
 pub use stream::{is_ready, make_stream, stream_leader};
 
 /// Measures, and prints the report.
@@ -224,7 +225,7 @@ mod tests {
     };
 
     use super::*;
-    use crate::bench::load::Extent;
+    use crate::load::Extent;
 
     #[test]
     fn a_refusal_is_not_an_acknowledgement() {

@@ -2,11 +2,12 @@
 
 use std::time::{Duration, Instant};
 
+use quorate_kit::exit::Failure;
 use serde::Deserialize;
 use serde_json::json;
 
 use super::connection::{Connection, broken};
-use crate::{bench::plan::Plan, exit::Failure};
+use crate::plan::Plan;
 
 /// How long a stream of three replicas may take to have a leader.
 const PATIENCE: Duration = Duration::from_secs(20);

@@ -2,10 +2,10 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
+use quorate_kit::output::units;
 use serde::{Deserialize, Serialize};
 
 use super::super::{memory::Memory, report::Latency};
-use crate::output::units;
 
 /// The result, with the field names of `--output json`.
 #[derive(Clone, Debug, Deserialize, Serialize)]

@@ -16,7 +16,7 @@ use super::{
     },
     report::Overload,
 };
-use crate::bench::args::OverloadArgs;
+use crate::args::OverloadArgs;
 
 /// How many different error messages to report. Other errors are only counted by kind.
 const REASONS: usize = 12;

@@ -4,12 +4,12 @@
 use std::{
     future::poll_fn,
     pin::{Pin, pin},
-    sync::{Mutex, PoisonError},
     task::{Context, Poll},
     time::{Duration, Instant},
 };
 
 use bytes::{BufMut as _, Bytes, BytesMut};
+use parking_lot::Mutex;
 use prost::Message as _;
 use quorate_client::{Endpoint, Error};
 use quorate_proto::v1::{AppendRequest, AppendResponse};
@@ -56,7 +56,7 @@ impl Wire {
     }
 
     fn channel(&self, to: &Endpoint) -> Result<Channel, Error> {
-        let mut channel = self.channel.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut channel = self.channel.lock();
         if let Some((_, channel)) = channel.as_ref().filter(|(of, _)| of == to) {
             return Ok(channel.clone());
         }

@@ -1,7 +1,8 @@
 //! Starts etcd.
 
+use quorate_kit::exit::Failure;
+
 use super::{super::etcd as client, Id, NODES, Program, Running};
-use crate::exit::Failure;
 
 /// More than the default of 2 GiB: a full database would refuse the later loads.
 const QUOTA_BYTES: u64 = 16 << 30;

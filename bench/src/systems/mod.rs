@@ -13,9 +13,8 @@ use std::{
     time::Duration,
 };
 
+use quorate_kit::exit::Failure;
 use quorate_local::{Ports, Process, Usage, program, ready};
-
-use crate::exit::Failure;
 
 /// The number of nodes, and of replicas of all data.
 pub const NODES: u16 = 3;

@@ -1,7 +1,8 @@
 //! Starts NATS JetStream.
 
+use quorate_kit::exit::Failure;
+
 use super::{super::nats as client, Id, NODES, Program, Running};
-use crate::exit::Failure;
 
 /// Starts three nodes. `sync_always`: sync before acknowledging, which is not the default.
 ///

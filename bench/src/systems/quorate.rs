@@ -1,7 +1,11 @@
 //! Starts Quorate.
 
+use quorate_kit::{
+    exit::Failure,
+    local_config::{self, LocalArgs},
+};
+
 use super::{Id, NODES, Program, Running};
-use crate::{args::LocalArgs, commands::config, exit::Failure};
 
 /// The settings that are not the defaults.
 #[derive(Clone, Debug)]
@@ -38,7 +42,7 @@ impl Http {
 pub async fn start(program: &Program<'_>, shape: &Shape) -> Result<(Running, Http), Failure> {
     program.prepare()?;
     let mut version = program.version("--version")?;
-    if let Some(profile) = crate::bench::profiles::of_program(program.path) {
+    if let Some(profile) = crate::profiles::of_program(program.path) {
         version += &format!(" (profile {profile})");
     }
     let arguments = LocalArgs {
@@ -50,7 +54,7 @@ pub async fn start(program: &Program<'_>, shape: &Shape) -> Result<(Running, Htt
         cluster_id: None,
         force: true,
     };
-    let written = config::write(&arguments)?;
+    let written = local_config::write(&arguments)?;
     let words = |(id, config): (u32, &std::path::Path)| {
         let mut words = vec!["--config".to_owned(), config.display().to_string()];
         let settings =

@@ -1,7 +1,8 @@
 //! Starts Redis with two replicas.
 
+use quorate_kit::exit::Failure;
+
 use super::{super::redis as client, Id, NODES, Program, Running};
-use crate::exit::Failure;
 
 /// Starts three nodes.
 ///

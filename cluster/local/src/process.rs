@@ -6,9 +6,11 @@ use std::{
     os::unix::process::CommandExt as _,
     path::{Path, PathBuf},
     process::{Child, Command, ExitStatus},
-    sync::{Mutex, MutexGuard, PoisonError},
     time::{Duration, Instant},
 };
+
+use parking_lot::{Mutex, MutexGuard};
+use rustix::process::{Pid, Signal, kill_process, set_parent_process_death_signal};
 
 use crate::usage::Usage;
 
@@ -38,7 +40,7 @@ impl Process {
     }
 
     fn child(&self) -> MutexGuard<'_, Option<Child>> {
-        self.child.lock().unwrap_or_else(PoisonError::into_inner)
+        self.child.lock()
     }
 
     /// Starts it.
@@ -57,10 +59,7 @@ impl Process {
         // SAFETY: between fork and exec only async-signal-safe calls are allowed, and this is a system
         // call.
         unsafe {
-            command.pre_exec(|| match libc::prctl(libc::PR_SET_PDEATHSIG, libc::SIGKILL) {
-                0 => Ok(()),
-                _ => Err(io::Error::last_os_error()),
-            });
+            command.pre_exec(|| Ok(set_parent_process_death_signal(Some(Signal::KILL))?));
         }
         let program = command.get_program().to_owned();
         let child = command.spawn().map_err(|error| {
@@ -102,12 +101,9 @@ impl Process {
     /// # Errors
     /// It does not run.
     pub fn signal(&self, signal: i32) -> io::Result<()> {
-        let id = libc::pid_t::try_from(self.id()?).map_err(io::Error::other)?;
-        // SAFETY: kill touches no memory.
-        match unsafe { libc::kill(id, signal) } {
-            0 => Ok(()),
-            _ => Err(io::Error::last_os_error()),
-        }
+        let pid = Pid::from_raw(self.id()?.cast_signed()).ok_or_else(not_running)?;
+        let signal = Signal::from_named_raw(signal).ok_or(io::ErrorKind::InvalidInput)?;
+        Ok(kill_process(pid, signal)?)
     }
 
     /// Pauses it (SIGSTOP); its sockets stay open. The signal alone lets threads run on until one of

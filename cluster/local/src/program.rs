@@ -8,6 +8,8 @@ use std::{
     process::{Command, Stdio},
 };
 
+use rustix::thread::{CpuSet, sched_setaffinity};
+
 /// Settings in the environment with these prefixes belong to the user of this program, not to the
 /// servers that it starts.
 const SETTINGS: [&str; 3] = ["QUORATE_", "ETCD_", "NATS_"];
@@ -71,20 +73,10 @@ pub fn run_on(command: &mut Command, cpus: &[usize]) {
     if cpus.is_empty() {
         return;
     }
-    // SAFETY: the set is plain numbers, for which zeroes are valid; CPU_SET ignores processors beyond
-    // its end.
-    let set = unsafe {
-        let mut set: libc::cpu_set_t = std::mem::zeroed();
-        cpus.iter().for_each(|cpu| libc::CPU_SET(*cpu, &mut set));
-        set
-    };
+    let mut set = CpuSet::new();
+    cpus.iter().filter(|cpu| **cpu < CpuSet::MAX_CPU).for_each(|cpu| set.set(*cpu));
     // SAFETY: between fork and exec only async-signal-safe calls are allowed, and this is a system call.
     unsafe {
-        command.pre_exec(move || {
-            match libc::sched_setaffinity(0, size_of_val(&set), &raw const set) {
-                0 => Ok(()),
-                _ => Err(io::Error::last_os_error()),
-            }
-        });
+        command.pre_exec(move || Ok(sched_setaffinity(None, &set)?));
     }
 }

@@ -4,8 +4,7 @@ use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use quorate_client::AccessRule;
-
-use crate::output::units;
+use quorate_kit::output::units;
 
 /// Show and change who may do what.
 #[derive(Debug, Args)]

@@ -4,8 +4,7 @@ use std::path::PathBuf;
 
 use clap::{Args, ValueEnum, value_parser};
 use quorate_client::AckLevel;
-
-use crate::{
+use quorate_kit::{
     input::{
         document::KeyField,
         encoding::Encoding,

@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use clap::Args;
 use quorate_client::CursorPlace;
+use quorate_kit::output::units;
 
 use super::{Show, cursor::parse_place};
-use crate::output::units;
 
 const CONSUME_HELP: &str = r#"Examples:
   quorate consume orders --cursor billing

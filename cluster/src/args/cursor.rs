@@ -4,8 +4,7 @@ use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use quorate_client::CursorPlace;
-
-use crate::output::{
+use quorate_kit::output::{
     moment::{self, Moment},
     units,
 };

@@ -2,11 +2,13 @@
 
 use std::time::Duration;
 
-use clap::{Args, Subcommand, ValueEnum};
+use clap::{Args, Subcommand};
 use quorate_client::{OnFull, Retention, RetentionPolicy};
-
-use super::read::{Consistency, parse_consistency};
-use crate::output::units;
+use quorate_kit::{
+    consistency::{Consistency, parse_consistency},
+    output::units,
+    views::retention::Limit,
+};
 
 /// Create, list, describe, trim and delete logs.
 #[derive(Debug, Args)]
@@ -64,7 +66,7 @@ pub enum LogCommand {
         #[arg(default_value = "")]
         prefix: String,
         /// How fresh the answer must be: linearizable, bounded:TIME, or eventual, which needs no majority
-        #[arg(long, value_name = "LEVEL", default_value = "linearizable", value_parser = super::read::parse_consistency)]
+        #[arg(long, value_name = "LEVEL", default_value = "linearizable", value_parser = parse_consistency)]
         consistency: Consistency,
         /// Ask this node only
         #[arg(long, value_name = "ADDRESS")]
@@ -128,21 +130,6 @@ pub struct SetRetentionArgs {
     /// Only show what would be trimmed and removed
     #[arg(long)]
     pub dry_run: bool,
-}
-
-/// A part of a log's retention.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-#[expect(
-    missing_docs,
-    reason = "each is named after its option, and --help would repeat the comments"
-)]
-pub enum Limit {
-    MaxAge,
-    MaxBytes,
-    MaxRecords,
-    RefuseWhenFull,
-    DeleteIdle,
-    TrimAcknowledged,
 }
 
 /// Limits of a log.

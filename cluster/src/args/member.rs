@@ -3,8 +3,7 @@
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
-
-use crate::output::units;
+use quorate_kit::output::units;
 
 /// List, add, remove and replace nodes; choose the leader.
 #[derive(Debug, Args)]

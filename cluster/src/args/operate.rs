@@ -3,8 +3,7 @@
 use std::time::Duration;
 
 use clap::Args;
-
-use crate::output::units;
+use quorate_kit::output::units;
 
 /// Lock out earlier writers of a log.
 #[derive(Debug, Args)]

@@ -1,12 +1,12 @@
 //! `quorate read` and `quorate tail`.
 
-use std::time::Duration;
-
-use clap::{Args, ValueEnum, value_parser};
-
-use crate::output::{
-    moment::{self, Moment},
-    units,
+use clap::{Args, value_parser};
+use quorate_kit::{
+    consistency::{Consistency, parse_consistency},
+    output::{
+        moment::{self, Moment},
+        records::Show,
+    },
 };
 
 const READ_HELP: &str = "\
@@ -30,45 +30,6 @@ Examples:
 
 Starts with the next new record, unless you choose another start. Ctrl-C ends it. If a node is lost, it
 continues with another one, and no record is lost or repeated.";
-
-/// How a record is written to stdout.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-pub enum Show {
-    /// The value, and a line feed
-    Value,
-    /// Only the bytes of the value
-    Raw,
-    /// Offset, time, key and value, separated by tabs
-    Full,
-    /// One JSON object per line, with everything that the record has; quorate append --format json
-    /// takes it
-    #[value(alias = "jsonl")]
-    Json,
-}
-
-/// How fresh an answer must be.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Consistency {
-    /// Everything acknowledged before the read was sent.
-    Linearizable,
-    /// Whatever the replica has applied.
-    Eventual,
-    /// Everything acknowledged more than this before the read was sent.
-    Bounded(Duration),
-    /// The log's own level; linearizable if it has none.
-    OfLog,
-}
-
-impl std::fmt::Display for Consistency {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        match self {
-            Self::Linearizable => f.write_str("linearizable"),
-            Self::Eventual => f.write_str("eventual"),
-            Self::OfLog => f.write_str("log"),
-            Self::Bounded(age) => write!(f, "bounded:{}ms", age.as_millis()),
-        }
-    }
-}
 
 /// Where to start.
 #[derive(Clone, Debug, Default, Args)]
@@ -141,18 +102,4 @@ pub struct TailArgs {
     /// How to print records [default: value; json with --output json]
     #[arg(long, value_enum)]
     pub format: Option<Show>,
-}
-
-/// clap parser for the levels.
-///
-/// # Errors
-/// The text is not one of them.
-pub fn parse_consistency(text: &str) -> Result<Consistency, String> {
-    match text.split_once(':') {
-        None if text == "linearizable" => Ok(Consistency::Linearizable),
-        None if text == "eventual" => Ok(Consistency::Eventual),
-        None if text == "log" => Ok(Consistency::OfLog),
-        Some(("bounded", age)) => Ok(Consistency::Bounded(units::parse_duration(age)?)),
-        _ => Err("write linearizable, eventual, log, or bounded:TIME (bounded:500ms)".into()),
-    }
 }

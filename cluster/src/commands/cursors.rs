@@ -1,55 +1,20 @@
 //! `quorate cursor`.
 
-use quorate_client::{
-    Client, Consistency, CursorHold, CursorInfo, CursorMode, CursorPlace, Error, ErrorKind,
-};
-use serde_json::{Value, json};
-
-use crate::{
-    args::{CursorCommand, Global},
+use quorate_client::{Client, Consistency, CursorHold, CursorInfo, CursorMode, CursorPlace, Error};
+use quorate_kit::{
     exit::Failure,
+    options::Global,
     output::{
         Output,
         table::{Align, Table},
         units,
     },
     sdk,
+    views::cursor::{document, find, mode, removed_limits},
 };
+use serde_json::json;
 
-/// With the field names of `--output json`.
-pub(super) fn document(cursor: &CursorInfo) -> Value {
-    let claim = |claim: &quorate_client::CursorClaim| {
-        json!({
-            "claim": claim.claim,
-            "worker": claim.worker,
-            "lease_left_ms": claim.lease_left_ms,
-        })
-    };
-    json!({
-        "name": cursor.name,
-        "mode": mode(cursor),
-        "offset": cursor.offset,
-        "behind_records": cursor.behind_records,
-        "behind_bytes": cursor.behind_bytes,
-        "oldest_ms": cursor.oldest_ms,
-        "missed_records": cursor.missed_records,
-        "dead_letters": cursor.dead_letters,
-        "dead_letter_log": Some(&cursor.dead_letter_log).filter(|log| !log.is_empty()),
-        "claims": cursor.claims.iter().map(claim).collect::<Vec<_>>(),
-        "state_hex": units::hex(&cursor.state),
-        "hold": cursor.hold.as_ref().map(|hold| json!({
-            "max_bytes": hold.max_bytes,
-            "max_age_ms": hold.max_age_ms,
-        })),
-    })
-}
-
-fn mode(cursor: &CursorInfo) -> &'static str {
-    match CursorMode::of(cursor) {
-        CursorMode::Ordered => "ordered",
-        CursorMode::Shared => "shared",
-    }
-}
+use crate::args::CursorCommand;
 
 /// How old the oldest record is that nobody has acknowledged.
 fn age(cursor: &CursorInfo, now_ms: u64) -> String {
@@ -123,33 +88,6 @@ fn details(cursor: &CursorInfo, now_ms: u64) -> String {
         text += &format!("  dead     {count} moved to a dead-letter log, the last one to {log}\n");
     }
     text
-}
-
-/// The cursor, if it exists.
-///
-/// # Errors
-/// The cluster refuses it.
-pub(super) async fn find(
-    client: &Client,
-    log: &str,
-    cursor: &str,
-) -> Result<Option<CursorInfo>, Error> {
-    match client.cursor(log, cursor).await {
-        Err(error) if error.kind() == ErrorKind::CursorNotFound => Ok(None),
-        found => found.map(Some),
-    }
-}
-
-/// The limits that the hold of `old` has and that of `new` does not, as fields of [`document`].
-pub(super) fn removed_limits(old: Option<&CursorInfo>, new: &CursorInfo) -> Vec<&'static str> {
-    let (old, new) =
-        (old.and_then(|old| old.hold).unwrap_or_default(), new.hold.unwrap_or_default());
-    let limits = [
-        ("max_bytes", old.max_bytes, new.max_bytes),
-        ("max_age_ms", old.max_age_ms, new.max_age_ms),
-    ];
-    let removed = limits.into_iter().filter(|(_, old, new)| old.is_some() && new.is_none());
-    removed.map(|(name, ..)| name).collect()
 }
 
 /// The first record of a time or later, or else the end of the log.

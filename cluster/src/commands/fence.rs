@@ -1,11 +1,8 @@
 //! `quorate fence`.
 
-use crate::{
-    args::{FenceArgs, Global},
-    exit::Failure,
-    output::Output,
-    sdk,
-};
+use quorate_kit::{exit::Failure, options::Global, output::Output, sdk};
+
+use crate::args::FenceArgs;
 
 /// Raises the writer epoch.
 ///

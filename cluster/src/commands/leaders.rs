@@ -2,17 +2,18 @@
 
 use std::collections::BTreeSet;
 
-use serde::Serialize;
-
-use super::member;
-use crate::{
-    args::{Global, LeadersArgs, LeadersCommand},
+use quorate_kit::{
     exit::Failure,
+    options::Global,
     output::{
         Output,
         table::{Align, Cell, Style, Table},
     },
 };
+use serde::Serialize;
+
+use super::member;
+use crate::args::{LeadersArgs, LeadersCommand};
 
 #[derive(Serialize)]
 struct Leader {

@@ -3,75 +3,20 @@
 use std::io::{self, BufRead, IsTerminal, Write};
 
 use quorate_client::{Client, Consistency, Level, LogInfo, LogOptions, RetentionPolicy};
-use quorate_proto::v1 as wire;
-use serde::Serialize;
-
-use super::retention;
-use crate::{
-    args::{Global, LogCommand},
+use quorate_kit::{
     exit::Failure,
+    options::Global,
     output::{
         Output,
         table::{Align, Cell, Style, Table},
         units,
     },
     sdk,
+    views::log::{LogView, level, records},
 };
 
-/// A log as `--output json` shows it.
-#[derive(Serialize)]
-pub(super) struct LogView<'a> {
-    name: &'a str,
-    group: u32,
-    incarnation: u64,
-    start_offset: u64,
-    next_offset: u64,
-    records: u64,
-    writer_epoch: Option<u64>,
-    created_ms: u64,
-    last_timestamp_ms: u64,
-    stored_bytes: u64,
-    producers: u64,
-    /// As on the command line; null if the log has no level of its own.
-    read_level: Option<String>,
-    /// Null if the log gives up nothing by itself.
-    retention: Option<retention::View>,
-}
-
-impl<'a> LogView<'a> {
-    pub(super) fn of(log: &'a LogInfo) -> Self {
-        Self {
-            name: &log.name,
-            group: log.group,
-            incarnation: log.incarnation,
-            start_offset: log.start_offset,
-            next_offset: log.next_offset,
-            records: records(log),
-            writer_epoch: log.writer_epoch,
-            created_ms: log.created_ms,
-            last_timestamp_ms: log.last_timestamp_ms,
-            stored_bytes: log.stored_bytes,
-            producers: log.producers,
-            read_level: log.read_level.as_ref().map(level),
-            retention: retention::View::of(log),
-        }
-    }
-}
-
-/// A level as on the command line.
-pub(super) fn level(level: &wire::ReadLevel) -> String {
-    match (level.level(), level.max_staleness_ms) {
-        (wire::Level::Bounded, Some(ms)) => format!("bounded:{ms}ms"),
-        (wire::Level::Eventual, _) => "eventual".into(),
-        (wire::Level::Linearizable, _) => "linearizable".into(),
-        (wire::Level::Bounded | wire::Level::Unspecified, _) => "unknown".into(),
-    }
-}
-
-/// How many records can be read.
-pub(super) fn records(log: &LogInfo) -> u64 {
-    log.next_offset.saturating_sub(log.start_offset)
-}
+use super::retention;
+use crate::args::LogCommand;
 
 /// Runs `quorate log ...`.
 ///
@@ -274,6 +219,8 @@ fn confirm(log: &LogInfo) -> Result<(), Failure> {
 
 #[cfg(test)]
 mod tests {
+    use quorate_proto::v1 as wire;
+
     use super::*;
 
     fn log() -> LogInfo {

@@ -3,11 +3,9 @@
 pub mod access;
 pub mod append;
 pub mod cert;
-pub mod config;
 pub mod consume;
 pub mod cursors;
 pub mod fence;
-pub mod gateway;
 pub mod leaders;
 pub mod logs;
 pub mod member;
@@ -22,14 +20,15 @@ pub mod verify;
 use std::time::Duration;
 
 use clap::CommandFactory;
-
-use crate::{
-    args::{Cli, Command, ConfigCommand, Global},
-    bench,
-    exit::{Exit, Failure},
+use quorate_kit::{
+    exit::{Exit, Failure, interrupt},
+    local_config,
+    options::Global,
     output::Output,
     profile::{self, Members},
 };
+
+use crate::args::{Cli, Command, ConfigCommand};
 
 /// Runs the command.
 ///
@@ -41,7 +40,7 @@ pub fn run(cli: Cli, output: Output) -> Result<Exit, Failure> {
     }
     match cli.command {
         Command::Config(args) => match args.command {
-            ConfigCommand::Local(args) => config::local(&args, output)?,
+            ConfigCommand::Local(args) => local_config::run(&args, output)?,
         },
         Command::Cert(args) => return cert::run(&args.command, output),
         Command::Completions { shell } => completions(shell, output)?,
@@ -101,14 +100,14 @@ async fn route(command: Command, global: &Global, output: Output) -> Result<Exit
         Command::Redrive(args) => redrive::run(&args, global, output).await?,
         Command::Cursor(args) => cursors::run(&args.command, global, output).await?,
         Command::Fence(args) => fence::run(&args, global, output).await?,
-        Command::Gateway(args) => gateway::run(&args, global, output).await?,
+        Command::Gateway(args) => quorate_gateway::run(&args, global, output).await?,
         Command::Status(args) => return status::run(&args, global, output).await,
         Command::Verify(args) => return verify::run(&args, global, output).await,
         Command::Leaders(args) => leaders::run(&args, global, output).await?,
         Command::Member(args) => member::run(&args.command, global, output).await?,
         Command::Upgrade(args) => upgrade::run(&args.command, global, output).await?,
         Command::Access(args) => return access::run(&args.command, global, output).await,
-        Command::Bench(args) => bench::run(&args, global, output).await?,
+        Command::Bench(args) => quorate_bench::run(&args, global, output).await?,
         Command::Cert(_)
         | Command::Config(_)
         | Command::Completions { .. }
@@ -117,21 +116,6 @@ async fn route(command: Command, global: &Global, output: Output) -> Result<Exit
         }
     }
     Ok(Exit::Ok)
-}
-
-/// Returns after Ctrl-C or SIGTERM.
-async fn interrupt() -> Failure {
-    use tokio::signal::unix::{SignalKind, signal};
-    let mut signals = match (signal(SignalKind::interrupt()), signal(SignalKind::terminate())) {
-        (Ok(int), Ok(term)) => (int, term),
-        // The signals then end the program by themselves.
-        (Err(_), _) | (_, Err(_)) => return std::future::pending().await,
-    };
-    tokio::select! {
-        _ = signals.0.recv() => {}
-        _ = signals.1.recv() => {}
-    }
-    Failure::interrupted()
 }
 
 fn completions(shell: clap_complete::Shell, output: Output) -> Result<(), Failure> {

@@ -2,9 +2,8 @@
 
 use futures::future::join_all;
 use quorate_client::{Admin, Client, Endpoint, Error, ErrorKind, StatusResponse};
+use quorate_kit::exit::Failure;
 use quorate_proto::v1 as wire;
-
-use crate::exit::Failure;
 
 /// A node's answer.
 pub struct NodeAnswer {

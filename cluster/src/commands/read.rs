@@ -1,15 +1,22 @@
 //! `quorate read` and `quorate tail`.
 
-use quorate_client::{Level, ReadHeader, TailEvent};
+use quorate_client::{ReadHeader, TailEvent};
+use quorate_kit::{
+    consistency::Consistency,
+    exit::Failure,
+    options::Global,
+    output::{
+        Output,
+        moment::Moment,
+        records::{RecordWriter, Show},
+        units,
+    },
+    sdk,
+};
 use quorate_proto::v1::{ReadMethod, Role};
 
 use super::logs::level;
-use crate::{
-    args::{Consistency, Global, ReadArgs, Show, TailArgs},
-    exit::Failure,
-    output::{Output, moment::Moment, records::RecordWriter, units},
-    sdk,
-};
+use crate::args::{ReadArgs, TailArgs};
 
 /// Runs `quorate read`.
 ///
@@ -124,23 +131,6 @@ fn explain_start(moment: &Moment, output: Output) {
 /// The format of records: `--format`, or else what `--output` implies.
 fn show(asked: Option<Show>, output: Output) -> Show {
     asked.unwrap_or(if output.is_json() { Show::Json } else { Show::Value })
-}
-
-impl From<Consistency> for Level {
-    fn from(level: Consistency) -> Self {
-        match level {
-            Consistency::Linearizable => Self::Linearizable,
-            Consistency::Eventual => Self::Eventual,
-            Consistency::Bounded(age) => Self::Bounded(age),
-            Consistency::OfLog => Self::OfLog,
-        }
-    }
-}
-
-impl From<Consistency> for quorate_client::Consistency {
-    fn from(level: Consistency) -> Self {
-        Self::new(level.into())
-    }
 }
 
 /// Which node answered, and how fresh the answer is.

@@ -7,16 +7,17 @@ use quorate_client::{
     Acknowledgement, AppendOptions, AppendPart, BatchBuilder, ClaimOptions, Client, Consistency,
     CursorMode, CursorPlace, DeadLetter, ProducerId, ReadRecord,
 };
-use serde_json::json;
-
-use super::{consume::worker_name, cursors};
-use crate::{
-    args::{Global, RedriveArgs},
-    exit::Failure,
+use quorate_kit::{
+    exit::{Failure, interrupt},
     input::record::InputRecord,
+    options::Global,
     output::{Output, progress::Progress, units},
     sdk,
 };
+use serde_json::json;
+
+use super::{consume::worker_name, cursors};
+use crate::args::RedriveArgs;
 
 const CURSOR: &str = "redrive";
 
@@ -51,7 +52,7 @@ pub async fn run(args: &RedriveArgs, global: &Global, output: Output) -> Result<
     let progress = Progress::counting(output, "dead letters");
     let ended = tokio::select! {
         ended = redrive.send_all(from, &progress) => ended,
-        interrupted = super::interrupt() => Err(interrupted),
+        interrupted = interrupt() => Err(interrupted),
     };
     progress.done();
     let released = match redrive.claim {

@@ -1,13 +1,10 @@
 //! `quorate upgrade`.
 
+use quorate_kit::{exit::Failure, options::Global, output::Output};
 use serde::Serialize;
 
 use super::member;
-use crate::{
-    args::{Global, UpgradeCommand},
-    exit::Failure,
-    output::Output,
-};
+use crate::args::UpgradeCommand;
 
 #[derive(Serialize)]
 struct Raised {

@@ -205,7 +205,7 @@ fn every_name_in_the_table_of_clients_exists_in_that_client() {
         ("client/python/python/quorate", "py"),
         ("client/go", "go"),
         ("client/typescript/src", "ts"),
-        ("cluster/src/commands/gateway", "json"),
+        ("services/gateway/src", "json"),
         ("docs/reference/commands.md", "md"),
     ];
     let sources = interfaces.map(|(path, extension)| {

@@ -6,10 +6,10 @@ use axum::{
     response::Response,
 };
 use quorate_client::{Position, ReadHeader};
+use quorate_kit::output::json_text;
 use serde::Serialize;
 
 use super::names::{AGE_MS, END_OFFSET, INCARNATION, NEXT_OFFSET, POSITION, START_OFFSET};
-use crate::output::json_text;
 
 /// A document.
 pub fn json(document: &impl Serialize) -> Response {

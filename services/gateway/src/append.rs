@@ -4,6 +4,7 @@ use std::str::FromStr as _;
 
 use axum::{http::HeaderMap, response::Response};
 use quorate_client::{AckLevel, AppendOptions, Client, ProducerId};
+use quorate_kit::input::document::KeyField;
 use serde_json::json;
 use sha2::{Digest as _, Sha256};
 
@@ -15,7 +16,6 @@ use super::{
     problem::Problem,
     upload::{Upload, blocking},
 };
-use crate::input::document::KeyField;
 
 /// A larger body is parsed on another thread; for a smaller one, the switch would cost more than it saves.
 const INLINE_BYTES: usize = 128 << 10;

@@ -8,13 +8,13 @@ use axum::{
     http::{HeaderMap, Uri, header},
 };
 use quorate_client::{Consistency, ErrorKind, Position};
+use quorate_kit::output::units;
 
 use super::{
     names::{INCARNATION, OURS, POSITION},
     operations::{Names, Operation},
     problem::Problem,
 };
-use crate::output::units;
 
 /// What a request asks for, besides its body.
 pub struct Call {

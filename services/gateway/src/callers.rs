@@ -3,16 +3,16 @@
 use std::{
     collections::HashMap,
     str::FromStr,
-    sync::Mutex,
     time::{Duration, Instant},
 };
 
 use axum::http::{HeaderMap, header};
+use parking_lot::Mutex;
 use quorate_client::{AccessToken, Client, Consistency};
+use quorate_kit::{exit::Failure, options::Global, sdk};
 use quorate_proto::v1::ErrorKind;
 
 use super::problem::Problem;
-use crate::{args::Global, exit::Failure, sdk};
 
 /// For how many tokens clients are kept. Each has connections of its own.
 const MAX_KEPT: usize = 256;
@@ -50,7 +50,7 @@ impl Callers {
     /// The cluster does not answer.
     pub async fn cluster_checks_tokens(&self) -> Result<bool, Problem> {
         let (client, refused) = &self.anonymous;
-        let refused = || refused.lock().expect("nothing panics while holding it");
+        let refused = || refused.lock();
         if refused().is_some_and(|at| at.elapsed() < CHECK_AGAIN) {
             return Ok(true);
         }
@@ -81,7 +81,7 @@ impl Callers {
         };
         let token = AccessToken::from_str(token).map_err(|why| refused(&why.to_string()))?;
         let (hash, now) = (token.sha256(), Instant::now());
-        let mut known = self.known.lock().expect("nothing panics while holding it");
+        let mut known = self.known.lock();
         if let Some((client, used)) = known.get_mut(&hash) {
             *used = now;
             return Ok(client.clone());
@@ -99,8 +99,7 @@ impl Callers {
 
     /// Delivers what is still to be appended.
     pub async fn close(&self) {
-        let known =
-            std::mem::take(&mut *self.known.lock().expect("nothing panics while holding it"));
+        let known = std::mem::take(&mut *self.known.lock());
         let clients = known.into_values().map(|(client, _)| client).chain(self.own.clone());
         let closing = clients.map(|client| async move { client.close().await });
         futures::future::join_all(closing).await;

@@ -10,6 +10,7 @@ use quorate_client::{
     Acknowledgement, ClaimOptions, Claimed, Client, Consistency, DeadLetter, ErrorKind, Handed,
     Missed, OnTrimmed, ProducerId, ReadBatch, TailEvent,
 };
+use quorate_kit::output::units;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json, value::RawValue};
 use tokio::{
@@ -26,7 +27,6 @@ use super::{
     read::{DEFAULT_LIMIT, MAX_BYTES, MAX_WAIT},
     upload::Upload,
 };
-use crate::output::units;
 
 /// The longest pause between two claims of a request that waits. Other workers may give records back at any time.
 const CLAIM_AGAIN: Duration = Duration::from_secs(5);

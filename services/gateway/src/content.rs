@@ -7,15 +7,15 @@ use axum::{
     http::{HeaderMap, StatusCode, header},
 };
 use quorate_client::{Batch, BatchBuilder, MAX_BATCH_BYTES, MAX_RECORD_BYTES, Record};
-
-use super::{problem::Problem, upload::Limit};
-use crate::input::{
+use quorate_kit::input::{
     document::{self, KeyField},
     encoding::{Encoding, Text, unmarked_utf16},
     json::{self, JsonError},
     record::InputRecord,
     scanner::{Place, Scanner},
 };
+
+use super::{problem::Problem, upload::Limit};
 
 /// The largest body in JSON, in which records take more space than in a batch.
 pub const MAX_BODY_BYTES: usize = 16 << 20;

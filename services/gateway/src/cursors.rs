@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use axum::{http::StatusCode, response::Response};
 use quorate_client::{Acknowledgement, Client, CursorHold, CursorMode};
+use quorate_kit::views::cursor::{document, find, removed_limits};
 use quorate_proto::v1::ErrorKind;
 use serde::Deserialize;
 use serde_json::json;
@@ -16,7 +17,6 @@ use super::{
     problem::Problem,
     upload::Upload,
 };
-use crate::commands::cursors::{document, find, removed_limits};
 
 /// # Errors
 /// The cluster refuses it.

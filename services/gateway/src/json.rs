@@ -1,14 +1,14 @@
-//! Records as JSON in answers, which can be sent back as they are. [`crate::input::json`] parses them.
+//! Records as JSON in answers, which can be sent back as they are. [`quorate_kit::input::json`] parses them.
 //!
 //! Bytes that are UTF-8 are strings, others are in base64, in a field of another name. That is decided for
 //! each value. `quorate read --format json` writes hexadecimal digits instead, which are accepted too.
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use quorate_client::ReadBatch;
+use quorate_kit::output::json_text;
 use serde::Serialize;
 
-pub use crate::input::json::bytes;
-use crate::output::json_text;
+pub use quorate_kit::input::json::bytes;
 
 /// A record of an answer.
 #[derive(Serialize)]

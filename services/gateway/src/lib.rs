@@ -43,6 +43,11 @@ use axum::{
     http::{HeaderMap, HeaderValue, Request, header, request::Parts},
     response::Response,
 };
+use quorate_kit::{
+    exit::{Failure, interrupt},
+    options::Global,
+    output::Output,
+};
 use tokio::{net::TcpListener, sync::watch, time};
 
 pub use self::args::GatewayArgs;
@@ -54,7 +59,6 @@ use self::{
     problem::Problem,
     upload::{Room, Upload},
 };
-use crate::{args::Global, exit::Failure, output::Output};
 
 /// The description of the interface, in the form of <https://spec.openapis.org/oas/v3.1.0>.
 const OPENAPI: &str = include_str!("openapi.json");
@@ -88,7 +92,7 @@ pub async fn run(args: &GatewayArgs, global: &Global, output: Output) -> Result<
     announce(listener.local_addr().map_err(cannot_listen)?, args, global, output)?;
     tokio::select! {
         never = server::accept(&listener, &app) => match never {},
-        _ = super::interrupt() => drop(listener),
+        _ = interrupt() => drop(listener),
     }
     app.stopping.send_replace(true);
     let ended = async {
@@ -98,7 +102,7 @@ pub async fn run(args: &GatewayArgs, global: &Global, output: Output) -> Result<
     };
     tokio::select! {
         () = ended => Ok(()),
-        again = super::interrupt() => Err(again),
+        again = interrupt() => Err(again),
     }
 }
 
@@ -232,7 +236,14 @@ mod tests {
     use clap::Parser as _;
 
     use super::*;
-    use crate::args::{Cli, Command};
+
+    #[derive(clap::Parser)]
+    struct Cli {
+        #[command(flatten)]
+        global: Global,
+        #[command(flatten)]
+        args: GatewayArgs,
+    }
 
     #[test]
     fn nobody_lends_credentials_to_other_machines_by_accident() {
@@ -245,10 +256,9 @@ mod tests {
             ("--listen 10.0.0.1:7180 --token-file t --require-token", true),
             ("--listen 10.0.0.1:7180 --token-file t --share-credentials", true),
         ] {
-            let line = format!("quorate gateway {options}");
+            let line = format!("gateway {options}");
             let cli = Cli::try_parse_from(line.split_whitespace()).expect("a valid line");
-            let Command::Gateway(args) = cli.command else { panic!("{line}") };
-            let checked = check_exposure(&args, &cli.global);
+            let checked = check_exposure(&cli.args, &cli.global);
             assert_eq!(checked.is_ok(), starts, "{line}: {checked:?}");
         }
     }

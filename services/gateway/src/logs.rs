@@ -6,6 +6,10 @@ use axum::{http::StatusCode, response::Response};
 use quorate_client::{
     Client, Consistency, Level, LogInfo, LogOptions, OnFull, Retention, RetentionPolicy,
 };
+use quorate_kit::{
+    consistency::parse_consistency,
+    views::{log::LogView, retention},
+};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -15,10 +19,6 @@ use super::{
     call::{Call, number},
     problem::Problem,
     upload::Upload,
-};
-use crate::{
-    args::parse_consistency,
-    commands::{logs::LogView, retention},
 };
 
 /// A log as `quorate log describe --output json` shows it. Only the incarnation is text, because

@@ -6,10 +6,9 @@ use axum::{
     response::Response,
 };
 use quorate_client::{Effect, Error, ErrorKind};
+use quorate_kit::{detail::Detail, output::json_text, sdk};
 use quorate_proto::{refusals::Refusal, v1 as wire};
 use serde::Serialize;
-
-use crate::{detail::Detail, output::json_text, sdk};
 
 /// Why a request was refused, and what the caller can do.
 #[derive(Clone, Debug)]

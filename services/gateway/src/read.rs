@@ -6,6 +6,7 @@ use axum::response::Response;
 use quorate_client::{
     Client, Consistency, ErrorKind, OnTrimmed, Position, Read, ReadHeader, TailEvent,
 };
+use quorate_kit::output::{moment, units};
 use tokio::{
     sync::watch,
     time::{Instant, timeout_at},
@@ -17,7 +18,6 @@ use super::{
     json,
     problem::Problem,
 };
-use crate::output::{moment, units};
 
 /// Records of an answer, unless the caller wants fewer or more.
 pub const DEFAULT_LIMIT: u64 = 1000;

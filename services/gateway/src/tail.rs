@@ -12,6 +12,7 @@ use axum::{
     response::Response,
 };
 use quorate_client::{Client, Consistency, Position, Tail, TailEvent, Tailer};
+use quorate_kit::output::json_text;
 use serde_json::json;
 use tokio::sync::watch;
 
@@ -22,7 +23,6 @@ use super::{
     problem::Problem,
     read::{self, Start},
 };
-use crate::output::json_text;
 
 /// A quiet log sends a state this often. Proxies close connections that are silent for a minute.
 const STATE_EVERY: Duration = Duration::from_secs(5);

@@ -109,6 +109,21 @@ impl Failure {
     }
 }
 
+/// Returns after Ctrl-C or SIGTERM.
+pub async fn interrupt() -> Failure {
+    use tokio::signal::unix::{SignalKind, signal};
+    let mut signals = match (signal(SignalKind::interrupt()), signal(SignalKind::terminate())) {
+        (Ok(int), Ok(term)) => (int, term),
+        // The signals then end the program by themselves.
+        (Err(_), _) | (_, Err(_)) => return std::future::pending().await,
+    };
+    tokio::select! {
+        _ = signals.0.recv() => {}
+        _ = signals.1.recv() => {}
+    }
+    Failure::interrupted()
+}
+
 impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.what)

@@ -1,19 +1,43 @@
-//! `quorate config local`: writes the configuration of a cluster on this machine.
+//! Writes the configuration of a cluster on this machine, for `quorate config local` and the benchmarks.
 
 use std::{
     fs,
     path::{Path, PathBuf},
 };
 
+use clap::{Args, value_parser};
 use quorate_local::config::Node;
 use serde::Serialize;
 use uuid::Uuid;
 
-use crate::{args::LocalArgs, exit::Failure, output::Output, shell};
+use crate::{exit::Failure, output::Output, shell};
 
 /// A node's other two ports, relative to its client port. The distance leaves room for 100 nodes.
 const PEER_PORT_ABOVE: u16 = 100;
 const HTTP_PORT_ABOVE: u16 = 200;
+
+/// `quorate config local`.
+#[derive(Clone, Debug, Args)]
+pub struct LocalArgs {
+    /// How many nodes; use an odd number, as four tolerate no more failures than three
+    #[arg(long, value_name = "N", default_value_t = 3, value_parser = value_parser!(u16).range(1..=99))]
+    pub nodes: u16,
+    /// The directory for the configuration files and the nodes' data
+    #[arg(long, value_name = "DIR")]
+    pub dir: PathBuf,
+    /// Raft groups: more of them use more processors; can't be changed later
+    #[arg(long, value_name = "N", default_value_t = 1, value_parser = value_parser!(u32).range(1..=1024))]
+    pub groups: u32,
+    /// The first node's port for clients
+    #[arg(long, value_name = "PORT", default_value_t = 7101, value_parser = value_parser!(u16).range(1..=65_000))]
+    pub base_port: u16,
+    /// The cluster's id [default: a random one]
+    #[arg(long, value_name = "UUID")]
+    pub cluster_id: Option<Uuid>,
+    /// Overwrite existing configuration files
+    #[arg(long)]
+    pub force: bool,
+}
 
 /// What was written, with the field names of `--output json`.
 #[derive(Serialize)]
@@ -63,7 +87,7 @@ impl Written {
 ///
 /// # Errors
 /// As [`write()`].
-pub fn local(args: &LocalArgs, output: Output) -> Result<(), Failure> {
+pub fn run(args: &LocalArgs, output: Output) -> Result<(), Failure> {
     let written = write(args)?;
     output.answer(&written, || how_to_start(&written))
 }
@@ -213,12 +237,12 @@ client = "127.0.0.1:9001"
         let dir = tempfile::tempdir().unwrap();
         let mut args = into(dir.path().join("run"));
         let output = Output { format: Format::Table, color: false, color_stderr: false };
-        local(&args, output).unwrap();
+        run(&args, output).unwrap();
         let before = fs::read(dir.path().join("run/node1.toml")).unwrap();
-        assert!(local(&args, output).unwrap_err().what.contains("already exists"));
+        assert!(run(&args, output).unwrap_err().what.contains("already exists"));
         assert_eq!(fs::read(dir.path().join("run/node1.toml")).unwrap(), before);
         args.force = true;
-        local(&args, output).unwrap();
+        run(&args, output).unwrap();
         assert_ne!(fs::read(dir.path().join("run/node1.toml")).unwrap(), before, "another id");
     }
 }

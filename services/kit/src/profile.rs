@@ -12,7 +12,7 @@ use std::{
 use serde::Deserialize;
 
 pub use self::members::Members;
-use crate::{args::Global, exit::Failure};
+use crate::{exit::Failure, options::Global};
 
 /// Below the home directory.
 const DEFAULT: &str = ".config/quorate/profile.toml";
@@ -103,18 +103,14 @@ fn read(file: &Path, required: bool) -> Result<Option<Profile>, Failure> {
 mod tests {
     use std::fs;
 
-    use clap::Parser;
-
     use super::*;
-    use crate::args::Cli;
 
     fn completed(profile: &str, args: &str) -> Result<Global, Failure> {
         let dir = tempfile::tempdir().unwrap();
         let file = dir.path().join("profile.toml");
         fs::write(&file, profile).unwrap();
-        let line = format!("quorate --profile {} {args} status", file.display());
-        complete(Cli::try_parse_from(line.split_whitespace()).unwrap().global)
-            .map(|(global, _)| global)
+        let line = format!("--profile {} {args}", file.display());
+        complete(Global::parsed(&line)).map(|(global, _)| global)
     }
 
     const WHOLE: &str = "endpoints = [\"a:1\", \"b:2\"]\nca = \"ca.pem\"\ntoken_file = \"/t\"\n\
@@ -146,8 +142,7 @@ mod tests {
             let failure = completed(profile, args).unwrap_err();
             assert!(failure.what.contains(why), "{}", failure.what);
         }
-        let missing = "quorate --profile /nowhere/profile.toml status";
-        let cli = Cli::try_parse_from(missing.split_whitespace()).unwrap();
-        assert!(complete(cli.global).unwrap_err().what.contains("/nowhere/profile.toml"));
+        let missing = Global::parsed("--profile /nowhere/profile.toml");
+        assert!(complete(missing).unwrap_err().what.contains("/nowhere/profile.toml"));
     }
 }

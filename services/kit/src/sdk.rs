@@ -9,9 +9,9 @@ pub use waiting::Explainer;
 use quorate_client::{Client, ClientBuilder, Effect, Endpoint, Error, ErrorKind, Waiting};
 
 use crate::{
-    args::Global,
     detail::Detail,
     exit::{Exit, Failure},
+    options::Global,
     output::{self, Output, units},
 };
 

@@ -3,10 +3,10 @@
 use std::fs;
 
 use quorate_client::{AccessToken, Principal};
+use quorate_kit::{exit::Failure, options::Global};
 use quorate_tls::identity::Identity;
 
 use super::super::cert::files;
-use crate::{args::Global, exit::Failure};
 
 /// Makes sure that the caller can still change the rules when they are enforced. An open cluster does not
 /// look at who calls.

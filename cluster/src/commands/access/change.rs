@@ -6,9 +6,9 @@ use quorate_client::{
     Admin, ChangeAccessRequest, ChangeAccessResponse, Client, Effect, Endpoint, Error, ErrorKind,
     GetAccessResponse, Principal,
 };
+use quorate_kit::{exit::Failure, options::Global, sdk};
 
 use super::PAUSE;
-use crate::{args::Global, exit::Failure, sdk};
 
 /// How long to wait for a table of principals, if there is none yet.
 const FIRST_TABLE: Duration = Duration::from_secs(3);

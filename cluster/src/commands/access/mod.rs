@@ -13,15 +13,16 @@ use std::time::Duration;
 use quorate_client::{
     AccessRule, AccessToken, ChangeAccessRequest, GetAccessResponse, Principal, TokenHash,
 };
+use quorate_kit::{
+    exit::{Exit, Failure},
+    options::Global,
+    output::{Output, units},
+};
 use serde_json::json;
 
 use self::change::{Access, Change};
-use crate::{
-    args::{
-        AccessCommand, AddPrincipalArgs, EnforceArgs, ExplainArgs, Global, RevokeArgs, TokenArgs,
-    },
-    exit::{Exit, Failure},
-    output::{Output, units},
+use crate::args::{
+    AccessCommand, AddPrincipalArgs, EnforceArgs, ExplainArgs, RevokeArgs, TokenArgs,
 };
 
 /// The shortest beginning of a hash that names a token.

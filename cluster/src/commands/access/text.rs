@@ -1,12 +1,11 @@
 //! Principals as people and programs read them.
 
 use quorate_client::{AccessRule, Principal, TokenHash};
-use serde_json::{Value, json};
-
-use crate::output::{
+use quorate_kit::output::{
     table::{Align, Table},
     units,
 };
+use serde_json::{Value, json};
 
 /// `append,read:orders/*`, as `quorate access add` takes it.
 pub fn rule(rule: &AccessRule) -> String {

@@ -5,9 +5,9 @@
 //! read from the log and compared with the input, and appending continues after them.
 
 use quorate_client::{Client, Consistency, ProducerId};
+use quorate_kit::exit::Failure;
 
 use super::pump::{Input, Stop, differs};
-use crate::exit::Failure;
 
 /// How many offsets at the end of the log to search first; each further step searches four times as many.
 const FIRST_SEARCH: u64 = 16_384;

@@ -1,6 +1,6 @@
 //! `quorate append`.
 //!
-//! A thread reads the input and makes batches ([`crate::input`]). [`pump`] sends them with the SDK's
+//! A thread reads the input and makes batches ([`quorate_kit::input`]). [`pump`] sends them with the SDK's
 //! producer, which numbers them, and waits for the answers; [`tally`] counts. Before that, [`resume`]
 //! asks the log which batches it has, and [`compare`] finds out by reading them if the input has
 //! changed.
@@ -21,18 +21,8 @@ use std::{
 };
 
 use quorate_client::{AppendOptions, Client, MAX_BATCH_RECORDS, ProducerId};
-use tokio::sync::watch;
-
-pub use self::options::check_key;
-use self::{
-    pump::{Input, Pump, Sent, Stop},
-    resume::Begin,
-    tally::Tally,
-};
-use super::interrupt;
-use crate::{
-    args::{AppendArgs, Global},
-    exit::{Exit, Failure},
+use quorate_kit::{
+    exit::{Exit, Failure, interrupt},
     input::{
         batches::{BatchRule, Batches},
         encoding::{Encoding, Text},
@@ -41,9 +31,19 @@ use crate::{
         source::{self, Source},
         split::{Framing, Splitter},
     },
+    options::Global,
     output::{Output, progress::Progress, units},
     sdk,
 };
+use tokio::sync::watch;
+
+pub use self::options::check_key;
+use self::{
+    pump::{Input, Pump, Sent, Stop},
+    resume::Begin,
+    tally::Tally,
+};
+use crate::args::AppendArgs;
 
 /// The largest input for `--expected-offset`, which must be one batch: the server combines batches into
 /// Raft entries up to this size.

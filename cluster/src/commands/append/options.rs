@@ -2,11 +2,9 @@
 
 use std::path::PathBuf;
 
-use crate::{
-    args::{AppendArgs, Global},
-    exit::Failure,
-    input::split::Framing,
-};
+use quorate_kit::{exit::Failure, input::split::Framing, options::Global};
+
+use crate::args::AppendArgs;
 
 /// Explains `--key`, which is easily taken for the key of the records.
 ///

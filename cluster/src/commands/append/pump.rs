@@ -3,13 +3,7 @@
 use std::{cell::RefCell, io::Read, time::Duration};
 
 use quorate_client::{AppendTicket, Error, ErrorKind, Producer};
-use tokio::{
-    sync::{mpsc, oneshot, watch},
-    time::Instant,
-};
-
-use super::{resume::Begin, tally::Tally};
-use crate::{
+use quorate_kit::{
     exit::Failure,
     input::{
         batches::{Batches, InputBatch, InputError},
@@ -17,6 +11,12 @@ use crate::{
     },
     output::{progress::Progress, units},
 };
+use tokio::{
+    sync::{mpsc, oneshot, watch},
+    time::Instant,
+};
+
+use super::{resume::Begin, tally::Tally};
 
 /// How many batches to read ahead, so that sending never waits for the disk.
 const READ_AHEAD: usize = 8;

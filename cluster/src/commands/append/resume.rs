@@ -1,8 +1,9 @@
 //! Asks the log how much of an input it has.
 
 use quorate_client::{AppendOptions, Batch, Client, ErrorKind, MAX_BATCHES_IN_FLIGHT, ProducerId};
+use quorate_kit::exit::Failure;
 
-use crate::{args::AppendArgs, exit::Failure};
+use crate::args::AppendArgs;
 
 /// A sequence number that no producer reaches. The log refuses an append with it, and the refusal has
 /// the producer's next sequence number.

@@ -3,13 +3,13 @@
 use std::time::{Duration, Instant};
 
 use quorate_client::{Appended, ProducerId};
-use serde::Serialize;
-
-use super::pump::Sent;
-use crate::{
+use quorate_kit::{
     exit::Failure,
     output::{Output, units},
 };
+use serde::Serialize;
+
+use super::pump::Sent;
 
 /// Counts acknowledgements.
 #[derive(Debug)]

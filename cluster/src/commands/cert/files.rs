@@ -7,10 +7,9 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use quorate_kit::exit::Failure;
 use quorate_tls::{CertificateDer, authority::Issued, certificate::Certificate, material};
 use rustls::pki_types::pem::PemObject;
-
-use crate::exit::Failure;
 
 /// A certificate and its key, which is next to it.
 pub struct Pair {

@@ -8,6 +8,11 @@ mod report;
 
 use std::path::{Path, PathBuf};
 
+use quorate_kit::{
+    exit::{Exit, Failure},
+    output::Output,
+    shell,
+};
 use quorate_tls::{
     authority::{Authority, AuthorityError, Issued, Wanted},
     identity::{Identity, NoIdentity},
@@ -16,12 +21,7 @@ use serde::Serialize;
 use uuid::Uuid;
 
 use self::files::Pair;
-use crate::{
-    args::{CertCommand, InitArgs, Issuing, RenewArgs},
-    exit::{Exit, Failure},
-    output::Output,
-    shell,
-};
+use crate::args::{CertCommand, InitArgs, Issuing, RenewArgs};
 
 /// The name of the file with the authorities, next to the certificates.
 const AUTHORITIES: &str = "ca.pem";

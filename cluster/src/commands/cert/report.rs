@@ -6,6 +6,14 @@ use std::{
     time::Duration,
 };
 
+use quorate_kit::{
+    exit::{Exit, Failure},
+    output::{
+        Output,
+        table::{Align, Cell, Style, Table},
+        units,
+    },
+};
 use quorate_tls::{
     CertificateDer, UnixTime,
     certificate::Certificate,
@@ -20,15 +28,7 @@ use super::{
     AUTHORITIES,
     files::{self, Pair},
 };
-use crate::{
-    args::{CheckArgs, ShowArgs},
-    exit::{Exit, Failure},
-    output::{
-        Output,
-        table::{Align, Cell, Style, Table},
-        units,
-    },
-};
+use crate::args::{CheckArgs, ShowArgs};
 
 /// A certificate, with the field names of `--output json`.
 #[derive(Serialize)]

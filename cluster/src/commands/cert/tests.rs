@@ -1,13 +1,11 @@
 use std::{fs, os::unix::fs::PermissionsExt, path::PathBuf};
 
 use clap::Parser;
+use quorate_kit::output::Format;
 use tempfile::TempDir;
 
 use super::*;
-use crate::{
-    args::{Cli, Command},
-    output::Format,
-};
+use crate::args::{Cli, Command};
 
 const OUTPUT: Output = Output { format: Format::Table, color: false, color_stderr: false };
 const CLUSTER: &str = "4c5d9f0e-6f3a-4e0e-9a51-1d2f0b3c7a10";

@@ -3,6 +3,7 @@
 
 use std::{io::ErrorKind, process::Stdio, sync::Arc, time::Duration};
 
+use quorate_kit::{exit::Failure, output::units};
 use rustix::process::{Pid, Signal, kill_process_group, test_kill_process_group};
 use tokio::{
     io::AsyncWriteExt,
@@ -16,7 +17,6 @@ use super::{
     variables::{self, Input},
     watchdog::Watchdog,
 };
-use crate::{exit::Failure, output::units};
 
 /// Between SIGTERM and SIGKILL.
 const KILL_AFTER: Duration = Duration::from_secs(3);

@@ -20,16 +20,21 @@ use std::sync::{
 };
 
 use quorate_client::{Consumer, CursorMode, Delivery, ErrorKind};
+use quorate_kit::{
+    exit::{Failure, interrupt},
+    options::Global,
+    output::{
+        Output,
+        records::{RecordWriter, Show},
+        units,
+    },
+    sdk,
+};
 
 pub use self::variables::key_file_variable;
 use self::worker::Worker;
 use super::cursors;
-use crate::{
-    args::{ConsumeArgs, Global, Show},
-    exit::Failure,
-    output::{Output, records::RecordWriter, units},
-    sdk,
-};
+use crate::args::ConsumeArgs;
 
 /// Stands for the value in the command's arguments.
 const VALUE: &str = "{}";
@@ -48,7 +53,7 @@ pub async fn run(args: &ConsumeArgs, global: &Global, output: Output) -> Result<
         return Err(Failure::usage(what));
     }
     // Listens from here on, so that a signal during the first claim does not leave it behind.
-    let mut interrupt = std::pin::pin!(super::interrupt());
+    let mut interrupt = std::pin::pin!(interrupt());
     let mut consumer = tokio::select! {
         biased;
         interrupted = &mut interrupt => return Err(interrupted),
@@ -75,7 +80,7 @@ pub async fn run(args: &ConsumeArgs, global: &Global, output: Output) -> Result<
     // Other workers can continue at once.
     let closed = tokio::select! {
         closed = tokio::time::timeout(CLOSE_WITHIN, consumer.close()) => closed.ok(),
-        interrupted = super::interrupt() => return Err(interrupted),
+        interrupted = interrupt() => return Err(interrupted),
     };
     match closed.filter(|closed| !closed.as_ref().is_err_and(quorate_client::Error::is_retryable)) {
         Some(closed) => ended.and(closed.map_err(Failure::from)),

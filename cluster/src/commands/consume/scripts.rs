@@ -1,8 +1,9 @@
 //! Refuses `{}` in an argument that a program runs as code: anyone who may append could then run commands as the
 //! worker. This catches the usual mistakes; it can't know what an arbitrary program does with its arguments.
 
+use quorate_kit::exit::Failure;
+
 use super::VALUE;
-use crate::exit::Failure;
 
 /// Shells whose script is the first operand, if an option has the letter `c`.
 const SHELLS: &[&str] = &[

@@ -7,9 +7,8 @@
 use std::env;
 
 use quorate_client::ReadRecord;
+use quorate_kit::output::units;
 use tokio::process::Command;
-
-use crate::output::units;
 
 const KEY: &str = "QUORATE_KEY";
 const KEY_FILE: &str = "QUORATE_KEY_FILE";

@@ -7,9 +7,9 @@ use std::{
     io::{self, Write as _},
     os::unix::process::CommandExt as _,
     process::{Child, Command, Stdio},
-    sync::Mutex,
 };
 
+use parking_lot::Mutex;
 use rustix::process::Pid;
 
 const SCRIPT: &str = r#"while read -r line; do groups=$line; done
@@ -28,7 +28,7 @@ impl Watchdog {
 
     /// Adds a process group to the list, or removes it.
     pub(super) fn set(&self, group: Pid, is_running: bool) {
-        let (shell, groups) = &mut *self.0.lock().expect("nothing panics while holding it");
+        let (shell, groups) = &mut *self.0.lock();
         let group = group.as_raw_nonzero().get();
         match is_running {
             true => groups.insert(group),

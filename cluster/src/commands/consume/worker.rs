@@ -9,6 +9,10 @@ use std::{
 };
 
 use quorate_client::{Consumer, Delivery, ErrorKind, ReadRecords};
+use quorate_kit::{
+    exit::{Failure, interrupt},
+    output::{Output, units},
+};
 use tokio::{
     sync::watch,
     task::{self, JoinError, JoinSet},
@@ -20,12 +24,7 @@ use super::{
     variables::Input,
     watchdog::Watchdog,
 };
-use crate::{
-    args::ConsumeArgs,
-    commands::interrupt,
-    exit::Failure,
-    output::{Output, units},
-};
+use crate::args::ConsumeArgs;
 
 const DEFAULT_CLAIM_SIZE: u32 = 100;
 

@@ -2,15 +2,11 @@
 
 use std::time::Duration;
 
+use quorate_kit::{exit::Failure, options::Global, output::Output, sdk};
 use serde::Serialize;
 
 use super::nodes::{self, answered};
-use crate::{
-    args::{DrainArgs, Global},
-    exit::Failure,
-    output::Output,
-    sdk,
-};
+use crate::args::DrainArgs;
 
 #[derive(Serialize)]
 struct Document {

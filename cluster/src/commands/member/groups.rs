@@ -3,13 +3,13 @@
 use std::time::{Duration, Instant};
 
 use quorate_client::{Admin, Client, Effect, Error, ErrorKind, Members};
-use quorate_proto::v1::Role;
-
-use super::{super::nodes, CHECK_EVERY};
-use crate::{
+use quorate_kit::{
     exit::Failure,
     output::{Output, progress::Progress, units},
 };
+use quorate_proto::v1::Role;
+
+use super::{super::nodes, CHECK_EVERY};
 
 /// One group.
 pub struct Group {

@@ -13,19 +13,20 @@ use std::{
 };
 
 use quorate_client::{ErrorKind, Member};
-use serde::Serialize;
-
-use self::groups::{Change, Group};
-use super::nodes;
-use crate::{
-    args::{AddArgs, Global, LeadArgs, MemberCommand, RemoveArgs, ReplaceArgs},
+use quorate_kit::{
     exit::Failure,
+    options::Global,
     output::{
         Output,
         table::{Align, Cell, Style, Table},
     },
     sdk,
 };
+use serde::Serialize;
+
+use self::groups::{Change, Group};
+use super::nodes;
+use crate::args::{AddArgs, LeadArgs, MemberCommand, RemoveArgs, ReplaceArgs};
 
 /// Runs the command.
 ///

@@ -1,6 +1,7 @@
 //! The status as JSON.
 
 use quorate_client::{GroupStatus, StatusResponse};
+use quorate_kit::output::units;
 use quorate_proto::alarms::joined;
 use serde::Serialize;
 
@@ -12,7 +13,6 @@ use super::{
     alarms::AlarmView,
     is_member, lag, problems,
 };
-use crate::output::units;
 
 /// The whole status.
 #[derive(Serialize)]

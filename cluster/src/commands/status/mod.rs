@@ -7,15 +7,16 @@ mod table;
 use std::{io::IsTerminal, time::Duration};
 
 use quorate_client::{Client, GroupStatus, StatusResponse};
-use quorate_proto::{alarms::joined, v1::Role};
-
-use super::nodes::{self, NodeAnswer, answered};
-use crate::{
-    args::{Global, StatusArgs},
+use quorate_kit::{
     exit::{Exit, Failure},
+    options::Global,
     output::Output,
     sdk,
 };
+use quorate_proto::{alarms::joined, v1::Role};
+
+use super::nodes::{self, NodeAnswer, answered};
+use crate::args::StatusArgs;
 use document::Document;
 
 /// A running node answers at once; the others must not delay the answer for long.

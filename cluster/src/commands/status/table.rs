@@ -3,6 +3,13 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use quorate_client::StatusResponse;
+use quorate_kit::{
+    output::{
+        table::{Align, Cell, Style, Table},
+        units,
+    },
+    sdk,
+};
 use quorate_proto::v1::Role;
 
 use super::{
@@ -11,13 +18,6 @@ use super::{
         read::role,
     },
     is_member, lag, leads,
-};
-use crate::{
-    output::{
-        table::{Align, Cell, Style, Table},
-        units,
-    },
-    sdk,
 };
 
 /// Three tables, because one would be wider than a terminal: the progress of each replica, the

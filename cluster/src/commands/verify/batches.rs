@@ -4,10 +4,11 @@ use std::collections::VecDeque;
 
 use futures::{StreamExt, future::join_all};
 use quorate_client::{BatchDigest, Client, Consistency, Error, ErrorKind};
+use quorate_kit::exit::Failure;
 use quorate_proto::admin::v1::BatchDigestsResponse;
 
 use super::{digests::LogRange, name_nodes, odd_ones};
-use crate::{commands::nodes::Node, exit::Failure};
+use crate::commands::nodes::Node;
 
 /// The result for one log.
 #[derive(Debug, Default)]

@@ -7,9 +7,10 @@ use std::{
 
 use futures::future::join_all;
 use quorate_client::{Client, DigestAtResponse, LogDigest, MarkDigestResponse};
+use quorate_kit::exit::Failure;
 
 use super::{classes, name_nodes, odd_ones};
-use crate::{commands::nodes::Node, exit::Failure};
+use crate::commands::nodes::Node;
 
 /// Between two tries to write a marker, which fail during an election.
 const PAUSE: Duration = Duration::from_millis(200);

@@ -9,16 +9,9 @@ mod batches;
 mod digests;
 mod rest;
 
-use serde::Serialize;
-
-use self::{
-    batches::Scan,
-    digests::{Group, LogRange},
-};
-use super::nodes::{self, Node, NodeAnswer};
-use crate::{
-    args::{Global, VerifyArgs},
+use quorate_kit::{
     exit::{Exit, Failure},
+    options::Global,
     output::{
         Output,
         table::{Align, Cell, Style, Table},
@@ -26,6 +19,14 @@ use crate::{
     },
     sdk,
 };
+use serde::Serialize;
+
+use self::{
+    batches::Scan,
+    digests::{Group, LogRange},
+};
+use super::nodes::{self, Node, NodeAnswer};
+use crate::args::VerifyArgs;
 
 /// The result, with the field names of `--output json`.
 #[derive(Debug, Default, Serialize)]

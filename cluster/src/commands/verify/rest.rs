@@ -3,12 +3,10 @@
 use std::collections::BTreeSet;
 
 use quorate_client::{Client, LogInfo};
+use quorate_kit::exit::Failure;
 
 use super::digests::{self, Group, LogRange};
-use crate::{
-    commands::{logs, nodes::Node},
-    exit::Failure,
-};
+use crate::commands::{logs, nodes::Node};
 
 /// These logs, and the replicas that have all of their records.
 pub struct Rest {

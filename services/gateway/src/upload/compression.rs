@@ -4,9 +4,10 @@ use std::io::{self, Read as _};
 
 use axum::http::{HeaderMap, StatusCode, header};
 use flate2::bufread::MultiGzDecoder;
+use quorate_kit::input::compressed;
 use zstd_safe::zstd_sys::ZSTD_ErrorCode;
 
-use crate::{commands::gateway::problem::Problem, input::compressed};
+use crate::problem::Problem;
 
 /// How a body is compressed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -4,13 +4,9 @@
 //! request may finish outside it: otherwise uploads that have each received a part could all wait for one
 //! another. Other requests take the memory of slow uploads, or wait for a limited time.
 
-use std::{
-    cmp::Reverse,
-    collections::HashMap,
-    sync::{Arc, Mutex, MutexGuard},
-    time::Duration,
-};
+use std::{cmp::Reverse, collections::HashMap, sync::Arc, time::Duration};
 
+use parking_lot::{Mutex, MutexGuard};
 use quorate_client::Error;
 use quorate_proto::{refusals::Refusal, v1 as wire};
 use tokio::{
@@ -18,7 +14,7 @@ use tokio::{
     time::{self, Instant},
 };
 
-use crate::commands::gateway::problem::Problem;
+use crate::problem::Problem;
 
 /// How much all bodies together may occupy.
 const BUDGET_BYTES: usize = 256 << 20;
@@ -56,7 +52,7 @@ impl Room {
     }
 
     fn ledger(&self) -> MutexGuard<'_, Ledger> {
-        self.0.lock().expect("nothing panics while it holds the lock")
+        self.0.lock()
     }
 }
 

@@ -2,7 +2,10 @@ use proptest::{collection::vec, option, prelude::*};
 use quorate_client::ReadRecord;
 
 use super::*;
-use crate::{args::Show, input::scanner::tests::any_json, output::records::RecordWriter};
+use crate::{
+    input::scanner::tests::any_json,
+    output::records::{RecordWriter, Show},
+};
 
 fn parsed(text: &str) -> Result<InputRecord, JsonError> {
     record(text.as_bytes(), Place::of_line(1))

@@ -3,17 +3,34 @@
 use std::{
     fs::File,
     io::{self, BufWriter, Write},
-    os::fd::{AsFd, AsRawFd},
+    os::fd::AsFd,
 };
 
+use clap::ValueEnum;
 use quorate_client::{ReadBatch, ReadRecord};
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use serde::Serialize;
 
 use super::{json_text, stdout_failed, units};
-use crate::{args::Show, exit::Failure};
+use crate::exit::Failure;
 
 /// Large enough to write many records with one system call.
 const BUFFER_BYTES: usize = 256 << 10;
+
+/// How a record is written to stdout.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub enum Show {
+    /// The value, and a line feed
+    Value,
+    /// Only the bytes of the value
+    Raw,
+    /// Offset, time, key and value, separated by tabs
+    Full,
+    /// One JSON object per line, with everything that the record has; quorate append --format json
+    /// takes it
+    #[value(alias = "jsonl")]
+    Json,
+}
 
 /// Writes records in one of the formats.
 pub struct RecordWriter<W: Write> {
@@ -36,10 +53,9 @@ impl RecordWriter<File> {
     /// have nothing to write for hours.
     #[must_use]
     pub fn is_abandoned(&self) -> bool {
-        let mut poll = libc::pollfd { fd: self.out.get_ref().as_raw_fd(), events: 0, revents: 0 };
-        // SAFETY: `poll` is one valid pollfd for the duration of the call, which does not block.
-        let ready = unsafe { libc::poll(&raw mut poll, 1, 0) };
-        ready == 1 && poll.revents & (libc::POLLERR | libc::POLLHUP) != 0
+        let mut stdout = [PollFd::new(self.out.get_ref(), PollFlags::empty())];
+        poll(&mut stdout, Some(&Timespec { tv_sec: 0, tv_nsec: 0 })) == Ok(1)
+            && stdout[0].revents().intersects(PollFlags::ERR | PollFlags::HUP)
     }
 }
 
@@ -185,6 +201,7 @@ pub fn escaped(bytes: &[u8]) -> String {
 
 #[cfg(test)]
 mod tests {
+    use clap::ValueEnum;
     use quorate_client::Record;
 
     use super::*;

@@ -11,7 +11,7 @@ use std::{
 use futures::future::select_ok;
 use serde::{Deserialize, Serialize};
 
-use crate::{args::Global, output::units, sdk};
+use crate::{options::Global, output::units, sdk};
 
 /// After this time any command asks for the members again, milliseconds.
 const OUTDATED_MS: u64 = 600_000;
@@ -128,15 +128,12 @@ async fn ask(global: &Global) -> Option<Vec<String>> {
 
 #[cfg(test)]
 mod tests {
-    use clap::Parser;
-
     use super::*;
-    use crate::args::Cli;
 
     #[test]
     fn members_are_remembered_for_the_same_endpoints_only() {
         let dir = tempfile::tempdir().unwrap();
-        let global = |at| Cli::parse_from(["quorate", "--endpoints", at, "status"]).global;
+        let global = |at: &str| Global::parsed(&format!("--endpoints {at}"));
         let open = |at| Members::of(&dir.path().join("profile.toml"), &global(at));
         let learn = |addresses: &[&str]| {
             let mut members = open("a:1");

@@ -1,14 +1,12 @@
 //! Explains what a command is waiting for, if it takes long.
 
-use std::{
-    sync::Mutex,
-    time::{Duration, Instant},
-};
+use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use quorate_client::{Error, Waiting};
 
 use super::{plain, short};
-use crate::{args::Global, output::units};
+use crate::{options::Global, output::units};
 
 /// Waits longer than an election are explained.
 const LONG: Duration = Duration::from_secs(5);
@@ -46,7 +44,7 @@ impl Explainer {
     /// The explanation, if it is time for one.
     #[must_use]
     pub fn explain(&self, waiting: &Waiting<'_>) -> Option<String> {
-        let mut state = self.state.lock().expect("nothing panics while holding it");
+        let mut state = self.state.lock();
         let now = Instant::now();
         let recent = |at: Instant, within| now.duration_since(at) < within;
         if let Some(report) = waiting.failure.and_then(leader_report) {

@@ -1,0 +1,29 @@
+//! What the command line, the services and the benchmarks share.
+//!
+//! | module | holds |
+//! |---|---|
+//! | [`options`], [`endpoints`], [`profile`] | which cluster to use, and with which credentials |
+//! | [`sdk`] | the client SDK, set up from those options |
+//! | [`exit`], [`detail`] | exit codes and error messages, for people and for programs |
+//! | [`input`] | from bytes to batches of records |
+//! | [`output`] | tables, records, units, the progress bar |
+//! | [`views`] | logs, retention and cursors as JSON |
+//! | [`consistency`] | read levels as text |
+//! | [`local_config`] | configuration files for a cluster on this machine |
+//! | [`shell`] | quoting, for commands that users copy |
+//!
+//! A service is a crate next to this one. It exports its arguments and a `run` function, which
+//! `quorate` calls, and reaches the cluster only through the SDK.
+
+pub mod consistency;
+pub mod detail;
+pub mod endpoints;
+pub mod exit;
+pub mod input;
+pub mod local_config;
+pub mod options;
+pub mod output;
+pub mod profile;
+pub mod sdk;
+pub mod shell;
+pub mod views;

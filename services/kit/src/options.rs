@@ -1,0 +1,89 @@
+//! The options that every command has: the cluster, the credentials and the output format.
+
+use std::{path::PathBuf, time::Duration};
+
+use clap::Args;
+
+use crate::{
+    endpoints::{self, Endpoints},
+    output::{Color, Format, units},
+};
+
+/// Options of every command.
+#[derive(Clone, Debug, Args)]
+pub struct Global {
+    /// Addresses of the nodes, separated by commas: HOST:PORT, or only PORT for the same host as the
+    /// address before it. With --ca, they speak TLS unless they begin with http://
+    /// [default: 127.0.0.1:7101,7102,7103]
+    #[arg(long = "endpoints", global = true, env = "QUORATE_ENDPOINTS")]
+    #[arg(value_name = "LIST", help_heading = "Global options")]
+    pub given_endpoints: Option<Endpoints>,
+    /// Trust nodes with a certificate of the authorities in this PEM file
+    #[arg(long, global = true, env = "QUORATE_CA")]
+    #[arg(value_name = "FILE", help_heading = "Global options")]
+    pub ca: Option<PathBuf>,
+    /// Show this certificate (PEM) to the nodes
+    #[arg(long, global = true, env = "QUORATE_CERTIFICATE")]
+    #[arg(value_name = "FILE", help_heading = "Global options")]
+    pub certificate: Option<PathBuf>,
+    /// The key of the certificate (PEM)
+    #[arg(long, global = true, env = "QUORATE_KEY")]
+    #[arg(value_name = "FILE", help_heading = "Global options")]
+    pub key: Option<PathBuf>,
+    /// Show the token in this file to the nodes
+    #[arg(long, global = true, env = "QUORATE_TOKEN_FILE")]
+    #[arg(value_name = "FILE", help_heading = "Global options")]
+    pub token_file: Option<PathBuf>,
+    /// Take what no option gives from this file: endpoints, ca, certificate, key and token_file
+    /// [default: ~/.config/quorate/profile.toml, if it exists]
+    #[arg(long, global = true, env = "QUORATE_PROFILE")]
+    #[arg(value_name = "FILE", help_heading = "Global options")]
+    pub profile: Option<PathBuf>,
+    /// Output format: table (for people) or json (for programs)
+    #[arg(long, global = true, value_enum, default_value_t, help_heading = "Global options")]
+    #[arg(hide_possible_values = true, value_name = "FORM")]
+    pub output: Format,
+    /// Give up on a request after this time, retries included: 500ms, 2s, 1m 30s; a plain number is
+    /// seconds [default: 10s; append: 2m]
+    #[arg(long = "timeout", global = true, env = "QUORATE_TIMEOUT")]
+    #[arg(value_parser = units::parse_duration, value_name = "TIME")]
+    #[arg(help_heading = "Global options")]
+    pub given_timeout: Option<Duration>,
+    /// Use colour: auto (on a terminal, unless NO_COLOR is set), always or never
+    #[arg(long, global = true, value_enum, default_value_t, help_heading = "Global options")]
+    #[arg(hide_possible_values = true, value_name = "WHEN")]
+    pub color: Color,
+}
+
+impl Global {
+    /// The nodes' addresses, each with `http://` or `https://`.
+    #[must_use]
+    pub fn endpoints(&self) -> Vec<String> {
+        let default = || endpoints::DEFAULT.parse().expect("the default is a valid list");
+        self.given_endpoints.clone().unwrap_or_else(default).urls(self.ca.is_some())
+    }
+
+    /// How long one request may take, retries included.
+    #[must_use]
+    pub fn timeout(&self) -> Duration {
+        self.given_timeout.unwrap_or(Duration::from_secs(10))
+    }
+
+    /// How long an append may stay unacknowledged. The default is longer than for other requests:
+    /// giving up in the middle of an input is worse than waiting, and an election on a busy machine
+    /// takes time.
+    #[must_use]
+    pub fn append_timeout(&self) -> Duration {
+        self.given_timeout.unwrap_or(Duration::from_secs(120))
+    }
+}
+
+#[cfg(test)]
+impl Global {
+    /// The options in `line`, which has no command.
+    pub(crate) fn parsed(line: &str) -> Self {
+        let command = Self::augment_args(clap::Command::new("quorate").no_binary_name(true));
+        let matches = command.try_get_matches_from(line.split_whitespace()).unwrap();
+        clap::FromArgMatches::from_arg_matches(&matches).unwrap()
+    }
+}

@@ -1,0 +1,62 @@
+//! The description of a log.
+
+use quorate_client::LogInfo;
+use quorate_proto::v1 as wire;
+use serde::Serialize;
+
+use super::retention;
+
+/// A log as `--output json` shows it.
+#[derive(Serialize)]
+pub struct LogView<'a> {
+    name: &'a str,
+    group: u32,
+    incarnation: u64,
+    start_offset: u64,
+    next_offset: u64,
+    records: u64,
+    writer_epoch: Option<u64>,
+    created_ms: u64,
+    last_timestamp_ms: u64,
+    stored_bytes: u64,
+    producers: u64,
+    /// As on the command line; null if the log has no level of its own.
+    read_level: Option<String>,
+    /// Null if the log gives up nothing by itself.
+    retention: Option<retention::View>,
+}
+
+impl<'a> LogView<'a> {
+    pub fn of(log: &'a LogInfo) -> Self {
+        Self {
+            name: &log.name,
+            group: log.group,
+            incarnation: log.incarnation,
+            start_offset: log.start_offset,
+            next_offset: log.next_offset,
+            records: records(log),
+            writer_epoch: log.writer_epoch,
+            created_ms: log.created_ms,
+            last_timestamp_ms: log.last_timestamp_ms,
+            stored_bytes: log.stored_bytes,
+            producers: log.producers,
+            read_level: log.read_level.as_ref().map(level),
+            retention: retention::View::of(log),
+        }
+    }
+}
+
+/// A level as on the command line.
+pub fn level(level: &wire::ReadLevel) -> String {
+    match (level.level(), level.max_staleness_ms) {
+        (wire::Level::Bounded, Some(ms)) => format!("bounded:{ms}ms"),
+        (wire::Level::Eventual, _) => "eventual".into(),
+        (wire::Level::Linearizable, _) => "linearizable".into(),
+        (wire::Level::Bounded | wire::Level::Unspecified, _) => "unknown".into(),
+    }
+}
+
+/// How many records can be read.
+pub fn records(log: &LogInfo) -> u64 {
+    log.next_offset.saturating_sub(log.start_offset)
+}
