@@ -92,7 +92,6 @@ pub async fn measure(
 pub struct Appender {
     /// The SDK, which also finds the leader.
     pub client: Sdk,
-    /// The log.
     pub log: String,
     values: Values,
     batch: u32,

@@ -42,7 +42,6 @@ pub struct Copies {
     pub load_average: f64,
     /// How many times each pair of levels was measured.
     pub pairs: u32,
-    /// The results.
     pub rows: Vec<Row>,
 }
 

@@ -33,7 +33,7 @@ const IN_FLIGHT: u32 = 64;
 /// interval between flushes.
 const QUIET: Duration = Duration::from_secs(12);
 /// Don't wait longer than this for the nodes to become idle.
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 /// Heartbeats write less than this between two samples.
 const NOISE_BYTES: u64 = 1 << 20;
 const SAMPLE_EVERY: Duration = Duration::from_secs(1);
@@ -183,7 +183,7 @@ async fn append(
 
 /// Waits until the nodes have stopped writing.
 async fn until_idle(cluster: &Cluster, output: Output) -> Result<(), Failure> {
-    let end = Instant::now() + PATIENCE;
+    let end = Instant::now() + TIMEOUT;
     let (mut last, mut since) = (0, Instant::now());
     loop {
         let written: u64 = cluster.usage()?.iter().map(|u| u.written_bytes).sum();

@@ -14,7 +14,7 @@ use quorate_kit::{
 
 /// How long to try to remove a directory. A killed server may have a child process that is still
 /// writing, as Redis does.
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 /// The time between two tries.
 const PAUSE: Duration = Duration::from_millis(100);
 
@@ -44,7 +44,6 @@ impl Data {
         unreachable!("there is always another number")
     }
 
-    /// Its path.
     #[must_use]
     pub fn path(&self) -> &Path {
         &self.0
@@ -53,7 +52,7 @@ impl Data {
 
 impl Drop for Data {
     fn drop(&mut self) {
-        if let Err(error) = remove(&self.0, PATIENCE, |dir| fs::remove_dir_all(dir)) {
+        if let Err(error) = remove(&self.0, TIMEOUT, |dir| fs::remove_dir_all(dir)) {
             // It only takes up space.
             let line = format!("can't remove {}, please remove it: {error}", self.0.display());
             Output::new(Format::Table, Color::Never).remark(&line);
@@ -64,10 +63,10 @@ impl Drop for Data {
 /// Removes a directory, and tries again while a process is still writing to it.
 fn remove(
     dir: &Path,
-    patience: Duration,
+    timeout: Duration,
     attempt: impl Fn(&Path) -> io::Result<()>,
 ) -> io::Result<()> {
-    let end = Instant::now() + patience;
+    let end = Instant::now() + timeout;
     loop {
         let Err(error) = attempt(dir) else { return Ok(()) };
         match error.kind() {
@@ -111,10 +110,10 @@ mod tests {
                 _ => Ok(()),
             }
         };
-        remove(Path::new("/"), PATIENCE, busy_twice).unwrap();
+        remove(Path::new("/"), TIMEOUT, busy_twice).unwrap();
         assert_eq!(attempts.get(), 3);
         let refused = |_: &Path| Err(io::ErrorKind::PermissionDenied.into());
-        let error = remove(Path::new("/"), PATIENCE, refused).unwrap_err();
+        let error = remove(Path::new("/"), TIMEOUT, refused).unwrap_err();
         assert_eq!(error.kind(), io::ErrorKind::PermissionDenied, "reported at once");
         let always = |_: &Path| Err(io::ErrorKind::DirectoryNotEmpty.into());
         remove(Path::new("/"), Duration::ZERO, always).unwrap_err();

@@ -40,7 +40,7 @@ use crate::args::{FailoverArgs, Killed};
 /// Load before each kill, while all nodes run.
 const STEADY: Duration = Duration::from_secs(2);
 /// Without acknowledgements for this long, the failover has failed.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 /// The interruption is over when there were acknowledgements for this long.
 const RECOVERED: Duration = Duration::from_millis(500);
 /// How often to check for progress.
@@ -51,11 +51,8 @@ const SIZE: usize = 128;
 /// The result, with the field names of `--output json`.
 #[derive(Clone, Debug, Deserialize, Serialize)]
 pub struct Failover {
-    /// The system.
     pub system: String,
-    /// Its version.
     pub version: String,
-    /// Its settings.
     pub settings: String,
     /// Appends per second.
     pub rate: u32,
@@ -185,7 +182,7 @@ impl Stream {
     }
 
     /// The last acknowledgement, and the longest gap since the last [`Stream::forget`].
-    fn look(&self) -> (Option<Instant>, Duration) {
+    fn progress(&self) -> (Option<Instant>, Duration) {
         let acks = self.acks.lock();
         (acks.last, acks.longest)
     }
@@ -196,10 +193,10 @@ impl Stream {
 
     /// Waits until there were acknowledgements for `time` without a gap of [`RECOVERED`].
     async fn steady(&self, time: Duration, running: &str) -> Result<(), Failure> {
-        let (mut since, end) = (None, Instant::now() + PATIENCE);
+        let (mut since, end) = (None, Instant::now() + TIMEOUT);
         loop {
             let now = Instant::now();
-            let fresh = self.look().0.is_some_and(|last| now.duration_since(last) < RECOVERED);
+            let fresh = self.progress().0.is_some_and(|last| now.duration_since(last) < RECOVERED);
             let begin = *since.get_or_insert(now);
             match fresh {
                 true if now.duration_since(begin) >= time => return Ok(()),
@@ -239,12 +236,12 @@ async fn kill_again(
         killed.map_err(|e| Failure::refused(format!("kill -9: {e}")))?;
         let dead = Instant::now();
         // An acknowledgement of the killed leader may still arrive, but later ones are from another.
-        let end = dead + PATIENCE;
-        while stream.look().0.is_none_or(|last| last < dead) && Instant::now() < end {
+        let end = dead + TIMEOUT;
+        while stream.progress().0.is_none_or(|last| last < dead) && Instant::now() < end {
             tokio::time::sleep(CHECK_EVERY).await;
         }
         stream.steady(2 * RECOVERED, running.name).await?;
-        let gap = stream.look().1;
+        let gap = stream.progress().1;
         output.note(&format!("{kill:>4}: node {} killed, {}", leader + 1, units::duration(gap)));
         gaps_ms.push(gap.as_secs_f64() * 1e3);
         running.start_again(program, leader)?;
@@ -344,12 +341,12 @@ mod tests {
     #[tokio::test]
     async fn unacknowledged_appends_are_counted() {
         let stream = Stream::start(Arc::new(Gap(50..150)), 1000);
-        let end = Instant::now() + PATIENCE;
+        let end = Instant::now() + TIMEOUT;
         while stream.acked.load(Ordering::Relaxed) < 200 {
             assert!(Instant::now() < end, "it does not continue after the gap");
             tokio::time::sleep(CHECK_EVERY).await;
         }
-        assert!(stream.look().0.is_some());
+        assert!(stream.progress().0.is_some());
         let (sent, acked) = stream.stop().await.expect("it ends");
         // Appends that were unanswered at the end may or may not be counted.
         assert!(acked >= 200 && sent - acked >= 100, "{sent} {acked}");

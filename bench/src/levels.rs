@@ -47,14 +47,13 @@ const LEVELS: [(&str, fn() -> Consistency); 4] = [
 
 /// The result, with the field names of `--output json`.
 #[derive(Clone, Debug, Deserialize, Serialize)]
-pub struct Levels {
+pub struct LevelsReport {
     /// The machine's load average before the measurement.
     pub load_average: f64,
     /// How many times each was measured.
     pub rounds: u32,
     /// Seconds of each measurement.
     pub duration_s: f64,
-    /// The results.
     pub rows: Vec<Row>,
 }
 
@@ -125,7 +124,7 @@ pub async fn run(args: &LevelsArgs, output: Output) -> Result<(), Failure> {
         latency_us: Latency::of(&rounds.latency_ns),
         quorum_rounds_per_read: (!follower).then_some(rounds.quorum_rounds / rounds.reads),
     });
-    let report = Levels {
+    let report = LevelsReport {
         load_average,
         rounds: args.rounds,
         duration_s: args.duration.as_secs_f64(),
@@ -193,7 +192,7 @@ impl Client for Reading {
     }
 }
 
-impl Levels {
+impl LevelsReport {
     fn text(&self) -> String {
         let columns = [
             ("readers", Align::Right),

@@ -171,7 +171,7 @@ impl Client for WaitingClient {
                 Err(error) => error,
             };
             self.leader.learn(&error);
-            // As the SDK does: if the node has no room, wait and try again.
+            // As the SDK does: if the node is at capacity, wait and try again.
             match error.kind() {
                 ErrorKind::ResourceExhausted => tokio::time::sleep(error.retry_after()).await,
                 _ => return Err(error.into()),

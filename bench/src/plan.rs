@@ -16,7 +16,6 @@ const CLIENTS_PER_CONNECTION: u32 = 64;
 
 /// The settings that all loads have.
 pub struct Plan {
-    /// The nodes.
     pub endpoints: Vec<String>,
     /// The number of connections to all endpoints.
     pub connections: u32,

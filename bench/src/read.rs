@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 
 use bytes::Bytes;
 use quorate_client::{Batch, Client as Sdk, Consistency, Endpoint, Position};
-use quorate_kit::{consistency::Consistency as Level, exit::Failure, output::Output};
+use quorate_kit::{consistency::Consistency as ReadLevel, exit::Failure, output::Output};
 use rand::{Rng, SeedableRng, rngs::SmallRng};
 
 use super::{
@@ -27,7 +27,7 @@ pub struct Shape {
     /// Records in each batch when they are appended; reads transfer whole batches.
     pub stored_batch: u32,
     /// How fresh the answers must be.
-    pub consistency: Level,
+    pub consistency: ReadLevel,
     /// The only node to read from, if any.
     pub node: Option<Endpoint>,
     /// Whether to keep the log.

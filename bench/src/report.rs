@@ -16,7 +16,6 @@ use super::{load::Measured, profiles::Profiles};
 pub struct Settings {
     /// The kind of load: "append (sdk)", "etcd put", ...
     pub workload: String,
-    /// The nodes.
     pub endpoints: Vec<String>,
     /// Clients, each with `in_flight` requests at a time.
     pub clients: u32,
@@ -55,7 +54,6 @@ impl Settings {
 /// The result, with the field names of `--output json`.
 #[derive(Clone, Debug, Deserialize, Serialize)]
 pub struct Report {
-    /// The settings.
     pub settings: Settings,
     /// When the measurement began, in milliseconds since 1970.
     pub began_unix_ms: u64,

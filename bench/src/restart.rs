@@ -32,7 +32,7 @@ const IN_FLIGHT: usize = 256;
 /// How often to check whether a node has started.
 const CHECK_EVERY: Duration = Duration::from_millis(10);
 /// The limit for a start.
-const PATIENCE: Duration = Duration::from_secs(300);
+const TIMEOUT: Duration = Duration::from_secs(300);
 /// Check the disk usage after this many appends.
 const DISK_EVERY: u64 = 4096;
 
@@ -49,7 +49,6 @@ pub struct Restart {
     pub disk_bytes: u64,
     /// Seconds that appending the records took.
     pub appending_s: f64,
-    /// The restarts.
     pub restarts: Vec<One>,
     /// Seconds until the node served.
     pub serving_s: Spread,
@@ -58,7 +57,6 @@ pub struct Restart {
 /// One restart, of a node that was killed while records were being appended.
 #[derive(Clone, Debug, Deserialize, Serialize)]
 pub struct One {
-    /// The node.
     pub node: u64,
     /// Seconds from the start of its process until it answered a request for its metrics: it has then
     /// opened its files and read its Raft log.
@@ -118,7 +116,7 @@ async fn append(
     payload: &Payload,
     records: u64,
 ) -> Result<(), Failure> {
-    let producer = client.producer(LOG).delivery_timeout(Some(PATIENCE)).open().await?;
+    let producer = client.producer(LOG).delivery_timeout(Some(TIMEOUT)).open().await?;
     let mut tickets = VecDeque::new();
     for (number, first) in (0..records).step_by(args.batch as usize).enumerate() {
         let last = records.min(first + u64::from(args.batch));
@@ -188,7 +186,7 @@ async fn restart(
 async fn until<T, F: Future<Output = Result<T, Failure>>>(
     mut ask: impl FnMut() -> F,
 ) -> Result<T, Failure> {
-    let end = Instant::now() + PATIENCE;
+    let end = Instant::now() + TIMEOUT;
     loop {
         match ask().await {
             Ok(answer) => return Ok(answer),

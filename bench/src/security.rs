@@ -28,7 +28,7 @@ const PRINCIPALS: usize = 1000;
 /// In one request.
 const AT_A_TIME: usize = 100;
 /// A new cluster has principals as soon as its nodes know each other's release.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 /// The certificates' life.
 const DAYS: u32 = 2;
 
@@ -91,7 +91,7 @@ async fn with_principals(args: &LocalClusterArgs) -> Result<Side, Failure> {
             let request = ChangeAccessRequest { set: set.to_vec(), ..Default::default() };
             client.admin(&leader).change_access(request).await
         };
-        let changed = until(PATIENCE, change).await;
+        let changed = until(TIMEOUT, change).await;
         changed.map_err(|why| Failure::refused(format!("can't add the principals: {why}")))?;
     }
     Ok(Side::new("principals", cluster, builder.token(load.secret()), LOG))

@@ -87,7 +87,6 @@ pub struct Row {
 /// A running cluster, and what its clients need.
 pub struct Side {
     name: &'static str,
-    /// Its nodes.
     pub cluster: Cluster,
     client: ClientBuilder,
     log: String,
@@ -120,12 +119,12 @@ impl Side {
         &self,
         (plan, clients): &(Plan, Vec<Client>),
         (load, shape): (&Load, &Shape),
-        beside: impl Future<Output = Failure>,
+        background: impl Future<Output = Failure>,
     ) -> Result<Measured, Failure> {
         self.cluster.resume()?;
         let done = tokio::select! {
             done = append::measure(plan, load, shape, clients, std::slice::from_ref(&self.log)) => done?,
-            failure = beside => return Err(failure),
+            failure = background => return Err(failure),
         };
         self.cluster.pause()?;
         match done.first_failure {
@@ -153,7 +152,7 @@ impl Rounds {
         Self { load_average: load_average(), measured: Vec::new() }
     }
 
-    /// Measures the clusters, and leaves them paused. `beside` runs during each turn, with the number of its
+    /// Measures the clusters, and leaves them paused. `background` runs during each turn, with the number of its
     /// cluster.
     ///
     /// # Errors
@@ -163,7 +162,7 @@ impl Rounds {
         args: &TurnsArgs,
         sides: &[Side],
         output: Output,
-        beside: impl Fn(usize) -> F,
+        background: impl Fn(usize) -> F,
     ) -> Result<(), Failure> {
         let load = Load {
             clients: args.clients,
@@ -180,7 +179,7 @@ impl Rounds {
         let round = async |turns: u32| {
             let mut measured: Vec<Vec<Measured>> = sides.iter().map(|_| Vec::new()).collect();
             for n in (0..sides.len()).cycle().take(turns as usize * sides.len()) {
-                measured[n].push(sides[n].turn(&loads[n], (&load, &shape), beside(n)).await?);
+                measured[n].push(sides[n].turn(&loads[n], (&load, &shape), background(n)).await?);
             }
             Ok::<Vec<_>, Failure>(measured.iter().map(|turns| add_up(turns)).collect())
         };
@@ -229,7 +228,6 @@ impl Rounds {
 }
 
 impl Comparison {
-    /// A table.
     #[must_use]
     pub fn text(&self) -> String {
         let mut table = Table::new(&[

@@ -1,6 +1,6 @@
-//! `quorate bench upkeep`: what logs that look after themselves cost the appends to others. Three clusters with
-//! the same logs, in turns: without limits, with limits that remove a record for each new one, and with
-//! cursors on the log that is measured.
+//! `quorate bench upkeep`: what logs with retention limits cost the appends to others. Three
+//! clusters with the same logs, in turns: without limits, with limits that remove a record for each
+//! new one, and with cursors on the log that is measured.
 
 use std::{cell::Cell, time::Duration};
 
@@ -44,8 +44,8 @@ pub async fn run(args: &UpkeepArgs, output: Output) -> Result<(), Failure> {
         }
         let writers = sides.iter().map(|side| Ok((side.cluster.client()?, Cell::new(0))));
         let writers: Vec<(Client, Cell<u32>)> = writers.collect::<Result<_, Failure>>()?;
-        let beside = |side: usize| append_to_all(&writers[side].0, &writers[side].1, args);
-        rounds.measure(&args.turns, &sides, output, beside).await?;
+        let background = |side: usize| append_to_all(&writers[side].0, &writers[side].1, args);
+        rounds.measure(&args.turns, &sides, output, background).await?;
     }
     let report = rounds.compare(&args.turns);
     Profiles::of(&args.cluster).answer(output, &report, || report.text())
@@ -129,7 +129,7 @@ async fn append(client: &Client, number: u32) -> Result<(), quorate_client::Erro
 
 /// Appends to one log after the other, from `next` on. Returns only if something fails.
 async fn append_to_all(client: &Client, next: &Cell<u32>, args: &UpkeepArgs) -> Failure {
-    let pace = Pace::new(args.beside.into());
+    let pace = Pace::new(args.background_rate.into());
     let ticks = stream::unfold(pace, async |mut pace| Some((pace.next().await, pace)));
     // A slow answer must not hold up the next append: each cluster has to get the same number.
     let appends = ticks.map(|_| append(client, next.replace((next.get() + 1) % args.many)));

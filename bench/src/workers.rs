@@ -1,5 +1,5 @@
-//! `quorate bench workers`: how fast many workers go through a log together, with one shared cursor, and how
-//! fast one client reads it without.
+//! `quorate bench workers`: how fast many workers consume a log together, with one shared cursor,
+//! and how fast one client reads it without.
 
 use std::{
     sync::{
@@ -30,7 +30,7 @@ const LOG: &str = "workers";
 const BATCH: u64 = 512;
 /// Most records of a claim.
 const CLAIM: u32 = 10_000;
-/// Between two looks whether everything is done.
+/// The interval between checks for completion.
 const LOOK_AGAIN: Duration = Duration::from_secs(1);
 
 /// The result, with the field names of `--output json`.

@@ -100,7 +100,7 @@ fn what_is_missing_for_tls_is_named() {
         (at("HTTPS://node1:1"), "trusts no certificate authority"),
         (at("a:1").certificate_files(path("own.pem"), path("own.key")), "name the file"),
         (at("a:1").ca_file(path("none.pem")), "none.pem"),
-        (at("a:1").ca_file(path("own.pem")), "is no authority's"),
+        (at("a:1").ca_file(path("own.pem")), "is not a CA certificate"),
     ] {
         let message = refused(builder);
         assert!(message.contains(what), "{message}");

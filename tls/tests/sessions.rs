@@ -335,8 +335,8 @@ fn files_as_people_save_them() {
         ("node.key", issued.certificate.as_str(), "BEGIN PRIVATE KEY"),
         ("node.crt", issued.key.as_str(), "another file's content"),
         ("node.crt", "0\u{1}", "DER"),
-        ("node.crt", "", "no PEM file"),
-        ("ca.crt", issued.certificate.as_str(), "no authority's"),
+        ("node.crt", "", "not a PEM file"),
+        ("ca.crt", issued.certificate.as_str(), "not a CA certificate"),
     ] {
         let before = std::fs::read(all.path(name)).unwrap();
         all.write(name, text);

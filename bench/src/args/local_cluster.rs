@@ -58,7 +58,6 @@ pub enum Killed {
 /// `quorate bench failover`.
 #[derive(Clone, Debug, Args)]
 pub struct FailoverArgs {
-    /// The nodes.
     #[command(flatten)]
     pub cluster: LocalClusterArgs,
     /// The system to measure; --program names etcd or nats-server if it is not in the PATH
@@ -75,7 +74,6 @@ pub struct FailoverArgs {
 /// `quorate bench overload`.
 #[derive(Clone, Debug, Args)]
 pub struct OverloadArgs {
-    /// The nodes.
     #[command(flatten)]
     pub cluster: LocalClusterArgs,
     /// Size of each record's value
@@ -104,7 +102,6 @@ pub struct OverloadArgs {
 /// `quorate bench fanout`.
 #[derive(Clone, Debug, Args)]
 pub struct FanoutArgs {
-    /// The nodes.
     #[command(flatten)]
     pub cluster: LocalClusterArgs,
     /// Clients that follow the log, half of them at each follower
@@ -127,7 +124,6 @@ pub struct FanoutArgs {
 /// `quorate bench cost`.
 #[derive(Clone, Debug, Args)]
 pub struct CostArgs {
-    /// The nodes.
     #[command(flatten)]
     pub cluster: LocalClusterArgs,
     /// Size of each record's value
@@ -150,7 +146,6 @@ pub struct CostArgs {
 /// `quorate bench restart`.
 #[derive(Clone, Debug, Args)]
 pub struct RestartArgs {
-    /// The nodes.
     #[command(flatten)]
     pub cluster: LocalClusterArgs,
     /// Records to append before measuring
@@ -173,7 +168,6 @@ pub struct RestartArgs {
 /// `quorate bench soak`.
 #[derive(Clone, Debug, Args)]
 pub struct SoakArgs {
-    /// The nodes.
     #[command(flatten)]
     pub cluster: LocalClusterArgs,
     /// Clients, each with one request at a time
@@ -193,7 +187,6 @@ pub struct SoakArgs {
 /// `quorate bench levels`.
 #[derive(Clone, Debug, Args)]
 pub struct LevelsArgs {
-    /// The nodes.
     #[command(flatten)]
     pub cluster: LocalClusterArgs,
     /// Measure everything this many times
@@ -207,7 +200,6 @@ pub struct LevelsArgs {
 /// `quorate bench copies`.
 #[derive(Clone, Debug, Args)]
 pub struct CopiesArgs {
-    /// The nodes.
     #[command(flatten)]
     pub cluster: LocalClusterArgs,
     /// Append and read this many times for each pair of levels
@@ -218,10 +210,8 @@ pub struct CopiesArgs {
 /// `quorate bench security`.
 #[derive(Clone, Debug, Args)]
 pub struct SecurityArgs {
-    /// The nodes.
     #[command(flatten)]
     pub cluster: LocalClusterArgs,
-    /// The load.
     #[command(flatten)]
     pub turns: TurnsArgs,
 }
@@ -249,18 +239,17 @@ pub struct TurnsArgs {
 /// `quorate bench upkeep`.
 #[derive(Clone, Debug, Args)]
 pub struct UpkeepArgs {
-    /// The nodes.
     #[command(flatten)]
     pub cluster: LocalClusterArgs,
-    /// The load.
     #[command(flatten)]
     pub turns: TurnsArgs,
     /// Logs that get a record now and then, and cursors of the log that the load appends to
     #[arg(long, value_name = "N", default_value_t = 10_000, value_parser = value_parser!(u32).range(1..=10_000))]
     pub many: u32,
-    /// Records per second that these logs get together; with limits, as many go
+    /// Total records per second appended to these logs; with limits, as many are trimmed
     #[arg(long, value_name = "N", default_value_t = 500, value_parser = value_parser!(u32).range(10..=10_000))]
-    pub beside: u32,
+    #[arg(visible_alias = "beside")]
+    pub background_rate: u32,
     /// Leave out the cluster with cursors, to save a third of the time
     #[arg(long)]
     pub no_cursors: bool,
@@ -275,7 +264,6 @@ pub struct UpkeepArgs {
 /// `quorate bench workers`.
 #[derive(Clone, Debug, Args)]
 pub struct WorkersArgs {
-    /// The nodes.
     #[command(flatten)]
     pub cluster: LocalClusterArgs,
     /// Workers on one shared cursor

@@ -20,7 +20,6 @@ pub use self::local_cluster::{
 #[command(after_help = "Examples:\n  quorate bench append --clients 64\n  \
     quorate bench read --clients 64 --consistency eventual\n  quorate bench failover --kills 5")]
 pub struct BenchArgs {
-    /// The measurement.
     #[command(subcommand)]
     pub command: BenchCommand,
 }
@@ -33,7 +32,6 @@ pub enum BenchCommand {
         quorate bench append --mode stream --clients 16 --in-flight 4 --batch 64\n  \
         quorate bench append --mode sdk --clients 1024 --size 1KiB --output json")]
     Append {
-        /// The load.
         #[command(flatten)]
         load: Load,
         /// How to send appends
@@ -57,7 +55,6 @@ pub enum BenchCommand {
         quorate bench read --consistency eventual --clients 64 --batch 100 --size 1KiB\n  \
         quorate bench read --consistency bounded:1s --endpoints 127.0.0.1:7102")]
     Read {
-        /// The load.
         #[command(flatten)]
         load: Load,
         /// How to send reads
@@ -87,10 +84,8 @@ pub enum BenchCommand {
         quorate bench etcd-put --endpoints 127.0.0.1:2379 --clients 64 --size 128\n\n\
         The clients are spread over the endpoints. Each put writes one key with a value of --size bytes.")]
     EtcdPut {
-        /// The load.
         #[command(flatten)]
         load: Load,
-        /// The keys.
         #[command(flatten)]
         keys: Keys,
     },
@@ -99,10 +94,8 @@ pub enum BenchCommand {
         quorate bench etcd-range --endpoints 127.0.0.1:2379 --clients 64 --serializable\n\n\
         Puts the keys before measuring.")]
     EtcdRange {
-        /// The load.
         #[command(flatten)]
         load: Load,
-        /// The keys.
         #[command(flatten)]
         keys: Keys,
         /// Accept whatever the node has, instead of linearizable answers
@@ -112,10 +105,9 @@ pub enum BenchCommand {
     /// For comparison: publish to NATS JetStream
     #[command(after_help = "Example:\n  \
         quorate bench nats-publish --endpoints 127.0.0.1:4222,4223,4224 --clients 64\n\n\
-        Creates a stream, publishes to the server that leads it, and counts a message when JetStream\n\
-        has acknowledged it.")]
+        Creates a stream, publishes to the server that leads it, and counts a message when \
+        JetStream has acknowledged it.")]
     NatsPublish {
-        /// The load.
         #[command(flatten)]
         load: Load,
         /// Replicas of the stream
@@ -127,7 +119,6 @@ pub enum BenchCommand {
         quorate bench redis-xadd --endpoints 127.0.0.1:6379 --clients 64\n\n\
         Uses only the first endpoint, which must be the master. Each client has its own connection.")]
     RedisXadd {
-        /// The load.
         #[command(flatten)]
         load: Load,
         /// Count an entry when this many replicas have it, in addition to the master
@@ -148,14 +139,15 @@ pub enum BenchCommand {
     #[command(after_help = "Examples:\n  \
         quorate bench compare --etcd /usr/bin/etcd --nats /usr/sbin/nats-server\n  \
         quorate bench compare --rounds 1 --duration 2s --only append,read\n\n\
-        Writes compare.json, compare.md and compare.svg. cluster/compare.sh finds or downloads the\n\
-        other systems and then runs this command.")]
+        Writes compare.json, compare.md and compare.svg. cluster/compare.sh finds or downloads \
+        the other systems and then runs this command.")]
     Compare(CompareArgs),
     /// Start three nodes, and measure the processor time and the disk writes that an append costs
-    #[command(after_help = "Examples:\n  quorate bench cost\n  \
+    #[command(after_help = "Examples:\n  \
+        quorate bench cost\n  \
         quorate bench cost --size 128 --batch 64 --in-flight 32 --output json\n\n\
-        The written bytes are listed by purpose: the Raft log, flushes and compactions. They are what\n\
-        the kernel counted for each thread of a node.")]
+        The written bytes are listed by purpose: the Raft log, flushes and compactions. They are \
+        what the kernel counted for each thread of a node.")]
     Cost(CostArgs),
     /// Start three nodes, and measure what many clients that follow a log cost its writers
     #[command(after_help = "Examples:\n  quorate bench fanout\n  \
@@ -163,9 +155,10 @@ pub enum BenchCommand {
         Measures appends with and without subscribers, in turns.")]
     Fanout(FanoutArgs),
     /// Start three nodes with many records, and measure how long a restarted node takes to serve
-    #[command(after_help = "Examples:\n  quorate bench restart --records 1000000\n  \
+    #[command(after_help = "Examples:\n  \
+        quorate bench restart --records 1000000\n  \
         quorate bench restart --set log.retain_mb=128 --max-disk 6GiB\n\n\
-        Kills a node right after an append and starts it again. It serves when it answers a read\n\
+        Kills a node right after an append and starts it again. It serves when it answers a read \
         with data that is at most a second old.")]
     Restart(RestartArgs),
     /// Start three nodes, keep them busy for minutes, and watch their memory and elections
@@ -177,42 +170,47 @@ pub enum BenchCommand {
         quorate bench levels --rounds 1 --duration 500ms --output json")]
     Levels(LevelsArgs),
     /// Start three nodes, and measure what each pair of a write level and a read level costs
-    #[command(after_help = "Examples:\n  quorate bench copies\n  \
+    #[command(after_help = "Examples:\n  \
+        quorate bench copies\n  \
         quorate bench copies --pairs 200 --output json\n\n\
-        One client appends a record, and then reads it from a follower. Where the two levels don't\n\
-        promise that the read finds the record, the read carries the position of the append.")]
+        One client appends a record, and then reads it from a follower. Where the two levels \
+        don't promise that the read finds the record, the read carries the position of the \
+        append.")]
     Copies(CopiesArgs),
     /// Start three clusters, and measure what principals and TLS cost an append
-    #[command(after_help = "Examples:\n  quorate bench security\n  \
+    #[command(after_help = "Examples:\n  \
+        quorate bench security\n  \
         quorate bench security --mode unary --rounds 9 --output json\n\n\
-        Appends to an open cluster, to one with 1,000 principals and to one with TLS, in turns. Each\n\
-        has three nodes on this machine.")]
+        Appends to an open cluster, to one with 1,000 principals and to one with TLS, in turns. \
+        Each has three nodes on this machine.")]
     Security(SecurityArgs),
     /// Start three clusters, and measure what many logs with limits, and many cursors, cost an append
-    #[command(after_help = "Examples:\n  quorate bench upkeep\n  \
+    #[command(after_help = "Examples:\n  \
+        quorate bench upkeep\n  \
         quorate bench upkeep --many 1000 --rounds 3 --output json\n  \
-        quorate bench upkeep --beside 100 --no-cursors --starts 8 --rounds 30 --duration 2s\n\n\
-        Each cluster has the same logs, which get a record now and then. In one of them, a limit removes\n\
-        a record for each new one. In another, the log that is measured has as many cursors.\n\
-        A difference of a few percent at p99 takes dozens of rounds to show.")]
+        quorate bench upkeep --background-rate 100 --no-cursors --starts 8 --rounds 30 --duration 2s\n\n\
+        Each cluster has the same logs, which get a record now and then. In one of them, a limit \
+        removes a record for each new one. In another, the log that is measured has as many \
+        cursors. A difference of a few percent at p99 takes dozens of rounds to show.")]
     Upkeep(UpkeepArgs),
-    /// Start three nodes, and measure how fast many workers go through a log with one shared cursor
+    /// Start three nodes, and measure how fast many workers consume a log with one shared cursor
     #[command(after_help = "Examples:\n  quorate bench workers\n  \
         quorate bench workers --workers 8 --records 200000 --rounds 1")]
     Workers(WorkersArgs),
     /// Start three nodes, kill the leader, and measure how long appends are interrupted
-    #[command(after_help = "Examples:\n  quorate bench failover\n  \
-        quorate bench failover --kills 10 --set raft.heartbeat_ms=20 \
-        --set raft.election_min_ms=60 --set raft.election_max_ms=110\n  \
+    #[command(after_help = "Examples:\n  \
+        quorate bench failover\n  \
+        quorate bench failover --kills 10 --set raft.heartbeat_ms=20 --set raft.election_min_ms=60 --set raft.election_max_ms=110\n  \
         quorate bench failover --system etcd --program /usr/bin/etcd\n\n\
-        Appends at a steady rate and kills the leader with kill -9. The result is the time between\n\
-        the last acknowledgement before each kill and the first one after it.")]
+        Appends at a steady rate and kills the leader with kill -9. The result is the time \
+        between the last acknowledgement before each kill and the first one after it.")]
     Failover(FailoverArgs),
     /// Start three nodes, and send them more appends than they can handle
-    #[command(after_help = "Examples:\n  quorate bench overload\n  \
+    #[command(after_help = "Examples:\n  \
+        quorate bench overload\n  \
         quorate bench overload --batch 1 --size 128 --duration 30s\n  \
         quorate bench overload --set limits.inflight_mb=16 --output json\n\n\
-        Finds the peak rate and measures it for --duration, then sends a multiple of that rate\n\
+        Finds the peak rate and measures it for --duration, then sends a multiple of that rate \
         without retries, and measures the peak again.")]
     Overload(OverloadArgs),
 }

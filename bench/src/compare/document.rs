@@ -15,7 +15,6 @@ pub struct Comparison {
     pub date: String,
     /// The command line.
     pub command: String,
-    /// The machine.
     pub machine: Machine,
     /// How many times everything was measured.
     pub rounds: u32,
@@ -27,7 +26,6 @@ pub struct Comparison {
     pub load_average_before: f64,
     /// Processors that other programs used during the measurements.
     pub others_busy_cores: Option<Spread>,
-    /// The systems.
     pub systems: Vec<System>,
     /// The results of the loads.
     pub rows: Vec<RowResult>,
@@ -46,7 +44,6 @@ impl Comparison {
     }
 }
 
-/// The machine.
 #[derive(Clone, Debug, Serialize)]
 pub struct Machine {
     /// Its processor's name.
@@ -87,7 +84,6 @@ impl From<&Running> for System {
 pub struct RowResult {
     /// The row's group.
     pub group: String,
-    /// Its title.
     pub title: String,
     /// Size of each value.
     pub size: u32,
@@ -114,7 +110,6 @@ impl RowResult {
 /// The results of one system in a row.
 #[derive(Clone, Debug, Serialize)]
 pub struct Entry {
-    /// The system.
     pub system: String,
     /// The variant, if there are several for one system.
     pub variant: String,
@@ -124,7 +119,6 @@ pub struct Entry {
     pub summary: Option<Summary>,
     /// Why a run failed, if one did.
     pub trouble: Option<String>,
-    /// The runs.
     pub runs: Vec<OneRun>,
 }
 

@@ -17,7 +17,6 @@ const STREAM_IN_FLIGHT: u32 = 64;
 /// What a run measures.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Target {
-    /// A system.
     System(Id),
     /// The disk alone.
     Disk,
@@ -41,7 +40,6 @@ pub struct Bench {
 pub enum Ask {
     /// Those that need not forward writes.
     Writers,
-    /// All.
     All,
     /// All before the measurement, and then only the last one.
     Last,
@@ -52,7 +50,6 @@ pub enum Ask {
 pub struct Row {
     /// Its group, for `--only`: append, batches, groups, read or replicas.
     pub group: &'static str,
-    /// Its title.
     pub title: String,
     /// Size of each value.
     pub size: u32,

@@ -13,7 +13,6 @@ use super::{
 /// The system that the last column compares with.
 const YARDSTICK: &str = "etcd";
 
-/// The page.
 #[must_use]
 pub fn page(c: &Comparison) -> String {
     let mut page = format!(
@@ -232,7 +231,7 @@ mod tests {
             .filter_map(|rest| rest.split_once('"')?.0.parse().ok())
             .filter(|width| *width != 900.0)
             .collect();
-        // The longest bar, with its highest round, takes all the room: 520 for 40,000.
+        // The longest bar, with its highest round, takes the full width: 520 for 40,000.
         assert_eq!(widths, [390.0, 130.0]);
         assert!(svg.starts_with("<svg") && svg.ends_with("</svg>\n"));
         assert_eq!(svg.matches("<text").count(), svg.matches("</text>").count());

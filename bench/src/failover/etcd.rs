@@ -31,7 +31,7 @@ impl Etcd {
         let channel = |address: &String| {
             let endpoint = Endpoint::from_shared(address.clone());
             let endpoint = endpoint.map_err(|e| Failure::usage(e.to_string()))?;
-            let timeout = super::PATIENCE;
+            let timeout = super::TIMEOUT;
             let endpoint = endpoint.connect_timeout(CONNECT_TIMEOUT).timeout(timeout);
             Ok(endpoint.tcp_nodelay(true).connect_lazy())
         };

@@ -17,7 +17,7 @@ pub struct Quorate {
     endpoints: Vec<Endpoint>,
     transport: Arc<GrpcTransport>,
     payload: Payload,
-    /// To the task that has the producer, which may have to wait for room in its window.
+    /// To the task that has the producer, which may have to wait for space in its window.
     queue: tokio::sync::mpsc::UnboundedSender<(Batch, oneshot::Sender<bool>)>,
 }
 

@@ -12,7 +12,6 @@ pub enum ServerMessage {
     Ping,
     /// The answer to our ping.
     Pong,
-    /// Success.
     Ok,
     /// An error, after which the server usually closes the connection.
     Err(String),

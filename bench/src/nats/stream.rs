@@ -10,7 +10,7 @@ use super::connection::{Connection, broken};
 use crate::plan::Plan;
 
 /// How long a stream of three replicas may take to have a leader.
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// A temporary stream for a measurement.
 pub(super) struct Stream {
@@ -64,7 +64,7 @@ impl Stream {
         let name = format!("bench-{}", &run[..8]);
         make_stream(&plan.endpoints[0], &name, replicas).await?;
         let mut first = Connection::open(&plan.endpoints[0], 0).await?;
-        let end = Instant::now() + PATIENCE;
+        let end = Instant::now() + TIMEOUT;
         loop {
             let answer =
                 api(&mut first, &format!("$JS.API.STREAM.INFO.{name}"), &json!({})).await?;

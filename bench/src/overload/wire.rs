@@ -252,15 +252,15 @@ mod tests {
         let address = address.expect("an address");
         let serving = Server::builder().add_service(Node);
         let serving = tokio::spawn(serving.serve_with_incoming(TcpIncoming::from(listener)));
-        let (wire, patience) = (Wire::new(Duration::from_secs(60)), Duration::from_secs(60));
+        let (wire, timeout) = (Wire::new(Duration::from_secs(60)), Duration::from_secs(60));
         let request = to("there");
         for _ in 0..3 {
             let began = Instant::now();
-            let (answer, handed) = wire.append(&address, request.clone(), patience).await;
+            let (answer, handed) = wire.append(&address, request.clone(), timeout).await;
             assert_eq!(answer.expect("appended").part.expect("its part").next_offset, 7);
             assert!(handed.expect("it was sent") >= began);
         }
-        let (answer, _) = wire.append(&address, to("elsewhere"), patience).await;
+        let (answer, _) = wire.append(&address, to("elsewhere"), timeout).await;
         let error = answer.expect_err("a refusal in the headers");
         assert_eq!(error.kind(), ErrorKind::Unavailable);
         assert!(error.message().contains("elsewhere"), "{error}");

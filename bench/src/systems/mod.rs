@@ -20,7 +20,7 @@ use quorate_local::{Ports, Process, Usage, program, ready};
 pub const NODES: u16 = 3;
 
 /// How long a cluster may take to become ready.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A system with its settings.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -29,7 +29,6 @@ pub enum Id {
     Quorate,
     /// Quorate with several groups.
     QuorateGroups,
-    /// etcd.
     Etcd,
     /// NATS JetStream, set to sync before it acknowledges.
     NatsAlways,
@@ -41,7 +40,6 @@ pub enum Id {
 
 /// A running cluster. Its processes are killed when this is dropped.
 pub struct Running {
-    /// The system.
     pub id: Id,
     /// Its name in tables.
     pub name: &'static str,
@@ -55,7 +53,6 @@ pub struct Running {
     pub endpoints: Vec<String>,
     /// The addresses for writes: those of nodes that need not forward them.
     pub writers: Vec<String>,
-    /// Its processes.
     pub nodes: Vec<Process>,
     /// The arguments of each process.
     pub arguments: Vec<Vec<String>>,
@@ -177,7 +174,7 @@ impl Program<'_> {
         nodes: &[Process],
         ask: impl AsyncFnMut() -> Result<T, Failure>,
     ) -> Result<T, Failure> {
-        ready(nodes, PATIENCE, ask).await.map_err(|e| self.failed(&"its nodes", &e))
+        ready(nodes, TIMEOUT, ask).await.map_err(|e| self.failed(&"its nodes", &e))
     }
 }
 

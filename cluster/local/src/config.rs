@@ -8,7 +8,6 @@ use std::{
 /// A node and its addresses, each `HOST:PORT`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Node {
-    /// Its id.
     pub id: u64,
     /// Where it listens for clients.
     pub client: String,

@@ -8,7 +8,7 @@ use tokio::{
 };
 
 /// A node that has not answered after this time is too busy to be asked.
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Every sample of one scrape, by its name with its labels: `quorate_raft_term{group="0"}`.
 #[derive(Clone, Debug, Default)]
@@ -20,7 +20,7 @@ impl Metrics {
     /// # Errors
     /// It does not answer, or not with metrics.
     pub async fn of(address: &str) -> io::Result<Self> {
-        let answer = tokio::time::timeout(PATIENCE, get(address, "/metrics")).await;
+        let answer = tokio::time::timeout(TIMEOUT, get(address, "/metrics")).await;
         match answer.map_err(|_| io::Error::from(io::ErrorKind::TimedOut))?? {
             (200, body) => Ok(Self::parse(&body)),
             (status, body) => Err(io::Error::other(format!("HTTP status {status}: {body}"))),

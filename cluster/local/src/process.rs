@@ -14,8 +14,8 @@ use rustix::process::{Pid, Signal, kill_process, set_parent_process_death_signal
 
 use crate::usage::Usage;
 
-/// Between two looks at a process that should end.
-const LOOK_EVERY: Duration = Duration::from_millis(10);
+/// The polling interval for a process that should exit.
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// A killed process whose disk hangs doesn't end before the disk answers.
 const KILLED_WITHIN: Duration = Duration::from_secs(3);
 
@@ -161,20 +161,20 @@ impl Process {
                 *self.child() = None;
                 return Ok(status);
             }
-            tokio::time::sleep(LOOK_EVERY).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
         Err(not_running())
     }
 
-    /// Asks it to stop (SIGTERM), and kills it if it still runs after `patience`.
+    /// Asks it to stop (SIGTERM), and kills it if it still runs after `timeout`.
     ///
     /// # Errors
     /// It was not started.
-    pub async fn stop(&mut self, patience: Duration) -> io::Result<ExitStatus> {
+    pub async fn stop(&mut self, timeout: Duration) -> io::Result<ExitStatus> {
         if self.is_running() {
             self.signal(libc::SIGTERM)?;
         }
-        match tokio::time::timeout(patience, self.wait()).await {
+        match tokio::time::timeout(timeout, self.wait()).await {
             Ok(status) => status,
             Err(_) => self.kill(),
         }
@@ -185,9 +185,9 @@ impl Process {
     pub fn wait_killed(&mut self) {
         let start = Instant::now();
         while self.is_running() && start.elapsed() < KILLED_WITHIN {
-            std::thread::sleep(LOOK_EVERY);
+            std::thread::sleep(POLL_INTERVAL);
         }
-        // Another program may have been asked to kill it, in vain.
+        // Another program may have failed to kill it.
         let _ = self.signal(libc::SIGKILL);
         *self.child() = None;
     }

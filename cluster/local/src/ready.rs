@@ -6,32 +6,32 @@ use tokio::time::Instant;
 
 use crate::process::Process;
 
-/// Between two looks.
-const LOOK_EVERY: Duration = Duration::from_millis(20);
+/// The polling interval.
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// Of each server's log, in an error.
 const LAST_LINES: usize = 5;
 
-/// Calls `ask` until it gives an answer, for at most `patience`.
+/// Calls `ask` until it gives an answer, for at most `timeout`.
 ///
 /// # Errors
 /// Time is up; the message has the last refusal.
 pub async fn until<T, E: fmt::Display>(
-    patience: Duration,
+    timeout: Duration,
     mut ask: impl AsyncFnMut() -> Result<T, E>,
 ) -> io::Result<T> {
     let start = Instant::now();
     loop {
-        let refusal = match tokio::time::timeout(patience / 4, ask()).await {
+        let refusal = match tokio::time::timeout(timeout / 4, ask()).await {
             Ok(Ok(answer)) => return Ok(answer),
             // An error of `anyhow` shows its causes like this.
             Ok(Err(refusal)) => format!("{refusal:#}"),
             Err(_) => "no answer".to_owned(),
         };
-        if start.elapsed() > patience {
-            let message = format!("not within {patience:?}: {refusal}");
+        if start.elapsed() > timeout {
+            let message = format!("not within {timeout:?}: {refusal}");
             return Err(io::Error::new(io::ErrorKind::TimedOut, message));
         }
-        tokio::time::sleep(LOOK_EVERY).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
@@ -41,13 +41,13 @@ pub async fn until<T, E: fmt::Display>(
 /// Time is up, or one of the servers has ended. The message has the last lines of their logs.
 pub async fn ready<T, E: fmt::Display>(
     servers: &[Process],
-    patience: Duration,
+    timeout: Duration,
     ask: impl AsyncFnMut() -> Result<T, E>,
 ) -> io::Result<T> {
     tokio::select! {
         biased;
         error = until_ended(servers) => Err(error),
-        answer = until(patience, ask) => answer.map_err(|error| {
+        answer = until(timeout, ask) => answer.map_err(|error| {
             io::Error::new(error.kind(), format!("{error}\n{}", last_lines(servers)))
         }),
     }
@@ -58,7 +58,7 @@ async fn until_ended(servers: &[Process]) -> io::Error {
         if let Some(error) = ended(servers) {
             return error;
         }
-        tokio::time::sleep(LOOK_EVERY).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 

@@ -6,14 +6,13 @@ use clap::{Args, Subcommand};
 use quorate_client::AccessRule;
 use quorate_kit::output::units;
 
-/// Show and change who may do what.
+/// Manage principals, permissions and tokens.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:\n  quorate access list\n  \
     quorate access add billing --allow 'append,read:orders/*'\n  \
     quorate access token billing --valid 90d > billing.token\n  \
     quorate access revoke billing")]
 pub struct AccessArgs {
-    /// The command.
     #[command(subcommand)]
     pub command: AccessCommand,
 }
@@ -30,58 +29,59 @@ pub enum AccessCommand {
         /// The principal's name
         name: String,
     },
-    /// Add a principal, or rules to one
+    /// Add a principal, or add rules to an existing principal
     Add(AddPrincipalArgs),
     /// Issue a token and print it
     Token(TokenArgs),
-    /// Take all permissions, or a token, from a principal
+    /// Revoke a token, or all permissions of a principal
     Revoke(RevokeArgs),
-    /// Tell whether a principal may do something, and why
+    /// Explain whether a principal is allowed an action
     Explain(ExplainArgs),
-    /// Refuse everybody without permission from now on
+    /// Turn on access control: refuse callers without permission
     Enforce(EnforceArgs),
 }
 
-/// Add a principal, or rules to one.
+/// Add a principal, or add rules to an existing principal.
 #[derive(Clone, Debug, Args)]
 #[command(after_help = "Examples:\n  \
     quorate access add billing --allow 'append,read:orders/*' --allow read:prices\n  \
     quorate access add monitoring --allow observe\n  \
     quorate access add billing --only --allow read:prices\n  \
     quorate access add billing --bytes-per-s 10m --stored-bytes 50GiB\n\n\
-    A rule is ACTIONS:LOGS. LOGS is a name, a prefix that ends with '/', ':' or '.' and a '*'\n\
+    A rule is ACTIONS:LOGS. LOGS is a name, a prefix that ends with '/', ':' or '.' and a '*' \
     (orders/*), or '*' alone.\n\
     Actions on logs:     read append fence trim create delete configure\n\
     On the whole cluster, without LOGS:  observe operate access admin\n\
-    What no rule allows is refused. The principal shows who it is with a certificate (quorate cert\n\
-    client) or a token (quorate access token).")]
+    Anything that no rule allows is refused. The principal authenticates with a certificate \
+    (quorate cert client) or a token (quorate access token).")]
 pub struct AddPrincipalArgs {
     /// Its name: letters, digits, '.', '_' and '-'
     pub name: String,
-    /// What it may do; can be repeated
+    /// A rule to grant; can be repeated
     #[arg(long = "allow", value_name = "RULE", value_parser = parse_rule)]
     #[arg(required_unless_present_any = ["appends_per_s", "bytes_per_s", "stored_bytes"])]
     pub rules: Vec<AccessRule>,
-    /// Replace the rules that it has
+    /// Replace its existing rules
     #[arg(long, requires = "rules")]
     pub only: bool,
-    /// How many appends a second each node accepts from it; 0: as many as it can
+    /// Limit its appends per second on each node; 0 removes the limit
     #[arg(long, value_name = "N")]
     pub appends_per_s: Option<u64>,
-    /// How many bytes a second it may append at each node, such as 10m; 0: as many as it can
+    /// Limit its appended bytes per second on each node, such as 10m; 0 removes the limit
     #[arg(long, value_name = "SIZE", value_parser = parse_size)]
     pub bytes_per_s: Option<u64>,
-    /// How much the logs that it creates may store, in each group, such as 50GiB; 0: without limit
+    /// Limit the size of the logs that it creates, per group, such as 50GiB; 0 removes the limit
     #[arg(long, value_name = "SIZE", value_parser = parse_size)]
     pub stored_bytes: Option<u64>,
 }
 
 /// Issue a token and print it.
 #[derive(Clone, Debug, Args)]
-#[command(after_help = "Example:\n  quorate access token billing --valid 90d > billing.token\n\n\
-    The token is printed once: the cluster keeps only its hash. Programs show it with\n\
-    QUORATE_TOKEN_FILE. To replace one, issue a new token, give it to the program, and revoke the old\n\
-    one: a principal can have several.")]
+#[command(after_help = "Example:\n  \
+    quorate access token billing --valid 90d > billing.token\n\n\
+    The token is printed once: the cluster keeps only its hash. Programs read it from the file \
+    named by QUORATE_TOKEN_FILE. To rotate a token, issue a new one, give it to the program, and \
+    revoke the old one: a principal can have several.")]
 pub struct TokenArgs {
     /// The principal's name
     pub name: String,
@@ -90,13 +90,14 @@ pub struct TokenArgs {
     pub valid: Duration,
 }
 
-/// Take all permissions, or a token, from a principal.
+/// Revoke a token, or all permissions of a principal.
 #[derive(Clone, Debug, Args)]
-#[command(after_help = "Examples:\n  quorate access revoke billing\n  \
+#[command(after_help = "Examples:\n  \
+    quorate access revoke billing\n  \
     quorate access revoke billing --token 3fa2c1d0\n\n\
-    When the command ends, no append of that principal takes effect any more. Nodes that could not\n\
-    confirm the change are named; the exit code is then 3, and their reads may follow the old rules\n\
-    for up to auth.max_rules_age_s.")]
+    Once the command returns, no append by that principal takes effect. If some nodes can't \
+    confirm the change, the command lists them and exits with 3; reads on those nodes may follow \
+    the old rules for up to auth.max_rules_age_s.")]
 pub struct RevokeArgs {
     /// The principal's name
     pub name: String,
@@ -105,7 +106,7 @@ pub struct RevokeArgs {
     pub token: Option<String>,
 }
 
-/// Tell whether a principal may do something, and why.
+/// Explain whether a principal is allowed an action.
 #[derive(Clone, Debug, Args)]
 #[command(after_help = "Examples:\n  quorate access explain billing append orders/eu\n  \
     quorate access explain monitoring observe\n\n\
@@ -120,14 +121,15 @@ pub struct ExplainArgs {
     pub log: Option<String>,
 }
 
-/// Refuse everybody without permission from now on.
+/// Turn on access control: refuse callers without permission.
 #[derive(Clone, Debug, Args)]
-#[command(after_help = "Example:\n  quorate access enforce\n\n\
-    For a cluster that was open: first add the principals and give each program its certificate or\n\
-    token, then run this command as an administrator. A cluster whose configuration names\n\
-    auth.administrators from its first start on is never open.")]
+#[command(after_help = "Example:\n  \
+    quorate access enforce\n\n\
+    To secure an open cluster, first add the principals and give each program its certificate or \
+    token, then run this command as an administrator. A cluster that is first started with \
+    auth.administrators is never open.")]
 pub struct EnforceArgs {
-    /// Let everybody do everything again
+    /// Turn access control off again
     #[arg(long)]
     pub off: bool,
 }
@@ -149,7 +151,7 @@ fn parse_rule(text: &str) -> Result<AccessRule, String> {
     let actions: Vec<String> = actions.split(',').map(|action| action.trim().to_owned()).collect();
     if let Some(action) = actions.iter().find(|action| action.is_empty() || action.contains('/')) {
         return Err(format!(
-            "{action:?} is no action: use ACTIONS:LOGS, such as append,read:orders/*"
+            "{action:?} is not an action: use ACTIONS:LOGS, such as append,read:orders/*"
         ));
     }
     let everywhere = || actions.iter().all(|action| OF_THE_CLUSTER.contains(&action.as_str()));
@@ -183,9 +185,9 @@ mod tests {
         for (text, why) in [
             ("read", "read:PREFIX/*"),
             ("read,observe", "on which logs?"),
-            ("orders/*", "is no action"),
-            ("", "is no action"),
-            ("read,:a", "is no action"),
+            ("orders/*", "is not an action"),
+            ("", "is not an action"),
+            ("read,:a", "is not an action"),
             ("read:", "has to follow"),
         ] {
             let message = parse_rule(text).unwrap_err();

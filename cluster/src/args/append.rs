@@ -22,7 +22,7 @@ pub enum Acknowledge {
     Quorum,
     /// Every voter has it on disk
     All,
-    /// The same, and every node shows it to readers
+    /// Every voter has it on disk, and it is readable on every node
     AllApplied,
 }
 
@@ -46,23 +46,24 @@ Examples:
   quorate append copy orders.jsonl --format json   # from quorate read orders --format json
   quorate append orders orders.txt --producer-id 3f0c9a52d1b84e6fa9c07b1d25e86f43
 
-Text. Each line becomes a record, byte for byte, without its line feed. UTF-16 with a byte order
-mark is converted to UTF-8. With --key-separator, a byte order mark and the carriage return of
+Text. Each line becomes a record, byte for byte, without its line feed. UTF-16 with a byte order \
+mark is converted to UTF-8. With --key-separator, a byte order mark and the carriage return of \
 Windows line ends are left out, and a line without the separator becomes a record without a key.
 
-JSON. --format json takes records such as {\"key\": \"k\", \"value\": {\"id\": 1}}, including what
-quorate read --format json and the gateway write; the log assigns new offsets and times. With
---format documents or --key-field, each document is the value of a record. Both take JSON lines,
+JSON. --format json takes records such as {\"key\": \"k\", \"value\": {\"id\": 1}}, including what \
+quorate read --format json and the gateway write; the log assigns new offsets and times. With \
+--format documents or --key-field, each document is the value of a record. Both take JSON lines, \
 arrays and pretty-printed JSON.
 
-Resuming. If appending a file is interrupted, even by kill -9, run the same command again with the
---producer-id that it printed: it appends what is missing, and no line is lost or repeated. The file
-may have grown since, or you may have corrected a line that was refused. If the part that is already
-in the log has changed, nothing is appended. The log remembers a --producer-id that you chose for a
-day after its last append, and one that was generated until the whole file is appended.
+Resuming. If appending a file is interrupted, even by kill -9, run the same command again with the \
+--producer-id that it printed: it appends what is missing, and no line is lost or repeated. The \
+file may have grown since, or you may have corrected a line that was refused. If the part that is \
+already in the log has changed, nothing is appended. The log remembers a --producer-id that you \
+chose for a day after its last append, and one that was generated until the whole file is \
+appended.
 
-A pipe is sent as it arrives and can't be resumed. To make it resumable, give it a --producer-id: it
-is then sent in full batches.";
+A pipe is sent as it arrives and can't be resumed. To make it resumable, give it a --producer-id: \
+it is then sent in full batches.";
 
 /// Append records to a log: each line of a file or of stdin.
 #[derive(Debug, Args)]
@@ -76,8 +77,8 @@ pub struct AppendArgs {
     /// Create the log if it doesn't exist
     #[arg(long)]
     pub create: bool,
-    /// When a record counts as appended: quorum (a majority of the nodes has it on disk), all (every one), or
-    /// all-applied (and every node shows it to readers)
+    /// When a record counts as appended: quorum (a majority of the nodes has it on disk), all
+    /// (every voter has it on disk), or all-applied (it is also readable on every node)
     #[arg(long, value_name = "LEVEL", value_enum, default_value_t)]
     #[arg(hide_possible_values = true)]
     pub ack: Acknowledge,

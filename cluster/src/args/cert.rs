@@ -5,14 +5,13 @@ use std::path::PathBuf;
 use clap::{Args, Subcommand, value_parser};
 use uuid::Uuid;
 
-/// Make and check the certificates of a cluster.
+/// Create and check the certificates of a cluster.
 #[derive(Debug, Args)]
 #[command(
     after_help = "Examples:\n  quorate cert init\n  quorate cert node 1 --address node1.example\n  \
     quorate cert client root\n  quorate cert check"
 )]
 pub struct CertArgs {
-    /// The command.
     #[command(subcommand)]
     pub command: CertCommand,
 }
@@ -20,24 +19,25 @@ pub struct CertArgs {
 /// `quorate cert ...`.
 #[derive(Debug, Subcommand)]
 pub enum CertCommand {
-    /// Make the authority that issues a cluster's certificates
+    /// Create the certificate authority of a cluster
     Init(InitArgs),
     /// Issue a node's certificate
     Node(NodeArgs),
     /// Issue a client's certificate
     Client(ClientArgs),
-    /// Show what certificates say
+    /// Show the contents of certificates
     Show(ShowArgs),
-    /// Issue certificates anew, with new keys and a new end date
+    /// Reissue certificates with new keys and a new expiry date
     Renew(RenewArgs),
-    /// Check that certificates, keys and authorities fit together and are valid
+    /// Check that certificates, keys and authorities match and are valid
     Check(CheckArgs),
 }
 
 /// Where the files are, and how long a certificate is valid.
 #[derive(Clone, Debug, Args)]
 pub struct Issuing {
-    /// The directory with ca.pem, for the new files [default: certs; without that, the one of quorate-node init]
+    /// The directory with ca.pem, for the new files [default: certs if it exists, otherwise the
+    /// directory that quorate-node init created]
     #[arg(long, value_name = "DIR")]
     pub dir: Option<PathBuf>,
     /// The authority's key [default: ca.key in the same directory]
@@ -51,13 +51,14 @@ pub struct Issuing {
     pub force: bool,
 }
 
-/// Make the authority that issues a cluster's certificates.
+/// Create the certificate authority of a cluster.
 #[derive(Clone, Debug, Args)]
-#[command(after_help = "Examples:\n  quorate cert init\n  \
+#[command(after_help = "Examples:\n  \
+    quorate cert init\n  \
     quorate cert init --dir /secure/quorate --cluster-id 4c5d9f0e-6f3a-4e0e-9a51-1d2f0b3c7a10\n\n\
-    Writes ca.pem, which every node and client needs, and ca.key, which belongs in a safe place:\n\
-    whoever has it can be any node and any client. The cluster's id is in each certificate and has\n\
-    to be the same as cluster_id in the nodes' configuration.")]
+    Writes ca.pem, which every node and client needs, and ca.key, which must be kept secret: \
+    anyone who has it can impersonate any node or client. The cluster's id is in each \
+    certificate and has to be the same as cluster_id in the nodes' configuration.")]
 pub struct InitArgs {
     /// The cluster's id [default: a random one]
     #[arg(long, value_name = "UUID")]
@@ -68,7 +69,7 @@ pub struct InitArgs {
     /// How many days the authority is valid
     #[arg(long, value_name = "N", default_value_t = 3650, value_parser = value_parser!(u32).range(1..=36_500))]
     pub days: u32,
-    /// Overwrite existing files; certificates of the old authority are then worth nothing
+    /// Overwrite existing files; the new authority won't trust certificates from the old one
     #[arg(long)]
     pub force: bool,
 }
@@ -77,36 +78,35 @@ pub struct InitArgs {
 #[derive(Clone, Debug, Args)]
 #[command(after_help = "Example:\n  \
     quorate cert node 1 --address node1.example --address 10.0.0.1\n\n\
-    Writes node-1.pem and node-1.key. Other nodes and the clients of Quorate accept the node at every\n\
-    address. Other gRPC clients, browsers and metrics collectors need the names and IP addresses by\n\
-    which they call it.")]
+    Writes node-1.pem and node-1.key. Other nodes and Quorate's own clients accept the \
+    certificate at any address. For other gRPC clients, browsers and metrics collectors, list \
+    each name and IP address that they connect to.")]
 pub struct NodeArgs {
     /// The node's id
     #[arg(value_parser = value_parser!(u64).range(1..))]
     pub id: u64,
-    /// A DNS name or IP address by which the node is called; can be repeated
+    /// A DNS name or IP address of the node; can be repeated
     #[arg(long = "address", value_name = "HOST")]
     pub addresses: Vec<String>,
-    /// The files
     #[command(flatten)]
     pub issuing: Issuing,
 }
 
 /// Issue a client's certificate.
 #[derive(Clone, Debug, Args)]
-#[command(after_help = "Examples:\n  quorate cert client root\n  \
+#[command(after_help = "Examples:\n  \
+    quorate cert client root\n  \
     quorate cert client billing --days 30 --authority-key /media/safe/ca.key\n\n\
-    Writes client-NAME.pem and client-NAME.key. The certificate says only who the client is; quorate\n\
-    access add says what it may do.")]
+    Writes client-NAME.pem and client-NAME.key. The certificate only identifies the client; \
+    grant permissions with quorate access add.")]
 pub struct ClientArgs {
     /// The name of its principal: letters, digits, '.', '_' and '-'
     pub name: String,
-    /// The files
     #[command(flatten)]
     pub issuing: Issuing,
 }
 
-/// Show what certificates say.
+/// Show the contents of certificates.
 #[derive(Clone, Debug, Args)]
 #[command(after_help = "Examples:\n  quorate cert show certs/node-1.pem\n  \
     quorate cert show certs/ca.pem --output json")]
@@ -116,11 +116,12 @@ pub struct ShowArgs {
     pub files: Vec<PathBuf>,
 }
 
-/// Issue certificates anew.
+/// Reissue certificates.
 #[derive(Clone, Debug, Args)]
-#[command(after_help = "Example:\n  quorate cert renew certs/node-1.pem certs/node-2.pem\n\n\
-    The new certificate says the same as the old one and has a new key; both files are replaced.\n\
-    Nodes and clients take new files into use by themselves, within seconds.")]
+#[command(after_help = "Example:\n  \
+    quorate cert renew certs/node-1.pem certs/node-2.pem\n\n\
+    The new certificate has the same identity as the old one, and a new key; both files are \
+    replaced. Nodes and clients reload them automatically within seconds.")]
 pub struct RenewArgs {
     /// Certificates, with their keys next to them; ca.pem has to be in the same directory
     #[arg(required = true, value_name = "FILE")]
@@ -133,20 +134,23 @@ pub struct RenewArgs {
     pub days: Option<u32>,
 }
 
-/// Check that certificates, keys and authorities fit together and are valid.
+/// Check that certificates, keys and authorities match and are valid.
 #[derive(Clone, Debug, Args)]
-#[command(after_help = "Examples:\n  quorate cert check\n  \
+#[command(after_help = "Examples:\n  \
+    quorate cert check\n  \
     quorate cert check /etc/quorate/node-1.pem --min-days 30\n\n\
-    The exit code is 1 if something is wrong. The list shows which authority issued each certificate:\n\
-    an old authority can be removed from ca.pem when no certificate in use is from it.")]
+    The exit code is 1 if something is wrong. The list shows which authority issued each \
+    certificate: an old authority can be removed from ca.pem when no certificate in use is from \
+    it.")]
 pub struct CheckArgs {
-    /// Certificates, with their keys next to them [default: all in certs; without that, those of quorate-node init]
+    /// Certificates, with their keys next to them [default: all in certs if it exists, otherwise
+    /// those that quorate-node init created]
     #[arg(value_name = "FILE")]
     pub files: Vec<PathBuf>,
     /// The authorities [default: ca.pem in the directory of the certificate]
     #[arg(long, value_name = "FILE")]
     pub authorities: Option<PathBuf>,
-    /// Complain if a certificate is valid for fewer days
+    /// Fail if a certificate expires within this many days
     #[arg(long, value_name = "N", default_value_t = 0)]
     pub min_days: u32,
 }

@@ -7,7 +7,6 @@ use quorate_kit::local_config::LocalArgs;
 #[derive(Debug, Args)]
 #[command(after_help = "Example:\n  quorate config local --nodes 3 --dir .run")]
 pub struct ConfigArgs {
-    /// The command.
     #[command(subcommand)]
     pub command: ConfigCommand,
 }
@@ -16,10 +15,11 @@ pub struct ConfigArgs {
 #[derive(Debug, Subcommand)]
 pub enum ConfigCommand {
     /// Configure a cluster whose nodes all run on this machine
-    #[command(after_help = "Example:\n  quorate config local --nodes 3 --dir .run\n\n\
-        Writes .run/node1.toml, .run/node2.toml and .run/node3.toml, and prints the commands that\n\
-        start the nodes. They listen on 127.0.0.1 only. The first node serves clients on the base\n\
-        port, the second on the next one, and so on; a node's port for the other nodes is 100\n\
-        higher, its port for HTTP 200 higher.")]
+    #[command(after_help = "Example:\n  \
+        quorate config local --nodes 3 --dir .run\n\n\
+        Writes .run/node1.toml, .run/node2.toml and .run/node3.toml, and prints the commands \
+        that start the nodes. They listen on 127.0.0.1 only. The first node serves clients on \
+        the base port, the second on the next one, and so on; a node's port for the other nodes \
+        is 100 higher, its port for HTTP 200 higher.")]
     Local(LocalArgs),
 }

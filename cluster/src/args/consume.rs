@@ -8,29 +8,33 @@ use quorate_kit::output::units;
 
 use super::{Show, cursor::parse_place};
 
-const CONSUME_HELP: &str = r#"Examples:
+const CONSUME_HELP: &str = "\
+Examples:
   quorate consume orders --cursor billing
   quorate consume orders --cursor billing -- ./bill.sh {}
-  quorate consume orders --cursor billing -- sh -c 'echo "order: $1"' sh {}
+  quorate consume orders --cursor billing -- sh -c 'echo \"order: $1\"' sh {}
   quorate consume mails --cursor senders --shared --concurrency 8 --command-timeout 1m -- sendmail -t
   quorate consume mails --cursor senders --shared --dead-letter mails-failed -- sendmail -t
 
-Without a command, the records are printed and acknowledged. A command runs once for each record: {} stands
-for the record's value; without {}, the value is its standard input. {} inside a script, as in sh -c '... {}',
-is refused, because the record would run as code. If the command exits with 0, the record is acknowledged;
-otherwise it is delivered again after --retry-after. A record can run twice if this program or its machine dies.
+Without a command, the records are printed and acknowledged. A command runs once for each record: \
+{} stands for the record's value; without {}, the value is its standard input. {} inside a script, \
+as in sh -c '... {}', is refused, because the record would run as code. If the command exits with \
+0, the record is acknowledged; otherwise it is delivered again after --retry-after. A record can \
+run twice if this program or its machine dies.
 
-The command's environment has QUORATE_RECORD_LOG, QUORATE_RECORD_OFFSET, QUORATE_RECORD_DELIVERIES (1 the
-first time), QUORATE_RECORD_DELETED (1 if the record deletes its key, otherwise 0) and, if there is a key,
-QUORATE_RECORD_KEY (QUORATE_RECORD_KEY_HEX if it is not text).
+The command's environment has QUORATE_RECORD_LOG, QUORATE_RECORD_OFFSET, QUORATE_RECORD_DELIVERIES \
+(1 the first time), QUORATE_RECORD_DELETED (1 if the record deletes its key, otherwise 0) and, if \
+there is a key, QUORATE_RECORD_KEY (QUORATE_RECORD_KEY_HEX if it is not text).
 
-One worker at a time gets the records of a cursor, in order; another one takes over when it stops. With
---shared, each of many workers gets some. A worker waits out an outage of the cluster.
+One worker at a time gets the records of a cursor, in order; another one takes over when it stops. \
+With --shared, the records are divided among the workers. A worker waits out an outage of the \
+cluster.
 
-After SIGTERM or Ctrl-C, no new command starts. When --grace is over, or at a second signal, each running
-command's process group gets SIGTERM, and SIGKILL 3 s later. Unfinished records are then given back."#;
+After SIGTERM or Ctrl-C, no new command starts. When --grace has passed, or on a second signal, \
+each running command's process group gets SIGTERM, and SIGKILL 3 s later. Unfinished records are \
+then released to other workers.";
 
-/// Work on the records of a log, and remember the offset.
+/// Process the records of a log, and track progress with a cursor.
 #[derive(Debug, Args)]
 #[command(after_help = CONSUME_HELP)]
 pub struct ConsumeArgs {
@@ -43,9 +47,9 @@ pub struct ConsumeArgs {
     #[arg(long)]
     pub shared: bool,
     /// Where a new cursor begins: an offset, oldest, or end
-    #[arg(long, value_name = "PLACE", default_value = "oldest", value_parser = parse_place)]
+    #[arg(long, value_name = "OFFSET", default_value = "oldest", value_parser = parse_place)]
     pub start: CursorPlace,
-    /// What this program is called in quorate cursor show [default: its machine and process]
+    /// This worker's name in quorate cursor show [default: host name and process id]
     #[arg(long, value_name = "NAME")]
     pub worker: Option<String>,
     /// Other workers may take over when this one has been silent for this long
@@ -60,7 +64,7 @@ pub struct ConsumeArgs {
     /// Move a record that failed too often to this log, which must be in the same group
     #[arg(long, value_name = "LOG")]
     pub dead_letter: Option<String>,
-    /// How often a record is tried before it is moved
+    /// How many times a record is tried before it is moved
     #[arg(long, value_name = "N", default_value_t = 5, requires = "dead_letter")]
     #[arg(value_parser = clap::value_parser!(u32).range(1..))]
     pub attempts: u32,
@@ -89,15 +93,18 @@ pub struct ConsumeArgs {
 
 /// Send dead letters back to the logs that they came from.
 #[derive(Debug, Args)]
-#[command(after_help = "Examples:\n  quorate redrive mails-failed --dry-run\n  \
-    quorate redrive mails-failed\n  quorate redrive mails-failed --to mails --limit 10\n\n\
-    Each dead letter is appended to its log as a new record, without the dead-letter headers, so every\n\
-    cursor of that log gets it. The cursor redrive of the dead-letter log remembers which were sent: each is\n\
-    sent once, also if this command is interrupted and run again.")]
+#[command(after_help = "Examples:\n  \
+    quorate redrive mails-failed --dry-run\n  \
+    quorate redrive mails-failed\n  \
+    quorate redrive mails-failed --to mails --limit 10\n\n\
+    Each dead letter is appended to its log as a new record, without the dead-letter headers, so \
+    every cursor of that log gets it. A cursor named redrive on the dead-letter log tracks \
+    progress, so each record is sent once, even if this command is interrupted and run again.")]
 pub struct RedriveArgs {
     /// The dead-letter log
     pub log: String,
-    /// Send them all to this log, which must be in the same group [default: the log in each one's headers]
+    /// Send them all to this log, which must be in the same group [default: the log named in each
+    /// record's headers]
     #[arg(long, value_name = "LOG")]
     pub to: Option<String>,
     /// Send at most this many

@@ -11,12 +11,13 @@ use quorate_kit::output::{
 
 /// Show and change the cursors of a log.
 #[derive(Debug, Args)]
-#[command(after_help = "Examples:\n  quorate cursor list orders\n  \
-    quorate cursor show orders billing\n  quorate cursor move orders billing --to 1000\n\n\
-    A cursor is a place in a log that the cluster remembers for those who work on its records: see\n\
-    quorate consume --help.")]
+#[command(after_help = "Examples:\n  \
+    quorate cursor list orders\n  \
+    quorate cursor show orders billing\n  \
+    quorate cursor move orders billing --to 1000\n\n\
+    A cursor is an offset in a log that the cluster stores for consumers: see quorate consume \
+    --help.")]
 pub struct CursorArgs {
-    /// The command.
     #[command(subcommand)]
     pub command: CursorCommand,
 }
@@ -24,14 +25,14 @@ pub struct CursorArgs {
 /// `quorate cursor ...`.
 #[derive(Debug, Subcommand)]
 pub enum CursorCommand {
-    /// List the cursors of a log, and how far they are behind
+    /// List the cursors of a log, with their lag
     #[command(after_help = "Examples:\n  quorate cursor list orders\n  \
         quorate cursor list orders --output json")]
     List {
         /// The log
         log: String,
     },
-    /// Show a cursor, and who works on it
+    /// Show a cursor and its workers
     #[command(after_help = "Example:\n  quorate cursor show orders billing")]
     Show {
         /// The log
@@ -40,48 +41,50 @@ pub enum CursorCommand {
         cursor: String,
     },
     /// Create a cursor, or move it
-    #[command(after_help = "Examples:\n  quorate cursor move orders billing --to oldest\n  \
+    #[command(after_help = "Examples:\n  \
+        quorate cursor move orders billing --to oldest\n  \
         quorate cursor move orders billing --to-timestamp 2h\n  \
         quorate cursor move orders mails --to end --shared\n\n\
-        Its workers lose their claims, and get records from the new offset on.")]
+        Its workers lose their claims, and continue from the new offset.")]
     Move {
         /// The log
         log: String,
         /// The cursor
         cursor: String,
         /// An offset, oldest, or end
-        #[arg(long, value_name = "PLACE", value_parser = parse_place)]
+        #[arg(long, value_name = "OFFSET", value_parser = parse_place)]
         #[arg(required_unless_present = "to_timestamp")]
         to: Option<CursorPlace>,
         /// The first record of this time or later: how long ago (10m, 3d), 2026-11-21T08:30:00Z, or a local time
         #[arg(long, value_name = "TIME", value_parser = moment::parse, conflicts_with = "to")]
         to_timestamp: Option<Moment>,
-        /// Make a new cursor a shared one
+        /// If the cursor is new, create it as a shared cursor
         #[arg(long)]
         shared: bool,
     },
-    /// Keep records for a cursor that retention would remove
-    #[command(after_help = "Examples:\n  quorate cursor hold orders billing --max-bytes 10GiB\n  \
+    /// Protect a cursor's unacknowledged records from retention
+    #[command(after_help = "Examples:\n  \
+        quorate cursor hold orders billing --max-bytes 10GiB\n  \
         quorate cursor hold orders billing --max-age 3d\n  \
         quorate cursor hold orders billing --none\n\n\
-        Records past these limits are trimmed anyway, and the cursor's workers are told which. The limits\n\
-        replace the cursor's earlier ones. A cursor that does not exist is created.")]
+        Records past these limits are trimmed anyway, and the cursor's workers are notified. The \
+        limits replace the cursor's earlier ones. A cursor that does not exist is created.")]
     Hold {
         /// The log
         log: String,
         /// The cursor
         cursor: String,
-        /// Keep them while the log has at most so much from the cursor on
+        /// Hold records while the cursor's backlog is at most this size
         #[arg(long, value_name = "SIZE", value_parser = units::parse_bytes)]
         #[arg(required_unless_present_any = ["max_age", "none"])]
         max_bytes: Option<u64>,
-        /// Keep them while they are younger
+        /// Hold records until they reach this age
         #[arg(long, value_name = "TIME", value_parser = units::parse_duration)]
         max_age: Option<Duration>,
-        /// Keep nothing from now on
+        /// Remove the hold
         #[arg(long, conflicts_with_all = ["max_bytes", "max_age"])]
         none: bool,
-        /// Make a new cursor a shared one
+        /// If the cursor is new, create it as a shared cursor
         #[arg(long)]
         shared: bool,
     },
@@ -95,7 +98,7 @@ pub enum CursorCommand {
     },
 }
 
-/// clap parser for a place in a log.
+/// clap parser for an offset, `oldest` or `end`.
 pub(super) fn parse_place(text: &str) -> Result<CursorPlace, String> {
     match text {
         "oldest" => Ok(CursorPlace::Oldest),
@@ -103,6 +106,6 @@ pub(super) fn parse_place(text: &str) -> Result<CursorPlace, String> {
         offset => offset
             .parse()
             .map(CursorPlace::Offset)
-            .map_err(|_| format!("{text:?} is no place in a log: write an offset, oldest, or end")),
+            .map_err(|_| format!("{text:?} is invalid: use an offset, oldest, or end")),
     }
 }

@@ -4,11 +4,12 @@ use clap::{Args, Subcommand};
 
 /// Show which nodes lead, and choose the zones where leaders should be.
 #[derive(Debug, Args)]
-#[command(after_help = "Examples:\n  quorate leaders\n  quorate leaders prefer eu-1,eu-2\n\n\
-    A leader answers appends and linearizable reads, so it should be near those who write. The zone of\n\
-    a node is its setting `zone`.")]
+#[command(after_help = "Examples:\n  \
+    quorate leaders\n  \
+    quorate leaders prefer eu-1,eu-2\n\n\
+    A leader answers appends and linearizable reads, so it should be near the writers. A node's \
+    zone comes from its `zone` setting.")]
 pub struct LeadersArgs {
-    /// The command.
     #[command(subcommand)]
     pub command: Option<LeadersCommand>,
 }
@@ -29,17 +30,18 @@ pub struct ShowLeadersArgs {}
 
 /// Choose the zones where leaders should be.
 #[derive(Debug, Args)]
-#[command(
-    after_help = "Examples:\n  quorate leaders prefer eu-1,eu-2\n  quorate leaders prefer --none\n\n\
-    A leader hands over to a node in the first of these zones that has one, some seconds after an\n\
-    election or after that node is back. That never happens while a node is missing or behind, and no\n\
-    drained node takes over. If no such node is there, any other leads."
-)]
+#[command(after_help = "Examples:\n  \
+    quorate leaders prefer eu-1,eu-2\n  \
+    quorate leaders prefer --none\n\n\
+    Leadership moves to the first of these zones that has an available node, a few seconds after \
+    an election or after that node comes back. It never moves while a node is down or lagging, \
+    and never to a drained node. If none of the zones has an available node, any other node \
+    leads.")]
 pub struct PreferArgs {
-    /// The zones, the best first, separated by commas
+    /// The zones in order of preference, separated by commas
     #[arg(value_name = "ZONES", value_delimiter = ',', required_unless_present = "none")]
     pub zones: Vec<String>,
-    /// Leaders may be anywhere
+    /// Remove the preference
     #[arg(long, conflicts_with = "zones")]
     pub none: bool,
 }

@@ -15,7 +15,6 @@ use quorate_kit::{
 #[command(after_help = "Examples:\n  quorate log create orders\n  quorate log list\n  \
     quorate log describe orders")]
 pub struct LogArgs {
-    /// The command.
     #[command(subcommand)]
     pub command: LogCommand,
 }
@@ -24,30 +23,31 @@ pub struct LogArgs {
 #[derive(Debug, Subcommand)]
 pub enum LogCommand {
     /// Create a log
-    #[command(after_help = "Examples:\n  quorate log create orders\n  \
+    #[command(after_help = "Examples:\n  \
+        quorate log create orders\n  \
         quorate log create '{tenant-7}/orders' --if-absent\n\n\
-        Logs with the same {tag} in their names are in the same group, so that a program can append\n\
-        to several of them in one step.")]
+        Logs with the same {tag} in their names are in the same group, so that a program can \
+        append to several of them in one step.")]
     Create {
         /// Its name: 1 to 255 of the characters A-Z a-z 0-9 . _ - / : @ { }
         name: String,
-        /// Succeed also if the log exists
+        /// Succeed even if the log exists
         #[arg(long)]
         if_absent: bool,
-        /// How fresh a read is when the reader names no level: linearizable, eventual, or
+        /// How fresh a read is when the reader specifies no level: linearizable, eventual, or
         /// bounded:TIME, which is at most that old (bounded:500ms) [default: linearizable]
         #[arg(long, value_name = "LEVEL", value_parser = parse_read_level)]
         read_level: Option<Consistency>,
-        /// Its retention
         #[command(flatten)]
         retention: RetentionArgs,
     },
     /// Show or set which records a log keeps
     Retention(SetRetentionArgs),
     /// Change how fresh reads are by default
-    #[command(after_help = "Examples:\n  quorate log read-level feed bounded:2s\n  \
+    #[command(after_help = "Examples:\n  \
+        quorate log read-level feed bounded:2s\n  \
         quorate log read-level feed none\n\n\
-        The level counts for reads that name none of their own.")]
+        The level applies to reads that don't specify one.")]
     ReadLevel {
         /// The log's name
         name: String,
@@ -89,9 +89,10 @@ pub enum LogCommand {
         before: u64,
     },
     /// Delete a log with all its records
-    #[command(after_help = "Example:\n  quorate log delete orders --yes\n\n\
-        If you create a log of the same name later, it is a new one: its offsets start at 0, and it\n\
-        refuses the old one's producers, writer epochs and positions.")]
+    #[command(after_help = "Example:\n  \
+        quorate log delete orders --yes\n\n\
+        If you create a log of the same name later, it is a new one: its offsets start at 0, and \
+        it refuses the old one's producers, writer epochs and positions.")]
     Delete {
         /// The log's name
         name: String,
@@ -103,15 +104,17 @@ pub enum LogCommand {
 
 /// Show or set which records a log keeps.
 #[derive(Debug, Args)]
-#[command(after_help = "Examples:\n  quorate log retention orders\n  \
+#[command(after_help = "Examples:\n  \
+    quorate log retention orders\n  \
     quorate log retention orders --max-age 7d --max-bytes 50GiB --dry-run\n  \
     quorate log retention orders --max-age 7d --max-bytes 50GiB\n  \
     quorate log retention orders --update --max-bytes 80GiB\n  \
     quorate log retention orders --unset max-age\n  \
     quorate log retention jobs --max-records 10000 --refuse-when-full --trim-acknowledged\n  \
     quorate log retention orders --none\n\n\
-    Whole batches are trimmed, the oldest first, as soon as one limit is exceeded. Without --update or\n\
-    --unset, the given limits replace all earlier ones; the answer names those that are removed.")]
+    Whole batches are trimmed, the oldest first, as soon as one limit is exceeded. Without \
+    --update or --unset, the given limits replace all earlier ones; the output lists the limits \
+    that were removed.")]
 pub struct SetRetentionArgs {
     /// The log's name
     pub name: String,
@@ -124,7 +127,7 @@ pub struct SetRetentionArgs {
     /// Remove this limit, and keep the others; can be repeated
     #[arg(long, value_enum, value_name = "LIMIT")]
     pub unset: Vec<Limit>,
-    /// Keep everything from now on
+    /// Remove all limits
     #[arg(long, conflicts_with_all = ["limits", "unset"])]
     pub none: bool,
     /// Only show what would be trimmed and removed
@@ -136,19 +139,19 @@ pub struct SetRetentionArgs {
 #[derive(Clone, Copy, Debug, Args)]
 #[group(id = "limits", multiple = true)]
 pub struct RetentionArgs {
-    /// Trim records that are older, for example 12h or 7d
+    /// Trim records older than this, for example 12h or 7d
     #[arg(long, value_name = "TIME", value_parser = units::parse_duration)]
     max_age: Option<Duration>,
-    /// Trim the oldest records when the log is larger, for example 50GiB
+    /// Trim the oldest records when the log exceeds this size, for example 50GiB
     #[arg(long, value_name = "SIZE", value_parser = units::parse_bytes)]
     max_bytes: Option<u64>,
-    /// Trim the oldest records when there are more
+    /// Trim the oldest records when the log has more than this many
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     max_records: Option<u64>,
-    /// Refuse appends to a full log, and keep what it has
+    /// Refuse appends to a full log instead of trimming it
     #[arg(long)]
     refuse_when_full: bool,
-    /// Delete the log when it has no records and nothing was appended for so long
+    /// Delete the log when it is empty and has had no append for this long
     #[arg(long, value_name = "TIME", value_parser = units::parse_duration)]
     delete_idle: Option<Duration>,
     /// Trim records that all cursors of the log have acknowledged, as a queue does

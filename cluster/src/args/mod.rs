@@ -48,7 +48,7 @@ Examples:
   quorate tail orders
   quorate status
 
-`quorate COMMAND --help` has examples for each command. To start three nodes on this machine, run
+`quorate COMMAND --help` has examples for each command. To start three nodes on this machine, run \
 cluster/quickstart.sh.
 
 Exit codes:
@@ -59,7 +59,7 @@ Exit codes:
   4    verify found replicas that differ
   130  interrupted
 
-With --output json, a command that fails writes one line to stderr, {\"error\": {...}}, with kind,
+With --output json, a command that fails writes one line to stderr, {\"error\": {...}}, with kind, \
 effect (NONE, APPLIED or UNKNOWN), retryable, message, and details such as next_offset.";
 
 /// Quorate: named logs of records, kept identical on a quorum of nodes.
@@ -70,7 +70,6 @@ pub struct Cli {
     /// Options of every command.
     #[command(flatten)]
     pub global: Global,
-    /// The command.
     #[command(subcommand)]
     pub command: Command,
 }
@@ -86,7 +85,7 @@ pub enum Command {
     Read(ReadArgs),
     /// Print new records of a log as they arrive
     Tail(TailArgs),
-    /// Work on the records of a log, and remember the offset
+    /// Process the records of a log, and track progress with a cursor
     Consume(ConsumeArgs),
     /// Send dead letters back to the logs that they came from
     Redrive(RedriveArgs),
@@ -107,9 +106,9 @@ pub enum Command {
     Leaders(LeadersArgs),
     /// Finish an upgrade to a new release
     Upgrade(UpgradeArgs),
-    /// Show and change who may do what
+    /// Manage principals, permissions and tokens
     Access(AccessArgs),
-    /// Make and check the certificates of a cluster
+    /// Create and check the certificates of a cluster
     Cert(CertArgs),
     /// Measure throughput and latency
     Bench(BenchArgs),
@@ -124,7 +123,7 @@ pub enum Command {
     /// Write a manual page for each command
     #[command(after_help = "Example:\n  quorate manual --dir /usr/local/share/man/man1")]
     Manual {
-        /// The directory for them, which must exist
+        /// The directory for the pages, which must exist
         #[arg(long, value_name = "DIRECTORY")]
         dir: std::path::PathBuf,
     },

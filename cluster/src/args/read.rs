@@ -28,8 +28,8 @@ Examples:
   quorate tail orders --from-timestamp 1h
   quorate tail orders --from 0 --format json
 
-Starts with the next new record, unless you choose another start. Ctrl-C ends it. If a node is lost, it
-continues with another one, and no record is lost or repeated.";
+Starts with the next new record, unless you choose another start. Ctrl-C stops it. If a node \
+fails, the tail continues on another node, and no record is lost or repeated.";
 
 /// Where to start.
 #[derive(Clone, Debug, Default, Args)]

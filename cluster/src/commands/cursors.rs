@@ -16,7 +16,7 @@ use serde_json::json;
 
 use crate::args::CursorCommand;
 
-/// How old the oldest record is that nobody has acknowledged.
+/// How old the oldest record is that is unacknowledged.
 fn age(cursor: &CursorInfo, now_ms: u64) -> String {
     let age = |oldest| std::time::Duration::from_millis(now_ms.saturating_sub(oldest));
     cursor.oldest_ms.map_or_else(|| "-".to_owned(), |oldest| units::duration(age(oldest)))
@@ -64,7 +64,7 @@ fn details(cursor: &CursorInfo, now_ms: u64) -> String {
     );
     for claim in &cursor.claims {
         let lease = match claim.lease_left_ms {
-            0 => "its lease is over".to_owned(),
+            0 => "its lease has expired".to_owned(),
             ms => format!("for {}", units::duration(std::time::Duration::from_millis(ms))),
         };
         // Releases before 0.8.0 took any name.
@@ -81,7 +81,9 @@ fn details(cursor: &CursorInfo, now_ms: u64) -> String {
     }
     if cursor.missed_records > 0 {
         let missed = units::grouped(cursor.missed_records);
-        text += &format!("  missed   {missed} records that went before they were acknowledged\n");
+        text += &format!(
+            "  missed   {missed} records that were trimmed before they were acknowledged\n"
+        );
     }
     if cursor.dead_letters > 0 {
         let (count, log) = (units::grouped(cursor.dead_letters), &cursor.dead_letter_log);
@@ -200,7 +202,7 @@ billing, ordered
   offset   1,200
   behind   34 records, 4.00 KiB; the oldest is 10.0 s old
   worker   b1 (claim 7), for 9.00 s
-  missed   5 records that went before they were acknowledged
+  missed   5 records that were trimmed before they were acknowledged
 ";
         assert_eq!(details(&cursor, 15_000), want);
     }

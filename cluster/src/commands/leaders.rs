@@ -84,7 +84,7 @@ async fn prefer(zones: &[String], global: &Global, output: Output) -> Result<(),
     output.answer(&serde_json::json!({ "preferred": zones }), || match zones.is_empty() {
         true => "leaders may be in any zone\n".to_owned(),
         false if zones.iter().all(|zone| !known.contains(zone.as_str())) => {
-            format!("leaders stay where they are until a node in {} is there\n", zones.join(" or "))
+            format!("leaders stay where they are until a node in {} is up\n", zones.join(" or "))
         }
         false => format!("leaders will move to {} within seconds\n", zones.join(", or else ")),
     })

@@ -49,7 +49,7 @@ fn complete(status: StatusResponse) -> Result<StatusResponse, Error> {
     if !status.client_address.is_empty() {
         return Ok(status);
     }
-    let message = format!("node {} shows its status only to callers that it knows", status.node_id);
+    let message = format!("node {} shows its status only to authenticated callers", status.node_id);
     let kind = wire::ErrorKind::NotAuthenticated.into();
     let effect = wire::Effect::None.into();
     Err(Error::from_detail(wire::ErrorDetail { kind, effect, message, ..Default::default() }))
@@ -92,7 +92,6 @@ async fn ask(client: &Client, endpoints: &[Endpoint]) -> Vec<NodeAnswer> {
 /// A node that answered.
 #[derive(Clone)]
 pub struct Node {
-    /// Its id.
     pub id: u64,
     /// Its admin API.
     pub admin: Admin,

@@ -142,7 +142,7 @@ fn header_line(header: &ReadHeader, endpoint: &str) -> String {
     let level = header.given.as_ref().map_or("an unknown level".into(), level);
     let method = match header.method() {
         ReadMethod::ReadIndex => "confirmed by a quorum",
-        ReadMethod::Probe => "proven by a question to the leader",
+        ReadMethod::Probe => "confirmed by the leader",
         ReadMethod::Local | ReadMethod::Unspecified => "from its own state",
     };
     format!(
@@ -196,7 +196,7 @@ mod tests {
         assert_eq!(
             header_line(&header, "http://127.0.0.1:7102"),
             "node 2 (follower, 127.0.0.1:7102) answered at level bounded:500ms: at most 12 ms old, \
-             proven by a question to the leader; applied index 12,345 of term 3; the log starts at \
+             confirmed by the leader; applied index 12,345 of term 3; the log starts at \
              offset 5 and ends before 9"
         );
     }

@@ -124,11 +124,14 @@ pub(super) async fn run(
         let (count, of) = (units::grouped(go), units::grouped(records(&log)));
         let below = format!("those below offset {first_kept_offset}");
         let mut text = match (go, dry_run) {
-            (0, true) => format!("{name}: no record goes now\n"),
-            (0, false) => format!("{name}: {}; no record goes now\n", of_log(&log)),
-            (_, true) => format!("{name}: {count} of {of} records would go: {below}\n"),
+            (0, true) => format!("{name}: no records are trimmed now\n"),
+            (0, false) => format!("{name}: {}; no records are trimmed now\n", of_log(&log)),
+            (_, true) => format!("{name}: {count} of {of} records would be trimmed: {below}\n"),
             (_, false) => {
-                format!("{name}: {}; {count} of {of} records go now: {below}\n", of_log(&log))
+                format!(
+                    "{name}: {}; {count} of {of} records are trimmed now: {below}\n",
+                    of_log(&log)
+                )
             }
         };
         if !removed.is_empty() {

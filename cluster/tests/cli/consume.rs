@@ -69,7 +69,7 @@ fn missed_records_are_reported_although_no_others_follow() {
     let said = cluster.path("said");
     let mut consume = cluster.command(&["consume", "jobs", "--cursor", "c"]);
     let _worker = Guard(consume.stderr(File::create(&said).unwrap()).spawn().unwrap());
-    let report = "2 records with offsets from 1 to 2 went before anybody acknowledged them\n";
+    let report = "2 records with offsets from 1 to 2 were trimmed before they were acknowledged\n";
     cluster.wait("a report", |_| std::fs::read_to_string(&said).unwrap() == report);
 }
 

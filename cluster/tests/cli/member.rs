@@ -170,7 +170,7 @@ fn one_node_is_drained_at_a_time() {
     assert_ne!(cluster.leader_of_all(), 1);
     let message = cluster.fails(&["node", "drain", "2"], 1);
     assert!(message.contains("node 1 is drained"), "{message}");
-    assert_eq!(cluster.ok(&["node", "drain", "1", "--end"]), "node 1 is in use again\n");
+    assert_eq!(cluster.ok(&["node", "drain", "1", "--end"]), "node 1 is back in service\n");
     assert_eq!(cluster.json(&["node", "drain", "2"])["drained"], true);
     cluster.ok(&["node", "drain", "3", "--force"]);
     assert_eq!(cluster.leader_of_all(), 1);

@@ -8,7 +8,7 @@ fn limits_are_previewed_set_and_removed() {
     cluster.quorate_with(&["append", "l", "--create", "--batch-records", "1"], b"a\nb\nc\nd\ne\n");
     let retention = |options: &[&str]| cluster.ok(&[&["log", "retention", "l"], options].concat());
     let preview = retention(&["--max-records", "2", "--dry-run"]);
-    assert_eq!(preview, "l: 3 of 5 records would go: those below offset 3\n");
+    assert_eq!(preview, "l: 3 of 5 records would be trimmed: those below offset 3\n");
     assert_eq!(retention(&[]), "l: keeps everything\n");
 
     retention(&["--max-records", "2"]);
@@ -28,7 +28,7 @@ fn a_preview_leaves_out_what_a_cursor_keeps() {
     cluster.ok(&["cursor", "move", "l", "c", "--to", "1"]);
     cluster.ok(&["cursor", "hold", "l", "c", "--max-bytes", "1MiB"]);
     let preview = cluster.ok(&["log", "retention", "l", "--max-records", "2", "--dry-run"]);
-    assert_eq!(preview, "l: 1 of 5 records would go: those below offset 1\n");
+    assert_eq!(preview, "l: 1 of 5 records would be trimmed: those below offset 1\n");
 }
 
 #[test]
@@ -48,7 +48,7 @@ fn a_change_of_limits_names_what_it_removes_and_one_limit_can_be_changed_alone()
     let kept = run("log retention l --update --max-records 200");
     assert_eq!(
         kept,
-        "l: at most 1h 00m, 200 records; refuses appends when full; no record goes now\n"
+        "l: at most 1h 00m, 200 records; refuses appends when full; no records are trimmed now\n"
     );
     assert!(run("log retention l --unset max-age").ends_with("\nremoved --max-age (1h 00m)\n"));
     assert!(

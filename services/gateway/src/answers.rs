@@ -11,7 +11,6 @@ use serde::Serialize;
 
 use super::names::{AGE_MS, END_OFFSET, INCARNATION, NEXT_OFFSET, POSITION, START_OFFSET};
 
-/// A document.
 pub fn json(document: &impl Serialize) -> Response {
     json_bytes((json_text(document, false) + "\n").into())
 }

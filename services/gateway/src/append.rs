@@ -116,9 +116,9 @@ fn producer(call: &Call) -> Result<Option<(ProducerId, u64)>, Problem> {
         (None, None, None) => Ok(None),
         (Some(id), None, None) => Ok(Some((id, 0))),
         (None, Some(id), Some(sequence)) => Ok(Some((id, sequence))),
-        (None, _, _) => {
-            Err(Problem::invalid(format!("the headers {PRODUCER} and {SEQUENCE} belong together")))
-        }
+        (None, _, _) => Err(Problem::invalid(format!(
+            "the headers {PRODUCER} and {SEQUENCE} must be given together"
+        ))),
         (Some(_), _, _) => {
             let message = format!("{IDEMPOTENCY_KEY} can't be combined with {PRODUCER}");
             Err(Problem::invalid(message))

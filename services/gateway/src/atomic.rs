@@ -119,7 +119,7 @@ fn producer(part: &Part<'_>, key: Option<ProducerId>) -> Result<Option<(Producer
         (None, Some(id), Some(sequence)) => {
             Ok(Some((id.parse().map_err(|why| format!("producer: {why}"))?, sequence)))
         }
-        (None, ..) => Err("producer and sequence belong together".to_owned()),
+        (None, ..) => Err("producer and sequence must be given together".to_owned()),
         (Some(_), ..) => Err(format!("{IDEMPOTENCY_KEY} can't be combined with a producer")),
     }
 }

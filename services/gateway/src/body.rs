@@ -73,9 +73,9 @@ impl TryFrom<Scalar> for Incarnation {
 /// `"oldest"`, `"end"`, or an offset.
 #[derive(Clone, Copy, Default, Deserialize)]
 #[serde(try_from = "Scalar")]
-pub struct Place(pub CursorPlace);
+pub struct CursorTarget(pub CursorPlace);
 
-impl TryFrom<Scalar> for Place {
+impl TryFrom<Scalar> for CursorTarget {
     type Error = String;
 
     fn try_from(scalar: Scalar) -> Result<Self, String> {

@@ -38,8 +38,7 @@ impl Call {
         headers: HeaderMap,
     ) -> Result<Self, Problem> {
         let query = Query::<Vec<(String, String)>>::try_from_uri(uri);
-        let Query(query) =
-            query.map_err(|_| Problem::invalid("the part of the address after ? is malformed"))?;
+        let Query(query) = query.map_err(|_| Problem::invalid("the query string is malformed"))?;
         let known = |names: &[&str]| match names {
             [] => "none".to_owned(),
             names => names.join(", "),

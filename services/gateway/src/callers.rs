@@ -20,7 +20,6 @@ const MAX_KEPT: usize = 256;
 /// How long the gateway relies on the cluster refusing unknown callers.
 const CHECK_AGAIN: Duration = Duration::from_secs(60);
 
-/// The clients.
 pub struct Callers {
     /// For callers without a token; `None` if they are refused.
     own: Option<Client>,

@@ -20,7 +20,7 @@ use tokio::{
 
 use super::{
     answers,
-    body::{self, Incarnation, Mode, Place},
+    body::{self, CursorTarget, Incarnation, Mode},
     call::Call,
     json,
     problem::Problem,
@@ -49,7 +49,7 @@ struct Request {
 #[serde(deny_unknown_fields, default)]
 struct Create {
     mode: Mode,
-    start: Place,
+    start: CursorTarget,
 }
 
 #[derive(Deserialize)]

@@ -12,7 +12,7 @@ use quorate_kit::input::{
     encoding::{Encoding, Text, unmarked_utf16},
     json::{self, JsonError},
     record::InputRecord,
-    scanner::{Place, Scanner},
+    scanner::{Location, Scanner},
 };
 
 use super::{problem::Problem, upload::Limit};
@@ -99,8 +99,8 @@ impl Content {
     pub fn limit(&self) -> Limit {
         let (max_bytes, exceeded) = match self.kind {
             Kind::Raw => (MAX_RECORD_BYTES, ("MAX_RECORD_BYTES", MAX_RECORD_BYTES)),
-            // UTF-16 takes up to twice the room of UTF-8. A line end takes less than what a batch adds to
-            // each record.
+            // UTF-16 takes up to twice the space of UTF-8. A line end takes less than what a batch
+            // adds to each record.
             Kind::Text => (2 * MAX_BATCH_BYTES, ("MAX_BATCH_BYTES", MAX_BATCH_BYTES)),
             Kind::Json { .. } | Kind::Documents { .. } => {
                 (MAX_BODY_BYTES, ("MAX_BODY_BYTES", MAX_BODY_BYTES))
@@ -116,32 +116,32 @@ impl Content {
     /// What is wrong with the body, and where.
     pub fn batch(&self, body: Bytes) -> Result<Batch, Problem> {
         let mut batch = BatchBuilder::new();
-        let mut push = |place: Place, record: Result<InputRecord, JsonError>| {
-            let record = record.map_err(|error| malformed(&error, place))?;
-            record.push_to(&mut batch).map_err(|error| refused(&error, &format!("{place}: ")))
+        let mut push = |location: Location, record: Result<InputRecord, JsonError>| {
+            let record = record.map_err(|error| malformed(&error, location))?;
+            record.push_to(&mut batch).map_err(|error| refused(&error, &format!("{location}: ")))
         };
         match &self.kind {
             Kind::Raw if body.is_empty() => {}
             Kind::Raw => batch.push(Record::new(body)).map_err(|error| refused(&error, ""))?,
             Kind::Text => {
-                for (place, line) in lines(&self.text(&body)?) {
-                    push(place, Ok(Record::new(Bytes::copy_from_slice(line)).into()))?;
+                for (location, line) in lines(&self.text(&body)?) {
+                    push(location, Ok(Record::new(Bytes::copy_from_slice(line)).into()))?;
                 }
             }
             Kind::Json { .. } => {
-                let each = |place, value: &[u8]| push(place, json::record(value, place));
+                let each = |location, value: &[u8]| push(location, json::record(value, location));
                 values(Scanner::of_records(), &self.text(&body)?, each)?;
             }
             Kind::Documents { lines: declared, key } => {
                 let text = self.text(&body)?;
-                let mut each = |place, value: &[u8]| {
-                    push(place, document::record(value, place, key.as_ref()).map(Into::into))
+                let mut each = |location, value: &[u8]| {
+                    push(location, document::record(value, location, key.as_ref()).map(Into::into))
                 };
                 // In JSON lines, the whole line is stored, and an array is one document.
                 let filled = || lines(&text).filter(|(_, line)| !line.trim_ascii().is_empty());
-                let is_json = |(place, line)| json::checked(line, place).is_ok();
+                let is_json = |(location, line)| json::checked(line, location).is_ok();
                 if *declared && key.is_none() && filled().next().is_some_and(is_json) {
-                    filled().try_for_each(|(place, line)| each(place, line))?;
+                    filled().try_for_each(|(location, line)| each(location, line))?;
                 } else {
                     values(Scanner::of_documents(), &text, each)?;
                 }
@@ -181,7 +181,7 @@ fn extends_ascii(charset: &str) -> bool {
 fn values(
     mut scanner: Scanner,
     text: &str,
-    mut each: impl FnMut(Place, &[u8]) -> Result<(), Problem>,
+    mut each: impl FnMut(Location, &[u8]) -> Result<(), Problem>,
 ) -> Result<(), Problem> {
     let mut rest = text.as_bytes();
     loop {
@@ -190,7 +190,7 @@ fn values(
             scanner.find(rest, true).map_err(|error| Problem::invalid(error.to_string()))?;
         let Some(length) = found else { return Ok(()) };
         let (value, after) = rest.split_at(length);
-        each(scanner.place(), value)?;
+        each(scanner.location(), value)?;
         scanner.pass(value);
         rest = after;
     }
@@ -209,8 +209,8 @@ fn unsupported(message: String) -> Problem {
     Problem::invalid(message).with_status(StatusCode::UNSUPPORTED_MEDIA_TYPE)
 }
 
-fn malformed(error: &JsonError, place: Place) -> Problem {
-    let problem = Problem::invalid(format!("{place}: {error}"));
+fn malformed(error: &JsonError, location: Location) -> Problem {
+    let problem = Problem::invalid(format!("{location}: {error}"));
     match error {
         JsonError::Foreign(_) => problem.advise(
             "a record is a string, or an object with a value and optionally a key and headers; to append \
@@ -221,10 +221,10 @@ fn malformed(error: &JsonError, place: Place) -> Problem {
 }
 
 /// The lines, without their ends, which are `\n` or `\r\n`.
-fn lines(text: &str) -> impl Iterator<Item = (Place, &[u8])> {
+fn lines(text: &str) -> impl Iterator<Item = (Location, &[u8])> {
     let lines = text.split_inclusive('\n').map(|line| line.strip_suffix('\n').unwrap_or(line));
     let lines = lines.map(|line| line.strip_suffix('\r').unwrap_or(line).as_bytes());
-    (1..).map(Place::of_line).zip(lines)
+    (1..).map(Location::of_line).zip(lines)
 }
 
 fn decoded(body: &[u8], encoding: Encoding, json: bool) -> Result<Cow<'_, str>, Problem> {

@@ -11,7 +11,7 @@ use serde_json::json;
 
 use super::{
     answers,
-    body::{self, Incarnation, Mode, Place, Span},
+    body::{self, CursorTarget, Incarnation, Mode, Span},
     call::Call,
     json,
     problem::Problem,
@@ -36,7 +36,7 @@ pub async fn show(client: &Client, call: &Call) -> Result<Response, Problem> {
 #[serde(deny_unknown_fields, default)]
 struct Settings {
     mode: Option<Mode>,
-    to: Option<Place>,
+    to: Option<CursorTarget>,
     #[serde(deserialize_with = "body::given")]
     hold: Option<Option<Hold>>,
 }

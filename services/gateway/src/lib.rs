@@ -57,20 +57,20 @@ use self::{
     operations::{Action, Found, Operation},
     origins::Origins,
     problem::Problem,
-    upload::{Room, Upload},
+    upload::{Budget, Upload},
 };
 
 /// The description of the interface, in the form of <https://spec.openapis.org/oas/v3.1.0>.
 const OPENAPI: &str = include_str!("openapi.json");
 
-/// How much longer than a request may take the end of the gateway may take.
+/// Shutdown may take this much longer than the request timeout.
 const GRACE: Duration = Duration::from_secs(1);
 
 /// Everything that requests share.
 struct App {
     callers: Callers,
     origins: Origins,
-    room: Room,
+    budget: Budget,
     /// Becomes true when the gateway ends. Whatever is in progress holds a receiver.
     stopping: watch::Sender<bool>,
 }
@@ -84,7 +84,7 @@ pub async fn run(args: &GatewayArgs, global: &Global, output: Output) -> Result<
     let app = Arc::new(App {
         callers: Callers::new(global, args.require_token)?,
         origins: Origins(args.allowed_origins.clone()),
-        room: Room::default(),
+        budget: Budget::default(),
         stopping: watch::Sender::new(false),
     });
     let cannot_listen = |why| Failure::refused(format!("can't listen on {}: {why}", args.listen));
@@ -109,25 +109,24 @@ pub async fn run(args: &GatewayArgs, global: &Global, output: Output) -> Result<
 /// The gateway's own credentials, for messages.
 fn credentials(global: &Global) -> Option<String> {
     let token = global.token_file.as_ref().map(|file| format!("the token in {}", file.display()));
-    // The cluster looks at the token first.
+    // The cluster checks the token first.
     token.or_else(|| {
         let certificate = global.certificate.as_ref()?;
         Some(format!("the certificate {}", certificate.display()))
     })
 }
 
-/// Whoever reaches the gateway could act with its credentials. On this machine that is usually the user
+/// Anyone who can reach the gateway could use its credentials. On this machine that is usually the user
 /// who started it.
 fn check_exposure(args: &GatewayArgs, global: &Global) -> Result<(), Failure> {
     let deliberate = args.require_token || args.share_credentials;
     match credentials(global) {
         Some(own) if !args.listen.ip().is_loopback() && !deliberate => Err(Failure::usage(format!(
-            "everybody who reaches {} could act with {own}",
+            "anyone who can reach {} could use {own}",
             args.listen
         ))
         .advise(
-            "add --require-token, so that callers need tokens of their own, or --share-credentials if \
-             everybody may",
+            "add --require-token, so that callers need tokens of their own, or --share-credentials to allow it",
         )),
         _ => Ok(()),
     }
@@ -142,8 +141,8 @@ fn announce(
     let address = format!("http://{address}");
     let without_token = match (args.require_token, credentials(global)) {
         (true, _) => "callers without a token are refused".to_owned(),
-        (false, Some(own)) => format!("callers without a token act with {own}"),
-        (false, None) => "callers without a token act as nobody in particular".to_owned(),
+        (false, Some(own)) => format!("callers without a token use {own}"),
+        (false, None) => "callers without a token are anonymous".to_owned(),
     };
     output.note(&without_token);
     output
@@ -153,7 +152,7 @@ fn announce(
 impl App {
     async fn answer(&self, request: Request<Body>) -> Response {
         let (parts, body) = request.into_parts();
-        let mut upload = Upload::new(body, &parts.headers, self.room.clone());
+        let mut upload = Upload::new(body, &parts.headers, self.budget.clone());
         let (mut answer, for_page) = match self.admit(&parts).await {
             Err(problem) => (problem.answer(), HeaderMap::new()),
             Ok(for_page) if origins::is_preflight(&parts.method, &parts.headers) => {

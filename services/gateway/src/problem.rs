@@ -66,7 +66,7 @@ impl Problem {
         Self::invalid(format!("there is nothing at {path}"))
             .with_status(StatusCode::NOT_FOUND)
             .advise(
-                "/openapi.json lists what there is; in the name of a log, write / as %2F: \
+                "/openapi.json lists all paths; in the name of a log, write / as %2F: \
              /v1/logs/orders%2Feu/records",
             )
     }
@@ -97,7 +97,7 @@ impl Problem {
         Self { advice: Some(advice.into()), ..self }
     }
 
-    /// For a request that may not be sent twice. Programs send a request again by themselves after 429
+    /// For a request that may not be sent twice. Programs retry automatically after 429
     /// and most statuses from 500 on, so none of these may answer one that had an effect, or may have.
     #[must_use]
     pub fn of_unrepeatable(self) -> Self {
@@ -111,7 +111,7 @@ impl Problem {
             return self.with_status(StatusCode::CONFLICT).advise(advice);
         }
         self.with_status(StatusCode::CONFLICT).advise(
-            "it may have taken effect, or may still: look at the log before you repeat it; with an \
+            "it may have taken effect, or may still: check the log before you retry; with an \
              Idempotency-Key, an append can be repeated at once",
         )
     }
@@ -193,7 +193,7 @@ fn advice(kind: ErrorKind) -> Option<&'static str> {
         K::LogNotFound => "create the log with PUT /v1/logs/NAME, or check its name",
         K::LogRecreated => {
             "the log was deleted, and there is a new one of that name: forget offsets, positions and \
-             event ids of the old one, and start anew"
+             event ids of the old one, and start over"
         }
         K::OffsetMismatch => {
             "another writer has appended: read its records, decide again, and append with \
@@ -210,7 +210,7 @@ fn advice(kind: ErrorKind) -> Option<&'static str> {
              new one for each append, and repeat an append with the same body"
         }
         K::ProducerUnknown => {
-            "look at the end of the log to see which of your records are there, and append the others \
+            "read the end of the log to see which of your records it has, and append the others \
              with a new producer id, beginning with sequence 0"
         }
         K::Trimmed => "read from start_offset, or add on_trimmed=skip",

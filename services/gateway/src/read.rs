@@ -92,7 +92,7 @@ pub fn start(call: &Call) -> Result<Option<Start>, Problem> {
     match all.into_iter().flatten().collect::<Vec<_>>()[..] {
         [] => Ok(None),
         [start] => Ok(Some(start)),
-        _ => Err(Problem::invalid("the parameters from, last and since exclude each other")),
+        _ => Err(Problem::invalid("the parameters from, last and since can't be combined")),
     }
 }
 

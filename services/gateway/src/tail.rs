@@ -62,7 +62,7 @@ pub async fn tail(
     let resumed = call.header(LAST_EVENT_ID, EventId::from_str)?;
     let tailer = match open(client, call, resumed).await {
         Ok(tailer) => tailer,
-        // A browser gives up after any status but 200. After the end of a stream, it tries again.
+        // A browser stops retrying after any status but 200. After the end of a stream, it tries again.
         Err(problem) if resumed.is_some() && problem.is_retryable() => {
             return Ok(events(Body::from(event("problem", None, &problem.text()))));
         }
@@ -159,7 +159,7 @@ async fn step(
         }
         Ok(TailEvent::Header(header)) => {
             // Also before the first record, so that a browser that loses the connection by then starts
-            // again at the same place. Records that the header counts may not have been sent yet.
+            // again at the same offset. Records that the header counts may not have been sent yet.
             let next_offset = tailer.next_offset().unwrap_or(header.next_offset);
             let id = EventId { next_offset, incarnation };
             let age = tailer.age().and_then(|age| u64::try_from(age.as_millis()).ok());

@@ -1,7 +1,7 @@
 //! The body of a request, decompressed. It is refused as soon as it is over a limit.
 
+mod budget;
 mod compression;
-mod room;
 
 use std::time::Duration;
 
@@ -13,8 +13,8 @@ use futures::StreamExt;
 use quorate_proto::v1::ErrorKind;
 use tokio::{task, time};
 
-pub use self::room::Room;
-use self::{compression::Compression, room::Share};
+pub use self::budget::Budget;
+use self::{budget::Share, compression::Compression};
 use super::problem::Problem;
 
 /// The memory for the first try at decompressing. The size of the content is not known in advance, and
@@ -56,7 +56,7 @@ pub struct Upload {
 
 impl Upload {
     /// The body that belongs to these headers.
-    pub fn new(body: Body, headers: &HeaderMap, room: Room) -> Self {
+    pub fn new(body: Body, headers: &HeaderMap, budget: Budget) -> Self {
         let length = headers.get(header::CONTENT_LENGTH).and_then(|value| value.to_str().ok());
         let kind = headers.get(header::CONTENT_TYPE).and_then(|value| value.to_str().ok());
         let kind = kind.unwrap_or_default().to_ascii_lowercase();
@@ -66,7 +66,7 @@ impl Upload {
             length: length.and_then(|text| text.parse().ok()),
             compression: Compression::of(headers),
             binary: kind.starts_with("application/octet-stream"),
-            share: Share::new(room),
+            share: Share::new(budget),
             waits: headers.contains_key(header::EXPECT),
         }
     }
@@ -150,7 +150,7 @@ impl Upload {
                 Err(_) => {
                     self.ended = true;
                     let message =
-                        format!("nothing more of the body came for {} s", SILENCE.as_secs());
+                        format!("no more of the body arrived for {} s", SILENCE.as_secs());
                     return Err(Problem::of(ErrorKind::Deadline, message)
                         .with_status(StatusCode::REQUEST_TIMEOUT));
                 }

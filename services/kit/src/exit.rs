@@ -7,7 +7,6 @@ use crate::detail::Detail;
 /// The exit codes. They are part of the interface (`quorate --help`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Exit {
-    /// Success.
     Ok = 0,
     /// Refused or failed; the step that failed changed nothing.
     Refused = 1,
@@ -114,7 +113,7 @@ pub async fn interrupt() -> Failure {
     use tokio::signal::unix::{SignalKind, signal};
     let mut signals = match (signal(SignalKind::interrupt()), signal(SignalKind::terminate())) {
         (Ok(int), Ok(term)) => (int, term),
-        // The signals then end the program by themselves.
+        // The default handlers then end the program.
         (Err(_), _) | (_, Err(_)) => return std::future::pending().await,
     };
     tokio::select! {

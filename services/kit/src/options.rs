@@ -13,28 +13,28 @@ use crate::{
 #[derive(Clone, Debug, Args)]
 pub struct Global {
     /// Addresses of the nodes, separated by commas: HOST:PORT, or only PORT for the same host as the
-    /// address before it. With --ca, they speak TLS unless they begin with http://
+    /// address before it. With --ca, addresses use TLS unless they begin with http://
     /// [default: 127.0.0.1:7101,7102,7103]
     #[arg(long = "endpoints", global = true, env = "QUORATE_ENDPOINTS")]
     #[arg(value_name = "LIST", help_heading = "Global options")]
     pub given_endpoints: Option<Endpoints>,
-    /// Trust nodes with a certificate of the authorities in this PEM file
+    /// Verify the nodes' certificates against the authorities in this PEM file
     #[arg(long, global = true, env = "QUORATE_CA")]
     #[arg(value_name = "FILE", help_heading = "Global options")]
     pub ca: Option<PathBuf>,
-    /// Show this certificate (PEM) to the nodes
+    /// Authenticate with this client certificate (PEM)
     #[arg(long, global = true, env = "QUORATE_CERTIFICATE")]
     #[arg(value_name = "FILE", help_heading = "Global options")]
     pub certificate: Option<PathBuf>,
-    /// The key of the certificate (PEM)
+    /// The certificate's private key (PEM)
     #[arg(long, global = true, env = "QUORATE_KEY")]
     #[arg(value_name = "FILE", help_heading = "Global options")]
     pub key: Option<PathBuf>,
-    /// Show the token in this file to the nodes
+    /// Authenticate with the token in this file
     #[arg(long, global = true, env = "QUORATE_TOKEN_FILE")]
     #[arg(value_name = "FILE", help_heading = "Global options")]
     pub token_file: Option<PathBuf>,
-    /// Take what no option gives from this file: endpoints, ca, certificate, key and token_file
+    /// Read defaults from this file: endpoints, ca, certificate, key and token_file
     /// [default: ~/.config/quorate/profile.toml, if it exists]
     #[arg(long, global = true, env = "QUORATE_PROFILE")]
     #[arg(value_name = "FILE", help_heading = "Global options")]
@@ -43,7 +43,7 @@ pub struct Global {
     #[arg(long, global = true, value_enum, default_value_t, help_heading = "Global options")]
     #[arg(hide_possible_values = true, value_name = "FORM")]
     pub output: Format,
-    /// Give up on a request after this time, retries included: 500ms, 2s, 1m 30s; a plain number is
+    /// Timeout for a request, including retries: 500ms, 2s, 1m 30s; a plain number is
     /// seconds [default: 10s; append: 2m]
     #[arg(long = "timeout", global = true, env = "QUORATE_TIMEOUT")]
     #[arg(value_parser = units::parse_duration, value_name = "TIME")]

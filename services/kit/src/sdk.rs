@@ -157,7 +157,7 @@ fn advice(error: &Error) -> Option<String> {
             "name a certificate with --certificate and --key, or a token with --token-file".into()
         }
         ErrorKind::NotAllowed => {
-            "quorate access explain tells what is allowed; an administrator can allow more with \
+            "quorate access explain shows what is allowed; an administrator can allow more with \
              quorate access add"
                 .into()
         }
@@ -180,14 +180,15 @@ fn advice(error: &Error) -> Option<String> {
         ErrorKind::Trimmed => format!("start with --from {}", error.start_offset()?),
         ErrorKind::LogRecreated => {
             "the log was deleted, and there is a new one of that name; the old one's offsets, writer \
-             epochs and producers don't count for it"
+             epochs and producers don't apply to it"
                 .into()
         }
         _ if error.no_leader() => {
             "quorate status shows which nodes answer; more than half of the nodes must run"
                 .into()
         }
-        // Whoever was asked is only slow. If it leads, perhaps because it no longer hears from the others.
+        // The node is reachable but slow. If it is the leader, it may have lost contact with the
+        // others.
         ErrorKind::Deadline if error.attempts().iter().all(|e| e.kind() == ErrorKind::Deadline) => {
             "quorate status shows which nodes answer; if more than half do, allow more time with --timeout"
                 .into()

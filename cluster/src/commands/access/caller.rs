@@ -9,7 +9,7 @@ use quorate_tls::identity::Identity;
 use super::super::cert::files;
 
 /// Makes sure that the caller can still change the rules when they are enforced. An open cluster does not
-/// look at who calls.
+/// authenticate callers.
 ///
 /// # Errors
 /// It could not.
@@ -25,10 +25,10 @@ pub fn has_to_be_administrator(global: &Global, principals: &[Principal]) -> Res
     }
     let who = match name {
         Some(name) => format!("{name:?} is no administrator"),
-        None => "this command shows neither a certificate nor a known token".to_owned(),
+        None => "this command has neither a certificate nor a known token".to_owned(),
     };
     Err(Failure::refused(format!("you would lock yourself out: {who}")).advise(
-        "add an administrator with quorate access add NAME --allow admin, and show its certificate or token",
+        "add an administrator with quorate access add NAME --allow admin, and use its certificate or token",
     ))
 }
 

@@ -1,6 +1,6 @@
 //! `quorate access`: who may do what.
 //!
-//! - `change`: reads the table of principals, changes it, and repeats that if somebody else was faster.
+//! - `change`: reads the table of principals, changes it, and repeats that after a concurrent change.
 //! - `caller`: which principal this command is.
 //! - `text`: principals as people read them.
 
@@ -53,7 +53,7 @@ pub async fn run(
 /// What holds while the rules are not enforced, at a node with this setting `auth.administrators`.
 fn unenforced(administrators: &[String]) -> String {
     match administrators {
-        [] => "everybody who reaches a node may do everything, unless its configuration has auth.administrators".to_owned(),
+        [] => "anyone who can reach a node has full access, unless its configuration has auth.administrators".to_owned(),
         names => format!(
             "only {} may do anything, and all other principals are refused. To open the cluster, remove \
              auth.administrators from the configuration of each node",
@@ -158,7 +158,7 @@ async fn token(access: &Access, args: &TokenArgs, output: Output) -> Result<Exit
     };
     let edit = |old: Option<&Principal>| {
         let mut new = old.cloned().ok_or_else(|| unknown(&args.name))?;
-        // There is room for a few only.
+        // A principal can hold only a few.
         new.tokens.retain(|token| token.expires_ms > now_ms && token.sha256 != stored.sha256);
         new.tokens.push(stored.clone());
         Ok(Change::Set(new))
@@ -205,7 +205,7 @@ async fn revoke(access: &Access, args: &RevokeArgs, output: Output) -> Result<Ex
     let changed = access.change(&args.name, edit).await?;
     let what = match &args.token {
         Some(_) => format!("the token of {} is revoked\n", args.name),
-        None => format!("{} may do nothing any more\n", args.name),
+        None => format!("{} has no permissions left\n", args.name),
     };
     let document = json!({
         "principal": args.name,
@@ -229,7 +229,7 @@ fn finish(
     }
     let (noun, list) = (if nodes.len() == 1 { "node" } else { "nodes" }, nodes.join(", "));
     output.note(&format!(
-        "! {noun} {list} did not confirm the change. It holds for all writes; reads there may follow the \
+        "! {noun} {list} did not confirm the change. It applies to all writes; reads there may follow the \
          old rules for up to auth.max_rules_age_s"
     ));
     Ok(Exit::Unknown)
@@ -265,7 +265,7 @@ async fn enforce(
     };
     let (done, administrators) = access.update(None, edit).await?;
     let text = match enforced {
-        true => "from now on, everybody needs a permission\n".to_owned(),
+        true => "access control is on: every caller needs a permission\n".to_owned(),
         false => format!("from now on, {}\n", unenforced(&administrators)),
     };
     let document = json!({

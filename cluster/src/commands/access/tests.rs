@@ -76,6 +76,6 @@ fn a_token_is_found_by_its_id_or_by_itself() {
 
 #[test]
 fn configured_administrators_keep_a_cluster_closed() {
-    assert!(super::unenforced(&[]).starts_with("everybody"));
+    assert!(super::unenforced(&[]).starts_with("anyone"));
     assert!(super::unenforced(&["root".to_owned()]).starts_with("only root may"));
 }

@@ -198,7 +198,7 @@ impl Run<'_> {
             (None, true) => None,
             (None, false) => Some(ProducerId::random()),
         };
-        let begin = resume::look(&self.client, args, id).await?;
+        let begin = resume::find(&self.client, args, id).await?;
         let progress = self.waits.progress.get_or_init(|| match source.typed {
             true => Progress::none(),
             false => Progress::bytes(self.output, source.text_len(args.encoding)),

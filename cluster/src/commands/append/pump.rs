@@ -52,7 +52,6 @@ impl Stop {
         if error.is_about_content() { Self::Input(failure) } else { Self::Failed(failure) }
     }
 
-    /// The failure.
     pub fn into_failure(self) -> Failure {
         match self {
             Self::Differs(failure) | Self::Input(failure) | Self::Failed(failure) => failure,
@@ -176,7 +175,7 @@ impl Pump<'_> {
                     && is_ambiguous(&repeated)
                 {
                     return Err(Stop::Differs(Failure::refused(
-                        "this producer's last batches are too similar to find the place in the input",
+                        "this producer's last batches are too similar to locate in the input",
                     )));
                 }
             }
@@ -189,12 +188,12 @@ impl Pump<'_> {
                 return Ok(batches);
             }
             pace.wait_for(sent.records).await;
-            // Reserves the place for its answer first, so that every batch that is sent is also counted,
+            // Reserves the slot for its answer first, so that every batch that is sent is also counted,
             // even if this future is dropped while it waits.
-            let Ok(place) = tickets.reserve().await else { return Ok(batches) };
+            let Ok(slot) = tickets.reserve().await else { return Ok(batches) };
             let ticket = self.producer.append_batch(batch.batch).await?;
             self.tally.borrow_mut().sent(&sent);
-            place.send((sent, ticket));
+            slot.send((sent, ticket));
         }
     }
 

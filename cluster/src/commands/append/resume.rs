@@ -47,7 +47,7 @@ impl Begin {
 ///
 /// # Errors
 /// The log refuses this writer, or, with `--resume`, does not know the producer.
-pub async fn look(
+pub async fn find(
     client: &Client,
     args: &AppendArgs,
     id: Option<ProducerId>,

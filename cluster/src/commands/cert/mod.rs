@@ -74,8 +74,8 @@ fn init(args: &InitArgs, output: Output) -> Result<(), Failure> {
             shell::command(words.copied())
         };
         format!(
-            "made the authority of cluster {cluster_id}: {ca}\n\n\
-             ! Its key is {key}. Whoever has it can be any node and any client: move it to a\n  \
+            "created the authority of cluster {cluster_id}: {ca}\n\n\
+             ! Its key is {key}. Anyone who has it can impersonate any node or client: move it to a\n  \
              safe place when the certificates are issued, and name it with --authority-key later.\n\n\
              Next, a certificate for each node and each client:\n  {node}\n  {client}\n",
             ca = written.certificate.display(),

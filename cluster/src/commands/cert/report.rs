@@ -132,11 +132,11 @@ fn issuer<T>(
     let then = Duration::from_secs(u64::try_from(facts.not_after).ok()?);
     authorities.iter().position(|(authority, _)| {
         let Ok(trust) = Trust::new(std::slice::from_ref(authority), &[]) else { return false };
-        let judge = |usage| {
+        let verify = |usage| {
             let then = UnixTime::since_unix_epoch(then);
-            trust.judge((&leaf.0, &between), usage, then, Duration::ZERO).is_ok()
+            trust.verify((&leaf.0, &between), usage, then, Duration::ZERO).is_ok()
         };
-        judge(Usage::Server) || judge(Usage::Client)
+        verify(Usage::Server) || verify(Usage::Client)
     })
 }
 

@@ -109,7 +109,7 @@ async fn open(args: &ConsumeArgs, global: &Global, output: Output) -> Result<Con
     let mut consume = client.consume(log, cursor).worker(&worker).lease(args.lease);
     consume = consume.start_at(args.start).on_missed(move |missed| {
         output.remark(&format!(
-            "{} records with offsets from {} to {} went before anybody acknowledged them",
+            "{} records with offsets from {} to {} were trimmed before they were acknowledged",
             units::grouped(missed.records),
             missed.offsets.start,
             missed.offsets.end.saturating_sub(1)

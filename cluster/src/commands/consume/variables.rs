@@ -24,7 +24,7 @@ pub fn key_file_variable() -> &'static str {
     }
 }
 
-/// A record, and what else its command is told.
+/// A record, and the other values that its command is given.
 pub(super) struct Input {
     pub log: String,
     pub record: ReadRecord,

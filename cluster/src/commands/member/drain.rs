@@ -34,9 +34,9 @@ pub(super) async fn run(args: &DrainArgs, global: &Global, output: Output) -> Re
     let time = if args.end { Duration::ZERO } else { args.time };
     client.admin(&node.endpoint).drain(time, args.force).await?;
     output.answer(&Document { node: args.id, drained: !args.end }, || match args.end {
-        true => format!("node {} is in use again\n", args.id),
+        true => format!("node {} is back in service\n", args.id),
         false => format!(
-            "node {} leads nothing, and nothing is under way there: it can be stopped\n",
+            "node {} leads nothing and has no appends in flight: it can be stopped\n",
             args.id
         ),
     })?;

@@ -13,7 +13,6 @@ use super::{super::nodes, CHECK_EVERY};
 
 /// One group.
 pub struct Group {
-    /// Its number.
     pub number: u32,
     client: Client,
     timeout: Duration,
@@ -22,7 +21,6 @@ pub struct Group {
 
 /// The leader of a group, and what it reported.
 pub struct Leader {
-    /// Its id.
     pub id: u64,
     /// Its admin API.
     pub admin: Admin,
@@ -43,7 +41,7 @@ pub struct Change {
 }
 
 impl Group {
-    /// Requests give up after `timeout`, retries included.
+    /// `timeout` limits each request, including retries.
     pub fn new(number: u32, client: Client, timeout: Duration, output: Output) -> Self {
         Self { number, client, timeout, output }
     }
@@ -74,7 +72,7 @@ impl Group {
             }
             if Instant::now() >= end {
                 return Err(Failure::refused(format!("group {} has no leader", self.number))
-                    .advise("quorate status shows which nodes run; a majority must"));
+                    .advise("quorate status shows which nodes are up; a majority is needed"));
             }
             tokio::time::sleep(CHECK_EVERY).await;
         }
@@ -115,11 +113,12 @@ impl Group {
         self.ask_leader(add).await.map(|_| ())
     }
 
-    /// Waits until `node` has what the leader had committed at the previous look. The leader checks that again.
-    pub async fn wait_until_caught_up(&self, node: u64, patience: Duration) -> Result<(), Failure> {
+    /// Waits until `node` has what the leader had committed at the previous check. The leader
+    /// checks that again.
+    pub async fn wait_until_caught_up(&self, node: u64, timeout: Duration) -> Result<(), Failure> {
         let mut committed = None;
         let bar = Progress::counting(self.output, &format!("entries of group {}", self.number));
-        let end = Instant::now() + patience;
+        let end = Instant::now() + timeout;
         loop {
             let leader = self.leader().await?;
             let matched = leader.matched.iter().find(|(id, _)| *id == node).map_or(0, |(_, m)| *m);
@@ -135,7 +134,7 @@ impl Group {
                     self.number,
                     units::grouped(matched),
                     units::grouped(leader.committed),
-                    units::duration(patience)
+                    units::duration(timeout)
                 ))
                 .advise(
                     "it remains a learner and continues to catch up; check that it runs and that the \

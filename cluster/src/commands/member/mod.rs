@@ -136,7 +136,7 @@ async fn add(args: &AddArgs, global: &Global, output: Output) -> Result<(), Fail
         group.add_learner(args.id, &args.node.peer, &args.node.client).await?;
     }
     for group in &groups {
-        group.wait_until_caught_up(args.id, args.node.patience).await?;
+        group.wait_until_caught_up(args.id, args.node.catch_up_timeout).await?;
         if !args.learner {
             group.change(&Change { promote: Some(args.id), remove: None }).await?;
         }
@@ -197,14 +197,14 @@ async fn replace(args: &ReplaceArgs, global: &Global, output: Output) -> Result<
         group.add_learner(new, peer, client).await?;
     }
     for group in &groups {
-        group.wait_until_caught_up(new, args.patience).await?;
+        group.wait_until_caught_up(new, args.catch_up_timeout).await?;
         group.change(&Change { promote: Some(new), remove: Some(args.old) }).await?;
     }
     done(output, new, &groups, &format!("replaced node {} in", args.old))
 }
 
-/// Gives the place of a lost node to the one that waits for it at the same address. That joins by itself
-/// when nobody else has its name.
+/// Replaces a lost node with the new node at the same address, which joins automatically once its
+/// name is free.
 async fn give_place(args: &ReplaceArgs, global: &Global, output: Output) -> Result<(), Failure> {
     let (old, groups) = (args.old, groups(global, output).await?);
     let before = members(&groups).await?;
@@ -212,7 +212,7 @@ async fn give_place(args: &ReplaceArgs, global: &Global, output: Output) -> Resu
     let address = &member.ok_or_else(|| no_such_member(old, &before))?.client_address;
     let client = sdk::client(global)?;
     let problem = match client.admin(&client.node_at(address)?).status().await {
-        // It has no such API before it has a place.
+        // It doesn't serve this API before it has joined.
         Err(error) if error.kind() == ErrorKind::Unsupported => None,
         Err(error) => Some(format!("no new node waits at {address}: {error}")),
         Ok(_) => Some(format!("a node of the cluster runs at {address}")),
@@ -226,7 +226,7 @@ async fn give_place(args: &ReplaceArgs, global: &Global, output: Output) -> Resu
     for group in &groups {
         group.change(&Change { promote: None, remove: Some(old) }).await?;
     }
-    let end = Instant::now() + args.patience;
+    let end = Instant::now() + args.catch_up_timeout;
     loop {
         let now = members(&groups).await?;
         let new = now[0].iter().find(|member| member.client_address == *address);

@@ -19,7 +19,7 @@ use super::{
 pub(super) struct Document<'a> {
     healthy: bool,
     trouble: Vec<String>,
-    /// What an operator should look at, as the nodes see it.
+    /// The problems that the nodes report.
     alarms: Vec<AlarmView>,
     nodes: Vec<NodeView<'a>>,
 }

@@ -52,7 +52,7 @@ async fn once(client: &Client, output: Output, before: &str) -> Result<Exit, Fai
     Ok(if problems.is_empty() { Exit::Ok } else { Exit::Refused })
 }
 
-/// What an operator should look at, a line for each problem.
+/// The problems, one per line.
 fn problems(answers: &[NodeAnswer]) -> Vec<String> {
     let mut lines = Vec::new();
     let failed = answers.iter().filter_map(|answer| answer.status.as_ref().err());

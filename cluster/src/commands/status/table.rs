@@ -182,7 +182,7 @@ fn freshness(answers: &[NodeAnswer]) -> Table {
     table
 }
 
-/// Place of the zones in the table of nodes, if there are any.
+/// The column of the zones in the table of nodes, if there are any.
 const ZONE: usize = 4;
 
 fn nodes(answers: &[NodeAnswer]) -> Table {

@@ -58,7 +58,7 @@ pub async fn scan(
         if step.len() < replicas.len() {
             return Ok(scan);
         }
-        match judge(&step) {
+        match verdict_on(&step) {
             Verdict::End => return Ok(scan),
             Verdict::Same(batch) => {
                 scan.batches += 1;
@@ -124,7 +124,7 @@ enum Verdict {
 }
 
 /// Compares the next batch of each replica.
-fn judge(step: &[(u64, Option<BatchDigest>)]) -> Verdict {
+fn verdict_on(step: &[(u64, Option<BatchDigest>)]) -> Verdict {
     let present = || step.iter().filter_map(|(id, b)| Some((*id, b.as_ref()?)));
     let Some(offset) = present().map(|(_, b)| b.first_offset).min() else { return Verdict::End };
     let finding = |what| Verdict::Finding { offset, what };
@@ -196,7 +196,7 @@ mod tests {
         ];
         for (heads, want) in table {
             let step: Vec<_> = (1..).zip(heads).collect();
-            let got = match judge(&step) {
+            let got = match verdict_on(&step) {
                 Verdict::End => Ok(None),
                 Verdict::Same(b) => Ok(Some(b.first_offset)),
                 Verdict::Finding { offset, what } => Err(format!("{offset}: {what}")),
@@ -210,7 +210,7 @@ mod tests {
         let late = batch(4, 1).map(|b| BatchDigest { timestamp_ms: 6, ..b });
         let long = batch(4, 1).map(|b| BatchDigest { count: 4, ..b });
         for odd in [late, long] {
-            let verdict = judge(&[(1, batch(4, 1)), (2, odd), (3, batch(4, 1))]);
+            let verdict = verdict_on(&[(1, batch(4, 1)), (2, odd), (3, batch(4, 1))]);
             assert!(matches!(verdict, Verdict::Finding { offset: 4, .. }), "{verdict:?}");
         }
     }

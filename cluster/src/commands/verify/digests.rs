@@ -20,7 +20,6 @@ pub const LISTED: usize = 10_000;
 
 /// The digests of one group at one marker.
 pub struct Group {
-    /// Its number.
     pub number: u32,
     /// The marker's log index.
     pub log_index: u64,
@@ -33,9 +32,7 @@ pub struct Group {
 /// A log, and the offsets that every replica should have.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LogRange {
-    /// Its name.
     pub name: String,
-    /// Its incarnation.
     pub incarnation: u64,
     /// The first offset.
     pub from: u64,

@@ -721,7 +721,7 @@ async function showLog(name, tab, query, signal) {
     content);
   try {
     const log = await getJson(logPath(name), {}, signal);
-    // The other views change by themselves, and would contradict these figures.
+    // The other views refresh automatically, and would contradict these figures.
     fill(summary, tab === '' ? `${plural(log.records, 'record')}, ${size(log.stored_bytes)}` : `Created ${localTime(log.created_ms).slice(0, 16)}`);
     await TABS.get(tab)[1](log, content, signal, query);
   } catch (error) {

@@ -6,7 +6,7 @@ use proptest::{collection::vec, prelude::*};
 use tokio::{task::JoinHandle, time::Instant};
 
 use super::{
-    room::{FREE_BYTES, MAX_WAIT, SLOW},
+    budget::{FREE_BYTES, MAX_WAIT, SLOW},
     *,
 };
 
@@ -32,7 +32,7 @@ async fn read(name: &'static str, value: &'static str, body: Vec<u8>) -> Result<
     let mut headers = HeaderMap::new();
     headers.insert(name, HeaderValue::from_static(value));
     headers.insert(header::CONTENT_LENGTH, body.len().into());
-    let mut upload = Upload::new(body.into(), &headers, Room::default());
+    let mut upload = Upload::new(body.into(), &headers, Budget::default());
     upload.read(LIMIT).await.map_err(|problem| problem.text())
 }
 
@@ -102,7 +102,7 @@ proptest! {
 }
 
 /// Announces the largest body, sends `first` bytes at once, and then one byte a second.
-fn trickle(room: &Room, first: usize) -> JoinHandle<Result<Bytes, Problem>> {
+fn trickle(budget: &Budget, first: usize) -> JoinHandle<Result<Bytes, Problem>> {
     let drops = stream::repeat(()).then(|()| async {
         time::sleep(Duration::from_secs(1)).await;
         vec![0]
@@ -110,17 +110,17 @@ fn trickle(room: &Room, first: usize) -> JoinHandle<Result<Bytes, Problem>> {
     let body =
         Body::from_stream(stream::iter([vec![0; first]]).chain(drops).map(Ok::<_, Infallible>));
     let headers = HeaderMap::from_iter([(header::CONTENT_LENGTH, MIB.into())]);
-    let mut upload = Upload::new(body, &headers, room.clone());
+    let mut upload = Upload::new(body, &headers, budget.clone());
     tokio::spawn(async move { upload.read(LIMIT).await })
 }
 
 /// Sends a body in pieces, without pauses. The upload holds its memory until it is dropped.
-async fn send(room: &Room, bytes: usize) -> Result<Upload, Problem> {
+async fn send(budget: &Budget, bytes: usize) -> Result<Upload, Problem> {
     let pieces = stream::iter(0..16).then(move |_| async move {
         tokio::task::yield_now().await;
         Ok::<_, Infallible>(vec![0; bytes / 16])
     });
-    let mut upload = Upload::new(Body::from_stream(pieces), &HeaderMap::new(), room.clone());
+    let mut upload = Upload::new(Body::from_stream(pieces), &HeaderMap::new(), budget.clone());
     assert_eq!(upload.read(LIMIT).await?.len(), bytes);
     Ok(upload)
 }
@@ -134,45 +134,45 @@ fn assert_asks_to_retry(problem: Problem) {
 
 #[tokio::test(start_paused = true)]
 async fn an_announced_length_holds_no_memory() {
-    let room = Room::of(MIB);
-    let slow: Vec<_> = (0..20).map(|_| trickle(&room, 1)).collect();
+    let budget = Budget::of(MIB);
+    let slow: Vec<_> = (0..20).map(|_| trickle(&budget, 1)).collect();
     time::sleep(2 * SLOW).await;
     let began = Instant::now();
-    send(&room, MIB).await.unwrap();
+    send(&budget, MIB).await.unwrap();
     assert_eq!(began.elapsed(), Duration::ZERO);
     assert!(!slow.iter().any(JoinHandle::is_finished));
 }
 
 #[tokio::test(start_paused = true)]
 async fn the_largest_slow_upload_is_ended_when_its_memory_is_needed() {
-    let room = Room::of(MIB + FREE_BYTES);
-    let (large, small) = (trickle(&room, MIB - 1000), trickle(&room, FREE_BYTES + 1));
+    let budget = Budget::of(MIB + FREE_BYTES);
+    let (large, small) = (trickle(&budget, MIB - 1000), trickle(&budget, FREE_BYTES + 1));
     time::sleep(10 * SLOW).await;
-    let _outside = send(&room, MIB).await.unwrap();
+    let _outside = send(&budget, MIB).await.unwrap();
     assert!(!large.is_finished(), "nobody has needed its memory");
-    send(&room, MIB).await.unwrap();
+    send(&budget, MIB).await.unwrap();
     assert_asks_to_retry(large.await.unwrap().unwrap_err());
     assert!(!small.is_finished());
 }
 
 #[tokio::test(start_paused = true)]
 async fn waiting_for_memory_is_limited_and_small_bodies_never_wait() {
-    let room = Room::of(MIB);
-    let held = (send(&room, MIB).await.unwrap(), send(&room, MIB).await.unwrap());
+    let budget = Budget::of(MIB);
+    let held = (send(&budget, MIB).await.unwrap(), send(&budget, MIB).await.unwrap());
     let began = Instant::now();
-    send(&room, FREE_BYTES).await.unwrap();
+    send(&budget, FREE_BYTES).await.unwrap();
     assert_eq!(began.elapsed(), Duration::ZERO);
-    assert_asks_to_retry(send(&room, MIB).await.err().expect("no memory"));
+    assert_asks_to_retry(send(&budget, MIB).await.err().expect("no memory"));
     assert!(began.elapsed() < 2 * MAX_WAIT);
     drop(held);
-    let _both = (send(&room, MIB).await.unwrap(), send(&room, MIB).await.unwrap());
+    let _both = (send(&budget, MIB).await.unwrap(), send(&budget, MIB).await.unwrap());
 }
 
 #[tokio::test(start_paused = true)]
 async fn fast_uploads_that_exceed_the_budget_together_all_succeed() {
-    let room = Room::of(2 * MIB);
+    let budget = Budget::of(2 * MIB);
     let all = join_all((0..6).map(|_| async {
-        let _held = send(&room, MIB).await?;
+        let _held = send(&budget, MIB).await?;
         // The append takes so long that those who wait would count as slow.
         time::sleep(SLOW + SLOW / 10).await;
         Ok::<_, Problem>(())

@@ -64,10 +64,10 @@ pub enum InputError {
     #[error("this seems to be UTF-16 without a byte order mark")]
     Encoding(Encoding),
     /// A piece of the input is not a record, or is over a limit.
-    #[error("{place}: {why}")]
+    #[error("{location}: {why}")]
     Record {
         /// Its line or its number.
-        place: String,
+        location: String,
         /// What is wrong with it.
         why: String,
     },
@@ -110,10 +110,7 @@ pub struct Batches<R> {
 impl<R: Read> Batches<R> {
     /// Starts where `splitter` is.
     pub fn new(splitter: Splitter<R>, form: Form, rule: BatchRule) -> Self {
-        assert!(
-            rule.max_bytes > 0 && rule.max_records > 0,
-            "a batch has room for at least one record"
-        );
+        assert!(rule.max_bytes > 0 && rule.max_records > 0, "a batch holds at least one record");
         Self {
             splitter,
             form,
@@ -244,14 +241,14 @@ impl<R: Read> Batches<R> {
 
     /// Moves the piece that was peeked at into the builder.
     fn push(&mut self) -> Result<(), InputError> {
-        let (place, framing) = (self.splitter.place(), self.splitter.framing());
+        let (location, framing) = (self.splitter.location(), self.splitter.framing());
         let invalid = |why| {
-            let counted = || format!("{} {}", framing.unit(), place.line);
-            let place = if framing.is_json() { place.to_string() } else { counted() };
-            InputError::Record { place, why }
+            let counted = || format!("{} {}", framing.unit(), location.line);
+            let location = if framing.is_json() { location.to_string() } else { counted() };
+            InputError::Record { location, why }
         };
         let piece = self.splitter.peek()?.expect("it was just peeked at");
-        let record = self.form.record(piece, place).map_err(invalid)?;
+        let record = self.form.record(piece, location).map_err(invalid)?;
         self.notices.check(self.records + 1, piece, &record);
         let keyed = record.record.key.is_some();
         record.push_to(&mut self.builder).map_err(|e| invalid(e.message().to_owned()))?;

@@ -12,7 +12,7 @@ use serde_json::value::RawValue;
 
 use super::{
     json::{self, JsonError},
-    scanner::Place,
+    scanner::Location,
 };
 
 /// Each level of nesting is another pass over the document.
@@ -21,12 +21,16 @@ const MAX_DEPTH: usize = 32;
 /// How many of a document's fields an error message lists.
 const LISTED_FIELDS: usize = 10;
 
-/// The record for the document that begins at `place`. Its value is the document as it was written.
+/// The record for the document that begins at `location`. Its value is the document as it was written.
 ///
 /// # Errors
 /// It is not JSON, or has no usable key.
-pub fn record(piece: &[u8], place: Place, key: Option<&KeyField>) -> Result<Record, JsonError> {
-    let text = json::checked(piece, place)?;
+pub fn record(
+    piece: &[u8],
+    location: Location,
+    key: Option<&KeyField>,
+) -> Result<Record, JsonError> {
+    let text = json::checked(piece, location)?;
     let key = key.map(|field| field.of(text)).transpose().map_err(JsonError::Field)?;
     Ok(Record { key, ..Record::new(Bytes::copy_from_slice(piece)) })
 }
@@ -132,7 +136,7 @@ mod tests {
     use crate::input::scanner::tests::any_json;
 
     fn key(field: &str, document: &str) -> Result<Bytes, String> {
-        let parsed = record(document.as_bytes(), Place::of_line(1), Some(&field.parse()?));
+        let parsed = record(document.as_bytes(), Location::of_line(1), Some(&field.parse()?));
         let record = parsed.map_err(|error| error.to_string())?;
         assert_eq!(record.value, document);
         Ok(record.key.expect("a key"))

@@ -216,7 +216,7 @@ impl Converter {
     }
 }
 
-/// Whether an input is probably UTF-16 without a byte order mark, judged by its first line (up to the
+/// Whether an input is probably UTF-16 without a byte order mark, based on its first line (up to the
 /// byte 0x0A) and the byte `following` that. In UTF-16, the zero bytes of Latin letters, spaces and
 /// line ends are all in the same half of the code units. Split at 0x0A bytes, such a text would be
 /// destroyed.

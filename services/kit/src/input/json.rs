@@ -15,7 +15,7 @@ use serde::{
 };
 use serde_json::value::RawValue;
 
-use super::{record::InputRecord, scanner::Place};
+use super::{record::InputRecord, scanner::Location};
 use crate::output::units;
 
 /// Why a value of the input can't be appended.
@@ -32,26 +32,26 @@ pub enum JsonError {
     Field(String),
 }
 
-/// Parses the record that begins at `place`.
+/// Parses the record that begins at `location`.
 ///
 /// # Errors
 /// What is wrong with it.
-pub fn record(piece: &[u8], place: Place) -> Result<InputRecord, JsonError> {
+pub fn record(piece: &[u8], location: Location) -> Result<InputRecord, JsonError> {
     match serde_json::from_str::<Written>(utf8(piece)?) {
         Ok(written) => written.record().map_err(JsonError::Field),
         Err(error) => {
             // Wrong syntax is the more basic cause, even if it comes later in the text.
-            checked(piece, place)?;
-            Err(JsonError::Foreign(located(&error, place)))
+            checked(piece, location)?;
+            Err(JsonError::Foreign(located(&error, location)))
         }
     }
 }
 
-/// The text of the value that begins at `place`.
+/// The text of the value that begins at `location`.
 ///
 /// # Errors
 /// It is not JSON.
-pub fn checked(piece: &[u8], place: Place) -> Result<&str, JsonError> {
+pub fn checked(piece: &[u8], location: Location) -> Result<&str, JsonError> {
     let text = utf8(piece)?;
     match serde_json::from_str::<IgnoredAny>(text) {
         Ok(_) => Ok(text),
@@ -59,7 +59,7 @@ pub fn checked(piece: &[u8], place: Place) -> Result<&str, JsonError> {
             Err(JsonError::Syntax("it ends in the middle of a value".to_owned()))
         }
         Err(error) => {
-            let message = located(&error, place);
+            let message = located(&error, location);
             Err(JsonError::Syntax(match cause(text, &error) {
                 Some(cause) => format!("{cause} ({message})"),
                 None => message,
@@ -97,12 +97,12 @@ fn utf8(piece: &[u8]) -> Result<&str, JsonError> {
 }
 
 /// The message, with a position in the input instead of one in the value.
-fn located(error: &serde_json::Error, place: Place) -> String {
+fn located(error: &serde_json::Error, location: Location) -> String {
     let (line, column) = (error.line() as u64, error.column() as u64);
     let message = error.to_string();
     match message.strip_suffix(&format!(" at line {line} column {column}")) {
-        Some(why) if line == 1 => format!("{why} at column {}", place.indent + column),
-        Some(why) => format!("{why} at line {} column {column}", place.line + line - 1),
+        Some(why) if line == 1 => format!("{why} at column {}", location.indent + column),
+        Some(why) => format!("{why} at line {} column {column}", location.line + line - 1),
         None => message,
     }
 }

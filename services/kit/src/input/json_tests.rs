@@ -8,7 +8,7 @@ use crate::{
 };
 
 fn parsed(text: &str) -> Result<InputRecord, JsonError> {
-    record(text.as_bytes(), Place::of_line(1))
+    record(text.as_bytes(), Location::of_line(1))
 }
 
 #[test]
@@ -68,7 +68,7 @@ fn what_is_wrong_is_named() {
         let error = parsed(text).unwrap_err().to_string();
         assert!(error.contains(why), "{text}: {error}");
     }
-    let latin1 = record(b"\"caf\xe9\"", Place::of_line(1)).unwrap_err().to_string();
+    let latin1 = record(b"\"caf\xe9\"", Location::of_line(1)).unwrap_err().to_string();
     assert!(latin1.contains("0xe9 is not UTF-8"), "{latin1}");
 }
 
@@ -111,6 +111,6 @@ proptest! {
         drop(writer);
         let line = written.strip_suffix(b"\n").expect("a line");
         prop_assert!(!line.contains(&b'\n'));
-        prop_assert_eq!(record(line, Place::of_line(1)), Ok(InputRecord { record: want, deletes_key }));
+        prop_assert_eq!(record(line, Location::of_line(1)), Ok(InputRecord { record: want, deletes_key }));
     }
 }

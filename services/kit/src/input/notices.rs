@@ -100,7 +100,7 @@ mod tests {
     use super::*;
     use crate::input::{
         record::{Form, parse_separator},
-        scanner::Place,
+        scanner::Location,
     };
 
     fn notices(input: &[u8], encoding: Encoding, separator: Option<&str>) -> Vec<String> {
@@ -108,7 +108,7 @@ mod tests {
         let form = Form::new(Framing::Lines, separator.as_ref().map(Separator::as_bytes), None);
         let mut notices = Notices::new("in".into(), Framing::Lines, encoding, separator);
         for (number, line) in (1..).zip(input.split(|byte| *byte == b'\n')) {
-            notices.check(number, line, &form.record(line, Place::of_line(number)).unwrap());
+            notices.check(number, line, &form.record(line, Location::of_line(number)).unwrap());
         }
         notices.take()
     }

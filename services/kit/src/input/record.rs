@@ -10,7 +10,7 @@ use super::{
     compressed,
     document::{self, KeyField},
     json::{self, JsonError},
-    scanner::Place,
+    scanner::Location,
     split::Framing,
 };
 use crate::output::records::escaped;
@@ -88,11 +88,11 @@ impl Form {
         !matches!(self, Self::Value)
     }
 
-    /// The record for a piece. Errors in JSON have a position, counted from `place`.
+    /// The record for a piece. Errors in JSON have a position, counted from `location`.
     ///
     /// # Errors
     /// Why the piece is not a record.
-    pub fn record(&self, piece: &[u8], place: Place) -> Result<InputRecord, String> {
+    pub fn record(&self, piece: &[u8], location: Location) -> Result<InputRecord, String> {
         let (key, value) = match self {
             Self::Value => (None, piece),
             Self::Keyed { separator, lines } => {
@@ -102,9 +102,9 @@ impl Form {
                 };
                 split_key(text, separator)
             }
-            Self::Json => return json::record(piece, place).map_err(|e| explained(&e, piece)),
+            Self::Json => return json::record(piece, location).map_err(|e| explained(&e, piece)),
             Self::Document(key) => {
-                let record = document::record(piece, place, key.as_ref());
+                let record = document::record(piece, location, key.as_ref());
                 return record.map(on_one_line).map_err(|e| explained(&e, piece));
             }
         };
@@ -151,7 +151,6 @@ fn explained(error: &JsonError, piece: &[u8]) -> String {
 pub struct Separator(Vec<u8>);
 
 impl Separator {
-    /// Its bytes.
     #[must_use]
     pub fn as_bytes(&self) -> &[u8] {
         &self.0
@@ -206,7 +205,7 @@ mod tests {
     use super::*;
 
     fn parsed(framing: Framing, separator: Option<&[u8]>, piece: &[u8]) -> Result<Record, String> {
-        Ok(Form::new(framing, separator, None).record(piece, Place::of_line(1))?.record)
+        Ok(Form::new(framing, separator, None).record(piece, Location::of_line(1))?.record)
     }
 
     fn keyed(framing: Framing, separator: &str, piece: &[u8]) -> (Option<Vec<u8>>, Vec<u8>) {

@@ -10,7 +10,7 @@ use super::encoding::MARK;
 
 /// Where a value begins.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Place {
+pub struct Location {
     /// Its line, from 1.
     pub line: u64,
     /// How many bytes of the line are before it.
@@ -19,7 +19,7 @@ pub struct Place {
     pub element: Option<u64>,
 }
 
-impl Place {
+impl Location {
     /// The beginning of a line.
     #[must_use]
     pub fn of_line(line: u64) -> Self {
@@ -38,7 +38,7 @@ impl Place {
     }
 }
 
-impl fmt::Display for Place {
+impl fmt::Display for Location {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.element {
             Some(number) => write!(f, "line {}, record {number}", self.line),
@@ -66,7 +66,6 @@ enum Expect {
     Element,
     /// A comma, or `]`.
     Comma,
-    /// Nothing.
     End,
 }
 
@@ -81,7 +80,7 @@ pub struct Scanner {
     /// meant as one document.
     ambiguous: bool,
     expect: Expect,
-    place: Place,
+    location: Location,
     values: u64,
     /// The value whose end is being searched for.
     value: Option<Search>,
@@ -96,7 +95,7 @@ impl Scanner {
             divides: true,
             ambiguous: false,
             expect: Expect::Top,
-            place: Place::of_line(1),
+            location: Location::of_line(1),
             values: 0,
             value: None,
         }
@@ -110,8 +109,11 @@ impl Scanner {
 
     /// Where the next value begins.
     #[must_use]
-    pub fn place(&self) -> Place {
-        Place { element: (self.expect != Expect::Top).then_some(self.values + 1), ..self.place }
+    pub fn location(&self) -> Location {
+        Location {
+            element: (self.expect != Expect::Top).then_some(self.values + 1),
+            ..self.location
+        }
     }
 
     /// Moves past what is before the next value, and returns its length.
@@ -132,7 +134,7 @@ impl Scanner {
             };
         }
         let skipped = bytes.len() - rest.len();
-        self.place.pass(&bytes[..skipped]);
+        self.location.pass(&bytes[..skipped]);
         skipped
     }
 
@@ -143,7 +145,7 @@ impl Scanner {
     /// No value can begin here, or the input ends inside an array.
     pub fn find(&mut self, bytes: &[u8], ended: bool) -> Result<Option<usize>, ScanError> {
         use Expect::{Comma, Element, End, First, Top};
-        let (line, column) = (self.place.line, self.place.indent + 1);
+        let (line, column) = (self.location.line, self.location.indent + 1);
         let invalid = |why: &str| {
             Err(ScanError { line, why: format!("invalid JSON: {why} at column {column}") })
         };
@@ -181,7 +183,7 @@ impl Scanner {
             self.ambiguous |= self.documents && !value.starts_with(b"{");
             self.expect = Expect::Comma;
         }
-        self.place.pass(value);
+        self.location.pass(value);
         self.values += 1;
         self.value = None;
     }

@@ -28,8 +28,9 @@ fn documents(input: &[u8], cuts: Vec<usize>) -> Result<Vec<String>, String> {
     let mut splitter = Splitter::new(Pieces(input, cuts, 0), Framing::Documents);
     let mut found = Vec::new();
     while let Some(piece) = splitter.peek().map_err(|error| error.to_string())? {
-        let (piece, place) = (piece.to_vec(), splitter.place());
-        let text = json::checked(&piece, place).map_err(|error| format!("{place}: {error}"))?;
+        let (piece, location) = (piece.to_vec(), splitter.location());
+        let text =
+            json::checked(&piece, location).map_err(|error| format!("{location}: {error}"))?;
         found.push(text.to_owned());
         splitter.advance();
     }

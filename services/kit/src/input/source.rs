@@ -12,7 +12,6 @@ use crate::exit::Failure;
 
 /// An opened input.
 pub struct Source {
-    /// Its bytes.
     pub reader: Box<dyn Read + Send>,
     /// Its length, if it is a regular file, which stdin can be too. Only such an input can be read
     /// again from the start.

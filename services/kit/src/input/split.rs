@@ -2,7 +2,7 @@
 
 use std::io::{self, Read};
 
-use super::scanner::{Place, ScanError, Scanner};
+use super::scanner::{Location, ScanError, Scanner};
 
 /// How an input is divided into records.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]
@@ -185,8 +185,12 @@ impl<R: Read> Splitter<R> {
     }
 
     /// Where the next record begins. Its `line` counts [`Framing::unit`].
-    pub fn place(&self) -> Place {
-        if self.framing.is_json() { self.scanner.place() } else { Place::of_line(self.records + 1) }
+    pub fn location(&self) -> Location {
+        if self.framing.is_json() {
+            self.scanner.location()
+        } else {
+            Location::of_line(self.records + 1)
+        }
     }
 
     /// How the input is divided.
@@ -260,7 +264,7 @@ impl<R: Read> Splitter<R> {
         if waiting.max(promised) > MAX_RECORD_BYTES {
             return Err(SplitError::TooLong {
                 unit: self.framing.unit(),
-                number: self.place().line,
+                number: self.location().line,
             });
         }
         self.buffer.copy_within(self.start.., 0);

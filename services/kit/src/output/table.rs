@@ -20,7 +20,7 @@ pub enum Style {
     Bold,
     /// Everything is fine.
     Good,
-    /// Worth a look.
+    /// Needs attention.
     Warn,
     /// Something is wrong.
     Bad,
@@ -46,7 +46,6 @@ impl Style {
 pub struct Cell {
     /// Its text, one line.
     pub text: String,
-    /// Its style.
     pub style: Style,
 }
 
@@ -69,7 +68,6 @@ enum Row {
     Spanning(Vec<Cell>, Cell),
 }
 
-/// A table.
 pub struct Table {
     columns: Vec<(&'static str, Align)>,
     rows: Vec<Row>,

@@ -1,5 +1,6 @@
-//! A profile names the nodes that there were when it was written. The others are learned from the cluster, and kept in
-//! a file next to it, so that commands work while those nodes are down. The profile itself is never changed.
+//! A profile names the nodes that existed when it was written. The others are learned from the
+//! cluster, and kept in a file next to it, so that commands work while those nodes are down. The
+//! profile itself is never changed.
 
 use std::{
     collections::BTreeSet,
@@ -28,12 +29,12 @@ struct Known {
     /// The profile's endpoints. With others, it may be another cluster.
     listed: Vec<String>,
     members: BTreeSet<String>,
-    /// Those of `listed` that were members once.
+    /// The endpoints in `listed` that have left the cluster.
     removed: BTreeSet<String>,
     asked_ms: u64,
 }
 
-/// See the module.
+/// The members that are remembered for a profile.
 #[derive(Debug)]
 pub struct Members {
     file: PathBuf,
@@ -43,7 +44,8 @@ pub struct Members {
 }
 
 impl Members {
-    /// For the profile in this file, whose endpoints `global` has. A file that can't be used is written anew.
+    /// For the profile in this file, whose endpoints `global` has. A file that can't be used is
+    /// rewritten.
     #[must_use]
     pub fn of(profile: &Path, global: &Global) -> Self {
         let (file, listed) = (profile.with_extension("members.json"), global.endpoints());

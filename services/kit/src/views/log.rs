@@ -22,7 +22,7 @@ pub struct LogView<'a> {
     producers: u64,
     /// As on the command line; null if the log has no level of its own.
     read_level: Option<String>,
-    /// Null if the log gives up nothing by itself.
+    /// Null if the log has no retention limits.
     retention: Option<retention::View>,
 }
 

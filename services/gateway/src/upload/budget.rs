@@ -36,15 +36,15 @@ const RETRY_AFTER_MS: u64 = 1000;
 
 /// Memory for bodies.
 #[derive(Clone)]
-pub struct Room(Arc<Mutex<Ledger>>);
+pub struct Budget(Arc<Mutex<Ledger>>);
 
-impl Default for Room {
+impl Default for Budget {
     fn default() -> Self {
         Self::of(BUDGET_BYTES)
     }
 }
 
-impl Room {
+impl Budget {
     /// With a budget of this many bytes.
     pub(super) fn of(free: usize) -> Self {
         let ledger = Ledger { free, holders: HashMap::new(), outside: None, next_id: 0 };
@@ -99,7 +99,7 @@ impl Ledger {
 
 /// The memory of one request, which is returned when this is dropped.
 pub struct Share {
-    room: Room,
+    budget: Budget,
     /// Assigned when it first needs more than [`FREE_BYTES`].
     id: Option<u64>,
     ended: Arc<Notify>,
@@ -107,8 +107,8 @@ pub struct Share {
 
 impl Share {
     /// Holds nothing yet.
-    pub fn new(room: Room) -> Self {
-        Self { room, id: None, ended: Arc::default() }
+    pub fn new(budget: Budget) -> Self {
+        Self { budget, id: None, ended: Arc::default() }
     }
 
     /// Holds `bytes` in total, which may be fewer than before.
@@ -130,7 +130,7 @@ impl Share {
         if bytes == 0 && self.id.is_none() {
             return Ok(true);
         }
-        let ledger = &mut *self.room.ledger();
+        let ledger = &mut *self.budget.ledger();
         let id = *self.id.get_or_insert_with(|| {
             ledger.next_id += 1;
             let (receiving_since, ended) = (Some(Instant::now()), self.ended.clone());
@@ -171,7 +171,7 @@ impl Share {
     /// It was just taken.
     pub fn arrived(&mut self) -> Result<(), Problem> {
         let Some(id) = self.id else { return Ok(()) };
-        let mut ledger = self.room.ledger();
+        let mut ledger = self.budget.ledger();
         if ledger.outside != Some(id) {
             ledger.holders.get_mut(&id).ok_or_else(too_slow)?.receiving_since = None;
         }
@@ -182,7 +182,7 @@ impl Share {
 impl Drop for Share {
     fn drop(&mut self) {
         let Some(id) = self.id else { return };
-        let mut ledger = self.room.ledger();
+        let mut ledger = self.budget.ledger();
         ledger.remove(id);
         ledger.outside.take_if(|outside| *outside == id);
     }
