@@ -1,18 +1,18 @@
-//! The client SDK, set up from the global options, and its errors as messages for people.
+//! The client SDK, set up from the global options.
 
+mod errors;
 mod waiting;
 
 use std::time::Duration;
 
 pub use waiting::Explainer;
 
-use quorate_client::{Client, ClientBuilder, Effect, Endpoint, Error, ErrorKind, Waiting};
+use quorate_client::{Client, ClientBuilder, Endpoint, Waiting};
 
 use crate::{
-    detail::Detail,
-    exit::{Exit, Failure},
+    exit::Failure,
     options::Global,
-    output::{self, Output, units},
+    output::{self, Output},
 };
 
 /// A client for the cluster in the global options. It connects when it is first used. If a request
@@ -81,191 +81,4 @@ pub fn short(address: &str) -> &str {
 #[must_use]
 pub fn plain(message: &str) -> String {
     output::without_error_numbers(message.trim_start_matches("tcp connect error: "))
-}
-
-impl From<Error> for Failure {
-    fn from(error: Error) -> Self {
-        let mut what = plain(error.message());
-        // The address matters only if the problem is that node or the way to it.
-        if let (true, Some(endpoint)) = (is_about_nodes(error.kind()), error.endpoint()) {
-            what = format!("{}: {what}", short(endpoint));
-        }
-        let exit = match error.effect() {
-            Effect::None => Exit::Refused,
-            Effect::Applied | Effect::Unknown => Exit::Unknown,
-        };
-        let advice = match error.effect() {
-            Effect::Unknown => Some(
-                "it may have taken effect, or may still; check before you repeat it, for instance with \
-                 quorate log describe or quorate read --last 3"
-                    .to_owned(),
-            ),
-            Effect::None | Effect::Applied => advice(&error),
-        };
-        Self { what, advice, exit, detail: Detail::from(&error) }
-    }
-}
-
-fn is_about_nodes(kind: ErrorKind) -> bool {
-    matches!(
-        kind,
-        ErrorKind::Unavailable
-            | ErrorKind::Deadline
-            | ErrorKind::NotLeader
-            | ErrorKind::ShuttingDown
-            | ErrorKind::ResourceExhausted
-            | ErrorKind::Corrupt
-            | ErrorKind::Internal
-            | ErrorKind::Unsupported
-            | ErrorKind::TooStale
-    )
-}
-
-/// What to do about a connection that ended before the first answer. Both ends report in their libraries'
-/// words what they expected.
-fn connection_advice(message: &str) -> Option<&'static str> {
-    let known = [
-        (
-            "InvalidContentType",
-            "the node does not speak TLS there: use http://, or set tls.certificate",
-        ),
-        (
-            "invalid peer certificate",
-            "--ca has to name the ca.pem of the authority that issued the node's certificate",
-        ),
-        (
-            "received fatal alert",
-            "the node refuses this client's certificate; quorate cert check FILE shows what is wrong",
-        ),
-        (
-            "connection reset",
-            "if the node accepts only TLS, add --ca FILE; quorate status shows which nodes answer",
-        ),
-    ];
-    known.iter().find(|(text, _)| message.contains(text)).map(|(_, advice)| *advice)
-}
-
-/// What the user can do; `None` if the message is enough.
-fn advice(error: &Error) -> Option<String> {
-    if error.kind() == ErrorKind::Unavailable
-        && let Some(advice) = connection_advice(error.message())
-    {
-        return Some(advice.to_owned());
-    }
-    Some(match error.kind() {
-        ErrorKind::NotAuthenticated => {
-            "name a certificate with --certificate and --key, or a token with --token-file".into()
-        }
-        ErrorKind::NotAllowed => {
-            "quorate access explain shows what is allowed; an administrator can allow more with \
-             quorate access add"
-                .into()
-        }
-        ErrorKind::LogNotFound => {
-            "quorate log list shows the existing logs, quorate log create creates one".into()
-        }
-        ErrorKind::LogExists => "choose another name, or add --if-absent to accept the existing log".into(),
-        ErrorKind::Fenced => {
-            "another writer has taken over; to take over again, run quorate fence LOG and append with \
-             --writer-epoch and the epoch that it prints"
-                .into()
-        }
-        ErrorKind::EpochNotGranted => "use the epoch that quorate fence LOG prints".into(),
-        ErrorKind::OffsetMismatch => format!(
-            "another writer has appended; read its records, and append with --expected-offset {} if \
-             that is still right",
-            error.next_offset()?
-        ),
-        ErrorKind::OutOfRange => "to wait for new records, use quorate tail".into(),
-        ErrorKind::Trimmed => format!("start with --from {}", error.start_offset()?),
-        ErrorKind::LogRecreated => {
-            "the log was deleted, and there is a new one of that name; the old one's offsets, writer \
-             epochs and producers don't apply to it"
-                .into()
-        }
-        _ if error.no_leader() => {
-            "quorate status shows which nodes answer; more than half of the nodes must run"
-                .into()
-        }
-        // The node is reachable but slow. If it is the leader, it may have lost contact with the
-        // others.
-        ErrorKind::Deadline if error.attempts().iter().all(|e| e.kind() == ErrorKind::Deadline) => {
-            "quorate status shows which nodes answer; if more than half do, allow more time with --timeout"
-                .into()
-        }
-        ErrorKind::Unavailable
-        | ErrorKind::Deadline
-        | ErrorKind::NotLeader
-        | ErrorKind::ShuttingDown => {
-            "quorate status shows which nodes answer; check the addresses in --endpoints".into()
-        }
-        ErrorKind::ResourceExhausted => "the node is busy; try again later, or append more slowly (--rate)".into(),
-        ErrorKind::TooStale => match error.age() {
-            Some(age) => format!("its data is up to {} old; accept that, or read from another node", units::duration(age)),
-            None => "read from another node".into(),
-        },
-        ErrorKind::Corrupt => "quorate verify --deep shows which replica is damaged; the others have the data".into(),
-        ErrorKind::LogFull => {
-            "raise the limit with quorate log retention LOG --update --max-records N (or --max-bytes); a queue \
-             also needs --trim-acknowledged, and quorate cursor list LOG shows which cursor keeps it full"
-                .into()
-        }
-        ErrorKind::CursorNotFound => "quorate cursor list LOG shows the existing cursors".into(),
-        ErrorKind::BadPosition => "read without a position".into(),
-        _ => return None,
-    })
-}
-
-#[cfg(test)]
-mod tests {
-    use quorate_proto::v1 as wire;
-
-    use super::*;
-
-    fn failure(detail: wire::ErrorDetail) -> Failure {
-        Error::from_detail(detail).into()
-    }
-
-    fn detail(kind: wire::ErrorKind, effect: wire::Effect) -> wire::ErrorDetail {
-        wire::ErrorDetail {
-            kind: kind.into(),
-            effect: effect.into(),
-            message: "so it is".into(),
-            next_offset: Some(7),
-            ..Default::default()
-        }
-    }
-
-    #[test]
-    fn the_exit_code_follows_the_effect() {
-        use wire::{Effect as E, ErrorKind as K};
-        let table = [
-            (K::LogNotFound, E::None, Exit::Refused),
-            (K::Unavailable, E::None, Exit::Refused),
-            (K::Unavailable, E::Unknown, Exit::Unknown),
-            (K::SequenceStale, E::Applied, Exit::Unknown),
-            (K::Internal, E::Unspecified, Exit::Unknown),
-        ];
-        for (kind, effect, exit) in table {
-            assert_eq!(failure(detail(kind, effect)).exit, exit, "{kind:?} {effect:?}");
-        }
-    }
-
-    #[test]
-    fn plain_words() {
-        let table = [
-            ("tcp connect error: Connection refused (os error 111)", "Connection refused"),
-            ("so it is", "so it is"),
-        ];
-        for (message, want) in table {
-            assert_eq!(plain(message), want);
-        }
-    }
-
-    #[test]
-    fn the_advice_has_the_numbers() {
-        let f = failure(detail(wire::ErrorKind::OffsetMismatch, wire::Effect::None));
-        assert_eq!(f.what, "so it is");
-        assert!(f.advice.is_some_and(|advice| advice.contains("--expected-offset 7")));
-    }
 }
