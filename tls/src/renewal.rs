@@ -2,13 +2,12 @@
 
 use std::{
     sync::{
-        Arc,
+        Arc, Mutex, PoisonError, RwLock,
         atomic::{AtomicU64, Ordering},
     },
     time::Duration,
 };
 
-use parking_lot::{Mutex, RwLock};
 use rustls::{
     CertificateError,
     pki_types::{CertificateDer, UnixTime},
@@ -74,13 +73,13 @@ impl Renewal {
     /// What is in force.
     #[must_use]
     pub fn current(&self) -> Arc<Material> {
-        self.current.read().clone()
+        self.current.read().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
     /// Why the files are not in force, if so.
     #[must_use]
     pub fn refused(&self) -> Option<Unusable> {
-        self.refused.lock().clone()
+        self.refused.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
     /// Compares the files with what is in force, by content. Files that were refused are tried again, because a
@@ -96,12 +95,12 @@ impl Renewal {
     /// The same for a caller that waits for the answer: content that can't be used is reported again.
     pub fn look_again(&self) -> Found {
         let read = self.read();
-        let mut refused = self.refused.lock();
+        let mut refused = self.refused.lock().unwrap_or_else(PoisonError::into_inner);
         *refused = read.as_ref().err().cloned();
         match read {
             Ok(None) => Found::Nothing,
             Ok(Some(new)) => {
-                *self.current.write() = Arc::new(new);
+                *self.current.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(new);
                 self.changes.fetch_add(1, Ordering::Release);
                 Found::New
             }
