@@ -153,7 +153,7 @@ stage_browser() {
 }
 
 # The script exits with 77 after it has reported a skip.
-check_packages() { "$@" cluster/packages/check.sh --full || (($? == 77)); }
+check_packages() { "$@" deploy/packages/check.sh --full || (($? == 77)); }
 
 stage_packages() { check_packages with_programs; }
 
@@ -189,7 +189,7 @@ stage_upgrades() {
 
 # The programs of the packages, under faults and as packages.
 stage_dist() {
-  (unset RUSTFLAGS && cluster/package.sh --fast tarball)
+  (unset RUSTFLAGS && deploy/package.sh --fast tarball)
   build_tests
   QUORATE_NODE_BIN=$TARGET_DIR/dist/quorate-node fault_suite ci
   check_packages env QUORATE_BIN_DIR="$TARGET_DIR/dist"

@@ -9,7 +9,7 @@ trap 'rm -rf "$cache"' EXIT
 
 types() { mypy --config-file "$settings" --cache-dir "$cache" "$@"; }
 
-cluster=(../../cluster/manual.py ../../cluster/observe/page ../../cluster/packages/check)
+cluster=(../../cluster/manual.py ../../cluster/observe/page ../../deploy/packages/check)
 ruff format --no-cache --config "$settings" --check . ../conformance ../bench "${cluster[@]}"
 ruff check --no-cache --config "$settings" --quiet . ../conformance ../bench "${cluster[@]}"
 python3 make_sync.py --check

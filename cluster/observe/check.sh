@@ -40,7 +40,7 @@ if ! command -v promtool >/dev/null; then
   exit 0
 fi
 
-cd "$ROOT/cluster/observe"
+cd "$ROOT/deploy/observe"
 promtool check rules quorate.rules.yml
 promtool test rules rules_test.yml
 good "the alert rules are valid, and fire when they should"

@@ -1,4 +1,4 @@
-//! The alert rules and the Grafana board in `cluster/observe/` ask only for what a node reports: a
+//! The alert rules and the Grafana board in `deploy/observe/` ask only for what a node reports: a
 //! misspelled metric, label or value has no series, so its alert would stay silent.
 //!
 //! `cluster/observe/check.sh` tests when the alerts fire.
@@ -8,9 +8,9 @@ use std::{collections::BTreeSet, fs, path::Path};
 use quorate_raft_node::observe::metrics::Name;
 use serde_json::Value;
 
-const RULES: &str = include_str!("../../cluster/observe/quorate.rules.yml");
-const RULES_TEST: &str = include_str!("../../cluster/observe/rules_test.yml");
-const BOARD: &str = include_str!("../../cluster/observe/grafana.json");
+const RULES: &str = include_str!("../../deploy/observe/quorate.rules.yml");
+const RULES_TEST: &str = include_str!("../../deploy/observe/rules_test.yml");
+const BOARD: &str = include_str!("../../deploy/observe/grafana.json");
 const PAGE: &str = include_str!("../../docs/reference/alerts.md");
 
 /// Made by Prometheus itself.

@@ -296,7 +296,7 @@ fn the_allocator_has_the_settings_of_the_node() {
 
 #[test]
 fn the_systemd_unit_restarts_only_where_a_restart_helps() {
-    let unit = include_str!("../../cluster/systemd/quorate-node@.service");
+    let unit = include_str!("../../deploy/systemd/quorate-node@.service");
     let setting = |name: &str| -> Vec<&str> {
         unit.lines().filter_map(|line| line.strip_prefix(name)?.strip_prefix('=')).collect()
     };

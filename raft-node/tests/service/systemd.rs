@@ -1,4 +1,4 @@
-//! What a node reports to systemd. `cluster/packages/check.sh` runs it under the real one.
+//! What a node reports to systemd. `deploy/packages/check.sh` runs it under the real one.
 
 use std::{fs, os::unix::net::UnixDatagram, time::Duration};
 
@@ -94,6 +94,6 @@ fn the_watchdog_is_fed_while_consensus_runs_even_without_a_quorum() {
 
 #[test]
 fn the_unit_lets_a_node_write_where_init_puts_its_files() {
-    let unit = include_str!("../../../cluster/systemd/quorate-node@.service");
+    let unit = include_str!("../../../deploy/systemd/quorate-node@.service");
     assert!(unit.lines().any(|line| line == "ReadWritePaths=-/etc/quorate"));
 }

@@ -3,9 +3,9 @@
 # need, and neither a shell nor a package manager.
 set -euo pipefail
 # shellcheck source=cluster/lib.sh
-source "$(dirname "${BASH_SOURCE[0]}")/../../lib.sh"
+source "$(dirname "${BASH_SOURCE[0]}")/../../../cluster/lib.sh"
 
-(($# == 4)) || die "cluster/package.sh calls this" "cluster/package.sh image"
+(($# == 4)) || die "deploy/package.sh calls this" "deploy/package.sh image"
 version=$1 programs=$2 out=$3 level=$4
 # Not one that a machine is likely to have for somebody else.
 USER_ID=10001

@@ -2,13 +2,13 @@
 # Builds the packages: for Debian, a tarball, a container image and a Helm chart.
 set -euo pipefail
 # shellcheck source=cluster/lib.sh
-source "$(dirname "${BASH_SOURCE[0]}")/lib.sh"
-PACKAGES=$ROOT/cluster/packages
+source "$(dirname "${BASH_SOURCE[0]}")/../cluster/lib.sh"
+PACKAGES=$ROOT/deploy/packages
 PARTS=(debian tarball image chart)
 
 usage() {
   cat <<'TEXT'
-Usage: cluster/package.sh [--bin-dir DIR] [--out DIR] [--fast] [PART...]
+Usage: deploy/package.sh [--bin-dir DIR] [--out DIR] [--fast] [PART...]
 
 Builds Quorate for production and makes its packages in target/packages. PART is debian, tarball, image or
 chart; without one, all are made.
@@ -110,21 +110,21 @@ make_debian() {
   manual_pages "$root/usr/share"
   install -D "$stage/bin/quorate" "$root/usr/bin/quorate"
   debian_unit "$root" quorate-gateway.service
-  install -Dm644 "$ROOT/cluster/systemd/quorate-gateway.env" "$root/etc/default/quorate-gateway"
+  install -Dm644 "$ROOT/deploy/systemd/quorate-gateway.env" "$root/etc/default/quorate-gateway"
   debian_package quorate
 
   root=$stage/debian/quorate-server
   install -D "$stage/bin/quorate-node" "$root/usr/bin/quorate-node"
   debian_unit "$root" quorate-node@.service
   install -Dm644 "$PACKAGES/debian/needrestart.conf" "$root/etc/needrestart/conf.d/quorate.conf"
-  install -Dm644 -t "$root/usr/share/quorate" "$ROOT"/cluster/observe/{quorate.rules.yml,grafana.json}
+  install -Dm644 -t "$root/usr/share/quorate" "$ROOT"/deploy/observe/{quorate.rules.yml,grafana.json}
   debian_package quorate-server
 }
 
 # debian_unit ROOT NAME
 debian_unit() {
   install -d "$1/usr/lib/systemd/system"
-  sed 's:/usr/local/bin/:/usr/bin/:' "$ROOT/cluster/systemd/$2" >"$1/usr/lib/systemd/system/$2"
+  sed 's:/usr/local/bin/:/usr/bin/:' "$ROOT/deploy/systemd/$2" >"$1/usr/lib/systemd/system/$2"
 }
 
 # debian_package NAME: packs $stage/debian/NAME with the control files of this name.
@@ -156,9 +156,9 @@ make_tarball() {
   install -Dt "$root/bin" "$stage/bin/"*
   completions "$root/share"
   manual_pages "$root/share"
-  install -Dm644 -t "$root/systemd" "$ROOT"/cluster/systemd/*.service
-  install -Dm644 "$ROOT/cluster/systemd/quorate-gateway.env" "$root/default/quorate-gateway"
-  install -Dm644 -t "$root/observe" "$ROOT"/cluster/observe/{quorate.rules.yml,grafana.json}
+  install -Dm644 -t "$root/systemd" "$ROOT"/deploy/systemd/*.service
+  install -Dm644 "$ROOT/deploy/systemd/quorate-gateway.env" "$root/default/quorate-gateway"
+  install -Dm644 -t "$root/observe" "$ROOT"/deploy/observe/{quorate.rules.yml,grafana.json}
   install -Dm644 -t "$root/compose" "$PACKAGES"/compose/*
   sed -i 's:\.\./\.\./observe/:../observe/:' "$root/compose/compose.yaml"
   install -m644 -t "$root" "$ROOT/LICENSE"

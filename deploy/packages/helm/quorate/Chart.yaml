@@ -2,7 +2,7 @@ apiVersion: v2
 name: quorate
 description: A replicated log service
 type: application
-# cluster/package.sh writes the release into both.
+# deploy/package.sh writes the release into both.
 version: 0.0.0
 appVersion: 0.0.0
 kubeVersion: ">=1.25.0-0"

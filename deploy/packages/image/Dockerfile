@@ -1,6 +1,6 @@
 # The image for those who want to build it with Docker, or on a base of their own. From the tarball of
-# cluster/package.sh:
-#   docker build -t quorate -f cluster/packages/image/Dockerfile target/packages
+# deploy/package.sh:
+#   docker build -t quorate -f deploy/packages/image/Dockerfile target/packages
 FROM debian:12-slim AS files
 ADD quorate-*-linux-*.tar.gz /
 RUN mv /quorate-*-linux-* /quorate && mkdir -m 0750 /data

@@ -2,12 +2,12 @@
 # Makes the packages from programs that exist already, and uses each as an operator would.
 set -euo pipefail
 # shellcheck source=cluster/lib.sh
-source "$(dirname "${BASH_SOURCE[0]}")/../lib.sh"
-HERE=$ROOT/cluster/packages
+source "$(dirname "${BASH_SOURCE[0]}")/../../cluster/lib.sh"
+HERE=$ROOT/deploy/packages
 
 usage() {
   cat <<'TEXT'
-Usage: cluster/packages/check.sh [--full]
+Usage: deploy/packages/check.sh [--full]
 
 Packs quorate and quorate-node from target/release, or from QUORATE_BIN_DIR; target/dist has those of a release.
 Boots a bare Debian in a folder, installs the Debian packages there, runs a node and the gateway, upgrades, purges
@@ -239,7 +239,7 @@ if ! install_tools >"$work/log" 2>&1; then
 fi
 make_tree >"$work/tree.log" 2>&1 &
 tree=$!
-"$ROOT/cluster/package.sh" --bin-dir "$BIN_DIR" --out "$out" --fast
+"$ROOT/deploy/package.sh" --bin-dir "$BIN_DIR" --out "$out" --fast
 title "Using them"
 check_tarball
 check_chart_and_image

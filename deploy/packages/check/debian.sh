@@ -56,7 +56,7 @@ quorate log create orders >/dev/null
 echo 'first order' | quorate append orders >/dev/null
 systemctl reload quorate-node@node || fail "reload"
 
-# shellcheck source=cluster/packages/check/debian-gateway.sh
+# shellcheck source=deploy/packages/check/debian-gateway.sh
 source /packages/debian-gateway.sh
 
 step "an upgrade leaves the node and the gateway running, and keeps the gateway's settings"
@@ -81,6 +81,6 @@ apply dpkg --install /packages/*.deb
 apply systemctl enable --now quorate-node@node
 answers
 has_both_records
-# shellcheck source=cluster/packages/check/debian-cluster.sh
+# shellcheck source=deploy/packages/check/debian-cluster.sh
 [[ ${1:-} != --full ]] || source /packages/debian-cluster.sh
 echo passed
