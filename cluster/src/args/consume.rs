@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use clap::Args;
 use quorate_client::CursorPlace;
-use quorate_kit::output::units;
+use quorate_kit::output::{records::Show, units};
 
-use super::{Show, cursor::parse_place};
+use super::cursor::parse_place;
 
 const CONSUME_HELP: &str = "\
 Examples:

@@ -12,10 +12,10 @@ use quorate_kit::{
         units,
     },
     sdk,
+    views::log::level,
 };
 use quorate_proto::v1::{ReadMethod, Role};
 
-use super::logs::level;
 use crate::args::{ReadArgs, TailArgs};
 
 /// Runs `quorate read`.

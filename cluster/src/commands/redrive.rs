@@ -12,11 +12,11 @@ use quorate_kit::{
     input::record::InputRecord,
     options::Global,
     output::{Output, progress::Progress, units},
-    sdk,
+    sdk, views,
 };
 use serde_json::json;
 
-use super::{consume::worker_name, cursors};
+use super::consume::worker_name;
 use crate::args::RedriveArgs;
 
 const CURSOR: &str = "redrive";
@@ -83,7 +83,7 @@ async fn begin(
     args: &RedriveArgs,
 ) -> Result<(u64, Option<Acknowledgement>), Failure> {
     if args.dry_run {
-        let cursor = cursors::find(client, &args.log, CURSOR).await?;
+        let cursor = views::cursor::find(client, &args.log, CURSOR).await?;
         return Ok((cursor.map_or(0, |cursor| cursor.offset), None));
     }
     let create = Some((CursorMode::Ordered, CursorPlace::Oldest));

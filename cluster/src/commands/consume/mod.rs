@@ -28,12 +28,11 @@ use quorate_kit::{
         records::{RecordWriter, Show},
         units,
     },
-    sdk,
+    sdk, views,
 };
 
 pub use self::variables::key_file_variable;
 use self::worker::Worker;
-use super::cursors;
 use crate::args::ConsumeArgs;
 
 /// Stands for the value in the command's arguments.
@@ -53,22 +52,22 @@ pub async fn run(args: &ConsumeArgs, global: &Global, output: Output) -> Result<
         return Err(Failure::usage(what));
     }
     // Listens from here on, so that a signal during the first claim does not leave it behind.
-    let mut interrupt = std::pin::pin!(interrupt());
+    let mut signal = std::pin::pin!(interrupt());
     let mut consumer = tokio::select! {
         biased;
-        interrupted = &mut interrupt => return Err(interrupted),
+        interrupted = &mut signal => return Err(interrupted),
         opened = open(args, global, output) => opened?,
     };
     let ended = if args.command.is_empty() {
         tokio::select! {
             ended = print(args, &mut consumer, output) => ended,
-            interrupted = interrupt => Err(interrupted),
+            interrupted = signal => Err(interrupted),
         }
     } else {
         let mut worker = Worker::new(args, &mut consumer, output);
         let ended = tokio::select! {
             biased;
-            interrupted = interrupt => Err(interrupted),
+            interrupted = signal => Err(interrupted),
             ended = worker.work() => ended,
         };
         worker.finish().await;
@@ -104,7 +103,7 @@ async fn open(args: &ConsumeArgs, global: &Global, output: Output) -> Result<Con
             output.note(&line);
         }
     })?;
-    let mode = cursors::find(&client, log, cursor).await?.as_ref().map(CursorMode::of);
+    let mode = views::cursor::find(&client, log, cursor).await?.as_ref().map(CursorMode::of);
     let worker = args.worker.clone().unwrap_or_else(worker_name);
     let mut consume = client.consume(log, cursor).worker(&worker).lease(args.lease);
     consume = consume.start_at(args.start).on_missed(move |missed| {

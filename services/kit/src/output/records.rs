@@ -201,7 +201,6 @@ pub fn escaped(bytes: &[u8]) -> String {
 
 #[cfg(test)]
 mod tests {
-    use clap::ValueEnum;
     use quorate_client::Record;
 
     use super::*;
