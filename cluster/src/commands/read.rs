@@ -2,7 +2,6 @@
 
 use quorate_client::{ReadHeader, TailEvent};
 use quorate_kit::{
-    consistency::Consistency,
     exit::Failure,
     options::Global,
     output::{
