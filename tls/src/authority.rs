@@ -41,7 +41,7 @@ pub enum AuthorityError {
     Request(rustls::pki_types::pem::Error),
 }
 
-/// Two PEM texts that must be given together.
+/// Two PEM texts that belong together.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Issued {
     /// The certificate; public.

@@ -178,7 +178,7 @@ impl Material {
 
 fn bytes_of(file: &Path) -> io::Result<Vec<u8>> {
     if fs::metadata(file)?.len() > MAX_FILE_BYTES {
-        return Err(io::Error::other("it is larger than 1 MiB, and so no PEM file"));
+        return Err(io::Error::other("it is larger than 1 MiB, too large for a PEM file"));
     }
     fs::read(file)
 }
@@ -241,7 +241,7 @@ fn nothing(text: &[u8], wanted: &str) -> String {
         Some(_) => {
             format!("it holds no block -----BEGIN {wanted}-----: is it another file's content?")
         }
-        None => format!("it is no PEM file: there is no line -----BEGIN {wanted}-----"),
+        None => format!("it is not a PEM file: there is no line -----BEGIN {wanted}-----"),
     }
 }
 
@@ -278,7 +278,7 @@ fn trust(
     let facts = facts.map_err(|why| unusable(file, why))?;
     if let Some(leaf) = facts.iter().find(|certificate| !certificate.is_authority) {
         let problem = format!(
-            "the certificate of {:?} is no authority's: it can't have issued others",
+            "the certificate of {:?} is not a CA certificate: it can't have issued others",
             leaf.subject
         );
         return Err(unusable(file, problem));
@@ -296,8 +296,8 @@ fn own(
 ) -> Result<Own, Unusable> {
     let chain = certificates(certificate_file, certificate)?;
     if says(key, "ENCRYPTED") {
-        let problem = "the key is protected by a passphrase, which nobody is there to type; \
-                       `openssl pkey -in FILE -out NEW` writes it without";
+        let problem = "the key is protected by a passphrase, which is not supported; \
+                       `openssl pkey -in FILE -out NEW` removes it";
         return Err(unusable(key_file, problem));
     }
     let parsed = PrivateKeyDer::from_pem_slice(key)

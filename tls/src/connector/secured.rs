@@ -14,7 +14,7 @@ use tokio_rustls::client::TlsStream;
 
 use crate::{renewal::Revocation, trust::Usage};
 
-/// The members that are remembered for a profile. It is checked before anything is sent.
+/// See the module. It is checked before anything is sent.
 pub struct Secured {
     pub(super) stream: TlsStream<TcpStream>,
     pub(super) revocation: Option<Revocation>,
