@@ -59,7 +59,7 @@ class Claimed:
     """A claim with the same attempt returns the same records, with a new lease."""
     handed: list[Handed]
     holder: str | None
-    """Who has records of this cursor, if this worker gets none."""
+    """A worker that has records of this cursor, if this worker gets none."""
     retry_after: float | None
     """Seconds after which there may be something to claim, even without new records."""
     next_offset: int
