@@ -24,6 +24,7 @@ pub struct GatewayArgs {
     pub listen: SocketAddr,
     /// Accept requests from web pages from this origin, such as https://app.example.com; can be
     /// repeated. Without it, browsers can use the gateway only from pages of its own address
+    #[allow(rustdoc::bare_urls, reason = "this is a help text")]
     #[arg(long = "allow-origin", value_name = "ORIGIN", value_parser = origins::parse)]
     pub allowed_origins: Vec<Origin>,
     /// Refuse callers that send no token
