@@ -8,8 +8,8 @@
 //! | log      | `L` name                                                        | [`crate::values::LogMeta`]   |
 //! | name     | `N` incarnation                                                 | the log's name               |
 //! | batch    | `B` incarnation, last offset, timestamp, bytes before           | part ([`crate::entry`])      |
-//! | producer | `P` incarnation, producer id                                    | [`crate::dedupe`] head       |
-//! | chunk    | `Q` incarnation, producer id, slot u8                           | [`crate::dedupe`] chunk      |
+//! | producer | `P` incarnation, producer id                                    | [`crate::producers`] head       |
+//! | chunk    | `Q` incarnation, producer id, slot u8                           | [`crate::producers`] chunk      |
 //! | expiry   | `X` incarnation, bucket, producer id                            | empty                        |
 //! | mark     | `D` log index                                                   | [`crate::values::DigestMark`]|
 //! | term     | `T` log index of the first entry of a term                      | the term, u64 big-endian     |
