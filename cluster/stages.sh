@@ -72,6 +72,7 @@ stage_lints() {
 stage_build() { build_tests; }
 
 stage_rust() {
+  apt_install ip:iproute2 nft:nftables || warn "tests of network faults need iproute2 and nftables, and will be skipped"
   build_tests
   if ((${#cargo_arguments[@]})); then
     local packages=(--workspace)
