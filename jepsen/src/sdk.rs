@@ -168,7 +168,14 @@ impl Client {
         };
         let wrong = match tokio::time::timeout(TIMEOUT, answer).await {
             Ok(Ok(Some(line))) => {
-                return serde_json::from_str(&line).with_context(|| format!("the answer {line}"));
+                let said = serde_json::from_str(&line).and_then(|mut answer: Value| {
+                    // Reads also report what they have skipped, and this workload trims nothing.
+                    if let Some(fields) = answer.as_object_mut() {
+                        fields.retain(|name, value| name != "gaps" || value[0] != Value::Null);
+                    }
+                    serde_json::from_value(answer)
+                });
+                return said.with_context(|| format!("the answer {line}"));
             }
             Ok(_) => "has ended; clients.log may say why".to_owned(),
             Err(_) => format!("has not answered within {TIMEOUT:?}"),
