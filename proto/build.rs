@@ -4,8 +4,12 @@ use std::{env, error::Error, fs, path::PathBuf};
 
 use prost::Message;
 
-const FILES: [&str; 3] =
-    ["quorate/v1/log.proto", "quorate/admin/v1/admin.proto", "quorate/raft/v1/peer.proto"];
+const FILES: [&str; 4] = [
+    "quorate/v1/log.proto",
+    "quorate/admin/v1/admin.proto",
+    "quorate/copy/v1/copy.proto",
+    "quorate/raft/v1/peer.proto",
+];
 
 fn main() -> Result<(), Box<dyn Error>> {
     println!("cargo:rerun-if-changed=proto");

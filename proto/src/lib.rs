@@ -1,7 +1,7 @@
 //! The wire protocol: generated code, and the meaning of each kind of error.
 //!
-//! [`v1`] is the API for clients, [`admin`] the API for operators, and [`raft`] the protocol between
-//! nodes. They are documented in the `.proto` files in `proto/proto/`. [`refusals`] has, for each kind of
+//! [`v1`] is the API for clients, [`admin`] the API for operators, [`copy`] the API for archives, and [`raft`] the
+//! protocol between nodes. They are documented in the `.proto` files in `proto/proto/`. [`refusals`] has, for each kind of
 //! error, its gRPC code, whether to retry, and its effect.
 #![warn(missing_docs)]
 #![allow(clippy::doc_lazy_continuation, clippy::large_enum_variant)]
@@ -9,6 +9,7 @@
 pub mod alarms;
 mod codec;
 pub mod refusals;
+pub mod route;
 
 /// `quorate.v1`: the client API.
 #[allow(missing_docs, reason = "generated")]
@@ -22,6 +23,15 @@ pub mod admin {
     /// First version.
     pub mod v1 {
         tonic::include_proto!("quorate.admin.v1");
+    }
+}
+
+/// `quorate.copy.v1`: copies of logs, for archives.
+#[allow(missing_docs, reason = "generated")]
+pub mod copy {
+    /// First version.
+    pub mod v1 {
+        tonic::include_proto!("quorate.copy.v1");
     }
 }
 

@@ -19,7 +19,7 @@ pub struct Refusal {
 }
 
 /// One for each kind of error, in the order of their numbers.
-pub const REFUSALS: [Refusal; 34] = {
+pub const REFUSALS: [Refusal; 35] = {
     use Code::{
         Aborted, AlreadyExists, DataLoss, DeadlineExceeded, FailedPrecondition, InvalidArgument,
         NotFound, PermissionDenied, ResourceExhausted, Unauthenticated, Unavailable, Unimplemented,
@@ -63,6 +63,7 @@ pub const REFUSALS: [Refusal; 34] = {
         refusal(Kind::AlreadyAcknowledged, FailedPrecondition, false, Applied),
         refusal(Kind::QuotaExceeded, ResourceExhausted, false, None),
         refusal(Kind::StorageFull, ResourceExhausted, false, None),
+        refusal(Kind::ReadOnly, FailedPrecondition, false, None),
     ]
 };
 

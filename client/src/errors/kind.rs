@@ -87,6 +87,8 @@ pub enum ErrorKind {
     QuotaExceeded,
     /// The disks of the leader or of too many nodes are nearly full.
     StorageFull,
+    /// The log is being restored. Until that is finished, it can only be read or deleted.
+    ReadOnly,
 }
 
 /// Conversions to and from the protocol. They don't compile if a kind exists on one side only.
@@ -114,7 +116,7 @@ same_as_on_the_wire! {
     SequenceStale SequenceReused ProducerUnknown TooManyProducers Trimmed OutOfRange CrossGroup
     NotLeader Unavailable ResourceExhausted TooStale BadPosition Deadline ShuttingDown Corrupt
     Unsupported Internal NotAuthenticated NotAllowed Conflict LogFull
-    CursorNotFound ClaimLost AlreadyAcknowledged QuotaExceeded StorageFull
+    CursorNotFound ClaimLost AlreadyAcknowledged QuotaExceeded StorageFull ReadOnly
 }
 
 impl ErrorKind {
