@@ -10,6 +10,8 @@ use std::{
 
 use rocksdb::WriteBatch;
 
+#[cfg(test)]
+use super::tests::copying::{Point, reached};
 use super::{
     Linked, OpenSpans,
     spans::{self, Row},
@@ -113,6 +115,8 @@ impl Store {
         let (view, added) = {
             let _writer = self.writer.lock();
             let added = self.segments.lock().linked[&name].added;
+            #[cfg(test)]
+            reached(Point::View);
             (self.frozen(), added)
         };
         let failed = error::view(&self.dir);
@@ -123,9 +127,13 @@ impl Store {
             if is_live()? && self.may_stall() {
                 return Ok(false);
             }
+            #[cfg(test)]
+            reached(Point::Read);
             let _writer = self.writer.lock();
             // A batch that was trimmed meanwhile must not come back.
             if is_live()? {
+                #[cfg(test)]
+                reached(Point::Write);
                 self.db.put_opt(&row.key, part, &self.unlogged).map_err(error::rocks(&self.dir))?;
             }
         }
