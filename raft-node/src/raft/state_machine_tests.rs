@@ -1,6 +1,8 @@
-use std::thread;
+use std::{thread, time::Instant};
 
+use openraft::{EntryPayload, storage::RaftStateMachine};
 use quorate_state_machine::{
+    apply::ApplyItem,
     batch::{RecordRef, encode},
     command::{AppendPart, Command, MarkDigest, RaiseLevel, Retain, TrimLog},
     entry::EntryBuilder,
@@ -10,8 +12,14 @@ use quorate_state_machine::{
 };
 use tempfile::TempDir;
 
-use super::*;
-use crate::raft::types::{EntryData, alias::Entry};
+use super::{reads::Reads, *};
+use crate::raft::{
+    snapshot_data::SnapshotDir,
+    types::{
+        EntryData,
+        alias::{Entry, SnapshotMeta},
+    },
+};
 
 fn open(dir: &Path) -> Arc<GroupState> {
     let options = StoreOptions::new(1 << 20, 1 << 20, Compression::None);
