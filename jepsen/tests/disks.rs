@@ -6,10 +6,10 @@ use std::process::ExitStatus;
 
 use anyhow::{Context as _, Result, ensure};
 use quorate_jepsen::{
-    cluster::{Settings, TIMEOUT},
-    disk::{Fault, FaultyDisk, batches, damage, tear},
+    cluster::{Settings, TIMEOUT, until},
+    disk::{Fault, FaultyDisk, Stored, batches, damage, find_large_records, tear},
     run::Run,
-    workload::Mix,
+    workload::{Mix, SHARED},
 };
 use quorate_jepsen_core::ids::Node;
 
@@ -111,6 +111,47 @@ async fn torn_damaged_and_failing_disks() -> Result<()> {
             .await
             .with_context(|| format!("{fault:?}, {durability}, leads: {leads}"))?;
     }
+    run.verify(|_, _| Ok(())).await?;
+    Ok(())
+}
+
+/// The fault `bit-rot` chooses a segment only about every second time.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_flipped_bit_in_a_segment_of_the_state_is_not_served() -> Result<()> {
+    let mix = Mix { large_one_in: 4, ..Mix::default() };
+    let mut run = Run::start("segment-rot", Settings::default(), &mix).await?;
+    run.wait_segments().await?;
+    run.progress(200).await?;
+    let leader = run.cluster.wait_leader().await?.node;
+    let follower = run.cluster.nodes().into_iter().find(|node| *node != leader);
+    let node = follower.context("no follower")?;
+    let mut api = run.cluster.api(node)?;
+    let batches = api.read_all(SHARED).await?.batches;
+    let served = batches.into_iter().flat_map(|batch| batch.records).flatten().collect();
+    // Makes the pointers durable, so that a start does not apply these batches again.
+    api.trigger_snapshot(0).await?;
+    run.kill(&[node]).await?;
+    let rotten = find_large_records(&run.cluster.data_dir(node), &served)?;
+    ensure!(!rotten.is_empty(), "n{node} has no large record in a segment");
+    rotten.iter().try_for_each(Stored::damage)?;
+    run.cluster.start_node(node)?;
+
+    let read = until("an answer about the damaged log", TIMEOUT, async || {
+        match api.read_all(SHARED).await {
+            Ok(log) => Ok(Some(log.batches.len())),
+            Err(why) => match why.downcast_ref::<tonic::Status>().map(tonic::Status::code) {
+                Some(tonic::Code::DataLoss) => Ok(None),
+                _ => Err(why),
+            },
+        }
+    });
+    let read = read.await?;
+    ensure!(read.is_none(), "n{node} served {read:?} batches instead of reporting the damage");
+    run.progress(50).await.context("the others do not go on")?;
+
+    run.kill(&[node]).await?;
+    rotten.iter().try_for_each(Stored::damage)?;
+    recover(&mut run).await?;
     run.verify(|_, _| Ok(())).await?;
     Ok(())
 }

@@ -23,6 +23,8 @@ pub(super) enum Action {
     All,
     /// Start a node with an empty disk, then rebuild it.
     EmptyDisk,
+    /// The same with the node that began the cluster.
+    LoseFirst,
     /// Rebuild a node that has its data.
     Rebuild,
     /// Delete everything on a machine, and join again.
@@ -45,7 +47,7 @@ impl Site {
     pub(super) async fn act(&mut self, action: Action) -> Result<()> {
         let mut order: [usize; MACHINES] = std::array::from_fn(|n| n);
         // One planted fault is in the first node only.
-        if self.mutant.is_none() {
+        if self.mutant.is_none() && action != Action::LoseFirst {
             self.seed.shuffle(&mut order);
         }
         self.note(format!("{action:?}, machines in the order {order:?}"));
@@ -55,7 +57,7 @@ impl Site {
                 Ok(())
             }
             Action::All => unreachable!("it stands for the others"),
-            Action::EmptyDisk => self.empty_disk(order).await,
+            Action::EmptyDisk | Action::LoseFirst => self.empty_disk(order).await,
             Action::Rebuild => {
                 self.stop(order[0]).await?;
                 self.rebuild(order).await

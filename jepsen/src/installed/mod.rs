@@ -8,9 +8,11 @@
 //! - `commands`: runs a command, and kills it at a random step.
 //! - `actions`: what the operator does.
 //! - `certificates`: those of the actions that replace certificates.
+//! - `large`: large batches, which are checked after each action.
 mod actions;
 mod certificates;
 mod commands;
+mod large;
 mod site;
 
 use std::{path::PathBuf, time::Duration};
@@ -155,14 +157,16 @@ impl Installed {
 
 async fn operate(site: &mut Site, recorder: &Recorder, actions: &[Action]) -> Result<()> {
     let pause = Duration::from_millis(40);
-    // The disks are small, and the actions that fill them append large batches themselves.
+    // The disks are small, so large batches come only in measured amounts.
     let small = Mix { large_one_in: 0, ..Mix::default() };
     let mix = Mix { producers: 2, plain: 1, fenced: 1, readers: 1, pause, ..small };
     let workload =
         Workload::start(&site.endpoints, recorder, &site.seed.fork("clients"), &mix).await?;
     for action in actions {
+        site.append_large().await.with_context(|| format!("before {action:?}"))?;
         site.act(*action).await.with_context(|| format!("{action:?}"))?;
         site.until_all_are_ready().await.with_context(|| format!("after {action:?}"))?;
+        site.check_large().await.with_context(|| format!("after {action:?}"))?;
     }
     workload.stop().await?;
     readback::read_replicas(&site.replicas().await?, recorder, &Workload::logs()).await?;
