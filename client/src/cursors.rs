@@ -399,10 +399,26 @@ impl Client {
         to: Option<CursorPlace>,
         hold: Option<CursorHold>,
     ) -> Result<CursorInfo> {
+        self.set_cursor_of(log, None, cursor, mode, to, hold).await
+    }
+
+    /// Like [`Self::set_cursor`]. If `incarnation` is given, only that incarnation of the log is changed.
+    ///
+    /// # Errors
+    /// The same, and [`LogRecreated`](crate::ErrorKind::LogRecreated) if the log has another incarnation.
+    pub async fn set_cursor_of(
+        &self,
+        log: &str,
+        incarnation: Option<u64>,
+        cursor: &str,
+        mode: CursorMode,
+        to: Option<CursorPlace>,
+        hold: Option<CursorHold>,
+    ) -> Result<CursorInfo> {
         let request = wire::SetCursorRequest {
             log: log.to_owned(),
             cursor: cursor.to_owned(),
-            incarnation: None,
+            incarnation,
             mode: mode.to_wire(),
             to: to.map(CursorPlace::to_wire),
             hold: hold.map(|hold| wire::CursorHold {
