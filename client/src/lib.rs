@@ -88,6 +88,7 @@
 //! | `stored`, `read_progress`, `feed` | what reads and tails share: batches, the next offset, the stream |
 //! | `reader`, `tailer` | reading to the end; following |
 //! | `cursors`, `consumer` | offsets that the cluster stores; working on records |
+//! | [`copy`] | cuts of a group, and copies of logs |
 //! | `session` | positions that a user has seen, and their text form |
 
 #![warn(missing_docs)]
@@ -101,6 +102,7 @@ mod call;
 mod client;
 mod consistency;
 mod consumer;
+pub mod copy;
 mod cursors;
 mod dead_letter;
 mod errors;

@@ -147,6 +147,7 @@ fn advice(kind: ErrorKind) -> &'static str {
         ErrorKind::QuotaExceeded => {
             "trim or delete logs of this log's creator, or have the creator's limit raised"
         }
+        ErrorKind::ReadOnly => "wait for the restore, or run it again if it was interrupted",
         ErrorKind::Conflict => "read it again, and repeat the change if it is still needed",
     }
 }

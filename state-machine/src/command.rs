@@ -8,8 +8,9 @@
 use bytes::Bytes;
 
 pub use crate::{
-    access::commands::*, append::commands::*, cursor::commands::*, group::commands::*,
-    logs::commands::*, producers::commands::*, retention::commands::*,
+    access::commands::*, append::commands::*, archive::commands::*, copy::commands::*,
+    cursor::commands::*, group::commands::*, logs::commands::*, producers::commands::*,
+    retention::commands::*,
 };
 use crate::{
     access::{self, Permission, PrincipalName},
@@ -77,6 +78,11 @@ pub(crate) trait Replicated: Request {
 
     /// Reads the content that follows `kind`, which is one of [`Self::KINDS`].
     fn decode(kind: u8, input: &mut Input<'_>) -> Result<Self, Malformed>;
+
+    /// The same for a command that keeps slices of `entry`, of which `input` is a part.
+    fn decode_in(_entry: &Bytes, kind: u8, input: &mut Input<'_>) -> Result<Self, Malformed> {
+        Self::decode(kind, input)
+    }
 
     fn permission(&self) -> Permission<'_>;
 
@@ -160,7 +166,7 @@ macro_rules! commands {
                     _ if is_in(AccessChange::KINDS) => {
                         Self::SetAccess(Box::new(AccessView::decode(kind, entry, &mut input)?))
                     }
-                    $(_ if is_in($name::KINDS) => Self::$name($name::decode(kind, &mut input)?),)+
+                    $(_ if is_in($name::KINDS) => Self::$name($name::decode_in(entry, kind, &mut input)?),)+
                     _ => return Err(Malformed("a kind of command this build does not know")),
                 };
                 input.end()?;
@@ -230,6 +236,7 @@ commands! {
     EndProducer,
     SetRetention, Retain,
     ClaimRecords, Acknowledge, Release, SetCursor, DeleteCursor,
+    CopyLogs, ReportArchive, SetArchiveReads,
     MarkDigest, Seal, RaiseLevel,
 }
 

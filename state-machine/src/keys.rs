@@ -19,6 +19,8 @@
 //! | cursor   | `C` incarnation, name                                           | [`crate::cursor::Cursor`]    |
 //! | hold     | `H` incarnation, name of a cursor that keeps records            | empty                        |
 //! | stored   | `U` name of a principal                                         | bytes in its logs, u64       |
+//! | copied   | `I` incarnation of a copy, also after its deletion              | empty                        |
+//! | archives | `K`                                                             | archivers' reports           |
 //! | access   | `A`                                                             | [`crate::access::AccessMeta`]|
 //! | access   | `A` name of a principal                                         | [`crate::access::Principal`] |
 //!
@@ -70,6 +72,10 @@ pub const CURSOR: u8 = b'C';
 pub const HOLD: u8 = b'H';
 /// Table of what principals store.
 pub const STORED: u8 = b'U';
+/// Table of the incarnations that copies have had.
+pub const COPIED: u8 = b'I';
+/// Table of the row about archives.
+pub const ARCHIVES: u8 = b'K';
 
 fn key<const N: usize>(table: u8, numbers: [u64; N]) -> Key {
     let mut key = Key::new();
@@ -188,6 +194,18 @@ pub fn stored(principal: &str) -> Key {
 #[must_use]
 pub fn name(incarnation: Incarnation) -> Key {
     key(NAME, [incarnation.0])
+}
+
+/// Key that shows that a copy has had this incarnation.
+#[must_use]
+pub fn copied(incarnation: Incarnation) -> Key {
+    key(COPIED, [incarnation.0])
+}
+
+/// Key of the row about archives.
+#[must_use]
+pub fn archives() -> Key {
+    key(ARCHIVES, [])
 }
 
 /// The key of a batch, with what apply decided about it.

@@ -41,8 +41,10 @@ impl FormatLevel {
     /// Only administrators switch enforcement or raise limits; seals; a cursor's state never goes back;
     /// retention can trim acknowledged records; cursors count dead letters.
     pub const SEALS: Self = Self(8);
+    /// Copies of logs; archivers' reports and cursors; reads from an archive.
+    pub const COPIES: Self = Self(9);
     /// The highest that this build can apply.
-    pub const HIGHEST: Self = Self::SEALS;
+    pub const HIGHEST: Self = Self::COPIES;
 
     /// The first version that can apply it; `None` if this build does not know the level.
     #[must_use]
@@ -55,7 +57,7 @@ impl FormatLevel {
             Self::CURSORS => Some("0.5.0"),
             Self::DELIVERIES => Some("0.6.0"),
             Self::LOSSES => Some("0.7.0"),
-            Self::SEALS => Some("0.8.0"),
+            Self::SEALS | Self::COPIES => Some("0.8.0"),
             _ => None,
         }
     }
@@ -102,6 +104,8 @@ pub enum Form {
     Cursor,
     /// The row about the cursors of a log.
     Cursors,
+    /// The row about archives.
+    Archives,
 }
 
 /// Every form except the kinds of commands, by its number, with the level that introduced it.
@@ -118,6 +122,7 @@ pub const SINCE: &[(Form, u8, FormatLevel)] = &[
     (Form::Log, 4, FormatLevel::CURSORS),   // with an owner
     (Form::Log, 5, FormatLevel::SEALS),     // 3, with retention that trims acknowledged records
     (Form::Log, 6, FormatLevel::SEALS),     // 4, with such retention
+    (Form::Log, 7, FormatLevel::COPIES),    // what concerns copies and archives, then another form
     (Form::Producer, 1, FormatLevel::FIRST),
     (Form::Chunk, 1, FormatLevel::FIRST),
     (Form::Mark, 1, FormatLevel::FIRST),
@@ -133,6 +138,7 @@ pub const SINCE: &[(Form, u8, FormatLevel)] = &[
     (Form::Cursor, 2, FormatLevel::SEALS), // with states that were stored without records
     (Form::Cursor, 3, FormatLevel::SEALS), // with dead letters
     (Form::Cursors, 1, FormatLevel::CURSORS),
+    (Form::Archives, 1, FormatLevel::COPIES),
 ];
 
 /// The meaning of a number.
@@ -223,6 +229,9 @@ mod tests {
             Form::Access => AccessMeta::decode(&bytes).err().map(|why| why.to_string()),
             Form::Cursor => Cursor::decode(&bytes).err().map(|why| why.to_string()),
             Form::Cursors => Summary::decode(&bytes).err().map(|why| why.to_string()),
+            Form::Archives => {
+                crate::archive::row::decode(Some(&bytes)).err().map(|why| why.to_string())
+            }
             Form::Record => return reads_field(number),
         };
         why.is_none_or(|why| !UNKNOWN.contains(&why.as_str()))
@@ -244,12 +253,12 @@ mod tests {
     #[test]
     fn the_table_lists_what_this_build_reads() {
         use Form::{
-            Access, Chunk, Command, Cursor, Cursors, Entry, Group, Log, Mark, Part, Principal,
-            Producer, Record,
+            Access, Archives, Chunk, Command, Cursor, Cursors, Entry, Group, Log, Mark, Part,
+            Principal, Producer, Record,
         };
         for form in [
             Entry, Command, Group, Log, Producer, Chunk, Mark, Part, Record, Principal, Access,
-            Cursor, Cursors,
+            Cursor, Cursors, Archives,
         ] {
             for number in 0..=u8::MAX {
                 let listed = matches!(find(form, number), Found::Since(_));
@@ -269,9 +278,9 @@ mod tests {
         assert!(kinds.iter().zip(1..).all(|((kind, _), expected)| *kind == expected), "{kinds:?}");
         let levels: Vec<_> = kinds.iter().map(|(_, level)| level.0).collect();
         assert!(levels.is_sorted() && levels.last() <= Some(&FormatLevel::HIGHEST.0), "{kinds:?}");
-        let counts =
-            [1, 2, 3, 4, 5, 6, 7, 8].map(|level| levels.iter().filter(|of| **of == level).count());
-        assert_eq!(counts, [7, 2, 2, 3, 6, 2, 0, 4]);
+        let counts = [1, 2, 3, 4, 5, 6, 7, 8, 9]
+            .map(|level| levels.iter().filter(|of| **of == level).count());
+        assert_eq!(counts, [7, 2, 2, 3, 6, 2, 0, 4, 3]);
     }
 
     #[test]

@@ -25,16 +25,20 @@
 //! | `retention` | when records expire |
 //! | `cursor` | named positions in a log, and the workers' claims |
 //! | `access` | principals and permissions |
+//! | `copy` | logs that are copied from elsewhere, as in a restore |
+//! | `archive` | archivers' reports, and which logs are read from an archive |
 //! | `group` | digest marks, seals and the format level |
 
 pub mod access;
 mod append;
 pub mod apply;
+pub mod archive;
 pub mod batch;
 pub mod change;
 pub mod clock;
 mod codec;
 pub mod command;
+pub mod copy;
 pub mod cursor;
 pub mod digest;
 pub mod entry;

@@ -167,6 +167,15 @@ limits! {
     /// Most acknowledgements in one call, and most separate spans in one of them.
     Replicated MAX_ACKS as "acks": usize = 255;
 
+    /// Largest request of `Copy`, bytes. The largest batch fits into one.
+    Edge MAX_COPY_BYTES as "copy_bytes": usize = MAX_BATCH_BYTES + 256 * 1024;
+
+    /// Most patterns of one export. Each log is checked against all of them.
+    Edge MAX_PATTERNS as "patterns": usize = 64;
+
+    /// Most archives that report to a cluster. Their reports are one row.
+    Replicated MAX_ARCHIVES as "archives": usize = 16;
+
     /// Digest marks kept per group. `quorate verify` compares right after marking.
     Replicated DIGEST_MARKS: usize = 8;
 

@@ -71,6 +71,12 @@ pub enum Accepted {
     CursorSet(Incarnation, Box<Cursor>),
     /// Whether there was such a cursor.
     CursorDeleted(Incarnation, bool),
+    /// The batches that were new, in order.
+    Copied(Vec<Appended>),
+    /// Whether the archive had reported before.
+    ArchiveReported(bool),
+    /// The log after the change.
+    ArchiveReadsSet(LogDescription),
 }
 
 /// Where one part of an append went.
@@ -109,6 +115,13 @@ pub struct LogDescription {
     pub read_level: Option<ReadLevel>,
     /// `None` keeps all records.
     pub retention: Option<Retention>,
+    /// Reads below the start offset are served from the archive.
+    pub archive_reads: bool,
+    /// The highest offset that a trim has asked for since [`crate::level::FormatLevel::COPIES`]. Records below it are
+    /// not read from an archive either.
+    pub trimmed_on_request: Offset,
+    /// The label of a copy that is not finished, and so is read-only.
+    pub copying: Option<Box<str>>,
 }
 
 /// Why a command was refused. It changed nothing.
@@ -276,6 +289,20 @@ pub enum Refused {
         /// What is possible instead.
         why: &'static str,
     },
+    /// The log is a copy that is not finished.
+    #[error(
+        "log {0:?} is being restored, and is read-only until that is finished. If the restore was interrupted, \
+         run it again, or delete the log"
+    )]
+    ReadOnly(LogName),
+    /// The steps of a copy contradict each other, or the log.
+    #[error("log {log:?} can't be copied: {why}")]
+    BadCopy { log: LogName, why: &'static str },
+    /// As many archives report to the cluster as it can know.
+    #[error(
+        "{limit} archives report to this cluster, which is the limit: remove one with `quorate archive forget`"
+    )]
+    TooManyArchives { limit: u64 },
 }
 
 fn claim_lost(cursor: &CursorName, claim: u64, holder: Option<&str>) -> String {
@@ -330,6 +357,9 @@ impl Refused {
             Self::CursorUse { .. } => 26,
             Self::TooManyCursors { .. } => 27,
             Self::NoRoom { .. } => 28,
+            Self::ReadOnly(_) => 29,
+            Self::BadCopy { .. } => 30,
+            Self::TooManyArchives { .. } => 31,
         }
     }
 }

@@ -2,12 +2,14 @@
 //! an error, never a wrong or a shorter answer.
 
 mod batches;
+mod export;
 mod lag;
 
 use std::ops::ControlFlow;
 
 pub use self::{
     batches::{BatchChecksum, FoundBatches, StoredBatch},
+    export::Exported,
     lag::{CursorLag, LaggingCursors},
 };
 use crate::{

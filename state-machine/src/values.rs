@@ -73,7 +73,7 @@ mod tests {
 
     #[test]
     fn a_group_of_a_later_level_says_what_to_install() {
-        let row = [&[FORMAT_LEVELLED, 9, 5][..], b"3.1.4", &[77; 30]].concat();
+        let row = [&[FORMAT_LEVELLED, 99, 5][..], b"3.1.4", &[77; 30]].concat();
         let Err(Unreadable::Newer(newer)) = GroupMeta::decode(&row) else {
             panic!("it is not damaged");
         };

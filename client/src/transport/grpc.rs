@@ -6,10 +6,12 @@ use async_trait::async_trait;
 use futures::{StreamExt, TryStreamExt};
 use quorate_proto::{
     admin::v1::{self as admin, admin_service_client::AdminServiceClient},
+    copy::v1::{self as copy, copy_service_client::CopyServiceClient},
     v1::{self as wire, log_service_client::LogServiceClient},
 };
 use quorate_tls::connector::Coalescing;
-use tokio::sync::Semaphore;
+use tokio::sync::{Semaphore, mpsc::UnboundedReceiver};
+use tokio_stream::wrappers::UnboundedReceiverStream;
 use tonic::{Request, Status, transport::Channel};
 
 use super::{Answers, Endpoint, Requests, Transport, lane, receive};
@@ -127,6 +129,12 @@ impl GrpcTransport {
         Ok(receive::queued(to, named(to, false, answers), Some(held_back)))
     }
 
+    fn copy_service(&self, to: &Endpoint) -> Result<(CopyServiceClient<AuthorizedChannel>, Shown)> {
+        let (channel, shown) = self.channel(to)?;
+        let stub = CopyServiceClient::new(channel);
+        Ok((stub.max_decoding_message_size(MAX_MESSAGE_BYTES), shown))
+    }
+
     fn admin_service(
         &self,
         to: &Endpoint,
@@ -189,7 +197,7 @@ macro_rules! grpc_transport {
                 timeout: Duration,
             ) -> Result<Answers<wire::AppendStreamResponse>> {
                 let (mut stub, shown) = self.log_service(to)?;
-                let requests = tokio_stream::wrappers::UnboundedReceiverStream::new(requests);
+                let requests = UnboundedReceiverStream::new(requests);
                 let answers = within(to, timeout, true, stub.append_stream(requests)).await;
                 let answers = answers.map_err(|error| shown.check_refusal(error))?;
                 Ok(shown.check_appends(named(to, true, answers)))
@@ -224,6 +232,32 @@ macro_rules! grpc_transport {
                 let answers = answers.map_err(|error| shown.check_refusal(error))?;
                 let answers = named(to, false, answers).map_err(move |error| shown.check_refusal(error));
                 Ok(receive::queued(to, answers, None))
+            }
+
+            async fn export(
+                &self,
+                to: &Endpoint,
+                requests: UnboundedReceiver<copy::ExportRequest>,
+                timeout: Duration,
+            ) -> Result<Answers<copy::ExportResponse>> {
+                let (mut stub, shown) = self.copy_service(to)?;
+                let call = stub.export(UnboundedReceiverStream::new(requests));
+                let answers = within(to, timeout, false, call).await;
+                let answers = answers.map_err(|error| shown.check_refusal(error))?;
+                Ok(named(to, false, answers).map_err(move |error| shown.check_refusal(error)).boxed())
+            }
+
+            async fn copy(
+                &self,
+                to: &Endpoint,
+                requests: UnboundedReceiver<copy::CopyRequest>,
+                timeout: Duration,
+            ) -> Result<Answers<copy::CopyResponse>> {
+                let (mut stub, shown) = self.copy_service(to)?;
+                let call = stub.copy(UnboundedReceiverStream::new(requests));
+                let answers = within(to, timeout, true, call).await;
+                let answers = answers.map_err(|error| shown.check_refusal(error))?;
+                Ok(named(to, true, answers).map_err(move |error| shown.check_refusal(error)).boxed())
             }
 
             async fn batch_digests(

@@ -13,7 +13,8 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use futures::stream::BoxStream;
-use quorate_proto::{admin::v1 as admin, v1 as wire};
+use quorate_proto::{admin::v1 as admin, copy::v1 as copy, v1 as wire};
+use tokio::sync::mpsc::UnboundedReceiver;
 
 pub use endpoint::Endpoint;
 pub use grpc::GrpcTransport;
@@ -25,7 +26,7 @@ pub type Answers<T> = BoxStream<'static, Result<T>>;
 
 /// The requests to send on an append stream. The queue itself has no limit: the producer limits
 /// what it has sent and what is not yet answered.
-pub type Requests = tokio::sync::mpsc::UnboundedReceiver<wire::AppendStreamRequest>;
+pub type Requests = UnboundedReceiver<wire::AppendStreamRequest>;
 
 /// Calls the RPCs of nodes. Implement it to run a [`Client`](crate::Client) without a network, for
 /// example in a test. Every method has a default that fails with [`ErrorKind::Unsupported`], so
@@ -227,6 +228,46 @@ pub trait Transport: Send + Sync + 'static {
         Err(unsupported(to, "tail"))
     }
 
+    /// `CopyService.Export`.
+    async fn export(
+        &self,
+        to: &Endpoint,
+        requests: UnboundedReceiver<copy::ExportRequest>,
+        timeout: Duration,
+    ) -> Result<Answers<copy::ExportResponse>> {
+        Err(unsupported(to, "export"))
+    }
+
+    /// `CopyService.Copy`.
+    async fn copy(
+        &self,
+        to: &Endpoint,
+        requests: UnboundedReceiver<copy::CopyRequest>,
+        timeout: Duration,
+    ) -> Result<Answers<copy::CopyResponse>> {
+        Err(unsupported(to, "copy"))
+    }
+
+    /// `CopyService.ReportArchive`.
+    async fn report_archive(
+        &self,
+        to: &Endpoint,
+        request: copy::ReportArchiveRequest,
+        timeout: Duration,
+    ) -> Result<copy::ReportArchiveResponse> {
+        Err(unsupported(to, "report_archive"))
+    }
+
+    /// `CopyService.SetArchiveReads`.
+    async fn set_archive_reads(
+        &self,
+        to: &Endpoint,
+        request: copy::SetArchiveReadsRequest,
+        timeout: Duration,
+    ) -> Result<copy::SetArchiveReadsResponse> {
+        Err(unsupported(to, "set_archive_reads"))
+    }
+
     /// `AdminService.Status`.
     async fn status(
         &self,
@@ -389,6 +430,8 @@ macro_rules! unary_rpcs {
             describe_cursors(log_service, wire::DescribeCursorsRequest) -> wire::DescribeCursorsResponse, write: false;
             set_cursor(log_service, wire::SetCursorRequest) -> wire::SetCursorResponse, write: true;
             delete_cursor(log_service, wire::DeleteCursorRequest) -> wire::DeleteCursorResponse, write: true;
+            report_archive(copy_service, copy::ReportArchiveRequest) -> copy::ReportArchiveResponse, write: true;
+            set_archive_reads(copy_service, copy::SetArchiveReadsRequest) -> copy::SetArchiveReadsResponse, write: true;
             status(admin_service, admin::StatusRequest) -> admin::StatusResponse, write: false;
             transfer_leader(admin_service, admin::TransferLeaderRequest) -> admin::TransferLeaderResponse, write: true;
             drain(admin_service, admin::DrainRequest) -> admin::DrainResponse, write: true;

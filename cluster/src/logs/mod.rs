@@ -340,6 +340,7 @@ mod tests {
                 max_staleness_ms: Some(500),
             }),
             retention: None,
+            ..LogInfo::default()
         }
     }
 

@@ -1,14 +1,18 @@
 //! What every call needs from the node, and its deadline.
 
 use std::{
+    collections::BTreeMap,
     future::poll_fn,
-    sync::Arc,
+    sync::{Arc, OnceLock},
     task::{self, Poll, ready},
     time::Duration,
 };
 
 use futures::{FutureExt, future::BoxFuture};
-use quorate_proto::v1::{Effect, Stamp};
+use quorate_proto::{
+    copy::v1::Salvaged,
+    v1::{Effect, Stamp},
+};
 use quorate_state_machine::{
     command::Command,
     outcome::{Accepted, Outcome},
@@ -121,6 +125,8 @@ pub struct Context {
     /// Access control.
     pub access: Access,
     pub metrics: Arc<Metrics>,
+    /// Set if this is a stopped node that is being salvaged: what it knows about each group.
+    pub salvaged: OnceLock<BTreeMap<GroupId, Salvaged>>,
 }
 
 /// Authorizes a request and unpacks it. Handlers get their requests only from here.
@@ -246,6 +252,7 @@ fn needs_disk_space(command: &Command) -> bool {
     match command {
         Command::Append(_) => true,
         Command::Step { parts, .. } => !parts.is_empty(),
+        Command::CopyLogs(copy) => copy.logs.iter().any(|log| !log.batches.is_empty()),
         Command::As { command, .. } => needs_disk_space(command),
         _ => false,
     }

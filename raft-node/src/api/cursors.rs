@@ -52,7 +52,7 @@ fn counts_precisely(context: &Context, group: GroupId) -> bool {
     replica.is_ok_and(|replica| replica.group().state().level() >= FormatLevel::DELIVERIES)
 }
 
-fn mode(mode: i32) -> Result<Mode, ApiError> {
+pub(super) fn mode(mode: i32) -> Result<Mode, ApiError> {
     match CursorMode::try_from(mode) {
         Ok(CursorMode::Unspecified | CursorMode::Ordered) => Ok(Mode::Ordered),
         Ok(CursorMode::Shared) => Ok(Mode::Shared),
@@ -71,7 +71,7 @@ fn start(place: Option<CursorPlace>) -> Result<Start, ApiError> {
     }
 }
 
-fn at_most(what: &str, actual: u64, most: u64) -> Result<(), ApiError> {
+pub(super) fn at_most(what: &str, actual: u64, most: u64) -> Result<(), ApiError> {
     match actual <= most {
         true => Ok(()),
         false => Err(ApiError::invalid(format!("{what} is {actual}, and at most {most}"))),

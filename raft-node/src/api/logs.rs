@@ -42,6 +42,8 @@ pub fn info(group: GroupId, log: &LogDescription) -> LogInfo {
         producers: log.producers,
         read_level: log.read_level.map(read::wire_level),
         retention: log.retention.map(retention::to_wire),
+        archive_reads: log.archive_reads,
+        copying: log.copying.as_deref().unwrap_or_default().to_owned(),
     }
 }
 

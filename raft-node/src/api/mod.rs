@@ -7,6 +7,7 @@
 //!   more than a quorum; `forward` sends reads to a
 //!   leader.
 //! - `status`, `recent`, `digests`, `members`, `levels`, `drain`: the operators' calls; `join`: that of a new node.
+//! - `copy`: the service for archivers and restores.
 //! - `errors`: what callers see of a failure; `metadata` and `position`: parts of answers.
 //!
 //! Never here: any decision about a log's content (state-machine) or about leadership (raft).
@@ -17,6 +18,7 @@ pub mod append_limit;
 pub mod append_stream;
 pub mod context;
 mod copies;
+pub mod copy;
 mod cursors;
 mod digests;
 pub mod drain;

@@ -197,6 +197,7 @@ pub async fn assemble<L: RaftLog + LogSize>(
         floor: settings.read_floor,
         access: Access::new(settings.access.clone(), clock),
         metrics,
+        salvaged: Default::default(),
     });
     let groups = Arc::new(Groups::new(parts, context.clone()));
     host.set_fresh_groups(groups.fresh().iter().map(|id| id.0));

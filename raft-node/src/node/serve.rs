@@ -5,6 +5,7 @@ use std::{sync::Arc, time::Duration};
 use futures::TryStreamExt;
 use quorate_proto::{
     admin::v1::{admin_service_server::AdminServiceServer, join_service_server::JoinServiceServer},
+    copy::v1::copy_service_server::CopyServiceServer,
     v1::log_service_server::LogServiceServer,
 };
 use tokio::net::TcpListener;
@@ -17,6 +18,7 @@ use crate::{
     api::{
         admin::{Admin, NodeFacts},
         append_limit::AppendLimitLayer,
+        copy::Copies,
         health::Checks,
         join::{ByName, Joining},
         read::Verbatim,
@@ -154,6 +156,9 @@ fn client_router(parts: &RunningNode, vitals: Arc<NodeVitals>) -> Result<ClientR
     let logs = LogServiceServer::new(Logs { context: parts.context.clone() })
         .max_decoding_message_size(max_request)
         .max_encoding_message_size(MAX_RESPONSE_BYTES);
+    let copies = CopyServiceServer::new(Copies { context: parts.context.clone() })
+        .max_decoding_message_size(max_request)
+        .max_encoding_message_size(MAX_RESPONSE_BYTES);
     let append_limit =
         AppendLimitLayer::new(config.limits.inflight_appends as usize, parts.metrics.clone());
     let log_store = parts.log_store.clone();
@@ -198,6 +203,7 @@ fn client_router(parts: &RunningNode, vitals: Arc<NodeVitals>) -> Result<ClientR
         .layer(append_limit)
         .add_service(Verbatim(logs))
         .add_service(admin)
+        .add_service(copies)
         .add_service(JoinServiceServer::new(ByName(joining)))
         .add_service(Checks { vitals, stop: parts.context.stop.clone() }.server())
         .add_service(reflection().build_v1().map_err(failed)?)

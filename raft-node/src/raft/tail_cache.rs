@@ -140,7 +140,9 @@ impl TailCache {
             let mut entry = Entry { bytes: 0, batches: Vec::new() };
             for accepted in accepted {
                 match accepted {
-                    Accepted::Appended(parts) | Accepted::AccessSet(_, parts) => {
+                    Accepted::Appended(parts)
+                    | Accepted::AccessSet(_, parts)
+                    | Accepted::Copied(parts) => {
                         for part in parts.iter().filter(|part| !part.deduplicated) {
                             let (log, batch) =
                                 batches.next().expect("apply writes each appended part");

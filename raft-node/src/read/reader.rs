@@ -348,6 +348,9 @@ mod tests {
             producers: 0,
             read_level: None,
             retention: None,
+            archive_reads: false,
+            trimmed_on_request: Offset(0),
+            copying: None,
         };
         let cached = CachedLog { applied: at(3, 20), log, term: Some((LogIndex(10), Term(3))) };
         let after = |term, index, incarnation| {

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use prost::Message;
 use quorate_proto::{
     admin::v1::{self as admin, StatusRequest},
+    copy::v1::{self as copy, export_request::Step},
     v1::{
         self as wire, ErrorDetail, ErrorKind, append_stream_response::Result as Appended,
         read_answer::Result as ReadResult,
@@ -32,6 +33,8 @@ pub(super) fn requests() -> BTreeMap<&'static str, Bytes> {
     let ack = || wire::Acknowledgement { log: name(), ..Default::default() };
     let read = || wire::ReadRequest { log: name(), ..Default::default() };
     let reads = vec![wire::TaggedRead { read: Some(read()), ..Default::default() }];
+    let open = copy::Open { patterns: vec![name()], ..Default::default() };
+    let logs = vec![copy::LogCopy { name: name(), ..Default::default() }];
     BTreeMap::from([
         row("CreateLog", wire::CreateLogRequest { name: name(), ..Default::default() }),
         row("DescribeLog", wire::DescribeLogRequest { name: name(), ..Default::default() }),
@@ -53,6 +56,10 @@ pub(super) fn requests() -> BTreeMap<&'static str, Bytes> {
         row("Read", read()),
         row("ReadMany", wire::ReadManyRequest { reads }),
         row("Tail", wire::TailRequest { log: name(), ..Default::default() }),
+        row("Export", copy::ExportRequest { step: Some(Step::Open(open)) }),
+        row("Copy", copy::CopyRequest { logs }),
+        row("ReportArchive", copy::ReportArchiveRequest::default()),
+        row("SetArchiveReads", copy::SetArchiveReadsRequest { name: name(), ..Default::default() }),
         row("Status", StatusRequest {}),
         row("Recent", admin::RecentRequest {}),
         row("Drain", admin::DrainRequest { end: true, ..Default::default() }),

@@ -10,6 +10,8 @@
 
 use std::collections::BTreeMap;
 
+use bytes::Bytes;
+
 use crate::{
     access::PrincipalName,
     apply::{Applied, Context, Done, Session, or_refuse},
@@ -27,7 +29,7 @@ use crate::{
         apply::{First, Writer, lookup, remember},
     },
     retention,
-    types::{Offset, Sequence},
+    types::{Offset, Sequence, TimestampMs},
     values::LogMeta,
     view::{View, ViewError},
 };
@@ -169,6 +171,9 @@ fn check<V: View>(session: &mut Session<'_, V>, part: &PartView<'_>) -> Result<V
         let refused = Refused::LogRecreated { name: name(), asked, actual: incarnation };
         return Ok(Verdict::Refused(Some(log), refused));
     }
+    if log.copying.is_some() {
+        return Ok(Verdict::Refused(Some(log), Refused::ReadOnly(name())));
+    }
     let head = match h.producer {
         Some((id, _)) => lookup(session, &log, id)?,
         None => (Head::default(), First::Unknown),
@@ -271,18 +276,9 @@ fn write_part<V: View>(
     let first_offset = log.next_offset;
     let next_offset = Offset(first_offset.0 + u64::from(count));
     let timestamp = log.last_timestamp.max(context.timestamp);
-    let key = BatchKey {
-        incarnation: log.incarnation,
-        last_offset: Offset(next_offset.0 - 1),
-        timestamp,
-        bytes_before: log.total_bytes,
-    };
-    log.digest = digest::of_batch(log.digest, &key, &part.stored);
-    log.next_offset = next_offset;
-    log.last_timestamp = timestamp;
-    log.total_bytes += part.batch_len() as u64;
+    let bytes = part.batch_len() as u64;
+    let key = store_batch(session, &mut log, next_offset, timestamp, &part.stored, bytes);
     retention::apply::appended(session, &mut log, first_offset, &key);
-    session.put_batch(key, part.stored.clone());
     if let Some(writer) = producer {
         let append = Remembered { first_offset, count, timestamp, crc32c: part.header.crc32c };
         remember(session, &mut log, writer, append)?;
@@ -296,4 +292,27 @@ fn write_part<V: View>(
         incarnation: log.incarnation,
     };
     Ok((log, appended))
+}
+
+/// Adds a batch of `bytes` bytes at the end of a log. `stored` also has its header. The caller stores the log.
+pub(crate) fn store_batch<V: View>(
+    session: &mut Session<'_, V>,
+    log: &mut LogMeta,
+    next_offset: Offset,
+    timestamp: TimestampMs,
+    stored: &Bytes,
+    bytes: u64,
+) -> BatchKey {
+    assert!(next_offset > log.next_offset, "a batch extends its log");
+    let key = BatchKey {
+        incarnation: log.incarnation,
+        last_offset: Offset(next_offset.0 - 1),
+        timestamp,
+        bytes_before: log.total_bytes,
+    };
+    log.digest = digest::of_batch(log.digest, &key, stored);
+    (log.next_offset, log.last_timestamp) = (next_offset, timestamp);
+    log.total_bytes += bytes;
+    session.put_batch(key, stored.clone());
+    key
 }

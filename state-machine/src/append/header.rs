@@ -50,7 +50,7 @@ impl PartHeader {
             + 8 * usize::from(self.incarnation.is_some())
     }
 
-    pub(super) fn put(&self, out: &mut Vec<u8>) {
+    pub(crate) fn put(&self, out: &mut Vec<u8>) {
         let start = out.len();
         let flag = |present: bool, bit: u8| if present { bit } else { 0 };
         out.push(FORMAT);

@@ -4,4 +4,4 @@ mod apply;
 pub(crate) mod commands;
 pub(crate) mod header;
 
-pub(crate) use self::apply::apply;
+pub(crate) use self::apply::{apply, store_batch};

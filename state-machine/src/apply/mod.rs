@@ -169,7 +169,9 @@ fn fold_command<V>(
             session.fold_name(principal);
             fold_command(session, command::inner(content), Some(command));
         }
-        Some(CommandView::Step { .. }) => session.fold(&digest::of_bytes(content).0),
+        Some(CommandView::Step { .. } | CommandView::CopyLogs(_)) => {
+            session.fold(&digest::of_bytes(content).0);
+        }
         Some(_) => session.fold(content),
         None => session.fold(&digest::of_bytes(content).0),
     }

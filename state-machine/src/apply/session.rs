@@ -384,6 +384,7 @@ fn assert_follows(before: &LogMeta, after: &LogMeta) {
     assert_eq!(before.incarnation, after.incarnation, "a log keeps its incarnation");
     assert!(before.next_offset <= after.next_offset, "an offset is never reused");
     assert!(before.start_offset <= after.start_offset, "a trimmed record never returns");
+    assert!(before.copying.is_some() || after.copying.is_none(), "a finished copy stays finished");
     assert!(before.writer_epoch <= after.writer_epoch, "the writer epoch never falls");
     assert!(before.last_timestamp <= after.last_timestamp, "a log's timestamps never fall");
     assert!(

@@ -8,15 +8,21 @@ use std::{
 use super::{Cursor, Hold, apply::load};
 use crate::{
     apply::Session,
+    archive::CURSOR_PREFIX,
     keys::{self, CURSOR, HOLD},
+    level::FormatLevel,
     planted,
-    retention::Retention,
+    retention::{OnFull, Retention},
     types::{Offset, TimestampMs},
     values::LogMeta,
     view::{View, ViewError},
 };
 
-/// The lowest position of the log's cursors. `None` if there are no cursors, or if it is not past `start`.
+fn is_archiver<V>(session: &Session<'_, V>, name: &str) -> bool {
+    session.has(FormatLevel::COPIES) && name.starts_with(CURSOR_PREFIX)
+}
+
+/// The lowest position of the log's consumers. `None` if there are none, or if it is not past `start`.
 pub(crate) fn acknowledged_by_all<V: View>(
     session: &Session<'_, V>,
     log: &LogMeta,
@@ -29,6 +35,7 @@ pub(crate) fn acknowledged_by_all<V: View>(
     let mut lowest = Ok(None::<Offset>);
     let mut visit = |key: &[u8], row: &[u8]| {
         if key != summary.as_slice()
+            && !keys::parse_cursor(key).is_ok_and(|name| is_archiver(session, name))
             && let Ok(before) = lowest
         {
             let position = Cursor::decode(row).map(|cursor| cursor.position);
@@ -88,7 +95,15 @@ pub(crate) fn held<V: View>(
             continue;
         }
         let Hold { bytes: max_bytes, age_ms: max_age_ms } = cursor.hold;
-        let limits = Retention { max_bytes, max_age_ms, ..Retention::default() };
+        let mut limits = Retention { max_bytes, max_age_ms, ..Retention::default() };
+        // A slow archiver must not make the log refuse appends.
+        if let Some(own) = log.retained.map(|retained| retained.retention)
+            && own.on_full == OnFull::RefuseAppends
+            && is_archiver(session, name)
+        {
+            limits.max_bytes = own.max_bytes.map(|max| max / 2).into_iter().chain(max_bytes).min();
+            limits.max_records = own.max_records.map(|max| max / 2);
+        }
         let allowed = limits.first_kept(log, (now, &session.group.gains), &batch)?;
         let keeps = allowed.max(cursor.position);
         kept = Some(kept.map_or(keeps, |kept| kept.min(keeps)));

@@ -9,6 +9,7 @@
 //! ([`crate::values::GroupMeta::led_ms`]), so an election ends none.
 //!
 //! - `commands`, `codec`, `apply`: the commands, and the fields and steps that they share.
+//! - `copy`: cursors in copies of logs.
 //! - `holds`: how cursors affect retention.
 //! - `deliveries`: which claims don't count as deliveries.
 //! - `messages`: what workers send, and the answers.
@@ -20,6 +21,7 @@
 pub(crate) mod apply;
 pub(crate) mod codec;
 pub(crate) mod commands;
+pub(crate) mod copy;
 mod deliveries;
 pub(crate) mod holds;
 mod messages;
@@ -38,6 +40,7 @@ use bytes::Bytes;
 use self::pieces::{Again, Piece, Status};
 pub(crate) use self::row::Summary;
 pub use self::{
+    copy::{CursorCopy, Delivered},
     messages::{Ack, AckRefused, Ask, Claimed, Start},
     missed::Missed,
 };

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use super::find;
+use super::{find, find_any};
 use crate::{
     access::{self, Action, Permission, PrincipalName},
     apply::{Applied, Context, Done, Session, or_refuse},
@@ -169,7 +169,7 @@ impl Replicated for DeleteLog {
 
     fn apply<V: View>(&self, session: &mut Session<'_, V>, _: Context<'_>) -> Applied<Self> {
         let name = self.name.as_str();
-        let log = or_refuse!(find(session, name, self.incarnation)?);
+        let log = or_refuse!(find_any(session, name, self.incarnation)?);
         let group = &mut session.group;
         group.epoch_floor = group.epoch_floor.max(log.writer_epoch.map_or(0, |e| e.0));
         group.logs = group.logs.checked_sub(1).ok_or_else(|| {
@@ -231,7 +231,11 @@ impl Replicated for TrimLog {
             };
             return Ok(Done::refused(Some(&log), refused));
         }
-        // A trim to the first offset, or below it, succeeds and changes nothing.
+        if session.has(FormatLevel::COPIES) && before > log.trimmed_on_request {
+            log.trimmed_on_request = before;
+            session.set_log(name, Some(log.clone()));
+        }
+        // A trim to the first offset, or below it, succeeds and removes nothing.
         if before > log.start_offset {
             let trim = session.trim_to(name, &log, before)?;
             session.remove_batches(name, &mut log, &trim)?;

@@ -11,8 +11,20 @@ use crate::{
     view::{View, ViewError},
 };
 
-/// The log, if it exists and has the expected incarnation.
+/// The log, if it exists, has the expected incarnation and may be changed.
 pub(crate) fn find<V: View, T>(
+    session: &mut Session<'_, V>,
+    name: &str,
+    asked: Option<Incarnation>,
+) -> Result<Result<LogMeta, Done<T>>, ViewError> {
+    Ok(find_any(session, name, asked)?.and_then(|log| match log.copying {
+        Some(_) => Err(Done::refused(Some(&log), Refused::ReadOnly(owned(name)))),
+        None => Ok(log),
+    }))
+}
+
+/// The same, also if it is read-only.
+fn find_any<V: View, T>(
     session: &mut Session<'_, V>,
     name: &str,
     asked: Option<Incarnation>,

@@ -7,6 +7,10 @@ pub const VARIABLE: &str = "QUORATE_PLANTED";
 
 /// Every fault that a real node can have, with a description. Simulations have more.
 pub const FAULTS: &[(&str, &str)] = &[
+    (
+        "archived_read_ignores_trim",
+        "a read from the archive returns records that were trimmed on request",
+    ),
     ("skip_log_fsync", "the Raft log calls entries durable that are only written"),
     ("skip_vote_fsync", "a node reports its vote before the vote is on the disk"),
     ("leader_restore", "a leader that restarts still leads, without an election"),

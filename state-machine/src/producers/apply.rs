@@ -6,7 +6,9 @@ use std::{
     ops::ControlFlow::{Break, Continue},
 };
 
-use super::{Head, Location, Remembered, SLOTS, bucket, decode_chunk, first_live_bucket};
+use super::{
+    CHUNK, Head, Location, Remembered, SLOTS, bucket, decode_chunk, encode_chunk, first_live_bucket,
+};
 use crate::{
     apply::Session,
     keys::{self, Key, PRODUCER},
@@ -69,7 +71,10 @@ pub(crate) fn remember<V: View>(
 ) -> Result<(), ViewError> {
     let incarnation = log.incarnation;
     let Writer { id, mut head, first } = writer;
-    assert!(first == First::No || head.next == 0, "a new or expired producer starts at sequence 0");
+    assert!(
+        first == First::No || head.next == 0 || log.copying.is_some(),
+        "a new or expired producer starts at sequence 0, except in a copy"
+    );
     let bucket = bucket(session.idle_time());
     match first {
         First::Unknown => {
@@ -94,6 +99,30 @@ pub(crate) fn remember<V: View>(
     }
     session.set_producer(incarnation, id, Some(head));
     Ok(())
+}
+
+/// Remembers an append of a copied log. The copy may begin at any sequence, and the original may have forgotten a
+/// producer that then started again.
+pub(crate) fn remember_copied<V: View>(
+    session: &mut Session<'_, V>,
+    log: &mut LogMeta,
+    (id, sequence): (ProducerId, Sequence),
+    append: Remembered,
+) -> Result<(), ViewError> {
+    if bucket(append.timestamp) < first_live_bucket(session.idle_time()) {
+        return Ok(());
+    }
+    let (mut head, first) = lookup(session, log, id)?;
+    if head.next != sequence.0 {
+        let unknown = [Remembered::UNKNOWN; CHUNK as usize];
+        head.next = sequence.0;
+        head.recent = unknown[..(sequence.0 % CHUNK) as usize].to_vec();
+        for slot in 0..SLOTS.min(sequence.0 / CHUNK) {
+            let key = keys::chunk(log.incarnation, id, slot as u8);
+            session.set_row(key, Some(encode_chunk(&unknown).into()));
+        }
+    }
+    remember(session, log, Writer { id, head, first }, append)
 }
 
 /// Deletes what is stored of a few expired producers.
@@ -210,8 +239,8 @@ impl<V: View> Session<'_, V> {
         head: &Head,
         sequence: Sequence,
     ) -> Result<Option<Remembered>, ViewError> {
-        match head.locate(sequence) {
-            Location::Head(at) => Ok(Some(head.recent[at])),
+        let found = match head.locate(sequence) {
+            Location::Head(at) => head.recent[at],
             Location::Slot(slot, at) => {
                 let key = keys::chunk(incarnation, id, slot);
                 let Some(row) = self.row(&key)? else {
@@ -219,9 +248,10 @@ impl<V: View> Session<'_, V> {
                     return Err(ViewError::corrupt(what, "its remembered appends are missing"));
                 };
                 let chunk = decode_chunk(&row).map_err(ViewError::damaged("a producer's chunk"))?;
-                Ok(Some(chunk[at]))
+                chunk[at]
             }
-            Location::Forgotten => Ok(None),
-        }
+            Location::Forgotten => return Ok(None),
+        };
+        Ok((found != Remembered::UNKNOWN).then_some(found))
     }
 }

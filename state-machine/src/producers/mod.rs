@@ -40,6 +40,12 @@ pub struct Remembered {
     pub crc32c: u32,
 }
 
+impl Remembered {
+    /// Stands for an append from before the start of a copied log.
+    const UNKNOWN: Self =
+        Self { first_offset: Offset(0), count: 0, timestamp: TimestampMs(0), crc32c: 0 };
+}
+
 /// The hour of `time`: the bucket of a producer that appends then.
 #[must_use]
 pub fn bucket(time: TimestampMs) -> u64 {
@@ -99,14 +105,14 @@ impl Head {
         let slot = (self.next / CHUNK % SLOTS) as u8;
         assert_eq!(self.recent.len() as u64, self.next % CHUNK, "full chunks leave the head");
         let follows = |last: &Remembered| {
-            last.first_offset < append.first_offset && last.timestamp <= append.timestamp
+            *last == Remembered::UNKNOWN
+                || last.first_offset < append.first_offset && last.timestamp <= append.timestamp
         };
         assert!(self.recent.last().is_none_or(follows), "appends are remembered in their order");
         self.recent.push(append);
         self.next += 1;
         (self.next.is_multiple_of(CHUNK)).then(|| {
-            let mut out = vec![FORMAT];
-            put_all(&mut out, &self.recent);
+            let out = encode_chunk(&self.recent);
             self.recent.clear();
             (slot, out)
         })
@@ -135,6 +141,12 @@ impl Head {
         input.end()?;
         Ok(Self { next, bucket, recent })
     }
+}
+
+fn encode_chunk(appends: &[Remembered]) -> Vec<u8> {
+    let mut out = vec![FORMAT];
+    put_all(&mut out, appends);
+    out
 }
 
 /// Reads a stored chunk.

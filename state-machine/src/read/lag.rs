@@ -4,6 +4,7 @@ use std::cmp::Reverse;
 
 use super::{CursorDescription, Reader};
 use crate::{
+    archive::CURSOR_PREFIX,
     keys::{self, CURSOR},
     outcome::LogDescription,
     types::{Incarnation, LogName, TimestampMs},
@@ -80,7 +81,9 @@ impl<V: View> Reader<V> {
             from = keys::after_incarnation(CURSOR, log.incarnation);
             let cursors = self.cursors(&log, None, left)?;
             left -= cursors.len().max(1);
-            for found in cursors {
+            // Archivers are no consumers, and have alarms of their own.
+            for found in cursors.into_iter().filter(|c| !c.name.as_str().starts_with(CURSOR_PREFIX))
+            {
                 visit(&log, found);
             }
         }

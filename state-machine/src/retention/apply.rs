@@ -129,7 +129,10 @@ pub(super) fn decide<V: View>(
     if retention.trim_acknowledged
         && let Some(end) = cursor::holds::acknowledged_by_all(session, log, trim.start)?
     {
-        return Ok((session.trim_to(name, log, end)?, held));
+        // Only an archiver's cursor can be below `end`.
+        let unarchived = cursor::holds::held(session, log, end, now, find)?;
+        let start = unarchived.map_or(end, |kept| kept.max(trim.start));
+        return Ok((session.trim_to(name, log, start)?, held || unarchived.is_some()));
     }
     Ok((trim, held))
 }

@@ -22,6 +22,9 @@ const FORMAT_OWNED: u8 = 4;
 const FORMAT_QUEUE: u8 = 5;
 const FORMAT_OWNED_QUEUE: u8 = 6;
 
+/// What concerns copies and archives, followed by a row of one of the other formats.
+const FORMAT_ARCHIVED: u8 = 7;
+
 /// Additions of a log.
 mod addition {
     pub const READ_LEVEL: u8 = 1;
@@ -57,6 +60,13 @@ pub struct LogMeta {
     pub retained: Option<Retained>,
     /// The principal that created it, whose storage quota its records count against.
     pub owner: Option<PrincipalName>,
+    /// Reads below the start offset are served from the archive.
+    pub archive_reads: bool,
+    /// The highest offset that a trim has asked for since [`crate::level::FormatLevel::COPIES`]. Records below it are
+    /// not read from an archive either.
+    pub trimmed_on_request: Offset,
+    /// The label of a copy that is not finished, and so is read-only.
+    pub copying: Option<Box<str>>,
 }
 
 impl LogMeta {
@@ -75,6 +85,9 @@ impl LogMeta {
             read_level: None,
             retained: None,
             owner: None,
+            archive_reads: false,
+            trimmed_on_request: Offset(0),
+            copying: None,
         }
     }
 
@@ -97,6 +110,11 @@ impl LogMeta {
 
     /// Appends the stored form to `out`.
     pub(crate) fn encode_to(&self, out: &mut Vec<u8>) {
+        if self.archive_reads || self.trimmed_on_request.0 > 0 || self.copying.is_some() {
+            out.extend([FORMAT_ARCHIVED, u8::from(self.archive_reads)]);
+            put_varint(out, self.trimmed_on_request.0);
+            put_text(out, self.copying.as_deref().unwrap_or_default());
+        }
         let extended = self.retained.is_some() || self.owner.is_some();
         out.push(match (&self.owner, extended, self.read_level) {
             (Some(_), ..) if self.trims_acknowledged() => FORMAT_OWNED_QUEUE,
@@ -152,6 +170,12 @@ impl LogMeta {
     /// [`Malformed`] if it is damaged or of another version.
     pub fn decode(bytes: &[u8]) -> Result<Self, Malformed> {
         let mut input = Input(bytes);
+        let (mut archive_reads, mut trimmed_on_request, mut copying) = (false, Offset(0), None);
+        if bytes.first() == Some(&FORMAT_ARCHIVED) {
+            input.version(FORMAT_ARCHIVED)?;
+            (archive_reads, trimmed_on_request) = (input.flag()?, Offset(input.varint()?));
+            copying = Some(input.text()?).filter(|label| !label.is_empty()).map(Box::from);
+        }
         let format = match input.u8()? {
             known @ FORMAT..=FORMAT_OWNED_QUEUE => known,
             _ => return Err(Malformed("a format version this build does not know")),
@@ -172,6 +196,9 @@ impl LogMeta {
             read_level: None,
             retained: None,
             owner: None,
+            archive_reads,
+            trimmed_on_request,
+            copying,
         };
         let additions = match format {
             FORMAT => 0,
@@ -221,6 +248,9 @@ impl LogMeta {
             producers: self.producers,
             read_level: self.read_level,
             retention: self.retained.map(|retained| retained.retention),
+            archive_reads: self.archive_reads,
+            trimmed_on_request: self.trimmed_on_request,
+            copying: self.copying.clone(),
         }
     }
 }

@@ -226,6 +226,9 @@ fn stored() -> Vec<Vec<u8>> {
             due: Some(TimestampMs(6)),
         }),
         owner: PrincipalName::new("owner").ok(),
+        archive_reads: true,
+        trimmed_on_request: Offset(2),
+        copying: Some("label".into()),
     };
     let mut rows = vec![
         group.encode(),
@@ -439,6 +442,9 @@ fn of_the_first_level(command: &CommandView<'_>) -> bool {
         | CommandView::Release(_)
         | CommandView::SetCursor(_)
         | CommandView::DeleteCursor(_)
+        | CommandView::CopyLogs(_)
+        | CommandView::ReportArchive(_)
+        | CommandView::SetArchiveReads(_)
         | CommandView::Step { .. } => false,
     }
 }

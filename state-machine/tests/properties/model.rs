@@ -86,6 +86,9 @@ impl Log {
             producers: self.producers.len() as u64,
             read_level: self.read_level,
             retention: None,
+            archive_reads: false,
+            trimmed_on_request: Offset(0),
+            copying: None,
         }
     }
 }
@@ -151,6 +154,9 @@ impl Model {
             | Command::Release(_)
             | Command::SetCursor(_)
             | Command::DeleteCursor(_)
+            | Command::CopyLogs(_)
+            | Command::ReportArchive(_)
+            | Command::SetArchiveReads(_)
             | Command::Step { .. }
             | Command::Retain(_) => {
                 unreachable!("the streams are those of the first level")

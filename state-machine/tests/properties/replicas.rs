@@ -75,6 +75,9 @@ fn changed(command: &Command, choice: usize) -> Command {
             1 => *read_level = other_level(*read_level),
             _ => *incarnation = Some(Incarnation(incarnation.map_or(0, |i| flip(i.0)))),
         },
+        Command::CopyLogs(copy) => copy.logs[0].name = other(&copy.logs[0].name),
+        Command::ReportArchive(report) => report.report = None,
+        Command::SetArchiveReads(set) => set.enabled = !set.enabled,
         Command::DeleteLog(DeleteLog { name, incarnation }) => match choice % 2 {
             0 => *name = other(name),
             _ => *incarnation = Some(Incarnation(incarnation.map_or(0, |i| flip(i.0)))),

@@ -281,7 +281,7 @@ impl Access {
     /// This second's quota is used up.
     pub(super) fn charge(&self, context: &Context, command: &Command) -> Result<(), ApiError> {
         let Command::As { principal, command } = command else { return Ok(()) };
-        if !matches!(**command, Command::Append(_) | Command::Step { .. }) {
+        if !matches!(**command, Command::Append(_) | Command::Step { .. } | Command::CopyLogs(_)) {
             return Ok(());
         }
         let table = self.table(context)?;

@@ -40,12 +40,15 @@ pub fn refused(group: GroupId, outcome: &Outcome, refused: &Refused) -> ApiError
         Refused::DuplicateLog(_)
         | Refused::Overflow { .. }
         | Refused::Undecodable(_)
+        | Refused::BadCopy { .. }
+        | Refused::TooManyArchives { .. }
         | Refused::LastAdministrator
         | Refused::TooManyPrincipals { .. } => ErrorKind::Invalid,
         // Calls without a principal were authorized before the cluster had its rules (`api::access`).
         Refused::NotAllowed { principal: None, .. } => ErrorKind::Unavailable,
         Refused::NotAllowed { .. } | Refused::Protected { .. } => ErrorKind::NotAllowed,
         Refused::AccessChanged { .. } => ErrorKind::Conflict,
+        Refused::ReadOnly(_) => ErrorKind::ReadOnly,
         Refused::LogFull { .. } => ErrorKind::LogFull,
         Refused::CursorNotFound { .. } => ErrorKind::CursorNotFound,
         Refused::ClaimLost { .. } => ErrorKind::ClaimLost,
@@ -74,6 +77,7 @@ pub fn refused(group: GroupId, outcome: &Outcome, refused: &Refused) -> ApiError
             error.0.retryable = false;
         }
         Refused::TooManyCursors { what, limit, .. } => error = error.limited_by(what, *limit),
+        Refused::TooManyArchives { limit } => error = error.limited_by("archives", *limit),
         Refused::NoRoom { limit, .. } => error = error.limited_by("stored_bytes", *limit),
         Refused::EpochNotGranted { current, .. } => error.0.writer_epoch = current.map(|e| e.0),
         Refused::Fenced { current, .. } => error.0.writer_epoch = Some(current.0),

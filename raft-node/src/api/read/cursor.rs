@@ -68,6 +68,15 @@ fn on_wire(batch: StoredBatch, from: Offset, to: Offset) -> wire::StoredBatch {
     wire::StoredBatch {
         visible_from: from.0.max(batch.first_offset.0),
         visible_to: if to.0 < end { to.0 } else { 0 },
+        ..whole_batch(batch)
+    }
+}
+
+/// A batch on the wire, without the range that a reader may see.
+pub(in crate::api) fn whole_batch(batch: StoredBatch) -> wire::StoredBatch {
+    wire::StoredBatch {
+        visible_from: 0,
+        visible_to: 0,
         first_offset: batch.first_offset.0,
         count: batch.count,
         timestamp_ms: batch.timestamp.0,

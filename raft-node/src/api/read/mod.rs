@@ -27,6 +27,7 @@ use tonic::Status;
 pub use self::verbatim::Verbatim;
 pub(super) use self::{
     consistency::{header, read_level, role, wire_level},
+    cursor::whole_batch,
     many::{Answers as ManyAnswers, many},
     serve::read,
     tail::tail,

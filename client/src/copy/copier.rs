@@ -1,0 +1,131 @@
+//! Writes copies of logs, with several requests in flight.
+
+use std::{collections::VecDeque, fmt, sync::Arc, time::Duration};
+
+use prost::Message;
+use quorate_proto::copy::v1::CopyResponse;
+use tokio::sync::mpsc;
+
+use super::{CopyRequest, MAX_REQUEST_BYTES, export::answer};
+use crate::{
+    call::Call,
+    client::Client,
+    errors::{Effect, Error, Result},
+    retry::Safety,
+    transport::{Answers, Endpoint, Transport},
+};
+
+/// Unanswered bytes and requests: enough to keep a leader busy.
+const WINDOW_BYTES: usize = 8 * 1024 * 1024;
+const WINDOW_REQUESTS: usize = 16;
+
+/// A leader that takes longer for an answer may have been replaced.
+const SILENCE: Duration = Duration::from_secs(5);
+
+/// Writes copies of the logs of one group, from [`Client::copier`]. Requests take effect in order. After an error,
+/// use a new one: some of the earlier requests may not have taken effect, and all may be repeated.
+pub struct Copier {
+    client: Client,
+    stream: Option<Stream>,
+    /// Unanswered requests with their sizes, oldest first. All were sent on `stream`, if there is one.
+    pending: VecDeque<(CopyRequest, usize)>,
+}
+
+struct Stream {
+    to: Endpoint,
+    requests: mpsc::UnboundedSender<CopyRequest>,
+    /// Only for `Sync`: it is never locked.
+    answers: tokio::sync::Mutex<Answers<CopyResponse>>,
+}
+
+impl Stream {
+    fn send(&self, request: &CopyRequest) {
+        // If the stream has ended, the next answer says why.
+        let _ended = self.requests.send(request.clone());
+    }
+}
+
+impl Client {
+    /// A writer of copies for the logs of one group.
+    #[must_use]
+    pub fn copier(&self) -> Copier {
+        Copier { client: self.clone(), stream: None, pending: VecDeque::new() }
+    }
+}
+
+impl Copier {
+    /// Sends a request, and waits while too many are unanswered.
+    ///
+    /// # Errors
+    /// This request or an earlier one was refused, or the group had no leader for the client's timeout.
+    pub async fn send(&mut self, request: CopyRequest) -> Result<()> {
+        let bytes = request.encoded_len();
+        if request.logs.is_empty() {
+            return Err(Error::invalid("the request has no log"));
+        }
+        if bytes > MAX_REQUEST_BYTES {
+            let why = format!("the request has {bytes} bytes, and at most {MAX_REQUEST_BYTES}");
+            return Err(Error::over_limit("copy_bytes", MAX_REQUEST_BYTES as u64, why));
+        }
+        self.stream.iter().for_each(|stream| stream.send(&request));
+        self.pending.push_back((request, bytes));
+        while self.stream.is_none()
+            || self.pending.len() > WINDOW_REQUESTS
+            || self.pending.iter().map(|(_, bytes)| bytes).sum::<usize>() > WINDOW_BYTES
+        {
+            self.settle_oldest().await?;
+        }
+        Ok(())
+    }
+
+    /// Waits until everything that was sent has taken effect.
+    ///
+    /// # Errors
+    /// The same as [`Self::send`].
+    pub async fn flush(&mut self) -> Result<()> {
+        while !self.pending.is_empty() {
+            self.settle_oldest().await?;
+        }
+        // An idle stream would count against a node that wants to stop.
+        self.stream = None;
+        Ok(())
+    }
+
+    /// Gets the answer to the oldest request, on a new stream if necessary.
+    async fn settle_oldest(&mut self) -> Result<()> {
+        if let Some(mut stream) = self.stream.take() {
+            match answer(stream.answers.get_mut(), &stream.to, SILENCE, Effect::Unknown).await {
+                Ok(CopyResponse {}) => {
+                    self.pending.pop_front();
+                    self.stream = Some(stream);
+                    return Ok(());
+                }
+                Err(error) if !error.is_retryable() => return Err(error),
+                Err(error) => tracing::debug!(%error, "a stream of copies broke"),
+            }
+        }
+        let (oldest, _) = self.pending.front().expect("a request is unanswered");
+        let attempt = |transport: Arc<dyn Transport>, to: Endpoint, timeout| {
+            let oldest = oldest.clone();
+            async move {
+                let (requests, receiver) = mpsc::unbounded_channel();
+                requests.send(oldest).expect("the receiver is here");
+                let mut answers = transport.copy(&to, receiver, timeout).await?;
+                answer(&mut answers, &to, timeout, Effect::Unknown).await?;
+                Ok(Stream { to, requests, answers: answers.into() })
+            }
+        };
+        let call = Call::write("Copy", &oldest.logs[0].name, Safety::Repeatable);
+        let (stream, _) = self.client.call(call, attempt).await?;
+        self.pending.pop_front();
+        self.pending.iter().for_each(|(request, _)| stream.send(request));
+        self.stream = Some(stream);
+        Ok(())
+    }
+}
+
+impl fmt::Debug for Copier {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Copier").field("unanswered", &self.pending.len()).finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,123 @@
+//! Cuts of a group, from one of its replicas.
+
+use std::{fmt, time::Duration};
+
+use futures::StreamExt;
+use quorate_proto::{
+    copy::v1::{ExportRequest, KnownLogs, export_request::Step},
+    route::AUDIT_LOG,
+};
+use tokio::sync::mpsc;
+
+use super::{Cut, ExportResponse, KnownLog, Open, Opened};
+use crate::{
+    call::Call,
+    client::Client,
+    consistency::Consistency,
+    errors::{Effect, Error, Result},
+    logs::present,
+    runtime,
+    transport::{Answers, Endpoint},
+};
+
+/// Known logs in one request: about 1 MiB with the longest names.
+const KNOWN_AT_ONCE: usize = 4096;
+
+/// How long a node may take for the next response of a cut.
+const SILENCE: Duration = Duration::from_secs(60);
+
+/// An export of one group, from [`Client::export`]. After an error, open a new one.
+pub struct Export {
+    client: Client,
+    endpoint: Endpoint,
+    opened: Opened,
+    requests: mpsc::UnboundedSender<ExportRequest>,
+    /// Only for `Sync`: it is never locked.
+    answers: tokio::sync::Mutex<Answers<ExportResponse>>,
+}
+
+/// The next answer of a stream on which one is due.
+pub(super) async fn answer<T>(
+    answers: &mut Answers<T>,
+    from: &Endpoint,
+    timeout: Duration,
+    effect: Effect,
+) -> Result<T> {
+    let error = match runtime::timeout(timeout, answers.next()).await {
+        Some(Some(answer)) => return answer,
+        Some(None) => Error::broken(effect, "the node ended the stream"),
+        None => Error::deadline(effect, format!("no answer within {} ms", timeout.as_millis())),
+    };
+    Err(error.at(from.as_str()))
+}
+
+impl Client {
+    /// Opens an export of a group at any of its replicas. The first cut is the difference to `known`.
+    ///
+    /// # Errors
+    /// - [`NotAllowed`](crate::ErrorKind::NotAllowed) unless the caller may read all that the patterns match
+    /// - [`Unsupported`](crate::ErrorKind::Unsupported) while a node of the cluster runs an older release
+    pub async fn export(&self, open: Open, known: Vec<KnownLog>) -> Result<Export> {
+        let any = Consistency::eventual();
+        let attempt = |transport: std::sync::Arc<dyn crate::Transport>, to: Endpoint, timeout| {
+            let step = Some(Step::Open(open.clone()));
+            async move {
+                let (requests, receiver) = mpsc::unbounded_channel();
+                requests.send(ExportRequest { step }).expect("the receiver is here");
+                let mut answers = transport.export(&to, receiver, timeout).await?;
+                let first = answer(&mut answers, &to, timeout, Effect::None).await?;
+                Ok((requests, answers, present(first.opened, "opened")?))
+            }
+        };
+        let ((requests, answers, opened), endpoint) =
+            self.call(Call::read("Export", AUDIT_LOG, &any), attempt).await?;
+        let export =
+            Export { client: self.clone(), endpoint, opened, requests, answers: answers.into() };
+        for logs in known.chunks(KNOWN_AT_ONCE) {
+            export.send(Step::Known(KnownLogs { logs: logs.to_vec() }));
+        }
+        Ok(export)
+    }
+}
+
+impl Export {
+    /// What the node has said about itself and the group.
+    #[must_use]
+    pub fn opened(&self) -> &Opened {
+        &self.opened
+    }
+
+    /// The node.
+    #[must_use]
+    pub fn endpoint(&self) -> &Endpoint {
+        &self.endpoint
+    }
+
+    /// Asks for a cut that includes everything acknowledged so far. [`Self::next`] returns its responses.
+    pub fn request(&mut self, cut: Cut) {
+        self.send(Step::Cut(cut));
+    }
+
+    fn send(&self, step: Step) {
+        // If the stream has ended, `next` says why.
+        let _ended = self.requests.send(ExportRequest { step: Some(step) });
+    }
+
+    /// The next response to a requested cut. The last one has `end`.
+    ///
+    /// # Errors
+    /// The node can't be reached, can't prove a view, or refuses the caller.
+    pub async fn next(&mut self) -> Result<ExportResponse> {
+        let next = answer(self.answers.get_mut(), &self.endpoint, SILENCE, Effect::None).await;
+        // So that the next export goes to another replica.
+        next.inspect_err(|error| {
+            self.client.blame(&self.endpoint, &Consistency::eventual(), error, SILENCE);
+        })
+    }
+}
+
+impl fmt::Debug for Export {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Export").field("endpoint", &self.endpoint).finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,246 @@
+//! A cut: the difference between what a caller has and one view of a group.
+//!
+//! Each cut compares all logs of the group, unless nothing was applied since the last one. That needs no record of
+//! changes, so it is right after any restart, snapshot or change of replica.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use prost::Message;
+use quorate_proto::copy::v1::{CursorState, CutEnd, ExportResponse, KnownLog, LogChange, LogState};
+use quorate_state_machine::{
+    access::Logs,
+    digest,
+    limits::{MAX_LOGS_PER_GROUP, MAX_PAGE},
+    outcome::LogDescription,
+    store::ReadView,
+    types::{GroupId, Incarnation, LogName, LogPoint, Offset},
+};
+
+use super::cursors;
+use crate::api::{errors::ApiError, logs, read};
+
+/// A response takes no more once it has this many bytes.
+const RESPONSE_BYTES: usize = 1024 * 1024;
+
+/// Bounds the batches of one change: the fields around tiny batches are larger than the batches.
+const CHANGE_RECORDS: u64 = 16_384;
+
+/// What the caller of an export has.
+pub(super) struct Known {
+    group: GroupId,
+    patterns: Vec<Logs>,
+    logs: BTreeMap<LogName, KnownState>,
+    /// The view of the last cut.
+    applied: Option<LogPoint>,
+}
+
+struct KnownState {
+    incarnation: Incarnation,
+    next: Offset,
+    fingerprint: u64,
+    /// The fingerprints of its cursors; `None` if this export has not sent them.
+    cursors: Option<BTreeMap<String, u64>>,
+}
+
+fn fingerprint(bytes: &[u8]) -> u64 {
+    let digest = digest::of_bytes(bytes).0;
+    u64::from_le_bytes(*digest.first_chunk().expect("a digest has more bytes")).max(1)
+}
+
+impl Known {
+    pub(super) fn new(group: GroupId, patterns: Vec<Logs>) -> Self {
+        Self { group, patterns, logs: BTreeMap::new(), applied: None }
+    }
+
+    fn matches(&self, name: &LogName) -> bool {
+        self.patterns.iter().any(|pattern| pattern.contain(name.as_str()))
+    }
+
+    pub(super) fn add(&mut self, logs: Vec<KnownLog>) -> Result<(), ApiError> {
+        for log in logs {
+            let name = LogName::new(&log.name)?;
+            if !self.matches(&name) {
+                return Err(ApiError::invalid(format!("known log {name:?} matches no pattern")));
+            }
+            if self.logs.len() as u64 == MAX_LOGS_PER_GROUP {
+                let error = ApiError::invalid("more logs are known than a group can have");
+                return Err(error.limited_by("MAX_LOGS_PER_GROUP", MAX_LOGS_PER_GROUP));
+            }
+            let (incarnation, next) = (Incarnation(log.incarnation), Offset(log.next_offset));
+            let state =
+                KnownState { incarnation, next, fingerprint: log.fingerprint, cursors: None };
+            self.logs.insert(name, state);
+        }
+        Ok(())
+    }
+
+    /// The caller must take all of the cut's responses, or end the export.
+    pub(super) fn cut<'a>(&'a mut self, view: &'a ReadView, with_batches: bool) -> Cut<'a> {
+        let applied = Some(view.applied().unwrap_or_default());
+        let unchanged = std::mem::replace(&mut self.applied, applied) == applied;
+        let unseen = if unchanged { BTreeMap::new() } else { std::mem::take(&mut self.logs) };
+        let (page, queued) = Default::default();
+        let (listed, after, batches, ended) = (unchanged, None, None, false);
+        Cut { known: self, view, with_batches, unseen, page, after, listed, queued, batches, ended }
+    }
+}
+
+pub(super) struct Cut<'a> {
+    /// Gets each log as it is passed.
+    known: &'a mut Known,
+    view: &'a ReadView,
+    with_batches: bool,
+    /// The caller's logs that were not passed yet.
+    unseen: BTreeMap<LogName, KnownState>,
+    /// The next logs of the view, the last name of that page, and whether it is the last page.
+    page: VecDeque<LogDescription>,
+    after: Option<LogName>,
+    listed: bool,
+    /// Changes of the current log, and then its batches from this offset on.
+    queued: VecDeque<LogChange>,
+    batches: Option<(LogDescription, Offset)>,
+    ended: bool,
+}
+
+fn change(name: &LogName, incarnation: Incarnation) -> LogChange {
+    LogChange { name: name.to_string(), incarnation: incarnation.0, ..LogChange::default() }
+}
+
+impl Cut<'_> {
+    /// `None` after the response with the cut's end. Reads from the disk.
+    pub(super) fn next_response(&mut self) -> Result<Option<ExportResponse>, ApiError> {
+        if self.ended {
+            return Ok(None);
+        }
+        let (mut response, mut bytes) = (ExportResponse::default(), 0);
+        while bytes < RESPONSE_BYTES {
+            let Some(change) = self.next_change()? else {
+                let at = self.view.applied().unwrap_or_default();
+                let epoch_floor = self.view.epoch_floor().0;
+                response.end = Some(CutEnd { term: at.term.0, log_index: at.index.0, epoch_floor });
+                self.ended = true;
+                break;
+            };
+            bytes += change.encoded_len();
+            response.changes.push(change);
+        }
+        Ok(Some(response))
+    }
+
+    fn next_change(&mut self) -> Result<Option<LogChange>, ApiError> {
+        loop {
+            if let Some(change) = self.queued.pop_front() {
+                return Ok(Some(change));
+            }
+            if let Some((log, from)) = self.batches.take() {
+                return self.next_batches(log, from).map(Some);
+            }
+            self.fill_page()?;
+            let next = self.page.front();
+            let is_gone = |name: &LogName, known: &KnownState| {
+                next.is_none_or(|log| {
+                    *name < log.name || *name == log.name && known.incarnation != log.incarnation
+                })
+            };
+            if let Some(first) = self.unseen.first_entry()
+                && is_gone(first.key(), first.get())
+            {
+                let (name, known) = first.remove_entry();
+                return Ok(Some(LogChange { deleted: true, ..change(&name, known.incarnation) }));
+            }
+            let Some(log) = self.page.pop_front() else { return Ok(None) };
+            self.compare(log)?;
+        }
+    }
+
+    fn fill_page(&mut self) -> Result<(), ApiError> {
+        while self.page.is_empty() && !self.listed {
+            let logs = self.view.list("", self.after.as_ref().map(LogName::as_str), MAX_PAGE)?;
+            self.listed = logs.len() < MAX_PAGE;
+            self.after = logs.last().map(|log| log.name.clone());
+            let wanted =
+                |log: &LogDescription| log.copying.is_none() && self.known.matches(&log.name);
+            self.page = logs.into_iter().filter(wanted).collect();
+        }
+        Ok(())
+    }
+
+    /// Queues what the caller lacks of a log.
+    fn compare(&mut self, log: LogDescription) -> Result<(), ApiError> {
+        let known = self.unseen.remove(&log.name);
+        let from = known.as_ref().map_or(Offset(0), |known| known.next);
+        if from > log.next_offset {
+            return Err(ApiError::bad_position(&format!(
+                "the caller has log {:?} up to offset {from}, but here it ends at {}. The cluster \
+                 may have been started from old copies of its disks",
+                log.name, log.next_offset
+            )));
+        }
+        let exported = self.view.exported(&log)?;
+        let cursors: Vec<_> = exported.cursors.into_iter().map(cursors::to_wire).collect();
+        let prints = cursors.iter().map(|c| (c.name.clone(), fingerprint(&c.encode_to_vec())));
+        let prints: BTreeMap<_, _> = prints.collect();
+        let mut info = logs::info(self.known.group, &log);
+        info.producers = 0;
+        let mut state = LogState {
+            info: Some(info),
+            owner: exported.owner.map(|owner| owner.to_string()).unwrap_or_default(),
+            trimmed_on_request: log.trimmed_on_request.0,
+            next_claim: exported.next_claim,
+            fingerprint: 0,
+        };
+        let mut all = state.encode_to_vec();
+        all.extend(prints.values().flat_map(|print| print.to_le_bytes()));
+        state.fingerprint = fingerprint(&all);
+        let (incarnation, next, fingerprint) =
+            (log.incarnation, log.next_offset, state.fingerprint);
+        if known.as_ref().is_none_or(|known| (known.fingerprint, known.next) != (fingerprint, next))
+        {
+            let first = LogChange { state: Some(state), ..change(&log.name, incarnation) };
+            self.queue(first, cursors, &prints, known.and_then(|known| known.cursors));
+        }
+        let state = KnownState { incarnation, next, fingerprint, cursors: Some(prints) };
+        self.known.logs.insert(log.name.clone(), state);
+        let from = from.max(log.start_offset);
+        self.batches = (self.with_batches && from < next).then_some((log, from));
+        Ok(())
+    }
+
+    /// Queues a log's first change with the cursors that differ from `before`, and more changes if they don't fit.
+    fn queue(
+        &mut self,
+        mut change: LogChange,
+        cursors: Vec<CursorState>,
+        prints: &BTreeMap<String, u64>,
+        before: Option<BTreeMap<String, u64>>,
+    ) {
+        change.reset_cursors = before.is_none();
+        let before = before.unwrap_or_default();
+        let deleted = before.keys().filter(|name| !prints.contains_key(*name));
+        change.deleted_cursors = deleted.cloned().collect();
+        let mut bytes = 0;
+        for cursor in cursors.into_iter().filter(|c| before.get(&c.name) != prints.get(&c.name)) {
+            if bytes >= RESPONSE_BYTES {
+                let (name, incarnation) = (change.name.clone(), change.incarnation);
+                let more = LogChange { name, incarnation, ..LogChange::default() };
+                self.queued.push_back(std::mem::replace(&mut change, more));
+                bytes = 0;
+            }
+            bytes += cursor.encoded_len();
+            change.cursors.push(cursor);
+        }
+        self.queued.push_back(change);
+    }
+
+    fn next_batches(&mut self, log: LogDescription, from: Offset) -> Result<LogChange, ApiError> {
+        let to = log.next_offset.min(Offset(from.0.saturating_add(CHANGE_RECORDS)));
+        let batches = self.view.batches(log.incarnation, from, to, RESPONSE_BYTES)?;
+        let next = batches.last().map(|batch| batch.next_offset()).ok_or_else(|| {
+            ApiError::corrupt(format!("log {:?} lacks its records from offset {from} on", log.name))
+        })?;
+        let batches = batches.into_iter().map(read::whole_batch).collect();
+        let change = LogChange { batches, ..change(&log.name, log.incarnation) };
+        self.batches = (next < log.next_offset).then_some((log, next));
+        Ok(change)
+    }
+}

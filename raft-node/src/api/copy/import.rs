@@ -1,0 +1,141 @@
+//! `Copy`: validation, and the order of a stream's requests.
+
+use std::sync::Arc;
+
+use futures::{StreamExt, stream::BoxStream};
+use prost::Message;
+use quorate_proto::{
+    copy::v1::{self as wire, CopyRequest, CopyResponse},
+    v1::{Effect, StoredBatch},
+};
+use quorate_state_machine::{
+    access::PrincipalName,
+    command::{BeginCopy, Command, CopiedBatch, CopyLogs, FinishCopy, LogCopy, Request},
+    level::FormatLevel,
+    limits::{MAX_COPY_BYTES, MAX_MULTI_BYTES},
+    types::{Batch, GroupId, Incarnation, Offset, Sequence, TimestampMs, WriterEpoch},
+};
+use tokio::sync::oneshot;
+use tonic::{Status, Streaming};
+
+use super::cursors;
+use crate::{
+    api::{
+        access::Credentials,
+        append::producer_id,
+        context::{Context, Deadline, accept},
+        cursors::at_most,
+        errors::ApiError,
+        levels, read, retention,
+    },
+    write::proposer::Answer,
+};
+
+/// Requests of one stream that may be in flight. The node's admission bounds their bytes.
+const IN_FLIGHT: usize = 16;
+
+/// Requests are submitted one after another, and answered in the same order. The first error ends the stream. Later
+/// requests may have been submitted by then, which is harmless: apply refuses those that depend on the failed one.
+pub(super) fn serve(
+    context: Arc<Context>,
+    credentials: Credentials,
+    requests: Streaming<CopyRequest>,
+) -> BoxStream<'static, Result<CopyResponse, Status>> {
+    let requests = requests.take_until(context.stop.clone().cancelled_owned());
+    let caller = Arc::new((context, credentials));
+    let submitted = requests.then(move |request| {
+        let caller = caller.clone();
+        async move {
+            let request = request.map_err(|status| ApiError::unread(&status))?;
+            submit(&caller.0, &caller.1, request).await
+        }
+    });
+    let answers = submitted.map(|submitted| async move {
+        let (group, receiver) = submitted?;
+        let answer = accept(group, receiver, CopyLogs::answer);
+        Deadline::default_for_streams().run(answer, Effect::Unknown).await?;
+        Ok(CopyResponse {})
+    });
+    answers.buffered(IN_FLIGHT).boxed()
+}
+
+async fn submit(
+    context: &Context,
+    credentials: &Credentials,
+    request: CopyRequest,
+) -> Result<(GroupId, oneshot::Receiver<Answer>), ApiError> {
+    let caller = context.access.authorize(context, credentials, &request)?;
+    let too_large = |bytes: usize, limit: usize| {
+        let why = format!("the request has {bytes} bytes, and at most {limit}: split it");
+        Err(ApiError::invalid(why).limited_by("copy_bytes", limit as u64))
+    };
+    if request.encoded_len() > MAX_COPY_BYTES {
+        return too_large(request.encoded_len(), MAX_COPY_BYTES);
+    }
+    let first = request.logs.first().ok_or_else(|| ApiError::invalid("the request has no log"))?;
+    let (first, group) = context.locate(&first.name)?;
+    let logs = request.logs.into_iter().map(|log| match log_copy(context, log)? {
+        (of, log) if of == group => Ok(log),
+        (of, log) => Err(ApiError::cross_group((first.as_str(), group), (log.name.as_str(), of))),
+    });
+    let command = caller.asks(CopyLogs { logs: logs.collect::<Result<_, _>>()? });
+    // Tiny batches take more space in an entry than on the wire.
+    let bytes = Command::encoded_len(&command.command);
+    if bytes > MAX_MULTI_BYTES {
+        return too_large(bytes, MAX_MULTI_BYTES);
+    }
+    levels::needs(context, group, FormatLevel::COPIES, "a restore").await?;
+    Ok((group, context.submit(group, command)?))
+}
+
+/// Apply refuses incarnations, epochs and claim numbers that are out of range.
+fn log_copy(context: &Context, wire: wire::LogCopy) -> Result<(GroupId, LogCopy), ApiError> {
+    let (name, group) = context.locate(&wire.name)?;
+    let copy = LogCopy {
+        name,
+        incarnation: Incarnation(wire.incarnation),
+        begin: wire.begin.map(begin).transpose()?,
+        batches: wire.batches.into_iter().map(batch).collect::<Result<_, _>>()?,
+        cursors: wire.cursors.into_iter().map(cursors::from_wire).collect::<Result<_, _>>()?,
+        finish: wire.finish.map(finish).transpose()?,
+    };
+    Ok((group, copy))
+}
+
+fn begin(wire: wire::BeginCopy) -> Result<BeginCopy, ApiError> {
+    at_most("the number of bytes in `label`", wire.label.len() as u64, u8::MAX.into())?;
+    let owner = Some(wire.owner.as_str()).filter(|owner| !owner.is_empty());
+    Ok(BeginCopy {
+        label: wire.label.as_str().into(),
+        start: Offset(wire.start_offset),
+        created: TimestampMs(wire.created_ms),
+        read_level: read::read_level(wire.read_level)?,
+        owner: owner.map(PrincipalName::new).transpose()?,
+    })
+}
+
+fn batch(wire: StoredBatch) -> Result<CopiedBatch, ApiError> {
+    let batch = Batch::validate(wire.batch, Some(wire.batch_crc32c))?;
+    if batch.count != wire.count {
+        return Err(ApiError::invalid(format!(
+            "the batch at offset {} has {} records, not {} as stated",
+            wire.first_offset, batch.count, wire.count
+        )));
+    }
+    let producer = match wire.producer {
+        Some(producer) => Some((producer_id(&producer.id)?, Sequence(producer.sequence))),
+        None => None,
+    };
+    let (first, timestamp) = (Offset(wire.first_offset), TimestampMs(wire.timestamp_ms));
+    Ok(CopiedBatch::new(first, timestamp, wire.writer_epoch.map(WriterEpoch), producer, &batch))
+}
+
+fn finish(wire: wire::FinishCopy) -> Result<FinishCopy, ApiError> {
+    Ok(FinishCopy {
+        next: Offset(wire.next_offset),
+        epoch_floor: WriterEpoch(wire.epoch_floor),
+        fenced: wire.fenced,
+        next_claim: wire.next_claim,
+        retention: retention::from_wire(wire.retention)?,
+    })
+}

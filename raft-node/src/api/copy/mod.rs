@@ -1,0 +1,83 @@
+//! The service for archivers and restores.
+//!
+//! - `export`: the conversation of `Export`; `cut`: the difference between a caller's logs and a view.
+//! - `import`: `Copy`.
+//! - `cursors`: cursors on the wire, in both directions.
+//! - `archive`: archivers' reports, and the setting for reads from an archive.
+mod archive;
+mod cursors;
+mod cut;
+mod export;
+mod import;
+
+use std::sync::Arc;
+
+use futures::stream::BoxStream;
+use quorate_proto::copy::v1::{self as wire, copy_service_server::CopyService};
+use quorate_state_machine::{access::Action, command::CopyLogs};
+use tonic::{Request, Response, Status, Streaming};
+
+use super::{
+    access::{Credentials, Need, Needs, needs},
+    context::{Context, open, unary},
+};
+
+/// `quorate.copy.v1.CopyService` on this node.
+pub struct Copies {
+    /// Shared with the other services.
+    pub context: Arc<Context>,
+}
+
+#[tonic::async_trait]
+impl CopyService for Copies {
+    unary! {
+        report_archive(ReportArchiveRequest) -> ReportArchiveResponse = archive::report;
+        set_archive_reads(SetArchiveReadsRequest) -> SetArchiveReadsResponse = archive::set_reads;
+    }
+
+    type ExportStream = BoxStream<'static, Result<wire::ExportResponse, Status>>;
+
+    async fn export(
+        &self,
+        request: Request<Streaming<wire::ExportRequest>>,
+    ) -> Result<Response<Self::ExportStream>, Status> {
+        let credentials = Credentials::of(&request);
+        Ok(Response::new(export::serve(self.context.clone(), credentials, request.into_inner())))
+    }
+
+    type CopyStream = BoxStream<'static, Result<wire::CopyResponse, Status>>;
+
+    async fn copy(
+        &self,
+        request: Request<Streaming<wire::CopyRequest>>,
+    ) -> Result<Response<Self::CopyStream>, Status> {
+        let credentials = Credentials::of(&request);
+        Ok(Response::new(import::serve(self.context.clone(), credentials, request.into_inner())))
+    }
+}
+
+needs! {
+    wire::ReportArchiveRequest => Configure;
+    wire::SetArchiveReadsRequest => Configure on name;
+}
+
+/// A rule contains the text of a pattern exactly if it covers all logs that match. So an export is never silently
+/// incomplete.
+impl Needs for wire::Open {
+    fn needs<'a>(&'a self, needs: &mut Vec<Need<'a>>) {
+        needs.extend(self.patterns.iter().map(|pattern| (Action::Read, Some(pattern.as_str()))));
+    }
+
+    fn only_reads(&self) -> bool {
+        true
+    }
+}
+
+/// Without a log it is refused as malformed by its handler.
+impl Needs for wire::CopyRequest {
+    fn needs<'a>(&'a self, needs: &mut Vec<Need<'a>>) {
+        for log in &self.logs {
+            needs.extend(CopyLogs::ACTIONS.map(|action| (action, Some(log.name.as_str()))));
+        }
+    }
+}

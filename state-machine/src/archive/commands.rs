@@ -1,0 +1,108 @@
+//! The commands about archives.
+
+use super::{Report, row};
+use crate::{
+    access::{Action, Permission},
+    apply::{Applied, Context, Done, Session, or_refuse},
+    codec::{Input, Malformed, Output, put_option, put_text},
+    command::{Kinds, Replicated, answer},
+    cursor::CursorName,
+    keys,
+    level::FormatLevel,
+    limits::MAX_ARCHIVES,
+    logs,
+    outcome::{LogDescription, Refused},
+    types::{Incarnation, LogName},
+    view::{View, ViewError},
+};
+
+const REPORT: u8 = 28;
+const SET_READS: u8 = 29;
+
+/// Records an archiver's report. Only group 0 gets these.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ReportArchive {
+    pub name: CursorName,
+    /// `None` forgets the archive.
+    pub report: Option<Report>,
+}
+
+answer!(ReportArchive => ArchiveReported(known: bool));
+
+impl Replicated for ReportArchive {
+    const KINDS: Kinds = &[(REPORT, FormatLevel::COPIES)];
+
+    fn encode(&self, out: &mut impl Output) {
+        out.push(REPORT);
+        put_text(out, self.name.as_str());
+        out.push(u8::from(self.report.is_some()));
+        self.report.iter().for_each(|report| report.encode(out));
+    }
+
+    fn decode(_: u8, input: &mut Input<'_>) -> Result<Self, Malformed> {
+        let name = super::name(input)?;
+        Ok(Self { name, report: input.flag()?.then(|| Report::read(input)).transpose()? })
+    }
+
+    fn permission(&self) -> Permission<'_> {
+        Permission::on_cluster(Action::Configure)
+    }
+
+    fn apply<V: View>(&self, session: &mut Session<'_, V>, _: Context<'_>) -> Applied<Self> {
+        let stored = session.row(&keys::archives())?;
+        let reports = row::decode(stored.as_deref());
+        let mut reports = reports.map_err(ViewError::damaged("the row about archives"))?;
+        let before = reports.len();
+        reports.retain(|(name, _)| *name != self.name);
+        let known = reports.len() < before;
+        reports.extend(self.report.clone().map(|report| (self.name.clone(), report)));
+        if reports.len() > MAX_ARCHIVES {
+            return Ok(Done::refused(
+                None,
+                Refused::TooManyArchives { limit: MAX_ARCHIVES as u64 },
+            ));
+        }
+        reports.sort_by(|(a, _), (b, _)| a.cmp(b));
+        session.set_row(keys::archives(), Some(row::encode(&reports).into()));
+        Ok(Done::accepted(None, known))
+    }
+}
+
+/// Sets whether reads below a log's start are served from the archive.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct SetArchiveReads {
+    pub name: LogName,
+    pub enabled: bool,
+    /// Refuse if the name belongs to another incarnation.
+    pub incarnation: Option<Incarnation>,
+}
+
+answer!(SetArchiveReads => ArchiveReadsSet(log: LogDescription));
+
+impl Replicated for SetArchiveReads {
+    const KINDS: Kinds = &[(SET_READS, FormatLevel::COPIES)];
+
+    fn encode(&self, out: &mut impl Output) {
+        out.push(SET_READS);
+        put_text(out, self.name.as_str());
+        out.push(u8::from(self.enabled));
+        put_option(out, self.incarnation.map(|i| i.0));
+    }
+
+    fn decode(_: u8, input: &mut Input<'_>) -> Result<Self, Malformed> {
+        let (name, enabled) = (input.log_name()?, input.flag()?);
+        Ok(Self { name, enabled, incarnation: input.option()?.map(Incarnation) })
+    }
+
+    fn permission(&self) -> Permission<'_> {
+        Permission::on_log(Action::Configure, &self.name)
+    }
+
+    fn apply<V: View>(&self, session: &mut Session<'_, V>, _: Context<'_>) -> Applied<Self> {
+        let name = self.name.as_str();
+        let mut log = or_refuse!(logs::find(session, name, self.incarnation)?);
+        log.archive_reads = self.enabled;
+        session.set_log(name, Some(log.clone()));
+        Ok(Done::accepted(Some(&log), log.describe(self.name.clone())))
+    }
+}

@@ -1,0 +1,77 @@
+//! What a cluster knows about its archives: their last reports, and which logs are read from them.
+
+pub(crate) mod commands;
+
+use crate::{
+    codec::{Input, Malformed, Output, put_text, put_varint},
+    types::TimestampMs,
+};
+
+/// The names of archivers' cursors begin with this. Such a cursor holds records, but is no consumer.
+pub const CURSOR_PREFIX: &str = "_archive.";
+
+const FORM: u8 = 1;
+
+/// An archiver's last report.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Report {
+    /// Where the archive is, for people; at most 255 bytes.
+    pub location: Box<str>,
+    /// What was acknowledged before this wall-clock time is in the archive, or in a gap.
+    pub complete_until: TimestampMs,
+    /// How long ago that may be without an alarm; 0: any time.
+    pub max_exposure_ms: u64,
+    /// Gaps that nobody has accepted.
+    pub gaps: u64,
+    pub damaged: bool,
+}
+
+impl Report {
+    fn encode(&self, out: &mut impl Output) {
+        out.push(FORM);
+        put_text(out, &self.location);
+        for number in [self.complete_until.0, self.max_exposure_ms, self.gaps] {
+            put_varint(out, number);
+        }
+        out.push(u8::from(self.damaged));
+    }
+
+    fn read(input: &mut Input<'_>) -> Result<Self, Malformed> {
+        input.version(FORM)?;
+        Ok(Self {
+            location: input.text()?.into(),
+            complete_until: TimestampMs(input.varint()?),
+            max_exposure_ms: input.varint()?,
+            gaps: input.varint()?,
+            damaged: input.flag()?,
+        })
+    }
+}
+
+/// The row with all reports, sorted by name.
+pub(crate) mod row {
+    use super::{FORM, Input, Malformed, Report, put_text};
+    use crate::cursor::CursorName;
+
+    pub(crate) fn encode(reports: &[(CursorName, Report)]) -> Vec<u8> {
+        let mut out = vec![FORM];
+        for (name, report) in reports {
+            put_text(&mut out, name.as_str());
+            report.encode(&mut out);
+        }
+        out
+    }
+
+    pub(crate) fn decode(row: Option<&[u8]>) -> Result<Vec<(CursorName, Report)>, Malformed> {
+        let (mut input, mut reports) = (Input(row.unwrap_or(&[FORM])), Vec::new());
+        input.version(FORM)?;
+        while !input.0.is_empty() {
+            reports.push((super::name(&mut input)?, Report::read(&mut input)?));
+        }
+        Ok(reports)
+    }
+}
+
+fn name(input: &mut Input<'_>) -> Result<crate::cursor::CursorName, Malformed> {
+    crate::cursor::CursorName::new(input.text()?).map_err(|_| Malformed("no name of an archive"))
+}

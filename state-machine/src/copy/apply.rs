@@ -1,0 +1,201 @@
+//! Copy: checks the steps of every log first, and then takes all of them or none.
+
+use std::collections::BTreeSet;
+
+use bytes::Bytes;
+
+use super::LEAP;
+use crate::{
+    access::PrincipalName,
+    append,
+    apply::{Applied, Context, Done, Session, or_refuse},
+    command::{CopiedBatch, CopyLogs, FinishCopy, LogCopy},
+    cursor, keys,
+    limits::MAX_LOGS_PER_GROUP,
+    outcome::{Appended, Refused},
+    producers::{self, Remembered},
+    retention,
+    types::WriterEpoch,
+    values::LogMeta,
+    view::{View, ViewError},
+};
+
+/// The steps of a log that may be taken.
+struct Checked<'a> {
+    copy: &'a LogCopy,
+    /// Before the steps.
+    log: LogMeta,
+    is_new: bool,
+    /// Those that the log lacks.
+    batches: &'a [CopiedBatch],
+}
+
+pub(super) fn apply<V: View>(
+    session: &mut Session<'_, V>,
+    context: Context<'_>,
+    copies: &[LogCopy],
+) -> Applied<CopyLogs> {
+    // Anyone but an administrator owns its copies, so that it can't evade its storage quota.
+    let limited = match context.principal {
+        Some(name) => session.principal(name)?.filter(|p| !p.is_administrator()).map(|p| {
+            (PrincipalName::new(name).expect("decoding checks names"), p.quotas.stored_bytes)
+        }),
+        None => None,
+    };
+    let owner = limited.as_ref().map(|(name, _)| name);
+    let (mut names, mut incarnations, mut all) = (BTreeSet::new(), BTreeSet::new(), Vec::new());
+    for copy in copies {
+        if !names.insert(&copy.name) || !incarnations.insert(copy.incarnation) {
+            return Ok(Done::refused(None, Refused::DuplicateLog(copy.name.clone())));
+        }
+        all.extend(or_refuse!(check(session, copy, owner)?));
+    }
+    let new_logs = all.iter().filter(|checked| checked.is_new).count() as u64;
+    if session.group.logs + new_logs > MAX_LOGS_PER_GROUP {
+        return Ok(Done::refused(None, Refused::TooManyLogs { limit: MAX_LOGS_PER_GROUP }));
+    }
+    if let Some((owner, Some(limit))) = limited {
+        let bytes: u64 = all.iter().flat_map(|c| c.batches).map(CopiedBatch::bytes).sum();
+        let stored_bytes = session.stored(&owner)?;
+        if bytes > 0 && stored_bytes.saturating_add(bytes) > limit {
+            let refused = Refused::NoRoom { owner: owner.to_string(), stored_bytes, limit };
+            return Ok(Done::refused(None, refused));
+        }
+    }
+    session.group.logs += new_logs;
+    let mut appended = Vec::new();
+    for checked in all {
+        write(session, checked, &mut appended)?;
+    }
+    Ok(Done::accepted(None, appended))
+}
+
+/// `None`: the copy is finished already.
+fn check<'a, V: View, T>(
+    session: &mut Session<'_, V>,
+    copy: &'a LogCopy,
+    owner: Option<&PrincipalName>,
+) -> Result<Result<Option<Checked<'a>>, Done<T>>, ViewError> {
+    let name = || copy.name.clone();
+    let invalid = |why| Refused::BadCopy { log: name(), why };
+    let found = session.log(copy.name.as_str())?.cloned();
+    let is_new = found.is_none();
+    let log = match (found, &copy.begin) {
+        (Some(log), _) if log.incarnation == copy.incarnation => log,
+        (Some(log), Some(_)) => {
+            let refused = Refused::LogExists(Box::new(log.describe(name())));
+            return Ok(Err(Done::refused(Some(&log), refused)));
+        }
+        (Some(log), None) => {
+            let (asked, actual) = (copy.incarnation, log.incarnation);
+            let refused = Refused::LogRecreated { name: name(), asked, actual };
+            return Ok(Err(Done::refused(Some(&log), refused)));
+        }
+        (None, None) => return Ok(Err(Done::refused(None, Refused::LogNotFound(name())))),
+        (None, Some(_)) if session.row(&keys::copied(copy.incarnation))?.is_some() => {
+            let why = "its incarnation was used before, so it was probably deleted meanwhile. Delete \
+                       the other unfinished logs too, and start again";
+            return Ok(Err(Done::refused(None, invalid(why))));
+        }
+        (None, Some(begin)) => LogMeta {
+            start_offset: begin.start,
+            next_offset: begin.start,
+            read_level: begin.read_level,
+            owner: owner.or(begin.owner.as_ref()).cloned(),
+            copying: Some(begin.label.clone()),
+            ..LogMeta::new(copy.incarnation, begin.created)
+        },
+    };
+    if log.copying.is_none() {
+        return Ok(Ok(None));
+    }
+    let refuse = |refused| Ok(Err(Done::refused(Some(&log), refused)));
+    if owner.is_some_and(|owner| log.owner.as_ref() != Some(owner)) {
+        return refuse(invalid("another principal has begun it"));
+    }
+    let known = copy.batches.iter().take_while(|batch| batch.next_offset() <= log.next_offset);
+    let batches = &copy.batches[known.count()..];
+    let (mut next, mut time, mut bytes) = (log.next_offset, log.last_timestamp, log.total_bytes);
+    for batch in batches {
+        let holds_start = bytes == 0 && batch.first_offset < next;
+        if batch.first_offset != next && !holds_start {
+            let expected = batch.first_offset;
+            return refuse(Refused::OffsetMismatch { log: name(), expected, actual: next });
+        }
+        if batch.timestamp < time {
+            return refuse(invalid("the timestamps of its batches fall"));
+        }
+        let sequence = batch.header.producer.map_or(0, |(_, sequence)| sequence.0);
+        if batch.next_offset().0 == u64::MAX || sequence == u64::MAX {
+            return refuse(Refused::Overflow { log: name(), what: "an offset or a sequence" });
+        }
+        (next, time, bytes) = (batch.next_offset(), batch.timestamp, bytes + batch.bytes());
+    }
+    if let Some(finish) = copy.finish.as_ref().filter(|finish| finish.next != next) {
+        return refuse(Refused::OffsetMismatch {
+            log: name(),
+            expected: finish.next,
+            actual: next,
+        });
+    }
+    if copy.cursors.iter().any(|(_, cursor)| cursor.next() > next) {
+        return refuse(invalid("a cursor is past its end"));
+    }
+    if let Some(refused) = cursor::copy::check(session, copy)? {
+        return refuse(refused);
+    }
+    Ok(Ok(Some(Checked { copy, log, is_new, batches })))
+}
+
+fn write<V: View>(
+    session: &mut Session<'_, V>,
+    Checked { copy, mut log, is_new, batches }: Checked<'_>,
+    appended: &mut Vec<Appended>,
+) -> Result<(), ViewError> {
+    assert!(log.copying.is_some(), "only an unfinished copy is written to");
+    let (name, incarnation) = (copy.name.as_str(), log.incarnation);
+    if is_new {
+        session.set_row(keys::name(incarnation), Some(Bytes::copy_from_slice(name.as_bytes())));
+        session.set_row(keys::copied(incarnation), Some(Bytes::new()));
+    }
+    for batch in batches {
+        let (first_offset, next_offset) = (batch.first_offset, batch.next_offset());
+        let (timestamp, header) = (batch.timestamp, batch.header);
+        append::store_batch(
+            session,
+            &mut log,
+            next_offset,
+            timestamp,
+            &batch.stored,
+            batch.bytes(),
+        );
+        if let Some(producer) = header.producer {
+            let (count, crc32c) = (header.count, header.crc32c);
+            let append = Remembered { first_offset, count, timestamp, crc32c };
+            producers::apply::remember_copied(session, &mut log, producer, append)?;
+        }
+        let deduplicated = false;
+        appended.push(Appended { first_offset, next_offset, timestamp, deduplicated, incarnation });
+    }
+    cursor::copy::store(session, copy)?;
+    if let Some(finish) = &copy.finish {
+        open(session, name, &mut log, finish)?;
+    }
+    session.set_log(name, Some(log));
+    Ok(())
+}
+
+/// Makes a copy an ordinary log, on which no epoch of its original is valid, now or after a later fence.
+fn open<V: View>(
+    session: &mut Session<'_, V>,
+    name: &str,
+    log: &mut LogMeta,
+    finish: &FinishCopy,
+) -> Result<(), ViewError> {
+    assert_eq!(log.next_offset, finish.next, "a finished copy is complete");
+    let floor = session.group.epoch_floor.max(finish.epoch_floor.0 + LEAP);
+    session.group.epoch_floor = floor;
+    log.writer_epoch = finish.fenced.then_some(WriterEpoch(floor.saturating_add(1)));
+    log.copying = None;
+    retention::apply::apply_to(session, name, log, finish.retention)
+}

@@ -1,0 +1,257 @@
+//! The command that writes copies of logs.
+
+use bytes::Bytes;
+
+use super::{INCARNATIONS, MAX_NUMBER};
+use crate::{
+    access::{Action, Permission, PrincipalName},
+    apply::{Applied, Context, Session},
+    codec::{Input, Malformed, Output, put_read_level, put_text, put_varint},
+    command::{Kinds, Replicated, answer},
+    cursor::{Cursor, CursorName},
+    entry::PartHeader,
+    level::FormatLevel,
+    outcome::Appended,
+    retention::Retention,
+    types::{
+        Batch, Incarnation, LogName, Offset, ProducerId, ReadLevel, Sequence, TimestampMs,
+        WriterEpoch,
+    },
+    view::View,
+};
+
+const COPY: u8 = 27;
+
+/// Takes steps for several logs: all of them, or none.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct CopyLogs {
+    /// At least one, and at most one for each log.
+    pub logs: Vec<LogCopy>,
+}
+
+/// The steps for one log, in the order of the fields.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct LogCopy {
+    pub name: LogName,
+    /// One of [`INCARNATIONS`].
+    pub incarnation: Incarnation,
+    pub begin: Option<BeginCopy>,
+    /// Those that the log has are skipped.
+    pub batches: Vec<CopiedBatch>,
+    /// From [`Cursor::from_copy`].
+    pub cursors: Vec<(CursorName, Cursor)>,
+    pub finish: Option<FinishCopy>,
+}
+
+/// Creates the copy, unless it exists.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct BeginCopy {
+    /// Not empty, and at most 255 bytes.
+    pub label: Box<str>,
+    pub start: Offset,
+    pub created: TimestampMs,
+    pub read_level: Option<ReadLevel>,
+    /// Counts only for administrators. Any other principal owns what it creates.
+    pub owner: Option<PrincipalName>,
+}
+
+/// Makes the copy an ordinary log.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct FinishCopy {
+    /// Where the log must end.
+    pub next: Offset,
+    /// The highest epoch that the original's name is known to have had; at most [`MAX_NUMBER`].
+    pub epoch_floor: WriterEpoch,
+    pub fenced: bool,
+    /// Above all claims that the original is known to have granted; at most [`MAX_NUMBER`].
+    pub next_claim: u64,
+    pub retention: Option<Retention>,
+}
+
+/// A batch with what apply decided about its original.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct CopiedBatch {
+    pub(super) first_offset: Offset,
+    pub(super) timestamp: TimestampMs,
+    pub(super) header: PartHeader,
+    /// Header and batch: the value to store.
+    pub(super) stored: Bytes,
+}
+
+impl CopiedBatch {
+    #[must_use]
+    pub fn new(
+        first_offset: Offset,
+        timestamp: TimestampMs,
+        writer_epoch: Option<WriterEpoch>,
+        producer: Option<(ProducerId, Sequence)>,
+        batch: &Batch,
+    ) -> Self {
+        let (count, crc32c) = (batch.count, batch.crc32c);
+        let header = PartHeader { writer_epoch, producer, count, crc32c, ..PartHeader::default() };
+        let mut stored = Vec::with_capacity(header.encoded_len() + batch.bytes.len());
+        header.put(&mut stored);
+        stored.extend_from_slice(&batch.bytes);
+        Self { first_offset, timestamp, header, stored: stored.into() }
+    }
+
+    /// Bytes of the serialized batch.
+    pub(super) fn bytes(&self) -> u64 {
+        (self.stored.len() - self.header.encoded_len()) as u64
+    }
+
+    /// One past its last record.
+    pub(super) fn next_offset(&self) -> Offset {
+        Offset(self.first_offset.0.saturating_add(self.header.count.into()))
+    }
+
+    fn decode(entry: &Bytes, input: &mut Input<'_>) -> Result<Self, Malformed> {
+        let (first_offset, timestamp) = (Offset(input.varint()?), TimestampMs(input.varint()?));
+        let stored = sized(input)?;
+        let (header, at) = PartHeader::parse(stored)?;
+        if at == stored.len() || crc32c::crc32c(&stored[at..]) != header.crc32c {
+            return Err(Malformed("a batch does not have its checksum"));
+        }
+        Ok(Self { first_offset, timestamp, header, stored: entry.slice_ref(stored) })
+    }
+}
+
+fn put_sized(out: &mut impl Output, bytes: &[u8]) {
+    put_varint(out, bytes.len() as u64);
+    out.extend_from_slice(bytes);
+}
+
+fn sized<'a>(input: &mut Input<'a>) -> Result<&'a [u8], Malformed> {
+    let length = usize::try_from(input.varint()?).map_err(|_| Malformed("too few bytes"))?;
+    input.bytes(length)
+}
+
+fn list<'a, T>(
+    input: &mut Input<'a>,
+    mut item: impl FnMut(&mut Input<'a>) -> Result<T, Malformed>,
+) -> Result<Vec<T>, Malformed> {
+    (0..input.varint()?).map(|_| item(input)).collect()
+}
+
+impl BeginCopy {
+    fn encode(&self, out: &mut impl Output) {
+        put_text(out, &self.label);
+        put_varint(out, self.start.0);
+        put_varint(out, self.created.0);
+        put_read_level(out, self.read_level);
+        put_text(out, self.owner.as_ref().map_or("", PrincipalName::as_str));
+    }
+
+    fn decode(input: &mut Input<'_>) -> Result<Self, Malformed> {
+        let label = Some(input.text()?).filter(|label| !label.is_empty());
+        let label = label.ok_or(Malformed("a copy without a label"))?.into();
+        let (start, created) = (Offset(input.varint()?), TimestampMs(input.varint()?));
+        let read_level = input.read_level()?;
+        let owner = Some(input.text()?).filter(|name| !name.is_empty()).map(PrincipalName::new);
+        let owner = owner.transpose().map_err(|_| Malformed("no valid name of a principal"))?;
+        Ok(Self { label, start, created, read_level, owner })
+    }
+}
+
+impl FinishCopy {
+    fn encode(&self, out: &mut impl Output) {
+        [self.next.0, self.epoch_floor.0, self.next_claim].iter().for_each(|n| put_varint(out, *n));
+        out.push(u8::from(self.fenced));
+        out.push(u8::from(self.retention.is_some()));
+        if let Some(retention) = self.retention {
+            out.push(u8::from(retention.trim_acknowledged));
+            retention.encode_to(out);
+        }
+    }
+
+    fn decode(input: &mut Input<'_>) -> Result<Self, Malformed> {
+        let (next, epoch_floor, next_claim) = (input.varint()?, input.varint()?, input.varint()?);
+        if epoch_floor.max(next_claim) > MAX_NUMBER {
+            return Err(Malformed("a writer epoch or a claim number above 2^63"));
+        }
+        let fenced = input.flag()?;
+        let retention = input.flag()?.then(|| {
+            let trim_acknowledged = input.flag()?;
+            Retention::read(input, trim_acknowledged)
+        });
+        let (next, epoch_floor) = (Offset(next), WriterEpoch(epoch_floor));
+        Ok(Self { next, epoch_floor, fenced, next_claim, retention: retention.transpose()? })
+    }
+}
+
+impl LogCopy {
+    fn encode(&self, out: &mut impl Output) {
+        put_text(out, self.name.as_str());
+        put_varint(out, self.incarnation.0);
+        out.push(u8::from(self.begin.is_some()));
+        self.begin.iter().for_each(|begin| begin.encode(out));
+        put_varint(out, self.batches.len() as u64);
+        for batch in &self.batches {
+            put_varint(out, batch.first_offset.0);
+            put_varint(out, batch.timestamp.0);
+            put_sized(out, &batch.stored);
+        }
+        put_varint(out, self.cursors.len() as u64);
+        for (name, cursor) in &self.cursors {
+            put_text(out, name.as_str());
+            put_sized(out, &cursor.encode());
+        }
+        out.push(u8::from(self.finish.is_some()));
+        self.finish.iter().for_each(|finish| finish.encode(out));
+    }
+
+    fn decode(entry: &Bytes, input: &mut Input<'_>) -> Result<Self, Malformed> {
+        let (name, incarnation) = (input.log_name()?, Incarnation(input.varint()?));
+        if !INCARNATIONS.contains(&incarnation.0) {
+            return Err(Malformed("the incarnation of a copy is not between 2^52 and 2^53"));
+        }
+        let begin = input.flag()?.then(|| BeginCopy::decode(input)).transpose()?;
+        let batches = list(input, |input| CopiedBatch::decode(entry, input))?;
+        let cursors = list(input, |input| {
+            let name = CursorName::new(input.text()?);
+            let name = name.map_err(|_| Malformed("no valid name of a cursor"))?;
+            Ok((name, Cursor::from_copy(Cursor::decode(sized(input)?)?.copy())?))
+        })?;
+        let finish = input.flag()?.then(|| FinishCopy::decode(input)).transpose()?;
+        Ok(Self { name, incarnation, begin, batches, cursors, finish })
+    }
+}
+
+answer!(CopyLogs => Copied(batches: Vec<Appended>));
+
+impl Replicated for CopyLogs {
+    const KINDS: Kinds = &[(COPY, FormatLevel::COPIES)];
+
+    fn encode(&self, out: &mut impl Output) {
+        out.push(COPY);
+        put_varint(out, self.logs.len() as u64);
+        self.logs.iter().for_each(|log| log.encode(out));
+    }
+
+    fn decode(kind: u8, input: &mut Input<'_>) -> Result<Self, Malformed> {
+        let copy = Bytes::copy_from_slice(std::mem::take(&mut input.0));
+        let mut input = Input(&copy);
+        let this = Self::decode_in(&copy, kind, &mut input)?;
+        input.end().map(|()| this)
+    }
+
+    fn decode_in(entry: &Bytes, _: u8, input: &mut Input<'_>) -> Result<Self, Malformed> {
+        let logs = list(input, |input| LogCopy::decode(entry, input))?;
+        if logs.is_empty() { Err(Malformed("a copy of no logs")) } else { Ok(Self { logs }) }
+    }
+
+    fn permission(&self) -> Permission<'_> {
+        let logs = self.logs.iter().map(|log| Some(log.name.as_str()));
+        Permission::all(logs.flat_map(|log| Self::ACTIONS.map(|action| (action, log))))
+    }
+
+    fn apply<V: View>(&self, session: &mut Session<'_, V>, context: Context<'_>) -> Applied<Self> {
+        super::apply::apply(session, context, &self.logs)
+    }
+}
+
+impl CopyLogs {
+    /// What a caller needs on each log.
+    pub const ACTIONS: [Action; 4] =
+        [Action::Create, Action::Append, Action::Fence, Action::Configure];
+}

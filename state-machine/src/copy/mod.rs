@@ -1,0 +1,19 @@
+//! Copies of logs from elsewhere, with their offsets, timestamps, producers and cursors.
+//!
+//! A copy is read-only until it is finished. Its caller chooses its incarnation, which no other log of the group has
+//! ever had, and every step names the offset that it expects. So any step may be repeated or arrive late.
+
+mod apply;
+pub(crate) mod commands;
+
+use std::ops::Range;
+
+/// The incarnations of copies. Other logs reach them after 2^36 entries, and JavaScript still counts them exactly.
+pub const INCARNATIONS: Range<u64> = 1 << 52..1 << 53;
+
+/// By how much writer epochs and claim numbers rise in a copy. The original may have granted more after it was copied,
+/// but not this many.
+pub const LEAP: u64 = 1 << 32;
+
+/// The highest writer epoch or claim number of an original. It leaves enough of them to the copy.
+pub const MAX_NUMBER: u64 = 1 << 63;

@@ -1,0 +1,72 @@
+//! What copies and archives need to know, in addition to what clients see.
+
+use std::ops::ControlFlow::{Break, Continue};
+
+use super::Reader;
+use crate::{
+    Malformed,
+    access::PrincipalName,
+    archive::{self, CURSOR_PREFIX, Report},
+    cursor::{Cursor, CursorCopy, CursorName, Summary},
+    keys::{self, CURSOR},
+    outcome::LogDescription,
+    types::WriterEpoch,
+    values::LogMeta,
+    view::{View, ViewError},
+};
+
+/// The rest of a log's state, without its batches.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Exported {
+    pub owner: Option<PrincipalName>,
+    /// Sorted by name, without those of archivers.
+    pub cursors: Vec<(CursorName, CursorCopy)>,
+    /// Above the number of every claim that the log has granted.
+    pub next_claim: u64,
+}
+
+impl<V: View> Reader<V> {
+    /// The highest writer epoch of any deleted log.
+    #[must_use]
+    pub fn epoch_floor(&self) -> WriterEpoch {
+        WriterEpoch(self.group.epoch_floor)
+    }
+
+    /// The archivers' last reports, sorted by name. Only group 0 has any.
+    pub fn archives(&self) -> Result<Vec<(CursorName, Report)>, ViewError> {
+        let row = self.view.get(&keys::archives())?;
+        archive::row::decode(row.as_deref()).map_err(ViewError::damaged("the row about archives"))
+    }
+
+    /// `log` is a description from this view.
+    pub fn exported(&self, log: &LogDescription) -> Result<Exported, ViewError> {
+        let row = self.view.get(&keys::log(log.name.as_str()))?.unwrap_or_default();
+        let owner = LogMeta::decode(&row).map_err(ViewError::damaged("a log's row"))?.owner;
+        let mut exported = Exported { owner, next_claim: 1, ..Exported::default() };
+        // Most logs have never had a cursor, and a lookup costs much less than a scan.
+        let summary = keys::cursor(CURSOR, log.incarnation, "");
+        if self.view.get(&summary)?.is_none() {
+            return Ok(exported);
+        }
+        let mut add = |key: &[u8], row: &[u8]| -> Result<(), Malformed> {
+            let next_claim = match keys::parse_cursor(key)? {
+                "" => Summary::decode(row)?.first_claim,
+                name if name.starts_with(CURSOR_PREFIX) => 0,
+                name => {
+                    let name = CursorName::new(name).map_err(|_| Malformed("no valid name"))?;
+                    let cursor = Cursor::decode(row)?;
+                    exported.cursors.push((name, cursor.copy()));
+                    cursor.next_claim()
+                }
+            };
+            exported.next_claim = exported.next_claim.max(next_claim);
+            Ok(())
+        };
+        let (end, mut added) = (keys::after_incarnation(CURSOR, log.incarnation), Ok(()));
+        self.view.scan(&summary, &end, &mut |key, row| {
+            added = add(key, row);
+            if added.is_ok() { Continue(()) } else { Break(()) }
+        })?;
+        added.map(|()| exported).map_err(ViewError::damaged("the row of a cursor"))
+    }
+}
