@@ -6,11 +6,12 @@
 //!   [`etcd`], [`nats`], [`redis`]; and for no system at all: [`disk`].
 //! - Measurements that start three nodes on this machine ([`local_cluster`], [`systems`]), to look
 //!   into them or to kill them: [`overload`], [`failover`], [`fanout`], [`cost`], [`restart`],
-//!   [`soak`], [`levels`], [`copies`], [`workers`]; several clusters in [`turns`]: [`security`],
+//!   [`soak`], [`levels`], [`copies`], [`workers`], [`archive`]; several clusters in [`turns`]: [`security`],
 //!   [`upkeep`].
 //! - [`compare`] starts several systems and runs the loads on each.
 
 mod append;
+mod archive;
 pub mod args;
 mod compare;
 mod connect;
@@ -88,6 +89,7 @@ pub async fn run(args: &BenchArgs, global: &Global, output: Output) -> Result<()
         BenchCommand::Security(args) => security::run(args, output).await,
         BenchCommand::Upkeep(args) => upkeep::run(args, output).await,
         BenchCommand::Workers(args) => workers::run(args, output).await,
+        BenchCommand::Archive(args) => archive::run(args, output).await,
         BenchCommand::Overload(args) => overload::run(args, output).await,
         BenchCommand::Disk { load, dir } => disk::run(&plan(load)?, load, dir, output).await,
     }

@@ -280,6 +280,44 @@ pub struct WorkersArgs {
     pub rounds: u32,
 }
 
+/// `quorate bench archive`.
+#[derive(Clone, Debug, Args)]
+pub struct ArchiveArgs {
+    #[command(flatten)]
+    pub cluster: LocalClusterArgs,
+    /// Write the archives below this s3://BUCKET/PREFIX; they are not removed [default: folders in --data]
+    #[arg(long, value_name = "URL", value_parser = parse_bucket)]
+    pub to: Option<String>,
+    /// Size of the log that is restored and read, at least 16MiB; a tenth of it is measured too
+    #[arg(long, value_name = "SIZE", default_value = "1GiB", value_parser = parse_log_size)]
+    pub size: u64,
+    /// Measure both sizes this many times
+    #[arg(long, value_name = "N", default_value_t = 3, value_parser = value_parser!(u32).range(1..=100))]
+    pub rounds: u32,
+    /// The steady load for the running archiver, in MB/s
+    #[arg(long, value_name = "N", default_value_t = 10, value_parser = value_parser!(u32).range(1..=10_000))]
+    pub rate: u32,
+    /// Keep up that load for this long
+    #[arg(long, value_name = "TIME", default_value = "30s", value_parser = units::parse_duration)]
+    pub duration: Duration,
+    /// The time between the running archiver's rounds
+    #[arg(long, value_name = "TIME", default_value = "5s", value_parser = units::parse_duration)]
+    pub every: Duration,
+}
+
+fn parse_bucket(text: &str) -> Result<String, String> {
+    match text.starts_with("s3://") {
+        true => Ok(text.to_owned()),
+        false => Err("it must begin with s3://; --data chooses the disk for a folder".into()),
+    }
+}
+
+/// A tenth of it must be several batches, because the last one never expires.
+fn parse_log_size(text: &str) -> Result<u64, String> {
+    let size = units::parse_bytes(text)?;
+    (size >= 16 << 20).then_some(size).ok_or_else(|| "it must be at least 16MiB".into())
+}
+
 fn parse_factor(text: &str) -> Result<f64, String> {
     match text.parse::<f64>() {
         Ok(factor) if (0.1..=100.0).contains(&factor) => Ok(factor),

@@ -11,8 +11,9 @@ use quorate_kit::{
 };
 
 pub use self::local_cluster::{
-    CopiesArgs, CostArgs, FailoverArgs, FanoutArgs, Killed, LevelsArgs, LocalClusterArgs,
-    OverloadArgs, RestartArgs, SecurityArgs, SoakArgs, TurnsArgs, UpkeepArgs, WorkersArgs,
+    ArchiveArgs, CopiesArgs, CostArgs, FailoverArgs, FanoutArgs, Killed, LevelsArgs,
+    LocalClusterArgs, OverloadArgs, RestartArgs, SecurityArgs, SoakArgs, TurnsArgs, UpkeepArgs,
+    WorkersArgs,
 };
 
 /// Measure throughput and latency.
@@ -165,6 +166,15 @@ pub enum BenchCommand {
     #[command(after_help = "Examples:\n  quorate bench workers\n  \
         quorate bench workers --workers 8 --records 200000 --rounds 1")]
     Workers(WorkersArgs),
+    /// Start three nodes, and measure a running backup, a restore, and reads from the archive
+    #[command(after_help = "Examples:\n  \
+        quorate bench archive\n  \
+        quorate bench archive --size 100MiB --rounds 1 --output json\n  \
+        quorate bench archive --to s3://scratch/bench\n\n\
+        Runs quorate archive run and quorate restore on records of 1 KiB. The default takes about \
+        three minutes, and five times --size of disk space. For S3, set AWS_ACCESS_KEY_ID, \
+        AWS_SECRET_ACCESS_KEY, and AWS_ENDPOINT_URL or AWS_REGION.")]
+    Archive(ArchiveArgs),
     /// Start three nodes, kill the leader, and measure how long appends are interrupted
     #[command(after_help = "Examples:\n  \
         quorate bench failover\n  \

@@ -40,6 +40,15 @@ impl std::ops::Add for Usage {
     }
 }
 
+/// The most memory that a process has had resident.
+///
+/// # Errors
+/// There is no such process, or it has exited.
+pub fn peak_resident_bytes(id: u32) -> io::Result<u64> {
+    let kib = field(&std::fs::read_to_string(format!("/proc/{id}/status"))?, "VmHWM:");
+    kib.map(|kib| kib * 1024).ok_or_else(|| io::Error::other("the process has exited"))
+}
+
 /// Bytes that each thread of a process caused to be written to disk, by the thread's name. Threads that
 /// have ended count in [`Usage::written_bytes`] only.
 ///

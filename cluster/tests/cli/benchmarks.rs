@@ -85,3 +85,19 @@ fn each_pair_of_levels_is_measured() {
     assert_eq!(rows.len(), 9, "{report}");
     assert!(rows.iter().all(|row| row["read_us"]["p50"].as_f64() > Some(0.0)), "{report}");
 }
+
+#[test]
+fn a_log_is_archived_read_from_the_archive_and_restored() {
+    let report = bench("archive --size 20MiB --rounds 1 --rate 1 --duration 1s --every 1s");
+    for figure in ["mb_per_s", "worst_exposure_s", "peak_mib"] {
+        assert!(report["paced"][figure].as_f64() > Some(0.0), "{figure}: {report}");
+    }
+    let stored = report["paced"]["stored_share"].as_f64().expect("a number");
+    assert!((0.3..1.5).contains(&stored), "random values hardly compress: {report}");
+    let logs = report["logs"].as_array().expect("a list");
+    let sizes: Vec<u64> = logs.iter().filter_map(|log| log["bytes"].as_u64()).collect();
+    assert_eq!(sizes, [2 << 20, 20 << 20], "{report}");
+    for figure in ["restore_ratio", "restore_peak_mib", "first_record_ms", "read_mb_per_s"] {
+        assert!(logs.iter().all(|log| log[figure]["median"].as_f64() > Some(0.0)), "{report}");
+    }
+}
