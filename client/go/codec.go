@@ -77,7 +77,7 @@ func unmarshalRead(wire []byte, response *pb.ReadResponse) error {
 	var batches [][]byte
 	for len(wire) > 0 {
 		tag, fields, size := nextField(wire)
-		if size < 0 {
+		if tag == malformed {
 			return errMalformed
 		}
 		if tag != 2<<3|lengthPrefixed {
@@ -88,10 +88,10 @@ func unmarshalRead(wire []byte, response *pb.ReadResponse) error {
 		var batch []byte
 		for len(fields) > 0 {
 			tag, value, size := nextField(fields)
-			switch {
-			case size < 0:
+			switch tag {
+			case malformed:
 				return errMalformed
-			case tag == 6<<3|lengthPrefixed:
+			case 6<<3 | lengthPrefixed:
 				batch = value
 			default:
 				stored = append(stored, fields[:size]...)

@@ -13,10 +13,13 @@ const (
 	lengthPrefixed = uint64(protowire.BytesType)
 )
 
+// No field has this tag, because field numbers begin at 1.
+const malformed = 0
+
 var errMalformed = errors.New("invalid protobuf encoding")
 
-// The first field of a message: its tag, its value without a length prefix, and its whole size, which is negative if
-// the field is malformed. The value has no spare capacity, so appending to it can't overwrite the next field.
+// The first field of a message: its tag or malformed, its value without a length prefix, and its whole size. The value
+// has no spare capacity, so appending to it can't overwrite the next field.
 func nextField(message []byte) (tag uint64, value []byte, size int) {
 	// Nearly every field of a batch has a tag of one byte and a length of one or two.
 	if len(message) >= 3 && message[0]&0x87 == byte(lengthPrefixed) && message[0]>>3 != 0 {
@@ -30,7 +33,7 @@ func nextField(message []byte) (tag uint64, value []byte, size int) {
 	}
 	number, kind, size := protowire.ConsumeField(message)
 	if size < 0 || !number.IsValid() {
-		return 0, nil, -1
+		return malformed, nil, 0
 	}
 	tag, start := protowire.ConsumeVarint(message)
 	value = message[start:size:size]
@@ -45,11 +48,9 @@ func nextField(message []byte) (tag uint64, value []byte, size int) {
 func (r *Record) decode(message []byte) error {
 	for len(message) > 0 {
 		tag, value, size := nextField(message)
-		if size < 0 {
+		switch message = message[size:]; tag {
+		case malformed:
 			return errMalformed
-		}
-		message = message[size:]
-		switch tag {
 		case 1<<3 | lengthPrefixed:
 			r.Value = nilIfEmpty(value)
 		case 2<<3 | lengthPrefixed:
@@ -71,11 +72,9 @@ func (r *Record) decode(message []byte) error {
 func (h *Header) decode(message []byte) error {
 	for len(message) > 0 {
 		tag, value, size := nextField(message)
-		if size < 0 {
+		switch message = message[size:]; tag {
+		case malformed:
 			return errMalformed
-		}
-		message = message[size:]
-		switch tag {
 		case 1<<3 | lengthPrefixed:
 			if !utf8.Valid(value) {
 				return errors.New("the name of a header is not UTF-8")
@@ -99,19 +98,16 @@ func nilIfEmpty(value []byte) []byte {
 func decodeBatch(records []ReadRecord, message []byte, next ReadRecord) ([]ReadRecord, error) {
 	for len(message) > 0 {
 		tag, value, size := nextField(message)
-		if size < 0 {
+		switch message = message[size:]; tag {
+		case malformed:
 			return nil, errMalformed
+		case 1<<3 | lengthPrefixed:
+			records = append(records, next)
+			if err := records[len(records)-1].decode(value); err != nil {
+				return nil, err
+			}
+			next.Offset++
 		}
-		message = message[size:]
-		if tag != 1<<3|lengthPrefixed {
-			continue
-		}
-		records = append(records, next)
-		last := &records[len(records)-1]
-		if err := last.decode(value); err != nil {
-			return nil, err
-		}
-		next.Offset++
 	}
 	return records, nil
 }
