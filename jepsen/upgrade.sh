@@ -13,8 +13,9 @@ Usage: jepsen/upgrade.sh [COMMIT]
 
 Builds a released version from git (by default the first one, bcff238) and this version, and starts three
 nodes of the released one. While the released client appends, it upgrades a node, downgrades it again, and
-then upgrades all nodes. The exit code is 0 if no append failed, nothing is lost or repeated, the replicas are
-equal, both clients still work, and all groups have reached the format level of this version.
+then upgrades all nodes. Before its turn, the last node needs a snapshot with large batches from an upgraded one.
+The exit code is 0 if no append failed, nothing is lost or repeated, the replicas are equal, both clients still
+work, and all groups have reached the format level of this version.
 
 cluster/test.sh --full upgrades runs this for each release.
 
@@ -26,6 +27,8 @@ TEXT
 
 LOG_NAME=upgraded
 RATE=200
+# Batches that this version would keep in the Raft log's segments, which no release before it can read.
+LARGE_LOG=large
 
 case ${1:-} in
   -h | --help) usage; exit 0 ;;
@@ -68,12 +71,31 @@ restart() {
 
 appended_all() { [[ $("$1/quorate" read "$LOG_NAME" | cmp - "$RUN_DIR/lines" 2>&1) == '' ]]; }
 
-# The lowest and the highest format level of all replicas.
-levels() {
-  quorate status --output json | sed -n 's/^ *"level": \([0-9]*\),*$/\1/p' | sort -un | tr '\n' ' '
+# reported FIELD: its distinct values on the nodes that answer, in ascending order.
+reported() {
+  { quorate --timeout 2s status --output json 2>/dev/null || true; } |
+    sed -n 's/^ *"'"$1"'": \([0-9]*\),*$/\1/p' | sort -un
 }
 replicas_equal() { quorate verify --deep >"$RUN_DIR/verify.log" 2>&1; }
-raised() { [[ $(levels) == "$1 " ]]; }
+raised() { [[ $(reported level) == "$1" ]]; }
+purged_past() { (($(reported purged_index | sed -n 1p) + 0 > $1)); }
+
+# serves N BIN_DIR LOG FILE: whether node N has exactly these lines, read with the client in BIN_DIR.
+serves() { "$2/quorate" read "$3" --node "$(node_address "$1")" --consistency linearizable | cmp -s - "$4"; }
+
+# Makes node $1, which runs the released version, catch up by a snapshot from an upgraded node.
+snapshot_to_released() {
+  local last before
+  stop_node "$1"
+  last=$(reported last_log_index | tail -n 1)
+  head -c 18M /dev/urandom | base64 -w 4096 >"$RUN_DIR/large"
+  quorate append "$LARGE_LOG" "$RUN_DIR/large" --create >/dev/null 2>&1 || die "appending large batches failed"
+  wait_for 60 purged_past "$last" || die "the upgraded nodes did not purge their logs past entry $last"
+  before=$(wc -l <"$(node_log "$1")")
+  restart "$1" "$old_bin" "$commit, and is behind the others' logs"
+  check "it serves all large batches" wait_for 60 serves "$1" "$old_bin" "$LARGE_LOG" "$RUN_DIR/large"
+  check "it has installed a snapshot" grep -q "snapshot installed" <(tail -n "+$((before + 1))" "$(node_log "$1")")
+}
 
 title "Building $commit and this version"
 build_released
@@ -116,20 +138,23 @@ append_pid=$!
 title "Upgrading node by node while the client of $commit appends"
 restart 1 "$new_bin" "this version"
 restart 1 "$old_bin" "$commit again"
-for ((n = 1; n <= NODES; n++)); do restart "$n" "$new_bin" "this version"; done
+for ((n = 1; n < NODES; n++)); do QUORATE_LOG_RETAIN_MB=2 restart "$n" "$new_bin" "this version"; done
+snapshot_to_released "$NODES"
+restart "$NODES" "$new_bin" "this version"
 touch "$RUN_DIR/enough"
 if wait "$append_pid"; then good "no append failed"; else bad "$(tail -n 3 "$RUN_DIR/append.log")"; failed=yes; fi
 append_pid=
 info "longest time without an acknowledgement: $(sed -n 's/^ *"longest_pause_ms": \([0-9]*\).*/\1/p' "$RUN_DIR/append.json") ms"
 
 title "Afterwards"
-want=$(quorate status --output json | sed -n 's/^ *"supported_level": \([0-9]*\),*$/\1/p' | sort -n | tail -n 1)
+want=$(reported supported_level | tail -n 1)
 check "every group has format level $want" wait_for 30 raised "$want"
 check "the client of $commit reads what was appended ($(wc -l <"$RUN_DIR/lines") lines)" appended_all "$old_bin"
 check "so does this one" appended_all "$new_bin"
 echo "line of $commit" | tee -a "$RUN_DIR/lines" | "$old_bin/quorate" append "$LOG_NAME" >/dev/null 2>&1 || failed=yes
 echo "line of this version" | tee -a "$RUN_DIR/lines" | quorate append "$LOG_NAME" >/dev/null 2>&1 || failed=yes
 check "both go on appending" appended_all "$new_bin"
+check "node $NODES still serves the large batches" serves "$NODES" "$new_bin" "$LARGE_LOG" "$RUN_DIR/large"
 check "the replicas are equal" replicas_equal
 if [[ $failed == yes ]]; then
   info "logs and data: $RUN_DIR"
@@ -137,6 +162,6 @@ if [[ $failed == yes ]]; then
   exit 1
 fi
 end
-rm -f "$RUN_DIR/lines" "$RUN_DIR/enough"
+rm -f "$RUN_DIR/lines" "$RUN_DIR/large" "$RUN_DIR/enough"
 wipe_run_dir
 good "upgraded"
