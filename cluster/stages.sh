@@ -5,14 +5,19 @@
 # machine can't run calls `skipped`. A download that fails is a failure.
 
 # The quickest failure first.
-SHORT=(format python-lints alerts lints build rust go python typescript conformance manual faults installed simulation)
-LONG=(benchmarks cross sdk-faults browser packages ssh long-installed long-simulation mutants upgrades dist install)
+SHORT=(format python-lints alerts lints build rust go python typescript conformance manual faults installed archive
+  simulation)
+LONG=(benchmarks cross sdk-faults browser packages ssh long-installed long-archive long-simulation mutants upgrades
+  dist install)
 ON_REQUEST=(repeat)
 # If one of these fails, the run ends.
 BLOCKING=(format lints build)
 
 # Skips that no machine can avoid.
 DECLARED_SKIPS=()
+
+# Earlier versions let several conditional creations of one object succeed.
+SEAWEEDFS_VERSION=4.18
 
 RELEASES=(bcff238 09aeacc)
 WORKSPACES=(. jepsen/sim client/python)
@@ -133,6 +138,11 @@ stage_installed() {
   fault_suite installed --actions all
 }
 
+stage_archive() {
+  build_tests
+  fault_suite archive --scenarios rewind,deposed-leader
+}
+
 stage_simulation() { jepsen/sim.sh ci; }
 
 # ---- the long tier ------------------------------------------------------------------------------
@@ -170,6 +180,23 @@ stage_ssh() {
 stage_long_installed() {
   build_tests
   fault_suite installed --rounds 100 --parallel "$(nproc)"
+}
+
+stage_long_archive() {
+  build_tests
+  fault_suite archive --passes 5 --restores 50
+  # With the archiver's default interval, these measure the recovery points in docs/backup.md.
+  fault_suite archive --scenarios all-disks,follower,lagging-follower,leader --every-ms 5000
+  with_progress workspace build --features quorate-raft-node/planted,quorate-cluster/planted \
+    --bin quorate-node-planted --bin quorate-planted --example conformance
+  fault_suite archive --mutants
+  local peer=$TARGET_DIR/peers/seaweedfs-$SEAWEEDFS_VERSION
+  if [[ ! -x $peer/bin/weed ]]; then
+    command -v micromamba >/dev/null || { skipped s3 "installing SeaweedFS needs micromamba"; return; }
+    micromamba create --yes --quiet --prefix "$peer" --override-channels --channel conda-forge \
+      "seaweedfs=$SEAWEEDFS_VERSION"
+  fi
+  fault_suite archive --weed "$peer/bin/weed" --scenarios rewind,deposed-leader --passes 2 --restores 12
 }
 
 stage_long_simulation() {

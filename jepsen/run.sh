@@ -14,9 +14,11 @@ if [[ -z ${QUORATE_BIN_DIR:-} ]]; then
     cargo build --profile "$PROFILE" --locked -p quorate-raft-node -p quorate-cluster -p quorate-jepsen --bins) >&2
   for word in "$@"; do
     if [[ $word == mutants || $word == --mutant* ]]; then
-      # This program has another name than the real one, which stays as it is.
+      # These programs have other names than the real ones, which stay as they are.
       (cd "$ROOT" && with_progress cargo build --profile "$PROFILE" --locked -p quorate-raft-node \
         --features planted --bin quorate-node-planted) >&2
+      [[ $1 != archive ]] || (cd "$ROOT" && with_progress cargo build --profile "$PROFILE" --locked \
+        -p quorate-cluster --features planted --bin quorate-planted) >&2
       break
     fi
   done
@@ -29,6 +31,7 @@ need_tools() {
 }
 case ${1:-} in
   installed) apt_install strace:strace curl:curl >&2 || echo "this needs the packages strace and curl" >&2 ;;
+  archive) apt_install curl:curl ss:iproute2 >&2 || echo "this needs the package curl, and iproute2 for S3" >&2 ;;
   test | test-all | ci | mutants | doctor)
     # With --hosts, the tools on the hosts matter.
     [[ " $* " == *" --hosts"* ]] || need_tools

@@ -5,7 +5,7 @@ use std::{path::PathBuf, process::ExitCode, sync::Arc};
 use anyhow::{Context as _, Result};
 use clap::{Args, Parser, Subcommand, ValueEnum};
 use quorate_jepsen::{
-    installed::Installed,
+    installed::{Archive, Installed},
     nemesis::{fault::Kind, schedule::Schedule},
     network::Lab,
     run::chosen_seed,
@@ -64,6 +64,13 @@ enum Command {
                             jepsen/run.sh installed --actions rebuild,drain --seed 7\n  \
                             jepsen/run.sh installed --mutants")]
     Installed(Installed),
+    /// Archive an installed cluster under faults, restore it, and recover from lost disks.
+    #[command(
+        after_help = "Examples:\n  jepsen/run.sh archive --scenarios rewind --passes 5 --restores 50\n  \
+                            jepsen/run.sh archive --scenarios all-disks,follower --every-ms 5000\n  \
+                            jepsen/run.sh archive --mutants"
+    )]
+    Archive(Archive),
     /// Check that the suite finds servers with planted faults.
     Mutants(Hunt),
     /// Check a stored run again.
@@ -141,6 +148,7 @@ fn main() -> ExitCode {
         Command::Ci(options) => runtime.block_on(ci(&options)),
         Command::Scenarios { names, runs } => runtime.block_on(scenarios(&names, &runs)),
         Command::Installed(installed) => runtime.block_on(installed.run()),
+        Command::Archive(archive) => runtime.block_on(archive.run()),
         Command::Mutants(hunt) => runtime.block_on(hunt.run()),
         Command::Analyze { run, store } => analyze(&run.unwrap_or_else(|| store.join("latest"))),
         Command::Serve { port, store } => runtime.block_on(serve::serve(&store, port)).map(|()| 0),

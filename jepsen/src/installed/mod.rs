@@ -9,7 +9,9 @@
 //! - `actions`: what the operator does.
 //! - `certificates`: those of the actions that replace certificates.
 //! - `large`: large batches, which are checked after each action.
+//! - `archive`: archives, restores and lost disks, on such clusters.
 mod actions;
+mod archive;
 mod certificates;
 mod commands;
 mod large;
@@ -25,7 +27,11 @@ use quorate_jepsen_core::{
     seed::Seed,
 };
 
-use self::{actions::Action, site::Site};
+pub use self::archive::Archive;
+use self::{
+    actions::Action,
+    site::{Layout, Site},
+};
 use crate::{
     readback,
     record::Recorder,
@@ -121,11 +127,7 @@ impl Installed {
         let mut missed = false;
         for (mutant, action, expected) in MUTANTS {
             let ended = self.round(seed, &[action], Some(mutant)).await.err();
-            let found = ended.as_ref().and_then(|why| why.downcast_ref::<Finding>());
-            let is_caught = found.is_some_and(|finding| finding.name == expected);
-            let how = ended.map_or_else(|| "valid".to_owned(), |why| format!("{why:#}"));
-            say(&format!("{mutant:<24} {}: {how}\n", if is_caught { "caught" } else { "MISSED" }));
-            missed |= !is_caught;
+            missed |= !report_mutant(mutant, expected, ended);
         }
         Ok(u8::from(missed))
     }
@@ -141,7 +143,8 @@ impl Installed {
         let dir = tempfile::Builder::new().prefix(&format!("{seed}-")).tempdir_in(store)?;
         let recorder = Recorder::new(dir.path(), "installed", seed)?;
         let ended = async {
-            let mut site = Site::install(dir.path(), Seed::new(seed), &recorder, mutant)
+            let layout = Layout { groups: 1, settings: Vec::new(), is_harsh: true };
+            let mut site = Site::install(dir.path(), Seed::new(seed), &recorder, mutant, layout)
                 .await
                 .context("installing")?;
             operate(&mut site, &recorder, actions).await
@@ -153,6 +156,15 @@ impl Installed {
             ended => ended,
         }
     }
+}
+
+/// Prints how a run with a planted fault has ended, and returns whether that is the expected finding.
+fn report_mutant(mutant: &str, expected: &str, ended: Option<anyhow::Error>) -> bool {
+    let found = ended.as_ref().and_then(|why| why.downcast_ref::<Finding>());
+    let is_caught = found.is_some_and(|finding| finding.name == expected);
+    let how = ended.map_or_else(|| "valid".to_owned(), |why| format!("{why:#}"));
+    say(&format!("{mutant:<26} {}: {how}\n", if is_caught { "caught" } else { "MISSED" }));
+    is_caught
 }
 
 async fn operate(site: &mut Site, recorder: &Recorder, actions: &[Action]) -> Result<()> {

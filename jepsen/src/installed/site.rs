@@ -9,6 +9,7 @@ use std::{
 };
 
 use anyhow::{Context as _, Result, ensure};
+use quorate_client::Client;
 use quorate_jepsen_core::{ids::Node, seed::Seed};
 use quorate_local::{Ports, Process, program};
 use quorate_tls::{
@@ -48,6 +49,16 @@ const SETTINGS: [&str; 7] = [
     "disk.reserve_mb=16",
 ];
 
+/// How clusters differ.
+#[derive(Clone)]
+pub(super) struct Layout {
+    pub groups: u32,
+    /// Of the nodes, in addition to [`SETTINGS`].
+    pub settings: Vec<String>,
+    /// The disks are small, commands are killed, and there is a log for [`Site::try_append`].
+    pub is_harsh: bool,
+}
+
 /// A small file system in memory.
 struct Disk(PathBuf);
 
@@ -65,6 +76,7 @@ pub(super) struct Site {
     pub nodes: Vec<Process>,
     pub mutant: Option<&'static str>,
     dir: PathBuf,
+    settings: Vec<String>,
     ports: Ports,
     recorder: Recorder,
     can_interrupt: bool,
@@ -77,6 +89,7 @@ impl Site {
         seed: Seed,
         recorder: &Recorder,
         mutant: Option<&'static str>,
+        Layout { groups, settings, is_harsh }: Layout,
     ) -> Result<Self> {
         let ports = Ports::reserve(200 + MACHINES as u16)?;
         let urls = (0..MACHINES as u16).map(|n| format!("https://127.0.0.1:{}", ports.first() + n));
@@ -89,23 +102,25 @@ impl Site {
                 .collect(),
             mutant,
             dir: dir.to_owned(),
+            settings: SETTINGS.map(String::from).into_iter().chain(settings).collect(),
             ports,
             recorder: recorder.clone(),
-            can_interrupt: commands::can_interrupt().await,
+            can_interrupt: is_harsh && commands::can_interrupt().await,
             disks: Vec::new(),
         };
-        if !this.can_interrupt {
+        if is_harsh && !this.can_interrupt {
             say("SKIPPED strace: without it, no command is killed\n");
         }
         for n in 0..MACHINES {
             fs::create_dir(this.dir(n))?;
             let mut mount = Command::new("mount");
             mount.args(["-t", "tmpfs", "-o", "size=160m", "none"]).arg(this.dir(n));
-            if commands::run(mount).await.is_ok() {
+            if is_harsh && commands::run(mount).await.is_ok() {
                 this.disks.push(Disk(this.dir(n)));
             }
         }
-        let printed = this.repeat(|site| site.set_up(0, &["init"])).await?;
+        let groups = groups.to_string();
+        let printed = this.repeat(|site| site.set_up(0, &["init", "--groups", &groups])).await?;
         fs::create_dir(this.own(""))?;
         for name in ["ca.pem", "ca.key", "client-root.pem", "client-root.key"] {
             fs::copy(this.dir(0).join(name), this.own(name))?;
@@ -133,8 +148,10 @@ impl Site {
         until("all nodes have a vote", EVENTUALLY, all_vote).await?;
         fs::remove_file(this.dir(0).join("ca.key"))?;
         commands::run(this.cli(&["member", "list"])?).await?;
-        commands::run(this.cli(&["log", "create", "probe"])?).await?;
-        fs::write(this.own("probe"), "x\n")?;
+        if is_harsh {
+            commands::run(this.cli(&["log", "create", "probe"])?).await?;
+            fs::write(this.own("probe"), "x\n")?;
+        }
         Ok(this)
     }
 
@@ -167,15 +184,24 @@ impl Site {
             }
             None => program::command(program::node()?),
         };
-        command.args(words).env("HOME", &self.dir);
+        command.args(words).env("HOME", &self.dir).env("NO_PROXY", "127.0.0.1");
         Ok(command)
     }
 
     /// `quorate`, as the administrator.
     pub(super) fn cli(&self, words: &[&str]) -> Result<Command> {
         let mut command = program::command(program::sibling("quorate", "jepsen/run.sh installed")?);
-        command.env("QUORATE_PROFILE", self.own("profile.toml")).args(words);
+        command.env("QUORATE_PROFILE", self.own("profile.toml")).env("NO_PROXY", "127.0.0.1");
+        command.args(words);
         Ok(command)
+    }
+
+    /// A client of the SDK, as the administrator.
+    pub(super) fn client(&self) -> Result<Client> {
+        let builder =
+            Client::builder().endpoints(self.endpoints.urls()).ca_file(self.own("ca.pem"));
+        let (certificate, key) = (self.own("client-root.pem"), self.own("client-root.key"));
+        Ok(builder.certificate_files(certificate, key).build()?)
     }
 
     fn set_up(&self, n: usize, words: &[&str]) -> Result<Command> {
@@ -209,7 +235,8 @@ impl Site {
 
     pub(super) fn start(&mut self, n: usize) -> Result<()> {
         self.note(format!("start machine {n}"));
-        let mut command = self.server(&SETTINGS.map(|setting| ["--set", setting]).concat())?;
+        let mut command = self.server(&[])?;
+        command.args(self.settings.iter().flat_map(|setting| ["--set", setting]));
         command.arg("--config").arg(self.dir(n).join("node.toml"));
         Ok(self.nodes[n].start(command)?)
     }
