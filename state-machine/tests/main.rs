@@ -2,6 +2,7 @@
 //!
 //! They are one program, because linking takes longer than most of them do.
 
+mod copies;
 mod entry;
 mod golden;
 mod producers;

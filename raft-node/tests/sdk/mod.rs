@@ -1,6 +1,7 @@
 //! The Rust client against three real nodes: its examples work, and its producers append every
 //! record once and in order while leaders die.
 
+mod copies;
 mod largest;
 mod refusals;
 mod retention;
