@@ -10,6 +10,7 @@ use crate::{
     config::{self, Config, Loaded, Override, Sources},
     crash,
     join::args::{Command, RebuildArgs},
+    node::salvage::SalvageArgs,
     observe::exit::ExitCode,
 };
 
@@ -28,6 +29,7 @@ Examples:
   quorate-node --config node1.toml --set log.retain_mb=1024 --log-format json
   QUORATE_LOG_RETAIN_MB=1024 quorate-node --config node1.toml
   quorate-node rebuild --config node1.toml
+  quorate-node salvage --config node1.toml
 
 Exit codes:
   0   stopped by SIGTERM or SIGINT
@@ -86,6 +88,8 @@ enum Commands {
     SetUp(Command),
     /// Rebuild this node from the others after its disk was lost or damaged
     Rebuild(RebuildArgs),
+    /// Serve this stopped node's data for a restore, after a majority of the disks was lost
+    Salvage(SalvageArgs),
 }
 
 /// What the process does.
@@ -115,6 +119,12 @@ pub enum Action {
         ask: Vec<String>,
         /// Otherwise the old data is kept.
         delete_old_data: bool,
+    },
+    /// Serve the data of this node, which must be stopped.
+    Salvage {
+        /// Has passed all checks.
+        config: Box<Config>,
+        args: SalvageArgs,
     },
     /// Print, and exit.
     Exit(Exit),
@@ -160,7 +170,14 @@ pub fn decide(
     let environment = environment.into_iter().collect();
     match args.command {
         Some(Commands::SetUp(command)) => return Action::SetUp(Box::new(command)),
-        Some(Commands::Rebuild(args)) => return rebuild(&args, environment),
+        Some(Commands::Rebuild(RebuildArgs { config, set, ask, delete_old_data })) => {
+            let action = |config| Action::Rebuild { config, ask, delete_old_data };
+            return configured(config, &set, environment).map_or_else(Exit::wrong, action);
+        }
+        Some(Commands::Salvage(args)) => {
+            let config = configured(args.config.clone(), &args.set, environment);
+            return config.map_or_else(Exit::wrong, |config| Action::Salvage { config, args });
+        }
         None => {}
     }
     if args.list_crash_points {
@@ -182,20 +199,16 @@ pub fn decide(
     }
 }
 
-fn rebuild(args: &RebuildArgs, environment: Vec<(OsString, OsString)>) -> Action {
-    let overrides = match set(&args.set) {
-        Ok(overrides) => overrides,
-        Err(why) => return Exit::wrong(format!("{why}\n")),
-    };
-    let file = args.config.clone().or_else(|| named(&environment));
-    match config::load(&Sources { file, environment, overrides }) {
-        Err(e) => Exit::wrong(format!("{e}\n")),
-        Ok(Loaded { config, .. }) => Action::Rebuild {
-            config: Box::new(config),
-            ask: args.ask.clone(),
-            delete_old_data: args.delete_old_data,
-        },
-    }
+/// The configuration for a command with `--config` and `--set`. An error is a whole line.
+fn configured(
+    file: Option<PathBuf>,
+    pairs: &[String],
+    environment: Vec<(OsString, OsString)>,
+) -> Result<Box<Config>, String> {
+    let overrides = set(pairs).map_err(|why| format!("{why}\n"))?;
+    let file = file.or_else(|| named(&environment));
+    let loaded = config::load(&Sources { file, environment, overrides });
+    loaded.map(|loaded| Box::new(loaded.config)).map_err(|e| format!("{e}\n"))
 }
 
 /// The configuration file that the environment names.
@@ -393,6 +406,8 @@ nodes = [{ id = 1, peer = "127.0.0.1:7201", client = "127.0.0.1:7101" }]
             (&["--set", "groups"], "--set groups: must be SECTION.KEY=VALUE\n"),
             (&["--set", "group=1"], "--set group: unknown key group; did you mean groups?\n"),
             (&[], "cluster_id is missing"),
+            (&["salvage"], "cluster_id is missing"),
+            (&["salvage", "--listen", "7401"], "expected HOST:PORT"),
         ] {
             let exit = exit(args, &[]);
             assert_eq!(exit.code, ExitCode::Config, "{args:?}");

@@ -15,6 +15,7 @@ use crate::{
     node::{
         self,
         rebuild::{self, Cause},
+        salvage::{self, Output, Report, SalvageArgs},
     },
     observe::{exit::ExitCode, logging, panic},
     runtime::Edge,
@@ -35,6 +36,7 @@ pub fn main() -> ! {
         Action::Rebuild { config, ask, delete_old_data } => {
             rebuild_node(&config, &ask, delete_old_data)
         }
+        Action::Salvage { config, args } => salvage_node(*config, &args),
         Action::Exit(exit) => {
             // The reader may have closed the pipe.
             let _ = std::io::stdout().write_all(exit.stdout.as_bytes());
@@ -118,6 +120,32 @@ fn rebuild_node(config: &Config, ask: &[String], delete_old_data: bool) -> ! {
         }
         Err(fatal) => {
             eprintln!("{fatal}");
+            end(fatal.code)
+        }
+    }
+}
+
+fn salvage_node(config: Config, args: &SalvageArgs) -> ! {
+    if let Err(error) = logging::start(config.log_output.format, "warn") {
+        eprintln!("{error}");
+        end(ExitCode::Config);
+    }
+    panic::abort_on_panic();
+    // The readers may have closed the pipes.
+    let progress = |line: &str| drop(writeln!(std::io::stderr(), "{line}"));
+    let serving = |report: &Report| {
+        let text = match args.output {
+            Output::Table => report.to_string(),
+            Output::Json => report.json(),
+        };
+        let _ = writeln!(std::io::stdout(), "{text}");
+    };
+    let threads = threads("salvage", config.edge_threads());
+    let edge = Edge::new(threads.handle().clone());
+    match threads.block_on(salvage::run(config, args, edge, &progress, serving)) {
+        Ok(()) => end(ExitCode::Ok),
+        Err(fatal) => {
+            progress(&fatal.message);
             end(fatal.code)
         }
     }

@@ -4,6 +4,7 @@
 mod by_name;
 mod operating;
 mod other_authority;
+mod salvage;
 
 use std::{
     fs,

@@ -88,6 +88,13 @@ impl Cluster {
 
     /// Starts the three nodes in the archive of a release, with new addresses.
     pub fn stored(release: &str) -> Self {
+        let mut cluster = Self::unpacked(release);
+        cluster.start_all();
+        cluster
+    }
+
+    /// The same nodes, stopped.
+    pub fn unpacked(release: &str) -> Self {
         let mut cluster = Self::prepare();
         let archive = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/stored");
         let archive = archive.join(format!("{release}.tar.gz"));
@@ -110,7 +117,6 @@ impl Cluster {
             std::fs::write(&path, text).expect("a file");
             cluster.add(node);
         }
-        cluster.start_all();
         cluster
     }
 

@@ -3,6 +3,7 @@
 
 use std::{fs, path::Path};
 
+use quorate_local::{Process, program};
 use serde_json::Value;
 
 use crate::cluster::{Cluster, text};
@@ -59,6 +60,31 @@ fn data_of_release_0_6_opens_and_goes_on() {
     let then = document(&cluster.path("expected/overtaken-cursors.json"));
     let now = cluster.json(&["cursor", "list", "overtaken"]);
     assert!(includes(&now, &then), "{now} lacks something of {then}");
+}
+
+#[test]
+fn data_of_earlier_releases_can_be_salvaged() {
+    for release in ["0.1.0", "0.6.0"] {
+        let cluster = Cluster::unpacked(release);
+        let mut command = program::command(program::node().expect("the server"));
+        command.args(["salvage", "--listen", "127.0.0.1:0", "--config"]);
+        command.arg(cluster.path("node1.toml"));
+        let mut salvage = Process::new(cluster.path("salvage.log"));
+        salvage.start(command).expect("it starts");
+        cluster.wait("the salvaged node", |_| {
+            assert_eq!(salvage.exited(), None, "{}", salvage.last_lines(5));
+            salvage.last_lines(9).contains("quorate restore --survivors")
+        });
+        let profile = cluster.path("node1/salvage/client/profile.toml");
+        let expected = cluster.path("expected");
+        for log in logs(&expected) {
+            let mut read = cluster.command(&["read", &log, "--output", "json", "--profile"]);
+            let read =
+                read.arg(&profile).env_remove("QUORATE_ENDPOINTS").output().expect("it runs");
+            let records = fs::read(expected.join(format!("{log}.records.json"))).expect("readable");
+            assert!(read.stdout == records, "{log} of {release}: {}", text(&read.stderr));
+        }
+    }
 }
 
 /// The shared one got record 1 back, and has finished those around it: `open` is what it has to do next.

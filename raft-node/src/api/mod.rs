@@ -8,6 +8,7 @@
 //!   leader.
 //! - `status`, `recent`, `digests`, `members`, `levels`, `drain`: the operators' calls; `join`: that of a new node.
 //! - `copy`: the service for archivers and restores.
+//! - `salvage`: what a salvaged node refuses.
 //! - `errors`: what callers see of a failure; `metadata` and `position`: parts of answers.
 //!
 //! Never here: any decision about a log's content (state-machine) or about leadership (raft).
@@ -36,6 +37,7 @@ mod recent;
 mod request_stream;
 mod retention;
 pub mod route;
+pub mod salvage;
 pub mod service;
 #[cfg(feature = "planted")]
 mod split;

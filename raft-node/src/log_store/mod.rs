@@ -16,7 +16,8 @@
 //!
 //! Reading order: `frame` (bytes), `segment` (files), `state`, `table` (where entries are), `group`
 //! (the functions), `shared` (the queue), `writer` (the thread), `evict` (the cache's bound),
-//! `read`, `tidy`, `spare` and `prepare` (segments that are used again), `recovery`.
+//! `read`, `tidy`, `spare` and `prepare` (segments that are used again), `recovery`, `frozen`
+//! (the log of a stopped node).
 //!
 //! Elsewhere: the bound on waiting bytes (`write::admission`), the meaning of entries, and when to
 //! purge (`raft::compaction`).
@@ -25,6 +26,7 @@ mod buffer;
 mod durability;
 mod evict;
 mod frame;
+mod frozen;
 mod group;
 mod prepare;
 mod read;
@@ -61,6 +63,7 @@ use self::{
 };
 pub use self::{
     durability::{Disk, Durability, RealDisk},
+    frozen::FrozenLog,
     group::{Done, GroupLog, RawEntry},
     recovery::RecoveryReport,
     shared::{Counters, SYNC_BUCKETS_US},

@@ -96,7 +96,6 @@ pub(super) fn recover(
     segment_bytes: u64,
     disk: &dyn Disk,
 ) -> Result<Recovered, OpenError> {
-    let started = Instant::now();
     let io = |source| OpenError::Io { path: dir.to_owned(), source };
     let (paths, found_spares) = segment::list(dir).map_err(io)?;
     let mut spares = Vec::new();
@@ -111,6 +110,17 @@ pub(super) fn recover(
     if let Some((_, path)) = paths.last_key_value() {
         settle(path, disk).map_err(|source| OpenError::Io { path: path.clone(), source })?;
     }
+    Ok(Recovered { spares, ..read(dir, paths, store_id, segment_bytes)? })
+}
+
+/// Reads the segments of `dir` at `paths`, and changes no file.
+pub(super) fn read(
+    dir: &Path,
+    paths: BTreeMap<u64, PathBuf>,
+    store_id: [u8; 16],
+    segment_bytes: u64,
+) -> Result<Recovered, OpenError> {
+    let started = Instant::now();
     let mut replay =
         Replay { tables: BTreeMap::new(), next_batch: 1, report: RecoveryReport::default() };
     let mut segments: Vec<Arc<Segment>> = Vec::new();
@@ -164,7 +174,7 @@ pub(super) fn recover(
         tables: replay.tables,
         segments,
         last_is_empty,
-        spares,
+        spares: Vec::new(),
         next_batch: replay.next_batch,
         report: replay.report,
     })

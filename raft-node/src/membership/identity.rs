@@ -9,6 +9,7 @@
 //! marks that the log has segments: if its directory is empty, they were lost.
 
 mod error;
+mod inspect;
 mod layout;
 
 use std::{
@@ -28,6 +29,7 @@ use uuid::Uuid;
 use self::layout::{directories, make_directories, sync_ancestors};
 pub use self::{
     error::IdentityError,
+    inspect::Inspection,
     layout::{JOIN_TOKENS, NEWCOMERS, group_dir, something_in},
 };
 use super::start::{self, Start};
@@ -69,10 +71,13 @@ impl NodeIdentity {
     /// An id for the log store, specific to this disk and cluster.
     #[must_use]
     pub fn store_id(&self) -> [u8; 16] {
-        let mut id = self.node_uuid;
-        id.iter_mut().zip(self.cluster_id).for_each(|(a, b)| *a ^= b);
-        id
+        store_id(self.node_uuid, self.cluster_id)
     }
+}
+
+fn store_id(mut node_uuid: [u8; 16], cluster_id: [u8; 16]) -> [u8; 16] {
+    node_uuid.iter_mut().zip(cluster_id).for_each(|(a, b)| *a ^= b);
+    node_uuid
 }
 
 /// Records durably that the data directory has a log: from here on, an empty one is refused. To be
@@ -300,11 +305,16 @@ fn lock(dir: &Path) -> Result<File, IdentityError> {
         .truncate(false)
         .write(true)
         .open(&path)
-        .map_err(|source| IdentityError::Io { path: path.clone(), source })?;
+        .map_err(|source| IdentityError::Io { path, source })?;
+    hold(dir, file)
+}
+
+/// Locks the open [`LOCK`] of `dir`.
+fn hold(dir: &Path, file: File) -> Result<File, IdentityError> {
     match flock(&file, FlockOperation::NonBlockingLockExclusive) {
         Ok(()) => Ok(file),
         Err(Errno::WOULDBLOCK) => Err(IdentityError::InUse { dir: dir.to_owned() }),
-        Err(errno) => Err(IdentityError::Io { path, source: errno.into() }),
+        Err(errno) => Err(IdentityError::Io { path: dir.join(LOCK), source: errno.into() }),
     }
 }
 

@@ -6,13 +6,17 @@
 //! those below [`Settings::data_dir`], the Raft logs excepted.
 
 use std::{
+    collections::BTreeMap,
     path::PathBuf,
     sync::{Arc, Weak},
     time::Duration,
 };
 
 use futures::FutureExt;
-use quorate_state_machine::{store::StoreOptions, types::ReadLevel};
+use quorate_state_machine::{
+    store::StoreOptions,
+    types::{GroupId, ReadLevel},
+};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
@@ -43,9 +47,10 @@ use crate::{
         group::Group,
         log_storage::RaftLog,
         settings::Timing,
+        state_machine::GroupState,
     },
     read::replica_freshness::NodeFreshness,
-    replicas::{FIRST, Replicas},
+    replicas::{FIRST, Replica, Replicas},
     runtime::{self, Edge},
     write::{
         admission::{Admission, DiskAdmission},
@@ -129,6 +134,16 @@ pub async fn assemble<L: RaftLog + LogSize>(
     settings: Settings,
     seams: Seams<L>,
 ) -> Result<Assembly<L>, Fatal> {
+    assemble_showing(settings, seams, None).await
+}
+
+/// The same. With `salvaged` states, the node must be new. It starts only the core of group 0, and shows these states
+/// to its clients instead of its own. Groups without one are empty.
+pub(super) async fn assemble_showing<L: RaftLog + LogSize>(
+    settings: Settings,
+    seams: Seams<L>,
+    salvaged: Option<BTreeMap<GroupId, Arc<GroupState>>>,
+) -> Result<Assembly<L>, Fatal> {
     let Seams { transport, peer_stats, clock, edge, logs, handler } = seams;
     let (me, data_dir) = (&settings.me, &settings.data_dir);
     assert_eq!(logs.len(), me.groups as usize, "every group has a log");
@@ -176,9 +191,19 @@ pub async fn assemble<L: RaftLog + LogSize>(
         failed: watch::Sender::new(None),
     };
     let settings = &parts.settings;
-    let replicas = Arc::new(Replicas::new(settings.me.groups, parts.open(FIRST).await?));
+    let first = parts.open(FIRST).await?;
+    let shown = |id| {
+        let state = salvaged.as_ref()?.get(&id).unwrap_or(first.group().state());
+        let reader = first.reader.showing(id, state.clone());
+        Some(Arc::new(Replica::new(first.proposer.clone(), reader, first.contact.clone())))
+    };
+    let replicas = Replicas::new(settings.me.groups, shown(FIRST).unwrap_or_else(|| first.clone()));
+    let replicas = Arc::new(replicas);
     for id in replicas.ids().skip(1) {
-        replicas.insert(parts.open(id).await?);
+        replicas.insert(match shown(id) {
+            Some(replica) => replica,
+            None => parts.open(id).await?,
+        });
     }
 
     let peer_facts = Arc::new(PeerFacts::new(peer_client.clone(), host.builds().clone()));

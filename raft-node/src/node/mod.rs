@@ -5,6 +5,7 @@
 //! - `groups`: starts and stops its groups.
 //! - `bootstrap`: creates the cluster at its first start.
 //! - `rebuild`: discards the node's data, and gets a new place.
+//! - `salvage`: serves the data of a stopped node whose cluster has lost its majority.
 //! - `compare`: compares this replica with the others, and stops it if it differs.
 //! - `leader_zones`: moves leaderships into the zones that the cluster prefers.
 //! - `neighbours`: keeps in touch with the other nodes, also when they move.
@@ -27,6 +28,7 @@ mod overview;
 mod readiness;
 pub mod rebuild;
 mod running_node;
+pub mod salvage;
 mod serve;
 mod stalled;
 mod stop;

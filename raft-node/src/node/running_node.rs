@@ -216,7 +216,7 @@ fn peer_addresses(config: &Config, context: &Context, node: NodeId) -> Vec<Strin
     listed.map(|member| member.address.peer.clone()).collect()
 }
 
-fn settings(
+pub(super) fn settings(
     config: &Config,
     identity: &NodeIdentity,
     log: &LogStore,
@@ -273,7 +273,7 @@ fn given_back_at_once(log: crate::config::Log) -> usize {
     usize::try_from(bytes / log.segment_bytes()).unwrap_or(usize::MAX)
 }
 
-async fn open_log(config: &Config, identity: &NodeIdentity) -> Result<LogStore, Fatal> {
+pub(super) async fn open_log(config: &Config, identity: &NodeIdentity) -> Result<LogStore, Fatal> {
     let options = LogOptions {
         segment_bytes: config.log.segment_bytes(),
         kept_segments: given_back_at_once(config.log),

@@ -24,6 +24,7 @@ use crate::{
         read::Verbatim,
         service::Logs,
     },
+    config::Config,
     connections::{
         Acceptor, ClientConnection, Protocol,
         descriptors::{self, Shares},
@@ -53,7 +54,7 @@ const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(10);
 const MAX_PENDING_RESETS: usize = 4096;
 
 /// Largest response: a message of `Read` is about 1 MiB, or one batch.
-const MAX_RESPONSE_BYTES: usize = 16 * 1024 * 1024;
+pub(super) const MAX_RESPONSE_BYTES: usize = 16 * 1024 * 1024;
 
 /// The running listeners.
 pub(super) struct Servers {
@@ -147,6 +148,18 @@ pub(super) async fn start(
     Ok(Servers { stop_clients, clients, stop_peers, peers, stop_http, failure })
 }
 
+/// The HTTP/2 settings of a port for clients.
+pub(super) fn client_server(config: &Config) -> Server {
+    Server::builder()
+        .initial_stream_window_size(STREAM_WINDOW_BYTES)
+        .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
+        .max_frame_size(FRAME_BYTES)
+        .max_concurrent_streams(config.limits.streams_per_connection)
+        .http2_keepalive_interval(Some(KEEPALIVE_INTERVAL))
+        .http2_keepalive_timeout(Some(KEEPALIVE_TIMEOUT))
+        .http2_max_pending_accept_reset_streams(Some(MAX_PENDING_RESETS))
+}
+
 /// The services for clients and operators, with the limit on appends.
 type ClientRouter = Router<Stack<AppendLimitLayer, Identity>>;
 
@@ -192,14 +205,7 @@ fn client_router(parts: &RunningNode, vitals: Arc<NodeVitals>) -> Result<ClientR
             .register_encoded_file_descriptor_set(tonic_health::pb::FILE_DESCRIPTOR_SET)
     };
     let failed = |e| Fatal::new(ExitCode::Software, format!("gRPC reflection: {e}"));
-    Ok(Server::builder()
-        .initial_stream_window_size(STREAM_WINDOW_BYTES)
-        .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
-        .max_frame_size(FRAME_BYTES)
-        .max_concurrent_streams(config.limits.streams_per_connection)
-        .http2_keepalive_interval(Some(KEEPALIVE_INTERVAL))
-        .http2_keepalive_timeout(Some(KEEPALIVE_TIMEOUT))
-        .http2_max_pending_accept_reset_streams(Some(MAX_PENDING_RESETS))
+    Ok(client_server(config)
         .layer(append_limit)
         .add_service(Verbatim(logs))
         .add_service(admin)

@@ -13,10 +13,11 @@
 use std::{
     fs::{self, File},
     io,
+    os::unix::fs::symlink,
     path::{Path, PathBuf},
 };
 
-use super::snapshot_data::SnapshotDir;
+use super::snapshot_data::{SnapshotDir, is_data_file};
 use crate::durable::{self, sync_dir};
 
 const CURRENT: &str = "CURRENT";
@@ -125,6 +126,36 @@ pub fn prepare_next(dir: &Path, snapshot: &SnapshotDir) -> io::Result<PathBuf> {
     sync_dir(&next)?;
     sync_dir(dir)?;
     Ok(next)
+}
+
+/// Makes `to` the directory of a group with the state that `dir` has, and returns the new state directory. It can be
+/// written to without any change to `dir`, which must not change either.
+///
+/// Data files are symbolic links. Unlike hard links, these work across volumes, and keep no disk space if they are
+/// left behind.
+///
+/// # Errors
+/// I/O errors, also if `dir` has no state.
+pub fn shadow(dir: &Path, to: &Path) -> io::Result<PathBuf> {
+    let about = |path: &Path| {
+        let path = path.display().to_string();
+        move |error: io::Error| io::Error::new(error.kind(), format!("{path}: {error}"))
+    };
+    let name = fs::read_to_string(dir.join(CURRENT)).map_err(about(&dir.join(CURRENT)))?;
+    let original = std::path::absolute(dir.join(name.trim_end()))?;
+    let copy = current(to)?;
+    for item in fs::read_dir(&original).map_err(about(&original))? {
+        let item = item?;
+        let (from, to) = (item.path(), copy.join(item.file_name()));
+        if is_data_file(&item.file_name().to_string_lossy()) {
+            symlink(&from, &to)?;
+        } else {
+            // Not `fs::copy`, which would keep the permissions of a read-only backup.
+            let mut from = File::open(&from).map_err(about(&from))?;
+            io::copy(&mut from, &mut File::create_new(&to)?)?;
+        }
+    }
+    Ok(copy)
 }
 
 /// The path for a new snapshot. RocksDB creates the directory itself.

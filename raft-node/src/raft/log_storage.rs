@@ -159,7 +159,7 @@ fn encode(entry: Entry) -> io::Result<RawEntry> {
     Ok(RawEntry { term: term_of(&id), index: id.index(), kind, payload })
 }
 
-fn decode(raw: RawEntry) -> io::Result<Entry> {
+pub(super) fn decode(raw: RawEntry) -> io::Result<Entry> {
     let id = log_id(raw.term, raw.index);
     let damaged = |what: String| {
         io::Error::new(io::ErrorKind::InvalidData, format!("log entry {id}: {what}"))

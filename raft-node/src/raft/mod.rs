@@ -6,6 +6,7 @@
 //! - `group` is one Raft group for the rest of the crate, and `members` changes its members.
 //! - `compaction` and `catching_up` decide when to take snapshots and to purge the log.
 //! - `tail_cache` keeps the newest batches in memory, and `log_matches_state` checks a start.
+//! - `replay` applies the whole log of a stopped node, without consensus.
 
 pub mod catching_up;
 pub mod compaction;
@@ -14,6 +15,7 @@ pub mod group;
 pub mod log_matches_state;
 pub mod log_storage;
 pub mod members;
+pub mod replay;
 mod seals;
 pub mod settings;
 pub mod snapshot_data;

@@ -27,8 +27,13 @@ impl SnapshotFile {
     /// Whether a state and its snapshots share this file by hard links.
     #[must_use]
     pub fn is_shared(&self) -> bool {
-        [".sst", ".blob", SEGMENT_SUFFIX].iter().any(|suffix| self.name.ends_with(suffix))
+        is_data_file(&self.name)
     }
+}
+
+/// Whether the file of this name holds a state's data. A store only reads and removes such a file once it is complete.
+pub(super) fn is_data_file(name: &str) -> bool {
+    [".sst", ".blob", SEGMENT_SUFFIX].iter().any(|suffix| name.ends_with(suffix))
 }
 
 /// A directory with a complete snapshot. Cheap to clone. Clones share one lease on the directory,

@@ -29,6 +29,7 @@ use quorate_state_machine::{
 use tokio::sync::watch;
 
 pub use self::interface::StateMachine;
+pub(super) use self::interface::apply_item;
 use self::snapshots::Snapshot;
 use super::{
     generations,

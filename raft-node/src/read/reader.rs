@@ -3,13 +3,13 @@
 //! The order is the proof: the moment is noted when the read arrives, then comes the evidence, then
 //! the wait until it is applied here, then the data, and only then is an age stated.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use quorate_state_machine::{
     outcome::LogDescription,
     planted,
     store::ReadView,
-    types::{Incarnation, LogIndex, LogName, LogPoint, ReadLevel},
+    types::{GroupId, Incarnation, LogIndex, LogName, LogPoint, ReadLevel},
 };
 
 use super::{
@@ -25,6 +25,7 @@ use crate::{
     clock::BootInstant,
     raft::{
         group::{Group, Role},
+        state_machine::GroupState,
         tail_cache::CachedLog,
     },
     runtime,
@@ -52,6 +53,13 @@ impl Reader {
     #[must_use]
     pub fn group(&self) -> &Group {
         &self.group
+    }
+
+    /// The same core, with the state of the group `id` instead of its own.
+    #[must_use]
+    pub fn showing(&self, id: GroupId, state: Arc<GroupState>) -> Self {
+        let group = Group::new(id, self.group.raft().clone(), state, self.group.leader_lease());
+        Self { group, ..self.clone() }
     }
 
     /// Where proofs come from.

@@ -133,7 +133,8 @@ impl Cluster {
         leader.unwrap_or_else(|error| panic!("no leader: {error}"));
     }
 
-    fn config(&self, n: usize) -> PathBuf {
+    /// A node's configuration file.
+    pub fn config(&self, n: usize) -> PathBuf {
         self.dir.path().join(format!("n{}.toml", n + 1))
     }
 

@@ -31,6 +31,7 @@ mod quotas;
 mod reads;
 mod rebuild;
 mod retention;
+pub mod salvage;
 mod segments;
 mod small_frames;
 mod stopping;

@@ -90,7 +90,7 @@ pub fn prepare(data_dir: &Path, principal: PrincipalName, now_ms: u64) -> io::Re
 }
 
 /// The form that clients know (`quorate_client::AccessToken`).
-fn token(random: [u8; 32]) -> String {
+pub(super) fn token(random: [u8; 32]) -> String {
     let sum = crc32c::crc32c(&random).to_be_bytes();
     format!("qrt_{}", URL_SAFE_NO_PAD.encode([&random[..], &sum].concat()))
 }

@@ -11,6 +11,7 @@
 //! - `copy`: copies changes from group 0 to the other groups.
 //! - `ports`: which ports are open to everyone.
 //! - `grant`: a new administrator, if all are lost.
+//! - `salvage`: who may read a salvaged node.
 //! - `audit`: the record of a change.
 //! - `service`: the RPCs that show and change principals.
 mod audit;
@@ -20,6 +21,7 @@ pub mod grant;
 mod needs;
 mod ports;
 mod quota;
+mod salvage;
 mod service;
 mod table;
 
@@ -76,6 +78,8 @@ pub struct Access {
     spent: Spent,
     /// What `--grant-admin` has asked for. Its token can read here while the change waits for a majority.
     granted: OnceLock<grant::Request>,
+    /// On a salvaged node, this decides instead of the table.
+    salvage: OnceLock<salvage::Readers>,
 }
 
 /// An authorized caller. Only [`Access::authorize`] creates one.
@@ -142,6 +146,7 @@ impl Access {
             proven_us: AtomicU64::new(0),
             spent: Spent::default(),
             granted: OnceLock::new(),
+            salvage: OnceLock::new(),
         }
     }
 
@@ -214,6 +219,9 @@ impl Access {
         credentials: &Credentials,
         request: &(impl Needs + ?Sized),
     ) -> Result<Caller, ApiError> {
+        if let Some(readers) = self.salvage.get() {
+            return readers.caller(credentials, request.only_reads());
+        }
         let table = self.table(context)?;
         if self.is_open(&table) {
             let shown =

@@ -12,6 +12,7 @@ use crate::{
         context::Context,
         errors::{self, ApiError},
         position::Position,
+        salvage,
     },
     raft::group::{Group, Role, Standing},
     read::consistency::{
@@ -95,7 +96,7 @@ pub(super) fn requested(
     };
     let (positions, positions_elsewhere) = positions(context, group, &consistency)?;
     let level = named_level(consistency.level, consistency.max_staleness_ms)?;
-    Ok(RequestedConsistency {
+    let requested = RequestedConsistency {
         level: stricter(level.unwrap_or(ReadLevel::Linearizable), context.floor),
         names_level: level.is_some(),
         floor: context.floor,
@@ -103,7 +104,8 @@ pub(super) fn requested(
         positions_elsewhere,
         on_unmet,
         arrived: context.replicas.first().reader.freshness().now(),
-    })
+    };
+    salvage::consistency(context, group, requested)
 }
 
 /// The positions that lie in this group, and how many lie in others.

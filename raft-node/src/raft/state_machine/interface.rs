@@ -28,7 +28,7 @@ use crate::{
         snapshot_data::SnapshotDir,
         types::{
             EntryOutcomes, TypeConfig,
-            alias::{RaftLogId, SnapshotMeta, StoredMembership},
+            alias::{Entry, RaftLogId, SnapshotMeta, StoredMembership},
         },
     },
     runtime,
@@ -46,6 +46,20 @@ const POSTPONE: Duration = Duration::from_secs(2);
 
 fn to_point(id: &RaftLogId) -> LogPoint {
     LogPoint { term: Term(term_of(id)), index: LogIndex(id.index()) }
+}
+
+/// An entry as the store applies it.
+pub(in crate::raft) fn apply_item(entry: &Entry) -> io::Result<ApplyItem> {
+    let id = entry.log_id();
+    let (payload, membership) = match &entry.payload {
+        EntryPayload::Blank => (None, None),
+        EntryPayload::Normal(data) => (Some(data.0.clone()), None),
+        EntryPayload::Membership(m) => {
+            let stored = StoredMembership::new(Some(id), m.clone());
+            (None, Some(serde_json::to_vec(&stored)?.into()))
+        }
+    };
+    Ok(ApplyItem { at: to_point(&id), payload, membership })
 }
 
 /// The state machine that openraft drives.
@@ -74,19 +88,8 @@ impl StateMachine {
             return Ok(());
         }
         let started = Instant::now();
-        let mut items = Vec::with_capacity(chunk.len());
-        for (entry, _) in chunk.iter() {
-            let id = entry.log_id();
-            let (payload, membership) = match &entry.payload {
-                EntryPayload::Blank => (None, None),
-                EntryPayload::Normal(data) => (Some(data.0.clone()), None),
-                EntryPayload::Membership(m) => {
-                    let stored = StoredMembership::new(Some(id), m.clone());
-                    (None, Some(serde_json::to_vec(&stored)?.into()))
-                }
-            };
-            items.push(ApplyItem { at: to_point(&id), payload, membership });
-        }
+        let items = chunk.iter().map(|(entry, _)| apply_item(entry));
+        let items = items.collect::<io::Result<Vec<_>>>()?;
         let follows = |pair: &[ApplyItem]| {
             pair[0].at.index.0 + 1 == pair[1].at.index.0 && pair[0].at.term <= pair[1].at.term
         };
