@@ -1,1 +1,62 @@
-//! The format of archives.
+//! Archives: continuous copies of logs in a folder or an S3 bucket.
+//!
+//! An archive consists of *chains*. A chain is a sequence of *rounds*, each with one cut of every
+//! group. `proto/quorate/archive/v1/archive.proto` describes the stored format.
+//!
+//! | to | use | modules |
+//! |---|---|---|
+//! | reach a folder or a bucket | [`Store`] | `store` |
+//! | open an archive, and manage its chains | [`Archive`] | `archive`, `chains` |
+//! | add rounds | [`Writer`], [`Draft`] | `writer`, `draft`, `packer` |
+//! | get the state at a round | [`Point`] | `point`, `history` |
+//! | read the records up to a round | [`Archive::batches`] | `blocks` |
+//! | read from an offset or a time | [`Lookup`] | `lookup`, `cache` |
+//! | find damage | [`Verifier`] | `verify` |
+//!
+//! `codec` turns objects and blocks into bytes, and `layout` names them. Everything that is
+//! asynchronous needs a tokio runtime.
+#![warn(missing_docs)]
+
+mod archive;
+mod blocks;
+mod cache;
+mod chains;
+mod codec;
+mod draft;
+mod error;
+mod history;
+mod layout;
+mod lookup;
+mod packer;
+pub mod planted;
+mod point;
+mod store;
+mod task;
+#[cfg(test)]
+mod tests;
+mod verify;
+mod writer;
+
+pub use object_store;
+
+pub use crate::{
+    archive::{Archive, Manifest},
+    blocks::{Located, LogBatches},
+    chains::Chain,
+    draft::Draft,
+    error::{Damage, Error, Result, Span},
+    lookup::{Answer, Lookup},
+    point::{Log, Point},
+    store::{Store, StoreOptions},
+    verify::{Step, Verifier},
+    writer::{Committed, Outcome, Writer},
+};
+
+/// `quorate.archive.v1`: the stored messages.
+#[allow(missing_docs, reason = "generated")]
+pub mod format {
+    include!(concat!(env!("OUT_DIR"), "/quorate.archive.v1.rs"));
+}
+
+/// The version of the stored format.
+pub const FORMAT: u32 = 1;

@@ -1,0 +1,202 @@
+//! Opening and creating an archive, and reading and writing its objects.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use prost::Message;
+use serde::{Deserialize, Serialize};
+
+use crate::{
+    Damage, Error, FORMAT, Result, Store,
+    codec::{self, Unreadable},
+    layout, task,
+};
+
+/// What `archive.json` says.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Manifest {
+    /// The version of the stored format.
+    pub format: u32,
+    /// 32 random hexadecimal digits.
+    pub id: String,
+    /// The id of the archived cluster, in hexadecimal.
+    pub cluster_id: String,
+    /// The number of that cluster's groups.
+    pub groups: u32,
+    /// The logs that are archived, sorted.
+    pub patterns: Vec<String>,
+}
+
+#[derive(Serialize, Deserialize)]
+struct StoredManifest {
+    #[serde(flatten)]
+    manifest: Manifest,
+    checksum: u32,
+}
+
+impl Manifest {
+    /// The name of the archive's holding cursors and of its reports.
+    #[must_use]
+    pub fn name(&self) -> String {
+        format!("_archive.{:.8}", self.id)
+    }
+
+    /// Whether this is the archive of that cluster.
+    #[must_use]
+    pub fn is_of(&self, cluster_id: &[u8]) -> bool {
+        self.cluster_id == layout::hex(cluster_id)
+    }
+
+    /// Whether a pattern matches the log.
+    #[must_use]
+    pub fn covers(&self, log: &str) -> bool {
+        self.patterns.iter().any(|pattern| match pattern.strip_suffix('*') {
+            Some(prefix) => log.starts_with(prefix),
+            None => log == pattern,
+        })
+    }
+
+    fn checksum(&self) -> u32 {
+        let Self { format, id, cluster_id, groups, patterns } = self;
+        let text = format!("{format} {id} {cluster_id} {groups} {}", patterns.join(" "));
+        crc32c::crc32c(text.as_bytes())
+    }
+
+    fn encode(&self) -> Bytes {
+        let stored = StoredManifest { manifest: self.clone(), checksum: self.checksum() };
+        (serde_json::to_string_pretty(&stored).expect("it has only text and numbers") + "\n").into()
+    }
+
+    pub(crate) fn decode(json: &[u8]) -> Result<Self> {
+        #[derive(Deserialize)]
+        struct Version {
+            format: u32,
+        }
+        match (serde_json::from_slice(json), serde_json::from_slice::<StoredManifest>(json)) {
+            (Ok(Version { format }), _) if format > FORMAT => Err(Error::NewerFormat { format }),
+            (_, Ok(stored)) if stored.checksum == stored.manifest.checksum() => Ok(stored.manifest),
+            _ => {
+                let problem = "it was changed, or belongs to another program";
+                Err(Damage::new(layout::MANIFEST.to_owned(), problem, 0, None).into())
+            }
+        }
+    }
+}
+
+/// An open archive. Cheap to clone.
+#[derive(Clone, Debug)]
+pub struct Archive {
+    pub(crate) store: Store,
+    manifest: Arc<Manifest>,
+}
+
+/// A message that was read from an object.
+pub(crate) struct Loaded<M> {
+    pub(crate) message: M,
+    pub(crate) hash: Bytes,
+    pub(crate) stored_bytes: u64,
+}
+
+impl Archive {
+    /// Opens an existing archive. Writes nothing.
+    pub async fn open(store: Store) -> Result<Self> {
+        let Some(json) = store.get(layout::MANIFEST).await? else {
+            return Err(not_an_archive(&store, "it has no archive.json. Check the location"));
+        };
+        Ok(Self { store, manifest: Arc::new(Manifest::decode(&json)?) })
+    }
+
+    /// Opens an archive for writing, and creates it if the location is empty. Refuses the archive
+    /// of other logs, and a store that would let two writers create the same object.
+    pub async fn open_or_create(
+        store: Store,
+        cluster_id: &[u8],
+        groups: u32,
+        patterns: &[String],
+    ) -> Result<Self> {
+        let mut patterns = patterns.to_vec();
+        patterns.sort();
+        patterns.dedup();
+        let (id, cluster_id) = (layout::hex(&rand::random::<[u8; 16]>()), layout::hex(cluster_id));
+        let wanted = Manifest { format: FORMAT, id, cluster_id, groups, patterns };
+
+        // Listed first: whatever another archiver has written by then came after its manifest.
+        let names = store.list("").await?;
+        let is_new = !store.exists(layout::MANIFEST).await?;
+        if is_new {
+            let is_foreign = |name: &&String| {
+                !name.starts_with('.') && *name != layout::MARKS && *name != "lost+found"
+            };
+            if let Some(name) = names.iter().find(is_foreign) {
+                let problem = format!(
+                    "it has no archive.json, but contains {name:?}. Choose an empty folder or prefix"
+                );
+                return Err(not_an_archive(&store, &problem));
+            }
+            store.check_atomic_creation().await?;
+            store.create(layout::MANIFEST, wanted.encode()).await?;
+        }
+        let archive = Self::open(store).await?;
+        let (found, location) = (archive.manifest(), archive.location().to_owned());
+        if (&found.cluster_id, found.groups) != (&wanted.cluster_id, groups) {
+            let archive = found.cluster_id.clone();
+            return Err(Error::OtherCluster { location, archive, cluster: wanted.cluster_id });
+        }
+        if found.patterns != wanted.patterns {
+            return Err(Error::OtherPatterns { location, patterns: found.patterns.clone() });
+        }
+        if !is_new {
+            archive.store.check_atomic_creation().await?;
+        }
+        Ok(archive)
+    }
+
+    /// What the archive is a copy of.
+    #[must_use]
+    pub fn manifest(&self) -> &Manifest {
+        &self.manifest
+    }
+
+    /// The absolute path or the URL, for people.
+    #[must_use]
+    pub fn location(&self) -> &str {
+        self.store.location()
+    }
+
+    /// Fails if the archive was removed, unmounted or replaced since it was opened.
+    pub(crate) async fn check_present(&self) -> Result<()> {
+        if Self::open(self.store.clone()).await?.manifest != self.manifest {
+            return Err(not_an_archive(&self.store, "another one has replaced it. Start again"));
+        }
+        Ok(())
+    }
+
+    /// Reads an object other than data. `chain` and `round` are for the report of damage.
+    pub(crate) async fn load<M: Message + Default + 'static>(
+        &self,
+        name: String,
+        chain: u64,
+        round: Option<u64>,
+    ) -> Result<Loaded<M>> {
+        let Some(object) = self.store.get(&name).await? else {
+            return Err(Damage::new(name, Damage::MISSING, chain, round).into());
+        };
+        let stored_bytes = object.len() as u64;
+        match task::blocking(move || codec::unseal(&object)).await {
+            Ok((message, hash)) => Ok(Loaded { message, hash, stored_bytes }),
+            Err(Unreadable::NewerFormat(format)) => Err(Error::NewerFormat { format }),
+            Err(Unreadable::Damaged(problem)) => {
+                Err(Damage::new(name, problem, chain, round).into())
+            }
+        }
+    }
+
+    /// Writes or replaces a small object.
+    pub(crate) async fn save(&self, name: &str, message: &impl Message) -> Result<()> {
+        self.store.put(name, codec::seal(message).0).await
+    }
+}
+
+fn not_an_archive(store: &Store, problem: &str) -> Error {
+    Error::NotAnArchive { location: store.location().to_owned(), problem: problem.to_owned() }
+}

@@ -1,0 +1,261 @@
+//! A round in the making: from the responses of `Export` to a `Round`.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::Bytes;
+use quorate_proto::{
+    admin::v1::Principal,
+    copy::v1::{CutEnd, ExportResponse, LogChange, LogState},
+};
+
+use crate::{
+    Committed, Error, Log, Outcome, Point, Result, Writer, codec,
+    format::{Block, Gap, Header, LogBlocks, LogDelta, Principals, Round},
+    packer::Packer,
+};
+
+/// The next round of a [`Writer`]. Dropping it abandons the round.
+///
+/// Unless the round ends as committed or idle, its `Export` streams are ahead of the chain, and the
+/// caller must open new ones.
+pub struct Draft<'a> {
+    writer: &'a mut Writer,
+    requested_ms: u64,
+    ends: Vec<Option<CutEnd>>,
+    deleted: BTreeSet<String>,
+    logs: BTreeMap<String, Changed>,
+    principals: Option<Principals>,
+    packer: Packer,
+    records: u64,
+    /// The first error. It may have left out a change, so the round can't be committed.
+    failure: Option<Error>,
+}
+
+struct Changed {
+    incarnation: u64,
+    delta: LogDelta,
+    /// Where the next batch must begin.
+    next_offset: u64,
+    blocks: Vec<Block>,
+}
+
+fn bad_cut(problem: String) -> Error {
+    Error::BadCut { problem }
+}
+
+impl<'a> Draft<'a> {
+    pub(crate) fn new(writer: &'a mut Writer, requested_ms: u64) -> Self {
+        let (archive, round) = (&writer.archive, writer.point().header().round + 1);
+        Self {
+            requested_ms: requested_ms.max(writer.point().header().requested_ms),
+            ends: vec![None; archive.manifest().groups as usize],
+            deleted: BTreeSet::new(),
+            logs: BTreeMap::new(),
+            principals: None,
+            packer: Packer::new(archive.store.clone(), writer.chain(), round),
+            records: 0,
+            failure: None,
+            writer,
+        }
+    }
+
+    /// Adds the next response of a group's cut. Waits while the uploads are behind.
+    pub async fn add(&mut self, group: u32, response: ExportResponse) -> Result<()> {
+        // Stays if the caller drops this future.
+        let interrupted = bad_cut("adding a response was interrupted".to_owned());
+        self.failure = match self.failure.replace(interrupted) {
+            None => self.add_response(group as usize, response).await.err(),
+            failure => failure,
+        };
+        self.failure.clone().map_or(Ok(()), Err)
+    }
+
+    async fn add_response(&mut self, group: usize, response: ExportResponse) -> Result<()> {
+        if self.ends.get(group) != Some(&None) {
+            return Err(bad_cut(format!("group {group} is unknown, or its cut has ended")));
+        }
+        for change in response.changes {
+            self.add_change(change).await?;
+        }
+        if let (Some(end), Some(last)) =
+            (&response.end, self.writer.point().header().positions.get(group))
+            && (end.log_index < last.log_index || end.term < last.term)
+        {
+            let problem = format!(
+                "group {group} is at term {}, index {}, and the archive at term {}, index {}",
+                end.term, end.log_index, last.term, last.log_index
+            );
+            return Err(Error::Rewound { problem });
+        }
+        self.ends[group] = response.end;
+        Ok(())
+    }
+
+    async fn add_change(&mut self, change: LogChange) -> Result<()> {
+        let LogChange { name, incarnation, batches, .. } = change;
+        if change.deleted {
+            if self.writer.point().incarnation(&name, incarnation).is_some() {
+                self.deleted.insert(name);
+            }
+            return Ok(());
+        }
+        if let Some(state) = change.state {
+            self.add_state(&name, incarnation, state)?;
+        }
+        let log = self.logs.get_mut(&name).filter(|log| log.incarnation == incarnation);
+        let log = log.ok_or_else(|| bad_cut(format!("{name:?} has no state")))?;
+        if change.reset_cursors {
+            log.delta.reset_cursors = true;
+            log.delta.cursors.clear();
+        }
+        for mut cursor in change.cursors {
+            // A slice would keep the whole response in memory for as long as the cursor exists.
+            cursor.state = Bytes::copy_from_slice(&cursor.state);
+            log.delta.cursors.push(cursor);
+        }
+        log.delta.deleted_cursors.extend(change.deleted_cursors);
+        let start_offset = log.delta.info().map_or(0, |info| info.start_offset);
+        for batch in &batches {
+            let (offset, end) = (batch.first_offset, codec::end_of(batch));
+            // A log's first batch may begin before its start offset.
+            let is_first = log.next_offset == start_offset && offset < start_offset;
+            if end <= log.next_offset || (offset != log.next_offset && !is_first) {
+                let expected = log.next_offset;
+                return Err(bad_cut(format!("{name:?} continues at {offset}, not at {expected}")));
+            }
+            if crc32c::crc32c(&batch.batch) != batch.batch_crc32c {
+                return Err(bad_cut(format!("the batch at {offset} of {name:?} is damaged")));
+            }
+            log.next_offset = end;
+            self.records += u64::from(batch.count);
+        }
+        self.packer.add(&name, batches).await
+    }
+
+    fn add_state(&mut self, name: &str, incarnation: u64, state: LogState) -> Result<()> {
+        let info = state.info.as_ref().filter(|i| i.name == name && i.incarnation == incarnation);
+        let Some(info) = info.filter(|_| !self.logs.contains_key(name)) else {
+            return Err(bad_cut(format!("{name:?} has a second state, or that of another log")));
+        };
+        let known = self.writer.point().incarnation(name, incarnation);
+        let archived = known.map_or(0, |log| log.info.next_offset);
+        if info.next_offset < archived {
+            let end = info.next_offset;
+            let problem = format!("{name:?} ends at offset {end}, and its copy at {archived}");
+            return Err(Error::Rewound { problem });
+        }
+        let next_offset = archived.max(info.start_offset);
+        let first_offset = known.map_or(0, |log| log.first_offset);
+        let delta = LogDelta { state: Some(state), first_offset, ..LogDelta::default() };
+        self.logs.insert(
+            name.to_owned(),
+            Changed { incarnation, delta, next_offset, blocks: Vec::new() },
+        );
+        Ok(())
+    }
+
+    /// Whether the cuts of all groups have ended.
+    #[must_use]
+    pub fn is_complete(&self) -> bool {
+        self.ends.iter().all(Option::is_some)
+    }
+
+    /// The size of the batches so far.
+    #[must_use]
+    pub fn raw_bytes(&self) -> u64 {
+        self.packer.raw_bytes
+    }
+
+    /// Sets the principals, which otherwise stay as they are. Tokens and usage are left out.
+    pub fn set_principals(&mut self, mut principals: Vec<Principal>) {
+        for principal in &mut principals {
+            principal.tokens.clear();
+            principal.stored_bytes_now = 0;
+        }
+        principals.sort_by(|a, b| a.name.cmp(&b.name));
+        self.principals =
+            (principals != self.writer.point().principals()).then_some(Principals { principals });
+    }
+
+    /// Waits for the uploads, and commits the round unless nothing has changed. `completed_ms` is
+    /// when the last cut ended. After an error, the round may still have been committed; the next
+    /// is then [`Outcome::Lost`].
+    pub async fn commit(mut self, completed_ms: u64) -> Result<Outcome> {
+        self.failure.map_or(Ok(()), Err)?;
+        let positions: Option<Vec<CutEnd>> = self.ends.into_iter().collect();
+        let positions = positions.ok_or_else(|| bad_cut("a cut has not ended".to_owned()))?;
+        let (point, raw_bytes) = (self.writer.point(), self.packer.raw_bytes);
+        let last = point.header();
+        let mut summary = Committed {
+            round: last.round + 1,
+            records: self.records,
+            raw_bytes,
+            ..Committed::default()
+        };
+        for (log, block) in self.packer.finish().await? {
+            summary.stored_bytes += u64::from(block.stored_bytes);
+            self.logs.get_mut(&log).expect("a state precedes its batches").blocks.push(block);
+        }
+
+        let deleted_logs = self.deleted.into_iter().collect();
+        let mut round = Round { deleted_logs, principals: self.principals, ..Round::default() };
+        for (name, log) in self.logs {
+            add_log(&mut round, point, name, log);
+        }
+        let same_floor = |(a, b): (&CutEnd, &CutEnd)| a.epoch_floor == b.epoch_floor;
+        if last.round > 0
+            && round == Round::default()
+            && positions.iter().zip(&last.positions).all(same_floor)
+        {
+            return self.writer.confirm(self.requested_ms).await;
+        }
+        round.header = Some(Header {
+            chain: last.chain,
+            round: summary.round,
+            previous_hash: point.hash.clone(),
+            period: last.next_period(),
+            ends_period: point.period_ends_with(&round),
+            requested_ms: self.requested_ms,
+            completed_ms: completed_ms.max(self.requested_ms).max(last.completed_ms),
+            positions,
+        });
+        point.check(&round).map_err(bad_cut)?;
+        summary.gaps = round.gaps.clone();
+        let names = round.logs.iter().filter_map(LogDelta::info).map(|info| info.name.clone());
+        summary.changed_logs = names.collect();
+        let is_committed = self.writer.commit(round).await?;
+        Ok(if is_committed { Outcome::Committed(summary) } else { Outcome::Lost })
+    }
+}
+
+/// Adds a log to the round, with the gap before its new records, unless it is unchanged.
+fn add_log(round: &mut Round, point: &Point, name: String, log: Changed) {
+    let Changed { incarnation, mut delta, next_offset, blocks } = log;
+    let known = point.incarnation(&name, incarnation);
+    let archived = known.map_or(0, |known| known.info.next_offset);
+    let resumes = blocks.first().map_or(next_offset, |block| block.first_offset);
+    if point.header().round == 0 {
+        // What was trimmed before the chain began was never meant to be in it.
+        delta.first_offset = resumes;
+    } else if resumes > archived {
+        round.gaps.push(Gap {
+            log: name.clone(),
+            incarnation,
+            from_offset: archived,
+            to_offset: resumes,
+            trimmed_on_request: delta
+                .state
+                .as_ref()
+                .is_some_and(|s| s.trimmed_on_request >= resumes),
+            round: point.header().round + 1,
+        });
+    }
+    if !blocks.is_empty() {
+        round.blocks.push(LogBlocks { log: name, incarnation, blocks });
+    }
+    let has_cursors = !delta.cursors.is_empty() || !delta.deleted_cursors.is_empty();
+    let drops_cursors = delta.reset_cursors && known.is_some_and(|log| !log.cursors.is_empty());
+    if has_cursors || drops_cursors || known.map(Log::state) != delta.state {
+        round.logs.push(delta);
+    }
+}

@@ -1,0 +1,137 @@
+//! Packs the batches of a round into blocks and data objects, and uploads those as they fill up.
+
+use std::{collections::VecDeque, mem};
+
+use futures::future::RemoteHandle;
+use prost::Message;
+use quorate_proto::v1::StoredBatch;
+
+use crate::{
+    Error, Result, Store,
+    codec::{self, MAX_DATA_BYTES},
+    format::{Batches, Block},
+    layout, task,
+};
+
+pub(crate) const BLOCK_BYTES: usize = 1 << 20;
+/// With the object that is being filled, this bounds the memory at 64 MiB.
+const PARALLEL_UPLOADS: usize = 3;
+
+/// The name of a block's log, and its address.
+type Address = (String, Block);
+
+pub(crate) struct Packer {
+    store: Store,
+    chain: u64,
+    round: u64,
+    /// The number of the object that is being filled, its blocks and their size.
+    part: u32,
+    filling: Vec<(Address, Vec<u8>)>,
+    filled_bytes: usize,
+    uploads: VecDeque<RemoteHandle<Result<Vec<Address>>>>,
+    uploaded: Vec<Address>,
+    pub(crate) raw_bytes: u64,
+}
+
+impl Packer {
+    pub(crate) fn new(store: Store, chain: u64, round: u64) -> Self {
+        Self {
+            store,
+            chain,
+            round,
+            part: 0,
+            filling: Vec::new(),
+            filled_bytes: 0,
+            uploads: VecDeque::new(),
+            uploaded: Vec::new(),
+            raw_bytes: 0,
+        }
+    }
+
+    /// Adds consecutive batches of a log. Waits while the uploads are behind.
+    pub(crate) async fn add(&mut self, log: &str, batches: Vec<StoredBatch>) -> Result<()> {
+        let (mut block, mut bytes) = (Vec::new(), 0);
+        for batch in batches {
+            let batch_bytes = prost::encoding::message::encoded_len(1, &batch);
+            if bytes + batch_bytes > BLOCK_BYTES {
+                self.add_block(log, mem::take(&mut block)).await?;
+                bytes = 0;
+            }
+            bytes += batch_bytes;
+            block.push(batch);
+        }
+        self.add_block(log, block).await
+    }
+
+    async fn add_block(&mut self, log: &str, batches: Vec<StoredBatch>) -> Result<()> {
+        let (Some(first), Some(last)) = (batches.first(), batches.last()) else { return Ok(()) };
+        let block = Block {
+            round: self.round,
+            first_offset: first.first_offset,
+            next_offset: codec::end_of(last),
+            first_timestamp_ms: first.timestamp_ms,
+            last_timestamp_ms: last.timestamp_ms,
+            ..Block::default()
+        };
+        let raw = Batches { batches }.encode_to_vec();
+        if raw.len() > MAX_DATA_BYTES {
+            return Err(Error::BadCut { problem: format!("a batch of {log:?} exceeds 16 MiB") });
+        }
+        if self.filled_bytes + raw.len() > MAX_DATA_BYTES {
+            self.upload().await?;
+        }
+        self.filled_bytes += raw.len();
+        self.raw_bytes += raw.len() as u64;
+        self.filling.push(((log.to_owned(), Block { part: self.part, ..block }), raw));
+        Ok(())
+    }
+
+    async fn upload(&mut self) -> Result<()> {
+        self.wait_until_at_most(PARALLEL_UPLOADS - 1).await?;
+        let (blocks, bytes) = (mem::take(&mut self.filling), mem::take(&mut self.filled_bytes));
+        let (store, chain) = (self.store.clone(), self.chain);
+        self.part += 1;
+        self.uploads.push_back(task::spawn(async move {
+            let (name, object, addresses) =
+                task::blocking(move || pack(chain, blocks, bytes)).await;
+            // The name determines the content, so overwriting is harmless, and can be retried.
+            store.put(&name, object.into()).await.map(|()| addresses)
+        }));
+        Ok(())
+    }
+
+    async fn wait_until_at_most(&mut self, uploads: usize) -> Result<()> {
+        while self.uploads.len() > uploads
+            && let Some(upload) = self.uploads.pop_front()
+        {
+            self.uploaded.extend(upload.await?);
+        }
+        Ok(())
+    }
+
+    /// The addresses of all blocks, in the order in which they were added, once all are stored.
+    pub(crate) async fn finish(mut self) -> Result<Vec<Address>> {
+        if !self.filling.is_empty() {
+            self.upload().await?;
+        }
+        self.wait_until_at_most(0).await?;
+        Ok(self.uploaded)
+    }
+}
+
+/// The name and content of a data object, and the addresses of its blocks.
+fn pack(
+    chain: u64,
+    blocks: Vec<(Address, Vec<u8>)>,
+    bytes: usize,
+) -> (String, Vec<u8>, Vec<Address>) {
+    let mut context = zstd_safe::CCtx::create();
+    let (mut object, mut addresses) = (Vec::with_capacity(bytes), Vec::new());
+    for ((log, mut block), raw) in blocks {
+        codec::pack(&mut context, &raw, &mut block, &mut object);
+        addresses.push((log, block));
+    }
+    let hash = codec::sha256(&object);
+    addresses.iter_mut().for_each(|(_, block)| block.object_sha256 = hash.clone());
+    (layout::data(chain, &hash), object, addresses)
+}

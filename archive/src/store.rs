@@ -1,0 +1,196 @@
+//! A folder or a bucket, with the few operations that archives need.
+
+pub(crate) mod credentials;
+pub(crate) mod failure;
+mod location;
+
+use std::{fmt, io, ops::Range, path::PathBuf, sync::Arc, time::Duration};
+
+use bytes::Bytes;
+use futures::{StreamExt, TryStreamExt, future::join_all};
+use object_store::{ObjectStore, ObjectStoreExt, PutMode, path::Path};
+
+use crate::{Error, Result, layout};
+
+/// How to reach a store. Folders use only `single_writer`.
+#[derive(Clone, Default)]
+pub struct StoreOptions {
+    /// The URL of an S3 server. Otherwise `AWS_ENDPOINT_URL`, or else AWS.
+    pub endpoint: Option<String>,
+    /// Otherwise `AWS_REGION`, or else `us-east-1`.
+    pub region: Option<String>,
+    /// Certificate authorities to trust in addition to the system's, as PEM.
+    pub ca_file: Option<PathBuf>,
+    /// A file like `~/.aws/credentials`. Otherwise `AWS_ACCESS_KEY_ID` and its companions.
+    pub credentials_file: Option<PathBuf>,
+    /// Get credentials from the cloud that this process runs in.
+    pub instance_credentials: bool,
+    /// How long an unreachable store is tried. `None`: 10 s.
+    pub retry_for: Option<Duration>,
+    /// Only one archiver ever runs, so the store needn't create objects atomically.
+    pub single_writer: bool,
+}
+
+impl fmt::Debug for StoreOptions {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        // An endpoint that has not been checked yet may contain a password.
+        f.debug_struct("StoreOptions").field("region", &self.region).finish_non_exhaustive()
+    }
+}
+
+/// The place of an archive. Cheap to clone.
+#[derive(Clone)]
+pub struct Store {
+    objects: Arc<dyn ObjectStore>,
+    /// The same objects, with a timeout that suits large uploads.
+    uploads: Arc<dyn ObjectStore>,
+    location: Arc<str>,
+    folder: Option<Arc<std::path::Path>>,
+    single_writer: bool,
+}
+
+impl fmt::Debug for Store {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("Store").field(&self.location).finish()
+    }
+}
+
+impl Store {
+    /// Any implementation of a store, for tests.
+    pub fn from_object_store(objects: Arc<dyn ObjectStore>, location: &str) -> Self {
+        let (uploads, location) = (objects.clone(), location.into());
+        Self { objects, uploads, location, folder: None, single_writer: false }
+    }
+
+    /// The absolute path or the URL, for people.
+    #[must_use]
+    pub fn location(&self) -> &str {
+        &self.location
+    }
+
+    fn error(&self, error: &object_store::Error) -> Error {
+        failure::classify(&self.location, error)
+    }
+
+    fn optional<T>(&self, result: object_store::Result<T>) -> Result<Option<T>> {
+        match result {
+            Ok(value) => Ok(Some(value)),
+            Err(error) if failure::is_missing_object(&error) => Ok(None),
+            Err(error) => Err(self.error(&error)),
+        }
+    }
+
+    pub(crate) async fn get(&self, name: &str) -> Result<Option<Bytes>> {
+        let path = Path::from(name);
+        self.optional(async { self.objects.get(&path).await?.bytes().await }.await)
+    }
+
+    /// As much of the range as the object has.
+    pub(crate) async fn get_range(&self, name: &str, range: Range<u64>) -> Result<Option<Bytes>> {
+        let path = Path::from(name);
+        match self.optional(self.objects.get_range(&path, range.clone()).await) {
+            // Stores refuse a range that begins after the end, each in its own way.
+            Err(error @ Error::Failed { .. }) => match self.objects.head(&path).await {
+                Ok(object) if object.size <= range.start => Ok(Some(Bytes::new())),
+                _ => Err(error),
+            },
+            result => result,
+        }
+    }
+
+    pub(crate) async fn exists(&self, name: &str) -> Result<bool> {
+        Ok(self.optional(self.objects.head(&Path::from(name)).await)?.is_some())
+    }
+
+    async fn put_as(&self, name: &str, bytes: Bytes, mode: PutMode) -> object_store::Result<()> {
+        let objects = if bytes.len() > 64 << 10 { &self.uploads } else { &self.objects };
+        objects.put_opts(&Path::from(name), bytes.into(), mode.into()).await.map(drop)
+    }
+
+    pub(crate) async fn put(&self, name: &str, bytes: Bytes) -> Result<()> {
+        self.put_as(name, bytes, PutMode::Overwrite).await.map_err(|error| self.error(&error))
+    }
+
+    /// False if the object exists, possibly through an attempt of this call whose answer was lost.
+    pub(crate) async fn create(&self, name: &str, bytes: Bytes) -> Result<bool> {
+        if self.single_writer {
+            if self.exists(name).await? {
+                return Ok(false);
+            }
+            return self.put(name, bytes).await.map(|()| true);
+        }
+        match self.put_as(name, bytes, PutMode::Create).await {
+            Ok(()) => Ok(true),
+            Err(object_store::Error::AlreadyExists { .. }) => Ok(false),
+            Err(error) => Err(self.error(&error)),
+        }
+    }
+
+    pub(crate) async fn delete(&self, name: &str) -> Result<()> {
+        self.optional(self.objects.delete(&Path::from(name)).await).map(drop)
+    }
+
+    /// The names of the objects and folders directly in a folder.
+    pub(crate) async fn list(&self, folder: &str) -> Result<Vec<String>> {
+        let found = self.objects.list_with_delimiter(Some(&Path::from(folder))).await;
+        let found = found.map_err(|error| self.error(&error))?;
+        let paths = found.objects.iter().map(|object| &object.location);
+        let names = paths.chain(&found.common_prefixes).filter_map(Path::filename);
+        Ok(names.map(str::to_owned).collect())
+    }
+
+    /// The highest number that names an object in a folder, or 0.
+    pub(crate) async fn highest(&self, folder: &str) -> Result<u64> {
+        let mut objects = self.objects.list(Some(&Path::from(folder)));
+        let mut highest = 0;
+        while let Some(object) = objects.try_next().await.map_err(|error| self.error(&error))? {
+            let number = object.location.filename().and_then(|name| name.parse::<u64>().ok());
+            highest = highest.max(number.unwrap_or(0));
+        }
+        Ok(highest)
+    }
+
+    pub(crate) async fn delete_folder(&self, folder: &str) -> Result<()> {
+        // A listing would miss directories, and the temporary files of killed writers.
+        if let Some(root) = &self.folder {
+            return match tokio::fs::remove_dir_all(root.join(folder)).await {
+                Err(error) if error.kind() != io::ErrorKind::NotFound => {
+                    Err(failure::classify(&self.location, &error))
+                }
+                _ => Ok(()),
+            };
+        }
+        let paths = self.objects.list(Some(&Path::from(folder))).map_ok(|object| object.location);
+        let mut deleted = self.objects.delete_stream(paths.boxed());
+        while let Some(result) = deleted.next().await {
+            self.optional(result)?;
+        }
+        Ok(())
+    }
+
+    /// Races creations of one object. A store that checks first and writes later lets several win.
+    pub(crate) async fn check_atomic_creation(&self) -> Result<()> {
+        const RACES: usize = 3;
+        const RACERS: u8 = 8;
+        if self.single_writer {
+            return Ok(());
+        }
+        let mut most = 0;
+        for _ in 0..RACES {
+            let name = format!("{}/race-{:016x}", layout::MARKS, rand::random::<u64>());
+            let racers: Vec<_> = (0..RACERS).map(|i| self.create(&name, vec![i].into())).collect();
+            let results: Result<Vec<bool>> = join_all(racers).await.into_iter().collect();
+            most = most.max(results?.into_iter().filter(|&won| won).count());
+            // An archiver that deletes no chains may lack the permission.
+            if let Err(error) = self.delete(&name).await {
+                tracing::warn!(%error, object = %name, "a test object stays in the archive");
+            }
+        }
+        // A single race may seem to have no winner, if the winner's answer was lost.
+        if most != 1 {
+            let detail = format!("{most} of {RACERS} simultaneous creations succeeded");
+            return Err(Error::NotAtomic { location: self.location.to_string(), detail });
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,160 @@
+//! Extending a chain. Any number of writers may try: creating a round's object commits it, and only
+//! one creation succeeds.
+
+use quorate_proto::copy::v1::KnownLog;
+
+use crate::{
+    Archive, Damage, Draft, Point, Result, codec,
+    format::{Gap, Heartbeat, Round},
+    history::{Indexes, bad_round},
+    layout, planted, task,
+};
+
+const HEARTBEAT_INTERVAL_MS: u64 = 60_000;
+
+/// How a round has ended.
+#[derive(Clone, Debug, PartialEq)]
+pub enum Outcome {
+    /// The round is in the archive.
+    Committed(Committed),
+    /// Nothing has changed, so the last round is still current.
+    Idle,
+    /// The chain has moved on, through another writer or a request whose answer was lost. Open a
+    /// new [`Writer`], and new `Export` streams.
+    Lost,
+}
+
+/// What a round has added.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Committed {
+    /// Its number.
+    pub round: u64,
+    /// The logs that are new, or whose records, settings or cursors have changed.
+    pub changed_logs: Vec<String>,
+    /// The gaps that it has found.
+    pub gaps: Vec<Gap>,
+    /// The number of records.
+    pub records: u64,
+    /// The size of their batches.
+    pub raw_bytes: u64,
+    /// The same after compression.
+    pub stored_bytes: u64,
+}
+
+/// Adds rounds to one chain.
+#[derive(Debug)]
+pub struct Writer {
+    pub(crate) archive: Archive,
+    point: Point,
+    current_ms: u64,
+    /// The latest time that a round or our heartbeat proves to a reader.
+    published_ms: u64,
+}
+
+impl Writer {
+    /// Continues a chain after its last round, and writes missing indexes on the way. A chain that
+    /// is damaged there can't be continued.
+    pub async fn open(archive: &Archive, chain: u64) -> Result<Self> {
+        archive.check_live(chain, 1).await?;
+        let point = match archive.last_round(chain).await? {
+            0 => Point::empty(chain),
+            last => archive.load_point(chain, last, Indexes::Rewrite).await?,
+        };
+        let current_ms = point.header().requested_ms;
+        Ok(Self { archive: archive.clone(), point, current_ms, published_ms: current_ms })
+    }
+
+    /// The number of the chain.
+    #[must_use]
+    pub fn chain(&self) -> u64 {
+        self.point.header().chain
+    }
+
+    /// The committed state. Before the first round, it is round 0 and has no logs.
+    #[must_use]
+    pub fn point(&self) -> &Point {
+        &self.point
+    }
+
+    /// What to open a group's `Export` with.
+    #[must_use]
+    pub fn known(&self, group: u32) -> Vec<KnownLog> {
+        let logs = self.point.logs().filter(|log| log.info.group == group);
+        logs.map(|log| KnownLog {
+            name: log.info.name.clone(),
+            incarnation: log.info.incarnation,
+            next_offset: log.info.next_offset,
+            fingerprint: log.fingerprint,
+        })
+        .collect()
+    }
+
+    /// When the last committed or idle round was requested.
+    #[must_use]
+    pub fn current_ms(&self) -> u64 {
+        self.current_ms
+    }
+
+    /// Begins a round. `requested_ms` is a time before any of its cuts was requested.
+    pub fn begin(&mut self, requested_ms: u64) -> Draft<'_> {
+        Draft::new(self, requested_ms)
+    }
+
+    /// Publishes [`current_ms`](Self::current_ms). Idle rounds do so once a minute.
+    pub async fn heartbeat(&mut self) -> Result<()> {
+        let (chain, round, current_ms) = (self.chain(), self.point.header().round, self.current_ms);
+        self.archive.save(layout::HEARTBEAT, &Heartbeat { chain, round, current_ms }).await?;
+        self.published_ms = current_ms;
+        Ok(())
+    }
+
+    /// Whether our last round is the chain's. Without this check, a writer that was paused could
+    /// fill the place of a missing round, or continue a deleted chain.
+    async fn is_at_end(&self) -> Result<bool> {
+        let (store, chain, round) = (&self.archive.store, self.chain(), self.point.header().round);
+        let ours =
+            if round == 0 { layout::MANIFEST.to_owned() } else { layout::round(chain, round) };
+        let (next, later) = (layout::round(chain, round + 1), layout::round(chain, round + 2));
+        match futures::try_join!(store.exists(&ours), store.exists(&next), store.exists(&later))? {
+            (true, has_next, has_later) => Ok(!has_next && !has_later),
+            (false, ..) => {
+                self.archive.check_present().await?;
+                self.archive.check_live(chain, round).await?;
+                Err(bad_round(chain, round, Damage::MISSING).into())
+            }
+        }
+    }
+
+    /// Ends a round that has found no change.
+    pub(crate) async fn confirm(&mut self, requested_ms: u64) -> Result<Outcome> {
+        if !self.is_at_end().await? {
+            return Ok(Outcome::Lost);
+        }
+        self.current_ms = requested_ms;
+        // A clock that was set back must not stop the heartbeat.
+        if requested_ms.abs_diff(self.published_ms) >= HEARTBEAT_INTERVAL_MS
+            && let Err(error) = self.heartbeat().await
+        {
+            tracing::warn!(%error, "can't write the heartbeat");
+        }
+        Ok(Outcome::Idle)
+    }
+
+    /// Stores a checked round whose data is stored. False if its number is taken.
+    pub(crate) async fn commit(&mut self, round: Round) -> Result<bool> {
+        let name = layout::round(self.chain(), self.point.header().round + 1);
+        let ((object, hash), round) = task::blocking(move || (codec::seal(&round), round)).await;
+        if planted::is("round_overwritten") {
+            self.archive.store.put(&name, object).await?;
+        } else if !self.is_at_end().await? || !self.archive.store.create(&name, object).await? {
+            return Ok(false);
+        }
+        self.point.apply(round, hash).expect("the draft has checked the round");
+        self.current_ms = self.point.header().requested_ms;
+        self.published_ms = self.current_ms;
+        if self.point.header().ends_period {
+            self.archive.write_index(&self.point).await;
+        }
+        Ok(true)
+    }
+}
