@@ -132,6 +132,7 @@ fn bucket(
     }
 
     // Fails only if the process has a provider already.
+    #[expect(deprecated, reason = "the same provider as in quorate-tls")]
     let _ = rustls::crypto::ring::default_provider().install_default();
     let client = client_options(options)?.with_connect_timeout(retry_for / 2);
     let build = |client: ClientOptions| -> Result<Arc<dyn ObjectStore>> {
