@@ -85,6 +85,8 @@ const (
 	ErrQuotaExceeded
 	// ErrStorageFull: the disks of the leader or of too many nodes are nearly full.
 	ErrStorageFull
+	// ErrReadOnly: the log is being restored. Until that is finished, it can only be read or deleted.
+	ErrReadOnly
 )
 
 // The kinds that only this client has. Their numbers leave a gap for those that nodes may add.
@@ -138,6 +140,7 @@ var meanings = map[Kind]meaning{
 	ErrAlreadyAcknowledged: {"ALREADY_ACKNOWLEDGED", false, EffectApplied},
 	ErrQuotaExceeded:       {"QUOTA_EXCEEDED", false, EffectNone},
 	ErrStorageFull:         {"STORAGE_FULL", false, EffectNone},
+	ErrReadOnly:            {"READ_ONLY", false, EffectNone},
 	ErrCanceled:            {"CANCELED", false, EffectNone},
 	ErrClosed:              {"CLOSED", false, EffectNone},
 }

@@ -32,6 +32,11 @@ type LogInfo struct {
 	ReadLevel ReadLevel
 	// Retention limits what the log keeps.
 	Retention Retention
+	// ArchiveReads: reads below StartOffset are served from the archive.
+	ArchiveReads bool
+	// Copying identifies the restore that is writing this log, and is otherwise empty. Until the restore is finished,
+	// changes fail with [ErrReadOnly].
+	Copying string
 }
 
 func unixTime(ms uint64) time.Time {
@@ -43,18 +48,20 @@ func unixTime(ms uint64) time.Time {
 
 func logFromWire(log *pb.LogInfo) LogInfo {
 	return LogInfo{
-		Name:        log.Name,
-		Group:       log.Group,
-		Incarnation: log.Incarnation,
-		StartOffset: log.StartOffset,
-		NextOffset:  log.NextOffset,
-		WriterEpoch: log.GetWriterEpoch(),
-		Created:     unixTime(log.CreatedMs),
-		LastAppend:  unixTime(log.LastTimestampMs),
-		StoredBytes: log.StoredBytes,
-		Producers:   log.Producers,
-		ReadLevel:   readLevelFromWire(log.ReadLevel),
-		Retention:   retentionFromWire(log.Retention),
+		Name:         log.Name,
+		Group:        log.Group,
+		Incarnation:  log.Incarnation,
+		StartOffset:  log.StartOffset,
+		NextOffset:   log.NextOffset,
+		WriterEpoch:  log.GetWriterEpoch(),
+		Created:      unixTime(log.CreatedMs),
+		LastAppend:   unixTime(log.LastTimestampMs),
+		StoredBytes:  log.StoredBytes,
+		Producers:    log.Producers,
+		ReadLevel:    readLevelFromWire(log.ReadLevel),
+		Retention:    retentionFromWire(log.Retention),
+		ArchiveReads: log.ArchiveReads,
+		Copying:      log.Copying,
 	}
 }
 

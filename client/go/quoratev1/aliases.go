@@ -131,6 +131,7 @@ const ErrorKind_ERROR_KIND_CLAIM_LOST = pb.ErrorKind_ERROR_KIND_CLAIM_LOST
 const ErrorKind_ERROR_KIND_ALREADY_ACKNOWLEDGED = pb.ErrorKind_ERROR_KIND_ALREADY_ACKNOWLEDGED
 const ErrorKind_ERROR_KIND_QUOTA_EXCEEDED = pb.ErrorKind_ERROR_KIND_QUOTA_EXCEEDED
 const ErrorKind_ERROR_KIND_STORAGE_FULL = pb.ErrorKind_ERROR_KIND_STORAGE_FULL
+const ErrorKind_ERROR_KIND_READ_ONLY = pb.ErrorKind_ERROR_KIND_READ_ONLY
 
 var ErrorKind_name = pb.ErrorKind_name
 var ErrorKind_value = pb.ErrorKind_value

@@ -205,6 +205,8 @@ impl ToPython for LogInfo {
                 stored_bytes: self.stored_bytes,
                 level: level(py, self.read_level.as_ref())?,
                 retention: retention.transpose()?,
+                archive_reads: self.archive_reads,
+                copying: Some(self.copying.as_str()).filter(|label| !label.is_empty()),
             }
         )
     }

@@ -39,6 +39,10 @@ interface WireLog {
   producers: number;
   read_level: string | null;
   retention: Retention | null;
+  /** Reads below the start offset are served from the archive. Gateways before 0.8.0 omit it. */
+  archive_reads?: boolean;
+  /** Identifies the restore that is writing this log. Until it is finished, changes fail with `READ_ONLY`. */
+  copying?: string | null;
   /** After `putLog`: the limits that the log had, and the new retention lacks. */
   removed_limits?: string[];
 }

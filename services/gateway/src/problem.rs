@@ -164,7 +164,7 @@ fn status(kind: ErrorKind) -> StatusCode {
         K::NotAuthenticated => StatusCode::UNAUTHORIZED,
         K::NotAllowed => StatusCode::FORBIDDEN,
         K::LogNotFound | K::CursorNotFound => StatusCode::NOT_FOUND,
-        K::ClaimLost | K::AlreadyAcknowledged => StatusCode::CONFLICT,
+        K::ClaimLost | K::AlreadyAcknowledged | K::ReadOnly => StatusCode::CONFLICT,
         K::LogExists | K::Conflict | K::SequenceGap | K::SequenceStale | K::ProducerUnknown => {
             StatusCode::CONFLICT
         }
@@ -181,7 +181,9 @@ fn status(kind: ErrorKind) -> StatusCode {
             StatusCode::SERVICE_UNAVAILABLE
         }
         K::Deadline => StatusCode::GATEWAY_TIMEOUT,
-        K::LogFull | K::TooManyProducers => StatusCode::INSUFFICIENT_STORAGE,
+        K::LogFull | K::TooManyProducers | K::QuotaExceeded | K::StorageFull => {
+            StatusCode::INSUFFICIENT_STORAGE
+        }
         _ => StatusCode::INTERNAL_SERVER_ERROR,
     }
 }
@@ -231,6 +233,22 @@ fn advice(kind: ErrorKind) -> Option<&'static str> {
         K::LogFull => {
             "raise the limit, or set trim_acknowledged, with PATCH /v1/logs/NAME; or trim the log"
         }
+        K::ReadOnly => {
+            "wait until the restore is finished: GET /v1/logs/NAME then shows copying: null"
+        }
         _ => return None,
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_an_internal_error_has_status_500() {
+        for kind in (1..).map_while(|number| wire::ErrorKind::try_from(number).ok()) {
+            let is_500 = Problem::of(kind, "refused").status == StatusCode::INTERNAL_SERVER_ERROR;
+            assert_eq!(is_500, kind == wire::ErrorKind::Internal, "{kind:?}");
+        }
+    }
 }

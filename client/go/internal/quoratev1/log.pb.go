@@ -630,6 +630,8 @@ const (
 	// The disks of the leader or of too many voters are nearly full. Appends resume as soon as disk space is freed; trims
 	// and deletions still work.
 	ErrorKind_ERROR_KIND_STORAGE_FULL ErrorKind = 34
+	// The log is being restored. Until that is finished, it can only be read or deleted.
+	ErrorKind_ERROR_KIND_READ_ONLY ErrorKind = 35
 )
 
 // Enum value maps for ErrorKind.
@@ -670,6 +672,7 @@ var (
 		32: "ERROR_KIND_ALREADY_ACKNOWLEDGED",
 		33: "ERROR_KIND_QUOTA_EXCEEDED",
 		34: "ERROR_KIND_STORAGE_FULL",
+		35: "ERROR_KIND_READ_ONLY",
 	}
 	ErrorKind_value = map[string]int32{
 		"ERROR_KIND_UNSPECIFIED":          0,
@@ -707,6 +710,7 @@ var (
 		"ERROR_KIND_ALREADY_ACKNOWLEDGED": 32,
 		"ERROR_KIND_QUOTA_EXCEEDED":       33,
 		"ERROR_KIND_STORAGE_FULL":         34,
+		"ERROR_KIND_READ_ONLY":            35,
 	}
 )
 
@@ -1732,7 +1736,11 @@ type LogInfo struct {
 	// Level for reads that don't name one (LEVEL_UNSPECIFIED). Absent: LINEARIZABLE.
 	ReadLevel *ReadLevel `protobuf:"bytes,11,opt,name=read_level,json=readLevel,proto3" json:"read_level,omitempty"`
 	// The log's retention limits. Absent: none.
-	Retention     *Retention `protobuf:"bytes,12,opt,name=retention,proto3" json:"retention,omitempty"`
+	Retention *Retention `protobuf:"bytes,12,opt,name=retention,proto3" json:"retention,omitempty"`
+	// Reads below `start_offset` are served from the archive.
+	ArchiveReads bool `protobuf:"varint,13,opt,name=archive_reads,json=archiveReads,proto3" json:"archive_reads,omitempty"`
+	// Not empty while the log is being restored, and so is read-only. The text identifies the restore.
+	Copying       string `protobuf:"bytes,14,opt,name=copying,proto3" json:"copying,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1849,6 +1857,20 @@ func (x *LogInfo) GetRetention() *Retention {
 		return x.Retention
 	}
 	return nil
+}
+
+func (x *LogInfo) GetArchiveReads() bool {
+	if x != nil {
+		return x.ArchiveReads
+	}
+	return false
+}
+
+func (x *LogInfo) GetCopying() string {
+	if x != nil {
+		return x.Copying
+	}
+	return ""
 }
 
 // Limits on what a log keeps. As soon as one is exceeded, whole batches are trimmed, oldest first. A limit that is
@@ -5961,7 +5983,7 @@ const file_quorate_v1_log_proto_rawDesc = "" +
 	"\tlog_index\x18\x03 \x01(\x04R\blogIndex\x12\x1f\n" +
 	"\vnext_offset\x18\x04 \x01(\x04R\n" +
 	"nextOffset\x12!\n" +
-	"\fwriter_epoch\x18\x05 \x01(\x04R\vwriterEpoch\"\xc9\x03\n" +
+	"\fwriter_epoch\x18\x05 \x01(\x04R\vwriterEpoch\"\x88\x04\n" +
 	"\aLogInfo\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05group\x18\x02 \x01(\rR\x05group\x12 \n" +
@@ -5978,7 +6000,9 @@ const file_quorate_v1_log_proto_rawDesc = "" +
 	" \x01(\x04R\tproducers\x124\n" +
 	"\n" +
 	"read_level\x18\v \x01(\v2\x15.quorate.v1.ReadLevelR\treadLevel\x123\n" +
-	"\tretention\x18\f \x01(\v2\x15.quorate.v1.RetentionR\tretentionB\x0f\n" +
+	"\tretention\x18\f \x01(\v2\x15.quorate.v1.RetentionR\tretention\x12#\n" +
+	"\rarchive_reads\x18\r \x01(\bR\farchiveReads\x12\x18\n" +
+	"\acopying\x18\x0e \x01(\tR\acopyingB\x0f\n" +
 	"\r_writer_epoch\"\xbb\x02\n" +
 	"\tRetention\x12!\n" +
 	"\n" +
@@ -6393,7 +6417,7 @@ const file_quorate_v1_log_proto_rawDesc = "" +
 	"\x12EFFECT_UNSPECIFIED\x10\x00\x12\x0f\n" +
 	"\vEFFECT_NONE\x10\x01\x12\x12\n" +
 	"\x0eEFFECT_APPLIED\x10\x02\x12\x12\n" +
-	"\x0eEFFECT_UNKNOWN\x10\x03*\x82\b\n" +
+	"\x0eEFFECT_UNKNOWN\x10\x03*\x9c\b\n" +
 	"\tErrorKind\x12\x1a\n" +
 	"\x16ERROR_KIND_UNSPECIFIED\x10\x00\x12\x16\n" +
 	"\x12ERROR_KIND_INVALID\x10\x01\x12\x1c\n" +
@@ -6430,7 +6454,8 @@ const file_quorate_v1_log_proto_rawDesc = "" +
 	"\x15ERROR_KIND_CLAIM_LOST\x10\x1f\x12#\n" +
 	"\x1fERROR_KIND_ALREADY_ACKNOWLEDGED\x10 \x12\x1d\n" +
 	"\x19ERROR_KIND_QUOTA_EXCEEDED\x10!\x12\x1b\n" +
-	"\x17ERROR_KIND_STORAGE_FULL\x10\"2\xe3\v\n" +
+	"\x17ERROR_KIND_STORAGE_FULL\x10\"\x12\x18\n" +
+	"\x14ERROR_KIND_READ_ONLY\x10#2\xe3\v\n" +
 	"\n" +
 	"LogService\x12H\n" +
 	"\tCreateLog\x12\x1c.quorate.v1.CreateLogRequest\x1a\x1d.quorate.v1.CreateLogResponse\x12N\n" +

@@ -43,6 +43,7 @@ Kind = Literal[
     "ALREADY_ACKNOWLEDGED",
     "QUOTA_EXCEEDED",
     "STORAGE_FULL",
+    "READ_ONLY",
 ]
 """What went wrong. The manual's page about errors says for each kind what to do about it."""
 

@@ -95,6 +95,10 @@ class LogInfo:
     level: Level | None
     """The level for reads that don't name one."""
     retention: Retention | None
+    archive_reads: bool = False
+    """Reads below `start_offset` are served from the archive."""
+    copying: str | None = None
+    """Identifies the restore that is writing this log. Until it is finished, changes fail with `READ_ONLY`."""
 
 
 @dataclass(frozen=True)

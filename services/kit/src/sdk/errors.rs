@@ -136,6 +136,10 @@ fn advice(error: &Error) -> Option<String> {
              also needs --trim-acknowledged, and quorate cursor list LOG shows which cursor keeps it full"
                 .into()
         }
+        ErrorKind::ReadOnly => {
+            "wait until the restore is finished; if it was interrupted, run the same quorate restore command again"
+                .into()
+        }
         ErrorKind::CursorNotFound => "quorate cursor list LOG shows the existing cursors".into(),
         ErrorKind::BadPosition => "read without a position".into(),
         _ => return None,
