@@ -210,6 +210,43 @@ groups:
             with the configuration of another cluster. It stays out, and the last line of its log says what to
             do. See docs/recovery.md#when-something-is-lost.
 
+  # Only the leader of group 0 reports these metrics. The range of a minute bridges a change of leader.
+  - name: quorate-archives
+    interval: 15s
+    rules:
+      - alert: QuorateArchiveBehind
+        expr: |
+          max by (cluster, archive) (max_over_time(quorate_archive_exposure_seconds[1m]))
+            > max by (cluster, archive) (max_over_time(quorate_archive_exposure_limit_seconds[1m]))
+        for: 5m
+        labels: {severity: page}
+        annotations:
+          summary: Archive {{ $labels.archive }} is {{ $value | humanizeDuration }} behind
+          description: >-
+            If the cluster were lost now, a restore would lack the records of that period. The archiver is down,
+            or can't write to its store; its log gives the reason. If the archive is retired, run `quorate
+            archive forget`. See docs/reference/alarms.md#alarms.
+
+      - alert: QuorateArchiveGap
+        expr: max by (cluster, archive) (max_over_time(quorate_archive_gaps[1m])) > 0
+        labels: {severity: warn}
+        annotations:
+          summary: Archive {{ $labels.archive }} lacks records that the cluster has deleted
+          description: >-
+            Records were trimmed or expired before they were archived, and can't be restored. `quorate archive
+            status` lists their logs and offsets. Fix the cause, then run `quorate archive accept-gap`. See
+            docs/reference/alarms.md#alarms.
+
+      - alert: QuorateArchiveDamaged
+        expr: max by (cluster, archive) (max_over_time(quorate_archive_damaged[1m])) > 0
+        labels: {severity: warn}
+        annotations:
+          summary: Archive {{ $labels.archive }} has missing or damaged objects
+          description: >-
+            A restore may fail until the archiver has completed a new full copy, which it starts automatically.
+            `quorate archive verify` lists the affected logs. Check the store, and what else writes to it. See
+            docs/reference/alarms.md#alarms.
+
   - name: quorate-access
     interval: 15s
     rules:

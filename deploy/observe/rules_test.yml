@@ -316,3 +316,37 @@ tests:
         exp_samples:
           - {labels: 'ALERTS{alertname="QuorateMixedVersions",alertstate="firing",cluster="two",severity="warn"}', value: 1}
           - {labels: 'ALERTS{alertname="QuoratePortOpen",alertstate="firing",port="client",severity="info"}', value: 1}
+
+  - name: a dead archiver across a change of leader, next to a current archive and one without a limit
+    interval: 15s
+    input_series:
+      # The limit is exceeded after 5:00. Node a leads until 7:00, and b from 7:30 on.
+      - {series: 'quorate_archive_exposure_seconds{instance="a",archive="dead"}', values: '0+15x28 stale'}
+      - {series: 'quorate_archive_exposure_seconds{instance="b",archive="dead"}', values: '_x30 450+15x30'}
+      - {series: 'quorate_archive_exposure_limit_seconds{instance="a",archive="dead"}', values: '300x28 stale'}
+      - {series: 'quorate_archive_exposure_limit_seconds{instance="b",archive="dead"}', values: '_x30 300x30'}
+      - {series: 'quorate_archive_exposure_seconds{instance="b",archive="current"}', values: '65x60'}
+      - {series: 'quorate_archive_exposure_limit_seconds{instance="b",archive="current"}', values: '300x60'}
+      - {series: 'quorate_archive_exposure_seconds{instance="b",archive="once"}', values: '86400+15x60'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 10m}
+      - expr: 'ALERTS{alertstate="firing"}'
+        eval_time: 11m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="QuorateArchiveBehind",alertstate="firing",archive="dead",severity="page"}', value: 1}
+
+  - name: a gap until it is accepted, and damage until there is a new copy
+    interval: 15s
+    input_series:
+      - {series: 'quorate_archive_gaps{instance="a",archive="one"}', values: '0x7 2x11 0x20'}
+      - {series: 'quorate_archive_gaps{instance="a",archive="two"}', values: '0x40'}
+      - {series: 'quorate_archive_damaged{instance="a",archive="one"}', values: '0x40'}
+      - {series: 'quorate_archive_damaged{instance="a",archive="two"}', values: '0x7 1x11 0x20'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 1m}
+      - expr: 'ALERTS{alertstate="firing"}'
+        eval_time: 3m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="QuorateArchiveGap",alertstate="firing",archive="one",severity="warn"}', value: 1}
+          - {labels: 'ALERTS{alertname="QuorateArchiveDamaged",alertstate="firing",archive="two",severity="warn"}', value: 1}
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 7m}

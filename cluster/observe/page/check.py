@@ -39,7 +39,11 @@ def verdict_is_shown(browser: Browser, pictures: Path, name: str) -> None:
         names = [log["name"] for log in mock.overview.answer["logs"]["top"]]
         shown = tab.run("[...document.querySelectorAll('#logs .name')].map(name => name.textContent)")
         assert sorted(shown) == sorted(names), shown
+        assert tab.texts("#archives small") == [mock.overview.answer["archives"][0]["location"]]
+        assert tab.texts("#archives td")[-1] == "behind, 2 gaps, damaged"
         assert tab.run("window.taken === undefined && !document.querySelector('img, iframe, object, main script')")
+    if name == "well":
+        assert tab.texts("#archives td.number") == ["14 s", "5 min", "no alarm", "7 h", "never", "no alarm"]
     innocent(tab, mock)
     tab.close()
     mock.stop()

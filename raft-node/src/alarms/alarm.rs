@@ -66,6 +66,15 @@ alarms! {
     ReplicaBehind: "replica_behind" false 10
         "A replica is behind: it lacks entries that its leader committed a second ago."
         "If the lag is shrinking, wait. Otherwise check that node's disk and network.";
+    ArchiveBehind: "archive_behind" false 0
+        "An archive's exposure exceeds its limit (`--alarm-after`): the archiver is down, or can't write to its store."
+        "Start the archiver, or check its log. If the archive is retired, run `quorate archive forget NAME`.";
+    ArchiveGap: "archive_gap" false 0
+        "Records were trimmed or expired before they were archived."
+        "See which records are missing with `quorate archive status URL`, then run `quorate archive accept-gap URL`.";
+    ArchiveDamaged: "archive_damaged" false 0
+        "Verification has found missing or damaged objects in an archive."
+        "See which logs are affected with `quorate archive verify URL`, and check the store. The alarm clears when the archiver has completed a new full copy.";
     DiskFilling: "disk_filling" false 0
         "The data disk has less than 10 % and less than 20 GiB free."
         "Set a retention on logs, trim them, or enlarge the disk.";
@@ -91,13 +100,21 @@ alarms! {
         "Write a new certificate to the same files; the node reloads them automatically.";
 }
 
+impl AlarmKind {
+    /// It concerns the whole cluster, and not the node that reports it.
+    #[must_use]
+    pub const fn is_cluster_wide(self) -> bool {
+        matches!(self, Self::ArchiveBehind | Self::ArchiveGap | Self::ArchiveDamaged)
+    }
+}
+
 /// An active alarm.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Alarm {
     pub kind: AlarmKind,
     /// When its cause began, milliseconds since the Unix epoch.
     pub since_ms: u64,
-    /// The affected node; `None`: the reporting node.
+    /// The affected node; `None`: the reporting node, unless the alarm is cluster-wide.
     pub node: Option<NodeId>,
     /// The affected group.
     pub group: Option<GroupId>,

@@ -2,6 +2,7 @@
 //!
 //! - `alarm`: every alarm, declared once.
 //! - `rules`: which of them apply now, from plain facts.
+//! - `archives`: how current the archives are.
 //! - `history`: one value a second for each of a few series.
 //! - `leaders`: when groups got new leaders, and how long appends were stalled.
 //! - `silent`: which nodes don't answer this one.
@@ -9,6 +10,7 @@
 //! A node reports only what it sees itself. To show the whole cluster, `node::overview` and
 //! `quorate status` ask every node and merge the answers.
 pub mod alarm;
+pub mod archives;
 pub mod history;
 pub mod leaders;
 pub mod rules;
@@ -61,6 +63,8 @@ pub type Known = Box<dyn Fn() -> Option<Duration> + Send + Sync>;
 pub struct Sources {
     /// The groups that run on this node now.
     pub groups: Box<dyn Fn() -> Vec<Watched> + Send + Sync>,
+    /// Its replica of group 0.
+    pub first: Group,
     pub metrics: Arc<Metrics>,
     /// Its Raft log.
     pub log: LogStore,
@@ -125,8 +129,10 @@ impl Monitor {
 
     /// `committed`: the groups' commit indexes at the previous check.
     async fn check(&self, committed: &mut BTreeMap<GroupId, LogIndex>) {
-        let dir = self.sources.data_dir.clone();
-        let volume = runtime::blocking(move || Volume::of(&dir)).await;
+        let (dir, first) = (self.sources.data_dir.clone(), self.sources.first.clone());
+        let clock = self.sources.clock.clone();
+        let read = move || (Volume::of(&dir), archives::on_leader(&first, clock.wall_ms()));
+        let (volume, archives) = runtime::blocking(read).await;
         let now_ms = self.sources.clock.wall_ms();
         let totals = self.totals();
         let (alarms, history) = &mut *self.state.lock();
@@ -152,6 +158,7 @@ impl Monitor {
             refused_files: (self.sources.refused_files)(),
             refused_per_s: history.mean_of_last_minute("refused"),
             sync_ms: history.mean_of_last_minute("sync_ms"),
+            archives,
         };
         alarms.update(now_ms, facts.evaluate());
     }

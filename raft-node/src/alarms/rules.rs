@@ -4,7 +4,10 @@ use std::{collections::BTreeMap, time::Duration};
 
 use quorate_state_machine::types::GroupId;
 
-use super::alarm::{Alarm, AlarmKind};
+use super::{
+    alarm::{Alarm, AlarmKind},
+    archives::{self, Archive},
+};
 use crate::{disk::volume::Volume, member::NodeId};
 
 const GIB: u64 = 1 << 30;
@@ -47,6 +50,8 @@ pub struct Facts {
     pub refused_per_s: Option<f32>,
     /// Mean time of a sync in the last minute.
     pub sync_ms: Option<f32>,
+    /// The cluster's archives, if this node leads group 0.
+    pub archives: Vec<Archive>,
 }
 
 /// What an alarm is about. Alarms with the same kind and subject are the same alarm.
@@ -136,6 +141,7 @@ impl Facts {
             let text = format!("A write to the disk takes {ms:.0} ms.");
             found.push((here(AlarmKind::SlowDisk), text));
         }
+        found.extend(archives::alarms(&self.archives).map(|(kind, text)| (here(kind), text)));
         found
     }
 }
@@ -209,7 +215,7 @@ mod tests {
             leaderless,
             behind: Vec::from_iter((entries > 0).then_some((3, entries))),
         };
-        let table: [(Facts, &[&str]); 17] = [
+        let table: [(Facts, &[&str]); 18] = [
             (Facts::default(), &[]),
             (Facts { groups: vec![group(false, 0)], ..Facts::default() }, &[]),
             (Facts { groups: vec![group(true, 0)], ..Facts::default() }, &["no_leader"]),
@@ -239,6 +245,13 @@ mod tests {
             (Facts { is_rebuilt: true, ..Facts::default() }, &["rebuilt"]),
             (Facts { refused_per_s: Some(0.1), ..Facts::default() }, &["overloaded"]),
             (Facts { sync_ms: Some(101.0), ..Facts::default() }, &["slow_disk"]),
+            (
+                Facts {
+                    archives: vec![Archive { gaps: 1, ..Archive::default() }],
+                    ..Facts::default()
+                },
+                &["archive_gap"],
+            ),
         ];
         for (facts, expected) in table {
             assert_eq!(names(&facts), expected, "{facts:?}");

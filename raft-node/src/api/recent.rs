@@ -86,7 +86,9 @@ impl Admin {
         let alarms = self.monitor.iter().flat_map(|monitor| monitor.alarms());
         // An alarm that names no node, such as one about the disk, may concern this node.
         let named = alarms.map(|alarm| match (alarm.node, alarm.group) {
-            (None, None) => Alarm { node: Some(self.context.node_id), ..alarm },
+            (None, None) if !alarm.kind.is_cluster_wide() => {
+                Alarm { node: Some(self.context.node_id), ..alarm }
+            }
             _ => alarm,
         });
         named.map(alarm).collect()

@@ -9,7 +9,7 @@ use quorate_state_machine::types::GroupId;
 
 use super::vitals::NodeVitals;
 use crate::{
-    alarms::alarm::AlarmKind,
+    alarms::{alarm::AlarmKind, archives},
     api::context::Context,
     log_store::{LogStore, SYNC_BUCKETS_US},
     observe::metrics::{Collect, HistogramSample, Name, Scrape},
@@ -47,6 +47,7 @@ impl Collect for NodeVitals {
         scrape.set(Name::ReadForwardLimit, &[], MAX_FORWARDED as u64);
         scrape.set(Name::ReadForwardOpen, &[], u64::from(forward.is_open()));
         cursors(&self.context, scrape);
+        exposures(&self.context, scrape);
         log_store(&self.log_store, scrape);
         peers(&self.peer_stats, scrape);
         self.security.collect(scrape);
@@ -142,6 +143,18 @@ fn cursors(context: &Context, scrape: &mut Scrape) {
         }
         let age_ms = lag.oldest.map_or(0, |at| context.access.wall_ms().saturating_sub(at.0));
         scrape.set(Name::CursorLagAge, &[&group.id], Duration::from_millis(age_ms));
+    }
+}
+
+fn exposures(context: &Context, scrape: &mut Scrape) {
+    for archive in archives::on_leader(context.replicas.first().group(), context.access.wall_ms()) {
+        let name = &archive.name;
+        scrape.set(Name::ArchiveExposure, &[name], Duration::from_millis(archive.exposure_ms));
+        if let Some(ms) = archive.max_exposure_ms {
+            scrape.set(Name::ArchiveExposureLimit, &[name], Duration::from_millis(ms));
+        }
+        scrape.set(Name::ArchiveGaps, &[name], archive.gaps);
+        scrape.set(Name::ArchiveDamaged, &[name], u64::from(archive.damaged));
     }
 }
 

@@ -184,6 +184,7 @@ fn watch(
                     .collect()
             }
         }),
+        first: context.replicas.first().group().clone(),
         metrics: context.metrics.clone(),
         log: log.clone(),
         data_dir: config.data_dir.clone(),

@@ -1,6 +1,6 @@
 //! The alarms of a node, and its status page.
 
-use quorate_client::{Client, CursorMode};
+use quorate_client::{Client, CursorMode, copy::ArchiveReport};
 use quorate_raft_node::runtime;
 use serde_json::Value;
 
@@ -128,4 +128,91 @@ async fn the_page_shows_lagging_cursors_and_a_gap_for_a_lost_leader() {
     })
     .await;
     assert!(appends(&page).contains(&None), "{}", page["history"]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn archives_raise_alarms_for_the_whole_cluster_and_leave_it_ready() {
+    const TIMEOUT: std::time::Duration = std::time::Duration::from_secs(30);
+    const FIRST: &str = "_archive.0000000a";
+    const SECOND: &str = "_archive.0000000b";
+    let mut cluster = Cluster::start(3, "").await;
+    let leader = cluster.leader().await;
+    let other = (leader + 1) % 3;
+    let endpoints: Vec<_> = (0..3).map(|n| cluster.addresses(n).1).collect();
+    let client = Client::builder().endpoints(endpoints).build().expect("a client");
+    let report = async |name: &str, report: Option<ArchiveReport>| {
+        // A new cluster may not have reached the format level yet.
+        let send = || client.report_archive(name, report.clone());
+        quorate_local::until(TIMEOUT, send).await.expect("a report");
+    };
+    let current = ArchiveReport {
+        location: "<b>backup</b>".to_owned(),
+        exposure_ms: 5_000,
+        max_exposure_ms: 3_600_000,
+        ..ArchiveReport::default()
+    };
+    report(FIRST, Some(current.clone())).await;
+
+    // An archiver's hold is not a lagging consumer.
+    create(&mut cluster.logs(leader), "orders").await;
+    for name in [FIRST, "billing"] {
+        let set = client.set_cursor("orders", name, CursorMode::Ordered, None, None);
+        set.await.expect("a cursor");
+    }
+    append(&mut cluster.logs(leader), "orders", &["a"]).await;
+    let page = until(&cluster, other, "shows a current archive", |page| {
+        page["archives"][0]["name"] == FIRST
+            && page["verdict"]["level"] == "well"
+            && page["cursors"]["top"][0]["name"] == "billing"
+    })
+    .await;
+    assert_eq!(page["cursors"]["measured"], 1, "{page}");
+    let archive = &page["archives"][0];
+    assert_eq!(archive["location"], "<b>backup</b>");
+    assert!(archive["exposure_ms"].as_u64() >= Some(5_000), "{archive}");
+
+    // The first archiver stops reporting while its archive is within its limit.
+    report(FIRST, Some(ArchiveReport { max_exposure_ms: 5_500, gaps: 1, ..current.clone() })).await;
+    report(SECOND, Some(ArchiveReport { gaps: 2, damaged: true, ..current })).await;
+    let has_all = |page: &Value| {
+        let mut names = names(page);
+        names.retain(|name| name.starts_with("archive_"));
+        names.sort_unstable();
+        names == ["archive_behind", "archive_damaged", "archive_gap"]
+    };
+    let page = until(&cluster, other, "has each alarm once", has_all).await;
+    let mut alarms = page["alarms"].as_array().expect("alarms").iter();
+    let gap = alarms.find(|alarm| alarm["name"] == "archive_gap").expect("it has all");
+    assert_eq!(gap["text"], format!("Archive {FIRST} has a gap; archive {SECOND} has 2 gaps."));
+    assert!(gap["node"].is_null() && gap["group"].is_null() && gap["level"] == "warning", "{gap}");
+    let series =
+        |metric: &str, name: &str| format!("quorate_archive_{metric}{{archive=\"{name}\"}}");
+    assert!(cluster.metric(leader, &series("exposure_seconds", FIRST)).await > 5.5);
+    for (metric, name, value) in
+        [("exposure_limit_seconds", FIRST, 5.5), ("gaps", SECOND, 2.0), ("damaged", SECOND, 1.0)]
+    {
+        assert_eq!(cluster.metric(leader, &series(metric, name)).await, value, "{metric}");
+    }
+    for n in 0..3 {
+        let ready = || async {
+            let (status, body) = cluster.get(n, "/readyz").await;
+            if status == 200 { Ok(()) } else { Err(body) }
+        };
+        quorate_local::until(TIMEOUT, ready).await.expect("the node is ready");
+    }
+
+    cluster.kill(leader);
+    let survive = |page: &Value| page["nodes"][leader]["answers"] == false && has_all(page);
+    until(&cluster, other, "has the alarms of the next leader", survive).await;
+    let client =
+        Client::builder().endpoints([cluster.addresses(other).1]).build().expect("a client");
+    for name in [FIRST, SECOND] {
+        let forget = || client.report_archive(name, None);
+        quorate_local::until(TIMEOUT, forget).await.expect("it is forgotten");
+    }
+    until(&cluster, other, "has forgotten the archives", |page| {
+        page["archives"][0].is_null()
+            && !names(page).iter().any(|name| name.starts_with("archive_"))
+    })
+    .await;
 }

@@ -41,13 +41,17 @@ async fn every_documented_metric_is_scraped() {
         scraped.extend(types.map(|(name, kind)| (name.to_owned(), kind.to_owned())));
     }
     // These appear with the first read that is forwarded, the first caller that is refused, the first worker,
-    // and a certificate.
+    // a certificate, and an archive.
     for (name, kind) in [
         ("quorate_read_forwarded", "counter"),
         ("quorate_access_refused", "counter"),
         ("quorate_cursor_claims", "counter"),
         ("quorate_cursor_acknowledgements", "counter"),
         ("quorate_tls_certificate_valid_seconds", "gauge"),
+        ("quorate_archive_exposure_seconds", "gauge"),
+        ("quorate_archive_exposure_limit_seconds", "gauge"),
+        ("quorate_archive_gaps", "gauge"),
+        ("quorate_archive_damaged", "gauge"),
     ] {
         assert!(scraped.insert((name.to_owned(), kind.to_owned())), "{name} is not there yet");
     }

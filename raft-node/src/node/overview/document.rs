@@ -17,7 +17,9 @@ use super::{
     logs::Logs,
     verdict::{self, Missing, Verdict},
 };
-use crate::{member::NodeId, membership::caught_up, observe::health::ShownAlarm};
+use crate::{
+    alarms::archives::Archive, member::NodeId, membership::caught_up, observe::health::ShownAlarm,
+};
 
 /// Changes of leader that are shown.
 const CHANGES: usize = 50;
@@ -35,6 +37,7 @@ pub(super) struct Document {
     history: History,
     leader_changes: Vec<Change>,
     cursors: Cursors,
+    archives: Vec<Archive>,
     logs: Logs,
 }
 
@@ -195,6 +198,7 @@ impl Document {
         now_ms: u64,
         answers: &[Answer],
         logs: Logs,
+        archives: Vec<Archive>,
         changes: &mut Changes,
     ) -> Self {
         let alarms = alarms(answers);
@@ -223,6 +227,7 @@ impl Document {
             cursors: Cursors::of(recent.clone(), size.groups, logs.shown),
             history: History::of(recent, size),
             alarms,
+            archives,
             logs,
         }
     }

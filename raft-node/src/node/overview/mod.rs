@@ -28,6 +28,7 @@ use self::{
 };
 use super::other_nodes::{Node, Nodes, signed};
 use crate::{
+    alarms::archives::{self, Archive},
     api::context::Context,
     connections::dial::Dialer,
     member::NodeId,
@@ -98,9 +99,19 @@ impl Overview {
         let logs = state.rates.shown(&answers, runtime::now(), anyone);
         let me = (self.context.node_id, self.context.cluster);
         let now_ms = self.context.access.wall_ms();
-        let document = Arc::new(Document::of(me, now_ms, &answers, logs, &mut state.changes));
+        let archives = self.archives(now_ms, anyone).await;
+        let document = Document::of(me, now_ms, &answers, logs, archives, &mut state.changes);
+        let document = Arc::new(document);
         state.last = Some((runtime::now(), document.clone()));
         document
+    }
+
+    /// From this node's replica. If it lacks the latest report, the exposure is still an upper bound.
+    async fn archives(&self, now_ms: u64, locations: bool) -> Vec<Archive> {
+        let first = self.context.replicas.first().group().clone();
+        let known = runtime::blocking(move || archives::known(&first, now_ms)).await;
+        let shown = |one: Archive| Archive { location: one.location.filter(|_| locations), ..one };
+        known.into_iter().map(shown).collect()
     }
 
     async fn ask(&self, nodes: &mut Nodes) -> Vec<Answer> {

@@ -141,6 +141,14 @@ table! {
         "Records that retention removed while this node was the leader; trims are not counted";
     RetentionBytes: Counter "quorate_retention_removed" Bytes ["group"]
         "Bytes of records that retention removed while this node was the leader";
+    ArchiveExposure: Gauge "quorate_archive_exposure" Seconds ["archive"]
+        "Everything acknowledged longer ago than this is in the archive or in a gap; grows between the archiver's reports; archive is its name; only on the leader of group 0";
+    ArchiveExposureLimit: Gauge "quorate_archive_exposure_limit" Seconds ["archive"]
+        "Exposure above which the archive counts as behind; absent without a limit; only on the leader of group 0";
+    ArchiveGaps: Gauge "quorate_archive_gaps" None ["archive"]
+        "Gaps in the archive that have not been accepted; only on the leader of group 0";
+    ArchiveDamaged: Gauge "quorate_archive_damaged" None ["archive"]
+        "1 while the archive has damage and no complete newer copy, else 0; only on the leader of group 0";
     TlsValid: Gauge "quorate_tls_certificate_valid" Seconds []
         "Time until this node's certificate expires; absent without one";
     TlsFailed: Counter "quorate_tls_handshakes_failed" None ["port"]

@@ -1,0 +1,146 @@
+//! The cluster's archives, from their archivers' last reports in group 0.
+//!
+//! Only the leader of that group raises their alarms. A follower may lack the latest report, and would then raise an
+//! alarm for an archive that is current.
+
+use quorate_state_machine::archive::Report;
+use serde::Serialize;
+
+use super::alarm::AlarmKind;
+use crate::raft::group::{Group, Role};
+
+/// An archive at one moment.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+pub struct Archive {
+    pub name: String,
+    /// Chosen by a user. `None` where it is hidden.
+    pub location: Option<String>,
+    /// Everything that was acknowledged longer ago is in the archive, or in a gap.
+    pub exposure_ms: u64,
+    /// `None`: no exposure raises an alarm.
+    pub max_exposure_ms: Option<u64>,
+    pub gaps: u64,
+    pub damaged: bool,
+}
+
+impl Archive {
+    fn of(name: &str, report: &Report, now_ms: u64) -> Self {
+        Self {
+            name: name.to_owned(),
+            location: Some(report.location.to_string()),
+            exposure_ms: now_ms.saturating_sub(report.complete_until.0),
+            max_exposure_ms: Some(report.max_exposure_ms).filter(|ms| *ms != 0),
+            gaps: report.gaps,
+            damaged: report.damaged,
+        }
+    }
+
+    fn behind(&self) -> Option<String> {
+        let is_behind = self.exposure_ms > self.max_exposure_ms?;
+        is_behind.then(|| format!("is {} behind", rounded(self.exposure_ms)))
+    }
+
+    fn incomplete(&self) -> Option<String> {
+        match self.gaps {
+            0 => None,
+            1 => Some("has a gap".to_owned()),
+            gaps => Some(format!("has {gaps} gaps")),
+        }
+    }
+
+    fn damage(&self) -> Option<String> {
+        self.damaged.then(|| "is damaged".to_owned())
+    }
+}
+
+/// The archives that this replica of group 0 knows. Reads from the disk.
+#[must_use]
+pub fn known(first: &Group, now_ms: u64) -> Vec<Archive> {
+    match first.view().and_then(|view| view.archives()) {
+        Ok(all) => {
+            all.iter().map(|(name, report)| Archive::of(name.as_str(), report, now_ms)).collect()
+        }
+        Err(error) => {
+            tracing::error!(%error, "can't read the reports of the archives");
+            Vec::new()
+        }
+    }
+}
+
+/// The same on the leader of group 0, and none on any other node.
+#[must_use]
+pub fn on_leader(first: &Group, now_ms: u64) -> Vec<Archive> {
+    if first.role() == Role::Leader { known(first, now_ms) } else { Vec::new() }
+}
+
+/// At most one alarm of each kind, which names every affected archive: clients merge alarms of the same kind, node and
+/// group. The texts omit locations, because the status page needs no login.
+pub(super) fn alarms(archives: &[Archive]) -> impl Iterator<Item = (AlarmKind, String)> {
+    let alarm = |kind: AlarmKind, problem: fn(&Archive) -> Option<String>| {
+        let clause = |archive: &Archive| Some(format!("{} {}", archive.name, problem(archive)?));
+        let clauses: Vec<String> = archives.iter().filter_map(clause).collect();
+        (!clauses.is_empty()).then(|| (kind, format!("Archive {}.", clauses.join("; archive "))))
+    };
+    let all = [
+        alarm(AlarmKind::ArchiveBehind, Archive::behind),
+        alarm(AlarmKind::ArchiveGap, Archive::incomplete),
+        alarm(AlarmKind::ArchiveDamaged, Archive::damage),
+    ];
+    all.into_iter().flatten()
+}
+
+/// Rounded up, so that it remains an upper bound.
+fn rounded(ms: u64) -> String {
+    match ms.div_ceil(1000) {
+        seconds @ 0..120 => format!("{seconds} s"),
+        seconds @ 120..7_200 => format!("{} min", seconds.div_ceil(60)),
+        seconds @ 7_200..172_800 => format!("{} h", seconds.div_ceil(3_600)),
+        seconds => format!("{} days", seconds.div_ceil(86_400)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_state_machine::types::TimestampMs;
+
+    use super::*;
+
+    fn report(max_exposure_ms: u64, gaps: u64, damaged: bool) -> Report {
+        let (location, complete_until) = ("s3://private".into(), TimestampMs(1_000_000));
+        Report { location, complete_until, max_exposure_ms, gaps, damaged }
+    }
+
+    fn texts(archives: &[Archive]) -> Vec<String> {
+        alarms(archives).map(|(kind, text)| format!("{}: {text}", kind.name())).collect()
+    }
+
+    #[test]
+    fn the_exposure_grows_until_the_next_report() {
+        let at = |now_ms, limit| texts(&[Archive::of("a", &report(limit, 0, false), now_ms)]);
+        assert_eq!(at(1_060_000, 60_000), [""; 0]);
+        assert_eq!(at(1_060_001, 60_000), ["archive_behind: Archive a is 61 s behind."]);
+        assert_eq!(at(u64::MAX, 0), [""; 0], "it has no limit");
+        assert_eq!(at(0, 60_000), [""; 0], "this clock is behind that of the report");
+    }
+
+    #[test]
+    fn an_alarm_names_every_affected_archive() {
+        let reports =
+            [("a", report(1, 1, false)), ("b", report(0, 0, false)), ("c", report(1, 3, true))];
+        let archives = reports.map(|(name, report)| Archive::of(name, &report, 1_600_000));
+        assert_eq!(
+            texts(&archives),
+            [
+                "archive_behind: Archive a is 10 min behind; archive c is 10 min behind.",
+                "archive_gap: Archive a has a gap; archive c has 3 gaps.",
+                "archive_damaged: Archive c is damaged.",
+            ]
+        );
+    }
+
+    #[test]
+    fn exposures_are_rounded_up() {
+        let all = [1, 119_000, 120_001, 7_200_000, 172_800_001].map(rounded);
+        assert_eq!(all, ["1 s", "119 s", "3 min", "2 h", "3 days"]);
+    }
+}
