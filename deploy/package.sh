@@ -97,6 +97,11 @@ manual_pages() {
   gzip -9n "$1/man/man1/"*.1
 }
 
+unit_settings() {
+  local file
+  for file in "$ROOT"/deploy/systemd/*.env; do install -Dm644 "$file" "$1/$(basename "$file" .env)"; done
+}
+
 # archive DIR NAME: DIR/NAME as a tar archive that is reproducible.
 archive() {
   tar -C "$1" --sort=name --mtime="@$SOURCE_DATE_EPOCH" --owner=0 --group=0 --numeric-owner -c "$2"
@@ -110,7 +115,8 @@ make_debian() {
   manual_pages "$root/usr/share"
   install -D "$stage/bin/quorate" "$root/usr/bin/quorate"
   debian_unit "$root" quorate-gateway.service
-  install -Dm644 "$ROOT/deploy/systemd/quorate-gateway.env" "$root/etc/default/quorate-gateway"
+  debian_unit "$root" quorate-archive.service
+  unit_settings "$root/etc/default"
   debian_package quorate
 
   root=$stage/debian/quorate-server
@@ -157,7 +163,7 @@ make_tarball() {
   completions "$root/share"
   manual_pages "$root/share"
   install -Dm644 -t "$root/systemd" "$ROOT"/deploy/systemd/*.service
-  install -Dm644 "$ROOT/deploy/systemd/quorate-gateway.env" "$root/default/quorate-gateway"
+  unit_settings "$root/default"
   install -Dm644 -t "$root/observe" "$ROOT"/deploy/observe/{quorate.rules.yml,grafana.json}
   install -Dm644 -t "$root/compose" "$PACKAGES"/compose/*
   sed -i 's:\.\./\.\./observe/:../observe/:' "$root/compose/compose.yaml"

@@ -10,9 +10,9 @@ usage() {
 Usage: deploy/packages/check.sh [--full]
 
 Packs quorate and quorate-node from target/release, or from QUORATE_BIN_DIR; target/dist has those of a release.
-Boots a bare Debian in a folder, installs the Debian packages there, runs a node and the gateway, upgrades, purges
-and installs them again. Runs the container image as the pods of the Helm chart and as the services of the Compose
-file. Checks the chart, the systemd units and what the programs need of a system.
+Boots a bare Debian in a folder, installs the Debian packages there, runs a node, the gateway and the archiver,
+upgrades, purges and installs them again. Runs the container image as the pods of the Helm chart and as the services
+of the Compose file. Checks the chart, the systemd units and what the programs need of a system.
 
 Needs root on Debian. Installs the tools that are missing, changes nothing else on this machine, and says what could
 not be tested.
@@ -130,11 +130,13 @@ UNIT
 OLDEST_GLIBC=2.36
 
 check_tarball() {
-  local needed newest
+  local needed newest unit
   mkdir "$work/tarball"
   tar -C "$work/tarball" --strip-components 1 -xzf "$out"/quorate-*-linux-*.tar.gz
-  [[ -s $work/tarball/systemd/quorate-gateway.service && -s $work/tarball/default/quorate-gateway ]] ||
-    die "the tarball lacks the gateway's unit or its settings"
+  for unit in quorate-gateway quorate-archive; do
+    [[ -s $work/tarball/systemd/$unit.service && -s $work/tarball/default/$unit ]] ||
+      die "the tarball lacks the unit $unit or its settings"
+  done
   needed=$(readelf -V "$work"/tarball/bin/* | grep -oP 'Name: \K\w+_[0-9.]+' | sort -Vu)
   newest=$(grep -oP '^GLIBC_\K.*' <<<"$needed" | tail -n 1)
   if grep -q '^GLIBCXX_' <<<"$needed"; then
@@ -174,6 +176,11 @@ can_run_containers() (
 # render OPTION...: writes the chart's manifest.
 render() { "$helm" template quorate "$@" "$out"/quorate-chart-*.tgz >"$manifest"; }
 
+# refuses MESSAGE VALUES
+refuses() {
+  if render --set "$2" 2>"$work/log" || ! grep -qF "$1" "$work/log"; then die "the chart accepts $2"; fi
+}
+
 check_chart() {
   local variant
   # The first has everything that is optional.
@@ -183,13 +190,15 @@ check_chart() {
     quietly "$work/python/bin/kubernetes-validate" --strict "$manifest"
   done
   ! grep -q quorate-gateway "$manifest" || die "the chart has the gateway by default"
-  render --set gateway=null || die "the chart needs values that older releases lack"
+  ! grep -qi archive "$manifest" || die "the chart has an archive by default"
+  render --set gateway=null,archive=null || die "the chart needs values that older releases lack"
   render --set gateway.enabled=true,gateway.requireToken=false,tls.secret=certificates
   ! grep -q -e --require-token "$manifest" || die "the chart ignores gateway.requireToken"
-  if render --set gateway.enabled=true,gateway.requireToken=true 2>"$work/log" ||
-    ! grep -q 'needs tls.secret' "$work/log"; then
-    die "the chart accepts a gateway that requires tokens and can't send them"
-  fi
+  refuses 'needs tls.secret' gateway.enabled=true,gateway.requireToken=true
+  refuses 'either archive.url or archive.claim' archive.archiver.enabled=true
+  refuses 'must begin with s3://' archive.reads.enabled=true,archive.url=/backup
+  refuses 'needs archive.archiver.tokenSecret' 'archive.archiver.enabled=true,tls.administrators={ann}'
+  refuses 'needs tls.secret' archive.archiver.enabled=true,archive.archiver.tokenSecret=token
   render --set settings.upgrade.hold=true --set 'settings.auth.administrators={a,b}'
   { grep -q 'QUORATE_UPGRADE_HOLD, value: "true"' "$manifest" &&
     grep -q 'QUORATE_AUTH_ADMINISTRATORS, value: "a,b"' "$manifest"; } || die "the chart loses nested settings or lists"
@@ -200,6 +209,7 @@ check_chart() {
 with_image() { isolated "$work/python/bin/python" -B "$HERE/check/$1" "${@:2}" "$work/image/bundle"; }
 
 check_image() {
+  local all=gateway.enabled=true,archive.claim=backup,archive.archiver.enabled=true,archive.reads.enabled=true
   if ! can_run_containers >"$work/log" 2>&1; then
     untested "container image" "containers can't run here: $(tail -n 1 "$work/log")"
     return
@@ -208,11 +218,13 @@ check_image() {
   gzip -dc "$out"/quorate-image-*.tar.gz >"$work/image/archive"
   skopeo --insecure-policy copy --quiet "docker-archive:$work/image/archive" "oci:$work/image/layout:check"
   umoci unpack --image "$work/image/layout:check" "$work/image/bundle"
+  openssl x509 -noout -in "$work/image/bundle/rootfs/etc/ssl/certs/ca-certificates.crt" ||
+    die "the image trusts no authority, so it can't reach S3"
   # A pod that has lost its volume would wait for ten minutes.
-  render --set gateway.enabled=true --set 'settings.membership\.replace_after_s=2'
+  render --set "$all" --set 'settings.membership\.replace_after_s=2'
   with_image pods.py open "$manifest"
   good "container image, as the chart runs it"
-  render --set 'gateway.enabled=true,tls.secret=certificates,tls.administrators={ann}'
+  render --set "$all" --set 'tls.secret=certificates,tls.administrators={ann},archive.archiver.tokenSecret=archiver-token'
   with_image pods.py secured "$manifest"
   good "container image, as the chart runs it with TLS"
   with_image compose.py "$work/tarball/compose/compose.yaml"

@@ -15,13 +15,6 @@ restart_gateway() {
   apply systemctl restart quorate-gateway
   eventually responds 200 /
 }
-# gateway_reads FILE: whether the gateway's user can, in the gateway's view of the file system.
-gateway_reads() {
-  local process
-  process=$(gateway_pid)
-  nsenter --target "$process" --mount --setuid "$(stat -c %u "/proc/$process")" \
-    --setgid "$(stat -c %g "/proc/$process")" cat "$1" >/dev/null 2>&1
-}
 
 step "the gateway accepts only tokens, and can read no key"
 quorate log create web >/dev/null
@@ -34,10 +27,11 @@ apply appends 401
 grep -q 'only callers that send a token' /tmp/response || fail "the gateway itself requires no token"
 apply appends 200 -H "Authorization: Bearer $token"
 apply responds 403 /v1/logs/orders/records -H "Authorization: Bearer $token"
-gateway_reads /run/credentials/quorate-gateway.service/ca.pem || fail "the gateway can't read its credentials"
+reads_as "$(gateway_pid)" /run/credentials/quorate-gateway.service/ca.pem ||
+  fail "the gateway can't read its credentials"
 for key in /etc/quorate/{ca,node,client-root}.key; do
   [[ -s $key ]] || fail "there is no $key"
-  ! gateway_reads "$key" || fail "the gateway can read $key"
+  ! reads_as "$(gateway_pid)" "$key" || fail "the gateway can read $key"
 done
 
 step "without --require-token it lends nothing, or the token that it was given"

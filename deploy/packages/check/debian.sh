@@ -22,6 +22,11 @@ eventually() {
   done
 }
 answers() { eventually quorate --timeout 2s status; }
+# reads_as PID FILE: whether the user of that process can read the file, in that process's view of the file system.
+reads_as() {
+  nsenter --target "$1" --mount --setuid "$(stat -c %u "/proc/$1")" --setgid "$(stat -c %g "/proc/$1")" \
+    cat "$2" >/dev/null 2>&1
+}
 has_both_records() {
   [[ $(quorate read orders) == $'first order\nsecond order' ]] || fail "the records are not there"
 }
@@ -39,12 +44,13 @@ dpkg --verify quorate quorate-server || fail "installed files differ from the pa
   fail "wrong owners: $(stat --format '%n %U:%G %a' /var/lib/quorate /etc/quorate)"
 [[ -s /usr/share/bash-completion/completions/quorate ]] || fail "no completions"
 [[ -s /usr/share/man/man1/quorate-log-create.1.gz ]] || fail "no manual pages"
-for unit in quorate-node@ quorate-gateway; do
+for unit in quorate-node@ quorate-gateway quorate-archive; do
   systemd-analyze security --offline=true --threshold=20 "/usr/lib/systemd/system/$unit.service" >/tmp/unit.log ||
     fail "$unit allows too much: $(tail -n 1 /tmp/unit.log)"
 done
 [[ -z $(systemctl list-units --plain --no-legend 'quorate-*') ]] || fail "something was started"
 [[ $(systemctl is-enabled quorate-gateway) == disabled ]] || fail "the gateway was enabled"
+[[ $(systemctl is-enabled quorate-archive) == disabled ]] || fail "the archiver was enabled"
 
 step "first node, first record"
 quorate-node init --address 127.0.0.1 --no-start >/tmp/init.log
@@ -58,11 +64,14 @@ systemctl reload quorate-node@node || fail "reload"
 
 # shellcheck source=deploy/packages/check/debian-gateway.sh
 source /packages/debian-gateway.sh
+# shellcheck source=deploy/packages/check/debian-archive.sh
+source /packages/debian-archive.sh
 
-step "an upgrade leaves the node and the gateway running, and keeps the gateway's settings"
-before=$(pid; gateway_pid; cat "$settings")
+step "an upgrade leaves the services running, and keeps the gateway's settings"
+before=$(pid; gateway_pid; archiver_pid; cat "$settings")
 apply dpkg --install /packages/newer/*.deb
-[[ $(pid) != 0 && $(pid; gateway_pid; cat "$settings") == "$before" ]] || fail "one was restarted or changed"
+[[ $(pid) != 0 && $(pid; gateway_pid; archiver_pid; cat "$settings") == "$before" ]] ||
+  fail "one was restarted or changed"
 echo 'second order' | quorate append orders >/dev/null
 
 step "the new release starts on the same data"
@@ -70,10 +79,11 @@ systemctl restart quorate-node@node
 answers
 has_both_records
 
-step "a purge stops both, and keeps the node's data and keys"
+step "a purge stops all three, and keeps the node's data and keys, and the archive"
 apply dpkg --purge quorate-server quorate
 [[ ! -e /proc/$(pid) || $(pid) == 0 ]] || fail "the node still runs"
 [[ $(gateway_pid) == 0 ]] || fail "the gateway still runs"
+[[ $(archiver_pid) == 0 && -s $archive/archive.json ]] || fail "the archiver still runs, or the archive is gone"
 [[ ! -e $settings && ! -L /etc/systemd/system/multi-user.target.wants/quorate-gateway.service ]] ||
   fail "files of the gateway are left"
 [[ ! -e /usr/bin/quorate-node && -s /etc/quorate/ca.key && -d /var/lib/quorate/node ]] || fail "wrong files are left"

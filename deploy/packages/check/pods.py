@@ -1,7 +1,8 @@
 """Runs the pods of the chart on this machine, without Kubernetes: the image with the command, the environment, the
 user, the volumes and the probes that the chart gives it.
 
-Usage: pods.py open|secured MANIFEST BUNDLE    see containers.py; the manifest must have the gateway
+Usage: pods.py open|secured MANIFEST BUNDLE    see containers.py; the manifest must have the gateway, the archiver
+with a claim, and archived reads
 """
 
 import json
@@ -16,6 +17,7 @@ import yaml
 from containers import Container, Network, network, run, wait_for
 
 Document = dict[str, Any]
+ANN = ("quorate", "--certificate", "/var/lib/quorate/ann.crt", "--key", "/var/lib/quorate/ann.key")
 
 
 class Pod(Container):
@@ -24,16 +26,18 @@ class Pod(Container):
         spec = owner["spec"]["template"]["spec"]
         security = spec["securityContext"]
         [self.container] = spec["containers"]
-        self.ports = {port["name"]: port["containerPort"] for port in self.container["ports"]}
+        self.ports = {port["name"]: port["containerPort"] for port in self.container.get("ports", [])}
         self.config["process"]["user"] = {"uid": security["runAsUser"], "gid": security["runAsGroup"]}
         self.configure(self.container.get("command"), self.container.get("args", []), self._environment())
-        secrets = {volume["name"]: volume["secret"] for volume in spec.get("volumes", [])}
+        volumes = {volume["name"]: volume for volume in spec.get("volumes", [])}
         group = security.get("fsGroup", 0)
         for mount in self.container.get("volumeMounts", []):
-            volume = self.dir / mount["name"]
-            volume.mkdir()
+            source = volumes.get(mount["name"], {})
+            claim = source.get("persistentVolumeClaim")
+            volume = network.dir / claim["claimName"] if claim else self.dir / mount["name"]
+            volume.mkdir(exist_ok=True)
             os.chown(volume, 0, group)
-            if secret := secrets.get(mount["name"]):
+            if secret := source.get("secret"):
                 copy_secret(network.dir / secret["secretName"], secret, volume, group)
             else:
                 volume.chmod(0o2770)
@@ -91,8 +95,8 @@ def issue_certificates(dir: pathlib.Path, nodes: str) -> None:
     issue("ann", "ann", *leaf, "-addext", "extendedKeyUsage=clientAuth")
 
 
-def check_selectors(documents: list[Document], nodes: Document, gateway: Document) -> None:
-    """Each service, budget, workload and scheduling rule selects either the nodes or the gateway."""
+def check_selectors(documents: list[Document], workloads: list[Document]) -> None:
+    """Each service, budget, workload and scheduling rule selects only the pods of its own workload."""
 
     def selectors(part: Any) -> list[dict[str, str]]:
         if isinstance(part, list):
@@ -102,7 +106,7 @@ def check_selectors(documents: list[Document], nodes: Document, gateway: Documen
         own = [part[key].get("matchLabels", part[key]) for key in ("selector", "labelSelector") if key in part]
         return own + selectors(list(part.values()))
 
-    labels = {owner["metadata"]["name"]: owner["spec"]["template"]["metadata"]["labels"] for owner in (nodes, gateway)}
+    labels = {owner["metadata"]["name"]: owner["spec"]["template"]["metadata"]["labels"] for owner in workloads}
     for document in documents:
         name, found = document["metadata"]["name"], selectors(document)
         assert found, f"{document['kind']} {name} has no selector"
@@ -144,10 +148,9 @@ def use_open_cluster(pods: list[Pod], gateway: Pod, port: int) -> None:
 def use_secured_cluster(pods: list[Pod], gateway: Pod, port: int, certificates: pathlib.Path) -> None:
     for name in ("ann.crt", "ann.key"):
         shutil.copyfile(certificates / name, pods[0].dir / "data" / name)
-    ann = ("quorate", "--certificate", "/var/lib/quorate/ann.crt", "--key", "/var/lib/quorate/ann.key")
-    pods[0].execute(*ann, "log", "create", "orders")
-    pods[0].execute(*ann, "access", "add", "shop", "--allow", "append:orders")
-    token = pods[0].execute(*ann, "access", "token", "shop").strip()
+    pods[0].execute(*ANN, "log", "create", "orders")
+    pods[0].execute(*ANN, "access", "add", "shop", "--allow", "append:orders")
+    token = pods[0].execute(*ANN, "access", "token", "shop").strip()
 
     status, problem = gateway.append_over_http(port, "no token")
     assert status == 401, (status, problem)
@@ -155,35 +158,69 @@ def use_secured_cluster(pods: list[Pod], gateway: Pod, port: int, certificates: 
     wait_for("the gateway appends with a token", lambda: gateway.append_over_http(port, "an order", token)[0] == 200)
     status, problem = gateway.request(port, "DELETE", "/v1/logs/orders", headers={"Authorization": f"Bearer {token}"})
     assert status == 403, (status, problem)
-    assert pods[0].execute(*ann, "read", "orders") == "an order\n"
+    assert pods[0].execute(*ANN, "read", "orders") == "an order\n"
     files = [file.name for file in (gateway.dir / "tls").iterdir()]
     assert files == ["ca.crt"], f"the gateway can read {files}"
+
+
+def create_archiver_token(node: Pod, secret: pathlib.Path) -> None:
+    node.execute(*ANN, "access", "add", "archiver", "--allow", "read,configure:*")
+    secret.mkdir()
+    (secret / "token").write_text(node.execute(*ANN, "access", "token", "archiver"))
+
+
+def use_archive(node: Pod, quorate: tuple[str, ...], archiver: Pod) -> None:
+    """A record that retention has removed is read from the archiver's volume."""
+    node.execute(*quorate, "log", "create", "history")
+    node.execute(*quorate, "log", "archive-reads", "history", "on")
+    for record in ("old", "new"):
+        node.execute(*quorate, "append", "history", input=f"{record}\n")
+    archiver.start()
+
+    def is_reported() -> bool:
+        tls = node.container["readinessProbe"]["httpGet"]["scheme"] == "HTTPS"
+        return bool(json.loads(node.request(node.ports["http"], "GET", "/overview", tls=tls)[1])["archives"])
+
+    def is_trimmed() -> bool:
+        [log] = json.loads(node.execute(*quorate, "log", "list", "history", "--output", "json"))["logs"]
+        return bool(log["start_offset"] == 1)
+
+    wait_for("the status page shows the archive", is_reported)
+    archiver.execute("quorate", "archive", "status", "/var/lib/quorate-archive/archive")
+    node.execute(*quorate, "log", "retention", "history", "--max-records", "1")
+    wait_for("retention removes an archived record", is_trimmed)
+    assert node.execute(*quorate, "read", "history", "--from", "0") == "old\nnew\n"
+    assert not list(archiver.dir.glob("tls/*.key")), "the archiver can read the nodes' key"
 
 
 def main(mode: str, manifest: pathlib.Path, bundle: pathlib.Path) -> None:
     documents = [document for document in yaml.safe_load_all(manifest.read_text()) if document]
     [stateful_set] = [document for document in documents if document["kind"] == "StatefulSet"]
-    [deployment] = [document for document in documents if document["kind"] == "Deployment"]
+    deployments = {document["metadata"]["name"]: document for document in documents if document["kind"] == "Deployment"}
     services = {document["metadata"]["name"]: document for document in documents if document["kind"] == "Service"}
     assert stateful_set["spec"]["serviceName"] in services
-    check_selectors(documents, stateful_set, deployment)
+    check_selectors(documents, [stateful_set, *deployments.values()])
 
     with network(bundle) as net:
         domain = f"{stateful_set['spec']['serviceName']}.default.svc"
         issue_certificates(net.dir, f"*.{domain}")
         names = [f"{stateful_set['metadata']['name']}-{n}" for n in range(stateful_set["spec"]["replicas"])]
         pods = [Pod(net, stateful_set, name, f"{name}.{domain}") for name in names]
-        name = deployment["metadata"]["name"]
-        gateway = Pod(net, deployment, name, f"{name}.default.svc")
+        name = "quorate-gateway"
+        gateway = Pod(net, deployments[name], name, f"{name}.default.svc")
         [service_port] = services[name]["spec"]["ports"]
         port = gateway.ports[service_port["targetPort"]]
 
         start(pods, gateway)
         if mode == "secured":
             use_secured_cluster(pods, gateway, port, net.dir)
+            create_archiver_token(pods[0], net.dir / "archiver-token")
         else:
             use_open_cluster(pods, gateway, port)
-        codes = [pod.stop() for pod in (gateway, *pods)]
+        name = "quorate-archiver"
+        archiver = Pod(net, deployments[name], name, name)
+        use_archive(pods[0], ANN if mode == "secured" else ("quorate",), archiver)
+        codes = [pod.stop() for pod in (archiver, gateway, *pods)]
         assert set(codes) == {0}, f"exit codes: {codes}"
 
 

@@ -15,3 +15,15 @@ gateway:
   podAnnotations: {a: b}
   nodeSelector: {disk: any}
   tolerations: [{operator: Exists}]
+archive:
+  url: s3://backups/prod
+  s3: {endpoint: "https://127.0.0.1:8333", region: here, caSecret: store-authority}
+  archiver:
+    enabled: true
+    credentialsSecret: keys-that-write
+    tokenSecret: archiver-token
+    extraArgs: [--hold-bytes, 30]
+    podAnnotations: {a: b}
+    nodeSelector: {disk: any}
+    tolerations: [{operator: Exists}]
+  reads: {enabled: true, credentialsSecret: keys-that-read}

@@ -2,11 +2,14 @@
 # deploy/package.sh:
 #   docker build -t quorate -f deploy/packages/image/Dockerfile target/packages
 FROM debian:12-slim AS files
+# For S3 over HTTPS.
+RUN apt-get update && apt-get install -y --no-install-recommends ca-certificates
 ADD quorate-*-linux-*.tar.gz /
 RUN mv /quorate-*-linux-* /quorate && mkdir -m 0750 /data
 
 FROM debian:12-slim
 COPY --from=files /quorate/bin/ /usr/bin/
+COPY --from=files /etc/ssl/certs/ca-certificates.crt /etc/ssl/certs/
 COPY --from=files --chown=10001:10001 /data /var/lib/quorate
 USER 10001:10001
 WORKDIR /var/lib/quorate

@@ -16,7 +16,7 @@ root=$work/root layout=$work/layout
 mkdir -p "$root" "$work/packages"
 
 # base-files first: it has the links between /lib and /usr/lib where a release has them.
-packages=(base-files libc6 libgcc-s1)
+packages=(base-files libc6 libgcc-s1 ca-certificates)
 ! readelf -d "$programs/quorate-node" | grep -F '[libstdc++' >/dev/null || packages+=(libstdc++6)
 (cd "$work/packages" && apt-get download -qq "${packages[@]}" 2>&1) >"$work/log" ||
   { cat "$work/log" >&2; die "these Debian packages can't be downloaded: ${packages[*]}" "apt-get update"; }
@@ -27,6 +27,10 @@ for package in "${packages[@]}"; do
   mkdir -p "$root/var/lib/dpkg/status.d"
   dpkg-deb --field "${file[0]}" >"$root/var/lib/dpkg/status.d/$package"
 done
+# For S3 over HTTPS. The package's installation script would write this file.
+mkdir -p "$root/etc/ssl/certs"
+awk 1 "$root"/usr/share/ca-certificates/mozilla/*.crt >"$root/etc/ssl/certs/ca-certificates.crt"
+rm -r "$root"/usr/share/ca-certificates "$root"/usr/sbin/update-ca-certificates
 # Character sets and translations, which the programs don't use.
 rm -rf "$root"/usr/share/{doc,locale,man,lintian,gdb} "$root"/{,usr/}lib/*/{gconv,audit}
 

@@ -59,3 +59,42 @@ gateway:
   podAnnotations: {}
   nodeSelector: {}
   tolerations: []
+
+# Where the backup is: either `url` or `claim`. Nothing uses it unless `archiver` or `reads` is enabled.
+archive:
+  # A bucket, such as s3://backups/prod.
+  url: ""
+  s3:
+    # Amazon S3, if empty.
+    endpoint: ""
+    region: ""
+    # A secret with ca.crt, if the endpoint's certificate is from a private authority.
+    caSecret: ""
+  # The name of an existing PersistentVolumeClaim. The archive is in its folder `archive`.
+  claim: ""
+
+  # One pod of `quorate archive run`.
+  archiver:
+    enabled: false
+    # A secret with the key `credentials`: the bucket's keys, in the format of ~/.aws/credentials.
+    credentialsSecret: ""
+    # A secret with the key `token`, for a cluster with tls.administrators. Create it once the cluster runs; the pod
+    # waits for it. The token's principal needs `read` and `configure` on all logs, and `access` to archive the
+    # principals' rules.
+    tokenSecret: ""
+    # More options, for example: ["--keep=30d"]. Without --keep, nothing is ever deleted from the archive.
+    extraArgs: []
+    resources:
+      requests:
+        cpu: 250m
+        memory: 256Mi
+    podAnnotations: {}
+    nodeSelector: {}
+    tolerations: []
+
+  # Lets the nodes serve old records from the archive, for logs with `quorate log archive-reads NAME on`. Every node
+  # then mounts the secrets or the claim, and can't start without them. A claim must be ReadWriteMany.
+  reads:
+    enabled: false
+    # As above. These keys only need to read.
+    credentialsSecret: ""

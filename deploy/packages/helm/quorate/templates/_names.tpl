@@ -34,6 +34,11 @@ app.kubernetes.io/instance: {{ .Release.Name }}
 {{ include "quorate.release" . }}
 {{- end -}}
 
+{{- define "quorate.archiver.selector" -}}
+app.kubernetes.io/name: quorate-archiver
+app.kubernetes.io/instance: {{ .Release.Name }}
+{{- end -}}
+
 {{- /* What follows the name of a pod in its address, from every namespace. */ -}}
 {{- define "quorate.domain" -}}
 {{ include "quorate.name" . }}.{{ .Release.Namespace }}.svc

@@ -1,5 +1,10 @@
 {{- $domain := include "quorate.domain" . -}}
 {{- $scheme := ternary "HTTPS" "HTTP" (not (empty .Values.tls.secret)) -}}
+{{- $store := dict -}}
+{{- if ((.Values.archive).reads).enabled -}}
+{{- $arguments := dict "archive" .Values.archive "credentials" .Values.archive.reads.credentialsSecret "writes" false -}}
+{{- $store = include "quorate.archive" $arguments | fromYaml -}}
+{{- end -}}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -77,6 +82,9 @@ spec:
             {{- with .Values.tls.administrators }}
             - { name: QUORATE_AUTH_ADMINISTRATORS, value: {{ join "," . | quote }} }
             {{- end }}
+            {{- with $store.env }}
+            {{- toYaml . | nindent 12 }}
+            {{- end }}
             {{- include "quorate.settings" (dict "prefix" "QUORATE" "settings" .Values.settings) | trim | nindent 12 }}
             # For the command line: kubectl exec POD -- quorate status
             {{- include "quorate.clientEnvironment" . | nindent 12 }}
@@ -104,9 +112,17 @@ spec:
             {{- if .Values.tls.secret }}
             - { name: tls, mountPath: /etc/quorate/tls, readOnly: true }
             {{- end }}
-      {{- if .Values.tls.secret }}
+            {{- with $store.mounts }}
+            {{- toYaml . | nindent 12 }}
+            {{- end }}
+      {{- if or .Values.tls.secret $store.volumes }}
       volumes:
+        {{- if .Values.tls.secret }}
         - { name: tls, secret: { secretName: {{ .Values.tls.secret }}, defaultMode: 0440 } }
+        {{- end }}
+        {{- with $store.volumes }}
+        {{- toYaml . | nindent 8 }}
+        {{- end }}
       {{- end }}
   # They stay when the chart is removed.
   volumeClaimTemplates:
