@@ -11,8 +11,9 @@ use quorate_proto::{
 
 use crate::format::{Block, Gap, Header, Index, LogBlocks, LogDelta, Principals, Round};
 
-/// A period normally ends after this many rounds, which a reader fetches within a second.
-const PERIOD_ROUNDS: u64 = 256;
+/// A period normally ends after this many rounds, which a reader fetches within a second. Unit
+/// tests need many periods.
+const PERIOD_ROUNDS: u64 = if cfg!(test) { 4 } else { 256 };
 /// It lasts up to this long while its index would be far larger than its rounds.
 const MAX_PERIOD_ROUNDS: u64 = 2048;
 /// It ends early at this many changes and blocks, which take about 20 MB of memory.

@@ -7,7 +7,7 @@ use crate::{
     archive::Loaded,
     blocks, codec,
     error::split_damage,
-    format::{Mark, Round},
+    format::{Heartbeat, Mark, Round},
     history::{Indexes, bad_round},
     layout, task,
 };
@@ -51,6 +51,11 @@ impl Verifier {
         let point = if round == 0 {
             let begun = archive.load::<Mark>(layout::begun(chain), chain, None).await;
             unreported.extend(split_damage(begun)?.err());
+            if archive.chain_numbers().await?.last() == Some(&chain) {
+                let heartbeat = archive.load::<Heartbeat>(layout::HEARTBEAT.into(), chain, None);
+                let damage = split_damage(heartbeat.await)?.err();
+                unreported.extend(damage.filter(|damage| damage.problem != Damage::MISSING));
+            }
             Some(Point::empty(chain))
         } else {
             // Damage up to here was the concern of an earlier walk.
