@@ -4,7 +4,7 @@ mod retention;
 
 use std::io::{self, BufRead, IsTerminal, Write};
 
-use clap::{Args, Subcommand};
+use clap::{Args, Subcommand, ValueEnum};
 use quorate_client::{Client, Consistency, Level, LogInfo, LogOptions, RetentionPolicy};
 use quorate_kit::{
     consistency::{self, parse_consistency},
@@ -12,7 +12,7 @@ use quorate_kit::{
     options::Global,
     output::{Align, Cell, Output, Style, Table, units},
     sdk,
-    views::log::{LogView, level, records},
+    views::log::{LogView, copying, level, records},
 };
 
 pub use self::retention::{RetentionArgs, SetRetentionArgs};
@@ -63,6 +63,19 @@ pub enum LogCommand {
         #[arg(value_parser = parse_read_level)]
         level: consistency::Consistency,
     },
+    /// Serve a log's expired records from the archive
+    #[command(after_help = "Examples:\n  \
+        quorate log archive-reads orders on\n  \
+        quorate read orders --from 0\n\n\
+        It applies to reads and tails that name an offset or a time before the log's first record. \
+        Every node needs the setting archive.url. Records that were deleted with `quorate log trim` \
+        are never served.")]
+    ArchiveReads {
+        /// The log's name
+        name: String,
+        /// Whether such reads are served
+        state: Switch,
+    },
     /// List logs
     #[command(
         after_help = "Examples:\n  quorate log list\n  quorate log list orders/ --output json\n  \
@@ -109,6 +122,13 @@ pub enum LogCommand {
     },
 }
 
+/// A setting that is on or off.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub enum Switch {
+    On,
+    Off,
+}
+
 /// A log's own level can't be `log`; `none` removes it.
 fn parse_read_level(text: &str) -> Result<consistency::Consistency, String> {
     match text {
@@ -137,6 +157,9 @@ pub async fn run(command: &LogCommand, global: &Global, output: Output) -> Resul
         LogCommand::Retention(args) => retention::run(&client, args, output).await,
         LogCommand::ReadLevel { name, level } => {
             set_level(&client, name, (*level).into(), output).await
+        }
+        LogCommand::ArchiveReads { name, state } => {
+            set_archive_reads(&client, name, *state == Switch::On, output).await
         }
         LogCommand::List { prefix, consistency, node } => {
             let consistency = Consistency::new((*consistency).into());
@@ -184,6 +207,19 @@ async fn set_level(client: &Client, name: &str, new: Level, output: Output) -> R
     })
 }
 
+async fn set_archive_reads(
+    client: &Client,
+    name: &str,
+    enabled: bool,
+    output: Output,
+) -> Result<(), Failure> {
+    let log = client.set_archive_reads(name, enabled, None).await?;
+    output.answer(&LogView::of(&log), || match log.archive_reads {
+        true => format!("expired records of {name} are now read from the archive\n"),
+        false => format!("expired records of {name} are not read from the archive\n"),
+    })
+}
+
 /// Every log whose name starts with `prefix`.
 ///
 /// # Errors
@@ -225,7 +261,7 @@ async fn list(
 }
 
 fn table(logs: &[LogInfo]) -> Table {
-    let mut table = Table::new(&[
+    let mut columns = vec![
         ("NAME", Align::Left),
         ("GROUP", Align::Right),
         ("FIRST", Align::Right),
@@ -234,9 +270,12 @@ fn table(logs: &[LogInfo]) -> Table {
         ("SIZE", Align::Right),
         ("EPOCH", Align::Right),
         ("LAST APPEND", Align::Left),
-    ]);
+    ];
+    let has_notes = logs.iter().any(|log| !notes(log).is_empty());
+    columns.extend(has_notes.then_some(("NOTES", Align::Left)));
+    let mut table = Table::new(&columns);
     for log in logs {
-        table.row(vec![
+        let mut row = vec![
             Cell::styled(&log.name, Style::Bold),
             log.group.into(),
             log.start_offset.into(),
@@ -245,9 +284,17 @@ fn table(logs: &[LogInfo]) -> Table {
             units::bytes(log.stored_bytes).into(),
             log.writer_epoch.map_or("-".into(), Cell::from),
             units::timestamp(log.last_timestamp_ms).into(),
-        ]);
+        ];
+        row.extend(has_notes.then(|| notes(log).join(", ").into()));
+        table.row(row);
     }
     table
+}
+
+/// What is unusual about a log.
+fn notes(log: &LogInfo) -> Vec<&'static str> {
+    let copy = copying(log).map(|_| "unfinished copy");
+    copy.into_iter().chain(log.archive_reads.then_some("archive reads")).collect()
 }
 
 /// One line for each detail.
@@ -269,7 +316,11 @@ fn text(log: &LogInfo) -> String {
         ("created", units::timestamp(log.created_ms)),
         ("last append", units::timestamp(log.last_timestamp_ms)),
     ];
-    facts.iter().map(|(name, value)| format!("{name:<14}{value}\n")).collect()
+    let archive = log.archive_reads.then(|| ("archive reads", "on".to_owned()));
+    let copy = copying(log)
+        .map(|label| ("copying", format!("{label:?}; read-only until the copy is finished")));
+    let facts = facts.into_iter().chain(archive).chain(copy);
+    facts.map(|(name, value)| format!("{name:<14}{value}\n")).collect()
 }
 
 async fn trim(client: &Client, name: &str, before: u64, output: Output) -> Result<(), Failure> {
@@ -362,6 +413,22 @@ created       2026-11-21T08:30:00.000Z
 last append   2026-11-21T08:30:00.123Z
 ";
         assert_eq!(text(&log()), want);
+    }
+
+    #[test]
+    fn archive_reads_and_unfinished_copies_are_shown() {
+        let unusual = LogInfo { archive_reads: true, copying: "restore\x1b[2J".into(), ..log() };
+        let want = "\
+archive reads on
+copying       \"restore\\u{1b}[2J\"; read-only until the copy is finished
+";
+        assert_eq!(text(&unusual), text(&log()) + want);
+        let listed = table(&[log(), unusual]).render(false);
+        let ends = ["NOTES", ".123Z", ".123Z  unfinished copy, archive reads"];
+        assert!(
+            listed.lines().zip(ends).all(|(line, end)| line.trim_end().ends_with(end)),
+            "{listed}"
+        );
     }
 
     #[test]

@@ -196,6 +196,11 @@ impl Cluster {
         self.addresses[node - 1].client.clone()
     }
 
+    /// A node's address for metrics and probes.
+    pub fn http_address(&self, node: usize) -> String {
+        self.addresses[node - 1].http.clone()
+    }
+
     /// A node's address for its peers.
     pub fn peer_address(&self, node: usize) -> String {
         self.addresses[node - 1].peer.clone()
@@ -206,6 +211,15 @@ impl Cluster {
         let mut command = program::command(program::node().expect("the server"));
         command.arg("--config").arg(self.config(node));
         self.nodes[node - 1].start(command).expect("a node starts");
+    }
+
+    /// Restarts a node with more sections in its configuration, and waits until the cluster is whole.
+    pub fn restart_with(&mut self, node: usize, sections: &str) {
+        self.kill_node(node);
+        let text = std::fs::read_to_string(self.config(node)).expect("a file");
+        std::fs::write(self.config(node), format!("{text}\n{sections}")).expect("a file");
+        self.start_node(node);
+        self.wait("a whole cluster", |c| c.quorate(&["status"]).status.success());
     }
 
     /// `kill -9`.

@@ -2,6 +2,7 @@
 
 mod access;
 mod append;
+mod archived_reads;
 mod benchmarks;
 mod cluster;
 mod commands;

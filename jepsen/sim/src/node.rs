@@ -110,6 +110,7 @@ impl Node {
             clock: Arc::new(HostClock::start(id)),
             edge: runtime::Edge::new(tokio::runtime::Handle::current()),
             logs: (0..setup.groups).map(|group| DiskLog::open(id, group)).collect(),
+            archive: None,
             handler: |handler: Arc<dyn PeerHandler>| match planted::is("ack_before_quorum") {
                 true => Arc::new(EarlyAck(handler)),
                 false => handler,

@@ -28,6 +28,7 @@ use super::{
     errors::{self, ApiError},
     forward::Forwarder,
     position::Position,
+    read::ArchiveReads,
     route,
 };
 use crate::{
@@ -120,6 +121,8 @@ pub struct Context {
     pub disk: DiskAdmission,
     /// Forwards reads to leaders.
     pub forwarder: Forwarder,
+    /// Where expired records are read from.
+    pub archive: ArchiveReads,
     /// The operator's minimum: every read satisfies at least this level.
     pub floor: ReadLevel,
     /// Access control.
@@ -141,6 +144,19 @@ pub(super) fn open<Q: Needs>(
     let credentials = Credentials::of(&request);
     let request = request.into_inner();
     Ok((context.access.authorize(context, &credentials, &request)?, request, deadline))
+}
+
+/// The same for a stream of answers, which keeps the credentials to authorize the request again later.
+///
+/// # Errors
+/// As [`open`].
+pub(super) fn open_stream<Q: Needs>(
+    context: &Context,
+    request: Request<Q>,
+) -> Result<(Credentials, Q, Deadline), ApiError> {
+    let (credentials, deadline) = (Credentials::of(&request), Deadline::of(request.metadata()));
+    context.access.authorize(context, &credentials, request.get_ref())?;
+    Ok((credentials, request.into_inner(), deadline))
 }
 
 /// Implements the RPCs that have one answer, in a service that has a `context`. Each request passes

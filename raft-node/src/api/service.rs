@@ -9,7 +9,7 @@ use tonic::{Request, Response, Status, Streaming, metadata::MetadataMap};
 use super::{
     access::{Credentials, Need, Needs, needs},
     append, append_stream,
-    context::{Context, Deadline, open, unary},
+    context::{Context, Deadline, open, open_stream, unary},
     cursors, logs, metadata, read, retention,
 };
 use crate::connections::{Backlog, ClientInfo};
@@ -100,8 +100,9 @@ impl LogService for Logs {
         request: Request<wire::ReadRequest>,
     ) -> Result<Response<Self::ReadStream>, Status> {
         let bypass = request.extensions().get().cloned();
-        let (_, request, deadline) = open(&self.context, request)?;
-        let (stream, header) = read::read(self.context.clone(), request, deadline).await?;
+        let (credentials, request, deadline) = open_stream(&self.context, request)?;
+        let (stream, header) =
+            read::read(self.context.clone(), &credentials, &request, deadline).await?;
         Ok(with_metadata(read::Bypass::take(bypass, stream), metadata::of(&[header])))
     }
 
@@ -124,8 +125,7 @@ impl LogService for Logs {
     ) -> Result<Response<Self::TailStream>, Status> {
         let bypass = request.extensions().get().cloned();
         // The caller's deadline ends the tail as a whole. Its first view has the default one.
-        let credentials = Credentials::of(&request);
-        let (_, request, _) = open(&self.context, request)?;
+        let (credentials, request, _) = open_stream(&self.context, request)?;
         let deadline = Deadline::default_for_streams();
         let (stream, header) =
             read::tail(self.context.clone(), credentials, request, deadline).await?;

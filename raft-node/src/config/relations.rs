@@ -11,6 +11,7 @@ pub(super) fn check(config: &Config, origins: &Origins) -> (Vec<Problem>, Vec<St
     relations.limits();
     relations.listen();
     relations.tls();
+    relations.archive();
     relations.nodes();
     match config.joins_by_name() {
         true => relations.joining(),
@@ -75,6 +76,17 @@ impl Relations<'_> {
             self.problem(format!(
                 "{plaintext} needs certificates: set tls.certificate, key and ca"
             ));
+        }
+    }
+
+    fn archive(&mut self) {
+        let archive = &self.config.archive;
+        if let Some(file) = &archive.s3_credentials
+            && archive.s3_instance_credentials
+        {
+            let file = self.show("archive.s3_credentials", file);
+            let instance = self.show("archive.s3_instance_credentials", true);
+            self.problem(format!("{file} and {instance} exclude each other: remove one"));
         }
     }
 

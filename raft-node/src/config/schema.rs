@@ -34,6 +34,12 @@ pub enum Kind {
     Zone,
     /// A list of principals' names.
     Principals,
+    /// A folder, or a bucket and a prefix.
+    ArchiveUrl,
+    /// The URL of an HTTP server.
+    HttpUrl,
+    /// The name of an S3 region.
+    Region,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -238,6 +244,34 @@ pub const KEYS: &[Key] = &[
         "reads.cache_mb",
         number(0, 1_048_576, "MiB"),
         "recently applied batches kept in memory for tails, across all groups",
+    ),
+    optional(
+        "archive.url",
+        Kind::ArchiveUrl,
+        "this cluster's archive, from which logs with archive reads serve their expired records",
+    ),
+    // It holds what is read ahead.
+    optional(
+        "archive.cache_mb",
+        number(16, 1_048_576, "MiB"),
+        "cache for indexes and records read from the archive",
+    ),
+    optional("archive.s3_endpoint", Kind::HttpUrl, "S3-compatible server, if it is not Amazon's"),
+    optional("archive.s3_region", Kind::Region, "the bucket's region"),
+    optional(
+        "archive.s3_ca",
+        Kind::Path,
+        "file with the certificate authorities of the S3 server (PEM)",
+    ),
+    optional(
+        "archive.s3_credentials",
+        Kind::Path,
+        "file with the S3 access key, which only needs to read and list",
+    ),
+    optional(
+        "archive.s3_instance_credentials",
+        Kind::Flag,
+        "get S3 credentials from the cloud's metadata service",
     ),
     optional(
         "upgrade.hold",

@@ -55,6 +55,8 @@ pub struct Config {
     #[serde(default)]
     pub reads: Reads,
     #[serde(default)]
+    pub archive: Archive,
+    #[serde(default)]
     pub upgrade: Upgrade,
     #[serde(default)]
     pub disk: Disk,
@@ -309,6 +311,51 @@ pub struct Reads {
 impl Default for Reads {
     fn default() -> Self {
         Self { floor: Floor::Eventual, floor_staleness_ms: 10_000, probation_s: 5, cache_mb: 32 }
+    }
+}
+
+/// Where expired records are read from. Settings are printed, so none of them holds a secret.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields, default)]
+pub struct Archive {
+    /// A folder, or `s3://BUCKET/PREFIX`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub url: Option<String>,
+    /// Cache of indexes and records, MiB.
+    pub cache_mb: u64,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub s3_endpoint: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub s3_region: Option<String>,
+    /// Authorities of the S3 server.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub s3_ca: Option<PathBuf>,
+    /// The file with the access key.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub s3_credentials: Option<PathBuf>,
+    /// Whether the cloud's metadata service may be asked for credentials.
+    pub s3_instance_credentials: bool,
+}
+
+impl Default for Archive {
+    fn default() -> Self {
+        Self {
+            url: None,
+            cache_mb: 64,
+            s3_endpoint: None,
+            s3_region: None,
+            s3_ca: None,
+            s3_credentials: None,
+            s3_instance_credentials: false,
+        }
+    }
+}
+
+impl Archive {
+    /// Cache of indexes and records, bytes.
+    #[must_use]
+    pub fn cache_bytes(&self) -> u64 {
+        mib(self.cache_mb)
     }
 }
 

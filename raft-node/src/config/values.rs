@@ -55,6 +55,18 @@ pub(super) fn check(path: &str, kind: Kind, value: &Value) -> Result<(), String>
         }),
         (Kind::Name, Value::String(name)) if is_name(name) => None,
         (Kind::Zone, Value::String(zone)) if is_zone(zone) => None,
+        // These two messages leave out the value, which may hold a password.
+        (Kind::ArchiveUrl, Value::String(url)) => {
+            return archive_url(url).map_err(|why| format!("{path}: {why}"));
+        }
+        (Kind::HttpUrl, Value::String(url)) if url.contains(['@', '?']) => {
+            return Err(format!(
+                "{path} must not contain credentials or parameters: put the access key into the \
+                 file archive.s3_credentials"
+            ));
+        }
+        (Kind::HttpUrl, Value::String(url)) if is_http_url(url) => None,
+        (Kind::Region, Value::String(region)) if is_zone(region) => None,
         (Kind::Addresses, Value::Array(all)) if all.len() <= MAX_NODES => {
             return all.iter().try_for_each(|one| check(path, Kind::Address, one));
         }
@@ -137,6 +149,9 @@ pub(super) fn expected(kind: Kind) -> String {
         Kind::Zone => format!(
             "up to {MAX_ZONE} letters, digits, '-', '_' and '.' in quotes, such as \"eu-1\""
         ),
+        Kind::ArchiveUrl => "a folder or \"s3://BUCKET/PREFIX\", in quotes".to_owned(),
+        Kind::HttpUrl => "\"https://host:port\" or \"http://host:port\"".to_owned(),
+        Kind::Region => "a name in quotes, such as \"eu-west-1\"".to_owned(),
         Kind::Nodes => format!("1 to {MAX_NODES} entries with id, peer and client"),
     }
 }
@@ -161,6 +176,23 @@ pub fn is_name(text: &str) -> bool {
         (1..=63).contains(&label.len()) && ends_well && label.bytes().all(is_inner)
     };
     text.len() <= 253 && text.split('.').all(is_label)
+}
+
+#[cfg(feature = "archive")]
+fn archive_url(text: &str) -> Result<(), String> {
+    quorate_archive::Store::check(text).map_err(|error| error.to_string())
+}
+
+#[cfg(not(feature = "archive"))]
+fn archive_url(_: &str) -> Result<(), String> {
+    Err("this build can't read archives".to_owned())
+}
+
+fn is_http_url(text: &str) -> bool {
+    text.parse::<http::Uri>().is_ok_and(|url| {
+        matches!(url.scheme_str(), Some("http" | "https"))
+            && url.host().is_some_and(|host| !host.is_empty())
+    })
 }
 
 /// The host of `host:port`, or what is wrong with the address.

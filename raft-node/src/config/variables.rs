@@ -10,10 +10,16 @@ use super::{
     schema::{self, KEYS, Key},
 };
 
+/// Options of `quorate archive run`, which may share its environment with a node.
+const OF_THE_ARCHIVER: [&str; 8] =
+    ["TO", "LOGS", "EVERY", "KEEP", "HOLD_BYTES", "SINGLE_WRITER", "ALARM_AFTER", "NO_VERIFY"];
+
 /// What a variable that sets no key was probably meant to be; `None` if it has another purpose.
 pub(super) fn meant(name: &str, value: &str) -> Option<String> {
     let rest = name.strip_prefix(ENVIRONMENT_PREFIX)?;
-    if describes_a_service(name, value) {
+    let of_archive = rest.strip_prefix("ARCHIVE_");
+    if describes_a_service(name, value) || of_archive.is_some_and(|o| OF_THE_ARCHIVER.contains(&o))
+    {
         return None;
     }
     // A template may turn a nested setting into this. Other values may be meant for another program.

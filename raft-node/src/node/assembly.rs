@@ -30,6 +30,7 @@ use crate::{
         context::Context,
         drain::Drained,
         forward::Forwarder,
+        read::{Archive, ArchiveReads},
     },
     clock::Clock,
     disk::reserve::Reserve,
@@ -70,6 +71,8 @@ pub struct Seams<L> {
     pub edge: Edge,
     /// The Raft logs, by group.
     pub logs: Vec<L>,
+    /// The cluster's archive, if this node reads from it.
+    pub archive: Option<Arc<dyn Archive>>,
     /// Wraps what peers call of each group; the simulation plants a fault there.
     pub handler: fn(Arc<dyn PeerHandler>) -> Arc<dyn PeerHandler>,
 }
@@ -144,7 +147,7 @@ pub(super) async fn assemble_showing<L: RaftLog + LogSize>(
     seams: Seams<L>,
     salvaged: Option<BTreeMap<GroupId, Arc<GroupState>>>,
 ) -> Result<Assembly<L>, Fatal> {
-    let Seams { transport, peer_stats, clock, edge, logs, handler } = seams;
+    let Seams { transport, peer_stats, clock, edge, logs, archive, handler } = seams;
     let (me, data_dir) = (&settings.me, &settings.data_dir);
     assert_eq!(logs.len(), me.groups as usize, "every group has a log");
 
@@ -219,6 +222,7 @@ pub(super) async fn assemble_showing<L: RaftLog + LogSize>(
         levels: Arc::new(Levels::new(peer_facts.clone())),
         peer_facts,
         forwarder: Forwarder::new(settings.peer_options.dialer.clone()),
+        archive: ArchiveReads::new(archive),
         floor: settings.read_floor,
         access: Access::new(settings.access.clone(), clock),
         metrics,

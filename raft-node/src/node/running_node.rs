@@ -14,7 +14,7 @@ use super::{
 };
 use crate::{
     alarms::{Monitor, Sources, Watched},
-    api::{access::AccessSettings, context::Context},
+    api::{access::AccessSettings, context::Context, read::Archive},
     budget,
     certificates::{self, Security},
     clock::SystemClock,
@@ -95,6 +95,7 @@ impl RunningNode {
             transport: Arc::new(transport),
             peer_stats: peer_stats.clone(),
             clock: Arc::new(SystemClock),
+            archive: archive(&config, &identity, &edge),
             edge,
             logs: (0..config.groups).map(|id| log_store.group(id)).collect(),
             handler: |handler| handler,
@@ -215,6 +216,25 @@ fn peer_addresses(config: &Config, context: &Context, node: NodeId) -> Vec<Strin
     }
     let listed = lists.iter().filter_map(|list| list.nodes.get(&node));
     listed.map(|member| member.address.peer.clone()).collect()
+}
+
+/// The archive that the settings name. The node does not wait for it.
+#[cfg(feature = "archive")]
+pub(super) fn archive(
+    config: &Config,
+    identity: &NodeIdentity,
+    edge: &Edge,
+) -> Option<Arc<dyn Archive>> {
+    let archive = crate::api::read::StoredArchive::new(&config.archive, identity.cluster_id)?;
+    let archive = Arc::new(archive);
+    let cold = archive.clone();
+    edge.spawn(async move { cold.warm_up().await });
+    Some(archive)
+}
+
+#[cfg(not(feature = "archive"))]
+pub(super) fn archive(_: &Config, _: &NodeIdentity, _: &Edge) -> Option<Arc<dyn Archive>> {
+    None
 }
 
 pub(super) fn settings(

@@ -150,10 +150,17 @@ async fn first(client: &Client, call: &Call, limit: u64) -> Result<Page, Problem
         age_ms: header.age_ms,
         header,
     };
-    while let Some(batch) = reader.next_batch().await? {
-        page.add(&batch)?;
+    loop {
+        match reader.next_batch().await {
+            Ok(Some(batch)) => page.add(&batch)?,
+            Ok(None) => return Ok(page),
+            // The page ends at a gap in the archive. The request for the next one reports or skips it.
+            Err(error) if error.kind() == ErrorKind::Trimmed && page.left < limit => {
+                return Ok(page);
+            }
+            Err(error) => return Err(error.into()),
+        }
     }
-    Ok(page)
 }
 
 impl Page {

@@ -2,6 +2,7 @@
 //! description of its interface.
 
 mod appends;
+mod archived;
 mod client;
 mod description;
 mod pages;

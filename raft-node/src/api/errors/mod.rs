@@ -3,6 +3,7 @@
 //! Each states what was wrong, what to do, whether to retry, and its effect (G10). The last two
 //! come from the table of refusals, [`quorate_proto::refusals`].
 
+mod archive;
 mod from;
 mod refused;
 

@@ -15,7 +15,7 @@ use crate::{
 
 /// Bytes of batches in one message: large enough to stream at full rate, small enough to interleave
 /// with other streams of the connection.
-const MESSAGE_BYTES: usize = 1024 * 1024;
+pub(super) const MESSAGE_BYTES: usize = 1024 * 1024;
 
 /// Records, and so batches, that one message starts with at most. With one or two records in each
 /// batch, the fields around a batch are much larger than the batch itself.
@@ -117,20 +117,61 @@ impl Cursor {
         if self.done() {
             return Ok(Some(Vec::new()));
         }
-        let end = Offset(self.end.0.min(self.next.0.saturating_add(self.records_left)));
-        // A message's last batch starts below this offset.
-        let to = Offset(end.0.min(self.next.0.saturating_add(MESSAGE_RECORDS)));
-        let bytes = usize::try_from(self.bytes_left).unwrap_or(usize::MAX).min(MESSAGE_BYTES);
-        let Some(batches) = source.batches(self.next, to, bytes)? else { return Ok(None) };
+        let (from, Next { to, end, bytes }) = (self.next, self.next_message());
+        let Some(batches) = source.batches(from, to, bytes)? else { return Ok(None) };
         let last = batches.last().expect("a step has a batch");
-        let reached = last.next_offset().min(end);
-        let bytes: u64 = batches.iter().map(|b| b.bytes.len() as u64).sum();
-        let from = self.next;
-        self.records_left = self.records_left.saturating_sub(reached.0 - from.0);
-        self.bytes_left = self.bytes_left.saturating_sub(bytes);
-        self.next = reached;
+        let bytes = batches.iter().map(|b| b.bytes.len()).sum();
+        self.advance(last.next_offset().min(end), bytes);
         Ok(Some(batches.into_iter().map(|b| on_wire(b, from, end)).collect()))
     }
+
+    /// The same for consecutive batches that were read elsewhere. The first one holds the next offset.
+    pub(super) fn step_over(
+        &mut self,
+        mut batches: Vec<wire::StoredBatch>,
+    ) -> Vec<wire::StoredBatch> {
+        if self.done() {
+            return Vec::new();
+        }
+        let (from, Next { to, end, bytes: max_bytes }) = (self.next, self.next_message());
+        let (mut taken, mut bytes, mut reached) = (0, 0, from.0);
+        for batch in &mut batches {
+            if taken > 0 && (batch.first_offset >= to.0 || bytes + batch.batch.len() > max_bytes) {
+                break;
+            }
+            let next = batch.first_offset + u64::from(batch.count);
+            assert!((batch.first_offset..next).contains(&reached), "the batches are consecutive");
+            batch.visible_from = reached;
+            batch.visible_to = if end.0 < next { end.0 } else { 0 };
+            (taken, bytes, reached) = (taken + 1, bytes + batch.batch.len(), next);
+        }
+        batches.truncate(taken);
+        self.advance(Offset(reached).min(end), bytes);
+        batches
+    }
+
+    fn next_message(&self) -> Next {
+        let end = Offset(self.end.0.min(self.next.0.saturating_add(self.records_left)));
+        let to = Offset(end.0.min(self.next.0.saturating_add(MESSAGE_RECORDS)));
+        let bytes = usize::try_from(self.bytes_left).unwrap_or(usize::MAX).min(MESSAGE_BYTES);
+        Next { to, end, bytes }
+    }
+
+    fn advance(&mut self, reached: Offset, bytes: usize) {
+        self.records_left = self.records_left.saturating_sub(reached.0 - self.next.0);
+        self.bytes_left = self.bytes_left.saturating_sub(bytes as u64);
+        self.next = reached;
+    }
+}
+
+/// The limits of a cursor's next message.
+struct Next {
+    /// Its last batch starts below this offset.
+    to: Offset,
+    /// Records from this offset on are hidden.
+    end: Offset,
+    /// Only a single batch may be larger.
+    bytes: usize,
 }
 
 #[cfg(test)]
@@ -139,6 +180,31 @@ mod tests {
     use quorate_state_machine::types::{ProducerId, Sequence, TimestampMs, WriterEpoch};
 
     use super::*;
+
+    #[test]
+    fn batches_from_elsewhere_are_cut_to_the_read() {
+        let batch = |first_offset| wire::StoredBatch {
+            first_offset,
+            count: 3,
+            batch: vec![0; 10].into(),
+            ..Default::default()
+        };
+        // End, records and bytes of a read from offset 1; what is visible of each batch; the next offset.
+        let table: [(_, &[_], _); 6] = [
+            ((99, 99, 99), &[(1, 0), (3, 0), (6, 0)], 9),
+            ((5, 99, 99), &[(1, 0), (3, 5)], 5),
+            ((99, 2, 99), &[(1, 0)], 3),
+            ((99, 99, 29), &[(1, 0), (3, 0)], 6),
+            ((99, 1, 1), &[(1, 2)], 2),
+            ((1, 99, 99), &[], 1),
+        ];
+        for ((end, records_left, bytes_left), visible, next) in table {
+            let mut cursor = Cursor { next: Offset(1), end: Offset(end), records_left, bytes_left };
+            let sent = cursor.step_over([0, 3, 6].map(batch).into());
+            let shown: Vec<_> = sent.iter().map(|b| (b.visible_from, b.visible_to)).collect();
+            assert_eq!((&shown[..], cursor.next.0), (visible, next));
+        }
+    }
 
     #[test]
     fn the_fields_around_a_batch_fit_into_their_allowance() {

@@ -4,7 +4,9 @@
 //! - `source`: where batches come from.
 //! - `cursor`: which batches go into the next message.
 //! - `serve`, `many`, `tail`: the RPCs.
+//! - `archive`: records before the local start offset.
 //! - `verbatim`: how their batches are sent without a copy.
+mod archive;
 mod consistency;
 mod cursor;
 mod many;
@@ -16,7 +18,7 @@ mod verbatim;
 use std::pin::{Pin, pin};
 
 use futures::Stream;
-use quorate_proto::v1::{Consistency, Effect, ErrorKind, ReadHeader, ReadResponse};
+use quorate_proto::v1::{Consistency, Effect, ErrorKind, Level, ReadHeader, ReadResponse};
 use quorate_state_machine::{
     outcome::LogDescription,
     types::{GroupId, LogName, ReadLevel},
@@ -24,7 +26,12 @@ use quorate_state_machine::{
 use tokio::sync::mpsc;
 use tonic::Status;
 
-pub use self::verbatim::Verbatim;
+#[cfg(feature = "archive")]
+pub use self::archive::StoredArchive;
+pub use self::{
+    archive::{Archive, ArchiveReads},
+    verbatim::Verbatim,
+};
 pub(super) use self::{
     consistency::{header, read_level, role, wire_level},
     cursor::whole_batch,
@@ -34,6 +41,7 @@ pub(super) use self::{
     verbatim::Bypass,
 };
 use super::{
+    access::{Credentials, Needs},
     context::{Context, Deadline},
     errors::{self, ApiError},
 };
@@ -184,6 +192,26 @@ fn log_in(
         }
         _ => Ok(log),
     }
+}
+
+/// Any state that is applied here.
+fn any() -> Consistency {
+    Consistency { level: Level::Eventual.into(), ..Consistency::default() }
+}
+
+/// Ends a long stream when the node stops, however far it is from its end, and when the caller may no longer read
+/// the log.
+fn check_running(
+    context: &Context,
+    replica: &Replica,
+    credentials: &Credentials,
+    request: &impl Needs,
+) -> Result<(), ApiError> {
+    if context.stop.is_cancelled() {
+        return Err(ApiError::shutting_down());
+    }
+    replica.check_present()?;
+    context.access.authorize(context, credentials, request).map(drop)
 }
 
 fn stream_of(receiver: mpsc::Receiver<Result<ReadResponse, Status>>) -> ResponseStream {

@@ -13,6 +13,7 @@ use tonic::Status;
 
 use super::{
     AHEAD, Answers, Found, LogQuery,
+    archive::{self, Start, start_in_archive},
     cursor::{Cursor, count_missed, or_unlimited, start_of},
     find, header,
     source::{COMPLETE, Source},
@@ -20,6 +21,7 @@ use super::{
 };
 use crate::{
     api::{
+        access::Credentials,
         context::{Context, Deadline, LastCall},
         errors::ApiError,
         forward,
@@ -35,22 +37,41 @@ const RENEW_VIEW: Duration = Duration::from_secs(5);
 /// Serves a read. Fails before the stream starts if it can't be served as requested.
 pub(in crate::api) async fn read(
     context: Arc<Context>,
-    request: ReadRequest,
+    credentials: &Credentials,
+    request: &ReadRequest,
     deadline: Deadline,
 ) -> Result<Answers, Status> {
     let (name, group) = context.locate(&request.log)?;
-    let (first, rest) = match begin(&context, group, name, &request, deadline).await {
-        Ok(begun) => begun,
-        Err(error) if forward::applies(request.consistency.as_ref(), &error) => {
-            return forward::read(&context, group, request, deadline, error).await;
+    let error = match begin(&context, group, name, request, deadline).await {
+        Ok(Begun::Local(first, rest)) => return Ok(send(context, group, first, rest)?),
+        Ok(Begun::Archived(log, start)) => {
+            let at = (group, *log, start);
+            // Boxed, so that the futures of other reads don't grow.
+            match Box::pin(archive::read(&context, credentials, request, at, deadline)).await {
+                Ok(answers) => return Ok(answers),
+                Err(error) => error,
+            }
         }
-        Err(error) => return Err(error.into()),
+        Err(error) => error,
     };
+    if !forward::applies(request.consistency.as_ref(), &error) {
+        return Err(error.into());
+    }
+    forward::read(&context, group, request.clone(), deadline, error).await
+}
+
+/// The stream of a read of local records.
+fn send(
+    context: Arc<Context>,
+    group: GroupId,
+    first: ReadResponse,
+    rest: Option<Rest>,
+) -> Result<Answers, ApiError> {
     let header = first.header.clone().expect("the first message has a header");
     let Some(Rest { view, log, mut cursor }) = rest else {
         return Ok((Box::pin(futures::stream::iter([Ok(first)])), header));
     };
-    let replica = context.replicas.get(group).map_err(ApiError::from)?;
+    let replica = context.replicas.get(group)?;
     let (sender, receiver) = mpsc::channel(AHEAD);
     runtime::spawn(async move {
         let (mut state, mut taken) = (view.state, runtime::now());
@@ -98,8 +119,8 @@ pub(super) async fn read_at_once(
 ) -> Result<Result<ReadResponse, CallRead>, ApiError> {
     let (name, group) = context.locate(&request.log)?;
     match begin(context, group, name, request, deadline).await {
-        Ok((whole, None)) => Ok(Ok(whole)),
-        Ok((_, Some(_))) => Ok(Err(CallRead::Large)),
+        Ok(Begun::Local(whole, None)) => Ok(Ok(whole)),
+        Ok(Begun::Local(_, Some(_)) | Begun::Archived(..)) => Ok(Err(CallRead::Large)),
         Err(error) if forward::applies(request.consistency.as_ref(), &error) => {
             Ok(Err(CallRead::Forward))
         }
@@ -114,14 +135,21 @@ struct Rest {
     cursor: Cursor,
 }
 
-/// The first message, which has the header, and what remains after it.
+#[expect(clippy::large_enum_variant, reason = "matched at once, never stored")]
+enum Begun {
+    /// The first message, which has the header, and what remains after it.
+    Local(ReadResponse, Option<Rest>),
+    /// The read starts before the local records of this log.
+    Archived(Box<LogDescription>, Start),
+}
+
 async fn begin(
     context: &Context,
     group: GroupId,
     name: LogName,
     request: &ReadRequest,
     deadline: Deadline,
-) -> Result<(ReadResponse, Option<Rest>), ApiError> {
+) -> Result<Begun, ApiError> {
     let consistency = request.consistency.clone();
     let query = LogQuery { group, name, consistency, incarnation: request.incarnation };
     let replica = context.replicas.get(group)?;
@@ -146,17 +174,20 @@ async fn begin(
         cursor.done().then_some(whole)
     };
     let (view, log) = match find(context, query, deadline, from_memory).await? {
-        Found::Answer(whole) => return Ok((whole, None)),
+        Found::Answer(whole) => return Ok(Begun::Local(whole, None)),
         Found::View(view, log) => (view, log),
     };
-    count_missed(&context.metrics, &log, request.from);
     let source = Source::memory(context, &replica, log.incarnation).with_state(&view.state, &log);
+    if let Some(start) = start_in_archive(&log, request.from, source)? {
+        return Ok(Begun::Archived(Box::new(log), start));
+    }
+    count_missed(&context.metrics, &log, request.from);
     let (first, cursor) = first(source, &view.provenance, &log)?.expect(COMPLETE);
-    Ok((first, (!cursor.done()).then(|| Rest { view, log, cursor })))
+    Ok(Begun::Local(first, (!cursor.done()).then(|| Rest { view, log, cursor })))
 }
 
 /// The records that a read covers.
-fn cursor_of(
+pub(super) fn cursor_of(
     request: &ReadRequest,
     log: &LogDescription,
     from: Offset,

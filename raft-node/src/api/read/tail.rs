@@ -13,7 +13,9 @@ use tokio::sync::mpsc;
 use tonic::Status;
 
 use super::{
-    AHEAD, Answers, LogQuery,
+    AHEAD, Answers, LogQuery, any,
+    archive::{self, Archived, Opened, start_in_archive},
+    check_running,
     cursor::{Cursor, count_missed, start_of},
     header,
     source::{COMPLETE, Source},
@@ -26,7 +28,6 @@ use crate::{
         errors::ApiError,
         forward,
     },
-    observe::metrics::Name,
     raft::tail_cache::{Following, TailCache},
     read::consistency::ConsistentView,
     replicas::Replica,
@@ -63,12 +64,23 @@ pub(in crate::api) async fn tail(
         incarnation: request.incarnation,
     };
     let (view, log) = view_of_log(&context, query, deadline).await?;
-    count_missed(&context.metrics, &log, request.from);
     let replica = context.replicas.get(group)?;
     let source = Source::memory(&context, &replica, log.incarnation).with_state(&view.state, &log);
-    let from = start_of(&log, request.from, log.next_offset, source)
-        .map_err(|error| error.decided_by(header(&context, group, &view.provenance, Some(&log))))?
-        .expect(COMPLETE);
+    let Opened { view, log, from, archived } = match start_in_archive(&log, request.from, source)? {
+        Some(start) => {
+            drop(view);
+            let consistency = request.consistency.clone();
+            Box::pin(archive::open(&context, group, log, start, consistency, deadline)).await?
+        }
+        None => {
+            count_missed(&context.metrics, &log, request.from);
+            let header = || header(&context, group, &view.provenance, Some(&log));
+            let from = start_of(&log, request.from, log.next_offset, source)
+                .map_err(|error| error.decided_by(header()))?
+                .expect(COMPLETE);
+            Opened { view, log, from, archived: Archived::default() }
+        }
+    };
     // If the time is in the future, the view has no record of it, and older ones may still come.
     let not_before_ms = match request.from.as_ref().and_then(|from| from.from) {
         Some(From::TimestampMs(ms)) => ms,
@@ -96,7 +108,7 @@ pub(in crate::api) async fn tail(
     runtime::spawn(async move {
         let (sender, metrics) = (tail.sender.clone(), tail.context.metrics.clone());
         metrics.tail_started();
-        let ended = tail.run(view, log, from).await;
+        let ended = tail.run(view, log, from, archived).await;
         metrics.tail_ended();
         if let Err(error) = ended {
             // The caller may have gone.
@@ -135,6 +147,7 @@ impl Tail {
         mut view: ConsistentView,
         mut log: LogDescription,
         from: Offset,
+        mut archived: Archived,
     ) -> Result<(), ApiError> {
         let incarnation = log.incarnation;
         let mut following = self.recent().follow(incarnation);
@@ -151,25 +164,18 @@ impl Tail {
         let mut last_header = runtime::now();
         let mut changes = following.head().changes;
         loop {
-            if cursor.next < log.start_offset {
-                // The tail was too slow: the next records were trimmed, and are not skipped
-                // silently.
-                self.context.metrics.add(Name::ReadMissed, (), log.start_offset.0 - cursor.next.0);
-                let header = header(&self.context, self.group, &view.provenance, Some(&log));
-                return Err(ApiError::trimmed(
-                    self.name.as_str(),
-                    cursor.next.0,
-                    log.start_offset.0,
-                    log.next_offset.0,
-                )
-                .decided_by(header));
-            }
             if header_due {
                 last_header = runtime::now();
             }
-            let mut then = self.send(&view, &log, &mut cursor, header_due, last_header).await?;
-            // While a view is held, data deleted since stays on the disk.
-            drop(view);
+            let mut then = if cursor.next < log.start_offset {
+                let part = (&mut archived, &mut cursor);
+                Some(Box::pin(self.catch_up(view, &log, part, header_due, last_header)).await?)
+            } else {
+                let then = self.send(&view, &log, &mut cursor, header_due, last_header).await?;
+                // While a view is held, data deleted since stays on the disk.
+                drop(view);
+                then
+            };
             if then.is_none() && !view_again {
                 then = Some(self.follow(&mut following, &mut cursor, changes, last_header).await?);
             }
@@ -205,14 +211,40 @@ impl Tail {
         last_header.elapsed() >= self.interval
     }
 
-    /// Ends the tail when the node stops, however far it is from the end of its log, and when the
-    /// caller may no longer read it.
     fn check_running(&self) -> Result<(), ApiError> {
-        if self.context.stop.is_cancelled() {
-            return Err(ApiError::shutting_down());
+        check_running(&self.context, &self.replica, &self.credentials, &self.request)
+    }
+
+    /// The next records are before the local ones. Sends those that have come from the archive, and waits for more, but
+    /// only until a header is due. Without archive reads, the tail ends with `TRIMMED`.
+    async fn catch_up(
+        &self,
+        view: ConsistentView,
+        log: &LogDescription,
+        (archived, cursor): (&mut Archived, &mut Cursor),
+        header_due: bool,
+        last_header: runtime::Instant,
+    ) -> Result<Then, ApiError> {
+        self.check_running()?;
+        let header = header(&self.context, self.group, &view.provenance, Some(log));
+        let applied = view.provenance.applied;
+        drop(view);
+        let batches = archived.step(&self.context, log, cursor);
+        let batches = batches.map_err(|error| error.decided_by(header.clone()))?;
+        if !self.message(header_due.then_some(header), batches, applied, log.incarnation).await {
+            return Ok(Then::End);
         }
-        self.replica.check_present()?;
-        self.context.access.authorize(&self.context, &self.credentials, &self.request).map(drop)
+        if cursor.next < log.start_offset {
+            let quiet = self.interval.saturating_sub(last_header.elapsed());
+            tokio::select! {
+                biased;
+                fetched = archived.fetch(&self.context, log, cursor.next) => fetched?,
+                () = runtime::sleep(quiet.min(RULES_CHECKED)) => {}
+                () = self.sender.closed() => return Ok(Then::End),
+                () = self.context.stop.cancelled() => return Err(ApiError::shutting_down()),
+            }
+        }
+        Ok(Then::View { header_due: self.header_due(last_header) })
     }
 
     /// Sends the records of a view. `None`: all were sent.
@@ -308,9 +340,4 @@ impl Tail {
         let message = ReadResponse { header, batches, position, applied_index };
         self.sender.send(Ok(message)).await.is_ok()
     }
-}
-
-/// Any state that is applied here.
-fn any() -> Consistency {
-    Consistency { level: wire::Level::Eventual.into(), ..Consistency::default() }
 }

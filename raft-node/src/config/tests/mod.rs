@@ -87,6 +87,7 @@ fn flags_over_environment_over_file_over_default() {
         ("QUORATE_LOG", "debug"),
         ("QUORATE_SERVICE_HOST", "10.0.0.1"),
         ("QUORATE_PORT_7101_TCP", "tcp://10.0.0.1:7101"),
+        ("QUORATE_ARCHIVE_TO", "./backup"),
         ("QUORATE_CRASH_AT", "apply.begin"),
         ("QUORATE_ENDPOINTS", "http://127.0.0.1:7101"),
         ("PATH", "/bin"),
@@ -218,6 +219,26 @@ fn a_zone_is_a_short_plain_name() {
 }
 
 #[test]
+fn an_archive_is_a_folder_or_a_bucket_and_its_urls_hold_no_secret() {
+    let set = |key: &str, value: &str| try_load(GOOD, &[], &[(&format!("archive.{key}"), value)]);
+    for good in ["backup", "/mnt/a@b", "file:///mnt/backup", "s3://backups", "s3://backups/a/b/"] {
+        assert_eq!(set("url", good).unwrap().config.archive.url.as_deref(), Some(good));
+    }
+    for bad in ["", "s3://", "s3:/backups", "s3://a b", "s3://a//b", "gs://a", "file://backup"] {
+        let problem = set("url", bad).unwrap_err();
+        assert!(problem.contains("archive.url: invalid location"), "{bad}: {problem}");
+    }
+    set("s3_endpoint", "http://127.0.0.1:8333").unwrap();
+    assert!(set("s3_endpoint", "127.0.0.1:8333").unwrap_err().contains("must be \"https://"));
+    for (key, url) in [("url", "s3://id:hush@backups"), ("s3_endpoint", "https://a/?key=hush")] {
+        let problem = set(key, url).unwrap_err();
+        assert!(problem.contains("credentials") && !problem.contains("hush"), "{problem}");
+    }
+    let both = [("archive.s3_credentials", "keys"), ("archive.s3_instance_credentials", "true")];
+    assert!(try_load(GOOD, &[], &both).unwrap_err().contains("exclude each other"));
+}
+
+#[test]
 fn a_file_that_is_not_there_is_named() {
     let file = Some(PathBuf::from("/nowhere/n.toml"));
     let error = load(&Sources { file, ..Sources::default() }).unwrap_err().to_string();
@@ -285,7 +306,12 @@ fn the_table_of_keys_is_the_configuration() {
     config.tls.key = file.clone();
     config.tls.ca = file.clone();
     config.tls.client_ca = file.clone();
-    config.tls.crl = file;
+    config.tls.crl = file.clone();
+    config.archive.url = Some("s3://backups/prod".to_owned());
+    config.archive.s3_endpoint = Some("http://127.0.0.1:8333".to_owned());
+    config.archive.s3_region = Some("eu-west-1".to_owned());
+    config.archive.s3_ca = file.clone();
+    config.archive.s3_credentials = file;
     let mut found = BTreeSet::new();
     for (name, value) in toml::Table::try_from(&config).unwrap() {
         let keys = match value {

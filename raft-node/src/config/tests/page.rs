@@ -48,7 +48,9 @@ fn page() -> String {
                 "listen.advertise_peer" => "`listen.peer`".to_owned(),
                 "tls.client_ca" => "`tls.ca`".to_owned(),
                 "auth.administrators" | "name" | "join" | "zone" => "none".to_owned(),
-                path if path.starts_with("tls.") => "none".to_owned(),
+                path if path.starts_with("tls.") || path.starts_with("archive.") => {
+                    "none".to_owned()
+                }
                 path => panic!("{path} has no default, and no text for that here"),
             },
         };

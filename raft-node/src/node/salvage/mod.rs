@@ -150,6 +150,7 @@ async fn blank_node(
         transport: Arc::new(transport),
         peer_stats,
         clock: Arc::new(SystemClock),
+        archive: running_node::archive(&config, &identity, &edge),
         edge,
         logs: (0..config.groups).map(|id| log.group(id)).collect(),
         handler: |handler| handler,

@@ -169,7 +169,7 @@ table! {
     ReadDuration: Histogram "quorate_read_duration" Seconds ["level" "outcome"]
         "Time to answer a read, including the wait for its consistency level; outcome is ok, marked (served although older than requested), or the reason for refusing it: too_stale, not_leader, deadline, bad_position, unavailable, failed";
     ReadBatches: Counter "quorate_read_batches" None ["source"]
-        "Batches sent to readers and tails; source is memory (recently applied batches) or disk";
+        "Batches sent to readers and tails; source is memory (recently applied batches), disk or archive";
     ReadMissed: Counter "quorate_read_missed_records" None []
         "Records between the offset that a read or tail wanted and the start of the log, summed over the TRIMMED answers";
     RecentBytes: Gauge "quorate_read_recent" Bytes ["group"]

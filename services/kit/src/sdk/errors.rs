@@ -73,6 +73,11 @@ fn connection_advice(message: &str) -> Option<&'static str> {
 
 /// What the user can do; `None` if the message is enough.
 fn advice(error: &Error) -> Option<String> {
+    // The node is healthy, and the other replicas don't have these records either.
+    if error.message().contains(" the archive, ") {
+        let verify = || "quorate archive verify shows which records are affected".into();
+        return (error.kind() == ErrorKind::Corrupt).then(verify);
+    }
     if error.kind() == ErrorKind::Unavailable
         && let Some(advice) = connection_advice(error.message())
     {

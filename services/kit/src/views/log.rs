@@ -24,6 +24,10 @@ pub struct LogView<'a> {
     read_level: Option<String>,
     /// Null if the log has no retention limits.
     retention: Option<retention::View>,
+    /// Whether reads before `start_offset` are served from the archive.
+    archive_reads: bool,
+    /// The label of the unfinished copy that keeps the log read-only; null for an ordinary log.
+    copying: Option<&'a str>,
 }
 
 impl<'a> LogView<'a> {
@@ -42,6 +46,8 @@ impl<'a> LogView<'a> {
             producers: log.producers,
             read_level: log.read_level.as_ref().map(level),
             retention: retention::View::of(log),
+            archive_reads: log.archive_reads,
+            copying: copying(log),
         }
     }
 }
@@ -54,6 +60,11 @@ pub fn level(level: &wire::ReadLevel) -> String {
         (wire::Level::Linearizable, _) => "linearizable".into(),
         (wire::Level::Bounded | wire::Level::Unspecified, _) => "unknown".into(),
     }
+}
+
+/// The label of the copy that is writing the log, if it is not finished.
+pub fn copying(log: &LogInfo) -> Option<&str> {
+    Some(log.copying.as_str()).filter(|label| !label.is_empty())
 }
 
 /// How many records can be read.
