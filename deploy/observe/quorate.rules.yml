@@ -225,7 +225,7 @@ groups:
           description: >-
             If the cluster were lost now, a restore would lack the records of that period. The archiver is down,
             or can't write to its store; its log gives the reason. If the archive is retired, run `quorate
-            archive forget`. See docs/reference/alarms.md#alarms.
+            archive forget`. See docs/backup.md#alarms.
 
       - alert: QuorateArchiveGap
         expr: max by (cluster, archive) (max_over_time(quorate_archive_gaps[1m])) > 0
@@ -235,7 +235,7 @@ groups:
           description: >-
             Records were trimmed or expired before they were archived, and can't be restored. `quorate archive
             status` lists their logs and offsets. Fix the cause, then run `quorate archive accept-gap`. See
-            docs/reference/alarms.md#alarms.
+            docs/backup.md#alarms.
 
       - alert: QuorateArchiveDamaged
         expr: max by (cluster, archive) (max_over_time(quorate_archive_damaged[1m])) > 0
@@ -245,7 +245,7 @@ groups:
           description: >-
             A restore may fail until the archiver has completed a new full copy, which it starts automatically.
             `quorate archive verify` lists the affected logs. Check the store, and what else writes to it. See
-            docs/reference/alarms.md#alarms.
+            docs/backup.md#alarms.
 
   - name: quorate-access
     interval: 15s
