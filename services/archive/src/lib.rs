@@ -1,1 +1,3 @@
-//! Backup and restore.
+//! Backup and restore: `quorate archive` and `quorate restore`.
+
+pub mod store_args;

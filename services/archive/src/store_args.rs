@@ -1,0 +1,100 @@
+//! The options that say how to reach a store, and the store's errors as messages for people.
+
+use std::path::PathBuf;
+
+use clap::{Args, builder::BoolishValueParser};
+use quorate_archive::{Archive, Error, Store, StoreOptions};
+use quorate_kit::{exit::Failure, output::records::escaped, shell};
+
+/// How to reach an S3 bucket. A folder needs none of this.
+#[derive(Clone, Debug, Default, Args)]
+pub struct StoreArgs {
+    /// The URL of an S3-compatible server [default: AWS_ENDPOINT_URL, or Amazon S3]
+    #[arg(long, value_name = "URL", help_heading = "S3 options")]
+    #[arg(env = "QUORATE_ARCHIVE_S3_ENDPOINT", hide_env_values = true)]
+    pub s3_endpoint: Option<String>,
+    /// The bucket's region [default: AWS_REGION, or us-east-1]
+    #[arg(long, value_name = "NAME", help_heading = "S3 options")]
+    #[arg(env = "QUORATE_ARCHIVE_S3_REGION")]
+    pub s3_region: Option<String>,
+    /// Verify the server's certificate against the authorities in this PEM file
+    #[arg(long, value_name = "FILE", help_heading = "S3 options")]
+    #[arg(env = "QUORATE_ARCHIVE_S3_CA")]
+    pub s3_ca: Option<PathBuf>,
+    /// Read the keys from this file, which has the format of ~/.aws/credentials
+    /// [default: the variables AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY]
+    #[arg(long, value_name = "FILE", help_heading = "S3 options")]
+    #[arg(env = "QUORATE_ARCHIVE_S3_CREDENTIALS", hide_env_values = true)]
+    pub s3_credentials: Option<PathBuf>,
+    /// Get the keys from the cloud's metadata service
+    #[arg(long, help_heading = "S3 options", value_parser = BoolishValueParser::new())]
+    #[arg(env = "QUORATE_ARCHIVE_S3_INSTANCE_CREDENTIALS")]
+    pub s3_instance_credentials: bool,
+}
+
+impl StoreArgs {
+    /// The options in the form that the store takes.
+    #[must_use]
+    pub fn options(&self) -> StoreOptions {
+        StoreOptions {
+            endpoint: self.s3_endpoint.clone(),
+            region: self.s3_region.clone(),
+            ca_file: self.s3_ca.clone(),
+            credentials_file: self.s3_credentials.clone(),
+            instance_credentials: self.s3_instance_credentials,
+            ..StoreOptions::default()
+        }
+    }
+
+    /// The store at `url`. It is not contacted yet.
+    ///
+    /// # Errors
+    /// The URL or an option is invalid, or there are no credentials.
+    pub fn store(&self, url: &str) -> Result<Store, Failure> {
+        Store::new(url, &self.options()).map_err(failure)
+    }
+
+    /// Opens the existing archive at `url`.
+    ///
+    /// # Errors
+    /// As [`Self::store`], or the store can't be read, or it has no archive there.
+    pub async fn open(&self, url: &str) -> Result<Archive, Failure> {
+        Archive::open(self.store(url)?).await.map_err(failure)
+    }
+
+    /// The options as words of a command line.
+    #[must_use]
+    pub fn words(&self) -> Vec<String> {
+        let file = |file: &Option<PathBuf>| file.as_ref().map(|file| file.display().to_string());
+        let values = [
+            ("--s3-endpoint", self.s3_endpoint.clone()),
+            ("--s3-region", self.s3_region.clone()),
+            ("--s3-ca", file(&self.s3_ca)),
+            ("--s3-credentials", file(&self.s3_credentials)),
+        ];
+        let pairs = values.into_iter().filter_map(|(name, value)| Some([name.to_owned(), value?]));
+        let flag = self.s3_instance_credentials.then(|| "--s3-instance-credentials".to_owned());
+        pairs.flatten().chain(flag).collect()
+    }
+
+    /// `quorate archive SUBCOMMAND` for an archive in this store, for people to copy.
+    pub(crate) fn command(&self, subcommand: &str, archive: &Archive) -> String {
+        let words = ["quorate", "archive", subcommand, archive.location()].map(str::to_owned);
+        shell::command(words.into_iter().chain(self.words()))
+    }
+}
+
+/// An error of an archive or its store as the failure of a command. The message includes the advice.
+#[must_use]
+pub fn failure(error: Error) -> Failure {
+    let what = printable(&error.to_string());
+    match error {
+        Error::BadLocation { .. } | Error::BadOption { .. } => Failure::usage(what),
+        _ => Failure::refused(what),
+    }
+}
+
+/// Text from a store, without anything that a terminal would interpret.
+pub(crate) fn printable(text: &str) -> String {
+    if text.contains(char::is_control) { escaped(text.as_bytes()) } else { text.to_owned() }
+}
