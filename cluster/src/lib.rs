@@ -6,7 +6,8 @@
 //! | [`commands`] | the commands, a file or folder for each |
 //! | `logs` | `quorate log`, with its arguments |
 //!
-//! `quorate gateway` and `quorate bench` are the crates `quorate_gateway` and `quorate_bench`;
+//! `quorate gateway` and `quorate bench` are the crates `quorate_gateway` and `quorate_bench`,
+//! and `quorate archive` and `quorate restore` are in `quorate_archiver`;
 //! `quorate_kit` has what they share with the commands here. `args` doesn't use the network. The
 //! commands leave leaders and retries to the SDK.
 
@@ -64,17 +65,21 @@ pub fn run(args: impl IntoIterator<Item = OsString>) -> Exit {
 
 /// Ignores environment variables that are set but empty: compose files and build systems set them
 /// like this when they have no value.
-fn parse(args: &[OsString]) -> Result<Cli, clap::Error> {
+fn without_empty_variables(command: clap::Command) -> clap::Command {
     let is_empty = |arg: &clap::Arg| {
         let value = arg.get_env().and_then(std::env::var_os);
         value.is_some_and(|value| value.is_empty())
     };
     let without = |arg: clap::Arg| if is_empty(&arg) { arg.env(None::<&'static str>) } else { arg };
+    command.mut_args(without).mut_subcommands(without_empty_variables)
+}
+
+fn parse(args: &[OsString]) -> Result<Cli, clap::Error> {
     let key_file = |arg: clap::Arg| match arg.get_id() == "key" {
         true => arg.env(commands::consume::key_file_variable()),
         false => arg,
     };
-    let mut command = Cli::command().mut_args(key_file).mut_args(without);
+    let mut command = without_empty_variables(Cli::command().mut_args(key_file));
     command.build();
     fix_usage(&mut command);
     let mut matches = command.try_get_matches_from_mut(args)?;

@@ -1,6 +1,6 @@
 //! The command line: arguments and their help texts. No behaviour here.
 //!
-//! `quorate log`, `quorate bench` and `quorate gateway` have their arguments next to their code.
+//! `quorate log`, `archive`, `restore`, `bench` and `gateway` have their arguments next to their code.
 
 mod access;
 mod append;
@@ -15,6 +15,7 @@ mod read;
 mod upgrade;
 
 use clap::{Parser, Subcommand};
+use quorate_archiver::ArchiveArgs;
 use quorate_bench::args::BenchArgs;
 use quorate_gateway::GatewayArgs;
 use quorate_kit::options::Global;
@@ -55,7 +56,7 @@ Exit codes:
   1    refused or failed; the step that failed changed nothing
   2    invalid command line
   3    the outcome is unknown: it may have taken effect; the message says how to find out
-  4    verify found replicas that differ
+  4    verify found replicas that differ, or an archive is damaged
   130  interrupted
 
 With --output json, a command that fails writes one line to stderr, {\"error\": {...}}, with kind, \
@@ -96,6 +97,8 @@ pub enum Command {
     Status(StatusArgs),
     /// Check that all replicas have the same data
     Verify(VerifyArgs),
+    /// Back up logs to a folder or an S3 bucket
+    Archive(ArchiveArgs),
     /// Serve the cluster over HTTP
     Gateway(GatewayArgs),
     /// List, add, remove, replace and drain nodes; choose the leader

@@ -47,6 +47,10 @@ pub fn run(cli: Cli, output: Output) -> Result<Exit, Failure> {
         Command::Completions { shell } => completions(shell, output)?,
         Command::Manual { dir } => clap_mangen::generate_to(Cli::command(), &dir)
             .map_err(|error| Failure::refused(format!("{}: {error}", dir.display())))?,
+        // These must work without a cluster, and so without a valid profile.
+        Command::Archive(args) if !args.uses_cluster() => {
+            return online(Command::Archive(args), (cli.global, None), output);
+        }
         command => return online(command, profile::complete(cli.global)?, output),
     }
     Ok(Exit::Ok)
@@ -62,7 +66,7 @@ fn online(
     let handles_interrupts = matches!(
         command,
         Command::Append(_) | Command::Consume(_) | Command::Redrive(_) | Command::Gateway(_)
-    );
+    ) || matches!(&command, Command::Archive(args) if args.is_service());
     let ended = runtime.block_on(async {
         let about_members = matches!(
             command,
@@ -102,6 +106,7 @@ async fn route(command: Command, global: &Global, output: Output) -> Result<Exit
         Command::Cursor(args) => cursors::run(&args.command, global, output).await?,
         Command::Fence(args) => fence::run(&args, global, output).await?,
         Command::Gateway(args) => quorate_gateway::run(&args, global, output).await?,
+        Command::Archive(args) => return quorate_archiver::run(&args, global, output).await,
         Command::Status(args) => return status::run(&args, global, output).await,
         Command::Verify(args) => return verify::run(&args, global, output).await,
         Command::Leaders(args) => leaders::run(&args, global, output).await?,

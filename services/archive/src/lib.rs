@@ -1,3 +1,43 @@
 //! Backup and restore: `quorate archive` and `quorate restore`.
+//!
+//! | module | holds |
+//! |---|---|
+//! | `args`, [`store_args`] | the arguments, and their help |
+//! | `run` | the archiver, which copies a cluster into an archive |
+//! | `status`, `verify`, `gaps` | the commands that need only the store |
+//! | `forget` | removes an archiver's holds and report from a cluster |
+//! | `chains` | which chains to write, begin and delete |
+//!
+//! The format and the store are in the crate `quorate_archive`.
 
+mod args;
+mod chains;
+mod forget;
+mod gaps;
+mod run;
+mod status;
 pub mod store_args;
+mod verify;
+
+use quorate_kit::{
+    exit::{Exit, Failure},
+    options::Global,
+    output::Output,
+};
+
+pub use self::args::ArchiveArgs;
+use self::args::ArchiveCommand;
+
+/// Runs `quorate archive`.
+///
+/// # Errors
+/// The command failed; the caller prints the error.
+pub async fn run(args: &ArchiveArgs, global: &Global, output: Output) -> Result<Exit, Failure> {
+    match &args.command {
+        ArchiveCommand::Run(args) => run::run(args, global, output).await,
+        ArchiveCommand::Status(args) => status::run(args, global, output).await,
+        ArchiveCommand::Verify(args) => verify::run(args, global, output).await,
+        ArchiveCommand::AcceptGap(args) => gaps::accept(args, global, output).await,
+        ArchiveCommand::Forget(args) => forget::run(args, global, output).await,
+    }
+}

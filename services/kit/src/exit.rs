@@ -14,7 +14,7 @@ pub enum Exit {
     Usage = 2,
     /// The outcome is unknown: it may have taken effect, or may still.
     Unknown = 3,
-    /// `quorate verify` found replicas that differ.
+    /// `quorate verify` found replicas that differ, or an archive is damaged.
     Differs = 4,
     /// Ctrl-C or SIGTERM (128 + SIGINT, as in shells).
     Interrupted = 130,

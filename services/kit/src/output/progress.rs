@@ -61,6 +61,14 @@ impl Progress {
         self.0.set_message(format!("{} records", units::grouped(records)));
     }
 
+    /// Shows how many bytes are done, and what the command is working on.
+    pub fn moved(&self, bytes: u64, message: impl FnOnce() -> String) {
+        if !self.0.is_hidden() {
+            self.0.set_position(bytes);
+            self.0.set_message(message());
+        }
+    }
+
     /// Moves on to `bytes` without counting them into the rate: they need not be sent.
     pub fn skipped(&self, bytes: u64) {
         self.0.set_position(bytes);

@@ -1,0 +1,80 @@
+//! `quorate archive forget`: removes an archive's holds and its report from the cluster.
+
+use futures::{StreamExt, TryStreamExt, stream};
+use quorate_archive::Archive;
+use quorate_client::{Client, Consistency, Error, ErrorKind};
+use quorate_kit::{
+    exit::{Exit, Failure},
+    options::Global,
+    output::{Output, progress::Progress},
+    sdk,
+};
+use serde::Serialize;
+
+use crate::{
+    args::{self, ForgetArgs},
+    store_args::failure,
+};
+
+/// How many logs are handled at the same time.
+const CONCURRENCY: usize = 32;
+
+#[derive(Serialize)]
+struct Document<'a> {
+    name: &'a str,
+    holds_removed: usize,
+}
+
+pub async fn run(args: &ForgetArgs, global: &Global, output: Output) -> Result<Exit, Failure> {
+    let name = name(args, global).await?;
+    let client = sdk::client(global)?;
+    let progress = Progress::counting(output, "logs");
+    let (mut holds_removed, mut checked, mut token) = (0, 0, None::<String>);
+    loop {
+        let page = client.list_logs("", 0, token.as_deref(), &Consistency::linearizable()).await?;
+        progress.reached(checked, checked + page.logs.len() as u64);
+        let removals = stream::iter(&page.logs).map(|log| remove_hold(&client, &log.name, &name));
+        let removed: Vec<bool> = removals.buffer_unordered(CONCURRENCY).try_collect().await?;
+        holds_removed += removed.into_iter().filter(|removed| *removed).count();
+        checked += page.logs.len() as u64;
+        token = page.next_page;
+        if token.is_none() {
+            break;
+        }
+    }
+    progress.done();
+    client.report_archive(&name, None).await.map_err(|error| {
+        Failure::from(error).at("the holds are removed, but the archive's alarms are not")
+    })?;
+    output.answer(&Document { name: &name, holds_removed }, || {
+        format!(
+            "The cluster has forgotten {name}; holds removed: {holds_removed}. The archive itself \
+             is unchanged.\n"
+        )
+    })?;
+    Ok(Exit::Ok)
+}
+
+async fn name(args: &ForgetArgs, global: &Global) -> Result<String, Failure> {
+    let is_digit = |byte: u8| matches!(byte, b'0'..=b'9' | b'a'..=b'f');
+    let id = args.archive.strip_prefix("_archive.");
+    if id.is_some_and(|id| id.len() == 8 && id.bytes().all(is_digit)) {
+        return Ok(args.archive.clone());
+    }
+    let archive = Archive::open(args::store(&args.archive, &args.store, global, false)?).await;
+    let advice = "if the store is gone, give the archive's name, such as _archive.1a2b3c4d; the \
+                  status page and quorate cursor list LOG show it";
+    Ok(archive.map_err(|error| failure(error).advise(advice))?.manifest().name())
+}
+
+/// Returns whether the log had the hold. Most have none, and a read costs less than a write.
+async fn remove_hold(client: &Client, log: &str, name: &str) -> Result<bool, Failure> {
+    let removed: Result<bool, Error> = match client.cursor(log, name).await {
+        Ok(_) => client.delete_cursor(log, name).await,
+        Err(error) => Err(error),
+    };
+    removed.or_else(|error| match error.kind() {
+        ErrorKind::CursorNotFound | ErrorKind::LogNotFound => Ok(false),
+        _ => Err(Failure::from(error).at(log).advise("other holds may remain; run this again")),
+    })
+}

@@ -1,0 +1,103 @@
+//! The state that the parts of the archiver share.
+
+use std::{
+    cell::{Cell, RefCell},
+    collections::BTreeMap,
+    time::Duration,
+};
+
+use quorate_archive::{Archive, Chain, Damage, Point, Store};
+use quorate_client::{Client, GetAccessResponse};
+use quorate_kit::{options::Global, output::Output};
+use tokio::sync::{Notify, watch};
+
+use super::{
+    holds::Holds,
+    problem::{Problem, Trouble, warn},
+    report::Exposure,
+    timing::Timing,
+};
+use crate::args::RunArgs;
+
+pub struct Archiver {
+    pub args: RunArgs,
+    pub timing: Timing,
+    pub global: Global,
+    pub output: Output,
+    pub store: Store,
+    pub archive: Archive,
+    /// Of the holding cursors and the report.
+    pub name: String,
+    /// For everything but batches.
+    pub client: Client,
+    /// The size of the logs at the start.
+    pub bytes_at_start: u64,
+    /// The time between the archive's last round and the start.
+    pub downtime: Duration,
+
+    /// The last listing, with the rounds and the damage since then.
+    pub chains: watch::Sender<Vec<Chain>>,
+    /// For each chain, the round of each gap, in ascending order.
+    pub gaps: RefCell<BTreeMap<u64, Vec<u64>>>,
+    pub exposure: Cell<Exposure>,
+    pub holds: RefCell<Holds>,
+    pub principals: RefCell<Option<GetAccessResponse>>,
+    pub holds_changed: Notify,
+    pub damage_found: Notify,
+}
+
+impl Archiver {
+    pub fn chains(&self) -> Vec<Chain> {
+        self.chains.borrow().clone()
+    }
+
+    pub fn trouble(&self, step: &'static str) -> Trouble {
+        Trouble::new(self.output, step, self.timing.max_backoff)
+    }
+
+    /// Notes a round that is in the store.
+    pub fn reached(&self, number: u64, point: &Point) {
+        let header = point.header();
+        self.change_chain(number, |chain| {
+            if chain.last_round == 0 && header.round > 0 {
+                chain.first_ms = header.completed_ms;
+            }
+            chain.last_round = chain.last_round.max(header.round);
+        });
+        let mut gaps = self.gaps.borrow_mut();
+        let rounds = gaps.entry(number).or_default();
+        let new = point.gaps().iter().skip(rounds.len());
+        rounds.extend(new.map(|gap| gap.round));
+    }
+
+    /// The number of gaps that nobody has accepted.
+    pub fn open_gaps(&self) -> u64 {
+        let gaps = self.gaps.borrow();
+        let open = |chain: &Chain| {
+            let rounds = gaps.get(&chain.number).map_or(&[][..], Vec::as_slice);
+            rounds.len() - rounds.partition_point(|round| *round <= chain.accepted_through)
+        };
+        self.chains.borrow().iter().map(open).sum::<usize>() as u64
+    }
+
+    /// Ends the use of a chain, here and for later archivers.
+    pub async fn condemn(&self, damage: &Damage) -> Result<(), Problem> {
+        warn(self.output, &format!("chain {} is damaged: {damage}", damage.chain));
+        self.change_chain(damage.chain, |chain| chain.damaged = Some(damage.to_string()));
+        self.damage_found.notify_one();
+        Ok(self.archive.mark_damaged(damage).await?)
+    }
+
+    pub fn forget_chain(&self, number: u64) {
+        self.chains.send_modify(|chains| chains.retain(|chain| chain.number != number));
+        self.gaps.borrow_mut().remove(&number);
+    }
+
+    fn change_chain(&self, number: u64, change: impl FnOnce(&mut Chain)) {
+        self.chains.send_modify(|chains| {
+            if let Some(chain) = chains.iter_mut().find(|chain| chain.number == number) {
+                change(chain);
+            }
+        });
+    }
+}

@@ -1,0 +1,156 @@
+//! What can go wrong in the archiver, and how it says so without repeating itself.
+
+use std::time::Duration;
+
+use quorate_archive::Error as StoreError;
+use quorate_client::{Error as ClusterError, ErrorKind};
+use quorate_kit::{
+    exit::Failure,
+    output::{self, Output, units},
+};
+
+use super::timing;
+use crate::store_args::{failure, printable};
+
+#[derive(Debug)]
+pub enum Problem {
+    Cluster(ClusterError),
+    Store(StoreError),
+    /// A node has sent nothing for this long during a cut.
+    Stalled(Duration),
+    /// The archiver must not continue.
+    Fatal(Failure),
+}
+
+impl Problem {
+    /// Whether it may pass without anybody's help. At the start, other problems end the archiver.
+    pub fn is_transient(&self) -> bool {
+        match self {
+            Self::Cluster(error) => {
+                error.is_retryable()
+                    || matches!(error.kind(), ErrorKind::Unavailable | ErrorKind::Deadline)
+            }
+            Self::Store(error) => error.is_retryable(),
+            Self::Stalled(_) => true,
+            Self::Fatal(_) => false,
+        }
+    }
+
+    /// Whether it ends an archiver that is running. After a refused credential it goes on, so that
+    /// it still reports the exposure and places holds.
+    pub fn is_fatal(&self) -> bool {
+        match self {
+            // The archive has more than the cluster.
+            Self::Cluster(error) => error.kind() == ErrorKind::BadPosition,
+            Self::Store(error) => matches!(
+                error,
+                StoreError::OtherCluster { .. }
+                    | StoreError::Rewound { .. }
+                    | StoreError::NewerFormat { .. }
+            ),
+            Self::Stalled(_) => false,
+            Self::Fatal(_) => true,
+        }
+    }
+
+    /// Problems of one class have the same cause, whatever their messages are.
+    fn class(&self) -> &'static str {
+        match self {
+            Self::Cluster(error) if !self.is_transient() => error.kind().name(),
+            Self::Cluster(_) | Self::Stalled(_) => "cluster",
+            Self::Store(StoreError::Full { .. }) => "full",
+            Self::Store(StoreError::Denied { .. }) => "denied",
+            Self::Store(_) | Self::Fatal(_) => "store",
+        }
+    }
+}
+
+impl From<ClusterError> for Problem {
+    fn from(error: ClusterError) -> Self {
+        Self::Cluster(error)
+    }
+}
+
+impl From<StoreError> for Problem {
+    fn from(error: StoreError) -> Self {
+        Self::Store(error)
+    }
+}
+
+impl From<Failure> for Problem {
+    fn from(failure: Failure) -> Self {
+        Self::Fatal(failure)
+    }
+}
+
+impl From<Problem> for Failure {
+    fn from(problem: Problem) -> Self {
+        match problem {
+            Problem::Cluster(error) if error.kind() == ErrorKind::BadPosition => Self::from(error)
+                .advise("keep this archive, and archive this cluster to an empty folder or prefix"),
+            Problem::Cluster(error) => error.into(),
+            Problem::Store(error) => failure(error),
+            Problem::Stalled(time) => {
+                Self::refused(format!("a node has sent nothing for {}", units::duration(time)))
+                    .advise("quorate status shows which nodes answer; --timeout allows more time")
+            }
+            Problem::Fatal(failure) => failure,
+        }
+    }
+}
+
+/// Writes a warning to stderr, also with `--output json`.
+pub fn warn(output: Output, text: &str) {
+    let text = output::without_error_numbers(text);
+    output.remark(&match output.is_json() {
+        true => serde_json::json!({ "warning": text }).to_string(),
+        false => format!("warning: {}", printable(&text)),
+    });
+}
+
+/// The failures of a step that is repeated. Each cause is reported once, until the step succeeds.
+pub struct Trouble {
+    output: Output,
+    /// Follows "can't".
+    step: &'static str,
+    max_backoff: Duration,
+    failures: u32,
+    reported: Vec<&'static str>,
+}
+
+impl Trouble {
+    pub fn new(output: Output, step: &'static str, max_backoff: Duration) -> Self {
+        Self { output, step, max_backoff, failures: 0, reported: Vec::new() }
+    }
+
+    pub fn failed(&mut self, problem: Problem) {
+        self.failures = self.failures.saturating_add(1);
+        if !self.reported.contains(&problem.class()) {
+            self.reported.push(problem.class());
+            warn(self.output, &format!("can't {}: {}", self.step, Failure::from(problem)));
+        }
+    }
+
+    /// Waits until it is time for the next attempt.
+    pub async fn pause(&self) {
+        tokio::time::sleep(timing::backoff(self.failures, self.max_backoff)).await;
+    }
+
+    pub async fn back_off(&mut self, problem: Problem) {
+        self.failed(problem);
+        self.pause().await;
+    }
+
+    /// Notes the result of an attempt, and returns whether it succeeded.
+    pub fn check(&mut self, result: Result<(), Problem>) -> bool {
+        result.map(|()| self.succeeded()).map_err(|problem| self.failed(problem)).is_ok()
+    }
+
+    pub fn succeeded(&mut self) {
+        if self.failures > 0 {
+            self.output.note(&format!("The archiver can {} again.", self.step));
+        }
+        self.failures = 0;
+        self.reported.clear();
+    }
+}

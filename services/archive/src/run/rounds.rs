@@ -1,0 +1,282 @@
+//! Rounds: a cut of every group, stored in a chain.
+
+use std::{
+    collections::BTreeSet,
+    time::{Duration, Instant},
+};
+
+use futures::{StreamExt, stream::FuturesUnordered};
+use quorate_archive::{Committed, Draft, Error, Outcome, Writer, planted};
+use quorate_client::Client;
+use quorate_kit::{
+    exit::Failure,
+    output::{json_text, progress::Progress, units},
+    sdk,
+};
+use quorate_proto::v1::LogInfo;
+use serde::Serialize;
+use tokio::time::MissedTickBehavior;
+
+use super::{
+    archiver::Archiver,
+    exports::Exports,
+    problem::{Problem, warn},
+    timing::MINUTE,
+};
+use crate::{
+    chains,
+    gaps::{self, Gap},
+};
+
+/// How often a long round says how far it is, for logs, which have no progress bar.
+const NOTE_EVERY: Duration = Duration::from_secs(30);
+
+/// A completed round, as `--output json` prints it.
+#[derive(Debug, Serialize)]
+pub struct Round {
+    pub chain: u64,
+    /// The chain's last round: an idle one gets no number.
+    pub round: u64,
+    pub stored: bool,
+    bytes: u64,
+    records: u64,
+    logs: usize,
+    new_gaps: usize,
+    complete_until_ms: u64,
+}
+
+/// Writes the chains that are due for rounds. Returns only after a fatal problem.
+pub async fn write_chains(archiver: &Archiver) -> Failure {
+    let mut changes = archiver.chains.subscribe();
+    let mut running = BTreeSet::new();
+    let mut writers = FuturesUnordered::new();
+    loop {
+        let written = chains::written(&changes.borrow_and_update());
+        for chain in written.into_iter().filter(|chain| running.insert(*chain)) {
+            writers.push(async move { write_chain(archiver, chain).await.map(|()| chain) });
+        }
+        tokio::select! {
+            Some(ended) = writers.next() => match ended {
+                Ok(chain) => _ = running.remove(&chain),
+                Err(failure) => return failure,
+            },
+            _ = changes.changed() => {}
+        }
+    }
+}
+
+/// Adds rounds to a chain until it is replaced.
+async fn write_chain(archiver: &Archiver, chain: u64) -> Result<(), Failure> {
+    let mut rounds = Rounds::new(archiver, chain)?;
+    let mut trouble = archiver.trouble("store a round");
+    let mut schedule = tokio::time::interval(archiver.timing.every);
+    schedule.set_missed_tick_behavior(MissedTickBehavior::Skip);
+    schedule.tick().await;
+    let mut has_lost = false;
+    while chains::written(&archiver.chains()).contains(&chain) {
+        match rounds.take().await {
+            Ok(round) => {
+                trouble.succeeded();
+                if round.is_none() && !std::mem::replace(&mut has_lost, true) {
+                    warn(archiver.output, "another archiver writes to this archive too");
+                }
+                schedule.tick().await;
+            }
+            Err(problem) if problem.is_fatal() => return Err(problem.into()),
+            Err(Problem::Store(Error::Damaged(damage))) => {
+                if let Err(problem) = archiver.condemn(&damage).await {
+                    trouble.failed(problem);
+                }
+                trouble.pause().await;
+            }
+            Err(problem) => trouble.back_off(problem).await,
+        }
+    }
+    Ok(())
+}
+
+/// The writing end of a chain.
+pub struct Rounds<'a> {
+    archiver: &'a Archiver,
+    chain: u64,
+    /// Has its own connections: batches that wait for the store would block other calls.
+    client: Client,
+    /// Both are opened when they are needed, and again after a failure.
+    writer: Option<Writer>,
+    exports: Option<Exports>,
+    /// When the store was last told how current the chain is.
+    last_write: Option<Instant>,
+}
+
+impl<'a> Rounds<'a> {
+    pub fn new(archiver: &'a Archiver, chain: u64) -> Result<Self, Failure> {
+        let client = sdk::listening_client(&archiver.global, |_| {})?;
+        Ok(Self { archiver, chain, client, writer: None, exports: None, last_write: None })
+    }
+
+    /// Takes a round. Returns `None` if another archiver has committed it first.
+    pub async fn take(&mut self) -> Result<Option<Round>, Problem> {
+        let archiver = self.archiver;
+        if self.writer.is_none() {
+            let writer = Writer::open(&archiver.archive, self.chain).await?;
+            archiver.reached(self.chain, writer.point());
+            move_holds(archiver, self.chain, writer.point().logs().map(|log| &log.info));
+            self.writer = Some(writer);
+        }
+        let writer = self.writer.as_mut().expect("opened above");
+        let mut exports = match self.exports.take() {
+            Some(exports) => exports,
+            None => open_exports(archiver, &self.client, writer).await?,
+        };
+
+        let is_full_copy = writer.point().header().round == 0;
+        let is_first = self.last_write.is_none();
+        let progress = match is_first {
+            true => {
+                Progress::bytes(archiver.output, is_full_copy.then_some(archiver.bytes_at_start))
+            }
+            false => Progress::none(),
+        };
+        let mut requested = (Instant::now(), units::now_ms());
+        let mut draft = writer.begin(requested.1);
+        fill(archiver, self.chain, &mut draft, &mut exports, &progress).await?;
+        // Rounded up: the round has nothing from after this time.
+        let committed = match draft.commit(units::now_ms() + 1).await? {
+            Outcome::Committed(committed) => Some(committed),
+            Outcome::Idle => None,
+            Outcome::Lost => {
+                self.writer = None;
+                return Ok(None);
+            }
+        };
+        progress.done();
+        self.exports = Some(exports);
+        if planted::is("exposure_from_upload") {
+            requested = (Instant::now(), units::now_ms());
+        }
+
+        // The writer's own heartbeat, once a minute, is too rare for a short limit.
+        let every = archiver.timing.report;
+        let is_due = self.last_write.is_none_or(|at| every < MINUTE && at.elapsed() >= every);
+        if committed.is_none() && is_due {
+            writer.heartbeat().await?;
+        }
+        if committed.is_some() || is_due {
+            self.last_write = Some(requested.0);
+        }
+        let point = writer.point();
+        archiver.reached(self.chain, point);
+        archiver.exposure.set(archiver.exposure.get().after_round(requested.0));
+        let changed = committed.iter().flat_map(|committed| &committed.changed_logs);
+        let changed = changed.filter_map(|name| point.log(name)).map(|log| &log.info);
+        move_holds(archiver, self.chain, changed);
+
+        let round = Round {
+            chain: self.chain,
+            round: point.header().round,
+            stored: committed.is_some(),
+            bytes: committed.as_ref().map_or(0, |committed| committed.raw_bytes),
+            records: committed.as_ref().map_or(0, |committed| committed.records),
+            logs: point.logs().len(),
+            new_gaps: committed.as_ref().map_or(0, |committed| committed.gaps.len()),
+            complete_until_ms: requested.1,
+        };
+        announce(archiver, &round, committed.as_ref(), is_first)?;
+        Ok(Some(round))
+    }
+}
+
+async fn open_exports(
+    archiver: &Archiver,
+    client: &Client,
+    writer: &Writer,
+) -> Result<Exports, Problem> {
+    let (patterns, positions) = (&archiver.args.logs, &writer.point().header().positions);
+    let exports = Exports::open(client, patterns, positions, |group| writer.known(group)).await?;
+    exports.check(&archiver.archive, positions)?;
+    Ok(exports)
+}
+
+/// Adds a cut of every group to the draft.
+async fn fill(
+    archiver: &Archiver,
+    chain: u64,
+    draft: &mut Draft<'_>,
+    exports: &mut Exports,
+    progress: &Progress,
+) -> Result<(), Problem> {
+    let principals = archiver.principals.borrow().as_ref().map(|table| table.principals.clone());
+    if let Some(principals) = principals {
+        draft.set_principals(principals);
+    }
+    let (mut records, mut noted) = (0, Instant::now());
+    let mut cut = exports.cut(false);
+    while let Some((group, response)) = cut.next().await.transpose()? {
+        if planted::is("hold_before_commit") {
+            let logs = response.changes.iter().filter_map(|c| c.state.as_ref()?.info.as_ref());
+            move_holds(archiver, chain, logs);
+        }
+        let batches = response.changes.iter().flat_map(|change| &change.batches);
+        records += batches.map(|batch| u64::from(batch.count)).sum::<u64>();
+        draft.add(group, response).await?;
+        progress.at(draft.raw_bytes(), records);
+        if noted.elapsed() >= NOTE_EVERY {
+            noted = Instant::now();
+            let bytes = units::bytes(draft.raw_bytes());
+            progress.note(archiver.output, &format!("Chain {chain}: copied {bytes} so far."));
+        }
+    }
+    Ok(())
+}
+
+/// Lets retention trim these logs up to their ends. Only the newest chain does: while it makes its
+/// full copy, it still needs the records that its predecessor stores.
+fn move_holds<'a>(archiver: &Archiver, chain: u64, logs: impl Iterator<Item = &'a LogInfo>) {
+    if archiver.chains.borrow().last().is_some_and(|newest| newest.number == chain) {
+        let mut holds = archiver.holds.borrow_mut();
+        logs.for_each(|log| holds.archived(log));
+        archiver.holds_changed.notify_one();
+    }
+}
+
+/// Programs get every round. People get the first of each chain, and the gaps.
+fn announce(
+    archiver: &Archiver,
+    round: &Round,
+    committed: Option<&Committed>,
+    is_first: bool,
+) -> Result<(), Failure> {
+    let output = archiver.output;
+    let gaps = committed.map_or(&[][..], |committed| &committed.gaps[..]);
+    for gap in gaps.iter().take(gaps::SHOWN) {
+        warn(output, &format!("gap in the archive: {}", Gap::new(gap, 0)));
+    }
+    if !gaps.is_empty() {
+        let status = archiver.args.store.command("status", &archiver.archive);
+        warn(output, &format!("new gaps: {}; {status} lists them", gaps.len()));
+    }
+    if output.is_json() {
+        return output.print(&(json_text(round, false) + "\n"));
+    }
+    if !is_first {
+        return Ok(());
+    }
+    let what = match committed {
+        Some(committed) => format!(
+            "Stored {} ({}) of {} as round {} of chain {}",
+            counted(round.records, "record"),
+            units::bytes(round.bytes),
+            counted(committed.changed_logs.len() as u64, "log"),
+            round.round,
+            round.chain
+        ),
+        None => format!("Nothing has changed since round {} of chain {}", round.round, round.chain),
+    };
+    let (location, time) = (archiver.archive.location(), units::timestamp(round.complete_until_ms));
+    output.print(&format!("{what}.\n{location} is current as of {time}.\n"))
+}
+
+/// A number with its noun.
+pub fn counted(number: u64, noun: &str) -> String {
+    format!("{} {noun}{}", units::grouped(number), if number == 1 { "" } else { "s" })
+}

@@ -1,0 +1,152 @@
+//! Reads back what is stored, so that damage is found before a restore needs the data.
+//!
+//! Each chain has a mark in the store that cycles through its rounds. A sweep advances it in proportion
+//! to the time that has passed, so it makes no difference how often the archiver is started.
+
+use std::{
+    collections::BTreeMap,
+    convert::Infallible,
+    time::{Duration, Instant},
+};
+
+use quorate_archive::{Chain, Error, Verifier};
+use quorate_kit::output::progress::Progress;
+
+use super::{
+    archiver::Archiver,
+    problem::{Problem, warn},
+};
+use crate::chains;
+
+/// The time for one cycle at a chain's present size. Half a week, so that the cycle of a growing
+/// chain ends within a whole one.
+const CYCLE: Duration = Duration::from_secs(7 * 86_400 / 2);
+
+/// A sweep first loads the chain's state at the mark, so sweeps are rare.
+const SWEEP_EVERY: Duration = Duration::from_secs(3600);
+
+/// How much work a restart may lose.
+const SAVE_EVERY: Duration = Duration::from_secs(10);
+
+pub async fn keep_verifying(archiver: &Archiver) -> Infallible {
+    let mut trouble = archiver.trouble("verify the archive");
+    let mut swept = BTreeMap::<u64, Instant>::new();
+    let mut scrub = Scrub::new(archiver, Progress::none());
+    loop {
+        let sound: Vec<Chain> = archiver.chains().into_iter().filter(chains::is_sound).collect();
+        swept.retain(|number, _| sound.iter().any(|chain| chain.number == *number));
+        for chain in sound.iter().rev() {
+            // The previous archiver may have stopped just before a sweep.
+            let unknown = archiver.downtime + SWEEP_EVERY;
+            let time = swept.get(&chain.number).map_or(unknown, Instant::elapsed);
+            if time >= SWEEP_EVERY {
+                let began = Instant::now();
+                if trouble.check(scrub.sweep(chain, time).await) {
+                    swept.insert(chain.number, began);
+                } else {
+                    trouble.pause().await;
+                }
+            }
+        }
+        tokio::time::sleep(archiver.timing.every.min(Duration::from_secs(1))).await;
+    }
+}
+
+/// How many of a chain's rounds are due after `time`. `chance`, from 0 to below 1, rounds the number
+/// at random, so that many short times add up.
+fn share(rounds: u64, time: Duration, chance: f64) -> u64 {
+    ((rounds as f64 * time.div_duration_f64(CYCLE) + chance) as u64).min(rounds)
+}
+
+pub struct Scrub<'a> {
+    archiver: &'a Archiver,
+    progress: Progress,
+    /// Read so far.
+    pub bytes: u64,
+}
+
+impl<'a> Scrub<'a> {
+    pub fn new(archiver: &'a Archiver, progress: Progress) -> Self {
+        Self { archiver, progress, bytes: 0 }
+    }
+
+    /// Verifies the rounds that are due after `time`, and a full copy that was never verified.
+    pub async fn sweep(&mut self, chain: &Chain, time: Duration) -> Result<(), Problem> {
+        let mut mark = self.archiver.archive.verified(chain.number).await?;
+        let mut due = share(chain.last_round, time, rand::random()).max(u64::from(mark == 0));
+        while due > 0 {
+            let after = if mark >= chain.last_round { 0 } else { mark };
+            mark = chain.last_round.min(after + due);
+            due -= mark - after;
+            if !self.verify(chain.number, after, mark, true).await? {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    /// Verifies the rounds after `after`, up to `through`. Returns whether they are intact.
+    pub async fn verify(
+        &mut self,
+        chain: u64,
+        after: u64,
+        through: u64,
+        moves_mark: bool,
+    ) -> Result<bool, Problem> {
+        match self.read(chain, after, through, moves_mark).await {
+            Ok(()) => Ok(true),
+            Err(Error::Damaged(damage)) => self.archiver.condemn(&damage).await.map(|()| false),
+            Err(error) => Err(error.into()),
+        }
+    }
+
+    async fn read(
+        &mut self,
+        chain: u64,
+        after: u64,
+        through: u64,
+        moves_mark: bool,
+    ) -> Result<(), Error> {
+        let Archiver { archive, output, args, .. } = self.archiver;
+        let mut verifier = Verifier::new(archive, chain, after).await?.repair_indexes();
+        let (mut saved, mut saved_at) = (after, Instant::now());
+        while verifier.verified_round() < through {
+            let began = Instant::now();
+            let Some(step) = verifier.step().await? else { break };
+            self.bytes += step.bytes;
+            self.progress.moved(self.bytes, || format!("verifying chain {chain}"));
+            for damage in step.findings {
+                if damage.round.is_some() {
+                    return Err(Error::Damaged(Box::new(damage)));
+                }
+                warn(*output, &format!("damage that affects no restore: {damage}"));
+            }
+            if moves_mark && verifier.verified_round() > saved && saved_at.elapsed() >= SAVE_EVERY {
+                (saved, saved_at) = (verifier.verified_round(), Instant::now());
+                archive.set_verified(chain, saved).await?;
+            }
+            if !args.once {
+                // Leaves half of the time, and so of the bandwidth, to the rounds.
+                tokio::time::sleep(began.elapsed()).await;
+            }
+        }
+        if moves_mark {
+            archive.set_verified(chain, through).await?;
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn short_runs_verify_as_much_as_one_long_run() {
+        let chances = (0..1000).map(|n| (f64::from(n) + 0.5) / 1000.0);
+        assert_eq!(chances.map(|chance| share(7, CYCLE / 1000, chance)).sum::<u64>(), 7);
+        assert_eq!(share(7, CYCLE, 0.0), 7);
+        assert_eq!(share(7, 100 * CYCLE, 0.99), 7);
+        assert_eq!(share(7, Duration::ZERO, 0.99), 0);
+    }
+}

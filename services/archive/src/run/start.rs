@@ -1,0 +1,129 @@
+//! The checks before the archiver writes anything, to the store or to the cluster.
+
+use std::{
+    cell::{Cell, RefCell},
+    collections::BTreeMap,
+    time::Duration,
+};
+
+use quorate_archive::{Archive, Chain, Error, Point, Store};
+use quorate_kit::{
+    options::Global,
+    output::{Output, units},
+    sdk,
+};
+use tokio::sync::{Notify, watch};
+
+use super::{
+    archiver::Archiver,
+    exports::{Changes, Exports, other_history},
+    holds::{Holds, Watcher},
+    problem::{Problem, warn},
+    report::Exposure,
+    timing::Timing,
+};
+use crate::{args::RunArgs, chains, gaps};
+
+/// What an archive had before the start.
+#[derive(Default)]
+struct Past {
+    chains: Vec<Chain>,
+    gaps: BTreeMap<u64, Vec<u64>>,
+    /// The newest readable round.
+    point: Option<Point>,
+}
+
+pub async fn start(
+    args: &RunArgs,
+    timing: Timing,
+    store: &Store,
+    global: &Global,
+    output: Output,
+) -> Result<(Archiver, Watcher), Problem> {
+    let existing = match Archive::open(store.clone()).await {
+        Ok(archive) => Some(archive),
+        // Creating the archive fails if the place has something else.
+        Err(Error::NotAnArchive { .. }) => None,
+        Err(error) => return Err(error.into()),
+    };
+    let past = match &existing {
+        Some(archive) => past(archive).await?,
+        None => Past::default(),
+    };
+
+    let client = sdk::listening_client(global, |_| {})?;
+    let positions = past.point.as_ref().map_or(&[][..], |point| &point.header().positions[..]);
+    let mut exports = Exports::open(&client, &args.logs, positions, |_| Vec::new()).await?;
+    let asked_ms = units::now_ms();
+    let present = exports.changes().await?;
+    if let Some(archive) = &existing {
+        exports.check(archive, positions)?;
+        past.point.iter().try_for_each(|point| check_history(archive, point, &present))?;
+    }
+    let cluster = exports.cluster();
+    let archive =
+        Archive::open_or_create(store.clone(), &cluster.cluster_id, cluster.groups, &args.logs)
+            .await?;
+
+    for chain in past.chains.iter().rev().take_while(|chain| !chains::is_sound(chain)) {
+        if let Some(damage) = &chain.damaged {
+            warn(output, &format!("chain {} is damaged: {damage}", chain.number));
+        }
+    }
+    let since = |time_ms: u64| Duration::from_millis(units::now_ms().saturating_sub(time_ms));
+    let complete_until_ms = chains::complete_until_ms(&past.chains);
+    // Without a copy, every record is exposed. None is older than its log.
+    let oldest_ms = present.logs.iter().map(|log| log.created_ms).fold(asked_ms, u64::min);
+    let exposure = since(complete_until_ms.unwrap_or(oldest_ms));
+    let archiver = Archiver {
+        args: args.clone(),
+        timing,
+        global: global.clone(),
+        output,
+        store: store.clone(),
+        name: archive.manifest().name(),
+        archive,
+        client,
+        bytes_at_start: present.logs.iter().map(|log| log.stored_bytes).sum(),
+        downtime: complete_until_ms.map(since).unwrap_or_default(),
+        exposure: Cell::new(Exposure::at_start(exposure, past.chains.is_empty())),
+        chains: watch::Sender::new(past.chains),
+        gaps: RefCell::new(past.gaps),
+        holds: RefCell::new(Holds::after(past.point.iter().flat_map(Point::logs).map(|l| &l.info))),
+        principals: RefCell::default(),
+        holds_changed: Notify::new(),
+        damage_found: Notify::new(),
+    };
+    let watcher = Watcher::new(&archiver, exports, &present);
+    Ok((archiver, watcher))
+}
+
+async fn past(archive: &Archive) -> Result<Past, Error> {
+    let mut past = Past { chains: archive.chains().await?, ..Past::default() };
+    for chain in &mut past.chains {
+        if let Some(point) = gaps::last_point(archive, chain).await? {
+            past.gaps.insert(chain.number, point.gaps().iter().map(|gap| gap.round).collect());
+            past.point = Some(point);
+        }
+    }
+    Ok(past)
+}
+
+/// Checks that the cluster's present can follow from the archive's last round.
+fn check_history(archive: &Archive, point: &Point, present: &Changes) -> Result<(), Problem> {
+    for (group, end) in &present.ends {
+        let archived = point.header().positions.get(*group as usize);
+        if archived.is_some_and(|archived| end.log_index < archived.log_index) {
+            return Err(other_history(archive, &format!("group {group} is behind the archive")));
+        }
+    }
+    for log in &present.logs {
+        if let Some(archived) = point.log(&log.name).map(|archived| &archived.info)
+            && archived.incarnation == log.incarnation
+            && (archived.created_ms != log.created_ms || archived.next_offset > log.next_offset)
+        {
+            return Err(other_history(archive, &format!("the log {} differs", log.name)));
+        }
+    }
+    Ok(())
+}

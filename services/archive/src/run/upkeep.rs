@@ -1,0 +1,97 @@
+//! Follows the store's list of chains, begins new chains, and deletes expired ones.
+
+use std::time::Instant;
+
+use quorate_archive::Archive;
+use quorate_kit::{exit::Failure, output::units};
+
+use super::{archiver::Archiver, problem::Problem};
+use crate::chains;
+
+/// Damage begins at most one chain in this many checks, so that a store that damages everything
+/// doesn't get full copies without a pause.
+const CHECKS_PER_REPLACEMENT: u32 = 10;
+
+/// Returns only after a fatal problem.
+pub async fn keep_up(archiver: &Archiver) -> Failure {
+    let mut trouble = archiver.trouble("manage the archive's chains");
+    let mut replaced = None;
+    loop {
+        match check(archiver, &mut replaced).await {
+            Ok(()) => {
+                trouble.succeeded();
+                tokio::select! {
+                    () = tokio::time::sleep(archiver.timing.upkeep) => {}
+                    () = archiver.damage_found.notified() => {}
+                }
+            }
+            Err(problem) if problem.is_fatal() => return problem.into(),
+            Err(problem) => trouble.back_off(problem).await,
+        }
+    }
+}
+
+/// `replaced` is when a damaged chain was last replaced.
+async fn check(archiver: &Archiver, replaced: &mut Option<Instant>) -> Result<(), Problem> {
+    refresh(archiver).await?;
+    let is_damaged = archiver.chains().last().is_some_and(|newest| newest.damaged.is_some());
+    let pause = archiver.timing.upkeep * CHECKS_PER_REPLACEMENT;
+    let must_wait = is_damaged && replaced.is_some_and(|at| at.elapsed() < pause);
+    // A full store can't begin a chain until another is deleted.
+    let begun = if must_wait { Ok(None) } else { begin_if_due(archiver).await };
+    if is_damaged && matches!(begun, Ok(Some(_))) {
+        *replaced = Some(Instant::now());
+    }
+    delete_expired(archiver).await?;
+    begun.map(drop)
+}
+
+/// Lists the chains, which other archivers and `accept-gap` change too.
+async fn refresh(archiver: &Archiver) -> Result<(), Problem> {
+    let mut listed = archiver.archive.chains().await?;
+    // A folder that is not mounted lists no chains, but has no manifest either.
+    if Archive::open(archiver.store.clone()).await?.manifest() != archiver.archive.manifest() {
+        let what =
+            format!("another archive has taken the place of {}", archiver.archive.location());
+        return Err(Failure::refused(what).advise("check the store, and start again").into());
+    }
+    archiver.chains.send_modify(|known| {
+        for chain in &mut listed {
+            // What happened during the listing.
+            if let Some(known) = known.iter().find(|known| known.number == chain.number) {
+                if chain.last_round == 0 {
+                    chain.first_ms = known.first_ms;
+                }
+                chain.last_round = chain.last_round.max(known.last_round);
+                chain.damaged = chain.damaged.take().or_else(|| known.damaged.clone());
+            }
+        }
+        *known = listed;
+    });
+    Ok(())
+}
+
+/// Returns the number of the new chain.
+pub async fn begin_if_due(archiver: &Archiver) -> Result<Option<u64>, Problem> {
+    let chains = archiver.chains();
+    if !chains::needs_new(&chains, archiver.args.keep, units::now_ms()) {
+        return Ok(None);
+    }
+    let after = chains.last().map_or(0, |newest| newest.number);
+    let number = archiver.archive.begin_chain(after).await?;
+    if after > 0 {
+        archiver.output.note(&format!("Beginning chain {number} with a full copy."));
+    }
+    refresh(archiver).await?;
+    Ok(Some(number))
+}
+
+pub async fn delete_expired(archiver: &Archiver) -> Result<(), Problem> {
+    archiver.archive.finish_deletions().await?;
+    for chain in chains::expired(&archiver.chains(), archiver.args.keep, units::now_ms()) {
+        archiver.forget_chain(chain);
+        archiver.archive.delete_chain(chain).await?;
+        archiver.output.note(&format!("Deleted chain {chain}, which is older than --keep."));
+    }
+    Ok(())
+}
