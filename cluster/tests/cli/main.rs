@@ -2,6 +2,7 @@
 
 mod access;
 mod append;
+mod archive;
 mod archived_reads;
 mod benchmarks;
 mod cluster;

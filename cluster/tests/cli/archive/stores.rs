@@ -1,0 +1,81 @@
+//! An S3 server that is unreachable, refuses the keys, is read-only or is full.
+
+use std::{
+    io::{self, BufRead, BufReader, Read, Write},
+    net::{TcpListener, TcpStream},
+    thread,
+};
+
+use quorate_local::Ports;
+
+use crate::cluster::{Cluster, text};
+
+const SECRETS: [(&str, &str); 3] = [
+    ("AWS_ACCESS_KEY_ID", "id-5e7d1c"),
+    ("AWS_SECRET_ACCESS_KEY", "secret-90ab3f"),
+    ("AWS_SESSION_TOKEN", "token-c4412e"),
+];
+
+/// The status and the code of an error.
+type Refusal = (u16, &'static str);
+
+/// Serves an empty bucket that refuses writes, and reads too if `reads` is given. Returns its port.
+fn bucket(reads: Option<Refusal>, writes: Refusal) -> u16 {
+    let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
+    let port = listener.local_addr().expect("an address").port();
+    thread::spawn(move || {
+        for stream in listener.incoming().flatten() {
+            // The client drops its other requests after the first failure.
+            thread::spawn(move || answer(&stream, reads, writes).ok());
+        }
+    });
+    port
+}
+
+fn answer(mut stream: &TcpStream, reads: Option<Refusal>, writes: Refusal) -> io::Result<()> {
+    let (mut reader, mut head) = (BufReader::new(stream), String::new());
+    while reader.read_line(&mut head)? > "\r\n".len() {}
+    let length = head.lines().find_map(|line| line.strip_prefix("content-length: ")?.parse().ok());
+    io::copy(&mut reader.take(length.unwrap_or(0)), &mut io::sink())?;
+    // Real servers repeat the signed headers in some errors.
+    let error = |(status, code): Refusal| {
+        (status, format!("<Error><Code>{code}</Code><Message>{head}</Message></Error>"))
+    };
+    let is_head = head.starts_with("HEAD ");
+    let (status, body) = match reads {
+        _ if !is_head && !head.starts_with("GET ") => error(writes),
+        Some(refusal) => error(refusal),
+        None if head.contains("list-type=2") => (200, "<ListBucketResult/>".to_owned()),
+        None => error((404, "NoSuchKey")),
+    };
+    let body = if is_head { "" } else { &body };
+    let length = body.len();
+    write!(
+        stream,
+        "HTTP/1.1 {status} \r\nconnection: close\r\ncontent-length: {length}\r\n\r\n{body}"
+    )
+}
+
+#[test]
+fn each_failure_of_a_store_has_its_message_and_shows_no_secret() {
+    let cluster = Cluster::of(1);
+    let closed = Ports::reserve(1).expect("a free port");
+    let (bad_keys, denied) = ((403, "SignatureDoesNotMatch"), (403, "AccessDenied"));
+    // The service waits for a store that is unreachable or full.
+    for (port, options, expected) in [
+        (closed.first(), &["--once"][..], "is unreachable"),
+        (bucket(None, (507, "InsufficientStorage")), &["--once"], "is out of space"),
+        (bucket(Some(bad_keys), bad_keys), &[], "is denied (HTTP 403 SignatureDoesNotMatch)"),
+        (bucket(None, denied), &[], "is denied (HTTP 403 AccessDenied)"),
+    ] {
+        let endpoint = format!("http://127.0.0.1:{port}");
+        let args =
+            ["archive", "run", "--to", "s3://b/p", "--timeout", "1s", "--s3-endpoint", &endpoint];
+        let mut command = cluster.command(&[&args, options].concat());
+        command.envs(SECRETS).env("NO_PROXY", "127.0.0.1");
+        let output = command.output().unwrap();
+        let message = text(&output.stdout) + &text(&output.stderr);
+        assert!(output.status.code() == Some(1) && message.contains(expected), "{output:?}");
+        assert!(SECRETS.iter().all(|(_, secret)| !message.contains(secret)), "{message}");
+    }
+}
