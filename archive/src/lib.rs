@@ -8,7 +8,7 @@
 //! | reach a folder or a bucket | [`Store`] | `store` |
 //! | open an archive, and manage its chains | [`Archive`] | `archive`, `chains` |
 //! | add rounds | [`Writer`], [`Draft`] | `writer`, `draft`, `packer` |
-//! | get the state at a round | [`Point`] | `point`, `history` |
+//! | get the state at a round | [`Point`] | `point`, `history`, `last_seen` |
 //! | read the records up to a round | [`Archive::batches`] | `blocks` |
 //! | read from an offset or a time | [`Lookup`] | `lookup`, `cache` |
 //! | find damage | [`Verifier`] | `verify` |
@@ -25,6 +25,7 @@ mod codec;
 mod draft;
 mod error;
 mod history;
+mod last_seen;
 mod layout;
 mod lookup;
 mod packer;

@@ -15,7 +15,7 @@ mod read;
 mod upgrade;
 
 use clap::{Parser, Subcommand};
-use quorate_archiver::ArchiveArgs;
+use quorate_archiver::{ArchiveArgs, restore::RestoreArgs};
 use quorate_bench::args::BenchArgs;
 use quorate_gateway::GatewayArgs;
 use quorate_kit::options::Global;
@@ -99,6 +99,8 @@ pub enum Command {
     Verify(VerifyArgs),
     /// Back up logs to a folder or an S3 bucket
     Archive(ArchiveArgs),
+    /// Restore logs from an archive, or from the survivors of a lost cluster
+    Restore(RestoreArgs),
     /// Serve the cluster over HTTP
     Gateway(GatewayArgs),
     /// List, add, remove, replace and drain nodes; choose the leader

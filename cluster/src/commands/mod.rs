@@ -65,7 +65,11 @@ fn online(
     let runtime = runtime()?;
     let handles_interrupts = matches!(
         command,
-        Command::Append(_) | Command::Consume(_) | Command::Redrive(_) | Command::Gateway(_)
+        Command::Append(_)
+            | Command::Consume(_)
+            | Command::Redrive(_)
+            | Command::Gateway(_)
+            | Command::Restore(_)
     ) || matches!(&command, Command::Archive(args) if args.is_service());
     let ended = runtime.block_on(async {
         let about_members = matches!(
@@ -107,6 +111,9 @@ async fn route(command: Command, global: &Global, output: Output) -> Result<Exit
         Command::Fence(args) => fence::run(&args, global, output).await?,
         Command::Gateway(args) => quorate_gateway::run(&args, global, output).await?,
         Command::Archive(args) => return quorate_archiver::run(&args, global, output).await,
+        Command::Restore(args) => {
+            return quorate_archiver::restore::run(global, output, args).await;
+        }
         Command::Status(args) => return status::run(&args, global, output).await,
         Command::Verify(args) => return verify::run(&args, global, output).await,
         Command::Leaders(args) => leaders::run(&args, global, output).await?,

@@ -60,6 +60,18 @@ impl Cluster {
         cluster
     }
 
+    /// Starts one node with this many groups, in a cluster whose id no other kind of cluster has.
+    pub fn another(groups: u32) -> Self {
+        let mut cluster = Self::prepare();
+        cluster.settings.insert_str(0, &format!("groups = {groups}\n"));
+        cluster.configure(1, 1);
+        let text = std::fs::read_to_string(cluster.config(1)).expect("a file");
+        let id = format!("{groups:08x}{}", &ID[8..]);
+        std::fs::write(cluster.config(1), text.replace(ID, &id)).expect("a file");
+        cluster.start_all();
+        cluster
+    }
+
     /// Starts three nodes with certificates that `quorate cert` has made. `quorate` is `root`, the first
     /// administrator.
     pub fn secured() -> Self {

@@ -18,6 +18,7 @@ mod gateway;
 mod member;
 mod proxy;
 mod released;
+mod restore;
 mod retention;
 mod scripts;
 mod stored;

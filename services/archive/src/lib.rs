@@ -5,6 +5,7 @@
 //! | `args`, [`store_args`] | the arguments, and their help |
 //! | `run` | the archiver, which copies a cluster into an archive |
 //! | `status`, `verify`, `gaps` | the commands that need only the store |
+//! | [`restore`] | copies logs from an archive, or from salvaged nodes, into a cluster |
 //! | `forget` | removes an archiver's holds and report from a cluster |
 //! | `chains` | which chains to write, begin and delete |
 //!
@@ -14,6 +15,7 @@ mod args;
 mod chains;
 mod forget;
 mod gaps;
+pub mod restore;
 mod run;
 mod status;
 pub mod store_args;

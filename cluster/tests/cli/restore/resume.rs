@@ -1,0 +1,99 @@
+//! Restores that stop half way.
+
+use std::{
+    fs,
+    io::{BufRead, BufReader, Read},
+    path::PathBuf,
+    process::Command,
+};
+
+use super::{append, archive, document, ok, read, refused, words};
+use crate::cluster::{Cluster, Guard, text};
+
+/// The data objects of the cluster's archive.
+fn objects(cluster: &Cluster) -> Vec<PathBuf> {
+    let folder = fs::read_dir(cluster.path("archive/000001/data")).expect("a folder");
+    folder.map(|entry| entry.expect("an entry").path()).collect()
+}
+
+/// Archives a round, and returns the one data object that it has added.
+fn next_object(cluster: &Cluster) -> PathBuf {
+    let before = objects(cluster);
+    archive(cluster);
+    let mut added = objects(cluster).into_iter().filter(|object| !before.contains(object));
+    added.next().expect("a new object")
+}
+
+#[test]
+fn an_interrupted_restore_is_read_only_and_continues_at_the_same_point() {
+    let cluster = Cluster::of(1);
+    // More than is fetched at once.
+    let records: Vec<String> = (0..700).map(|n| format!("{n:010000}")).collect();
+    append(&cluster, "big", &records.join(" "));
+    append(&cluster, "small", "a");
+    let restore = format!("{} --at now --prefix r/", archive(&cluster));
+    append(&cluster, "big", "last");
+    // Reading a pipe without a writer never ends.
+    let object = next_object(&cluster);
+    let content = fs::read(&object).unwrap();
+    fs::remove_file(&object).unwrap();
+    assert!(Command::new("mkfifo").arg(&object).status().unwrap().success());
+
+    let killed = Guard(cluster.command(&words(&restore)).spawn().unwrap());
+    cluster.wait("some records are restored", |c| {
+        c.quorate(&["read", "r/big", "--limit", "1"]).stdout.len() > 1
+    });
+    drop(killed);
+    let error = cluster.quorate_with(&["append", "r/small", "--output", "json"], b"x\n");
+    assert!(text(&error.stderr).contains("READ_ONLY"), "{error:?}");
+    let other = format!("{restore} --all-history");
+    refused(&cluster, &other, &["different restore of r/big, r/small", "quorate log delete r/big"]);
+
+    let mut interrupted = Guard(cluster.command(&words(&restore)).spawn().unwrap());
+    let mut plan = BufReader::new(interrupted.0.stdout.take().unwrap()).lines();
+    assert!(plan.any(|line| line.unwrap().contains("continues at")));
+    // SAFETY: only sends a signal, to a child that has not been waited for.
+    assert_eq!(unsafe { libc::kill(interrupted.0.id() as i32, libc::SIGINT) }, 0);
+    let mut message = String::new();
+    interrupted.0.stderr.take().unwrap().read_to_string(&mut message).unwrap();
+    assert!(message.contains("run the same command again"), "{message}");
+    assert_eq!(interrupted.0.wait().unwrap().code(), Some(130));
+
+    fs::remove_file(&object).unwrap();
+    fs::write(&object, content).unwrap();
+    append(&cluster, "small", "later");
+    archive(&cluster);
+    let done = document(&cluster, &restore);
+    assert_eq!(done["plan"]["resumed"], true);
+    assert!(done["result"]["records"].as_u64().unwrap() < 700, "{}", done["result"]);
+    assert!(read(&cluster, "r/big") == read(&cluster, "big"));
+    append(&cluster, "r/small", "b");
+    assert_eq!(read(&cluster, "r/small"), "a b");
+
+    let incarnation = || document(&cluster, "log describe r/small")["incarnation"].clone();
+    let first = incarnation();
+    ok(&cluster, "log delete r/small --yes");
+    ok(&cluster, &format!("{restore} --logs small"));
+    assert_ne!(incarnation(), first);
+    assert_eq!(read(&cluster, "r/small"), "a later");
+}
+
+#[test]
+fn damage_stops_a_restore_and_the_error_names_the_last_good_time() {
+    let cluster = Cluster::of(1);
+    append(&cluster, "l", "a b");
+    let restore = archive(&cluster);
+    append(&cluster, "l", "c d e");
+    let object = next_object(&cluster);
+    let mut content = fs::read(&object).unwrap();
+    content[0] ^= 1;
+    fs::write(&object, content).unwrap();
+    ok(&cluster, "log delete l --yes");
+
+    let parts = ["is damaged", "affects l (offsets 2 to 4)", "last good round is 1", "read-only"];
+    let message = refused(&cluster, &restore, &parts);
+    let time = message.split_once("--at ").and_then(|(_, rest)| rest.split(' ').next());
+    ok(&cluster, "log delete l --yes");
+    ok(&cluster, &format!("{restore} --at {}", time.expect(&message)));
+    assert_eq!(read(&cluster, "l"), "a b");
+}

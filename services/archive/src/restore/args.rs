@@ -1,0 +1,142 @@
+//! The command line of `quorate restore`.
+
+use clap::Args;
+use quorate_kit::output::moment::{self, Moment};
+
+use super::names;
+use crate::store_args::StoreArgs;
+
+/// Restore logs from an archive, or from the survivors of a lost cluster.
+#[derive(Clone, Debug, Args)]
+#[command(after_help = "Examples:\n  \
+    quorate restore --from s3://backups/prod --dry-run\n  \
+    quorate restore --from ./backup --logs orders --at '1m ago'\n  \
+    quorate restore --from ./backup --logs 'orders/*' --prefix restored/ --yes\n  \
+    quorate restore --from s3://backups/prod --survivors salvage/client/profile.toml\n\n\
+    The global options name the cluster that is written to. The command prints its plan and asks \
+    before it writes. The logs keep their offsets, timestamps, producers and cursors, and are \
+    read-only until all of them are complete. If the restore is interrupted, run the same command \
+    again.")]
+pub struct RestoreArgs {
+    /// The archive: s3://BUCKET/PREFIX, or a folder
+    #[arg(long, value_name = "URL", required_unless_present = "survivors")]
+    pub(super) from: Option<String>,
+    /// Running `quorate-node salvage` processes, separated by commas: the profile file that each
+    /// prints, or HOST:PORT if the lost cluster was not secured
+    #[arg(long, value_name = "LIST", value_delimiter = ',')]
+    pub(super) survivors: Vec<String>,
+    /// Restore the last round that was completed by this time: '1m ago', 2026-11-21T08:30:00Z
+    /// [default: the newest round]
+    #[arg(long, value_name = "TIME", value_parser = parse_at, allow_hyphen_values = true)]
+    #[arg(conflicts_with = "survivors")]
+    pub(super) at: Option<At>,
+    /// Restore only these logs: a name, or a prefix that ends with '/', ':' or '.' and a '*'; can be
+    /// repeated
+    #[arg(long, value_name = "PATTERN", default_value = "*", value_parser = parse_pattern)]
+    pub(super) logs: Vec<String>,
+    /// Put this before each log's name, to restore next to the originals
+    #[arg(long, value_name = "TEXT", value_parser = parse_prefix)]
+    prefix: Option<String>,
+    /// Add the next round's records with timestamps up to --at; cursors stay as in the round before
+    #[arg(long, requires = "at", conflicts_with = "survivors")]
+    pub(super) exact: bool,
+    /// Include the archived records that the logs had already trimmed, back to the latest gap
+    #[arg(long, requires = "from")]
+    pub(super) all_history: bool,
+    /// Turn the logs' retention on at once; it may trim restored records within seconds
+    #[arg(long)]
+    pub(super) resume_retention: bool,
+    /// Use the survivors although they are a majority, or although a group is lost on all of them
+    #[arg(long, requires = "survivors")]
+    pub(super) force: bool,
+    /// Only show the plan
+    #[arg(long)]
+    pub(super) dry_run: bool,
+    /// Don't ask for confirmation; required in scripts
+    #[arg(long)]
+    pub(super) yes: bool,
+    #[command(flatten)]
+    pub(super) store: StoreArgs,
+}
+
+/// `--at`.
+#[derive(Clone, Debug)]
+pub(super) struct At {
+    /// As it was typed. A relative time has the same text in every run, but not the same value.
+    pub text: String,
+    pub moment: Moment,
+}
+
+impl RestoreArgs {
+    pub(super) fn prefix(&self) -> &str {
+        self.prefix.as_deref().unwrap_or_default()
+    }
+
+    pub(super) fn at_ms(&self) -> Option<u64> {
+        self.at.as_ref().map(|at| at.moment.ms)
+    }
+
+    /// Whether the log with this original name is to be restored.
+    pub(super) fn selects(&self, log: &str) -> bool {
+        self.logs.iter().any(|pattern| names::matches(pattern, log))
+    }
+
+    /// The options in `line`.
+    #[cfg(test)]
+    pub(super) fn parsed(line: &str) -> Result<Self, clap::Error> {
+        let command = Self::augment_args(clap::Command::new("restore").no_binary_name(true));
+        clap::FromArgMatches::from_arg_matches(&command.try_get_matches_from(line.split(' '))?)
+    }
+}
+
+fn parse_at(text: &str) -> Result<At, String> {
+    Ok(At { text: text.trim().to_owned(), moment: moment::parse(text)? })
+}
+
+fn parse_pattern(text: &str) -> Result<String, String> {
+    let valid = match text.strip_suffix('*') {
+        Some("") => true,
+        Some(prefix) => prefix.ends_with(['/', ':', '.']) && names::is_valid(prefix),
+        None => names::is_valid(text),
+    };
+    valid.then(|| text.to_owned()).ok_or_else(|| {
+        "use a log's name, a prefix that ends with '/', ':' or '.' and a '*' (orders/*), or '*' alone"
+            .to_owned()
+    })
+}
+
+fn parse_prefix(text: &str) -> Result<String, String> {
+    names::is_valid(text).then(|| text.to_owned()).ok_or_else(|| names::RULE.to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn options_that_contradict_each_other_are_refused() {
+        for (line, why) in [
+            ("--yes", "--from"),
+            ("--from a --survivors b --at 1m", "cannot be used with"),
+            ("--from a --survivors b --exact", "cannot be used with"),
+            ("--from a --exact", "--at"),
+            ("--survivors b --all-history", "--from"),
+            ("--from a --force", "--survivors"),
+            ("--from a --at yesterday", "is not a time"),
+            ("--from a --logs orders*", "a prefix that ends with"),
+            ("--from a --logs a/*/b", "a prefix that ends with"),
+            ("--from a --prefix ü/", "1 to 255"),
+        ] {
+            let message = RestoreArgs::parsed(line).unwrap_err().to_string();
+            assert!(message.contains(why), "{line}: {message}");
+        }
+    }
+
+    #[test]
+    fn patterns_select_logs() {
+        let args = RestoreArgs::parsed("--from a --logs orders --logs eu/*").unwrap();
+        let selected = ["orders", "orders2", "eu/", "eu/a/b", "eu"].map(|log| args.selects(log));
+        assert_eq!(selected, [true, false, true, true, false]);
+        assert!(RestoreArgs::parsed("--from a").unwrap().selects("anything"));
+    }
+}

@@ -1,0 +1,100 @@
+//! The plan and the result, for programs.
+
+use quorate_kit::views::retention;
+use serde::Serialize;
+use serde_json::{Value, json};
+
+use super::{
+    archived::Archived,
+    choice::Source,
+    plan::{Log, Plan},
+    show::Done,
+    survivors::Group,
+};
+
+/// The whole answer. A log's part is built only while it is written.
+pub(super) fn document<'a>(plan: &'a Plan, result: Option<&'a Done>) -> impl Serialize + 'a {
+    #[derive(Serialize)]
+    struct Document<'a> {
+        plan: PlanView<'a>,
+        result: Option<&'a Done>,
+    }
+    Document { plan: PlanView::of(plan), result }
+}
+
+#[derive(Serialize)]
+struct PlanView<'a> {
+    archive: Option<Value>,
+    resumed: bool,
+    records: u64,
+    bytes: u64,
+    resume_retention: bool,
+    #[serde(serialize_with = "log_views")]
+    logs: &'a [Log],
+    groups: Vec<Value>,
+    notes: &'a [String],
+}
+
+impl<'a> PlanView<'a> {
+    fn of(plan: &'a Plan) -> Self {
+        let source = |source: Source| {
+            json!({
+                "source": if source.node.is_some() { "survivor" } else { "archive" },
+                "node": source.node,
+                "term": source.term,
+                "log_index": source.log_index,
+                "missing_after_ms": source.missing_after_ms,
+            })
+        };
+        let group = |group: &Group| {
+            let mut view = source(group.source);
+            view["group"] = group.number.into();
+            view["other_logs"] = group.others.map(source).into();
+            view
+        };
+        let archive = |archived: &Archived| {
+            let header = archived.point().header();
+            json!({
+                "location": archived.archive.location(),
+                "name": archived.archive.manifest().name(),
+                "chain": header.chain,
+                "round": header.round,
+                "requested_ms": header.requested_ms,
+                "completed_ms": header.completed_ms,
+                "complete_until_ms": archived.complete_until_ms(),
+                "newest": archived.is_newest(),
+                "exact_ms": archived.exact_ms,
+            })
+        };
+        Self {
+            archive: plan.archived.as_ref().map(archive),
+            resumed: plan.resumed,
+            records: plan.records(),
+            bytes: plan.bytes(),
+            resume_retention: plan.resume_retention,
+            logs: &plan.logs,
+            groups: plan.survivors.groups.iter().map(group).collect(),
+            notes: &plan.notes,
+        }
+    }
+}
+
+fn log_views<S: serde::Serializer>(logs: &[Log], serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.collect_seq(logs.iter().map(|log| {
+        let cursors = log.cursors.iter().map(|c| json!({ "name": c.name, "offset": c.offset }));
+        let gaps = log.gaps.iter().map(|g| json!({ "from_offset": g.start, "to_offset": g.end }));
+        json!({
+            "name": log.name,
+            "original": log.info.name,
+            "group": log.info.group,
+            "source": if log.salvaged { "survivor" } else { "archive" },
+            "start_offset": log.offsets.start,
+            "next_offset": log.offsets.end,
+            "bytes": log.bytes,
+            "cursors": cursors.collect::<Vec<_>>(),
+            "gaps": gaps.collect::<Vec<_>>(),
+            "retention": retention::View::of(&log.info),
+            "unconfirmed_from": log.unconfirmed_from,
+        })
+    }))
+}

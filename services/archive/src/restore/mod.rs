@@ -1,0 +1,107 @@
+//! `quorate restore`: copies logs from an archive, or from the survivors of a lost cluster, into a
+//! running cluster.
+//!
+//! | module | holds |
+//! |---|---|
+//! | `args` | the command line |
+//! | `plan` | what will be written; whatever can be refused is refused here |
+//! | `point`, `archived` | which round of the archive to restore, and its logs |
+//! | `survivors`, `choice` | what salvaged nodes have, and the source of each group |
+//! | `target`, `names` | the cluster that is written to, and the logs' names in it |
+//! | `label` | what an unfinished log remembers, so that a restore needs no local state |
+//! | `write`, `packer` | the order of the writes, and their requests |
+//! | `show`, `json`, `commands` | the plan and the result, for people and programs |
+
+mod archived;
+mod args;
+mod choice;
+mod commands;
+mod json;
+mod label;
+mod names;
+mod packer;
+mod plan;
+mod point;
+mod show;
+mod survivors;
+mod target;
+mod write;
+
+use std::{
+    io::{self, IsTerminal, Write},
+    sync::atomic::{AtomicBool, Ordering},
+};
+
+use quorate_kit::{
+    exit::{Exit, Failure, interrupt},
+    options::Global,
+    output::Output,
+};
+
+pub use self::args::RestoreArgs;
+use self::{plan::Plan, target::Target};
+
+const UNFINISHED: &str = "the restore is unfinished, and its logs are read-only";
+const CONTINUE: &str = "run the same command again to continue";
+
+/// Runs `quorate restore`. It handles Ctrl-C itself.
+///
+/// # Errors
+/// The restore was refused, and nothing was written; or it is unfinished, and the failure says how to
+/// continue.
+pub async fn run(global: &Global, output: Output, args: RestoreArgs) -> Result<Exit, Failure> {
+    let writing = AtomicBool::new(false);
+    tokio::select! {
+        biased;
+        ended = restore(global, output, &args, &writing) => ended.map(|()| Exit::Ok),
+        interrupted = interrupt() => Err(match writing.load(Ordering::Relaxed) {
+            true => Failure { what: UNFINISHED.into(), ..interrupted }.advise(CONTINUE),
+            false => interrupted,
+        }),
+    }
+}
+
+async fn restore(
+    global: &Global,
+    output: Output,
+    args: &RestoreArgs,
+    writing: &AtomicBool,
+) -> Result<(), Failure> {
+    let target = Target::inspect(global, args).await?;
+    let plan = Plan::make(global, args, &target).await?;
+    if !output.is_json() {
+        output.print(&show::plan(&plan, output.color))?;
+    }
+    if args.dry_run {
+        return output.answer(&json::document(&plan, None), String::new);
+    }
+    if !args.yes {
+        confirm(show::question(&plan)).await?;
+    }
+    writing.store(true, Ordering::Relaxed);
+    let copied = write::run(&plan, &target, output).await?;
+    let done = show::Done::new(&plan, copied);
+    output.answer(&json::document(&plan, Some(&done)), || done.text())
+}
+
+async fn confirm(question: String) -> Result<(), Failure> {
+    let cannot_ask =
+        |why: String| Failure::refused(why).advise("add --yes to restore without confirmation");
+    if !io::stdin().is_terminal() {
+        return Err(cannot_ask(
+            "can't ask for confirmation, because stdin is not a terminal".into(),
+        ));
+    }
+    // On a thread of its own, so that Ctrl-C is noticed meanwhile.
+    let asked = tokio::task::spawn_blocking(move || {
+        let mut answer = String::new();
+        io::stderr().write_all(question.as_bytes())?;
+        io::stdin().read_line(&mut answer).map(|_| answer)
+    });
+    let answer = asked.await.unwrap_or_else(|error| Err(io::Error::other(error)));
+    let answer = answer.map_err(|e| cannot_ask(format!("can't ask for confirmation: {e}")))?;
+    match answer.trim().to_ascii_lowercase().as_str() {
+        "y" | "yes" => Ok(()),
+        _ => Err(Failure::refused("not restored")),
+    }
+}

@@ -1,0 +1,196 @@
+//! What a restore will write. Making a plan changes nothing.
+
+use std::{collections::BTreeMap, ops::Range};
+
+use quorate_client::LogInfo;
+use quorate_kit::{exit::Failure, options::Global, shell};
+use quorate_proto::{admin::v1::Principal, copy::v1::CursorState};
+
+use super::{
+    RestoreArgs,
+    archived::{Archived, Round},
+    label::{self, Label},
+    names,
+    survivors::Survivors,
+    target::Target,
+};
+
+const ABANDON: &str = "to start again, first delete all of its logs; quorate log list --output json \
+                       shows `copying` for those that are unfinished";
+
+pub(super) struct Plan {
+    pub label: Label,
+    /// The target has unfinished logs of this restore.
+    pub resumed: bool,
+    pub resume_retention: bool,
+    pub archived: Option<Archived>,
+    pub survivors: Survivors,
+    /// Sorted by their original names.
+    pub logs: Vec<Log>,
+    /// To be printed as commands.
+    pub principals: Vec<Principal>,
+    pub notes: Vec<String>,
+}
+
+/// A log that is restored.
+#[derive(Clone, Debug)]
+pub(super) struct Log {
+    /// In the target.
+    pub name: String,
+    /// The original, as its source describes it.
+    pub info: LogInfo,
+    pub owner: String,
+    pub next_claim: u64,
+    /// The highest writer epoch of the deleted logs in the original's group.
+    pub epoch_floor: u64,
+    pub trimmed_on_request: u64,
+    pub cursors: Vec<CursorState>,
+    /// The records of the copy.
+    pub offsets: Range<u64>,
+    /// The approximate size of their batches.
+    pub bytes: u64,
+    /// The records that are read from the archive, by the round that has them.
+    pub spans: BTreeMap<Round, Range<u64>>,
+    /// The records in `info` are read from a survivor.
+    pub salvaged: bool,
+    /// Earlier records that the archive lacks.
+    pub gaps: Vec<Range<u64>>,
+    /// Records from here on may never have been acknowledged.
+    pub unconfirmed_from: Option<u64>,
+    pub stage: Stage,
+}
+
+/// How far a copy is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Stage {
+    New,
+    Begun { next_offset: u64, bytes: u64 },
+    Finished,
+}
+
+impl Log {
+    /// A copy of all records in `info`, without a source yet.
+    pub fn new(info: LogInfo) -> Self {
+        Self {
+            name: info.name.clone(),
+            owner: String::new(),
+            next_claim: 0,
+            epoch_floor: 0,
+            trimmed_on_request: 0,
+            cursors: Vec::new(),
+            offsets: info.start_offset..info.next_offset,
+            bytes: info.stored_bytes,
+            spans: BTreeMap::new(),
+            salvaged: false,
+            gaps: Vec::new(),
+            unconfirmed_from: None,
+            stage: Stage::New,
+            info,
+        }
+    }
+
+    pub fn records(&self) -> u64 {
+        self.offsets.end.saturating_sub(self.offsets.start)
+    }
+}
+
+impl Plan {
+    pub async fn make(
+        global: &Global,
+        args: &RestoreArgs,
+        target: &Target,
+    ) -> Result<Self, Failure> {
+        let archive = match &args.from {
+            Some(url) => Some(args.store.open(url).await?),
+            None => None,
+        };
+        let id = archive.as_ref().map_or(0, |archive| label::archive(&archive.manifest().id));
+        let options = label::options(args);
+        let earlier = target.unfinished(options, id);
+
+        let (mut logs, mut notes) = (BTreeMap::new(), Vec::new());
+        let mut archived = None;
+        if let Some(archive) = archive {
+            let mut opened = Archived::open(archive, args, earlier.as_ref(), &mut notes).await?;
+            logs = opened.logs(args).await?;
+            archived = Some(opened);
+        }
+        let survivors =
+            Survivors::survey(global, args, target, archived.as_ref(), &mut logs, &mut notes)
+                .await?;
+
+        let (chain, round) = archived.as_ref().map_or((0, 0), |archived| archived.round);
+        let label = Label {
+            nonce: earlier.map_or_else(rand::random, |earlier| earlier.nonce),
+            options,
+            archive: id,
+            chain,
+            round,
+            exact_ms: archived.as_ref().and_then(|archived| archived.exact_ms).unwrap_or(0),
+            survivors: survivors.positions(),
+        };
+        if earlier.is_some_and(|earlier| earlier != label) {
+            return Err(Failure::refused("the unfinished restore was begun with other survivors")
+                .advise(format!("to continue it, name the same survivors; {ABANDON}")));
+        }
+        for pattern in &args.logs {
+            let stem = pattern.trim_end_matches('*').to_owned();
+            if !logs.range(stem..).next().is_some_and(|(name, _)| names::matches(pattern, name)) {
+                return Err(missing(pattern, args, archived.as_ref()).await);
+            }
+        }
+
+        let mut logs: Vec<Log> = logs.into_values().collect();
+        names::assign(&mut logs, args.prefix(), target.groups, &mut notes)?;
+        names::compare(&mut logs, &target.logs, &label, &mut notes)?;
+        let mut principals = Vec::new();
+        if let Some(archived) = &mut archived {
+            if args.all_history {
+                archived.add_history(&mut logs, &mut notes).await?;
+            }
+            // A few logs that return to their own cluster find its principals there.
+            if args.selects("*") || !archived.archive.manifest().is_of(&target.cluster_id) {
+                principals = archived.point().principals().to_vec();
+            }
+        } else {
+            notes.push("survivors don't supply principals; add them with quorate access".into());
+        }
+        let read_through = logs.iter().filter(|log| log.info.archive_reads);
+        let read_through: Vec<&String> = read_through.map(|log| &log.name).collect();
+        if !read_through.is_empty() {
+            notes.push(format!(
+                "archive-reads stays off for {}: the archive has only the originals' records",
+                names::some_of(&read_through)
+            ));
+        }
+        let (resumed, resume_retention) = (earlier.is_some(), args.resume_retention);
+        Ok(Self { label, resumed, resume_retention, archived, survivors, logs, principals, notes })
+    }
+
+    pub fn records(&self) -> u64 {
+        self.logs.iter().map(Log::records).sum()
+    }
+
+    pub fn bytes(&self) -> u64 {
+        self.logs.iter().map(|log| log.bytes).sum()
+    }
+}
+
+/// For an unfinished restore that would fail again.
+pub(super) fn cannot_continue(failure: Failure) -> Failure {
+    failure.at("the unfinished restore can't be continued").advise(ABANDON)
+}
+
+/// For a pattern that matches no log.
+async fn missing(pattern: &str, args: &RestoreArgs, archived: Option<&Archived>) -> Failure {
+    match archived {
+        Some(archived) if args.survivors.is_empty() => archived.missing(pattern).await,
+        _ => Failure::refused(format!("the lost cluster had no log that matches {pattern}")).advise(
+            format!(
+                "quorate --profile FILE log list shows a survivor's logs; a deleted log is restored \
+                 without --survivors, with --from URL --logs {}",
+                shell::word(pattern)
+            ),
+        ),
+    }
+}

@@ -1,0 +1,202 @@
+//! The plan and the result, for people.
+
+use std::time::Duration;
+
+use quorate_kit::output::{Align, Cell, Style, Table, units};
+use serde::Serialize;
+
+use super::{
+    archived::Archived,
+    commands, names,
+    plan::{Log, Plan, Stage},
+    survivors::Group,
+    write::Copied,
+};
+use crate::store_args::printable;
+
+/// The table has at most this many logs.
+const ROWS: usize = 20;
+
+/// `3 logs`.
+fn counted(n: u64, noun: &str) -> String {
+    format!("{} {noun}{}", units::grouped(n), if n == 1 { "" } else { "s" })
+}
+
+fn summary(logs: usize, records: u64, bytes: u64) -> String {
+    let (logs, records) = (counted(logs as u64, "log"), counted(records, "record"));
+    format!("{logs} with {records} ({})", units::bytes(bytes))
+}
+
+pub(super) fn question(plan: &Plan) -> String {
+    let verb = if plan.resumed { "Continue to restore" } else { "Restore" };
+    format!("{verb} {}? [y/N] ", summary(plan.logs.len(), plan.records(), plan.bytes()))
+}
+
+/// The plan, for people.
+pub(super) fn plan(plan: &Plan, color: bool) -> String {
+    let mut facts = Vec::new();
+    if let Some(archived) = &plan.archived {
+        let ((chain, round), location) = (archived.round, archived.archive.location());
+        facts.push(("archive", format!("{location}, chain {chain}, round {round}")));
+        facts.push(("point", point(archived)));
+    }
+    let cursors = counted(plan.logs.iter().map(|log| log.cursors.len() as u64).sum(), "cursor");
+    let logs = summary(plan.logs.len(), plan.records(), plan.bytes());
+    facts.push(("restores", format!("{logs} and {cursors}")));
+    let limited = plan.logs.iter().filter(|log| log.info.retention.is_some()).count() as u64;
+    let retention = match (counted(limited, "log"), plan.resume_retention) {
+        _ if limited == 0 => "no log had any".to_owned(),
+        (logs, true) => format!("resumes for {logs}, and may trim restored records at once"),
+        (logs, false) => format!("stays off for {logs}; --resume-retention turns it on"),
+    };
+    facts.push(("retention", retention));
+    if plan.resumed {
+        facts.push(("continues", "an unfinished restore, at the point that it has chosen".into()));
+    }
+    let line = |(name, value): &(&str, String)| format!("{name:<11}{}\n", printable(value));
+    let mut text: String = facts.iter().map(line).collect();
+    if !plan.survivors.groups.is_empty() {
+        text += &format!("\n{}", group_table(&plan.survivors.groups).render(color));
+    }
+    text += &format!("\n{}", log_table(&plan.logs).render(color));
+    if plan.logs.len() > ROWS {
+        let more = units::grouped((plan.logs.len() - ROWS) as u64);
+        text += &format!("and {more} more; --dry-run --output json lists all\n");
+    }
+    for (n, note) in plan.notes.iter().enumerate() {
+        text += &format!("{}note: {note}\n", if n == 0 { "\n" } else { "" });
+    }
+    text
+}
+
+fn point(archived: &Archived) -> String {
+    let since =
+        |from: u64, to: u64| units::duration(Duration::from_millis(to.saturating_sub(from)));
+    let until_ms = archived.complete_until_ms();
+    let (time, age) = (units::timestamp(until_ms), since(until_ms, units::now_ms()));
+    let mut text = format!("everything acknowledged before {time}, {age} ago");
+    match (archived.exact_ms, archived.at_ms) {
+        (Some(ms), _) => text += &format!(", and records up to {}", units::timestamp(ms)),
+        (None, Some(ms)) if ms > until_ms => {
+            text += &format!(" and {} before --at", since(until_ms, ms));
+        }
+        _ => {}
+    }
+    if archived.is_newest() {
+        text += "; the archive has nothing newer";
+    }
+    text
+}
+
+fn group_table(groups: &[Group]) -> Table {
+    let mut table = Table::new(&[
+        ("GROUP", Align::Right),
+        ("SOURCE", Align::Left),
+        ("TERM", Align::Right),
+        ("INDEX", Align::Right),
+        ("MAY LACK RECORDS ACKNOWLEDGED AFTER", Align::Left),
+    ]);
+    for group in groups {
+        let others = group.others.map(|others| (others, ", for logs outside the archive"));
+        for (source, which) in [(group.source, "")].into_iter().chain(others) {
+            let name = source.node.map_or("archive".to_owned(), |id| format!("node {id}{which}"));
+            let time = match source.missing_after_ms {
+                0 => "any time".to_owned(),
+                ms => units::timestamp(ms),
+            };
+            let (term, index) = (source.term.into(), source.log_index.into());
+            table.row(vec![group.number.into(), name.into(), term, index, time.into()]);
+        }
+    }
+    table
+}
+
+fn log_table(logs: &[Log]) -> Table {
+    let mut table = Table::new(&[
+        ("NAME", Align::Left),
+        ("FIRST", Align::Right),
+        ("NEXT", Align::Right),
+        ("RECORDS", Align::Right),
+        ("SIZE", Align::Right),
+        ("CURSORS", Align::Right),
+        ("REMARKS", Align::Left),
+    ]);
+    // Those with a warning must not be cut off.
+    let (warned, plain): (Vec<&Log>, Vec<&Log>) =
+        logs.iter().partition(|log| !log.gaps.is_empty() || log.unconfirmed_from.is_some());
+    for log in warned.into_iter().chain(plain).take(ROWS) {
+        table.row(vec![
+            Cell::styled(&log.name, Style::Bold),
+            log.offsets.start.into(),
+            log.offsets.end.into(),
+            log.records().into(),
+            units::bytes(log.bytes).into(),
+            log.cursors.len().into(),
+            remarks(log),
+        ]);
+    }
+    table
+}
+
+fn remarks(log: &Log) -> Cell {
+    let gaps = log.gaps.iter().map(|gap| format!("{} to {}", gap.start, gap.end.saturating_sub(1)));
+    let gaps: Vec<String> = gaps.collect();
+    let remarks = [
+        (!gaps.is_empty()).then(|| format!("never archived: offsets {}", names::some_of(&gaps))),
+        log.unconfirmed_from.map(|from| format!("may never have been acknowledged from {from} on")),
+        match log.stage {
+            Stage::New => None,
+            Stage::Begun { next_offset, .. } => Some(format!("continues at {next_offset}")),
+            Stage::Finished => Some("finished".to_owned()),
+        },
+    ];
+    match remarks.into_iter().flatten().collect::<Vec<_>>().join("; ") {
+        text if text.is_empty() => "-".into(),
+        text => Cell::styled(text, Style::Warn),
+    }
+}
+
+/// The result.
+#[derive(Serialize)]
+pub(super) struct Done {
+    logs: usize,
+    /// These two count only this run.
+    records: u64,
+    bytes: u64,
+    seconds: f64,
+    retention_commands: Vec<String>,
+    access_commands: Vec<String>,
+}
+
+impl Done {
+    pub fn new(plan: &Plan, Copied { records, bytes, seconds }: Copied) -> Self {
+        let retention = |log: &Log| commands::retention(&log.name, log.info.retention.as_ref()?);
+        let off = plan.logs.iter().filter(|_| !plan.resume_retention);
+        let retention_commands = off.filter_map(retention).collect();
+        let access_commands = plan.principals.iter().filter_map(commands::access).collect();
+        Self { logs: plan.logs.len(), records, bytes, seconds, retention_commands, access_commands }
+    }
+
+    /// For people. The commands are complete: they can't be asked for again.
+    pub fn text(&self) -> String {
+        let mut text = format!(
+            "\nrestored {} in {}\nRestart the applications that used the originals: the copies refuse \
+             their incarnations, writer epochs and claims.\n",
+            summary(self.logs, self.records, self.bytes),
+            units::duration(Duration::from_secs_f64(self.seconds)),
+        );
+        for (heading, commands) in [
+            ("Retention is off. To turn it on:", &self.retention_commands),
+            (
+                "Principals and tokens are not restored. To add the principals:",
+                &self.access_commands,
+            ),
+        ] {
+            if !commands.is_empty() {
+                text += &format!("\n{heading}\n");
+                text.extend(commands.iter().map(|command| format!("  {}\n", printable(command))));
+            }
+        }
+        text
+    }
+}

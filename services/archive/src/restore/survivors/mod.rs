@@ -1,0 +1,201 @@
+//! The salvaged nodes of a lost cluster, and the logs that they supply.
+
+mod node;
+
+use std::collections::BTreeMap;
+
+use futures::future::try_join_all;
+use quorate_kit::{exit::Failure, options::Global};
+use quorate_proto::copy::v1 as copy;
+
+use self::node::{Node, View};
+use super::{
+    RestoreArgs,
+    archived::Archived,
+    choice::{self, Offer, Source},
+    label, names,
+    plan::Log,
+    target::Target,
+};
+
+/// Empty without `--survivors`.
+#[derive(Default)]
+pub(super) struct Survivors {
+    pub groups: Vec<Group>,
+}
+
+/// Where a group of the lost cluster is taken from.
+pub(super) struct Group {
+    pub number: u32,
+    pub source: Source,
+    /// If the source is an archive of only some logs: the survivor that supplies the others.
+    pub others: Option<Source>,
+    /// The survivor in either of the two.
+    pub supplier: Option<Supplier>,
+}
+
+pub(super) struct Supplier {
+    pub node: Node,
+    pub end: copy::CutEnd,
+    /// All of its logs.
+    pub known: Vec<copy::KnownLog>,
+}
+
+impl Survivors {
+    /// Chooses each group's source. `logs` has those of the archive; where a survivor is chosen, its logs
+    /// replace them.
+    pub async fn survey(
+        global: &Global,
+        args: &RestoreArgs,
+        target: &Target,
+        archived: Option<&Archived>,
+        logs: &mut BTreeMap<String, Log>,
+        notes: &mut Vec<String>,
+    ) -> Result<Self, Failure> {
+        let connecting = args.survivors.iter().map(|name| Node::connect(name, global, &args.logs));
+        let nodes = try_join_all(connecting).await?;
+        let Some(first) = nodes.first() else { return Ok(Self::default()) };
+        check_identities(&nodes, target, archived)?;
+
+        let covered = |log: &str| archived.is_some_and(|a| a.archive.manifest().covers(log));
+        let partial =
+            archived.is_some_and(|a| !a.archive.manifest().patterns.iter().any(|p| p == "*"));
+        let (mut groups, mut salvaged, mut lost) = (Vec::new(), Vec::new(), Vec::new());
+        let mut majority = true;
+        for number in 0..first.groups {
+            let archive = archived.and_then(|archived| position(archived, number));
+            let (offers, mut views) = offers(&nodes, number, archive, notes).await?;
+            majority &= choice::are_a_majority(&offers);
+            let source = choice::choose(&offers, archive);
+            if offers.is_empty() && (source.is_none() || partial) {
+                lost.push(number.to_string());
+            }
+            let Some(source) = source else { continue };
+            let others = choice::choose(&offers, None).filter(|_| partial && source.node.is_none());
+            let supplier = others.unwrap_or(source).node.and_then(|id| views.remove(&id));
+            let supplier = supplier.map(|(node, View { end, logs, known, .. })| {
+                let proofs = offers.iter().map(|offer| offer.committed_index);
+                let archive = archive.filter(|_| others.is_none()).map(|a| a.log_index);
+                let confirmed = proofs.chain(archive).any(|index| index >= end.log_index);
+                for (name, log) in logs {
+                    if others.is_none() || !covered(&name) {
+                        let unconfirmed_from = log.unconfirmed_from.filter(|_| !confirmed);
+                        salvaged.push((name, Log { unconfirmed_from, ..log }));
+                    }
+                }
+                Supplier { node: node.clone(), end, known }
+            });
+            groups.push(Group { number, source, others, supplier });
+        }
+        if majority && !args.force {
+            return Err(Failure::refused(
+                "the survivors are a majority of their cluster, which can recover without any loss",
+            )
+            .advise("stop salvage and start these nodes; if they can't be started, add --force"));
+        }
+        if !lost.is_empty() {
+            let lost = format!("no survivor has the logs of group {}", names::some_of(&lost));
+            if !args.force {
+                return Err(Failure::refused(lost).advise(
+                    "add another survivor or an archive, or restore the rest with --force",
+                ));
+            }
+            notes.push(lost);
+        }
+        if groups.iter().any(|group| group.others.is_some()) {
+            notes.push(
+                "the archive has only some logs; the others come from a survivor that is behind it, \
+                 so an atomic append to both kinds may be restored in part"
+                    .to_owned(),
+            );
+        }
+        let replaced = groups.iter().filter(|group| group.source.node.is_some());
+        let replaced: Vec<u32> = replaced.map(|group| group.number).collect();
+        logs.retain(|_, log| replaced.binary_search(&log.info.group).is_err());
+        logs.extend(salvaged);
+        Ok(Self { groups })
+    }
+
+    /// A hash of what the survivors supply. Nodes at the same position have the same logs.
+    pub fn positions(&self) -> u64 {
+        let positions = self.groups.iter().filter_map(|group| {
+            let end = group.supplier.as_ref()?.end;
+            Some([group.number.into(), end.term, end.log_index, group.others.is_some().into()])
+        });
+        label::hash(positions.flatten().map(u64::to_be_bytes))
+    }
+}
+
+fn check_identities(
+    nodes: &[Node],
+    target: &Target,
+    archived: Option<&Archived>,
+) -> Result<(), Failure> {
+    for (at, node) in nodes.iter().enumerate() {
+        if node.cluster_id != nodes[0].cluster_id || node.groups != nodes[0].groups {
+            return Err(Failure::refused("the survivors belong to different clusters"));
+        }
+        if nodes[..at].iter().any(|other| other.id == node.id) {
+            return Err(Failure::usage(format!("--survivors names node {} twice", node.id)));
+        }
+        let manifest = archived.map(|archived| archived.archive.manifest());
+        if manifest.is_some_and(|m| !m.is_of(&node.cluster_id) || m.groups != node.groups) {
+            return Err(Failure::refused("the archive is of another cluster than the survivors"));
+        }
+        if node.cluster_id == target.cluster_id {
+            return Err(Failure::refused("the target is the survivors' own cluster").advise(
+                "create a new cluster, with another cluster id, and name it in --endpoints or \
+                 --profile",
+            ));
+        }
+    }
+    Ok(())
+}
+
+/// The archive as a source of a group.
+fn position(archived: &Archived, group: u32) -> Option<Source> {
+    let header = archived.point().header();
+    let copy::CutEnd { term, log_index, .. } = *header.positions.get(group as usize)?;
+    Some(Source { node: None, term, log_index, missing_after_ms: header.requested_ms })
+}
+
+/// What the survivors that count have of a group, and their views by node id.
+async fn offers<'a>(
+    nodes: &'a [Node],
+    group: u32,
+    archive: Option<Source>,
+    notes: &mut Vec<String>,
+) -> Result<(Vec<Offer>, BTreeMap<u64, (&'a Node, View)>), Failure> {
+    let index = archive.map_or(0, |archive| archive.log_index);
+    let all = try_join_all(nodes.iter().map(|node| node.view(group, index))).await?;
+    let (mut offers, mut views) = (Vec::new(), BTreeMap::new());
+    for (node, view) in nodes.iter().zip(all) {
+        let Some(mut view) = view else {
+            notes.push(format!("group {group} is damaged on node {}", node.id));
+            continue;
+        };
+        let salvaged = view.opened.salvaged.take().unwrap_or_default();
+        let offer = Offer {
+            node: node.id,
+            term: view.end.term,
+            log_index: view.end.log_index,
+            committed_index: salvaged.committed_index,
+            committed_ms: salvaged.committed_ms,
+            voters: salvaged.voters,
+            term_at_archive: view.opened.term_at_index,
+            term_at_committed: None,
+        };
+        if archive.is_some_and(|archive| offer.contradicts(&archive)) {
+            let id = node.id;
+            notes.push(format!("group {group} of node {id} has another history than the archive"));
+            continue;
+        }
+        offers.push(offer);
+        views.insert(node.id, (node, view));
+    }
+    let committed = offers.iter().map(|offer| offer.committed_index).max().unwrap_or(0);
+    for offer in &mut offers {
+        offer.term_at_committed = views[&offer.node].0.term_at(group, committed).await?;
+    }
+    Ok((offers, views))
+}

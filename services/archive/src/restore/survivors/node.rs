@@ -1,0 +1,158 @@
+//! One `quorate-node salvage` process.
+
+use std::{collections::BTreeMap, path::Path};
+
+use quorate_client::{Client, ErrorKind, copy::Export};
+use quorate_kit::{exit::Failure, options::Global, profile, sdk};
+use quorate_proto::copy::v1 as copy;
+
+use crate::{restore::plan::Log, store_args::printable};
+
+#[derive(Clone)]
+pub(in crate::restore) struct Node {
+    pub id: u64,
+    pub cluster_id: Vec<u8>,
+    pub groups: u32,
+    /// As the user has named it.
+    name: String,
+    client: Client,
+    patterns: Vec<String>,
+}
+
+/// All that a survivor has of a group, except for the batches.
+pub(super) struct View {
+    pub opened: copy::Opened,
+    pub end: copy::CutEnd,
+    pub logs: BTreeMap<String, Log>,
+    /// The same logs, for an export that is to send nothing of them.
+    pub known: Vec<copy::KnownLog>,
+}
+
+impl Node {
+    /// Contacts the survivor that `name` names: a profile, or an address.
+    pub(super) async fn connect(
+        name: &str,
+        global: &Global,
+        patterns: &[String],
+    ) -> Result<Self, Failure> {
+        let client = sdk::client(&options(name, global)?)?;
+        let (name, patterns) = (printable(name), patterns.to_vec());
+        let node = Self { id: 0, cluster_id: Vec::new(), groups: 0, name, client, patterns };
+        // Any group that is not damaged will do. A group that doesn't exist ends the search.
+        let mut group = 0;
+        let opened = loop {
+            match node.open(group, 0).await? {
+                Some(export) => break export.opened().clone(),
+                None => group += 1,
+            }
+        };
+        if opened.salvaged.is_none() {
+            return Err(Failure::refused(format!("{} is a node of a running cluster", node.name))
+                .advise("stop it, and run quorate-node salvage with its configuration"));
+        }
+        let cluster_id = opened.cluster_id.to_vec();
+        Ok(Self { id: opened.node_id, cluster_id, groups: opened.groups, ..node })
+    }
+
+    pub fn failure(&self, error: quorate_client::Error) -> Failure {
+        // The usual advice is about the target's options.
+        let advice =
+            "check that quorate-node salvage is running, and name the profile that it prints";
+        Failure::from(error).at(format!("the survivor {}", self.name)).advise(advice)
+    }
+
+    /// `None` if the group is damaged.
+    async fn open(&self, group: u32, log_index: u64) -> Result<Option<Export>, Failure> {
+        let open = copy::Open { group, patterns: self.patterns.clone(), log_index };
+        match self.client.export(open, Vec::new()).await {
+            Ok(export) => Ok(Some(export)),
+            Err(error) if error.kind() == ErrorKind::Corrupt => Ok(None),
+            Err(error) => Err(self.failure(error)),
+        }
+    }
+
+    /// The term of its entry at `log_index`, if it has one.
+    pub(super) async fn term_at(&self, group: u32, log_index: u64) -> Result<Option<u64>, Failure> {
+        Ok(self.open(group, log_index).await?.and_then(|export| export.opened().term_at_index))
+    }
+
+    /// Its view of a group, with the term at `log_index`. `None` if the group is damaged.
+    pub(super) async fn view(&self, group: u32, log_index: u64) -> Result<Option<View>, Failure> {
+        let Some(mut export) = self.open(group, log_index).await? else { return Ok(None) };
+        export.request(copy::Cut { without_batches: true });
+        let (mut logs, mut known) = (BTreeMap::new(), Vec::new());
+        let end = loop {
+            let response = export.next().await.map_err(|error| self.failure(error))?;
+            for change in response.changes {
+                if let Some(state) = change.state {
+                    let info = state.info.unwrap_or_default();
+                    known.push(copy::KnownLog {
+                        name: change.name.clone(),
+                        incarnation: change.incarnation,
+                        next_offset: info.next_offset,
+                        fingerprint: state.fingerprint,
+                    });
+                    let log = Log {
+                        owner: state.owner,
+                        next_claim: state.next_claim,
+                        trimmed_on_request: state.trimmed_on_request,
+                        salvaged: true,
+                        ..Log::new(info)
+                    };
+                    logs.insert(change.name.clone(), log);
+                }
+                if let Some(log) = logs.get_mut(&change.name) {
+                    log.cursors.extend(change.cursors);
+                }
+            }
+            if let Some(end) = response.end {
+                break end;
+            }
+        };
+        let opened = export.opened().clone();
+        for unconfirmed in opened.salvaged.iter().flat_map(|salvaged| &salvaged.unconfirmed) {
+            if let Some(log) = logs.get_mut(&unconfirmed.log) {
+                log.unconfirmed_from = Some(unconfirmed.from_offset);
+            }
+        }
+        logs.values_mut().for_each(|log| log.epoch_floor = end.epoch_floor);
+        Ok(Some(View { opened, end, logs, known }))
+    }
+
+    /// Asks for the batches of a group that are not `known`.
+    pub async fn batches(&self, group: u32, known: Vec<copy::KnownLog>) -> Result<Export, Failure> {
+        let open = copy::Open { group, patterns: self.patterns.clone(), log_index: 0 };
+        let mut export = self.client.export(open, known).await.map_err(|e| self.failure(e))?;
+        export.request(copy::Cut { without_batches: false });
+        Ok(export)
+    }
+}
+
+/// The options for a survivor's client. It belongs to another cluster than the global options, so it
+/// must not get their credentials.
+fn options(name: &str, global: &Global) -> Result<Global, Failure> {
+    let anonymous = Global {
+        given_endpoints: None,
+        ca: None,
+        certificate: None,
+        key: None,
+        token_file: None,
+        profile: None,
+        ..global.clone()
+    };
+    if !Path::new(name).is_file() {
+        let endpoints = name.parse().map_err(|_| {
+            Failure::usage(format!("--survivors: {name:?} is neither a file nor HOST:PORT"))
+                .advise("name the profile that quorate-node salvage prints")
+        })?;
+        return Ok(Global { given_endpoints: Some(endpoints), ..anonymous });
+    }
+    let (options, _) = profile::complete(Global { profile: Some(name.into()), ..anonymous })?;
+    if options.given_endpoints.is_none() || options.endpoints().len() != 1 {
+        return Err(Failure::usage(format!(
+            "--survivors: {name:?} must have exactly one endpoint"
+        ))
+        .advise("name the profile that quorate-node salvage prints"));
+    }
+    Ok(options)
+}

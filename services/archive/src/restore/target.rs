@@ -1,0 +1,92 @@
+//! The cluster that is written to.
+
+use std::collections::BTreeMap;
+
+use futures::future::try_join_all;
+use quorate_client::{Client, Consistency, ErrorKind, LogInfo};
+use quorate_kit::{exit::Failure, options::Global, sdk};
+use quorate_proto::{copy::v1 as copy, route::AUDIT_LOG};
+
+use super::{RestoreArgs, label::Label, names};
+
+pub(super) struct Target {
+    /// With the timeout of appends.
+    pub client: Client,
+    pub cluster_id: Vec<u8>,
+    pub groups: u32,
+    /// At least those whose names the restore may want.
+    pub logs: BTreeMap<String, LogInfo>,
+}
+
+impl Target {
+    /// Checks that the cluster can take copies, and lists its logs.
+    pub async fn inspect(global: &Global, args: &RestoreArgs) -> Result<Self, Failure> {
+        let client = sdk::client(global)?;
+        let mut stems = Vec::new();
+        for pattern in &args.logs {
+            // A name that the pattern matches: the caller's permissions may cover no others.
+            let example = format!("{}{}", args.prefix(), pattern.replace('*', "x"));
+            names::check(&example)?;
+            stems.push((format!("{}{}", args.prefix(), pattern.trim_end_matches('*')), example));
+        }
+        let first = open(&client, 0, &stems[0].1).await?;
+        try_join_all((1..first.groups).map(|group| open(&client, group, &stems[0].1))).await?;
+
+        let mut stems: Vec<String> = stems.into_iter().map(|(stem, _)| stem).collect();
+        if args.prefix().is_empty() && args.selects(AUDIT_LOG) {
+            stems.push(names::AUDIT_PREFIX.to_owned());
+        }
+        stems.sort_unstable();
+        stems.dedup_by(|stem, shorter| stem.starts_with(shorter.as_str()));
+        let mut logs = BTreeMap::new();
+        for stem in stems {
+            list(&client, &stem, &mut logs).await.map_err(failure)?;
+        }
+        let client = client.with_timeout(global.append_timeout());
+        Ok(Self { client, cluster_id: first.cluster_id.to_vec(), groups: first.groups, logs })
+    }
+
+    /// The label of an unfinished restore with these options from this archive.
+    pub fn unfinished(&self, options: u64, archive: u64) -> Option<Label> {
+        let mut labels = self.logs.values().filter_map(|log| Label::parse(&log.copying));
+        labels.find(|label| (label.options, label.archive) == (options, archive))
+    }
+}
+
+/// Opening an export needs the same format level as writing a copy, and changes nothing.
+async fn open(client: &Client, group: u32, log: &str) -> Result<copy::Opened, Failure> {
+    let open = copy::Open { group, patterns: vec![log.to_owned()], log_index: 0 };
+    let export = client.export(open, Vec::new()).await.map_err(failure)?;
+    if export.opened().salvaged.is_some() {
+        return Err(Failure::refused("the target is a salvaged node, which can't be written to")
+            .advise("name it in --survivors, and a new cluster in --endpoints or --profile"));
+    }
+    Ok(export.opened().clone())
+}
+
+async fn list(
+    client: &Client,
+    prefix: &str,
+    logs: &mut BTreeMap<String, LogInfo>,
+) -> quorate_client::Result<()> {
+    let (consistency, mut page) = (Consistency::linearizable(), None);
+    loop {
+        let answer = client.list_logs(prefix, 0, page.as_deref(), &consistency).await?;
+        logs.extend(answer.logs.into_iter().map(|log| (log.name.clone(), log)));
+        page = answer.next_page;
+        if page.is_none() {
+            return Ok(());
+        }
+    }
+}
+
+fn failure(error: quorate_client::Error) -> Failure {
+    let too_old = error.kind() == ErrorKind::Unsupported;
+    let failure = Failure::from(error).at("the target cluster");
+    if too_old {
+        return failure.advise(
+            "a restore needs format level 9; quorate status shows what the upgrade waits for",
+        );
+    }
+    failure
+}

@@ -1,0 +1,229 @@
+//! Carries out a plan. No log is finished, and so writable, before all of them are complete.
+
+use std::{collections::HashMap, time::Instant};
+
+use futures::StreamExt;
+use prost::Message;
+use quorate_client::{Effect, ErrorKind};
+use quorate_kit::{
+    exit::Failure,
+    output::{Output, progress::Progress},
+};
+use quorate_proto::{copy::v1 as copy, v1::StoredBatch};
+
+use super::{
+    CONTINUE, UNFINISHED,
+    archived::{self, Archived},
+    packer::Packer,
+    plan::{self, Log, Plan, Stage},
+    point::explained,
+    survivors::Supplier,
+    target::Target,
+};
+
+/// What one run has written.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Copied {
+    pub records: u64,
+    pub bytes: u64,
+    pub seconds: f64,
+}
+
+struct Writer<'a> {
+    packer: Packer<'a>,
+    /// By original name, the unfinished logs and the offsets up to which they are packed.
+    logs: HashMap<&'a str, (&'a Log, u64)>,
+    progress: Progress,
+    /// What earlier runs have written.
+    earlier_bytes: u64,
+    copied: Copied,
+}
+
+pub(super) async fn run(plan: &Plan, target: &Target, output: Output) -> Result<Copied, Failure> {
+    let start = Instant::now();
+    let (mut logs, mut earlier_bytes) = (HashMap::new(), 0);
+    for log in &plan.logs {
+        let (next_offset, bytes) = match log.stage {
+            Stage::New => (Some(log.offsets.start), 0),
+            Stage::Begun { next_offset, bytes } => (Some(next_offset), bytes),
+            Stage::Finished => (None, log.bytes),
+        };
+        logs.extend(next_offset.map(|next_offset| (log.info.name.as_str(), (log, next_offset))));
+        earlier_bytes += bytes;
+    }
+    let progress = Progress::bytes(output, Some(plan.bytes()));
+    progress.skipped(earlier_bytes);
+    let packer = Packer::new(&target.client, target.groups, plan.label);
+    let mut writer = Writer { packer, logs, progress, earlier_bytes, copied: Copied::default() };
+
+    writer.begin(plan).await?;
+    if let Some(archived) = &plan.archived {
+        writer.copy_archived(archived).await?;
+    }
+    for group in &plan.survivors.groups {
+        if let Some(supplier) = &group.supplier {
+            writer.copy_salvaged(group.number, supplier).await?;
+        }
+    }
+    writer.finish(plan).await?;
+    Ok(Copied { seconds: start.elapsed().as_secs_f64(), ..writer.copied })
+}
+
+impl Writer<'_> {
+    async fn begin(&mut self, plan: &Plan) -> Result<(), Failure> {
+        let label = plan.label.to_string();
+        for log in plan.logs.iter().filter(|log| log.stage == Stage::New) {
+            let begin = copy::BeginCopy {
+                label: label.clone(),
+                start_offset: log.offsets.start,
+                created_ms: log.info.created_ms,
+                read_level: log.info.read_level,
+                owner: log.owner.clone(),
+            };
+            let part =
+                self.packer.reserve(&log.name, begin.encoded_len()).await.map_err(refused)?;
+            part.begin = Some(begin);
+        }
+        self.packer.flush().await.map_err(refused)
+    }
+
+    async fn copy_archived(&mut self, archived: &Archived) -> Result<(), Failure> {
+        for (round, point) in &archived.points {
+            let spans = self.logs.values().filter_map(|(log, next_offset)| {
+                let offsets = log.spans.get(round)?;
+                let rest = offsets.start.max(*next_offset)..offsets.end;
+                (!rest.is_empty()).then(|| archived::span(log, rest))
+            });
+            let spans: Vec<_> = spans.collect();
+            if spans.is_empty() {
+                continue;
+            }
+            let mut blocks = archived.archive.batches(point, spans);
+            while let Some(block) = blocks.next().await {
+                let damaged = block.as_ref().is_err_and(|error| error.damage().is_some());
+                match explained(&archived.archive, block).await {
+                    Ok(block) => self.add(&block.log, block.batches).await?,
+                    Err(failure) if damaged => return Err(self.stop_at_damage(failure).await),
+                    Err(failure) => return Err(unfinished(failure)),
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Writes the records before the damage, which can then be read.
+    async fn stop_at_damage(&mut self, failure: Failure) -> Failure {
+        let advice = failure.advice.clone().unwrap_or_default();
+        let mut failure = failure.advise(format!(
+            "{advice}; {UNFINISHED}: delete them before you use other options, or repair the object \
+             and {CONTINUE}"
+        ));
+        if let Err(error) = self.packer.flush().await {
+            failure.what += &format!("; in addition, the target has failed: {}", error.message());
+        }
+        failure
+    }
+
+    async fn copy_salvaged(&mut self, group: u32, supplier: &Supplier) -> Result<(), Failure> {
+        let known =
+            supplier.known.iter().filter_map(|all| match self.logs.get(all.name.as_str()) {
+                Some(&(log, next_offset)) if log.salvaged && next_offset < log.offsets.end => {
+                    let some = copy::KnownLog { next_offset, fingerprint: 0, ..all.clone() };
+                    (next_offset > log.info.start_offset).then_some(some)
+                }
+                _ => Some(all.clone()),
+            });
+        let node = &supplier.node;
+        let mut export = node.batches(group, known.collect()).await.map_err(unfinished)?;
+        loop {
+            let response = export.next().await.map_err(|e| unfinished(node.failure(e)))?;
+            for change in response.changes {
+                self.add(&change.name, change.batches).await?;
+            }
+            match response.end {
+                None => {}
+                Some(end) if end == supplier.end => return Ok(()),
+                Some(_) => {
+                    let changed = format!("node {} has changed since the plan was made", node.id);
+                    return Err(plan::cannot_continue(Failure::refused(changed)));
+                }
+            }
+        }
+    }
+
+    /// Packs those of a log's batches that continue its copy.
+    async fn add(&mut self, original: &str, batches: Vec<StoredBatch>) -> Result<(), Failure> {
+        let Some((log, next_offset)) = self.logs.get_mut(original) else { return Ok(()) };
+        for batch in batches {
+            let end = batch.first_offset + u64::from(batch.count);
+            if batch.first_offset > *next_offset {
+                return Err(lacking(log, *next_offset));
+            }
+            if end > *next_offset {
+                self.copied.records += end - *next_offset;
+                self.copied.bytes += batch.batch.len() as u64;
+                *next_offset = end;
+                let part = self.packer.reserve(&log.name, batch.encoded_len()).await;
+                part.map_err(refused)?.batches.push(batch);
+            }
+        }
+        self.progress.at(self.earlier_bytes + self.copied.bytes, self.copied.records);
+        Ok(())
+    }
+
+    async fn finish(&mut self, plan: &Plan) -> Result<(), Failure> {
+        if let Some((log, next)) = self.logs.values().find(|(log, next)| *next != log.offsets.end) {
+            return Err(lacking(log, *next));
+        }
+        let logs = || plan.logs.iter().filter(|log| log.stage != Stage::Finished);
+        for log in logs() {
+            for cursor in &log.cursors {
+                let part = self.packer.reserve(&log.name, cursor.encoded_len()).await;
+                part.map_err(refused)?.cursors.push(cursor.clone());
+            }
+        }
+        self.packer.flush().await.map_err(refused)?;
+        for log in logs() {
+            let finish = copy::FinishCopy {
+                next_offset: log.offsets.end,
+                epoch_floor: log.epoch_floor.max(log.info.writer_epoch.unwrap_or(0)),
+                fenced: log.info.writer_epoch.is_some(),
+                next_claim: log.next_claim,
+                retention: log.info.retention.filter(|_| plan.resume_retention),
+            };
+            let part = self.packer.reserve(&log.name, finish.encoded_len()).await;
+            part.map_err(refused)?.finish = Some(finish);
+        }
+        self.packer.flush().await.map_err(refused)
+    }
+}
+
+/// The source doesn't continue where the copy ends, as when an older chain is deleted between two runs.
+fn lacking(log: &Log, offset: u64) -> Failure {
+    let name = &log.info.name;
+    plan::cannot_continue(Failure::refused(format!("the source lacks offset {offset} of {name}")))
+}
+
+/// The target has failed.
+fn refused(error: quorate_client::Error) -> Failure {
+    // Every request may be repeated, so an unknown effect needs no check.
+    let unknown = error.effect() == Effect::Unknown;
+    // Somebody has deleted or replaced one of the logs.
+    let permanent = matches!(
+        error.kind(),
+        ErrorKind::Invalid
+            | ErrorKind::LogExists
+            | ErrorKind::LogNotFound
+            | ErrorKind::LogRecreated
+    );
+    let failure = Failure::from(error).at("the target cluster");
+    if permanent {
+        return plan::cannot_continue(failure);
+    }
+    unfinished(Failure { advice: failure.advice.filter(|_| !unknown), ..failure })
+}
+
+fn unfinished(failure: Failure) -> Failure {
+    let first = failure.advice.as_ref().map(|advice| format!("{advice}; ")).unwrap_or_default();
+    failure.advise(format!("{first}{UNFINISHED}: {CONTINUE}"))
+}
