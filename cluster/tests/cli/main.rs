@@ -16,6 +16,7 @@ mod endings;
 mod examples;
 mod gateway;
 mod member;
+mod no_planted_faults;
 mod proxy;
 mod released;
 mod restore;

@@ -21,6 +21,8 @@ mod status;
 pub mod store_args;
 mod verify;
 
+#[cfg(feature = "planted")]
+pub use quorate_archive::planted::plant;
 use quorate_kit::{
     exit::{Exit, Failure},
     options::Global,
