@@ -177,7 +177,7 @@ impl Stage {
 fn promise(plan: &Plan, group: u32, loss: &Loss) -> Result<Promise> {
     if plan.groups.is_empty() {
         let round = plan.round()?;
-        return Ok(Promise::of_archive(round.requested_ms, round.completed_ms, Extent::Round));
+        return Ok(Promise::of_archive(round.complete_until_ms, round.completed_ms, Extent::Round));
     }
     let stated = plan.groups.iter().find(|stated| stated.group == group);
     let stated = stated.with_context(|| format!("the plan lacks group {group}"))?;

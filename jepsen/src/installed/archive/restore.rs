@@ -23,7 +23,7 @@ pub(super) struct Plan {
 #[derive(Clone, Copy, Debug, Deserialize)]
 pub(super) struct Round {
     pub round: u64,
-    pub requested_ms: u64,
+    pub complete_until_ms: u64,
     pub completed_ms: u64,
 }
 

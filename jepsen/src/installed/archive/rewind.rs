@@ -204,7 +204,7 @@ impl Stage {
         loop {
             let round = plan.round()?;
             let promise =
-                Promise::of_archive(round.requested_ms, round.completed_ms, Extent::Round);
+                Promise::of_archive(round.complete_until_ms, round.completed_ms, Extent::Round);
             check::logs(&self.load.ledger(), &plan.logs, |_| promise)
                 .with_context(|| format!("the plan of round {}", round.round))?;
             plans.insert(round.round, plan.logs);
@@ -254,7 +254,7 @@ impl Stage {
         let plan = Plan::of(restore).await?;
         let took = began.elapsed();
         let restored = plan.read_back(&target.client()?, prefix).await?;
-        let promise = Promise::of_archive(plan.round()?.requested_ms, at_ms, extent);
+        let promise = Promise::of_archive(plan.round()?.complete_until_ms, at_ms, extent);
         check::logs(&self.load.ledger(), &restored, |_| promise)?;
         plan.check_against(&restored)?;
         Ok(took)
