@@ -4,7 +4,7 @@
 use quorate_proto::copy::v1::KnownLog;
 
 use crate::{
-    Archive, Damage, Draft, Point, Result, codec,
+    Archive, Damage, Draft, Error, Point, Result, codec,
     format::{Gap, Heartbeat, Round},
     history::{Indexes, bad_round},
     layout, planted, task,
@@ -120,6 +120,12 @@ impl Writer {
             (false, ..) => {
                 self.archive.check_present().await?;
                 self.archive.check_live(chain, round).await?;
+                // Our own uploads make a deleted chain appear in listings again.
+                if !store.exists(&layout::begun(chain)).await?
+                    && store.highest(&layout::rounds(chain)).await? == 0
+                {
+                    return Err(Error::NoSuchRound { chain, round });
+                }
                 Err(bad_round(chain, round, Damage::MISSING).into())
             }
         }

@@ -34,7 +34,7 @@ fn folder(path: &std::path::Path) -> Store {
 
 #[test]
 fn bad_locations_and_options_are_refused_without_quoting_secrets() {
-    let local = "http://127.0.0.1:1";
+    let (local, file) = ("http://127.0.0.1:1", tempfile::NamedTempFile::new().unwrap());
     for (location, endpoint, expected) in [
         ("", local, "it is empty"),
         ("s3://", local, "a bucket's name"),
@@ -46,7 +46,7 @@ fn bad_locations_and_options_are_refused_without_quoting_secrets() {
         ("https://id:s3cr3t@127.0.0.1/bucket", local, "must begin with s3://"),
         ("s3://bucket", "http://id:s3cr3t@127.0.0.1:1", "no credentials"),
         ("s3://bucket", "127.0.0.1:1", "https://HOST:PORT"),
-        (concat!(env!("CARGO_MANIFEST_DIR"), "/Cargo.toml"), local, "is not a folder"),
+        (file.path().to_str().unwrap(), local, "is not a folder"),
     ] {
         let options = options(endpoint);
         let error = Store::with_variables(location, &options, &keys).unwrap_err();
