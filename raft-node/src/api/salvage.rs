@@ -46,8 +46,8 @@ pub(super) fn consistency(
     check_group(context, group)?;
     if requested.names_level && requested.level != ReadLevel::Eventual {
         return Err(ApiError::unsupported(format!(
-            "{SITUATION}, so it can't prove how old its answers are. Read at the level EVENTUAL: \
-             `quorate read` and `quorate log list` take --consistency eventual"
+            "{SITUATION}. It accepts no writes, and can't prove how old its answers are. Read at \
+             the level EVENTUAL: `quorate read` and `quorate log list` take --consistency eventual"
         )));
     }
     let last = context.replicas.get(group)?.group().watch_applied().borrow().index;

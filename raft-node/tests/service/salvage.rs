@@ -13,7 +13,7 @@ use quorate_client::{Client, copy};
 use quorate_local::{Process, program, ready, until};
 use quorate_proto::{
     admin::v1::{StatusRequest, admin_service_client::AdminServiceClient},
-    route::group_of,
+    route::{AUDIT_LOG, group_of},
     v1::{AppendRequest, DescribeCursorsRequest, Effect, ErrorKind, Level, TailRequest},
 };
 use quorate_raft_node::clock::{Clock, SystemClock};
@@ -91,7 +91,7 @@ impl Salvage {
         Ok(records.iter().map(|record| text(&record.record.value)).collect())
     }
 
-    /// Exports a group. Returns the number of its records too.
+    /// Exports a group. Returns the number of its records too, without those of the audit log.
     pub async fn export(&self, group: u32) -> quorate_client::Result<(copy::Opened, u32)> {
         let open = copy::Open { group, patterns: vec!["*".to_owned()], log_index: 0 };
         let mut export = self.client().export(open, Vec::new()).await?;
@@ -99,7 +99,8 @@ impl Salvage {
         let mut records = 0;
         loop {
             let response = export.next().await?;
-            let batches = response.changes.iter().flat_map(|change| &change.batches);
+            let changes = response.changes.iter().filter(|change| change.name != AUDIT_LOG);
+            let batches = changes.flat_map(|change| &change.batches);
             records += batches.map(|batch| batch.count).sum::<u32>();
             if response.end.is_some() {
                 return Ok((export.opened().clone(), records));
