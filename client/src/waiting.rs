@@ -109,7 +109,8 @@ pub(crate) fn says_no_leader(error: &Error) -> bool {
     error.is_from_node()
         && match error.kind() {
             ErrorKind::NotLeader => error.leader().is_none(),
-            ErrorKind::Unavailable => true,
+            // A node that can't read the archive is otherwise healthy.
+            ErrorKind::Unavailable => !error.message().contains(" the archive, "),
             _ => false,
         }
 }

@@ -1,4 +1,6 @@
 //! Failures of reads from the archive. None of them is `TRIMMED`, because readers may skip what is trimmed.
+//!
+//! The SDK and the command line tell them from failures of the cluster by the words " the archive, ".
 
 use std::{fmt::Display, time::Duration};
 
