@@ -6,6 +6,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use quorate_archive::{Archive, Store, StoreOptions};
 use quorate_client::{Client, Endpoint, Error, ErrorKind, Reader, TailEvent};
 use quorate_local::metrics::Metrics;
 use tokio::runtime::Runtime;
@@ -53,6 +54,11 @@ impl Archived {
 
     fn set_url(&mut self, node: usize) {
         self.cluster.restart_with(node, &format!("[archive]\nurl = {:?}\n", self.folder));
+        // Until it has applied its Raft log again, the node does not know the token.
+        let scheme = if self.cluster.path("certs").exists() { "https" } else { "http" };
+        let node = Endpoint::new(&format!("{scheme}://{}", self.cluster.address(node))).unwrap();
+        let read = || self.wait(self.client.read("l").at(&node).open());
+        self.cluster.wait("the node serves reads", |_| read().is_ok());
     }
 
     /// Appends records of at least `bytes`.
@@ -276,11 +282,11 @@ fn a_failing_archive_is_never_reported_as_trimmed() {
     assert_eq!(log.run("read l"), lines(5..15));
     refused(&log, ErrorKind::Unavailable, &log.folder);
 
-    let manifest = fs::read_to_string(away.join("archive.json")).unwrap();
-    fs::write(away.join("archive.json"), manifest.replace("4c5d9f0e", "00000000")).unwrap();
+    let store = Store::new(&log.folder, &StoreOptions::default()).unwrap();
+    log.wait(Archive::open_or_create(store, &[7; 16], 1, &["*".to_owned()])).unwrap();
+    refused(&log, ErrorKind::Unavailable, "another cluster");
+    fs::remove_dir_all(&folder).unwrap();
     fs::rename(&away, &folder).unwrap();
-    refused(&log, ErrorKind::Unavailable, "00000000");
-    fs::write(folder.join("archive.json"), manifest).unwrap();
 
     let is_data = |file: &PathBuf| file.parent().is_some_and(|parent| parent.ends_with("data"));
     let data = files(&folder).into_iter().find(is_data).expect("a data object");

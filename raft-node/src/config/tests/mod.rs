@@ -224,7 +224,7 @@ fn an_archive_is_a_folder_or_a_bucket_and_its_urls_hold_no_secret() {
     for good in ["backup", "/mnt/a@b", "file:///mnt/backup", "s3://backups", "s3://backups/a/b/"] {
         assert_eq!(set("url", good).unwrap().config.archive.url.as_deref(), Some(good));
     }
-    for bad in ["", "s3://", "s3:/backups", "s3://a b", "s3://a//b", "gs://a", "file://backup"] {
+    for bad in ["", "s3://", "s3:/backups", "s3://a b", "s3://a/b//c", "gs://a", "file://backup"] {
         let problem = set("url", bad).unwrap_err();
         assert!(problem.contains("archive.url: invalid location"), "{bad}: {problem}");
     }
