@@ -170,22 +170,27 @@ impl Store {
 
     /// Races creations of one object. A store that checks first and writes later lets several win.
     pub(crate) async fn check_atomic_creation(&self) -> Result<()> {
-        const RACES: usize = 3;
-        const RACERS: u8 = 8;
+        // SeaweedFS makes each racer after the first wait for about two seconds. So the races are small, and
+        // run at the same time.
+        const RACES: usize = 8;
+        const RACERS: u8 = 2;
         if self.single_writer {
             return Ok(());
         }
-        let mut most = 0;
-        for _ in 0..RACES {
+        let race = |_| async move {
             let name = format!("{}/race-{:016x}", layout::MARKS, rand::random::<u64>());
             let racers: Vec<_> = (0..RACERS).map(|i| self.create(&name, vec![i].into())).collect();
             let results: Result<Vec<bool>> = join_all(racers).await.into_iter().collect();
-            most = most.max(results?.into_iter().filter(|&won| won).count());
+            let winners = results?.into_iter().filter(|&won| won).count();
             // An archiver that deletes no chains may lack the permission.
             if let Err(error) = self.delete(&name).await {
                 tracing::warn!(%error, object = %name, "a test object stays in the archive");
             }
-        }
+            Ok::<_, Error>(winners)
+        };
+        let races: Vec<_> = (0..RACES).map(race).collect();
+        let winners: Result<Vec<usize>> = join_all(races).await.into_iter().collect();
+        let most = winners?.into_iter().max().unwrap_or(0);
         // A single race may seem to have no winner, if the winner's answer was lost.
         if most != 1 {
             let detail = format!("{most} of {RACERS} simultaneous creations succeeded");
