@@ -1,7 +1,8 @@
 //! This version opens the data of each released one and works with it. `tests/stored` has an archive for
-//! each release, with three stopped nodes and the answers that they must give.
+//! each release, with three stopped nodes and the answers that they must give. Those named `archive-*` have what
+//! `quorate archive run` wrote instead.
 
-use std::{fs, path::Path};
+use std::{fs, path::Path, process::Command};
 
 use quorate_local::{Process, program};
 use serde_json::Value;
@@ -85,6 +86,31 @@ fn data_of_earlier_releases_can_be_salvaged() {
             assert!(read.stdout == records, "{log} of {release}: {}", text(&read.stderr));
         }
     }
+}
+
+/// It has two groups, an index with rounds after it, a deleted log, an accepted gap, cursors and a principal.
+#[test]
+fn an_archive_of_release_0_8_is_restored() {
+    let cluster = Cluster::of(1);
+    let packed = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/stored/archive-0.8.0.tar.gz");
+    let unpacked = Command::new("tar").args(["xzf", packed, "-C"]).arg(cluster.path("")).status();
+    assert!(unpacked.expect("tar runs").success());
+    let (archive, expected) = (cluster.path("archive"), cluster.path("expected"));
+    let archive = archive.to_str().expect("UTF-8");
+    cluster.ok(&["archive", "verify", archive]);
+    let status = cluster.json(&["archive", "status", archive, "--alarm-after", "36500d"]);
+    assert_eq!(status["gaps"][0]["accepted"], true, "{status}");
+
+    let printed = cluster.ok(&["restore", "--from", archive, "--yes"]);
+    assert!(printed.contains("quorate access add billing"), "{printed}");
+    for log in logs(&expected) {
+        let records = fs::read(expected.join(format!("{log}.records.json"))).expect("readable");
+        assert!(cluster.ok_bytes(&["read", &log, "--output", "json"]) == records, "{log} differs");
+    }
+    let then = document(&expected.join("cursors.json"));
+    let now = cluster.json(&["cursor", "list", "jobs"]);
+    assert!(includes(&now, &then), "{now} lacks something of {then}");
+    cluster.fails(&["log", "describe", "deleted"], 1);
 }
 
 /// The shared one got record 1 back, and has finished those around it: `open` is what it has to do next.
