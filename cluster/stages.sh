@@ -184,7 +184,8 @@ stage_long_installed() {
 
 stage_long_archive() {
   build_tests
-  fault_suite archive --passes 5 --restores 50
+  # Enough rounds for the archive to get an index.
+  fault_suite archive --passes 15 --restores 50
   # With the archiver's default interval, these measure the recovery points in docs/backup.md.
   fault_suite archive --scenarios all-disks,follower,lagging-follower,leader --every-ms 5000
   with_progress workspace build --features quorate-raft-node/planted,quorate-cluster/planted \

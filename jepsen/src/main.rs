@@ -66,7 +66,7 @@ enum Command {
     Installed(Installed),
     /// Archive an installed cluster under faults, restore it, and recover from lost disks.
     #[command(
-        after_help = "Examples:\n  jepsen/run.sh archive --scenarios rewind --passes 5 --restores 50\n  \
+        after_help = "Examples:\n  jepsen/run.sh archive --scenarios rewind --passes 15 --restores 50\n  \
                             jepsen/run.sh archive --scenarios all-disks,follower --every-ms 5000\n  \
                             jepsen/run.sh archive --mutants"
     )]

@@ -72,7 +72,10 @@ impl Seaweed {
         }
         let mut this = Self { process: Process::new(dir.join("weed.log")), ports, dir };
         this.process.start(command)?;
-        until("creating the bucket", EVENTUALLY, async || this.request("PUT", "").await).await?;
+        until("creating the bucket", EVENTUALLY, async || this.request("", &["-XPUT"]).await)
+            .await?;
+        let write = async || this.request("/ready", &["-XPUT", "--data", "x"]).await;
+        until("the server takes objects", EVENTUALLY, write).await?;
         this.check_sockets().await?;
         Ok(this)
     }
@@ -89,7 +92,7 @@ impl Seaweed {
     /// The names and entity tags of the first thousand objects with this prefix.
     pub(super) async fn list(&self, prefix: &str) -> Result<Vec<(String, String)>> {
         let query = format!("?list-type=2&prefix={}", prefix.replace('/', "%2F"));
-        let listing = self.request("GET", &query).await?;
+        let listing = self.request(&query, &[]).await?;
         let text = |object: &str, tag: &str| {
             let (_, rest) = object.split_once(&format!("<{tag}>"))?;
             Some(rest.split_once('<')?.0.to_owned())
@@ -98,13 +101,13 @@ impl Seaweed {
         Ok(objects.filter_map(|object| text(object, "Key").zip(text(object, "ETag"))).collect())
     }
 
-    async fn request(&self, method: &str, query: &str) -> Result<String> {
+    async fn request(&self, rest: &str, options: &[&str]) -> Result<String> {
         let mut curl = Command::new("curl");
         curl.args(["--fail", "--silent", "--show-error", "--noproxy", "*", "--max-time", "10"]);
-        curl.args(["--request", method, "--aws-sigv4", "aws:amz:us-east-1:s3"]);
+        curl.args(["--aws-sigv4", "aws:amz:us-east-1:s3"]).args(options);
         curl.args(["--header", "x-amz-content-sha256: UNSIGNED-PAYLOAD"]);
         curl.arg("--user").arg(format!("{ADMINISTRATOR}:{ADMINISTRATOR}-{SECRET}"));
-        curl.arg(format!("http://{}/{BUCKET}{query}", self.address()));
+        curl.arg(format!("http://{}/{BUCKET}{rest}", self.address()));
         commands::run(curl).await
     }
 

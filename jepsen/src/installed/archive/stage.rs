@@ -121,7 +121,7 @@ impl Stage {
         Ok(command)
     }
 
-    /// Starts one more archiver, and waits for its first round.
+    /// Starts one more archiver, and waits for its first round. Next to another one, it may lose every round.
     pub(super) async fn start_archiver(&mut self) -> Result<()> {
         let number = self.archivers.len();
         self.site.note(format!("start archiver {number}"));
@@ -132,7 +132,8 @@ impl Stage {
         self.archivers.push(archiver);
         let has_round = async || {
             let archiver = &self.archivers[number];
-            ensure!(!claims_of(archiver)?.is_empty(), "{}", archiver.last_lines(5));
+            let has_lost = archiver.output()?.contains("another archiver writes");
+            ensure!(has_lost || !claims_of(archiver)?.is_empty(), "{}", archiver.last_lines(5));
             Ok(())
         };
         until("an archiver's first round", EVENTUALLY, has_round).await
