@@ -176,14 +176,14 @@ impl Stage {
                     return Err(Finding { name: FORKED, what }.into());
                 }
             }
-            let mut stored = BTreeSet::new();
-            for claim in self.claims()? {
-                ensure!(claim.chain == 1, "an archiver has begun chain {}", claim.chain);
-                if claim.stored && !stored.insert(claim.round) {
+            let (claims, mut stored) = (self.claims()?, BTreeSet::new());
+            for claim in &claims {
+                if claim.stored && !stored.insert((claim.chain, claim.round)) {
                     let what = format!("round {} was stored twice", claim.round);
                     return Err(Finding { name: FORKED, what }.into());
                 }
             }
+            ensure!(claims.iter().all(|claim| claim.chain == 1), "an archiver has begun a chain");
             ensure!(!self.rounds.is_empty(), "the objects of the rounds are not found");
             for archiver in &self.archivers {
                 let last = || archiver.last_lines(5);
