@@ -175,7 +175,14 @@ mod tests {
             let from = line.find("quorate ").expect("filtered above");
             let command =
                 line[from..].split([';', '|', '>', '<', '&', '#']).next().unwrap_or_default();
-            let words = command.split_whitespace().map(|w| w.trim_matches(['\'', ')']));
+            let (has_pairs, mut is_quoted) =
+                (command.matches('\'').count().is_multiple_of(2), false);
+            let ends_word = |c: char| {
+                is_quoted ^= has_pairs && c == '\'';
+                c.is_whitespace() && !is_quoted
+            };
+            let words = command.split(ends_word).filter(|w| !w.is_empty());
+            let words = words.map(|w| w.trim_matches(['\'', ')']));
             if let Err(e) = Cli::try_parse_from(words) {
                 panic!("{line:?} does not parse: {e}");
             }
