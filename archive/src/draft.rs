@@ -14,6 +14,9 @@ use crate::{
     packer::Packer,
 };
 
+/// See `LogCopy.incarnation` in `copy.proto`.
+const FIRST_RESTORED_INCARNATION: u64 = 1 << 52;
+
 /// The next round of a [`Writer`]. Dropping it abandons the round.
 ///
 /// Unless the round ends as committed or idle, its `Export` streams are ahead of the chain, and the
@@ -199,8 +202,9 @@ impl<'a> Draft<'a> {
 
         let deleted_logs = self.deleted.into_iter().collect();
         let mut round = Round { deleted_logs, principals: self.principals, ..Round::default() };
+        let before = if last.round == 0 { self.writer.predecessor().await? } else { None };
         for (name, log) in self.logs {
-            add_log(&mut round, point, name, log);
+            add_log(&mut round, point, before.as_ref(), name, log);
         }
         let same_floor = |(a, b): (&CutEnd, &CutEnd)| a.epoch_floor == b.epoch_floor;
         if last.round > 0
@@ -228,16 +232,26 @@ impl<'a> Draft<'a> {
     }
 }
 
-/// Adds a log to the round, with the gap before its new records, unless it is unchanged.
-fn add_log(round: &mut Round, point: &Point, name: String, log: Changed) {
+/// Adds a log to the round, with the gap before its new records, unless it is unchanged. `before` is
+/// the end of the previous chain, if this round begins a new one.
+fn add_log(round: &mut Round, point: &Point, before: Option<&Point>, name: String, log: Changed) {
     let Changed { incarnation, mut delta, next_offset, blocks } = log;
     let known = point.incarnation(&name, incarnation);
-    let archived = known.map_or(0, |known| known.info.next_offset);
     let resumes = blocks.first().map_or(next_offset, |block| block.first_offset);
-    if point.header().round == 0 {
-        // What was trimmed before the chain began was never meant to be in it.
-        delta.first_offset = resumes;
-    } else if resumes > archived {
+    let archived = match known.or_else(|| before?.incarnation(&name, incarnation)) {
+        Some(known) => known.info.next_offset,
+        // What was trimmed before the archive began was never meant to be in it.
+        None if point.header().round == 0 && before.is_none() => resumes,
+        // A restored log never had records below its first start.
+        None if incarnation >= FIRST_RESTORED_INCARNATION => {
+            delta.state.as_ref().map_or(0, |state| state.trimmed_on_request)
+        }
+        None => 0,
+    };
+    if known.is_none() {
+        delta.first_offset = archived.min(resumes);
+    }
+    if resumes > archived {
         round.gaps.push(Gap {
             log: name.clone(),
             incarnation,

@@ -108,6 +108,24 @@ impl Writer {
         Ok(())
     }
 
+    /// The end of the previous chain, if it can be read. Damage there has an alarm of its own.
+    pub(crate) async fn predecessor(&self) -> Result<Option<Point>> {
+        let numbers = self.archive.chain_numbers().await?;
+        let Some(chain) = numbers.into_iter().filter(|n| *n < self.chain()).max() else {
+            return Ok(None);
+        };
+        let loaded = async {
+            match self.archive.last_round(chain).await? {
+                0 => Ok(None),
+                last => self.archive.point(chain, last).await.map(Some),
+            }
+        };
+        match loaded.await {
+            Err(Error::Damaged(_) | Error::NoSuchRound { .. }) => Ok(None),
+            loaded => loaded,
+        }
+    }
+
     /// Whether our last round is the chain's. Without this check, a writer that was paused could
     /// fill the place of a missing round, or continue a deleted chain.
     async fn is_at_end(&self) -> Result<bool> {

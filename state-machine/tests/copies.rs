@@ -318,6 +318,36 @@ fn a_dead_archiver_does_not_fill_a_log_that_refuses_appends() {
     group.set_cursor("_archive.1", 0, Some(1000));
     group.set_cursor("worker", 10, None);
     assert_eq!(group.retain(), 4, "it holds half of the limit");
+    let (max_records, on_full) = (Some(2), OnFull::RefuseAppends);
+    let retention =
+        Retention { max_records, on_full, trim_acknowledged: true, ..Default::default() };
+    group.ok(SetRetention { name: name(), retention: Some(retention), incarnation: None });
+    assert_eq!(group.retain(), 10, "the newest batch alone is more than half");
+    group.ok(append(None, None));
+}
+
+#[test]
+fn the_largest_numbers_are_copied_without_an_overflow() {
+    let mut group = Group::new();
+    let most = CursorCopy {
+        next_claim: u64::MAX,
+        missed_records: u64::MAX,
+        ..queue().cursors[0].1.copy()
+    };
+    let cursors = ["x", "y"].map(|name| (id(name).name, Cursor::from_copy(most.clone()).unwrap()));
+    let (epoch_floor, next_claim) = (WriterEpoch(u64::MAX), u64::MAX);
+    let finish =
+        finish(4, true).finish.map(|finish| FinishCopy { epoch_floor, next_claim, ..finish });
+    group.ok(one(LogCopy {
+        batches: batches(&[0, 2]).batches,
+        cursors: cursors.into(),
+        finish,
+        ..begin(0)
+    }));
+    group.ok(claim("x"));
+    let fence = group.ok(Fence { name: name(), min_epoch: None, incarnation: None });
+    assert!(matches!(fence, Accepted::Fenced(_, epoch) if epoch.0 < 1 << 63));
+    assert_eq!(group.state.reader().unwrap().cursor_lag(9).unwrap().missed_records, u64::MAX);
 }
 
 #[test]

@@ -209,3 +209,21 @@ async fn lookups_span_chains_until_the_older_is_deleted() {
     assert_eq!(archive.point_at(end_of_old).await, Ok(None));
     assert_eq!(cluster.round(&mut old).await, Err(Error::NoSuchRound { chain: 1, round: 6 }));
 }
+
+#[tokio::test]
+async fn records_lost_between_two_chains_are_a_gap_and_a_restored_start_is_none() {
+    let (_, archive, mut writer) = in_memory().await;
+    let mut cluster = Cluster::default();
+    cluster.commit_rounds(&mut writer, 2).await;
+    for name in ["a", "a", "restored", "restored"] {
+        cluster.append(name, 2, "x");
+    }
+    cluster.logs.get_mut("restored").unwrap().info.incarnation = 1 << 52;
+    cluster.trim("restored", 2, true);
+    cluster.trim("a", 6, false);
+    cluster.trim("b", 4, false);
+    let mut writer = new_chain(&archive, 1).await;
+    let gaps = cluster.commit(&mut writer).await.gaps.into_iter();
+    assert!(gaps.map(|gap| (gap.log, gap.from_offset..gap.to_offset)).eq([("a".to_owned(), 4..6)]));
+    assert_eq!(verify(&archive, 2).await, []);
+}

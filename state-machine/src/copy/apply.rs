@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 
-use super::LEAP;
+use super::leap;
 use crate::{
     access::PrincipalName,
     append,
@@ -100,6 +100,8 @@ fn check<'a, V: View, T>(
         (None, Some(begin)) => LogMeta {
             start_offset: begin.start,
             next_offset: begin.start,
+            // This incarnation never had earlier records, so no archive lacks them.
+            trimmed_on_request: begin.start,
             read_level: begin.read_level,
             owner: owner.or(begin.owner.as_ref()).cloned(),
             copying: Some(begin.label.clone()),
@@ -193,7 +195,7 @@ fn open<V: View>(
     finish: &FinishCopy,
 ) -> Result<(), ViewError> {
     assert_eq!(log.next_offset, finish.next, "a finished copy is complete");
-    let floor = session.group.epoch_floor.max(finish.epoch_floor.0 + LEAP);
+    let floor = session.group.epoch_floor.max(leap(finish.epoch_floor.0));
     session.group.epoch_floor = floor;
     log.writer_epoch = finish.fenced.then_some(WriterEpoch(floor.saturating_add(1)));
     log.copying = None;

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use super::{INCARNATIONS, MAX_NUMBER};
+use super::INCARNATIONS;
 use crate::{
     access::{Action, Permission, PrincipalName},
     apply::{Applied, Context, Session},
@@ -60,10 +60,10 @@ pub struct BeginCopy {
 pub struct FinishCopy {
     /// Where the log must end.
     pub next: Offset,
-    /// The highest epoch that the original's name is known to have had; at most [`MAX_NUMBER`].
+    /// The highest epoch that the original's name is known to have had.
     pub epoch_floor: WriterEpoch,
     pub fenced: bool,
-    /// Above all claims that the original is known to have granted; at most [`MAX_NUMBER`].
+    /// Above all claims that the original is known to have granted.
     pub next_claim: u64,
     pub retention: Option<Retention>,
 }
@@ -166,9 +166,6 @@ impl FinishCopy {
 
     fn decode(input: &mut Input<'_>) -> Result<Self, Malformed> {
         let (next, epoch_floor, next_claim) = (input.varint()?, input.varint()?, input.varint()?);
-        if epoch_floor.max(next_claim) > MAX_NUMBER {
-            return Err(Malformed("a writer epoch or a claim number above 2^63"));
-        }
         let fenced = input.flag()?;
         let retention = input.flag()?.then(|| {
             let trim_acknowledged = input.flag()?;

@@ -15,5 +15,8 @@ pub const INCARNATIONS: Range<u64> = 1 << 52..1 << 53;
 /// but not this many.
 pub const LEAP: u64 = 1 << 32;
 
-/// The highest writer epoch or claim number of an original. It leaves enough of them to the copy.
-pub const MAX_NUMBER: u64 = 1 << 63;
+/// The copy's writer epoch or claim number for one of the original. Its caller can raise them no further than a fence
+/// can, and no number is refused: one tenant's logs must not keep those of others from being restored.
+pub(crate) fn leap(number: u64) -> u64 {
+    number.min(crate::limits::MAX_MIN_EPOCH) + LEAP
+}

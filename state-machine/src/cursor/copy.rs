@@ -9,7 +9,7 @@ use crate::{
     apply::Session,
     codec::Malformed,
     command::LogCopy,
-    copy::{LEAP, MAX_NUMBER},
+    copy::leap,
     keys::{self, CURSOR, HOLD},
     limits::{MAX_CURSOR_PIECES, MAX_CURSOR_STATE_BYTES, MAX_CURSORS_PER_LOG, MAX_HOLDING_CURSORS},
     outcome::Refused,
@@ -68,8 +68,8 @@ impl Cursor {
     /// # Errors
     /// [`Malformed`] if no cursor can be like this.
     pub fn from_copy(copy: CursorCopy) -> Result<Self, Malformed> {
-        if copy.state.len() > MAX_CURSOR_STATE_BYTES || copy.next_claim > MAX_NUMBER {
-            return Err(Malformed("a cursor whose state or claim number is too large"));
+        if copy.state.len() > MAX_CURSOR_STATE_BYTES {
+            return Err(Malformed("a cursor whose state is too large"));
         }
         let mut this = Self {
             deliveries: copy.deliveries,
@@ -106,7 +106,7 @@ fn summary<V: View>(session: &Session<'_, V>, copy: &LogCopy) -> Result<Summary,
         summary.holding =
             (summary.holding + u64::from(cursor.hold.is_some())).saturating_sub(held.into());
     }
-    let next_claim = copy.finish.as_ref().map_or(0, |finish| finish.next_claim + LEAP);
+    let next_claim = copy.finish.as_ref().map_or(0, |finish| leap(finish.next_claim));
     Ok(Summary { first_claim: summary.first_claim.max(next_claim), ..summary })
 }
 
@@ -143,7 +143,7 @@ pub(crate) fn store<V: View>(
     session.set_row(keys::cursor(CURSOR, of, ""), Some(summary.encode().into()));
     for (name, cursor) in &copy.cursors {
         assert!(cursor.claims.is_empty(), "a copied cursor has no claims");
-        let cursor = Cursor { next_claim: cursor.next_claim + LEAP, ..cursor.clone() };
+        let cursor = Cursor { next_claim: leap(cursor.next_claim), ..cursor.clone() };
         let kept = cursor.hold.is_some().then(Bytes::new);
         session.set_row(keys::cursor(HOLD, of, name.as_str()), kept);
         apply::store(session, of, name.as_str(), Some(&cursor));

@@ -97,14 +97,23 @@ pub(crate) fn held<V: View>(
         let Hold { bytes: max_bytes, age_ms: max_age_ms } = cursor.hold;
         let mut limits = Retention { max_bytes, max_age_ms, ..Retention::default() };
         // A slow archiver must not make the log refuse appends.
-        if let Some(own) = log.retained.map(|retained| retained.retention)
-            && own.on_full == OnFull::RefuseAppends
-            && is_archiver(session, name)
-        {
+        let own = log.retained.map(|retained| retained.retention);
+        let own =
+            own.filter(|own| own.on_full == OnFull::RefuseAppends && is_archiver(session, name));
+        if let Some(own) = own {
             limits.max_bytes = own.max_bytes.map(|max| max / 2).into_iter().chain(max_bytes).min();
             limits.max_records = own.max_records.map(|max| max / 2);
         }
         let allowed = limits.first_kept(log, (now, &session.group.gains), &batch)?;
+        // Limits always spare the newest batch, which alone may exceed them.
+        if own.is_some() && allowed < log.next_offset {
+            let bytes = log.total_bytes.saturating_sub(batch(allowed)?.bytes_before);
+            if limits.max_bytes.is_some_and(|max| bytes > max)
+                || limits.max_records.is_some_and(|max| log.next_offset.0 - allowed.0 > max)
+            {
+                continue;
+            }
+        }
         let keeps = allowed.max(cursor.position);
         kept = Some(kept.map_or(keeps, |kept| kept.min(keeps)));
     }

@@ -46,7 +46,7 @@ impl<V: View> Reader<V> {
             lag.records = lag.records.max(found.records);
             lag.bytes = lag.bytes.max(found.bytes);
             lag.oldest = lag.oldest.into_iter().chain(found.oldest).min();
-            lag.missed_records += found.missed;
+            lag.missed_records = lag.missed_records.saturating_add(found.missed);
         })?;
         Ok(lag)
     }

@@ -96,7 +96,11 @@ impl Archived {
     }
 
     /// The logs that `args` select, by name.
-    pub async fn logs(&mut self, args: &RestoreArgs) -> Result<BTreeMap<String, Log>, Failure> {
+    pub async fn logs(
+        &mut self,
+        args: &RestoreArgs,
+        notes: &mut Vec<String>,
+    ) -> Result<BTreeMap<String, Log>, Failure> {
         let point = self.point();
         let selected = point.logs().filter(|log| args.selects(&log.info.name));
         let mut logs: BTreeMap<String, Log> =
@@ -122,6 +126,19 @@ impl Archived {
         }
         if let Some(until_ms) = self.exact_ms {
             self.add_batches(&next, until_ms, args, &mut logs).await?;
+            let cut_short = logs.values().filter(|log| {
+                let later = next.log(&log.info.name);
+                let later = later.filter(|later| later.info.incarnation == log.info.incarnation);
+                later.is_none_or(|later| later.contiguous_from > log.offsets.end)
+            });
+            let cut_short: Vec<&String> = cut_short.map(|log| &log.info.name).collect();
+            if !cut_short.is_empty() {
+                notes.push(format!(
+                    "--exact adds nothing to {}: the log was deleted, or its next records were trimmed, \
+                     before they were archived. Atomic appends after the round may be restored in part",
+                    names::some_of(&cut_short)
+                ));
+            }
             self.points.insert(round_of(&next), next);
         }
         Ok(logs)

@@ -112,7 +112,7 @@ impl Plan {
         let mut archived = None;
         if let Some(archive) = archive {
             let mut opened = Archived::open(archive, args, earlier.as_ref(), &mut notes).await?;
-            logs = opened.logs(args).await?;
+            logs = opened.logs(args, &mut notes).await?;
             archived = Some(opened);
         }
         let survivors =

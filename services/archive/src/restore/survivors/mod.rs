@@ -61,7 +61,7 @@ impl Survivors {
         let partial =
             archived.is_some_and(|a| !a.archive.manifest().patterns.iter().any(|p| p == "*"));
         let (mut groups, mut salvaged, mut lost) = (Vec::new(), Vec::new(), Vec::new());
-        let mut majority = true;
+        let (mut majority, mut doubtful) = (true, Vec::new());
         for number in 0..first.groups {
             let archive = archived.and_then(|archived| position(archived, number));
             let (offers, mut views) = offers(&nodes, number, archive, notes).await?;
@@ -77,6 +77,9 @@ impl Survivors {
                 let proofs = offers.iter().map(|offer| offer.committed_index);
                 let archive = archive.filter(|_| others.is_none()).map(|a| a.log_index);
                 let confirmed = proofs.chain(archive).any(|index| index >= end.log_index);
+                if !confirmed {
+                    doubtful.push(number.to_string());
+                }
                 for (name, log) in logs {
                     if others.is_none() || !covered(&name) {
                         let unconfirmed_from = log.unconfirmed_from.filter(|_| !confirmed);
@@ -108,6 +111,13 @@ impl Survivors {
                  so an atomic append to both kinds may be restored in part"
                     .to_owned(),
             );
+        }
+        if !doubtful.is_empty() {
+            notes.push(format!(
+                "the last entries of group {} may never have been committed. If one of them trims or \
+                 deletes a log, those records are missing here; an archive alone still restores them",
+                names::some_of(&doubtful)
+            ));
         }
         let replaced = groups.iter().filter(|group| group.source.node.is_some());
         let replaced: Vec<u32> = replaced.map(|group| group.number).collect();
