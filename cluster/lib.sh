@@ -151,7 +151,7 @@ node_pid() {
   # the configuration below is this cluster's.
   exe=$(readlink "/proc/$pid/exe" 2>/dev/null) || return 1
   [[ ${exe% (deleted)} == */quorate-node ]] || return 1
-  tr '\0' '\n' <"/proc/$pid/cmdline" 2>/dev/null | grep -qxF -- "$(node_config "$1")" || return 1
+  tr '\0' '\n' 2>/dev/null <"/proc/$pid/cmdline" | grep -qxF -- "$(node_config "$1")" || return 1
   echo "$pid"
 }
 

@@ -7,6 +7,7 @@
 use std::{
     fs::{self, OpenOptions},
     io,
+    os::unix::fs::MetadataExt as _,
     path::{Path, PathBuf},
     sync::{
         Arc,
@@ -98,6 +99,12 @@ pub(crate) fn remove(path: &Path) -> io::Result<()> {
     }
 }
 
+/// In a copy of the data directory that was made with holes, the file has its length but holds no space.
+fn remove_if_sparse(path: &Path) -> io::Result<()> {
+    let is_sparse = fs::metadata(path).is_ok_and(|file| file.blocks() * 512 < file.len() / 2);
+    if is_sparse { remove(path) } else { Ok(()) }
+}
+
 impl Reserve {
     /// Whether appends have to be refused here.
     #[must_use]
@@ -138,6 +145,10 @@ impl Reserve {
                 tracing::warn!(%error, "can't remove the reserve file, although disk.reserve_mb is 0");
             }
             return;
+        }
+        let at = path.clone();
+        if let Err(error) = runtime::blocking(move || remove_if_sparse(&at)).await {
+            tracing::warn!(%error, "can't replace the reserve file, which holds no space");
         }
         let mut can_allocate = true;
         loop {
@@ -273,6 +284,26 @@ mod tests {
         assert!(!waiting.is_finished());
         reserve.set(Space::Low);
         waiting.await.unwrap();
+    }
+
+    #[tokio::test]
+    async fn a_reserve_that_was_copied_as_a_hole_is_replaced() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join(FILE);
+        let hole = fs::File::create(&path).unwrap();
+        hole.set_len(1 << 20).unwrap();
+        let reserve = Arc::new(Reserve::default());
+        let checked = async {
+            while reserve.free_bytes() == u64::MAX {
+                runtime::sleep(Duration::from_millis(5)).await;
+            }
+        };
+        let keep = reserve.clone().keep(dir.path().to_owned(), 1 << 20);
+        tokio::select! {
+            () = checked => {}
+            _ = runtime::timeout(Duration::from_secs(30), keep) => panic!("the disk is not checked"),
+        }
+        assert_eq!(hole.metadata().unwrap().nlink(), 0);
     }
 
     #[test]
