@@ -215,7 +215,7 @@ async fn set_archive_reads(
 ) -> Result<(), Failure> {
     let log = client.set_archive_reads(name, enabled, None).await?;
     output.answer(&LogView::of(&log), || match log.archive_reads {
-        true => format!("expired records of {name} are now read from the archive\n"),
+        true => format!("reads below the start of {name} now go to the archive\n"),
         false => format!("expired records of {name} are not read from the archive\n"),
     })
 }

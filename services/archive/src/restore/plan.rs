@@ -152,6 +152,13 @@ impl Plan {
             if args.selects("*") || !archived.archive.manifest().is_of(&target.cluster_id) {
                 principals = archived.point().principals().to_vec();
             }
+            if !principals.is_empty() && !args.survivors.is_empty() {
+                notes.push(
+                    "the principals are those of the archive: survivors don't supply later grants and \
+                     revocations, so check the rules before you add them"
+                        .into(),
+                );
+            }
         } else {
             notes.push("survivors don't supply principals; add them with quorate access".into());
         }
