@@ -133,7 +133,18 @@ impl Modules {
                     }
                 }
                 Item::Mod(item) if is_public(&item.vis) => {
-                    panic!("list the items of the public module {} with `pub use`", item.ident)
+                    let inner = join(module, &item.ident.to_string());
+                    for (name, item) in self.exports(&inner) {
+                        let path = join(&inner, &name);
+                        match item {
+                            Exported::Foreign(_) => exports.push((path, item)),
+                            // One line says where it is, and the usual ones what it is.
+                            Exported::Own(_) => {
+                                exports.push((path, Exported::Foreign(name.clone())));
+                                exports.push((name, item));
+                            }
+                        }
+                    }
                 }
                 _ => exports.extend(
                     public_name(item).map(|name| (name, Exported::Own(Box::new(item.clone())))),
