@@ -4,6 +4,7 @@
 use quorate_state_machine::{
     apply::ApplyItem,
     batch::{RecordRef, encode},
+    clock::Tenure,
     command::{AppendPart, Command, CreateLog, RaiseLevel},
     entry::EntryBuilder,
     level::FormatLevel,
@@ -127,4 +128,19 @@ fn the_producer_that_was_idle_longest_is_evicted() {
     assert!(group.remembered() <= FULL);
     assert!(group.knows(0, 15) && group.knows(299, 1), "still not the ones idle longest");
     assert!(group.knows(FULL + 3 * EVICTED, 0));
+}
+
+#[test]
+fn the_clock_of_a_new_group_counts_the_time_before_its_first_use() {
+    const DAY: u64 = 86_400_000;
+    let mut group = Group::new();
+    group.apply(&[RaiseLevel { level: FormatLevel::SEALS, version: "0.8.0".to_owned() }.into()]);
+    let clock = |group: &Group| group.state.reader().expect("sound state").clock();
+    let later = TimestampMs(clock(&group).expect("it has started").0 + DAY);
+    let mut entry = EntryBuilder::with_tenure(Tenure { term: Term(1), ms: DAY });
+    entry.push(&append(1, 0));
+    let at = LogPoint { term: Term(1), index: LogIndex(group.index + 1) };
+    let item = ApplyItem { at, payload: Some(entry.finish(later)), ..ApplyItem::default() };
+    group.state.apply(&[item]).expect("sound state");
+    assert_eq!(clock(&group), Some(later));
 }

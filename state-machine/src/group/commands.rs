@@ -9,7 +9,7 @@ use crate::{
     level::{FormatLevel, Newer},
     limits::MAX_VERSION_BYTES,
     outcome::Accepted,
-    types::LogIndex,
+    types::{LogIndex, Term},
     view::View,
 };
 
@@ -126,7 +126,11 @@ impl Replicated for RaiseLevel {
         }
         let group = &mut session.group;
         if group.level < FormatLevel::PRODUCERS && level >= FormatLevel::PRODUCERS {
-            group.clock = GroupClock::starting(group.log_time, context.at.term);
+            // This entry has no tenure, so the time until the next one is unknown. Term 0 makes that one
+            // count as a new leader's first, which corrects the clock. At lower levels, released nodes may apply
+            // this entry too, and must get the same state.
+            let term = if level >= FormatLevel::SEALS { Term(0) } else { context.at.term };
+            group.clock = GroupClock::starting(group.log_time, term);
         }
         if level > group.level {
             (group.level, group.version) = (level, version.to_owned());
