@@ -29,6 +29,7 @@ use crate::{
 
 /// Time between checks while an RPC waits for progress.
 const POLL: Duration = Duration::from_millis(20);
+const TRIGGER_AGAIN: Duration = Duration::from_millis(500);
 
 /// What `Status` reports about the node itself.
 pub struct NodeFacts {
@@ -121,10 +122,14 @@ impl Admin {
     ) -> Result<wire::TriggerSnapshotResponse, ApiError> {
         let group = self.group(request.group)?;
         let wanted = group.vitals().applied_index;
-        group.trigger_snapshot().await.map_err(|why| ApiError::write_lost(&why))?;
         let built = || Some(group.vitals().snapshot_index).filter(|index| *index >= wanted);
-        let index = until(deadline, built).await?;
-        Ok(wire::TriggerSnapshotResponse { snapshot_index: index.0 })
+        // openraft ignores the trigger while it builds a snapshot, which may be of an earlier index.
+        loop {
+            group.trigger_snapshot().await.map_err(|why| ApiError::write_lost(&why))?;
+            if let Ok(index) = runtime::timeout(TRIGGER_AGAIN, until(deadline, built)).await {
+                return Ok(wire::TriggerSnapshotResponse { snapshot_index: index?.0 });
+            }
+        }
     }
 }
 

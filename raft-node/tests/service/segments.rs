@@ -237,6 +237,28 @@ async fn snapshots_carry_only_their_own_part_of_a_segment() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_snapshot_can_be_requested_while_an_earlier_one_is_built() {
+    let (cluster, logs) = start(1).await;
+    let cluster = &cluster;
+    let snapshot = || async move {
+        cluster.admin(0).trigger_snapshot(TriggerSnapshotRequest { group: 0 }).await
+    };
+    for round in 0..16 {
+        // The number of appends varies when the second request arrives during the first build.
+        append(&mut cluster.logs(0), &logs[0], &[&value(&logs[0], round)]).await;
+        let later = async {
+            for _ in 0..=round % 8 {
+                append(&mut cluster.logs(0), &logs[0], &["meanwhile"]).await;
+            }
+            (cluster.applied(0).await, snapshot().await)
+        };
+        let (earlier, (applied, later)) = tokio::join!(snapshot(), later);
+        earlier.expect("a snapshot");
+        assert!(later.expect("another snapshot").into_inner().snapshot_index >= applied);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_deleted_log_frees_its_part_of_shared_segments() {
     const COUNT: u64 = 96;
     const LOG_BYTES: u64 = COUNT * BATCH_BYTES;
