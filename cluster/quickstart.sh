@@ -7,12 +7,17 @@ source "$(dirname "${BASH_SOURCE[0]}")/lib.sh"
 usage() {
   cat <<'TEXT'
 Usage: cluster/quickstart.sh [FILE]
+       cluster/quickstart.sh --sites
 
 Builds Quorate, starts three nodes on this machine and appends the lines of FILE to a log. Half way,
 it kills the leader with kill -9. Then it starts that node again, reads the log from each node and
 compares it with FILE. The exit code is 0 if everything was correct. The cluster keeps running.
 
 If you run it again, it first stops that cluster and deletes its data (.run/ in this repository).
+
+With --sites, it starts two clusters with a round trip of 100 ms between them, and mirrors a log. It
+cuts the link, promotes the mirror, rejoins the old site, and compares the reported loss with the
+real one. It can run next to the three nodes, and leaves nothing running.
 
 Environment:
   QUORATE_BASE_PORT  the first port for clients [7101]; nodes use 100 and 200 more for peers and HTTP
@@ -137,6 +142,7 @@ expected_bytes() {
 
 case ${1:-} in
   -h | --help) usage; exit 0 ;;
+  --sites) exec "$ROOT/cluster/sites.sh" "${@:2}" ;;
   -*) usage >&2; exit 2 ;;
 esac
 FILE=${1:-$(default_file)}

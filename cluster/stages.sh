@@ -6,9 +6,9 @@
 
 # The quickest failure first.
 SHORT=(format python-lints alerts lints build rust go python typescript conformance manual faults installed archive
-  simulation)
-LONG=(benchmarks cross sdk-faults browser packages ssh long-installed long-archive long-simulation mutants upgrades
-  dist install)
+  sites simulation)
+LONG=(benchmarks cross sdk-faults browser packages ssh long-installed long-archive long-sites long-simulation
+  mutants upgrades dist install)
 ON_REQUEST=(repeat)
 # If one of these fails, the run ends.
 BLOCKING=(format lints build)
@@ -143,6 +143,11 @@ stage_archive() {
   fault_suite archive --scenarios rewind,deposed-leader
 }
 
+stage_sites() {
+  build_tests
+  fault_suite sites --faults cut,kill-nodes,killed-switch,outbox,max-loss
+}
+
 stage_simulation() { jepsen/sim.sh ci; }
 
 # ---- the long tier ------------------------------------------------------------------------------
@@ -198,6 +203,15 @@ stage_long_archive() {
       "seaweedfs=$SEAWEEDFS_VERSION"
   fi
   fault_suite archive --weed "$peer/bin/weed" --scenarios rewind,deposed-leader --passes 2 --restores 12
+}
+
+stage_long_sites() {
+  build_tests
+  fault_suite sites --rounds 3
+  fault_suite sites --rounds 2 --chain
+  with_progress workspace build --features quorate-raft-node/planted,quorate-cluster/planted \
+    --bin quorate-node-planted --bin quorate-planted --example conformance
+  fault_suite sites --mutants
 }
 
 stage_long_simulation() {

@@ -68,7 +68,7 @@ log=$(mktemp)
 trap 'rm -f "$log"' EXIT
 plain_log() { sed 's/\x1b\[[0-9;]*m//g' "$log"; }
 
-report=() failed=no
+report=() failed=no last_lines=()
 for stage in "${stages[@]}"; do
   title "Stage $stage"
   began=$SECONDS
@@ -83,11 +83,15 @@ for stage in "${stages[@]}"; do
     continue
   fi
   report+=("$(bad "$line  failed")") failed=yes
+  last_lines+=("$(title "The end of stage $stage"; plain_log | tail -n 25 | cut -c -400)")
   if [[ " ${BLOCKING[*]} " == *" $stage "* ]]; then
     report+=("$(info "later stages did not run")")
     break
   fi
 done
+
+# CI may keep only the end of the output.
+[[ $failed == no ]] || printf '%s\n' "${last_lines[@]}"
 
 title "Rust tests"
 plain_log | awk '

@@ -58,6 +58,7 @@ case $1 in
     step "tests" cargo test --profile "$PROFILE" --locked
     step "the same seed is the same run" sim meta --seeds 3
     step "seeds" sim run --from "${QUORATE_SEED:-1}" --seeds 80
+    step "three sites" sim run --theme sites --from "${QUORATE_SEED:-1}" --seeds 4
     good "simulation"
     ;;
   nightly)
@@ -65,6 +66,8 @@ case $1 in
     step "the same seed is the same run" sim meta --seeds 50
     step "seeds" sim run --seeds 20000 --keep-going
     step "longer runs" sim run --seeds 1000 --fault-ms 30000 --keep-going
+    step "the same seed is the same run, with three sites" sim meta --theme sites --seeds 10
+    step "three sites" sim run --theme sites --seeds 1500 --keep-going
     step "planted faults are caught" sim mutants --from 1000
     good "simulation"
     ;;

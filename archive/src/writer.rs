@@ -85,6 +85,7 @@ impl Writer {
             incarnation: log.info.incarnation,
             next_offset: log.info.next_offset,
             fingerprint: log.fingerprint,
+            start_offset: log.info.start_offset,
         })
         .collect()
     }

@@ -7,17 +7,19 @@
 //! - Measurements that start three nodes on this machine ([`local_cluster`], [`systems`]), to look
 //!   into them or to kill them: [`overload`], [`failover`], [`fanout`], [`cost`], [`restart`],
 //!   [`soak`], [`levels`], [`copies`], [`workers`], [`archive`]; several clusters in [`turns`]: [`security`],
-//!   [`upkeep`].
+//!   [`upkeep`]; two sites: [`mirror`], [`delay`]. Some run real commands ([`child`]).
 //! - [`compare`] starts several systems and runs the loads on each.
 
 mod append;
 mod archive;
 pub mod args;
+mod child;
 mod compare;
 mod connect;
 mod copies;
 mod cost;
 mod data;
+mod delay;
 mod disk;
 mod etcd;
 mod failover;
@@ -26,6 +28,7 @@ mod levels;
 mod load;
 mod local_cluster;
 mod memory;
+mod mirror;
 mod nats;
 mod overload;
 mod pace;
@@ -90,6 +93,8 @@ pub async fn run(args: &BenchArgs, global: &Global, output: Output) -> Result<()
         BenchCommand::Upkeep(args) => upkeep::run(args, output).await,
         BenchCommand::Workers(args) => workers::run(args, output).await,
         BenchCommand::Archive(args) => archive::run(args, output).await,
+        BenchCommand::Mirror(args) => mirror::run(args, output).await,
+        BenchCommand::Delay(args) => delay::run(args, output).await,
         BenchCommand::Overload(args) => overload::run(args, output).await,
         BenchCommand::Disk { load, dir } => disk::run(&plan(load)?, load, dir, output).await,
     }

@@ -10,14 +10,16 @@ use std::{
 
 use quorate_client::{Client, Consistency};
 use quorate_kit::exit::Failure;
-use quorate_local::{Process, Usage, metrics::Metrics, program, usage::written_by_thread};
+use quorate_local::{
+    Process, Usage, metrics::Metrics, program, relay::Relay, usage::written_by_thread,
+};
 
 use super::{
     data::Data,
     plan::Plan,
     systems::{
         Program, Running,
-        quorate::{self, Http, Shape},
+        quorate::{self, Access, Shape},
     },
 };
 use crate::args::{Load, LocalClusterArgs};
@@ -38,7 +40,7 @@ pub fn node_program(named: Option<&PathBuf>) -> Result<PathBuf, Failure> {
 /// are dropped in this order.
 pub struct Cluster {
     running: Running,
-    http: Http,
+    access: Access,
     path: PathBuf,
     cpus: Vec<usize>,
     data: Data,
@@ -50,6 +52,22 @@ impl Cluster {
     /// # Errors
     /// They don't become ready.
     pub async fn start(args: &LocalClusterArgs, name: &str) -> Result<Self, Failure> {
+        Self::start_with(args, name, false).await
+    }
+
+    /// The same, but [`Self::endpoints`] and the addresses that the nodes advertise lead through a relay.
+    ///
+    /// # Errors
+    /// They don't become ready.
+    pub async fn start_behind_relay(args: &LocalClusterArgs, name: &str) -> Result<Self, Failure> {
+        Self::start_with(args, name, true).await
+    }
+
+    async fn start_with(
+        args: &LocalClusterArgs,
+        name: &str,
+        has_relay: bool,
+    ) -> Result<Self, Failure> {
         let path = node_program(args.program.as_ref())?;
         let data = Data::make(&args.data, name)?;
         let cpus = args.cpus.as_ref().map(|cpus| cpus.0.clone()).unwrap_or_default();
@@ -59,15 +77,27 @@ impl Cluster {
             dir: data.path().to_owned(),
             cpus: cpus.clone(),
         };
-        let shape = Shape { settings: args.settings.clone(), ..Shape::groups(1) };
-        let (running, http) = quorate::start(&program, &shape).await?;
-        Ok(Self { running, http, path, cpus, data })
+        let shape = Shape { settings: args.settings.clone(), has_relay, ..Shape::groups(1) };
+        let (running, access) = quorate::start(&program, &shape).await?;
+        Ok(Self { running, access, path, cpus, data })
     }
 
     /// The nodes' addresses for clients.
     #[must_use]
     pub fn endpoints(&self) -> &[String] {
         &self.running.endpoints
+    }
+
+    /// The nodes' addresses for clients that bypass the relay.
+    #[must_use]
+    pub fn direct_endpoints(&self) -> &[String] {
+        &self.access.direct
+    }
+
+    /// The relay, if there is one.
+    #[must_use]
+    pub fn relay(&self) -> Option<&Relay> {
+        self.access.relay.as_ref()
     }
 
     /// How many nodes there are.
@@ -160,7 +190,7 @@ impl Cluster {
         let failed = |e: io::Error| {
             Failure::refused(format!("can't read the metrics of node {}: {e}", node + 1))
         };
-        Metrics::of(self.http.of(node)).await.map_err(failed)
+        Metrics::of(&self.access.http[node]).await.map_err(failed)
     }
 
     /// The highest term, and how many times nodes learned of a new leader.

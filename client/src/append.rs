@@ -7,6 +7,7 @@ use quorate_proto::v1 as wire;
 
 use crate::{
     batch::{Batch, Record},
+    bookmark::Bookmark,
     call::{Call, rpc},
     client::Client,
     errors::{Result, Stamp},
@@ -126,6 +127,13 @@ pub struct Appended {
 }
 
 impl Appended {
+    /// Returns the bookmark after these records. A read with it
+    /// ([`Consistency::bookmark`](crate::Consistency::bookmark)) includes them, at any site.
+    #[must_use]
+    pub fn bookmark(&self) -> Bookmark {
+        Bookmark { incarnation: self.incarnation, next_offset: self.next_offset }
+    }
+
     pub(crate) fn from_wire(answer: wire::AppendResponse) -> Result<Self> {
         let part = present(answer.part, "part")?;
         Ok(Self {

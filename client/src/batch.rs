@@ -173,6 +173,11 @@ impl Batch {
         self.records
     }
 
+    /// A batch that was encoded earlier.
+    pub(crate) fn encoded(bytes: Bytes, records: u32) -> Self {
+        Self { crc32c: crc32c::crc32c(&bytes), bytes, records }
+    }
+
     /// Joins batches into one, in order. The caller has to respect the limits.
     pub(crate) fn concat(batches: &[Self]) -> Self {
         if let [only] = batches {

@@ -68,6 +68,22 @@ macro_rules! rpc {
 }
 pub(crate) use rpc;
 
+/// Like `rpc!`, for a read of one log. Compares the answer's header with the request's bookmark.
+macro_rules! read_rpc {
+    ($method:ident, $request:ident) => {
+        |transport, to, timeout| {
+            let request = $request.clone();
+            let required = $crate::bookmark::Required::by(request.consistency.as_ref());
+            async move {
+                let mut answer = transport.$method(&to, request, timeout).await?;
+                required.check(answer.header.as_mut()).map_err(|error| error.at(to.as_str()))?;
+                Ok(answer)
+            }
+        }
+    };
+}
+pub(crate) use read_rpc;
+
 /// Counts as a read in flight at a replica until it is dropped.
 pub(crate) struct Load {
     shared: Arc<Shared>,
@@ -394,6 +410,8 @@ fn why(error: &Error, requested: &Consistency) -> Option<Fault> {
 /// Sends a probe and records the result.
 async fn send(shared: Arc<Shared>, log: String, probe: Probe) {
     let Probe { endpoint, required } = probe;
+    // The replica may have been ejected in a read of another log.
+    let required = required.without_bookmark();
     let began = runtime::now();
     let request = wire::DescribeLogRequest {
         name: log,

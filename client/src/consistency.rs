@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use quorate_proto::v1 as wire;
 
-use crate::position::Position;
+use crate::{bookmark::Bookmark, position::Position};
 
 /// How fresh the answer to a read must be. Every replica can serve every level.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -53,6 +53,7 @@ pub enum OnUnmet {
 pub struct Consistency {
     level: Level,
     at_least: Vec<Position>,
+    bookmark: Option<Bookmark>,
     on_unmet: OnUnmet,
 }
 
@@ -127,10 +128,24 @@ impl Consistency {
         self
     }
 
+    /// Also requires that the answer includes the log up to `bookmark`, which may come from another
+    /// site. It must be a bookmark of the log that is read, and replaces an earlier one.
+    #[must_use]
+    pub fn bookmark(mut self, bookmark: Bookmark) -> Self {
+        self.bookmark = Some(bookmark);
+        self
+    }
+
     /// Sets what a replica does if it can't meet the requirements at once.
     #[must_use]
     pub fn on_unmet(mut self, on_unmet: OnUnmet) -> Self {
         self.on_unmet = on_unmet;
+        self
+    }
+
+    /// The requirements that apply to any log.
+    pub(crate) fn without_bookmark(mut self) -> Self {
+        self.bookmark = None;
         self
     }
 
@@ -145,9 +160,9 @@ impl Consistency {
         self.level
     }
 
-    /// Whether the answer must include certain positions.
+    /// Whether the answer must include certain positions or a bookmark.
     pub(crate) fn has_positions(&self) -> bool {
-        !self.at_least.is_empty()
+        !self.at_least.is_empty() || self.bookmark.is_some()
     }
 
     pub(crate) fn fails_when_unmet(&self) -> bool {
@@ -168,6 +183,7 @@ impl Consistency {
             max_staleness_ms,
             at_least: self.at_least.iter().map(|p| p.as_bytes().clone()).collect(),
             on_unmet: on_unmet.into(),
+            bookmark: self.bookmark.map(Bookmark::to_wire),
         }
     }
 }

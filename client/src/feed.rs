@@ -11,6 +11,7 @@ use quorate_proto::v1::{self as wire, ReadResponse};
 
 use crate::{
     arrival::{self, Arrival},
+    bookmark::Required,
     call::{self, Call, Load},
     client::Client,
     consistency::Consistency,
@@ -255,13 +256,18 @@ async fn begin(
     timeout: Duration,
 ) -> Result<Began> {
     let requested_at = Moment::now();
+    let required = Required::by(match &request {
+        StreamRequest::Read(request) => request.consistency.as_ref(),
+        StreamRequest::Tail(request) => request.consistency.as_ref(),
+    });
     let began = async {
         let mut stream = match request {
             StreamRequest::Read(request) => transport.read(to, request, timeout).await?,
             StreamRequest::Tail(request) => transport.tail(to, request, timeout).await?,
         };
         match stream.next().await {
-            Some(Ok(first)) => {
+            Some(Ok(mut first)) => {
+                required.check(first.header.as_mut()).map_err(|error| error.at(to.as_str()))?;
                 let header = present(first.header.clone(), "header")?;
                 Ok(Began { stream, header, first, requested_at })
             }

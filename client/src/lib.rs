@@ -35,13 +35,14 @@
 //! | a file or a queue exactly once, even if your program crashes | [`ProducerBuilder::resume`] and [`Producer::append_batch`] |
 //! | only if a condition holds, for example if nobody else has appended | [`Client::append_once`] |
 //! | the same with a producer id of your own, or without one | [`Client::append_with`] |
+//! | while the cluster can't be reached | [`Outbox`] |
 //! | to several logs, all or none | [`Client::append_multi`] |
 //!
 //! # Reading
 //!
 //! [`Client::read`] returns the records that a log has now, [`Client::tail`] follows it. Both can ask
 //! any replica; [`Consistency`] says how fresh the answer must be. A [`Session`] always sees its own
-//! writes and never goes back in time.
+//! writes and never goes back in time. A [`Bookmark`] does the same for one log across sites.
 //!
 //! # Working on records
 //!
@@ -80,15 +81,17 @@
 //! | `replicas`, `hedge` | which replica a read goes to; second attempts for slow reads |
 //! | `transport`, `runtime` | the seams to the network, and to tasks and time |
 //! | `security` | which nodes the client trusts, and how it authenticates |
-//! | `errors`, `position`, `consistency` | types that many methods share |
+//! | `errors`, `position`, `bookmark`, `consistency` | types that many methods share |
 //! | `waiting` | why a call is taking long |
 //! | `batch` | encoding records and decoding them without copies |
 //! | `logs`, `retention`, `append`, `admin`, `access` | single calls |
 //! | `producer` | appending in order and exactly once, with many batches in flight |
+//! | `outbox` | staging on the local disk, and delivering later |
 //! | `stored`, `read_progress`, `feed` | what reads and tails share: batches, the next offset, the stream |
 //! | `reader`, `tailer` | reading to the end; following |
 //! | `cursors`, `consumer` | offsets that the cluster stores; working on records |
 //! | [`copy`] | cuts of a group, and copies of logs |
+//! | [`merged`] | one key-value view of logs that are written at several sites |
 //! | `session` | positions that a user has seen, and their text form |
 
 #![warn(missing_docs)]
@@ -98,6 +101,7 @@ mod admin;
 mod append;
 mod arrival;
 mod batch;
+mod bookmark;
 mod call;
 mod client;
 mod consistency;
@@ -109,6 +113,8 @@ mod errors;
 mod feed;
 mod hedge;
 mod logs;
+pub mod merged;
+mod outbox;
 mod position;
 mod producer;
 mod read_progress;
@@ -138,6 +144,7 @@ pub use batch::{
     Batch, BatchBuilder, MAX_BATCH_BYTES, MAX_BATCH_RECORDS, MAX_HEADER_BYTES, MAX_HEADERS,
     MAX_KEY_BYTES, MAX_RECORD_BYTES, Record,
 };
+pub use bookmark::{BadBookmark, Bookmark};
 pub use client::{Client, ClientBuilder};
 pub use consistency::{Consistency, Level, OnUnmet};
 pub use consumer::{Consume, Consumer, Delivery};
@@ -149,6 +156,9 @@ pub use dead_letter::DeadLetter;
 pub use errors::{Effect, Error, ErrorKind, Leader, Result, Stamp};
 pub use hedge::Hedging;
 pub use logs::{CreatedLog, Fenced, LogInfo, LogOptions, LogsPage, ReadHeader, Trimmed};
+#[cfg(feature = "planted")]
+pub use outbox::plant;
+pub use outbox::{Outbox, OutboxBuilder, OutboxError, OutboxStatus, Staged};
 pub use position::{NotHex, Position, ProducerId};
 pub use producer::{AppendTicket, MAX_BATCHES_IN_FLIGHT, Producer, ProducerBuilder, ReceiptTicket};
 pub use reader::{Read, Reader};
@@ -169,4 +179,5 @@ const _: () = {
     can_be_shared::<Producer>();
     can_be_shared::<Reader>();
     can_be_shared::<Tailer>();
+    can_be_shared::<merged::View>();
 };

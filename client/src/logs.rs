@@ -7,7 +7,7 @@ use quorate_proto::v1 as wire;
 pub use quorate_proto::v1::{LogInfo, ReadHeader};
 
 use crate::{
-    call::{Call, rpc},
+    call::{Call, read_rpc, rpc},
     client::Client,
     consistency::{Consistency, Level},
     errors::{Error, Leader, Result, Stamp},
@@ -200,7 +200,7 @@ impl Client {
             consistency: Some(consistency.to_wire()),
         };
         let call = Call::read("DescribeLog", name, consistency);
-        let (answer, endpoint) = self.call(call, rpc!(describe_log, request)).await?;
+        let (answer, endpoint) = self.call(call, read_rpc!(describe_log, request)).await?;
         let header = present(answer.header, "header")?;
         self.learn(name, &endpoint, &header);
         self.learn_level(name, consistency, &header);

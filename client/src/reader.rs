@@ -6,6 +6,7 @@ use futures::Stream;
 use quorate_proto::v1::{self as wire, ReadHeader};
 
 use crate::{
+    bookmark::Bookmark,
     client::Client,
     consistency::Consistency,
     errors::{Error, Result},
@@ -233,6 +234,13 @@ impl Reader {
     #[must_use]
     pub fn position(&self) -> Position {
         Position::from_bytes(self.header.position.clone())
+    }
+
+    /// Returns the end of the log in that state. Pass it to a later read at any site
+    /// ([`Consistency::bookmark`]), so that the later read does not go back in time.
+    #[must_use]
+    pub fn bookmark(&self) -> Bookmark {
+        Bookmark::from(&self.header)
     }
 
     /// Returns the node that sends the records at the moment.

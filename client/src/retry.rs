@@ -130,8 +130,8 @@ impl RetryPolicy {
 pub fn target(error: &Error) -> Target {
     match error.kind() {
         _ if error.leader().is_some() => Target::Leader,
-        // The node works, but is busy. Another one could not accept its writes.
-        ErrorKind::ResourceExhausted => Target::Same,
+        // The node works, but has to wait. Another one could not accept its writes.
+        ErrorKind::ResourceExhausted | ErrorKind::MirrorBehind => Target::Same,
         _ => Target::Next,
     }
 }
@@ -183,6 +183,7 @@ mod tests {
             // Overload: the same node, after the pause that it asks for.
             (K::ResourceExhausted, true, None, false, 30, 0, Once, Retry(Same, ms(30))),
             (K::ResourceExhausted, true, None, false, 30, 2, Once, Retry(Same, ms(80))),
+            (K::MirrorBehind, true, None, false, 250, 0, Once, Retry(Same, ms(250))),
             // Pauses grow up to their bound.
             (K::ResourceExhausted, true, None, false, 30, 9, Once, Retry(Same, ms(100))),
             // Final answers.

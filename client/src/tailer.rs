@@ -5,6 +5,7 @@ use std::time::Duration;
 use quorate_proto::v1::{self as wire, ReadHeader, ReadResponse};
 
 use crate::{
+    bookmark::Bookmark,
     client::Client,
     consistency::Consistency,
     errors::{Error, Result},
@@ -302,6 +303,13 @@ impl Tailer {
     #[must_use]
     pub fn next_offset(&self) -> Option<u64> {
         self.progress.next_offset()
+    }
+
+    /// Returns a bookmark that includes the newest header and every record returned so far.
+    #[must_use]
+    pub fn bookmark(&self) -> Bookmark {
+        let next_offset = self.header.next_offset.max(self.next_offset().unwrap_or(0));
+        Bookmark { incarnation: self.header.incarnation, next_offset }
     }
 
     /// Returns the node that sends the records at the moment.

@@ -7,7 +7,7 @@
 //! | `logs` | `quorate log`, with its arguments |
 //!
 //! `quorate gateway` and `quorate bench` are the crates `quorate_gateway` and `quorate_bench`,
-//! and `quorate archive` and `quorate restore` are in `quorate_archiver`;
+//! `quorate archive` and `quorate restore` are in `quorate_archiver`, and `quorate mirror` is in `quorate_mirror`;
 //! `quorate_kit` has what they share with the commands here. `args` doesn't use the network. The
 //! commands leave leaders and retries to the SDK.
 

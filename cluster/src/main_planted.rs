@@ -3,6 +3,8 @@
 
 fn main() -> std::process::ExitCode {
     if let Ok(fault) = std::env::var("QUORATE_PLANTED") {
+        quorate_client::plant(fault.clone());
+        quorate_mirror::planted::plant(fault.clone());
         quorate_archiver::plant(fault);
     }
     quorate_cluster::run(std::env::args_os()).into()

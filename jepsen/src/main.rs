@@ -5,7 +5,7 @@ use std::{path::PathBuf, process::ExitCode, sync::Arc};
 use anyhow::{Context as _, Result};
 use clap::{Args, Parser, Subcommand, ValueEnum};
 use quorate_jepsen::{
-    installed::{Archive, Installed},
+    installed::{Archive, Installed, Sites},
     nemesis::{fault::Kind, schedule::Schedule},
     network::Lab,
     run::chosen_seed,
@@ -71,6 +71,11 @@ enum Command {
                             jepsen/run.sh archive --mutants"
     )]
     Archive(Archive),
+    /// Mirror between installed clusters under faults, with planned switches and forced promotions.
+    #[command(after_help = "Examples:\n  jepsen/run.sh sites --rounds 10 --chain\n  \
+                            jepsen/run.sh sites --faults cut,promote --seed 7\n  \
+                            jepsen/run.sh sites --mutants")]
+    Sites(Sites),
     /// Check that the suite finds servers with planted faults.
     Mutants(Hunt),
     /// Check a stored run again.
@@ -149,6 +154,7 @@ fn main() -> ExitCode {
         Command::Scenarios { names, runs } => runtime.block_on(scenarios(&names, &runs)),
         Command::Installed(installed) => runtime.block_on(installed.run()),
         Command::Archive(archive) => runtime.block_on(archive.run()),
+        Command::Sites(sites) => runtime.block_on(sites.run()),
         Command::Mutants(hunt) => runtime.block_on(hunt.run()),
         Command::Analyze { run, store } => analyze(&run.unwrap_or_else(|| store.join("latest"))),
         Command::Serve { port, store } => runtime.block_on(serve::serve(&store, port)).map(|()| 0),

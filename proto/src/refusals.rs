@@ -19,7 +19,7 @@ pub struct Refusal {
 }
 
 /// One for each kind of error, in the order of their numbers.
-pub const REFUSALS: [Refusal; 35] = {
+pub const REFUSALS: [Refusal; 36] = {
     use Code::{
         Aborted, AlreadyExists, DataLoss, DeadlineExceeded, FailedPrecondition, InvalidArgument,
         NotFound, PermissionDenied, ResourceExhausted, Unauthenticated, Unavailable, Unimplemented,
@@ -64,6 +64,7 @@ pub const REFUSALS: [Refusal; 35] = {
         refusal(Kind::QuotaExceeded, ResourceExhausted, false, None),
         refusal(Kind::StorageFull, ResourceExhausted, false, None),
         refusal(Kind::ReadOnly, FailedPrecondition, false, None),
+        refusal(Kind::MirrorBehind, ResourceExhausted, true, None),
     ]
 };
 

@@ -147,7 +147,12 @@ fn advice(kind: ErrorKind) -> &'static str {
         ErrorKind::QuotaExceeded => {
             "trim or delete logs of this log's creator, or have the creator's limit raised"
         }
-        ErrorKind::ReadOnly => "wait for the restore, or run it again if it was interrupted",
+        ErrorKind::ReadOnly => {
+            "write at the link's source; or wait for the restore, and run it again if it was interrupted"
+        }
+        ErrorKind::MirrorBehind => {
+            "try again; `quorate mirror status` shows why the mirror is behind"
+        }
         ErrorKind::Conflict => "read it again, and repeat the change if it is still needed",
     }
 }

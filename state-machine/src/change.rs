@@ -1,7 +1,7 @@
 //! The writes of apply that matter to caches of recent state.
 
 use crate::{
-    keys::{BATCH, LOG, TERM, parse_log, parse_term},
+    keys::{BATCH, CURSOR, LOG, TERM, parse_log, parse_term},
     outcome::LogDescription,
     read::StoredBatch,
     types::{Incarnation, LogIndex, LogName, Term},
@@ -43,6 +43,28 @@ impl Change {
             },
             Write::Delete(key) if key.first() == Some(&LOG) => Some(Self::Gone(name(key))),
             Write::Delete(_) | Write::DeleteRange(..) => None,
+        }
+    }
+}
+
+/// A log whose row or cursors a write changes.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Touched {
+    Log(LogName),
+    CursorsOf(Incarnation),
+}
+
+impl Touched {
+    /// `None` for other writes. Batches and deleted ranges never change without their log's row.
+    #[must_use]
+    pub fn by(write: &Write) -> Option<Self> {
+        let (Write::Put(key, _) | Write::Delete(key)) = write else { return None };
+        match key.split_first()? {
+            (&LOG, _) => LogName::new(parse_log(key).ok()?).ok().map(Self::Log),
+            (&CURSOR, rest) => {
+                Some(Self::CursorsOf(Incarnation(u64::from_be_bytes(*rest.first_chunk()?))))
+            }
+            _ => None,
         }
     }
 }

@@ -9,8 +9,8 @@ use bytes::Bytes;
 
 pub use crate::{
     access::commands::*, append::commands::*, archive::commands::*, copy::commands::*,
-    cursor::commands::*, group::commands::*, logs::commands::*, producers::commands::*,
-    retention::commands::*,
+    cursor::commands::*, group::commands::*, logs::commands::*, mirror::commands::*,
+    producers::commands::*, retention::commands::*,
 };
 use crate::{
     access::{self, Permission, PrincipalName},
@@ -237,6 +237,7 @@ commands! {
     SetRetention, Retain,
     ClaimRecords, Acknowledge, Release, SetCursor, DeleteCursor,
     CopyLogs, ReportArchive, SetArchiveReads,
+    ChangeLink, MirrorLogs,
     MarkDigest, Seal, RaiseLevel,
 }
 

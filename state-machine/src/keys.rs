@@ -21,6 +21,10 @@
 //! | stored   | `U` name of a principal                                         | bytes in its logs, u64       |
 //! | copied   | `I` incarnation of a copy, also after its deletion              | empty                        |
 //! | archives | `K`                                                             | archivers' reports           |
+//! | links    | `M`                                                             | all [`crate::mirror::Link`]s |
+//! | lane     | `W` id of a link, lane                                          | run and sequence; or unconfirmed appends |
+//! | fork     | `F` name of a log                                               | [`crate::mirror::Fork`]      |
+//! | own      | `O` incarnation, name of a cursor that was created on a copy    | empty                        |
 //! | access   | `A`                                                             | [`crate::access::AccessMeta`]|
 //! | access   | `A` name of a principal                                         | [`crate::access::Principal`] |
 //!
@@ -76,6 +80,14 @@ pub const STORED: u8 = b'U';
 pub const COPIED: u8 = b'I';
 /// Table of the row about archives.
 pub const ARCHIVES: u8 = b'K';
+/// Table of the row about links.
+pub const LINKS: u8 = b'M';
+/// Table of the links' lanes.
+pub const LANE: u8 = b'W';
+/// Table of forks.
+pub const FORK: u8 = b'F';
+/// Table of the cursors that were created on copies.
+pub const OWN_CURSOR: u8 = b'O';
 
 fn key<const N: usize>(table: u8, numbers: [u64; N]) -> Key {
     let mut key = Key::new();
@@ -164,8 +176,8 @@ pub fn after_principals() -> Key {
     Key::from_slice(&[ACCESS + 1])
 }
 
-/// Key of a log's cursor; with an empty name, of the row about all of them. `table`: [`CURSOR`] or
-/// [`HOLD`].
+/// Key of a log's cursor; with an empty name, of the row about all of them. `table`: [`CURSOR`],
+/// [`HOLD`] or [`OWN_CURSOR`].
 #[must_use]
 pub fn cursor(table: u8, incarnation: Incarnation, name: &str) -> Key {
     let mut key = key(table, [incarnation.0]);
@@ -206,6 +218,41 @@ pub fn copied(incarnation: Incarnation) -> Key {
 #[must_use]
 pub fn archives() -> Key {
     key(ARCHIVES, [])
+}
+
+/// Key of the row about links.
+#[must_use]
+pub fn links() -> Key {
+    key(LINKS, [])
+}
+
+/// Key of a lane of the link with this id.
+#[must_use]
+pub fn lane(link: u64, lane: u64) -> Key {
+    key(LANE, [link, lane])
+}
+
+/// Key of the fork of the log with this name.
+#[must_use]
+pub fn fork(name: &str) -> Key {
+    let mut key = key(FORK, []);
+    key.extend_from_slice(name.as_bytes());
+    key
+}
+
+/// The first key after all forks.
+#[must_use]
+pub fn after_forks() -> Key {
+    key(FORK + 1, [])
+}
+
+/// The log's name in the key of a fork.
+///
+/// # Errors
+/// [`Malformed`] if it is none.
+pub fn parse_fork(key: &[u8]) -> Result<&str, Malformed> {
+    let name = key.strip_prefix(&[FORK]).and_then(|name| std::str::from_utf8(name).ok());
+    name.ok_or(Malformed("not the key of a fork"))
 }
 
 /// The key of a batch, with what apply decided about it.

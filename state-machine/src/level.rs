@@ -43,8 +43,10 @@ impl FormatLevel {
     pub const SEALS: Self = Self(8);
     /// Copies of logs; archivers' reports and cursors; reads from an archive.
     pub const COPIES: Self = Self(9);
+    /// Links and mirrors; the action `replicate`; cursors that only record a writer's progress.
+    pub const MIRRORS: Self = Self(10);
     /// The highest that this build can apply.
-    pub const HIGHEST: Self = Self::COPIES;
+    pub const HIGHEST: Self = Self::MIRRORS;
 
     /// The first version that can apply it; `None` if this build does not know the level.
     #[must_use]
@@ -57,7 +59,7 @@ impl FormatLevel {
             Self::CURSORS => Some("0.5.0"),
             Self::DELIVERIES => Some("0.6.0"),
             Self::LOSSES => Some("0.7.0"),
-            Self::SEALS | Self::COPIES => Some("0.8.0"),
+            Self::SEALS | Self::COPIES | Self::MIRRORS => Some("0.8.0"),
             _ => None,
         }
     }
@@ -106,6 +108,8 @@ pub enum Form {
     Cursors,
     /// The row about archives.
     Archives,
+    /// The row about links, and the rows of their forks and lanes.
+    Links,
 }
 
 /// Every form except the kinds of commands, by its number, with the level that introduced it.
@@ -123,6 +127,7 @@ pub const SINCE: &[(Form, u8, FormatLevel)] = &[
     (Form::Log, 5, FormatLevel::SEALS),     // 3, with retention that trims acknowledged records
     (Form::Log, 6, FormatLevel::SEALS),     // 4, with such retention
     (Form::Log, 7, FormatLevel::COPIES),    // what concerns copies and archives, then another form
+    (Form::Log, 8, FormatLevel::MIRRORS),   // what concerns other sites, then another form
     (Form::Producer, 1, FormatLevel::FIRST),
     (Form::Chunk, 1, FormatLevel::FIRST),
     (Form::Mark, 1, FormatLevel::FIRST),
@@ -133,12 +138,14 @@ pub const SINCE: &[(Form, u8, FormatLevel)] = &[
     (Form::Record, 4, FormatLevel::PRODUCERS), // deletes its key
     (Form::Principal, 1, FormatLevel::ACCESS),
     (Form::Principal, 2, FormatLevel::CURSORS), // with a limit on what it stores
+    (Form::Principal, 3, FormatLevel::MIRRORS), // with the action `replicate`
     (Form::Access, 1, FormatLevel::ACCESS),
     (Form::Cursor, 1, FormatLevel::CURSORS),
     (Form::Cursor, 2, FormatLevel::SEALS), // with states that were stored without records
     (Form::Cursor, 3, FormatLevel::SEALS), // with dead letters
     (Form::Cursors, 1, FormatLevel::CURSORS),
     (Form::Archives, 1, FormatLevel::COPIES),
+    (Form::Links, 1, FormatLevel::MIRRORS),
 ];
 
 /// The meaning of a number.
@@ -232,6 +239,7 @@ mod tests {
             Form::Archives => {
                 crate::archive::row::decode(Some(&bytes)).err().map(|why| why.to_string())
             }
+            Form::Links => crate::mirror::Link::decode_all(&bytes).err().map(|why| why.to_string()),
             Form::Record => return reads_field(number),
         };
         why.is_none_or(|why| !UNKNOWN.contains(&why.as_str()))
@@ -253,12 +261,12 @@ mod tests {
     #[test]
     fn the_table_lists_what_this_build_reads() {
         use Form::{
-            Access, Archives, Chunk, Command, Cursor, Cursors, Entry, Group, Log, Mark, Part,
-            Principal, Producer, Record,
+            Access, Archives, Chunk, Command, Cursor, Cursors, Entry, Group, Links, Log, Mark,
+            Part, Principal, Producer, Record,
         };
         for form in [
             Entry, Command, Group, Log, Producer, Chunk, Mark, Part, Record, Principal, Access,
-            Cursor, Cursors, Archives,
+            Cursor, Cursors, Archives, Links,
         ] {
             for number in 0..=u8::MAX {
                 let listed = matches!(find(form, number), Found::Since(_));
@@ -278,9 +286,9 @@ mod tests {
         assert!(kinds.iter().zip(1..).all(|((kind, _), expected)| *kind == expected), "{kinds:?}");
         let levels: Vec<_> = kinds.iter().map(|(_, level)| level.0).collect();
         assert!(levels.is_sorted() && levels.last() <= Some(&FormatLevel::HIGHEST.0), "{kinds:?}");
-        let counts = [1, 2, 3, 4, 5, 6, 7, 8, 9]
+        let counts = [1, 2, 3, 4, 5, 6, 7, 8, 9, 10]
             .map(|level| levels.iter().filter(|of| **of == level).count());
-        assert_eq!(counts, [7, 2, 2, 3, 6, 2, 0, 4, 3]);
+        assert_eq!(counts, [7, 2, 2, 3, 6, 2, 0, 4, 3, 3]);
     }
 
     #[test]

@@ -27,6 +27,7 @@
 //! | `access` | principals and permissions |
 //! | `copy` | logs that are copied from elsewhere, as in a restore |
 //! | `archive` | archivers' reports, and which logs are read from an archive |
+//! | `mirror` | links to other sites, and the copies that follow their logs |
 //! | `group` | digest marks, seals and the format level |
 
 pub mod access;
@@ -49,6 +50,7 @@ pub mod level;
 pub mod limits;
 mod logs;
 pub mod memory;
+pub mod mirror;
 pub mod outcome;
 pub mod planted;
 pub mod producers;

@@ -176,6 +176,21 @@ limits! {
     /// Most archives that report to a cluster. Their reports are one row.
     Replicated MAX_ARCHIVES as "archives": usize = 16;
 
+    /// Most links of a cluster. They are one row in each group.
+    Replicated MAX_LINKS as "links": usize = 16;
+
+    /// Most patterns of one link.
+    Replicated MAX_LINK_PATTERNS as "link_patterns": usize = 16;
+
+    /// Most logs in one request of a mirror.
+    Replicated MAX_MIRRORED_LOGS as "mirrored_logs": usize = 4096;
+
+    /// Most groups of a mirror's source.
+    Replicated MAX_LANES: u32 = 1024;
+
+    /// Highest writer epoch, claim number or term that a mirror takes over from another site.
+    Replicated MAX_COPIED_NUMBER: u64 = 1 << 63;
+
     /// Digest marks kept per group. `quorate verify` compares right after marking.
     Replicated DIGEST_MARKS: usize = 8;
 

@@ -5,6 +5,7 @@ use crate::{
     access::Action,
     cursor::{Claimed, Cursor, CursorName},
     level::FormatLevel,
+    mirror::{Link, LinkName, Mirroring},
     retention::Retention,
     types::{
         AccessRevision, Incarnation, LogIndex, LogName, LogPoint, Offset, ReadLevel, Sequence,
@@ -22,6 +23,8 @@ pub struct Outcome {
     pub next_offset: Offset,
     /// The log's writer epoch after the command, if it was ever fenced.
     pub writer_epoch: Option<WriterEpoch>,
+    /// The log's incarnation for clients, if that is not the one in the answer.
+    pub shown: Option<Incarnation>,
     pub result: Result<Accepted, Refused>,
 }
 
@@ -77,6 +80,21 @@ pub enum Accepted {
     ArchiveReported(bool),
     /// The log after the change.
     ArchiveReadsSet(LogDescription),
+    /// The link after the change, and the logs that now show another incarnation.
+    LinkChanged(Option<Box<Link>>, Vec<Incarnation>),
+    /// What a mirror has changed.
+    Mirrored(Mirrored),
+}
+
+/// What a mirror's command has changed.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Mirrored {
+    /// Logs that were deleted or replaced.
+    pub deleted: Vec<Incarnation>,
+    /// Logs that were trimmed, or now show another incarnation.
+    pub changed: Vec<Incarnation>,
+    /// The batches that were new, in order.
+    pub batches: Vec<Appended>,
 }
 
 /// Where one part of an append went.
@@ -90,12 +108,15 @@ pub struct Appended {
     /// It was appended by an earlier attempt with the same producer and sequence.
     pub deduplicated: bool,
     pub incarnation: Incarnation,
+    /// The incarnation for clients, if it is another.
+    pub shown: Option<Incarnation>,
 }
 
 /// A log, without its records.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LogDescription {
     pub name: LogName,
+    /// The number under which it is stored. Clients see [`Self::shown`].
     pub incarnation: Incarnation,
     /// First readable offset.
     pub start_offset: Offset,
@@ -122,6 +143,15 @@ pub struct LogDescription {
     pub trimmed_on_request: Offset,
     /// The label of a copy that is not finished, and so is read-only.
     pub copying: Option<Box<str>>,
+    pub mirroring: Mirroring,
+}
+
+impl LogDescription {
+    /// The incarnation that clients see.
+    #[must_use]
+    pub fn shown(&self) -> Incarnation {
+        self.mirroring.shown.unwrap_or(self.incarnation)
+    }
 }
 
 /// Why a command was refused. It changed nothing.
@@ -303,6 +333,36 @@ pub enum Refused {
         "{limit} archives report to this cluster, which is the limit: remove one with `quorate archive forget`"
     )]
     TooManyArchives { limit: u64 },
+    /// The name belongs to a link whose other site writes.
+    #[error(
+        "log {log:?} is read-only here, because link {:?} mirrors it from another site. Write at that site, or \
+         make this one the source with `quorate mirror switch`",
+        .link.as_str()
+    )]
+    Mirrored { log: LogName, link: LinkName },
+    /// The cursor is a copy.
+    #[error(
+        "cursor {:?} is read-only here, because link {:?} mirrors it from another site. Use it at that site, or \
+         use a cursor with another name",
+        .cursor.as_str(), .link.as_str()
+    )]
+    CursorMirrored { cursor: CursorName, link: LinkName },
+    /// The link's bound on loss is reached.
+    #[error(
+        "the mirror of link {:?} has not confirmed an append from {behind_ms} ms ago, and --max-loss is \
+         {limit_ms} ms, so nothing was appended. Appends resume when the mirror has caught up; \
+         `quorate mirror set` can lift the bound",
+        .link.as_str()
+    )]
+    MirrorBehind { link: LinkName, behind_ms: u64, limit_ms: u64 },
+    /// The command doesn't fit the state of its link.
+    #[error("link {:?}: {why}", .link.as_str())]
+    LinkState { link: LinkName, why: String },
+    /// The cluster has as many links as it may have.
+    #[error(
+        "this cluster has {limit} links, which is the limit: remove one with `quorate mirror delete`"
+    )]
+    TooManyLinks { limit: u64 },
 }
 
 fn claim_lost(cursor: &CursorName, claim: u64, holder: Option<&str>) -> String {
@@ -360,6 +420,11 @@ impl Refused {
             Self::ReadOnly(_) => 29,
             Self::BadCopy { .. } => 30,
             Self::TooManyArchives { .. } => 31,
+            Self::Mirrored { .. } => 32,
+            Self::CursorMirrored { .. } => 33,
+            Self::MirrorBehind { .. } => 34,
+            Self::LinkState { .. } => 35,
+            Self::TooManyLinks { .. } => 36,
         }
     }
 }

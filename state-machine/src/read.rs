@@ -4,6 +4,7 @@
 mod batches;
 mod export;
 mod lag;
+mod links;
 
 use std::ops::ControlFlow;
 
@@ -14,7 +15,7 @@ pub use self::{
 };
 use crate::{
     access::{AccessMeta, Principal, PrincipalName},
-    cursor::{Cursor, CursorName},
+    cursor::{Cursor, CursorName, PROGRESS_PREFIX},
     keys::{self, BATCH, BatchKey, CURSOR},
     level::FormatLevel,
     outcome::LogDescription,
@@ -161,9 +162,7 @@ impl<V: View> Reader<V> {
         })?;
         let named = due.into_iter().map(|parsed| {
             let (at, incarnation) = parsed.map_err(ViewError::damaged("a log that is due"))?;
-            let name = self.view.get(&keys::name(incarnation))?;
-            let name = name.as_deref().and_then(|name| std::str::from_utf8(name).ok());
-            let name = name.and_then(|name| LogName::new(name).ok()).ok_or_else(|| {
+            let name = self.name_of(incarnation)?.ok_or_else(|| {
                 ViewError::corrupt(format!("log {incarnation}"), "it is due and has no name")
             })?;
             Ok((at, name, incarnation))
@@ -224,6 +223,11 @@ impl<V: View> Reader<V> {
         name: CursorName,
         cursor: Cursor,
     ) -> Result<CursorDescription, ViewError> {
+        let now = self.group.led_ms;
+        if name.as_str().starts_with(PROGRESS_PREFIX) {
+            let (records, bytes, missed, oldest) = (0, 0, 0, None);
+            return Ok(CursorDescription { name, cursor, records, bytes, missed, oldest, now });
+        }
         let from = cursor.position.max(log.start_offset);
         let (mut bytes, mut oldest) = (0, None);
         if from < log.next_offset {
@@ -244,7 +248,6 @@ impl<V: View> Reader<V> {
         let missed = cursor
             .missed_records
             .saturating_add(cursor.unacknowledged(Offset(0), log.start_offset));
-        let now = self.group.led_ms;
         Ok(CursorDescription { name, cursor, records, bytes, missed, oldest, now })
     }
 
@@ -255,6 +258,14 @@ impl<V: View> Reader<V> {
         let bytes =
             bytes.map_err(|_| ViewError::corrupt("what a principal stores", "no number"))?;
         Ok(bytes.unwrap_or_default())
+    }
+
+    /// The name of the log that is stored under this incarnation.
+    pub fn name_of(&self, incarnation: Incarnation) -> Result<Option<LogName>, ViewError> {
+        let Some(row) = self.view.get(&keys::name(incarnation))? else { return Ok(None) };
+        let name = std::str::from_utf8(&row).ok().and_then(|name| LogName::new(name).ok());
+        name.map(Some)
+            .ok_or_else(|| ViewError::corrupt(format!("log {incarnation}"), "it has no name"))
     }
 
     /// Whether the log with this incarnation still exists.

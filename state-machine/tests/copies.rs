@@ -7,6 +7,7 @@ use quorate_state_machine::{
     apply::ApplyItem,
     archive::Report,
     batch::{RecordRef, encode},
+    clock::Tenure,
     command::*,
     copy::{INCARNATIONS, LEAP},
     cursor::{Ack, Ask, Cursor, CursorCopy, CursorName, Delivered, Hold, Mode, Span, Start},
@@ -19,27 +20,38 @@ use quorate_state_machine::{
     types::*,
 };
 
-const NOW: u64 = 1_700_000_000_000;
+pub(super) const NOW: u64 = 1_700_000_000_000;
 const COPY: Incarnation = Incarnation(INCARNATIONS.start + 5);
 const PRODUCER: ProducerId = ProducerId([7; 16]);
 
-struct Group {
-    state: Memory,
-    items: Vec<ApplyItem>,
+pub(super) struct Group {
+    pub(super) state: Memory,
+    pub(super) items: Vec<ApplyItem>,
+    /// The leader's tenure. Its wall clock stands still.
+    led_ms: Option<u64>,
 }
 
 impl Group {
-    fn new() -> Self {
-        let mut this = Self { state: Memory::new(), items: Vec::new() };
+    pub(super) fn new() -> Self {
+        let mut this = Self { state: Memory::new(), items: Vec::new(), led_ms: None };
         this.ok(RaiseLevel { level: FormatLevel::COPIES, version: "0.8.0".to_owned() });
         this
     }
 
-    fn run(&mut self, command: impl Into<Command>) -> Result<Accepted, Refused> {
-        self.run_bytes(entry(&command.into()))
+    pub(super) fn run(&mut self, command: impl Into<Command>) -> Result<Accepted, Refused> {
+        let mut entry = match self.led_ms {
+            Some(ms) => EntryBuilder::with_tenure(Tenure { term: Term(1), ms }),
+            None => EntryBuilder::new(),
+        };
+        entry.push(&command.into());
+        self.run_bytes(entry.finish(TimestampMs(NOW)))
     }
 
-    fn run_bytes(&mut self, payload: Bytes) -> Result<Accepted, Refused> {
+    pub(super) fn pass(&mut self, ms: u64) {
+        *self.led_ms.get_or_insert(0) += ms;
+    }
+
+    pub(super) fn run_bytes(&mut self, payload: Bytes) -> Result<Accepted, Refused> {
         let at = LogPoint { term: Term(1), index: LogIndex(self.items.len() as u64 + 1) };
         self.items.push(ApplyItem { at, payload: Some(payload), membership: None });
         let outcomes = self.state.apply(&self.items[self.items.len() - 1..]);
@@ -47,16 +59,16 @@ impl Group {
     }
 
     #[track_caller]
-    fn ok(&mut self, command: impl Into<Command>) -> Accepted {
+    pub(super) fn ok(&mut self, command: impl Into<Command>) -> Accepted {
         self.run(command).expect("it is accepted")
     }
 
-    fn log(&self) -> LogDescription {
+    pub(super) fn log(&self) -> LogDescription {
         self.state.reader().unwrap().log(&name()).unwrap().expect("the log exists")
     }
 
     /// Enforces retention, and returns the log's start.
-    fn retain(&mut self) -> u64 {
+    pub(super) fn retain(&mut self) -> u64 {
         self.ok(Retain { name: name(), incarnation: self.log().incarnation });
         self.log().start_offset.0
     }
@@ -81,17 +93,17 @@ impl Drop for Group {
     }
 }
 
-fn entry(command: &Command) -> Bytes {
+pub(super) fn entry(command: &Command) -> Bytes {
     let mut entry = EntryBuilder::new();
     entry.push(command);
     entry.finish(TimestampMs(NOW))
 }
 
-fn name() -> LogName {
+pub(super) fn name() -> LogName {
     LogName::new("a").unwrap()
 }
 
-fn id(cursor: &str) -> CursorId {
+pub(super) fn id(cursor: &str) -> CursorId {
     CursorId { log: name(), name: CursorName::new(cursor).unwrap(), incarnation: None }
 }
 
@@ -101,7 +113,7 @@ fn pair() -> Batch {
     Batch::validate(encode([record(), record()]), None).unwrap()
 }
 
-fn append(epoch: Option<u64>, sequence: Option<u64>) -> Append {
+pub(super) fn append(epoch: Option<u64>, sequence: Option<u64>) -> Append {
     Append::one(AppendPart {
         log: name(),
         expected_offset: None,
@@ -127,7 +139,7 @@ fn begin(start: u64) -> LogCopy {
     LogCopy { begin: Some(BeginCopy { label, start, created, read_level: None, owner }), ..step() }
 }
 
-fn batch(first: u64, sequence: Option<u64>) -> CopiedBatch {
+pub(super) fn batch(first: u64, sequence: Option<u64>) -> CopiedBatch {
     let producer = sequence.map(|sequence| (PRODUCER, Sequence(sequence)));
     let time = TimestampMs(NOW - 10_000 + first);
     CopiedBatch::new(Offset(first), time, Some(WriterEpoch(3)), producer, &pair())
@@ -144,7 +156,7 @@ fn finish(next: u64, fenced: bool) -> LogCopy {
 }
 
 /// A queue at offset 0 whose records 2 and 3 are acknowledged, and 0 and 1 were with a worker.
-fn queue() -> LogCopy {
+pub(super) fn queue() -> LogCopy {
     let span = |to, acknowledged| Delivered { to: Offset(to), acknowledged, deliveries: 1 };
     let cursor = Cursor::from_copy(CursorCopy {
         mode: Mode::Shared,
@@ -160,7 +172,7 @@ fn queue() -> LogCopy {
     LogCopy { cursors: vec![(id("queue").name, cursor.unwrap())], ..step() }
 }
 
-fn claim(cursor: &str) -> ClaimRecords {
+pub(super) fn claim(cursor: &str) -> ClaimRecords {
     let (attempt, worker, create) = ([1; 16], "w".into(), Some((Mode::Shared, Start::Oldest)));
     let ask = Ask { attempt, worker, lease_ms: 9, max_records: 9, max_deliveries: None, create };
     ClaimRecords { id: id(cursor), ask }

@@ -5,6 +5,7 @@
 mod copies;
 mod entry;
 mod golden;
+mod mirrors;
 mod producers;
 mod properties;
 mod prost_agreement;

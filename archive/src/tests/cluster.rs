@@ -135,7 +135,7 @@ impl Cluster {
         }
         let response =
             |change| ExportResponse { changes: vec![change], ..ExportResponse::default() };
-        let end = Some(CutEnd { term: 1, log_index: self.now, epoch_floor: 0 });
+        let end = Some(CutEnd { term: 1, log_index: self.now, ..CutEnd::default() });
         let last = ExportResponse { end, ..ExportResponse::default() };
         changes.into_iter().map(response).chain([last]).collect()
     }

@@ -6,11 +6,13 @@ use quorate_client::Client;
 use quorate_kit::{exit::Failure, output::units};
 use serde::{Deserialize, Serialize};
 
-use super::{
-    LOG, RECORD_BYTES, mb_per_s,
-    place::{CHECK_EVERY, Child, Place},
+use super::{LOG, RECORD_BYTES, mb_per_s, place::Place};
+use crate::{
+    args::ArchiveArgs,
+    child::{CHECK_EVERY, Child},
+    pace::Pace,
+    payload::Payload,
 };
-use crate::{args::ArchiveArgs, pace::Pace, payload::Payload};
 
 /// Records that are due at the same time.
 const TOGETHER: u64 = 8;

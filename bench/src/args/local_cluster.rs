@@ -305,6 +305,45 @@ pub struct ArchiveArgs {
     pub every: Duration,
 }
 
+/// `quorate bench mirror`.
+#[derive(Clone, Debug, Args)]
+pub struct MirrorArgs {
+    #[command(flatten)]
+    pub cluster: LocalClusterArgs,
+    /// The round trip between the runner and the source
+    #[arg(long, value_name = "TIME", default_value = "100ms", value_parser = units::parse_duration)]
+    pub round_trip: Duration,
+    /// The steady load under which the age is sampled, in records a second
+    #[arg(long, value_name = "N", default_value_t = 10_000, value_parser = value_parser!(u32).range(1..=1_000_000))]
+    pub rate: u32,
+    /// Keep up that load for this long; idle logs are watched for half as long
+    #[arg(long, value_name = "TIME", default_value = "20s", value_parser = units::parse_duration)]
+    pub duration: Duration,
+    /// Size of the log to catch up on, at least 16MiB
+    #[arg(long, value_name = "SIZE", default_value = "512MiB", value_parser = parse_log_size)]
+    pub size: u64,
+    /// The number of logs that are switched and promoted
+    #[arg(long, value_name = "N", default_value_t = 1000, value_parser = value_parser!(u32).range(1..=100_000))]
+    pub logs: u32,
+    /// The number of idle logs
+    #[arg(long, value_name = "N", default_value_t = 10_000, value_parser = value_parser!(u32).range(1..=100_000))]
+    pub idle_logs: u32,
+}
+
+/// `quorate bench delay`.
+#[derive(Clone, Debug, Args)]
+pub struct DelayArgs {
+    /// The client port that the first node advertises
+    #[arg(long, value_name = "PORT", value_parser = value_parser!(u16).range(1..=65_000))]
+    pub base_port: u16,
+    /// The number of nodes, which have consecutive ports
+    #[arg(long, value_name = "N", default_value_t = 3, value_parser = value_parser!(u16).range(1..=50))]
+    pub nodes: u16,
+    /// The time that a request and its answer take together
+    #[arg(long, value_name = "TIME", default_value = "100ms", value_parser = units::parse_duration)]
+    pub round_trip: Duration,
+}
+
 fn parse_bucket(text: &str) -> Result<String, String> {
     match text.starts_with("s3://") {
         true => Ok(text.to_owned()),

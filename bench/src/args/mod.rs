@@ -11,9 +11,9 @@ use quorate_kit::{
 };
 
 pub use self::local_cluster::{
-    ArchiveArgs, CopiesArgs, CostArgs, FailoverArgs, FanoutArgs, Killed, LevelsArgs,
-    LocalClusterArgs, OverloadArgs, RestartArgs, SecurityArgs, SoakArgs, TurnsArgs, UpkeepArgs,
-    WorkersArgs,
+    ArchiveArgs, CopiesArgs, CostArgs, DelayArgs, FailoverArgs, FanoutArgs, Killed, LevelsArgs,
+    LocalClusterArgs, MirrorArgs, OverloadArgs, RestartArgs, SecurityArgs, SoakArgs, TurnsArgs,
+    UpkeepArgs, WorkersArgs,
 };
 
 /// Measure throughput and latency.
@@ -175,6 +175,20 @@ pub enum BenchCommand {
         three minutes, and five times --size of disk space. For S3, set AWS_ACCESS_KEY_ID, \
         AWS_SECRET_ACCESS_KEY, and AWS_ENDPOINT_URL or AWS_REGION.")]
     Archive(ArchiveArgs),
+    /// Start two clusters, and measure a mirror's age, its catch-up, a switch and a promotion
+    #[command(after_help = "Examples:\n  \
+        quorate bench mirror\n  \
+        quorate bench mirror --round-trip 20ms --rate 1000 --output json\n\n\
+        Runs the quorate mirror commands on records of 1 KiB. The default takes less than two \
+        minutes, and ten times --size of disk space.")]
+    Mirror(MirrorArgs),
+    /// Delay the clients of a cluster on this machine, to try out a distant site
+    #[command(after_help = "Example:\n  \
+        quorate bench delay --base-port 7101 --round-trip 100ms\n\n\
+        Listens on the client ports that the nodes advertise, and forwards to the ports 50 higher. \
+        Start the node of port 7101 with --set listen.client=127.0.0.1:7151 \
+        --set listen.advertise_client=127.0.0.1:7101. Runs until it is stopped.")]
+    Delay(DelayArgs),
     /// Start three nodes, kill the leader, and measure how long appends are interrupted
     #[command(after_help = "Examples:\n  \
         quorate bench failover\n  \

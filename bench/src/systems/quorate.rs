@@ -4,6 +4,7 @@ use quorate_kit::{
     exit::Failure,
     local_config::{self, LocalArgs},
 };
+use quorate_local::relay::Relay;
 
 use super::{Id, NODES, Program, Running};
 
@@ -14,32 +15,32 @@ pub struct Shape {
     pub groups: u32,
     /// Settings as `KEY=VALUE`, for `quorate-node --set`; `{id}` is the node's.
     pub settings: Vec<String>,
+    /// The nodes advertise the ports of a relay.
+    pub has_relay: bool,
 }
 
 impl Shape {
     /// Three nodes with this many groups, and otherwise the defaults.
     #[must_use]
     pub fn groups(groups: u32) -> Self {
-        Self { groups, settings: Vec::new() }
+        Self { groups, settings: Vec::new(), has_relay: false }
     }
 }
 
-/// The nodes' addresses for HTTP.
-pub struct Http(Vec<String>);
-
-impl Http {
-    /// A node's address, as `HOST:PORT`.
-    #[must_use]
-    pub fn of(&self, node: usize) -> &str {
-        &self.0[node]
-    }
+/// The ways to the nodes, in addition to their advertised addresses.
+pub struct Access {
+    /// Each node's address for HTTP, as `HOST:PORT`.
+    pub http: Vec<String>,
+    /// Each node's address for clients, without the relay.
+    pub direct: Vec<String>,
+    pub relay: Option<Relay>,
 }
 
 /// Starts the nodes.
 ///
 /// # Errors
 /// They don't become ready.
-pub async fn start(program: &Program<'_>, shape: &Shape) -> Result<(Running, Http), Failure> {
+pub async fn start(program: &Program<'_>, shape: &Shape) -> Result<(Running, Access), Failure> {
     program.prepare()?;
     let mut version = program.version("--version")?;
     if let Some(profile) = crate::profiles::of_program(program.path) {
@@ -55,16 +56,25 @@ pub async fn start(program: &Program<'_>, shape: &Shape) -> Result<(Running, Htt
         force: true,
     };
     let written = local_config::write(&arguments)?;
+    let port = |id: u32| arguments.base_port + id as u16 - 1;
     let words = |(id, config): (u32, &std::path::Path)| {
         let mut words = vec!["--config".to_owned(), config.display().to_string()];
         let settings =
             shape.settings.iter().map(|setting| setting.replace("{id}", &id.to_string()));
         words.extend(settings.flat_map(|setting| ["--set".to_owned(), setting]));
+        words.extend(shape.has_relay.then(|| Relay::arguments(port(id))).into_iter().flatten());
         words
     };
+    let http = written.http().map(str::to_owned).collect();
+    let mut access = Access { http, direct: written.endpoints.clone(), relay: None };
+    if shape.has_relay {
+        let relay = Relay::start(port(1), NODES).await;
+        access.relay = Some(relay.map_err(|e| program.failed(&"its relay", &e))?);
+        let direct = |id| format!("http://127.0.0.1:{}", Relay::direct_port(port(id)));
+        access.direct = (1..=NODES.into()).map(direct).collect();
+    }
     let arguments: Vec<Vec<String>> = (1..).zip(written.configs()).map(words).collect();
     let nodes = program.start_all(&arguments)?;
-    let http = Http(written.http().map(str::to_owned).collect());
     let endpoints = written.endpoints;
     let client = quorate_client::Client::builder().endpoints(endpoints.iter().cloned()).build()?;
     program.ready(&nodes, || async { Ok(client.create_log("ready", true).await?) }).await?;
@@ -85,5 +95,5 @@ pub async fn start(program: &Program<'_>, shape: &Shape) -> Result<(Running, Htt
         nodes,
         arguments,
     };
-    Ok((running, http))
+    Ok((running, access))
 }

@@ -115,6 +115,7 @@ pub fn consistency(
     level: Option<ReadLevel>,
     default: Level,
     at_least: Option<&Bound<'_, PyAny>>,
+    bookmark: Option<&str>,
     on_unmet: &str,
 ) -> PyResult<Consistency> {
     let on_unmet = match on_unmet {
@@ -130,6 +131,10 @@ pub fn consistency(
         }
     };
     let mut all = Consistency::new(level.map_or(default, |level| level.0)).on_unmet(on_unmet);
+    if let Some(text) = bookmark {
+        let bookmark = text.parse::<quorate_client::Bookmark>();
+        all = all.bookmark(bookmark.map_err(|why| invalid(format!("{text:?}: {why}")))?);
+    }
     let Some(at_least) = at_least else { return Ok(all) };
     if let Ok(position) = at_least.cast::<Position>() {
         return Ok(all.at_least(position.get().0.clone()));

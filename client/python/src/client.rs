@@ -45,7 +45,7 @@ pub struct Client {
 }
 
 impl Client {
-    fn sdk(&self) -> Result<&quorate_client::Client, Failure> {
+    pub fn sdk(&self) -> Result<&quorate_client::Client, Failure> {
         match self.work.get()?.closed.load(Ordering::Acquire) {
             true => Err(Failure::Closed("client")),
             false => self.client.get(),
@@ -315,11 +315,12 @@ impl Client {
         max_records: Option<Number>,
         level: Option<ReadLevel>,
         at_least: Option<&Bound<'_, PyAny>>,
+        bookmark: Option<&str>,
         on_unmet: &str,
         incarnation: Option<Number>,
     ) -> PyResult<Feed> {
         let client = self.sdk()?;
-        let consistency = consistency(level, default_level(session), at_least, on_unmet)?;
+        let consistency = consistency(level, default_level(session), at_least, bookmark, on_unmet)?;
         let read: Read = match session {
             Some(session) => session.get().sdk()?.read(log),
             None => client.read(log),
@@ -349,13 +350,14 @@ impl Client {
         last: Option<Number>,
         level: Option<ReadLevel>,
         at_least: Option<&Bound<'_, PyAny>>,
+        bookmark: Option<&str>,
         on_unmet: &str,
         incarnation: Option<Number>,
         patience: Option<Seconds>,
         skip_trimmed: bool,
     ) -> PyResult<Feed> {
         let client = self.sdk()?;
-        let consistency = consistency(level, default_level(session), at_least, on_unmet)?;
+        let consistency = consistency(level, default_level(session), at_least, bookmark, on_unmet)?;
         let tail: Tail = match session {
             Some(session) => session.get().sdk()?.tail(log),
             None => client.tail(log),
@@ -506,9 +508,10 @@ impl Client {
         session: Option<&Bound<'_, Session>>,
         level: Option<ReadLevel>,
         at_least: Option<&Bound<'_, PyAny>>,
+        bookmark: Option<&str>,
         on_unmet: &str,
     ) -> PyResult<Pending> {
-        let consistency = consistency(level, default_level(session), at_least, on_unmet)?;
+        let consistency = consistency(level, default_level(session), at_least, bookmark, on_unmet)?;
         let session = session.map(|session| session.get().sdk().cloned()).transpose()?;
         self.call(py, |client| async move {
             match session {

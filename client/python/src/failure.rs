@@ -1,13 +1,15 @@
 //! Errors, as `quorate.errors` knows them.
 
 use pyo3::{prelude::*, types::PyDict};
-use quorate_client::{Effect, Error, ErrorKind};
+use quorate_client::{Effect, Error, ErrorKind, OutboxError};
 
 /// Why a call failed.
 #[derive(Clone, Debug)]
 pub enum Failure {
     /// The SDK says why.
     Sdk(Error),
+    /// An outbox says why.
+    Outbox(OutboxError),
     /// An argument is out of range. `MESSAGE`
     Invalid(String),
     /// The client, or what it has opened, was closed.
@@ -28,6 +30,12 @@ impl From<Error> for Failure {
     }
 }
 
+impl From<OutboxError> for Failure {
+    fn from(error: OutboxError) -> Self {
+        Self::Outbox(error)
+    }
+}
+
 impl From<Failure> for PyErr {
     fn from(failure: Failure) -> Self {
         Python::attach(|py| failure.to_error(py))
@@ -38,6 +46,7 @@ impl Failure {
     pub fn to_error(&self, py: Python<'_>) -> PyErr {
         let error = match self {
             Self::Sdk(error) => of_sdk(py, error),
+            Self::Outbox(error) => of_outbox(py, error),
             Self::Invalid(message) => of_binding(py, "Invalid", message),
             Self::Closed(what) => of_binding(py, "Closed", &format!("the {what} was closed")),
             Self::Forked => of_binding(
@@ -88,6 +97,26 @@ fn from_sdk(
 ) -> PyResult<PyErr> {
     let errors = py.import("quorate.errors")?;
     Ok(PyErr::from_value(errors.call_method1("from_sdk", (message, kind.name(), fields))?))
+}
+
+fn of_outbox(py: Python<'_>, error: &OutboxError) -> PyResult<PyErr> {
+    let (reason, kind, effect) = match error {
+        OutboxError::Refused(error) => return of_sdk(py, error),
+        OutboxError::Closed => return of_binding(py, "Closed", &error.to_string()),
+        OutboxError::Locked => ("locked", "CONFLICT", "NONE"),
+        OutboxError::Unusable(_) => ("unusable", "INVALID", "NONE"),
+        OutboxError::Full { .. } => ("full", "RESOURCE_EXHAUSTED", "NONE"),
+        OutboxError::Damaged { .. } => ("damaged", "CORRUPT", "NONE"),
+        OutboxError::Diverged => ("diverged", "CONFLICT", "UNKNOWN"),
+        OutboxError::ProgressLost => ("progress_lost", "CURSOR_NOT_FOUND", "UNKNOWN"),
+        OutboxError::Lost { .. } => ("lost", "LOG_RECREATED", "NONE"),
+        _ => ("io", "INTERNAL", "UNKNOWN"),
+    };
+    let error = py
+        .import("quorate.errors")?
+        .call_method1("OutboxError", (error.to_string(), kind, effect))?;
+    error.setattr("reason", reason)?;
+    Ok(PyErr::from_value(error))
 }
 
 fn of_sdk(py: Python<'_>, error: &Error) -> PyResult<PyErr> {

@@ -39,18 +39,18 @@ impl Plan {
     async fn open(self) -> quorate_client::Result<Source> {
         match self {
             Self::Read(read) => {
-                let reader = read.open().await?;
-                let header = Some(Header::of(reader.header(), None, None));
+                let reader = Box::new(read.open().await?);
+                let header = Some(Box::new(Header::of(reader.header(), None, None)));
                 Ok(Source::Read { reader, header })
             }
-            Self::Tail(tail) => Ok(Source::Tail(tail.open().await?)),
+            Self::Tail(tail) => Ok(Source::Tail(Box::new(tail.open().await?))),
         }
     }
 }
 
 enum Source {
-    Read { reader: Reader, header: Option<Header> },
-    Tail(Tailer),
+    Read { reader: Box<Reader>, header: Option<Box<Header>> },
+    Tail(Box<Tailer>),
 }
 
 /// How fresh the feed is. `age` was true at `since`.
@@ -80,7 +80,7 @@ impl Source {
     async fn next(&mut self) -> quorate_client::Result<Option<(Item, usize)>> {
         let batch = match self {
             Self::Read { header, reader } => match header.take() {
-                Some(header) => return Ok(Some((Item::Header(Box::new(header)), OVERHEAD_BYTES))),
+                Some(header) => return Ok(Some((Item::Header(header), OVERHEAD_BYTES))),
                 None => reader.next_batch().await?,
             },
             Self::Tail(tailer) => loop {

@@ -11,7 +11,7 @@
 //! | `pending`, `event_loop` | results on their way, to threads that block and to asyncio |
 //! | `client`, `work` | the client and its single calls; what it delivers before it closes |
 //! | `claims` | plain claims and acknowledgements |
-//! | `producer`, `feed`, `consumer`, `session` | what a client opens |
+//! | `producer`, `feed`, `consumer`, `session`, `merged`, `outbox` | what a client opens |
 //! | `record`, `packing`, `arguments` | from Python's values to the SDK's |
 //! | `results`, `batch`, `failure` | from the SDK's values and errors to Python's |
 //! | `log` | the SDK's log, for Python's `logging` |
@@ -25,6 +25,8 @@ mod event_loop;
 mod failure;
 mod feed;
 mod log;
+mod merged;
+mod outbox;
 mod packing;
 mod pending;
 mod process;
@@ -45,6 +47,8 @@ mod _native {
         event_loop::Loop,
         feed::Feed,
         log::{end_log, next_log},
+        merged::{Seen, View},
+        outbox::{Outbox, Staged},
         pending::Pending,
         producer::{Producer, Ticket},
         record::Record,

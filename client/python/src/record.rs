@@ -136,7 +136,7 @@ impl Record {
 }
 
 /// Copies a value. A dictionary, list, number or boolean becomes compact JSON.
-fn encode(value: &Bound<'_, PyAny>) -> PyResult<Bytes> {
+pub fn encode(value: &Bound<'_, PyAny>) -> PyResult<Bytes> {
     static ENCODE: PyOnceLock<Py<PyAny>> = PyOnceLock::new();
     let is_json = value.is_instance_of::<PyDict>()
         || value.is_instance_of::<PyList>()

@@ -128,6 +128,11 @@ impl Appended {
     }
 
     #[getter]
+    fn bookmark(&self) -> String {
+        self.0.bookmark().to_string()
+    }
+
+    #[getter]
     fn durable_on(&self) -> Option<Vec<u64>> {
         self.1.as_ref().map(|receipt| receipt.durable_on.clone())
     }
@@ -207,6 +212,8 @@ impl ToPython for LogInfo {
                 retention: retention.transpose()?,
                 archive_reads: self.archive_reads,
                 copying: Some(self.copying.as_str()).filter(|label| !label.is_empty()),
+                mirror: Some(self.mirror.as_str()).filter(|link| !link.is_empty()),
+                partial: self.partial,
             }
         )
     }

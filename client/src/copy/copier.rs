@@ -29,6 +29,9 @@ pub struct Copier {
     stream: Option<Stream>,
     /// Unanswered requests with their sizes, oldest first. All were sent on `stream`, if there is one.
     pending: VecDeque<(CopyRequest, usize)>,
+    /// The first log that was sent. The group's leader is remembered under its name.
+    route: Option<String>,
+    log_index: u64,
 }
 
 struct Stream {
@@ -49,7 +52,8 @@ impl Client {
     /// A writer of copies for the logs of one group.
     #[must_use]
     pub fn copier(&self) -> Copier {
-        Copier { client: self.clone(), stream: None, pending: VecDeque::new() }
+        let (client, pending) = (self.clone(), VecDeque::new());
+        Copier { client, stream: None, pending, route: None, log_index: 0 }
     }
 }
 
@@ -60,9 +64,11 @@ impl Copier {
     /// This request or an earlier one was refused, or the group had no leader for the client's timeout.
     pub async fn send(&mut self, request: CopyRequest) -> Result<()> {
         let bytes = request.encoded_len();
-        if request.logs.is_empty() {
+        let mirrored = request.mirror.iter().flat_map(|mirror| &mirror.logs).map(|log| &log.name);
+        let Some(first) = request.logs.iter().map(|log| &log.name).chain(mirrored).next() else {
             return Err(Error::invalid("the request has no log"));
-        }
+        };
+        self.route.get_or_insert_with(|| first.clone());
         if bytes > MAX_REQUEST_BYTES {
             let why = format!("the request has {bytes} bytes, and at most {MAX_REQUEST_BYTES}");
             return Err(Error::over_limit("copy_bytes", MAX_REQUEST_BYTES as u64, why));
@@ -91,11 +97,18 @@ impl Copier {
         Ok(())
     }
 
+    /// Every request that was answered has taken effect at or before this entry of the group. 0 if none was.
+    #[must_use]
+    pub fn log_index(&self) -> u64 {
+        self.log_index
+    }
+
     /// Gets the answer to the oldest request, on a new stream if necessary.
     async fn settle_oldest(&mut self) -> Result<()> {
         if let Some(mut stream) = self.stream.take() {
             match answer(stream.answers.get_mut(), &stream.to, SILENCE, Effect::Unknown).await {
-                Ok(CopyResponse {}) => {
+                Ok(CopyResponse { log_index }) => {
+                    self.log_index = self.log_index.max(log_index);
                     self.pending.pop_front();
                     self.stream = Some(stream);
                     return Ok(());
@@ -111,12 +124,14 @@ impl Copier {
                 let (requests, receiver) = mpsc::unbounded_channel();
                 requests.send(oldest).expect("the receiver is here");
                 let mut answers = transport.copy(&to, receiver, timeout).await?;
-                answer(&mut answers, &to, timeout, Effect::Unknown).await?;
-                Ok(Stream { to, requests, answers: answers.into() })
+                let first = answer(&mut answers, &to, timeout, Effect::Unknown).await?;
+                Ok((Stream { to, requests, answers: answers.into() }, first.log_index))
             }
         };
-        let call = Call::write("Copy", &oldest.logs[0].name, Safety::Repeatable);
-        let (stream, _) = self.client.call(call, attempt).await?;
+        let route = self.route.as_deref().expect("a request was sent");
+        let call = Call::write("Copy", route, Safety::Repeatable);
+        let ((stream, log_index), _) = self.client.call(call, attempt).await?;
+        self.log_index = self.log_index.max(log_index);
         self.pending.pop_front();
         self.pending.iter().for_each(|(request, _)| stream.send(request));
         self.stream = Some(stream);

@@ -1,17 +1,24 @@
-//! Copies of logs, for archivers and restores: [`Client::export`] gives consistent cuts of a group, and
+//! Copies of logs, for archivers, restores and mirrors: [`Client::export`] gives consistent cuts of a group, and
 //! [`Client::copier`] writes them into another cluster. `copy.proto` documents the messages.
 
 mod copier;
 mod export;
+mod links;
 
-pub use quorate_proto::copy::v1::{
-    ArchiveReport, BeginCopy, CopyRequest, CursorState, Cut, CutEnd, DeliveredSpan, ExportResponse,
-    FinishCopy, KnownLog, LogChange, LogCopy, LogState, Open, Opened, Salvaged, Unconfirmed,
-    Voters,
+pub use quorate_proto::{
+    admin::v1::{LinkRole, LinkStatus, RunnerStatus},
+    copy::v1::{
+        ArchiveReport, BeginCopy, ChangeLinkResponse, Confirm, CopyRequest, CreateLink,
+        CursorState, Cut, CutEnd, DeleteLink, DeliveredSpan, ExportResponse, FinishCopy, Fork,
+        KnownLog, LinkKey, LinkLimits, ListLinksResponse, LogChange, LogCopy, LogState, LogUpdate,
+        MirrorLogs, Open, OpenLink, Opened, ProveRequest, ProveResponse, ProvenGroup, Salvaged,
+        StartRun, Unconfirmed, Voters, change_link_request::Change,
+    },
 };
 use quorate_proto::{
     copy::v1::{ReportArchiveRequest, SetArchiveReadsRequest},
     route::AUDIT_LOG,
+    v1::StoredBatch,
 };
 
 pub use self::{copier::Copier, export::Export};
@@ -22,10 +29,19 @@ use crate::{
     errors::Result,
     logs::{LogInfo, present},
     retry::Safety,
+    stored::ReadBatch,
 };
 
 /// The largest [`CopyRequest`], encoded. About 1 MiB is the fastest size.
 pub const MAX_REQUEST_BYTES: usize = MAX_BATCH_BYTES + 256 * 1024;
+
+/// Gives access to the records of an exported batch.
+///
+/// # Errors
+/// [`Corrupt`](crate::ErrorKind::Corrupt) if its checksum doesn't match.
+pub fn read_batch(batch: StoredBatch) -> Result<ReadBatch> {
+    ReadBatch::from_wire(batch, true)
+}
 
 impl Client {
     /// Tells the cluster how current an archive is, so that it can raise alarms. `None`: it forgets the archive.

@@ -87,8 +87,11 @@ pub enum ErrorKind {
     QuotaExceeded,
     /// The disks of the leader or of too many nodes are nearly full.
     StorageFull,
-    /// The log is being restored. Until that is finished, it can only be read or deleted.
+    /// The log is a mirror's copy, or it is being restored.
     ReadOnly,
+    /// The log's mirror is further behind than its link's bound on loss allows. Appends resume when
+    /// it has caught up.
+    MirrorBehind,
 }
 
 /// Conversions to and from the protocol. They don't compile if a kind exists on one side only.
@@ -116,7 +119,7 @@ same_as_on_the_wire! {
     SequenceStale SequenceReused ProducerUnknown TooManyProducers Trimmed OutOfRange CrossGroup
     NotLeader Unavailable ResourceExhausted TooStale BadPosition Deadline ShuttingDown Corrupt
     Unsupported Internal NotAuthenticated NotAllowed Conflict LogFull
-    CursorNotFound ClaimLost AlreadyAcknowledged QuotaExceeded StorageFull ReadOnly
+    CursorNotFound ClaimLost AlreadyAcknowledged QuotaExceeded StorageFull ReadOnly MirrorBehind
 }
 
 impl ErrorKind {

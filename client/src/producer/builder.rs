@@ -17,7 +17,8 @@ use crate::{
     batch::MAX_BATCH_BYTES,
     client::Client,
     consistency::Consistency,
-    errors::{Error, Result},
+    errors::{Error, ErrorKind, Result},
+    logs::LogInfo,
     position::ProducerId,
     runtime,
 };
@@ -146,8 +147,7 @@ impl ProducerBuilder {
         let (incarnation, found) = match self.incarnation {
             Some(incarnation) => (incarnation, None),
             None => {
-                let newest = Consistency::linearizable();
-                let log = self.client.describe_log(&self.log, &newest).await?.0;
+                let log = describe_unless_cut_off(&self.client, &self.log).await?;
                 (log.incarnation, Some(log.next_offset))
             }
         };
@@ -186,5 +186,29 @@ impl ProducerBuilder {
         };
         runtime::spawn(driver.run());
         Ok(Producer { id, shared })
+    }
+}
+
+/// How long a linearizable description may take before the producer checks whether the log is a mirror's copy.
+const PROOF_WAIT: Duration = Duration::from_millis(500);
+
+/// The log as it is now. A copy that is cut off from its source can't prove that, and would refuse appends anyway.
+async fn describe_unless_cut_off(client: &Client, log: &str) -> Result<LogInfo> {
+    let (newest, any) = (Consistency::linearizable(), Consistency::eventual());
+    let link = async {
+        crate::runtime::sleep(PROOF_WAIT).await;
+        match client.describe_log(log, &any).await {
+            Ok((info, _)) if !info.mirror.is_empty() => info.mirror,
+            // The linearizable call reports any failure.
+            _ => std::future::pending::<String>().await,
+        }
+    };
+    tokio::select! {
+        biased;
+        described = client.describe_log(log, &newest) => Ok(described?.0),
+        link = link => {
+            let message = format!("log {log:?} is a read-only copy here, through link {link:?}");
+            Err(Error::of(ErrorKind::ReadOnly, message))
+        }
     }
 }

@@ -31,6 +31,10 @@ pub(super) const STREAM_WINDOW_BYTES: u32 = 4 * 1024 * 1024;
 /// Flow-control window of a connection, shared by its streams.
 pub(super) const CONNECTION_WINDOW_BYTES: u32 = 16 * 1024 * 1024;
 
+/// Exports cross long distances, so they have a connection of their own, whose windows are this many times larger:
+/// enough for 160 MB/s at a round trip of 100 ms.
+const EXPORT_WINDOWS: u32 = 4;
+
 /// A connection counts as broken if the node does not answer for this long: interval + timeout.
 const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(5);
 const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(2);
@@ -48,8 +52,8 @@ struct Connection {
 pub struct GrpcTransport {
     connect_timeout: Duration,
     security: Security,
-    /// Only grows, up to the number of nodes.
-    connections: Mutex<HashMap<Endpoint, Connection>>,
+    /// By node and size of the windows. Only grows, up to two for each node.
+    connections: Mutex<HashMap<(Endpoint, u32), Connection>>,
     /// `None`: each read is a separate call.
     lanes: Option<lane::Lanes>,
 }
@@ -77,15 +81,20 @@ impl GrpcTransport {
     }
 
     fn connection(&self, to: &Endpoint) -> Result<Connection> {
+        self.connection_with(to, 1)
+    }
+
+    fn connection_with(&self, to: &Endpoint, windows: u32) -> Result<Connection> {
+        let key = (to.clone(), windows);
         let mut connections = self.connections.lock().expect("nothing panics while holding it");
-        if let Some(connection) = connections.get(to) {
+        if let Some(connection) = connections.get(&key) {
             return Ok(connection.clone());
         }
         let connector = self.security.connector(to)?;
         let endpoint = tonic::transport::Endpoint::from_shared(to.as_str().to_owned())
             .map_err(|e| Error::invalid(format!("{to} is not the address of a node: {e}")))?
-            .initial_stream_window_size(STREAM_WINDOW_BYTES)
-            .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
+            .initial_stream_window_size(windows * STREAM_WINDOW_BYTES)
+            .initial_connection_window_size(windows * CONNECTION_WINDOW_BYTES)
             .http2_keep_alive_interval(KEEP_ALIVE_INTERVAL)
             .keep_alive_timeout(KEEP_ALIVE_TIMEOUT);
         let channel = match connector {
@@ -98,7 +107,7 @@ impl GrpcTransport {
         };
         let held_back = Arc::new(Semaphore::new(receive::HELD_BACK));
         let connection = Connection { channel, held_back };
-        connections.insert(to.clone(), connection.clone());
+        connections.insert(key, connection.clone());
         Ok(connection)
     }
 
@@ -240,7 +249,10 @@ macro_rules! grpc_transport {
                 requests: UnboundedReceiver<copy::ExportRequest>,
                 timeout: Duration,
             ) -> Result<Answers<copy::ExportResponse>> {
-                let (mut stub, shown) = self.copy_service(to)?;
+                let shown = self.security.show(to)?;
+                let channel = self.connection_with(to, EXPORT_WINDOWS)?.channel;
+                let mut stub = CopyServiceClient::new(AuthorizedChannel::new(channel, &shown))
+                    .max_decoding_message_size(MAX_MESSAGE_BYTES);
                 let call = stub.export(UnboundedReceiverStream::new(requests));
                 let answers = within(to, timeout, false, call).await;
                 let answers = answers.map_err(|error| shown.check_refusal(error))?;

@@ -268,6 +268,46 @@ pub trait Transport: Send + Sync + 'static {
         Err(unsupported(to, "set_archive_reads"))
     }
 
+    /// `CopyService.ChangeLink`.
+    async fn change_link(
+        &self,
+        to: &Endpoint,
+        request: copy::ChangeLinkRequest,
+        timeout: Duration,
+    ) -> Result<copy::ChangeLinkResponse> {
+        Err(unsupported(to, "change_link"))
+    }
+
+    /// `CopyService.ListLinks`.
+    async fn list_links(
+        &self,
+        to: &Endpoint,
+        request: copy::ListLinksRequest,
+        timeout: Duration,
+    ) -> Result<copy::ListLinksResponse> {
+        Err(unsupported(to, "list_links"))
+    }
+
+    /// `CopyService.ListForks`.
+    async fn list_forks(
+        &self,
+        to: &Endpoint,
+        request: copy::ListForksRequest,
+        timeout: Duration,
+    ) -> Result<copy::ListForksResponse> {
+        Err(unsupported(to, "list_forks"))
+    }
+
+    /// `CopyService.Prove`.
+    async fn prove(
+        &self,
+        to: &Endpoint,
+        request: copy::ProveRequest,
+        timeout: Duration,
+    ) -> Result<copy::ProveResponse> {
+        Err(unsupported(to, "prove"))
+    }
+
     /// `AdminService.Status`.
     async fn status(
         &self,
@@ -432,6 +472,10 @@ macro_rules! unary_rpcs {
             delete_cursor(log_service, wire::DeleteCursorRequest) -> wire::DeleteCursorResponse, write: true;
             report_archive(copy_service, copy::ReportArchiveRequest) -> copy::ReportArchiveResponse, write: true;
             set_archive_reads(copy_service, copy::SetArchiveReadsRequest) -> copy::SetArchiveReadsResponse, write: true;
+            change_link(copy_service, copy::ChangeLinkRequest) -> copy::ChangeLinkResponse, write: true;
+            list_links(copy_service, copy::ListLinksRequest) -> copy::ListLinksResponse, write: false;
+            list_forks(copy_service, copy::ListForksRequest) -> copy::ListForksResponse, write: false;
+            prove(copy_service, copy::ProveRequest) -> copy::ProveResponse, write: false;
             status(admin_service, admin::StatusRequest) -> admin::StatusResponse, write: false;
             transfer_leader(admin_service, admin::TransferLeaderRequest) -> admin::TransferLeaderResponse, write: true;
             drain(admin_service, admin::DrainRequest) -> admin::DrainResponse, write: true;

@@ -5,6 +5,7 @@
 #![allow(clippy::large_enum_variant, reason = "a handful live at a time")]
 
 mod ages;
+mod bookmarks;
 mod calls;
 mod cluster;
 mod done;

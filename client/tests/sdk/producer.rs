@@ -53,6 +53,23 @@ async fn exactly_once_and_in_order_under_random_faults() {
 }
 
 #[tokio::test]
+async fn a_producer_waits_for_the_mirror_and_keeps_its_order() {
+    let cluster = Cluster::start().await;
+    // The first batch is refused, and later ones in the middle of the window.
+    let behind = Fault::Refused(quorate_proto::v1::ErrorKind::MirrorBehind);
+    cluster.on_append(move |_, n| (n < 3 || n % 50 == 0).then(|| behind.clone()));
+    let producer = cluster.client().producer("l").target_batch_bytes(1).open().await.unwrap();
+    let mut tickets = Vec::new();
+    for value in numbered(100) {
+        tickets.push(producer.append([value]).await.unwrap());
+    }
+    for (offset, ticket) in (0..).zip(tickets) {
+        assert_eq!(ticket.await.unwrap().first_offset, offset);
+    }
+    assert_eq!(cluster.values(), numbered(100));
+}
+
+#[tokio::test]
 async fn bytes_and_batches_in_flight_are_bounded() {
     let cluster = Cluster::start().await;
     let hold = |hold: bool| {

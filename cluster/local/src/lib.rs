@@ -5,6 +5,7 @@
 //! - [`program`]: where `quorate-node` is, and how to run it without the settings of its user.
 //! - [`process`]: starts a server, pauses, ends and restarts it, and keeps its output.
 //! - [`mod@ready`]: waits until servers that were started answer, or says why they don't.
+//! - [`relay`]: delays or cuts the path to a cluster.
 //! - [`skip()`]: reports a test that this machine can't run.
 //! - [`usage`], [`metrics`]: what the kernel and the node itself report.
 //!
@@ -17,6 +18,7 @@ pub mod ports;
 pub mod process;
 pub mod program;
 pub mod ready;
+pub mod relay;
 mod skip;
 pub mod usage;
 

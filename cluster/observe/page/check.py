@@ -41,6 +41,8 @@ def verdict_is_shown(browser: Browser, pictures: Path, name: str) -> None:
         assert sorted(shown) == sorted(names), shown
         assert tab.texts("#archives small") == [mock.overview.answer["archives"][0]["location"]]
         assert tab.texts("#archives td")[-1] == "behind, 2 gaps, damaged"
+        assert tab.texts("#links small") == [mock.overview.answer["links"][0]["problem"]]
+        assert tab.texts("#links td.number")[:3] == ["copy", "unknown", "unknown"]
         assert tab.run("window.taken === undefined && !document.querySelector('img, iframe, object, main script')")
     if name == "well":
         assert tab.texts("#archives td.number") == ["14 s", "5 min", "no alarm", "7 h", "never", "no alarm"]

@@ -50,7 +50,7 @@ pub enum AccessCommand {
     quorate access add billing --bytes-per-s 10m --stored-bytes 50GiB\n\n\
     A rule is ACTIONS:LOGS. LOGS is a name, a prefix that ends with '/', ':' or '.' and a '*' \
     (orders/*), or '*' alone.\n\
-    Actions on logs:     read append fence trim create delete configure\n\
+    Actions on logs:     read append fence trim create delete configure replicate\n\
     On the whole cluster, without LOGS:  observe operate access admin\n\
     Anything that no rule allows is refused. The principal authenticates with a certificate \
     (quorate cert client) or a token (quorate access token).")]
@@ -114,8 +114,8 @@ pub struct RevokeArgs {
 pub struct ExplainArgs {
     /// The principal's name
     pub name: String,
-    /// The action: read, append, fence, trim, create, delete, configure, observe, operate, access or
-    /// admin
+    /// The action: read, append, fence, trim, create, delete, configure, replicate, observe, operate,
+    /// access or admin
     pub action: String,
     /// The log's name, for actions on logs
     pub log: Option<String>,

@@ -45,6 +45,8 @@ Examples:
   quorate append orders events.json --key-field customer
   quorate append copy orders.jsonl --format json   # from quorate read orders --format json
   quorate append orders orders.txt --producer-id 3f0c9a52d1b84e6fa9c07b1d25e86f43
+  echo 'sale 17' | quorate append sales --outbox till   # also without a cluster
+  quorate append sales --outbox till < /dev/null        # only deliver
 
 Text. Each line becomes a record, byte for byte, without its line feed. UTF-16 with a byte order \
 mark is converted to UTF-8. With --key-separator, a byte order mark and the carriage return of \
@@ -58,12 +60,19 @@ arrays and pretty-printed JSON.
 Resuming. If appending a file is interrupted, even by kill -9, run the same command again with the \
 --producer-id that it printed: it appends what is missing, and no line is lost or repeated. The \
 file may have grown since, or you may have corrected a line that was refused. If the part that is \
-already in the log has changed, nothing is appended. The log remembers a --producer-id that you \
-chose for a day after its last append, and one that was generated until the whole file is \
-appended.
+already in the log has changed, nothing is appended. To resume more than a day after an \
+interruption, you need permission to read the log, and it must still have the last records. It \
+remembers about 7,000 ids; add --resume to search it for an older one. Don't use a generated id \
+again once the whole file is appended.
 
 A pipe is sent as it arrives and can't be resumed. To make it resumable, give it a --producer-id: \
-it is then sent in full batches.";
+it is then sent in full batches.
+
+Offline. With --outbox, the input is first synced to a local folder, and then delivered exactly \
+once and in order, after whatever earlier runs have left there. If nothing is delivered for \
+--timeout, the exit code is 5: the records are staged, but not acknowledged. Without input, or with \
+a terminal as stdin, it only delivers. Staging can't be resumed: if it is interrupted, the batches \
+staged so far will be delivered, and the same file would be staged again from its first line.";
 
 /// Append records to a log: each line of a file or of stdin.
 #[derive(Debug, Args)]
@@ -118,6 +127,16 @@ pub struct AppendArgs {
     /// Append at most this many records per second
     #[arg(long, value_name = "N", value_parser = value_parser!(u64).range(1..))]
     pub rate: Option<u64>,
+    /// Stage the records in this folder, and deliver them when the cluster can be reached (see below)
+    #[arg(long, value_name = "DIR", conflicts_with_all = ["producer_id", "expected_offset", "rate"])]
+    pub outbox: Option<PathBuf>,
+    /// Size limit of the outbox; 256MiB by default
+    #[arg(long, value_name = "SIZE", requires = "outbox", value_parser = units::parse_bytes)]
+    pub outbox_max_bytes: Option<u64>,
+    /// Continue although the log's record of this outbox is gone or does not match the folder. Staged
+    /// records may be appended a second time
+    #[arg(long, requires = "outbox")]
+    pub outbox_recover: bool,
 }
 
 fn parse_producer_id(text: &str) -> Result<[u8; 16], String> {

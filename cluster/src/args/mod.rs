@@ -1,6 +1,6 @@
 //! The command line: arguments and their help texts. No behaviour here.
 //!
-//! `quorate log`, `archive`, `restore`, `bench` and `gateway` have their arguments next to their code.
+//! `quorate log`, `archive`, `restore`, `mirror`, `bench` and `gateway` have their arguments next to their code.
 
 mod access;
 mod append;
@@ -19,6 +19,7 @@ use quorate_archiver::{ArchiveArgs, restore::RestoreArgs};
 use quorate_bench::args::BenchArgs;
 use quorate_gateway::GatewayArgs;
 use quorate_kit::options::Global;
+use quorate_mirror::commands::MirrorArgs;
 
 pub use self::{
     access::{
@@ -57,6 +58,7 @@ Exit codes:
   2    invalid command line
   3    the outcome is unknown: it may have taken effect; the message says how to find out
   4    verify found replicas that differ, or an archive is damaged
+  5    append --outbox has staged records that are not delivered yet
   130  interrupted
 
 With --output json, a command that fails writes one line to stderr, {\"error\": {...}}, with kind, \
@@ -101,6 +103,8 @@ pub enum Command {
     Archive(ArchiveArgs),
     /// Restore logs from an archive, or from the survivors of a lost cluster
     Restore(RestoreArgs),
+    /// Keep read-only copies of logs at another site, and fail over to it
+    Mirror(MirrorArgs),
     /// Serve the cluster over HTTP
     Gateway(GatewayArgs),
     /// List, add, remove, replace and drain nodes; choose the leader

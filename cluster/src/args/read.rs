@@ -1,6 +1,7 @@
 //! `quorate read` and `quorate tail`.
 
 use clap::{Args, value_parser};
+use quorate_client::Bookmark;
 use quorate_kit::{
     consistency::{Consistency, parse_consistency},
     output::{
@@ -18,6 +19,7 @@ Examples:
   quorate read orders --from-timestamp 2026-11-21T08:30:00Z --limit 5
   quorate read orders --format json | quorate append copy --format json
   quorate read orders --node 127.0.0.1:7102 --consistency eventual | sha256sum
+  quorate read orders --consistency eventual --bookmark 65536:120
 
 Reads from the oldest record to the end of the log. To wait for new records, use quorate tail.";
 
@@ -66,13 +68,16 @@ pub struct ReadArgs {
     /// most that old: bounded:500ms), eventual (whatever the node has), or log (the log's own level)
     #[arg(long, value_name = "LEVEL", default_value = "log", value_parser = parse_consistency)]
     pub consistency: Consistency,
+    /// Wait until the log has reached this bookmark, which an append or a read at any site has reported
+    #[arg(long, value_name = "INCARNATION:OFFSET")]
+    pub bookmark: Option<Bookmark>,
     /// Read from this node only
     #[arg(long, value_name = "ADDRESS")]
     pub node: Option<String>,
     /// How to print records [default: value; json with --output json]
     #[arg(long, value_enum)]
     pub format: Option<Show>,
-    /// Print to stderr which node answered, and how fresh the answer is
+    /// Print to stderr which node answered, how fresh the answer is, and its bookmark
     #[arg(long)]
     pub header: bool,
 }
@@ -93,6 +98,9 @@ pub struct TailArgs {
     /// most that old: bounded:500ms), eventual (no proof), or log (the log's own level)
     #[arg(long, value_name = "LEVEL", default_value = "eventual", value_parser = parse_consistency)]
     pub consistency: Consistency,
+    /// Wait until the log has reached this bookmark, which an append or a read at any site has reported
+    #[arg(long, value_name = "INCARNATION:OFFSET")]
+    pub bookmark: Option<Bookmark>,
     /// Continue after records that were trimmed before they could be read, and report them on stderr
     #[arg(long)]
     pub skip_trimmed: bool,

@@ -31,6 +31,12 @@ fn table(cursors: &[CursorInfo], now_ms: u64, color: bool) -> String {
         ("DEAD", Align::Right),
     ]);
     for cursor in cursors {
+        // It belongs to a writer, and consumes nothing.
+        if cursor.name.starts_with("_progress.") {
+            let rest = std::iter::repeat_n("-", 7).map(Into::into);
+            table.row([(&cursor.name).into(), "writer".into()].into_iter().chain(rest).collect());
+            continue;
+        }
         table.row(vec![
             (&cursor.name).into(),
             mode(cursor).into(),

@@ -70,7 +70,8 @@ fn online(
             | Command::Redrive(_)
             | Command::Gateway(_)
             | Command::Restore(_)
-    ) || matches!(&command, Command::Archive(args) if args.is_service());
+    ) || matches!(&command, Command::Archive(args) if args.is_service())
+        || matches!(&command, Command::Mirror(args) if args.is_service());
     let ended = runtime.block_on(async {
         let about_members = matches!(
             command,
@@ -114,6 +115,7 @@ async fn route(command: Command, global: &Global, output: Output) -> Result<Exit
         Command::Restore(args) => {
             return quorate_archiver::restore::run(global, output, args).await;
         }
+        Command::Mirror(args) => return quorate_mirror::commands::run(&args, global, output).await,
         Command::Status(args) => return status::run(&args, global, output).await,
         Command::Verify(args) => return verify::run(&args, global, output).await,
         Command::Leaders(args) => leaders::run(&args, global, output).await?,

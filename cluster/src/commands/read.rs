@@ -1,11 +1,11 @@
 //! `quorate read` and `quorate tail`.
 
-use quorate_client::{ReadHeader, TailEvent};
+use quorate_client::{Bookmark, Consistency, ReadHeader, TailEvent};
 use quorate_kit::{
     exit::Failure,
     options::Global,
     output::{
-        Output,
+        Output, json_text,
         moment::Moment,
         records::{RecordWriter, Show},
         units,
@@ -23,7 +23,7 @@ use crate::args::{ReadArgs, TailArgs};
 /// The cluster refuses it, or stdout can't be written to.
 pub async fn read(args: &ReadArgs, global: &Global, output: Output) -> Result<(), Failure> {
     let client = sdk::client(global)?;
-    let mut read = client.read(&args.log).consistency(args.consistency.into());
+    let mut read = client.read(&args.log).consistency(required(args.consistency, args.bookmark));
     if let Some(offset) = args.start.from {
         read = read.from_offset(offset);
     }
@@ -46,7 +46,12 @@ pub async fn read(args: &ReadArgs, global: &Global, output: Output) -> Result<()
     let mut reader = read.open().await?;
     if args.header {
         let line = header_line(reader.header(), reader.endpoint().as_str());
-        output.remark(&line);
+        let document = serde_json::json!({
+            "bookmark": reader.bookmark().to_string(),
+            "age_ms": reader.header().age_ms,
+            "text": line,
+        });
+        output.remark(&if output.is_json() { json_text(&document, false) } else { line });
     }
     let mut writer = RecordWriter::stdout(show(args.format, output))?;
     let end = loop {
@@ -70,7 +75,7 @@ pub async fn read(args: &ReadArgs, global: &Global, output: Output) -> Result<()
 /// The cluster refuses it, or stdout can't be written to.
 pub async fn tail(args: &TailArgs, global: &Global, output: Output) -> Result<(), Failure> {
     let client = sdk::client(global)?;
-    let mut tail = client.tail(&args.log).consistency(args.consistency.into());
+    let mut tail = client.tail(&args.log).consistency(required(args.consistency, args.bookmark));
     if let Some(offset) = args.start.from {
         tail = tail.from_offset(offset);
     }
@@ -117,6 +122,12 @@ pub async fn tail(args: &TailArgs, global: &Global, output: Output) -> Result<()
     Ok(())
 }
 
+/// What the answer must include, from `--consistency` and `--bookmark`.
+#[must_use]
+pub fn required(level: impl Into<Consistency>, bookmark: Option<Bookmark>) -> Consistency {
+    bookmark.into_iter().fold(level.into(), Consistency::bookmark)
+}
+
 /// Shows how a time without a zone was interpreted, and whether it is in the future.
 fn explain_start(moment: &Moment, output: Output) {
     if let Some(time) = &moment.interpreted_as {
@@ -146,7 +157,7 @@ fn header_line(header: &ReadHeader, endpoint: &str) -> String {
     };
     format!(
         "node {} ({}, {}) answered at level {level}: {age}, {method}; applied index {} of term {}; \
-         the log starts at offset {} and ends before {}",
+         the log starts at offset {} and ends before {}; bookmark {}",
         header.served_by,
         role(header.role()),
         sdk::short(endpoint),
@@ -154,6 +165,7 @@ fn header_line(header: &ReadHeader, endpoint: &str) -> String {
         header.term,
         header.start_offset,
         header.next_offset,
+        Bookmark::from(header),
     )
 }
 
@@ -184,6 +196,7 @@ mod tests {
             applied_index: 12_345,
             age_ms: Some(12),
             method: ReadMethod::Probe.into(),
+            incarnation: 77,
             start_offset: 5,
             next_offset: 9,
             given: Some(ReadLevel {
@@ -196,7 +209,7 @@ mod tests {
             header_line(&header, "http://127.0.0.1:7102"),
             "node 2 (follower, 127.0.0.1:7102) answered at level bounded:500ms: at most 12 ms old, \
              confirmed by the leader; applied index 12,345 of term 3; the log starts at \
-             offset 5 and ends before 9"
+             offset 5 and ends before 9; bookmark 77:9"
         );
     }
 }

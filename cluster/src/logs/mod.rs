@@ -5,17 +5,18 @@ mod retention;
 use std::io::{self, BufRead, IsTerminal, Write};
 
 use clap::{Args, Subcommand, ValueEnum};
-use quorate_client::{Client, Consistency, Level, LogInfo, LogOptions, RetentionPolicy};
+use quorate_client::{Bookmark, Client, Consistency, Level, LogInfo, LogOptions, RetentionPolicy};
 use quorate_kit::{
     consistency::{self, parse_consistency},
     exit::Failure,
     options::Global,
     output::{Align, Cell, Output, Style, Table, units},
     sdk,
-    views::log::{LogView, copying, level, records},
+    views::log::{LogView, copying, level, mirror, records},
 };
 
 pub use self::retention::{RetentionArgs, SetRetentionArgs};
+use crate::commands::read::required;
 
 /// Create, list, describe, trim and delete logs.
 #[derive(Debug, Args)]
@@ -93,10 +94,20 @@ pub enum LogCommand {
         node: Option<String>,
     },
     /// Show the details of a log
-    #[command(after_help = "Example:\n  quorate log describe orders")]
+    #[command(after_help = "Examples:\n  \
+        quorate log describe orders\n  \
+        quorate log describe orders --consistency eventual --bookmark 65536:120\n\n\
+        At a mirror, the second one returns as soon as the mirror has the append with that bookmark.")]
     Describe {
         /// The log's name
         name: String,
+        /// How fresh the answer must be: linearizable, bounded:TIME, or eventual, which needs neither a
+        /// majority nor a mirror's source
+        #[arg(long, value_name = "LEVEL", default_value = "linearizable", value_parser = parse_consistency)]
+        consistency: consistency::Consistency,
+        /// Wait until the log has reached this bookmark, which an append or a read at any site has reported
+        #[arg(long, value_name = "INCARNATION:OFFSET")]
+        bookmark: Option<Bookmark>,
     },
     /// Delete the oldest records of a log
     #[command(after_help = "Example:\n  quorate log trim orders --before 1000000\n\n\
@@ -168,8 +179,8 @@ pub async fn run(command: &LogCommand, global: &Global, output: Output) -> Resul
             let client = sdk::client(&Global { given_endpoints: Some(only), ..global.clone() })?;
             list(&client, prefix, &consistency, output).await
         }
-        LogCommand::Describe { name } => {
-            let (log, _) = client.describe_log(name, &Consistency::linearizable()).await?;
+        LogCommand::Describe { name, consistency, bookmark } => {
+            let (log, _) = client.describe_log(name, &required(*consistency, *bookmark)).await?;
             output.answer(&LogView::of(&log), || text(&log))
         }
         LogCommand::Trim { name, before } => trim(&client, name, *before, output).await,
@@ -294,7 +305,9 @@ fn table(logs: &[LogInfo]) -> Table {
 /// What is unusual about a log.
 fn notes(log: &LogInfo) -> Vec<&'static str> {
     let copy = copying(log).map(|_| "unfinished copy");
-    copy.into_iter().chain(log.archive_reads.then_some("archive reads")).collect()
+    let (mirrored, partial) = (mirror(log).map(|_| "mirror"), log.partial.then_some("partial"));
+    let archive = log.archive_reads.then_some("archive reads");
+    [copy, mirrored, partial, archive].into_iter().flatten().collect()
 }
 
 /// One line for each detail.
@@ -319,7 +332,9 @@ fn text(log: &LogInfo) -> String {
     let archive = log.archive_reads.then(|| ("archive reads", "on".to_owned()));
     let copy = copying(log)
         .map(|label| ("copying", format!("{label:?}; read-only until the copy is finished")));
-    let facts = facts.into_iter().chain(archive).chain(copy);
+    let link = mirror(log).map(|link| ("mirror", format!("read-only copy through link {link:?}")));
+    let partial = log.partial.then(|| ("partial", "catching up; its cursors may lag".to_owned()));
+    let facts = facts.into_iter().chain([archive, copy, link, partial].into_iter().flatten());
     facts.map(|(name, value)| format!("{name:<14}{value}\n")).collect()
 }
 
@@ -429,6 +444,17 @@ copying       \"restore\\u{1b}[2J\"; read-only until the copy is finished
             listed.lines().zip(ends).all(|(line, end)| line.trim_end().ends_with(end)),
             "{listed}"
         );
+    }
+
+    #[test]
+    fn copies_at_a_mirror_are_shown() {
+        let copy = LogInfo { mirror: "dr".into(), partial: true, ..log() };
+        let want = "\
+mirror        read-only copy through link \"dr\"
+partial       catching up; its cursors may lag
+";
+        assert_eq!(text(&copy), text(&log()) + want);
+        assert_eq!(notes(&copy), ["mirror", "partial"]);
     }
 
     #[test]

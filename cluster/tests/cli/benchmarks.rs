@@ -101,3 +101,16 @@ fn a_log_is_archived_read_from_the_archive_and_restored() {
         assert!(logs.iter().all(|log| log[figure]["median"].as_f64() > Some(0.0)), "{report}");
     }
 }
+
+#[test]
+fn a_mirror_is_measured_through_the_delay() {
+    let report = bench("mirror --size 16MiB --rate 200 --duration 2s --logs 20 --idle-logs 50");
+    assert!(report["age"]["min_ms"].as_u64() >= Some(100), "{report}");
+    for n in 0..2 {
+        assert!(report["catch_up"][n]["ratio"].as_f64() > Some(0.0), "{report}");
+        assert!(report["failover"]["pause_s"][n].as_f64() > Some(0.05), "{report}");
+    }
+    for entries in ["source_entries", "target_entries"] {
+        assert_eq!(report["idle"][entries], 0, "{report}");
+    }
+}

@@ -75,11 +75,17 @@ impl Cluster {
     /// Starts three nodes with certificates that `quorate cert` has made. `quorate` is `root`, the first
     /// administrator.
     pub fn secured() -> Self {
+        Self::secured_as(ID, 3)
+    }
+
+    /// The same with this many nodes, and with this cluster id.
+    pub fn secured_as(id: &str, nodes: usize) -> Self {
         let mut cluster = Self::prepare();
         let dir = cluster.path("certs");
         let dir = dir.to_str().expect("UTF-8");
-        for line in ["init --cluster-id ID", "node 1", "node 2", "node 3", "client root"] {
-            let line = line.replace("ID", ID);
+        let mut lines = vec![format!("init --cluster-id {id}"), "client root".to_owned()];
+        lines.extend((1..=nodes).map(|node| format!("node {node}")));
+        for line in lines {
             let words = ["cert"].into_iter().chain(line.split(' ')).chain(["--dir", dir]);
             cluster.ok(&words.collect::<Vec<_>>());
         }
@@ -93,7 +99,11 @@ impl Cluster {
             ("QUORATE_CERTIFICATE", file("client-root.pem")),
             ("QUORATE_KEY", file("client-root.key")),
         ];
-        (1..=3).for_each(|node| cluster.configure(node, 3));
+        for node in 1..=nodes {
+            cluster.configure(node, nodes);
+            let text = std::fs::read_to_string(cluster.config(node)).expect("a file");
+            std::fs::write(cluster.config(node), text.replace(ID, id)).expect("a file");
+        }
         cluster.start_all();
         cluster
     }

@@ -71,7 +71,9 @@ fn fields(value: &Value, path: &str, found: &mut BTreeSet<String>) {
                 fields(value, &format!("{path}{dot}{name}"), found);
             }
         }
-        Value::Array(values) if !values.is_empty() => {
+        // A list that was empty in a release, such as the alarms, need not be empty on this machine.
+        Value::Array(values) => {
+            found.insert(path.to_owned());
             values.iter().for_each(|value| fields(value, path, found));
         }
         _ => {

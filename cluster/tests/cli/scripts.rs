@@ -89,6 +89,18 @@ fn quickstart_and_down() {
 }
 
 #[test]
+fn quickstart_with_two_sites() {
+    program::node().expect("the server");
+    let dir = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).expect("a directory");
+    let scripts = Scripts { dir, ports: Ports::reserve(261).expect("free ports") };
+    let output = scripts.run("quickstart.sh", &[Path::new("--sites")]);
+    let (message, errors) = (text(&output.stdout), text(&output.stderr));
+    assert!(output.status.success() && errors.is_empty(), "{message}\n{errors}");
+    assert!(message.contains("exactly the 25 records that us lacks"), "{message}");
+    assert!(message.contains("Everything was correct."), "{message}");
+}
+
+#[test]
 fn the_licence_in_the_manifest_exists() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
     assert_eq!(env!("CARGO_PKG_LICENSE"), "Apache-2.0");

@@ -11,6 +11,10 @@
 //! applied every append that was acknowledged before `sent`.
 //!
 //! Each [`Mistake`] is a plausible shortcut; the search must find a counterexample for each.
+//!
+//! [`chain`] extends the claim to copies at other sites.
+
+pub mod chain;
 
 use std::collections::BTreeSet;
 

@@ -1,6 +1,9 @@
 //! Searches the whole state space, within bounds, and finds a counterexample for each mistake.
 
-use quorate_age_model::{Mistake, Protocol};
+use quorate_age_model::{
+    Mistake, Protocol,
+    chain::{self, Chain},
+};
 use stateright::{Checker, Model};
 
 const AGE: &str = "a stated age is never too young";
@@ -46,4 +49,35 @@ fn every_mistake_has_a_counterexample() {
 fn one_probe_does_not_show_what_two_show() {
     let done = search(LEADERS, Mistake::JoinsRound);
     assert!(done.discovery(AGE).is_none());
+}
+
+/// One proof for each site, and a restart.
+const RESTART: Chain = Chain {
+    mistake: chain::Mistake::None,
+    max_time: 2,
+    max_appends: 1,
+    max_proofs: [1, 1],
+    max_restarts: 1,
+};
+
+/// Two proofs for the middle site, which may overtake each other.
+const REORDERED: Chain = Chain { max_proofs: [2, 1], max_restarts: 0, ..RESTART };
+
+#[test]
+fn tickets_prove_ages_along_a_chain() {
+    for bounds in [RESTART, REORDERED] {
+        let done = bounds.clone().checker().spawn_bfs().join();
+        println!("{bounds:?}: {} states", done.unique_state_count());
+        assert!(done.unique_state_count() > 1_000, "the search reached many states");
+        done.assert_properties();
+    }
+}
+
+#[test]
+fn every_mistake_with_tickets_has_a_counterexample() {
+    for mistake in chain::Mistake::ALL {
+        let done = Chain { mistake, ..RESTART }.checker().spawn_bfs().join();
+        let path = done.discovery(AGE).unwrap_or_else(|| panic!("{mistake:?} was not caught"));
+        println!("{mistake:?}: {:?}", path.into_actions());
+    }
 }

@@ -6,7 +6,12 @@
 //!
 //! A host never stops in the middle of a task: tasks run to their next await.
 
-use std::{cell::RefCell, collections::BTreeMap, future::Future, time::Duration};
+use std::{
+    cell::{Cell, RefCell},
+    collections::BTreeMap,
+    future::Future,
+    time::Duration,
+};
 
 use quorate_jepsen_core::seed::Seed;
 use quorate_raft_node::clock::{BootInstant, Clock};
@@ -129,6 +134,12 @@ pub struct HostClock {
 thread_local! {
     /// Differences between hosts' wall clocks and the truth.
     static WALL_OFFSETS: RefCell<BTreeMap<HostId, i64>> = const { RefCell::new(BTreeMap::new()) };
+    static SKIPPED_MS: Cell<u64> = const { Cell::new(0) };
+}
+
+/// Moves the wall and boot clocks of all hosts forward, as if all machines had been suspended for that long.
+pub fn skip(ms: u64) {
+    SKIPPED_MS.set(SKIPPED_MS.get() + ms);
 }
 
 /// From now on a host's wall clock is wrong by this.
@@ -151,7 +162,8 @@ impl HostClock {
 
     fn ms(&self) -> u64 {
         let elapsed = Instant::now().saturating_duration_since(self.started);
-        self.started_tick + u64::try_from(elapsed.as_millis()).expect("runs are short")
+        let elapsed = u64::try_from(elapsed.as_millis()).expect("runs are short");
+        self.started_tick + SKIPPED_MS.get() + elapsed
     }
 }
 

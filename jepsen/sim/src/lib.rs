@@ -12,6 +12,7 @@
 //! - [`transport`], [`node`]: the seams of `raft-node`, filled in; [`cluster`]: the hosts of a run.
 //! - [`rpc`], [`workload`], [`record`]: clients, and the history of what they did and saw.
 //! - [`schedule`], [`nemesis`]: faults, drawn and carried out; [`operator`]: changes of members.
+//! - [`sites`]: runs with three chained clusters.
 //! - [`settle`], [`invariants`], [`run`]: recovery, the checks, a run from start to end.
 //! - [`many`], [`shrink`], [`mutants`]: many runs, fewer faults, planted faults.
 //!
@@ -36,6 +37,7 @@ pub mod run;
 pub mod schedule;
 pub mod settle;
 pub mod shrink;
+pub mod sites;
 pub mod trace;
 pub mod transport;
 pub mod workload;

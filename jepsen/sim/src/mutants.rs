@@ -193,6 +193,48 @@ pub const ALL: &[Mutant] = &[
         theme: Theme::Network,
         caught_as: &["torn-batch"],
     },
+    Mutant {
+        name: "ticket_after_cut",
+        breaks: "G7",
+        theme: Theme::Mirror,
+        caught_as: &["stale-beyond-bound"],
+    },
+    Mutant {
+        name: "chain_drops_age",
+        breaks: "G7",
+        theme: Theme::Mirror,
+        caught_as: &["stale-beyond-bound"],
+    },
+    Mutant {
+        name: "open_before_seal",
+        breaks: "G1",
+        theme: Theme::Switch,
+        caught_as: &["lost-append"],
+    },
+    Mutant {
+        name: "producers_not_copied",
+        breaks: "G4",
+        theme: Theme::Switch,
+        caught_as: &["duplicate-record"],
+    },
+    Mutant {
+        name: "cursors_travel_separately",
+        breaks: "G14",
+        theme: Theme::Promotion,
+        caught_as: &["result-doubled"],
+    },
+    Mutant {
+        name: "promotion_keeps_incarnation",
+        breaks: "G2",
+        theme: Theme::Promotion,
+        caught_as: &["incarnations-mixed"],
+    },
+    Mutant {
+        name: "outbox_relies_on_producer",
+        breaks: "G4",
+        theme: Theme::Offline,
+        caught_as: &["duplicate-record"],
+    },
 ];
 
 /// How a mutant was caught.

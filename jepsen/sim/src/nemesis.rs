@@ -11,6 +11,7 @@ use crate::{
     operator::{self, Job},
     record,
     schedule::{Fault, Planned, Who},
+    sites::{self, Order, programs},
     world::{self, CLIENTS, HostId},
 };
 
@@ -143,12 +144,12 @@ impl Nemesis {
     fn who(who: Who) -> Option<HostId> {
         let all = cluster::in_service();
         match who {
-            Who::Node(id) => all.contains(&id).then_some(id),
+            Who::Node(id) => (all.contains(&id) || programs::ALL.contains(&id)).then_some(id),
             Who::Leader(group) => cluster::leader(group),
             Who::Follower(group, number) => {
                 let leader = cluster::leader(group);
-                let others: Vec<HostId> =
-                    all.into_iter().filter(|id| Some(*id) != leader).collect();
+                let mut others = cluster::at_site(u64::from(group) / world::PER_SITE);
+                others.retain(|id| Some(*id) != leader);
                 others.get(number as usize % others.len().max(1)).copied()
             }
         }
@@ -285,6 +286,20 @@ impl Nemesis {
                 }
                 cluster.lose(lost);
                 self.change(cluster, Job::RemoveAfterLoss { node, lost, by })?;
+            }
+            Fault::CutSite { site, ticks } => {
+                let hosts = cluster::in_service().into_iter().chain(programs::ALL);
+                let (inside, rest): (Vec<_>, Vec<_>) =
+                    hosts.partition(|id| world::site_of(*id) == *site);
+                let pairs = inside.iter().flat_map(|a| rest.iter().flat_map(|b| both_ways(*a, *b)));
+                self.lasting.push((now + ticks, Effect::Cut(pairs.collect())));
+            }
+            Fault::Switch => sites::order(Order::Switch)?,
+            Fault::Promote => sites::order(Order::Promote)?,
+            Fault::Offline => {
+                let answers = cluster::in_service().into_iter().map(|id| (id, programs::OUTBOX));
+                self.lasting.push((now + 300, Effect::Cut(answers.collect())));
+                world::after(CLIENTS, 300, || host::skip(2 * 24 * 3_600_000));
             }
             Fault::StopGroup { who, group, ticks } => {
                 let id = Self::up(cluster, *who)?;

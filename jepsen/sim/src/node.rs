@@ -35,11 +35,19 @@ use quorate_raft_node::{
 use quorate_state_machine::{planted, store::StoreOptions, types::ReadLevel};
 
 use crate::{
-    disk::DiskLog, early_ack::EarlyAck, host::HostClock, transport::SimTransport, world::HostId,
+    disk::DiskLog,
+    early_ack::EarlyAck,
+    host::HostClock,
+    transport::SimTransport,
+    world::{self, HostId},
 };
 
-/// The cluster of every run.
-const CLUSTER: [u8; 16] = *b"simulatedcluster";
+/// The cluster of a node.
+fn cluster_of(node: HostId) -> [u8; 16] {
+    let mut id = *b"simulatedcluster";
+    id[15] += world::site_of(node) as u8;
+    id
+}
 
 /// What a node is started with.
 #[derive(Clone, Debug)]
@@ -98,7 +106,7 @@ impl Node {
             std::fs::create_dir_all(setup.dir.join(identity::group_dir(group)))?;
         }
         let id = setup.id;
-        let me = LocalIdentity::new(CLUSTER, id, uuid_of(id), setup.groups);
+        let me = LocalIdentity::new(cluster_of(id), id, uuid_of(id), setup.groups);
         // The first release does not number its starts.
         let me = match planted::first_release() {
             true => me,

@@ -17,6 +17,8 @@ pub struct Token {
     pub log: String,
     /// The token.
     pub bytes: bytes::Bytes,
+    /// The log's incarnation, with which the end is a bookmark.
+    pub incarnation: u64,
     /// The log's end there.
     pub next_offset: Offset,
 }

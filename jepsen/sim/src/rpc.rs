@@ -360,7 +360,7 @@ pub async fn read(to: HostId, body: wire::ReadRequest, limit: Duration) -> Resul
 }
 
 /// The part of a stored batch that the reader asked for.
-fn visible(stored: wire::StoredBatch) -> Batch {
+pub(crate) fn visible(stored: wire::StoredBatch) -> Batch {
     let decoded = wire::RecordBatch::decode(stored.batch.clone()).unwrap_or_default();
     let skip = (stored.visible_from.saturating_sub(stored.first_offset)) as usize;
     let end = match stored.visible_to {

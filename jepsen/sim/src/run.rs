@@ -21,6 +21,7 @@ use crate::{
     operator, record,
     schedule::{self, Planned, Theme},
     settle::{self, Standstill},
+    sites,
     trace::Trace,
     workload::{self, Mix, principals},
     world::{self, Traffic},
@@ -138,6 +139,7 @@ pub fn run(plan: &Plan) -> Outcome {
     let thread = std::thread::Builder::new().name(format!("seed-{}", plan.seed));
     let running = thread.spawn(move || {
         let seed = Seed::new(plan.seed);
+        let plan = Plan { theme: plan.theme.map(|theme| theme.resolve(&seed)), ..plan };
         dice::seed_thread(&seed);
         PANICS.set(Some(Vec::new()));
         planted::plant(plan.mutant);
@@ -164,7 +166,8 @@ fn shape(plan: &Plan, seed: &Seed) -> Shape {
     let recreated = seed.fork("recreated").one_in(2);
     let principals = seed.fork("principals").one_in(3);
     let pipes = seed.fork("pipes").one_in(4);
-    Shape {
+    let shape = Shape {
+        sites: 1,
         nodes: plan.nodes.unwrap_or(nodes),
         spares: SPARES,
         groups: plan.groups.unwrap_or(groups),
@@ -178,7 +181,12 @@ fn shape(plan: &Plan, seed: &Seed) -> Shape {
         recreated: plan.recreated.unwrap_or(recreated),
         principals: plan.principals.unwrap_or(principals),
         pipes: plan.pipes.unwrap_or(pipes),
+    };
+    if !plan.theme.is_some_and(Theme::has_sites) {
+        return shape;
     }
+    let nodes = plan.nodes.unwrap_or(3);
+    Shape { sites: 3, nodes, spares: 0, recreated: false, principals: false, pipes: true, ..shape }
 }
 
 struct Run {
@@ -257,9 +265,25 @@ impl Run {
     }
 
     fn no_progress(&mut self, what: String) {
-        let leaders: Vec<_> = (0..self.shape.groups).map(cluster::leader).collect();
+        let leaders: Vec<_> = self.shape.group_numbers().into_iter().map(cluster::leader).collect();
         let what = format!("{what} (leaders: {leaders:?})");
         self.found.push(Violation::new(settle::NO_PROGRESS, what));
+    }
+
+    /// Goes on until the operator has finished, and all sites have the same logs and cursors.
+    fn sites_agree(&mut self) -> bool {
+        let task = sites::compare(&self.shape);
+        let agreed = self.go(settle::TIMEOUT, |_| settle::is_done(&task));
+        if !agreed {
+            self.no_progress(format!("the sites do not agree: {}", sites::describe()));
+        }
+        agreed
+    }
+
+    /// Reads sites that don't agree, so that the history shows what they have lost.
+    fn read_back_sites(&mut self) {
+        settle::read_back(&self.shape);
+        self.go(settle::TIMEOUT, |run| settle::all_done("read", &run.shape));
     }
 
     fn live(&mut self, plan: &Plan) {
@@ -267,6 +291,13 @@ impl Run {
         settle::create_logs(&shape);
         if !self.go(START_TIMEOUT, |run| settle::all_done("create", &run.shape)) {
             return self.no_progress("the logs could not be created".to_owned());
+        }
+        let sites = plan.theme.filter(|theme| theme.has_sites());
+        if let (Some(theme), Some(cluster)) = (sites, &mut self.cluster) {
+            sites::start(cluster, theme);
+            if !self.sites_agree() {
+                return;
+            }
         }
         let begin = world::tick();
         let end = begin + plan.fault_ticks;
@@ -278,6 +309,7 @@ impl Run {
         let recreating = u64::from(shape.recreated);
         let mix = Mix {
             producers: 2,
+            repeating: 0,
             plain: 2,
             fenced: 2,
             recreating,
@@ -286,8 +318,10 @@ impl Run {
             workers: if shape.pipes { 3 } else { 0 },
             pause_ms: 40,
         };
-        workload::start(&shape, &mix, &self.seed);
-        retention::limit(shape.groups);
+        workload::start(&shape, &sites.map_or(mix, |theme| sites::mix(theme, mix)), &self.seed);
+        if sites.is_none() {
+            retention::limit(shape.groups);
+        }
         self.go(plan.fault_ticks, |run| {
             if let Some(cluster) = &mut run.cluster {
                 run.nemesis.step(cluster);
@@ -308,11 +342,17 @@ impl Run {
         if !self.go(settle::TIMEOUT, |_| workload::at_work() == 0) {
             return self.no_progress(format!("{} clients hang", workload::at_work()));
         }
+        if sites.is_some() && !self.sites_agree() {
+            return self.read_back_sites();
+        }
         settle::append_to_all(&shape);
         if !self.go(settle::TIMEOUT, |run| settle::all_done("append", &run.shape)) {
             return self.no_progress("a log takes no appends".to_owned());
         }
         let mut standstill = Standstill::default();
+        if sites.is_some() && !self.sites_agree() {
+            return self.read_back_sites();
+        }
         if !self.go(settle::TIMEOUT, |_| standstill.look()) {
             return self.no_progress(format!(
                 "replicas do not reach one index: {}",
@@ -329,7 +369,10 @@ impl Run {
             settle::compare(cluster, &mut self.found);
         }
         retention::look(&mut self.found);
-        pipes::look(shape.groups, &mut self.found);
+        match sites {
+            Some(_) => sites::verdict::results(shape.groups, &mut self.found),
+            None => pipes::look(shape.groups, &mut self.found),
+        }
     }
 
     fn finish(mut self, plan: &Plan) -> Outcome {
@@ -353,15 +396,20 @@ impl Run {
         let mut found = self.found;
         let mut missing = Vec::new();
         let mut counts = self.nemesis.done().clone();
-        let history = match History::from_events(record.events) {
+        let mut history = match History::from_events(record.events) {
             Ok(history) => history,
             Err(why) => {
                 missing.push(why.to_string());
                 History::default()
             }
         };
+        let mut abandoned = None;
+        if self.shape.sites > 1 {
+            abandoned = sites::verdict::prepare(&mut history, &mut found, &mut counts);
+        }
         let report = check::check(&history);
-        for anomaly in &report.anomalies {
+        let of_abandoned = abandoned.map(|history| check::check(&history).anomalies);
+        for anomaly in report.anomalies.iter().chain(of_abandoned.iter().flatten()) {
             let what = anomaly.to_string();
             found.push(Violation::new(anomaly.kind.name(), what));
         }

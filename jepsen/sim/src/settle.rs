@@ -15,7 +15,7 @@ use crate::{
     cluster::{self, Cluster, Shape},
     host,
     invariants::Violation,
-    record, rpc,
+    record, rpc, sites,
     workload::{self, Client, principals, recreated},
     world::{self, CLIENTS, HostId},
 };
@@ -44,14 +44,14 @@ pub fn is_done(task: &str) -> bool {
     DONE.with_borrow(|done| done.contains_key(task))
 }
 
-fn done(task: String) {
+pub(crate) fn done(task: String) {
     DONE.with_borrow_mut(|all| all.insert(task, ()));
 }
 
 /// Creates all logs, as tasks named `create LOG`.
 pub fn create_logs(shape: &Shape) {
     for log in workload::logs(shape) {
-        let nodes = cluster::in_service();
+        let nodes = cluster::at_site(sites::writing());
         host::spawn(CLIENTS, async move {
             let mut at = 0;
             while rpc::create(nodes[at % nodes.len()], log.clone(), ATTEMPT).await.is_err() {
@@ -66,7 +66,7 @@ pub fn create_logs(shape: &Shape) {
 /// Appends to every log until that succeeds, as tasks named `append LOG`.
 pub fn append_to_all(shape: &Shape) {
     for log in workload::logs(shape) {
-        let nodes = cluster::in_service();
+        let nodes = cluster::at_site(sites::writing());
         host::spawn(CLIENTS, async move {
             let mut at = 0;
             loop {
@@ -122,7 +122,7 @@ async fn append_once(log: &str, node: HostId) -> bool {
     match rpc::append(node, principals::EVERYBODY, part, ATTEMPT).await {
         Ok(answer) => {
             let part = answer.part.unwrap_or_default();
-            if incarnation.is_some() {
+            if incarnation.is_some() || cluster::several_sites() {
                 recreated::note_incarnation(log, op, incarnation, Some(part.incarnation));
             }
             record::answer(
@@ -167,7 +167,9 @@ impl Standstill {
                 Some((id, node.groups().iter().map(applied).collect()))
             })
             .collect();
-        let equal = now.len() == all.len() && now.windows(2).all(|p| p[0].1 == p[1].1);
+        let apart = |a, b| world::site_of(a) != world::site_of(b);
+        let equal = now.len() == all.len()
+            && now.windows(2).all(|p| p[0].1 == p[1].1 || apart(p[0].0, p[1].0));
         if !equal || now != self.last {
             (self.last, self.since) = (now, world::tick());
             return false;
@@ -202,7 +204,7 @@ pub fn read_back(shape: &Shape) {
                     record::event(Event::Replica(ReplicaLog {
                         node: Node(id),
                         log: log.clone(),
-                        incarnation: recreated::is(&log)
+                        incarnation: (recreated::is(&log) || cluster::several_sites())
                             .then_some(Incarnation(shown.header.incarnation)),
                         start_offset: Offset(shown.header.start_offset),
                         next_offset: Offset(shown.header.next_offset),
@@ -234,7 +236,7 @@ type Rows = Vec<(Vec<u8>, bytes::Bytes)>;
 /// Compares the replicas' states row by row.
 pub fn compare(cluster: &Cluster, found: &mut Vec<Violation>) {
     let shape = cluster.shape();
-    for number in 0..shape.groups {
+    for number in shape.group_numbers() {
         let mut first: Option<(HostId, Rows)> = None;
         for id in cluster::in_service() {
             let Some(group) = cluster::group(id, number) else { continue };

@@ -5,6 +5,7 @@ use quorate_sim::{
     invariants::{access, leaders, pipes, retention},
     mutants::{self, Mutant},
     run::{self, Plan},
+    schedule::Theme,
     settle, shrink,
 };
 
@@ -66,6 +67,14 @@ fn rules_change_during_a_run() {
     let count = |what| outcome.counts[what];
     assert!(count("changes of principals") > 2, "{:?}", outcome.counts);
     assert!(count("calls that no rule allowed") > 10, "{:?}", outcome.counts);
+}
+
+/// Both sites write for a while. The rejoin reports what is lost, and all three sites end up equal.
+#[test]
+fn a_forced_promotion_reports_its_loss() {
+    let outcome = run::run(&Plan { theme: Some(Theme::Promotion), ..plan(1) });
+    assert_eq!(outcome.verdict(), Verdict::Valid, "{:?}", outcome.violations);
+    assert!(outcome.counts["records reported lost"] > 0, "{:?}", outcome.counts);
 }
 
 #[test]

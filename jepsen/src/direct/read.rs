@@ -76,6 +76,7 @@ impl Direct {
                 max_staleness_ms: asked.bound_ms,
                 at_least: asked.at_least.iter().cloned().collect(),
                 on_unmet: asked.on_unmet.into(),
+                bookmark: None,
             }),
             ..ReadRequest::default()
         };

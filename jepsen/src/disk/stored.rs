@@ -84,7 +84,9 @@ pub fn find_large_records(data_dir: &Path, served: &BTreeSet<RecordId>) -> Resul
     std::fs::write(&copy, &bytes)?;
     File::open(&copy)?.sync_all()?;
     std::fs::rename(&copy, &file)?;
+    // The first records may be from before the group's format level allowed batches to stay in segments.
     (0..bytes.len().saturating_sub(HEAD))
+        .rev()
         .filter_map(|from| record_at(&bytes, from).filter(|(_, at)| at - from >= LARGE_BYTES))
         .filter(|(record, _)| served.contains(record))
         .take(MOST_LARGE)

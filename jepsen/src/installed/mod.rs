@@ -10,12 +10,14 @@
 //! - `certificates`: those of the actions that replace certificates.
 //! - `large`: large batches, which are checked after each action.
 //! - `archive`: archives, restores and lost disks, on such clusters.
+//! - `sites`: mirrors between such clusters.
 mod actions;
 mod archive;
 mod certificates;
 mod commands;
 mod large;
 mod site;
+mod sites;
 
 use std::{path::PathBuf, time::Duration};
 
@@ -27,11 +29,11 @@ use quorate_jepsen_core::{
     seed::Seed,
 };
 
-pub use self::archive::Archive;
 use self::{
     actions::Action,
     site::{Layout, Site},
 };
+pub use self::{archive::Archive, sites::Sites};
 use crate::{
     readback,
     record::Recorder,
@@ -143,7 +145,7 @@ impl Installed {
         let dir = tempfile::Builder::new().prefix(&format!("{seed}-")).tempdir_in(store)?;
         let recorder = Recorder::new(dir.path(), "installed", seed)?;
         let ended = async {
-            let layout = Layout { groups: 1, settings: Vec::new(), is_harsh: true };
+            let layout = Layout { groups: 1, is_harsh: true, ..Layout::default() };
             let mut site = Site::install(dir.path(), Seed::new(seed), &recorder, mutant, layout)
                 .await
                 .context("installing")?;

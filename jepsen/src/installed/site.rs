@@ -11,7 +11,7 @@ use std::{
 use anyhow::{Context as _, Result, ensure};
 use quorate_client::Client;
 use quorate_jepsen_core::{ids::Node, seed::Seed};
-use quorate_local::{Ports, Process, program};
+use quorate_local::{Ports, Process, program, relay::Relay};
 use quorate_tls::{
     UnixTime,
     connector::Connector,
@@ -22,7 +22,7 @@ use tonic::transport::Endpoint;
 
 use super::{Finding, commands};
 use crate::{
-    cluster::until,
+    cluster::{Clock, until},
     endpoints::Endpoints,
     node_api::NodeApi,
     record::Recorder,
@@ -50,13 +50,17 @@ const SETTINGS: [&str; 7] = [
 ];
 
 /// How clusters differ.
-#[derive(Clone)]
+#[derive(Clone, Default)]
 pub(super) struct Layout {
     pub groups: u32,
     /// Of the nodes, in addition to [`SETTINGS`].
     pub settings: Vec<String>,
     /// The disks are small, commands are killed, and there is a log for [`Site::try_append`].
     pub is_harsh: bool,
+    /// The nodes advertise [`Site::relays`], which only [`Site::endpoints`] bypass.
+    pub has_relay: bool,
+    /// The nodes get [`Site::clocks`].
+    pub has_clocks: bool,
 }
 
 /// A small file system in memory.
@@ -75,11 +79,15 @@ pub(super) struct Site {
     pub endpoints: Endpoints,
     pub nodes: Vec<Process>,
     pub mutant: Option<&'static str>,
+    /// One for each machine, or none.
+    pub relays: Vec<Relay>,
+    pub clocks: Vec<Clock>,
     dir: PathBuf,
     settings: Vec<String>,
     ports: Ports,
     recorder: Recorder,
     can_interrupt: bool,
+    has_relay: bool,
     disks: Vec<Disk>,
 }
 
@@ -89,10 +97,14 @@ impl Site {
         seed: Seed,
         recorder: &Recorder,
         mutant: Option<&'static str>,
-        Layout { groups, settings, is_harsh }: Layout,
+        Layout { groups, settings, is_harsh, has_relay, has_clocks }: Layout,
     ) -> Result<Self> {
         let ports = Ports::reserve(200 + MACHINES as u16)?;
-        let urls = (0..MACHINES as u16).map(|n| format!("https://127.0.0.1:{}", ports.first() + n));
+        let first = ports.first();
+        let direct = if has_relay { Relay::direct_port(first) } else { first };
+        let urls = (0..MACHINES as u16).map(|n| format!("https://127.0.0.1:{}", direct + n));
+        let clocks = (0..MACHINES).filter(|_| has_clocks);
+        let clocks = clocks.map(|n| Clock::new(dir, &format!("machine{n}")));
         let mut this = Self {
             seed,
             endpoints: Endpoints::new(urls.collect(), MACHINES)
@@ -101,6 +113,9 @@ impl Site {
                 .map(|n| Process::new(dir.join(format!("machine{n}.log"))))
                 .collect(),
             mutant,
+            relays: Vec::new(),
+            has_relay,
+            clocks: clocks.collect::<Result<_>>()?,
             dir: dir.to_owned(),
             settings: SETTINGS.map(String::from).into_iter().chain(settings).collect(),
             ports,
@@ -126,11 +141,11 @@ impl Site {
             fs::copy(this.dir(0).join(name), this.own(name))?;
         }
         // As the profile of `init`, it names the first node only.
-        let first = this.ports.first();
         let profile = format!(
             "endpoints = ['127.0.0.1:{first}']\nca = 'ca.pem'\ncertificate = 'client-root.pem'\nkey = 'client-root.key'\n"
         );
         fs::write(this.own("profile.toml"), profile)?;
+        this.start_relay(0).await?;
         this.start(0)?;
         for n in 1..MACHINES {
             this.join(n, &printed).await?;
@@ -163,6 +178,11 @@ impl Site {
     /// One of the operator's own files.
     pub(super) fn own(&self, name: &str) -> PathBuf {
         self.dir.join("operator").join(name)
+    }
+
+    /// The addresses that the nodes advertise.
+    pub(super) fn advertised(&self) -> Vec<String> {
+        (0..MACHINES as u16).map(|n| format!("127.0.0.1:{}", self.ports.first() + n)).collect()
     }
 
     pub(super) fn has_small_disks(&self) -> bool {
@@ -230,13 +250,26 @@ impl Site {
         let token = printed.split_whitespace().find(|word| word.starts_with("quorate-join."));
         let token = token.context("no join token was printed")?;
         self.repeat(|site| site.set_up(n, &["join", token])).await?;
+        self.start_relay(n).await?;
         self.start(n)
+    }
+
+    /// This has to follow `init` or `join`, which check that the port is free.
+    async fn start_relay(&mut self, n: usize) -> Result<()> {
+        if self.has_relay {
+            self.relays.push(Relay::start(self.ports.first() + n as u16, 1).await?);
+        }
+        Ok(())
     }
 
     pub(super) fn start(&mut self, n: usize) -> Result<()> {
         self.note(format!("start machine {n}"));
         let mut command = self.server(&[])?;
         command.args(self.settings.iter().flat_map(|setting| ["--set", setting]));
+        if self.has_relay {
+            command.args(Relay::arguments(self.ports.first() + n as u16));
+        }
+        command.envs(self.clocks.get(n).map(Clock::environment).unwrap_or_default());
         command.arg("--config").arg(self.dir(n).join("node.toml"));
         Ok(self.nodes[n].start(command)?)
     }

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use quorate_jepsen_core::{
     history::History,
+    ids::Moment,
     op::{Answer, Call},
 };
 use serde::Serialize;
@@ -17,6 +18,10 @@ use crate::nemesis::fault::Kind;
 
 /// A run with fewer acknowledged appends proves nothing.
 const ENOUGH: usize = 50;
+
+/// The runner samples the nodes five times a second, whether they answer or not. After a longer silence than this,
+/// the runner itself was stalled, for example by its disk.
+const STALL_NS: u64 = 2_000_000_000;
 
 /// A leader that is out of reach for longer is replaced, even on a slow machine.
 const LONG_ENOUGH_NS: u64 = 4_000_000_000;
@@ -56,6 +61,7 @@ pub struct Coverage {
     /// How often a reader or a worker was told that records are gone.
     pub came_late: usize,
     /// Milliseconds from the end of each fault to the next acknowledged append; `None` if there was none.
+    /// Without the time in which the runner was stalled, and so sent nothing.
     pub resumed_ms: Vec<Option<u64>>,
     /// The longest time without an acknowledged append, in milliseconds.
     pub longest_gap_ms: u64,
@@ -107,10 +113,22 @@ pub(super) fn of(history: &History, marks: &[Mark]) -> Coverage {
     coverage.resumed_ms = timeline::faults(marks)
         .map(|fault| {
             let next = acknowledged.partition_point(|at| *at < fault.to);
-            acknowledged.get(next).map(|at| (at.0 - fault.to.0) / 1_000_000)
+            acknowledged.get(next).map(|at| running_ns(marks, fault.to, *at) / 1_000_000)
         })
         .collect();
     coverage
+}
+
+/// How long the runner was not stalled between two moments.
+fn running_ns(marks: &[Mark], from: Moment, to: Moment) -> u64 {
+    let samples: Vec<u64> = marks
+        .iter()
+        .filter_map(|mark| if let Mark::Sample { at, .. } = mark { Some(at.0) } else { None })
+        .collect();
+    let stalls = samples.windows(2).filter(|pair| pair[1] - pair[0] > STALL_NS);
+    let stalled: u64 =
+        stalls.map(|pair| pair[1].min(to.0).saturating_sub(pair[0].max(from.0))).sum();
+    to.0 - from.0 - stalled
 }
 
 /// What a run should have covered and did not (P16).
@@ -139,4 +157,22 @@ pub(super) fn gaps(coverage: &Coverage, marks: &[Mark]) -> Vec<String> {
         gaps.push("the leader was out of reach, but no operation lost its answer".to_owned());
     }
     gaps
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_stalled_runner_excuses_a_slow_recovery() {
+        const SECOND: u64 = 1_000_000_000;
+        let running = |samples: Vec<u64>| {
+            let sample = |second| Mark::Sample { at: Moment(second * SECOND), nodes: Vec::new() };
+            let marks: Vec<_> = samples.into_iter().map(sample).collect();
+            running_ns(&marks, Moment(10 * SECOND), Moment(50 * SECOND)) / SECOND
+        };
+        assert_eq!(running((0..60).collect()), 40, "silent nodes are no stall");
+        assert_eq!(running((0..=12).chain(47..60).collect()), 5);
+        assert_eq!(running([0].into_iter().chain(15..=50).chain([90]).collect()), 35);
+    }
 }

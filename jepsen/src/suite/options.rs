@@ -181,7 +181,8 @@ pub struct Options {
     /// Seconds from the start of one fault to the start of the next, on average.
     #[arg(long, default_value_t = 5.0)]
     pub nemesis_interval: f64,
-    /// Seconds within which appends must succeed again after a fault was healed.
+    /// Seconds within which appends must succeed again after a fault was healed. Time in which the runner itself was
+    /// stalled doesn't count.
     #[arg(long, default_value_t = 30)]
     pub recovery_limit: u64,
     /// Determines the faults and what clients do [default: QUORATE_SEED, or a new seed].

@@ -66,6 +66,9 @@ alarms! {
     ReplicaBehind: "replica_behind" false 10
         "A replica is behind: it lacks entries that its leader committed a second ago."
         "If the lag is shrinking, wait. Otherwise check that node's disk and network.";
+    LinkBehind: "link_behind" false 0
+        "A mirror's copies are older than its link allows, or their age has been unknown for that long; a source refuses appends because its mirror is behind; or a site was promoted by force, and the other has not rejoined."
+        "Run `quorate mirror status`. If the mirror is behind, start its runner or repair the network between the sites. After a forced promotion, run `quorate mirror rejoin`.";
     ArchiveBehind: "archive_behind" false 0
         "An archive's exposure exceeds its limit (`--alarm-after`): the archiver is down, or can't write to its store."
         "Start the archiver, or check its log. If the archive is retired, run `quorate archive forget NAME`.";
@@ -104,7 +107,10 @@ impl AlarmKind {
     /// It concerns the whole cluster, and not the node that reports it.
     #[must_use]
     pub const fn is_cluster_wide(self) -> bool {
-        matches!(self, Self::ArchiveBehind | Self::ArchiveGap | Self::ArchiveDamaged)
+        matches!(
+            self,
+            Self::LinkBehind | Self::ArchiveBehind | Self::ArchiveGap | Self::ArchiveDamaged
+        )
     }
 }
 

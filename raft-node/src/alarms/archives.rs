@@ -90,7 +90,7 @@ pub(super) fn alarms(archives: &[Archive]) -> impl Iterator<Item = (AlarmKind, S
 }
 
 /// Rounded up, so that it remains an upper bound.
-fn rounded(ms: u64) -> String {
+pub(super) fn rounded(ms: u64) -> String {
     match ms.div_ceil(1000) {
         seconds @ 0..120 => format!("{seconds} s"),
         seconds @ 120..7_200 => format!("{} min", seconds.div_ceil(60)),

@@ -3,6 +3,7 @@
 //! - `alarm`: every alarm, declared once.
 //! - `rules`: which of them apply now, from plain facts.
 //! - `archives`: how current the archives are.
+//! - `links`: how current the copies of other sites' logs are.
 //! - `history`: one value a second for each of a few series.
 //! - `leaders`: when groups got new leaders, and how long appends were stalled.
 //! - `silent`: which nodes don't answer this one.
@@ -13,6 +14,7 @@ pub mod alarm;
 pub mod archives;
 pub mod history;
 pub mod leaders;
+pub mod links;
 pub mod rules;
 pub mod silent;
 
@@ -29,6 +31,7 @@ use self::{
     alarm::Alarm,
     history::{History, Totals},
     leaders::{LeaderChange, Leaders},
+    links::{Link, Unproven},
     rules::{Alarms, Facts, GroupFacts},
     silent::Silent,
 };
@@ -65,6 +68,8 @@ pub struct Sources {
     pub groups: Box<dyn Fn() -> Vec<Watched> + Send + Sync>,
     /// Its replica of group 0.
     pub first: Group,
+    /// Its links to other sites.
+    pub links: Box<dyn Fn() -> Vec<Link> + Send + Sync>,
     pub metrics: Arc<Metrics>,
     /// Its Raft log.
     pub log: LogStore,
@@ -95,6 +100,7 @@ pub struct Monitor {
     pub silent: Silent,
     leaders: Leaders,
     state: Mutex<(Alarms, History)>,
+    unproven: Mutex<Unproven>,
 }
 
 impl Monitor {
@@ -102,8 +108,8 @@ impl Monitor {
     #[must_use]
     pub fn watch(sources: Sources) -> Arc<Self> {
         let leaders = Leaders::default();
-        let this =
-            Arc::new(Self { sources, silent: Silent::default(), leaders, state: Mutex::default() });
+        let (state, unproven) = (Mutex::default(), Mutex::default());
+        let this = Arc::new(Self { sources, silent: Silent::default(), leaders, state, unproven });
         let monitor = this.clone();
         runtime::spawn(async move {
             let (mut committed, mut recorders) = (BTreeMap::new(), BTreeMap::new());
@@ -135,6 +141,7 @@ impl Monitor {
         let (volume, archives) = runtime::blocking(read).await;
         let now_ms = self.sources.clock.wall_ms();
         let totals = self.totals();
+        let (links, me) = (self.links(), self.sources.first.node_id());
         let (alarms, history) = &mut *self.state.lock();
         history.add(now_ms, runtime::now(), totals);
         let facts = Facts {
@@ -159,6 +166,7 @@ impl Monitor {
             refused_per_s: history.mean_of_last_minute("refused"),
             sync_ms: history.mean_of_last_minute("sync_ms"),
             archives,
+            link_trouble: self.unproven.lock().alarm(&links, me, runtime::now()),
         };
         alarms.update(now_ms, facts.evaluate());
     }
@@ -215,6 +223,12 @@ impl Monitor {
     #[must_use]
     pub fn alarms(&self) -> Vec<Alarm> {
         self.state.lock().0.current()
+    }
+
+    /// This node's links to other sites, as they are now.
+    #[must_use]
+    pub fn links(&self) -> Vec<Link> {
+        (self.sources.links)()
     }
 
     /// When this node's certificate expires, milliseconds since the Unix epoch; `None` without one.

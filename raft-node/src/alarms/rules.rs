@@ -52,6 +52,8 @@ pub struct Facts {
     pub sync_ms: Option<f32>,
     /// The cluster's archives, if this node leads group 0.
     pub archives: Vec<Archive>,
+    /// What is wrong with links to other sites.
+    pub link_trouble: Option<String>,
 }
 
 /// What an alarm is about. Alarms with the same kind and subject are the same alarm.
@@ -141,6 +143,7 @@ impl Facts {
             let text = format!("A write to the disk takes {ms:.0} ms.");
             found.push((here(AlarmKind::SlowDisk), text));
         }
+        found.extend(self.link_trouble.clone().map(|text| (here(AlarmKind::LinkBehind), text)));
         found.extend(archives::alarms(&self.archives).map(|(kind, text)| (here(kind), text)));
         found
     }
@@ -215,7 +218,7 @@ mod tests {
             leaderless,
             behind: Vec::from_iter((entries > 0).then_some((3, entries))),
         };
-        let table: [(Facts, &[&str]); 18] = [
+        let table: [(Facts, &[&str]); 19] = [
             (Facts::default(), &[]),
             (Facts { groups: vec![group(false, 0)], ..Facts::default() }, &[]),
             (Facts { groups: vec![group(true, 0)], ..Facts::default() }, &["no_leader"]),
@@ -245,6 +248,7 @@ mod tests {
             (Facts { is_rebuilt: true, ..Facts::default() }, &["rebuilt"]),
             (Facts { refused_per_s: Some(0.1), ..Facts::default() }, &["overloaded"]),
             (Facts { sync_ms: Some(101.0), ..Facts::default() }, &["slow_disk"]),
+            (Facts { link_trouble: Some("why".into()), ..Facts::default() }, &["link_behind"]),
             (
                 Facts {
                     archives: vec![Archive { gaps: 1, ..Archive::default() }],

@@ -89,7 +89,7 @@ fn appended(a: &Appended) -> AppendedPart {
         next_offset: a.next_offset.0,
         timestamp_ms: a.timestamp.0,
         deduplicated: a.deduplicated,
-        incarnation: a.incarnation.0,
+        incarnation: a.shown.unwrap_or(a.incarnation).0,
     }
 }
 

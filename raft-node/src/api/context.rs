@@ -35,6 +35,7 @@ use crate::{
     member::NodeId,
     observe::Metrics,
     peer::facts::PeerFacts,
+    read::origin::Origins,
     replicas::Replicas,
     runtime,
     write::{
@@ -123,6 +124,8 @@ pub struct Context {
     pub forwarder: Forwarder,
     /// Where expired records are read from.
     pub archive: ArchiveReads,
+    /// How old the copies of other sites' logs are.
+    pub origins: Origins,
     /// The operator's minimum: every read satisfies at least this level.
     pub floor: ReadLevel,
     /// Access control.
@@ -269,6 +272,7 @@ fn needs_disk_space(command: &Command) -> bool {
         Command::Append(_) => true,
         Command::Step { parts, .. } => !parts.is_empty(),
         Command::CopyLogs(copy) => copy.logs.iter().any(|log| !log.batches.is_empty()),
+        Command::MirrorLogs(mirror) => mirror.logs.iter().any(|log| !log.batches.is_empty()),
         Command::As { command, .. } => needs_disk_space(command),
         _ => false,
     }

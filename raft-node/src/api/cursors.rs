@@ -205,7 +205,7 @@ pub(super) async fn claim(
             to_offset: missed.span.to.0,
             records: missed.records,
         }),
-        incarnation: incarnation.0,
+        incarnation: outcome.shown.unwrap_or(incarnation).0,
         position,
         stamp,
     })

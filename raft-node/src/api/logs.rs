@@ -29,10 +29,11 @@ use crate::read::consistency::Provenance;
 /// A log on the wire.
 #[must_use]
 pub fn info(group: GroupId, log: &LogDescription) -> LogInfo {
+    let copy = log.mirroring.copy.as_deref();
     LogInfo {
         name: log.name.as_str().to_owned(),
         group: group.0,
-        incarnation: log.incarnation.0,
+        incarnation: log.shown().0,
         start_offset: log.start_offset.0,
         next_offset: log.next_offset.0,
         writer_epoch: log.writer_epoch.map(|e| e.0),
@@ -44,6 +45,9 @@ pub fn info(group: GroupId, log: &LogDescription) -> LogInfo {
         retention: log.retention.map(retention::to_wire),
         archive_reads: log.archive_reads,
         copying: log.copying.as_deref().unwrap_or_default().to_owned(),
+        mirror: copy.map(|copy| copy.link.as_str().to_owned()).unwrap_or_default(),
+        partial: copy.is_some_and(|copy| copy.partial),
+        local_incarnation: log.mirroring.shown.map_or(0, |_| log.incarnation.0),
     }
 }
 
@@ -114,7 +118,7 @@ pub(super) async fn fence(
     let (position, stamp) = context.receipt(group, &outcome, incarnation);
     Ok(FenceResponse {
         writer_epoch: epoch.0,
-        incarnation: incarnation.0,
+        incarnation: outcome.shown.unwrap_or(incarnation).0,
         next_offset: outcome.next_offset.0,
         position,
         stamp,

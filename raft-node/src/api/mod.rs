@@ -7,7 +7,7 @@
 //!   more than a quorum; `forward` sends reads to a
 //!   leader.
 //! - `status`, `recent`, `digests`, `members`, `levels`, `drain`: the operators' calls; `join`: that of a new node.
-//! - `copy`: the service for archivers and restores.
+//! - `copy`: the service for archivers, restores and mirrors; `links`: its calls about links.
 //! - `salvage`: what a salvaged node refuses.
 //! - `errors`: what callers see of a failure; `metadata` and `position`: parts of answers.
 //!
@@ -28,6 +28,7 @@ pub mod forward;
 pub mod health;
 pub mod join;
 mod levels;
+pub mod links;
 pub mod logs;
 mod members;
 mod metadata;

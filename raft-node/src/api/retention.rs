@@ -104,8 +104,8 @@ pub(super) async fn set(
     if request.dry_run {
         let log = before.state.log(&name)?;
         let log = log.ok_or_else(|| ApiError::log_not_found(name.as_str()))?;
-        if let Some(asked) = incarnation.filter(|asked| *asked != log.incarnation) {
-            return Err(ApiError::log_recreated(name.as_str(), asked.0, log.incarnation.0));
+        if let Some(asked) = incarnation.filter(|asked| *asked != log.shown()) {
+            return Err(ApiError::log_recreated(name.as_str(), asked.0, log.shown().0));
         }
         let first_kept_offset = first_kept.unwrap_or(log.start_offset).0;
         let log = Some(logs::info(group, &log));

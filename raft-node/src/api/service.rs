@@ -143,10 +143,21 @@ needs! {
     wire::EndProducerRequest => Append on log;
     wire::ReadRequest => Read on log, only_reads;
     wire::TailRequest => Read on log;
-    wire::ClaimRequest => Read on log;
     wire::DescribeCursorsRequest => Read on log, only_reads;
     wire::SetCursorRequest => Configure on log;
     wire::DeleteCursorRequest => Configure on log;
+}
+
+/// A cursor that keeps a writer's progress belongs to those who may append.
+fn on_cursor<'a>(log: &'a str, cursor: &str) -> Need<'a> {
+    let is_progress = cursor.starts_with(quorate_state_machine::cursor::PROGRESS_PREFIX);
+    (if is_progress { Action::Append } else { Action::Read }, Some(log))
+}
+
+impl Needs for wire::ClaimRequest {
+    fn needs<'a>(&'a self, needs: &mut Vec<Need<'a>>) {
+        needs.push(on_cursor(&self.log, &self.cursor));
+    }
 }
 
 /// A writer has to know the log's incarnation, and gets its offsets with each answer.
@@ -183,8 +194,7 @@ impl Needs for wire::AppendRequest {
 impl Needs for wire::AppendMultiRequest {
     fn needs<'a>(&'a self, needs: &mut Vec<Need<'a>>) {
         needs.extend(self.parts.iter().map(|part| (Action::Append, Some(part.log.as_str()))));
-        needs
-            .extend(self.acknowledgements.iter().map(|ack| (Action::Read, Some(ack.log.as_str()))));
+        needs.extend(self.acknowledgements.iter().map(|ack| on_cursor(&ack.log, &ack.cursor)));
     }
 }
 
@@ -192,7 +202,7 @@ impl Needs for wire::AppendMultiRequest {
 impl Needs for wire::AcknowledgeRequest {
     fn needs<'a>(&'a self, needs: &mut Vec<Need<'a>>) {
         let acks = self.acknowledgement.iter();
-        needs.extend(acks.map(|ack| (Action::Read, Some(ack.log.as_str()))));
+        needs.extend(acks.map(|ack| on_cursor(&ack.log, &ack.cursor)));
     }
 }
 

@@ -9,7 +9,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use rustix::fs::{FallocateFlags, SeekFrom, fallocate, seek, statvfs};
+use rustix::fs::{FallocateFlags, SeekFrom, fallocate, fstatvfs, seek, statvfs};
 
 const MIB: u64 = 1 << 20;
 
@@ -66,6 +66,11 @@ pub fn free_bytes(path: &Path) -> io::Result<u64> {
 /// # Errors
 /// The disk is full, or the file system can't do this.
 pub fn allocate(file: &File, bytes: u64) -> io::Result<()> {
+    // An attempt that can't succeed holds all free blocks for a moment, and other writes fail.
+    let stat = fstatvfs(file)?;
+    if stat.f_blocks > 0 && stat.f_bavail.saturating_mul(stat.f_frsize) < bytes {
+        return Err(rustix::io::Errno::NOSPC.into());
+    }
     Ok(fallocate(file, FallocateFlags::empty(), 0, bytes)?)
 }
 

@@ -223,6 +223,7 @@ pub(super) async fn assemble_showing<L: RaftLog + LogSize>(
         peer_facts,
         forwarder: Forwarder::new(settings.peer_options.dialer.clone()),
         archive: ArchiveReads::new(archive),
+        origins: crate::read::origin::Origins::new(clock.clone()),
         floor: settings.read_floor,
         access: Access::new(settings.access.clone(), clock),
         metrics,

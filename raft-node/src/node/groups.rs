@@ -21,6 +21,7 @@ use super::{
 use crate::{
     api::{access, context::Context},
     clock::Clock,
+    disk::volume,
     log_store::GroupLog,
     membership::{identity, past::PastMembers},
     observe::{Metrics, exit::ExitCode},
@@ -51,6 +52,11 @@ const HAND_OVER: Duration = Duration::from_secs(2);
 const RELEASE: Duration = Duration::from_secs(30);
 
 const POLL: Duration = Duration::from_millis(10);
+
+/// How often a state is opened on a full disk, and the pause between attempts. The Raft log may just have taken
+/// the last space, and the reserve is released within a second.
+const FULL_DISK_ATTEMPTS: u32 = 10;
+const FULL_DISK_PAUSE: Duration = Duration::from_millis(200);
 
 /// Why a group was not started or stopped.
 #[derive(Debug, thiserror::Error)]
@@ -89,7 +95,12 @@ impl<L: RaftLog + LogSize> Parts<L> {
         let log = self.logs[id.0 as usize].clone();
         let (group, catching_up) = self.open_core(id, log.clone()).await?;
         let contact = Contact::default();
-        let gated = Gated::new(group.raft().clone(), settings.reserve.clone(), contact.clone());
+        let gated = Gated::new(
+            group.raft().clone(),
+            group.state(),
+            settings.reserve.clone(),
+            contact.clone(),
+        );
         self.host.set_group(id.0, Some((self.handler)(Arc::new(gated))));
         self.host.builds().follow(id, group.state().clone());
 
@@ -120,21 +131,34 @@ impl<L: RaftLog + LogSize> Parts<L> {
         Ok(Arc::new(replica))
     }
 
+    async fn open_state(&self, id: GroupId) -> Result<Arc<GroupState>, Fatal> {
+        let mut attempt = 1;
+        let error = loop {
+            let dir = self.settings.data_dir.join(identity::group_dir(id.0));
+            let (options, metrics) = (self.settings.store.clone(), self.metrics.clone());
+            let tail = TailCache::new(self.settings.tail_cache_bytes);
+            let open = move || GroupState::open(id, &dir, options, metrics, tail);
+            let error = match runtime::blocking(open).await {
+                Ok(state) => return Ok(state),
+                Err(error) => error,
+            };
+            if attempt == FULL_DISK_ATTEMPTS || !volume::reports_full_disk(&error.to_string()) {
+                break error;
+            }
+            attempt += 1;
+            runtime::sleep(FULL_DISK_PAUSE).await;
+        };
+        if takes_later_build(&error) {
+            return Err(Fatal::new(ExitCode::Config, format!("group {id}: {error}")));
+        }
+        let is_damaged = is_damaged(&error);
+        let what = format!("the state of group {id} can't be opened");
+        Err(storage(&what, error).proven_if(is_damaged))
+    }
+
     async fn open_core(&self, id: GroupId, log: L) -> Result<(Group, CatchingUp), Fatal> {
         let settings = &self.settings;
-        let dir = settings.data_dir.join(identity::group_dir(id.0));
-        let (options, metrics) = (settings.store.clone(), self.metrics.clone());
-        let tail = TailCache::new(settings.tail_cache_bytes);
-        let state = runtime::blocking(move || GroupState::open(id, &dir, options, metrics, tail))
-            .await
-            .map_err(|e| match takes_later_build(&e) {
-                true => Fatal::new(ExitCode::Config, format!("group {id}: {e}")),
-                false => {
-                    let is_damaged = is_damaged(&e);
-                    storage(&format!("the state of group {id} can't be opened"), e)
-                        .proven_if(is_damaged)
-                }
-            })?;
+        let state = self.open_state(id).await?;
         log_matches_state::check(&log.state(), state.store().applied())
             .map_err(|why| Fatal::new(ExitCode::Config, format!("group {id}: {why}")))?;
         let name = format!("{}/{id}", Uuid::from_bytes(settings.me.cluster_id));

@@ -9,7 +9,11 @@ use quorate_state_machine::types::GroupId;
 
 use super::vitals::NodeVitals;
 use crate::{
-    alarms::{alarm::AlarmKind, archives},
+    alarms::{
+        alarm::AlarmKind,
+        archives,
+        links::{self, Link},
+    },
     api::context::Context,
     log_store::{LogStore, SYNC_BUCKETS_US},
     observe::metrics::{Collect, HistogramSample, Name, Scrape},
@@ -48,6 +52,9 @@ impl Collect for NodeVitals {
         scrape.set(Name::ReadForwardOpen, &[], u64::from(forward.is_open()));
         cursors(&self.context, scrape);
         exposures(&self.context, scrape);
+        for one in self.monitor.links() {
+            link(&one, scrape);
+        }
         log_store(&self.log_store, scrape);
         peers(&self.peer_stats, scrape);
         self.security.collect(scrape);
@@ -158,6 +165,30 @@ fn exposures(context: &Context, scrape: &mut Scrape) {
     }
 }
 
+fn link(link: &Link, scrape: &mut Scrape) {
+    let name = &link.name;
+    for role in links::ROLES {
+        scrape.set(Name::LinkRole, &[name, &role], u64::from(role == link.role));
+    }
+    for (metric, ms) in [
+        (Name::LinkAge, link.age_ms),
+        (Name::LinkAgeLimit, link.max_age_ms),
+        (Name::LinkUnconfirmed, link.max_loss_ms.map(|_| link.unconfirmed_ms.unwrap_or(0))),
+        (Name::LinkLossLimit, link.max_loss_ms),
+    ] {
+        if let Some(ms) = ms {
+            scrape.set(metric, &[name], Duration::from_millis(ms));
+        }
+    }
+    if link.is_copy {
+        scrape.set(Name::LinkAgeUnknown, &[name], u64::from(link.age_ms.is_none()));
+    }
+    if let Some(records) = link.behind_records {
+        scrape.set(Name::LinkBehind, &[name], records);
+    }
+    scrape.set(Name::LinkSkipped, &[name], link.skipped_records);
+}
+
 fn log_store(log: &LogStore, scrape: &mut Scrape) {
     let load = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
     let counters = log.counters();
@@ -241,6 +272,25 @@ mod tests {
         let stopped = text(|scrape| raft(GroupId(0), &stopped, scrape));
         has(&stopped, r#"quorate_raft_role{group="0",role="stopped"} 1"#);
         has(&stopped, r#"quorate_raft_role{group="0",role="leader"} 0"#);
+    }
+
+    #[test]
+    fn a_link_of_unknown_age_has_no_age() {
+        let of = |age_ms| {
+            let summary = links::summarize([&links::tests::copy("dr", 0, age_ms)]);
+            text(|scrape| link(&summary[0], scrape))
+        };
+        for line in [
+            r#"quorate_link_role{link="dr",role="copy"} 1"#,
+            r#"quorate_link_age_seconds{link="dr"} 0.25"#,
+            r#"quorate_link_age_unknown{link="dr"} 0"#,
+            r#"quorate_link_behind_records{link="dr"} 0"#,
+            r#"quorate_link_skipped_records{link="dr"} 5"#,
+        ] {
+            has(&of(Some(250)), line);
+        }
+        has(&of(None), r#"quorate_link_age_unknown{link="dr"} 1"#);
+        assert!(!of(None).contains("quorate_link_age_seconds"));
     }
 
     #[test]

@@ -186,6 +186,16 @@ fn watch(
             }
         }),
         first: context.replicas.first().group().clone(),
+        links: Box::new({
+            let context = context.clone();
+            move || match crate::api::links::statuses(&context) {
+                Ok(rows) => crate::alarms::links::summarize(&rows),
+                Err(error) => {
+                    tracing::error!(?error, "can't read the links");
+                    Vec::new()
+                }
+            }
+        }),
         metrics: context.metrics.clone(),
         log: log.clone(),
         data_dir: config.data_dir.clone(),

@@ -1,12 +1,14 @@
 //! Stands between a leader's messages and a group. It records contact with the leader, and holds
 //! entries back while the disk is full. Heartbeats, votes and reads pass, so the leader keeps its role.
+//! It also decides when a commit index is passed on ([`ApplyBatching`]).
 
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use async_trait::async_trait;
 use futures::{StreamExt, stream::BoxStream};
 
 use super::{
+    apply_batching::ApplyBatching,
     contact::Contact,
     handler::{HandlerError, PeerHandler, ReadIndex, ReadRefusal, SnapshotVerdict},
     wire::{
@@ -17,20 +19,24 @@ use crate::{
     disk::reserve::Reserve,
     raft::{
         snapshot_data::SnapshotDir,
+        state_machine::GroupState,
         types::alias::{SnapshotMeta, Vote},
     },
+    runtime,
 };
 
 pub struct Gated<H> {
     inner: H,
+    /// Weak, because a peer's session must not keep a stopped group's store open.
+    state: Weak<GroupState>,
     reserve: Arc<Reserve>,
     contact: Contact,
 }
 
 impl<H> Gated<H> {
     #[must_use]
-    pub fn new(inner: H, reserve: Arc<Reserve>, contact: Contact) -> Self {
-        Self { inner, reserve, contact }
+    pub fn new(inner: H, state: &Arc<GroupState>, reserve: Arc<Reserve>, contact: Contact) -> Self {
+        Self { inner, state: Arc::downgrade(state), reserve, contact }
     }
 }
 
@@ -41,7 +47,10 @@ impl<H: PeerHandler> PeerHandler for Gated<H> {
         requests: BoxStream<'static, AppendRequest>,
     ) -> BoxStream<'static, Result<AppendResult, HandlerError>> {
         let reserve = self.reserve.clone();
-        let held = requests.then(move |request| {
+        let (state, mut batching) = (self.state.clone(), ApplyBatching::default());
+        let held = requests.then(move |mut request| {
+            let has_readers = state.upgrade().is_some_and(|state| state.has_waiting_readers());
+            batching.filter(&mut request, has_readers, runtime::now());
             let reserve = reserve.clone();
             async move {
                 if !request.entries.is_empty() {

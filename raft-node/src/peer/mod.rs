@@ -23,12 +23,13 @@
 //! - A message that would make openraft panic is rejected first (`wire`).
 //!
 //! Reading order: `options`, `identity`, `transport`, `handler`, `wire`, `client`, `network`,
-//! `append_stream`, `commit_coalescing`, `confirmed`, `endpoint`, `append_lane`, `lane`,
-//! `append_pipe`, `snapshot_source`, `snapshot_send`, `snapshot_receive`.
+//! `append_stream`, `commit_coalescing`, `confirmed`, `endpoint`, `append_lane`, `apply_batching`,
+//! `lane`, `append_pipe`, `snapshot_source`, `snapshot_send`, `snapshot_receive`.
 
 mod append_lane;
 mod append_pipe;
 mod append_stream;
+mod apply_batching;
 pub mod book;
 pub mod builds;
 mod channel;

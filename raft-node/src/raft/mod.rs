@@ -6,6 +6,7 @@
 //! - `group` is one Raft group for the rest of the crate, and `members` changes its members.
 //! - `compaction` and `catching_up` decide when to take snapshots and to purge the log.
 //! - `tail_cache` keeps the newest batches in memory, and `log_matches_state` checks a start.
+//! - `touched` tells exports which logs have changed.
 //! - `replay` applies the whole log of a stopped node, without consensus.
 
 pub mod catching_up;
@@ -22,4 +23,5 @@ pub mod snapshot_data;
 pub mod space;
 pub mod state_machine;
 pub mod tail_cache;
+pub mod touched;
 pub mod types;

@@ -142,6 +142,12 @@ impl GroupState {
         self.applied.subscribe()
     }
 
+    /// Whether a read or a tail on this node is waiting for entries to be applied.
+    #[must_use]
+    pub fn has_waiting_readers(&self) -> bool {
+        self.applied.receiver_count() > 0 || self.recent.has_tails()
+    }
+
     /// The format level of what is applied.
     #[must_use]
     pub fn level(&self) -> FormatLevel {

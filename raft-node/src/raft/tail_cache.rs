@@ -9,7 +9,7 @@
 //! The cache also keeps the logs' rows, the applied point and the term ([`CachedLog`]), so that a
 //! read of recent records needs no storage.
 //!
-//! [`Head::changes`] counts a log's trims, its deletion, and installed snapshots. When it changes,
+//! [`Head::changes`] counts a log's trims, its deletion, a new incarnation for clients, and installed snapshots. When it changes,
 //! a tail must use a view.
 
 use std::{
@@ -22,13 +22,15 @@ use parking_lot::{RwLock, RwLockReadGuard, RwLockWriteGuard};
 use quorate_state_machine::{
     apply::ApplyItem,
     change::Change,
-    outcome::{Accepted, LogDescription, Outcome},
+    outcome::{Accepted, LogDescription, Mirrored, Outcome},
     planted,
     read::StoredBatch,
     types::{Incarnation, LogIndex, LogName, LogPoint, Offset, Term},
     view::Writes,
 };
 use tokio::sync::watch;
+
+use super::touched::{Journal, Journals};
 
 /// The end of a log, as its tails see it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -72,6 +74,9 @@ struct Inner {
     entries: VecDeque<Entry>,
     /// Sum of the entries' bytes.
     bytes: usize,
+    journals: Journals,
+    /// Number of tails, of all logs.
+    tails: usize,
 }
 
 /// Cheap to clone.
@@ -139,10 +144,16 @@ impl TailCache {
             let accepted = outcomes.iter().filter_map(|outcome| outcome.result.as_ref().ok());
             let mut entry = Entry { bytes: 0, batches: Vec::new() };
             for accepted in accepted {
+                // Before the batches, which tails must not take for those of the log that they know.
+                if let Accepted::Mirrored(Mirrored { deleted, changed, .. }) = accepted {
+                    deleted.iter().chain(changed).for_each(|log| inner.changed(*log));
+                    deleted.iter().for_each(|log| inner.forget(*log));
+                }
                 match accepted {
                     Accepted::Appended(parts)
                     | Accepted::AccessSet(_, parts)
-                    | Accepted::Copied(parts) => {
+                    | Accepted::Copied(parts)
+                    | Accepted::Mirrored(Mirrored { batches: parts, .. }) => {
                         for part in parts.iter().filter(|part| !part.deduplicated) {
                             let (log, batch) =
                                 batches.next().expect("apply writes each appended part");
@@ -156,6 +167,9 @@ impl TailCache {
                             }
                             inner.appended(log, batch, item.at, self.limit_bytes > 0);
                         }
+                    }
+                    Accepted::LinkChanged(_, renamed) => {
+                        renamed.iter().for_each(|log| inner.changed(*log))
                     }
                     Accepted::Trimmed(log, _) => inner.changed(*log),
                     Accepted::Retained { incarnation, .. } => inner.changed(*incarnation),
@@ -178,6 +192,15 @@ impl TailCache {
         rows.into_iter().for_each(|row| inner.update(row));
         inner.applied = items.last().map(|item| item.at).or(inner.applied);
         inner.shrink_to(self.limit_bytes);
+        inner.journals.applied(items, writes);
+    }
+
+    /// Records from now on which logs change.
+    #[must_use]
+    pub fn journal(&self) -> Journal {
+        let mut inner = self.write();
+        let applied = inner.applied.map(|at| at.index);
+        inner.journals.open(applied)
     }
 
     /// Forgets the state after it was replaced by another one, which must be readable already.
@@ -185,6 +208,7 @@ impl TailCache {
     pub fn reset(&self, term: Option<(LogIndex, Term)>) {
         let mut inner = self.write();
         (inner.applied, inner.term) = (None, term);
+        inner.journals.reset();
         inner.names.clear();
         inner.entries.clear();
         inner.bytes = 0;
@@ -248,12 +272,19 @@ impl TailCache {
     #[must_use]
     pub fn follow(&self, incarnation: Incarnation) -> Following {
         let mut inner = self.write();
+        inner.tails += 1;
         let log = inner.logs.entry(incarnation).or_default();
         let head = log.head.get_or_insert_with(|| watch::Sender::new(Head::default()));
         let mut head = head.subscribe();
         head.mark_unchanged();
         log.followers += 1;
         Following { incarnation, head, recent: self.clone() }
+    }
+
+    /// Whether any log is followed.
+    #[must_use]
+    pub fn has_tails(&self) -> bool {
+        self.read().tails > 0
     }
 
     /// Bytes of cached entries.
@@ -383,6 +414,7 @@ impl Following {
 impl Drop for Following {
     fn drop(&mut self) {
         let mut inner = self.recent.write();
+        inner.tails -= 1;
         let Some(log) = inner.logs.get_mut(&self.incarnation) else { return };
         log.followers -= 1;
         if log.followers == 0 {

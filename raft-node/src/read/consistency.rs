@@ -106,6 +106,16 @@ pub struct Provenance {
     pub applied: LogPoint,
     /// The permission.
     pub grant: ReadGrant,
+    /// Where the answer's log is written.
+    pub origin: Origin,
+}
+
+/// The site that writes a log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Origin {
+    Here,
+    /// The state has everything that the other site acknowledged before this moment. `None`: unknown.
+    Elsewhere(Option<BootInstant>),
 }
 
 /// A view that satisfies the requested consistency.

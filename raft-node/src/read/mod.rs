@@ -5,12 +5,14 @@
 //! - `read_index`: on the leader, a quorum round shared by all waiting reads.
 //! - `replica_freshness`: on any replica, `proofs` of its age, brought by probes (`prober`) that
 //!   all groups and readers share.
+//! - `origin`: on a mirror, proofs of how far its copies are behind the site that writes them.
 //! - `reported_lag`: what operators and load balancers see of it.
 //! - `forward`: limits for reads that this node forwards to a leader.
 //!
 //! This module has no gRPC, and never bases an answer on "I am the leader" or "I heard from the leader".
 pub mod consistency;
 pub mod forward;
+pub mod origin;
 mod prober;
 pub mod proofs;
 pub mod read_index;

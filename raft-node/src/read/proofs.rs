@@ -128,9 +128,15 @@ impl Proofs {
     /// below `applied`.
     #[must_use]
     pub fn visible_at(&self, applied: LogIndex) -> Option<BootInstant> {
+        self.applied(applied).map(|proof| proof.sent)
+    }
+
+    /// The proof of that moment.
+    #[must_use]
+    pub fn applied(&self, applied: LogIndex) -> Option<Proof> {
         let waits = !planted::is("no_wait_for_apply");
         let satisfied = self.proofs.partition_point(|p| p.index <= applied || !waits);
-        Some(self.proofs.get(satisfied.checked_sub(1)?)?.sent)
+        self.proofs.get(satisfied.checked_sub(1)?).copied()
     }
 
     /// When the probe of the newest proof left.

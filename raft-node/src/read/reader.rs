@@ -15,7 +15,7 @@ use quorate_state_machine::{
 use super::{
     ReadFailure,
     consistency::{
-        ConsistentView, Evidence, OnUnmet, Provenance, ReadGrant, RequestedConsistency,
+        ConsistentView, Evidence, OnUnmet, Origin, Provenance, ReadGrant, RequestedConsistency,
         RequiredPosition,
     },
     read_index::ReadIndexer,
@@ -73,7 +73,10 @@ impl Reader {
     pub fn age(&self, shown: &Provenance) -> Option<Duration> {
         let age = self.freshness.age(shown.applied.index)?;
         self.freshness.stated(age);
-        Some(age)
+        match shown.origin {
+            Origin::Here => Some(age),
+            Origin::Elsewhere(proven) => Some(age.max(self.freshness.now().since(proven?))),
+        }
     }
 
     /// Gets the evidence that a read needs, and waits until the entries it depends on are applied.
@@ -102,7 +105,10 @@ impl Reader {
         for position in requested.positions.iter().filter(reached) {
             check_history(&state, position)?;
         }
-        Ok(ConsistentView { state, provenance: Provenance { applied, grant } })
+        Ok(ConsistentView {
+            state,
+            provenance: Provenance { applied, grant, origin: Origin::Here },
+        })
     }
 
     /// The same for one log, from memory. `None` proves nothing about the log: take a
@@ -115,8 +121,10 @@ impl Reader {
         name: &LogName,
     ) -> Option<(Provenance, LogDescription)> {
         let cached = self.group.recent().cached_log(name)?;
-        suffices(&cached, grant.needs, &requested.positions)
-            .then_some((Provenance { applied: cached.applied, grant }, cached.log))
+        suffices(&cached, grant.needs, &requested.positions).then_some((
+            Provenance { applied: cached.applied, grant, origin: Origin::Here },
+            cached.log,
+        ))
     }
 
     /// Evidence of the requested level, or of the operator's minimum where the caller accepts less.
@@ -359,6 +367,7 @@ mod tests {
             archive_reads: false,
             trimmed_on_request: Offset(0),
             copying: None,
+            mirroring: Default::default(),
         };
         let cached = CachedLog { applied: at(3, 20), log, term: Some((LogIndex(10), Term(3))) };
         let after = |term, index, incarnation| {

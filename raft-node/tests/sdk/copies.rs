@@ -35,6 +35,7 @@ impl Replica {
                 incarnation,
                 next_offset,
                 fingerprint: log.state.fingerprint,
+                start_offset: info.start_offset,
             }
         });
         let open = Open { patterns: vec![pattern.to_owned()], ..Open::default() };
@@ -169,7 +170,7 @@ async fn a_copy_equals_its_original_although_the_leader_dies() {
     let original = Replica::of(&client, "original").await.0.remove("original").unwrap();
 
     let step = || LogCopy { name: "copy".to_owned(), incarnation: 1 << 52, ..LogCopy::default() };
-    let request = |log| CopyRequest { logs: vec![log] };
+    let request = |log| CopyRequest { logs: vec![log], mirror: None };
     let begin = BeginCopy { label: "test".to_owned(), start_offset: 3, ..BeginCopy::default() };
     let mut copier = client.copier();
     copier.send(request(LogCopy { begin: Some(begin), ..step() })).await.unwrap();

@@ -3,6 +3,7 @@
 
 mod copies;
 mod largest;
+mod merged;
 mod refusals;
 mod retention;
 #[path = "../../../client/tests/sdk/state.rs"]
@@ -48,6 +49,7 @@ examples! {
     fenced_writer = "../../../client/examples/fenced_writer.rs";
     bounded_follower_read = "../../../client/examples/bounded_follower_read.rs";
     which_level = "../../../client/examples/which_level.rs";
+    crdts = "../../../client/examples/crdts.rs";
 }
 
 /// The examples of release 0.1.0: programs written against it compile and work.

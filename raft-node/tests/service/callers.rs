@@ -35,6 +35,7 @@ pub(super) fn requests() -> BTreeMap<&'static str, Bytes> {
     let reads = vec![wire::TaggedRead { read: Some(read()), ..Default::default() }];
     let open = copy::Open { patterns: vec![name()], ..Default::default() };
     let logs = vec![copy::LogCopy { name: name(), ..Default::default() }];
+    let link = || Some(copy::LinkKey { name: "dr".to_owned(), id: 1, patterns: vec![name()] });
     BTreeMap::from([
         row("CreateLog", wire::CreateLogRequest { name: name(), ..Default::default() }),
         row("DescribeLog", wire::DescribeLogRequest { name: name(), ..Default::default() }),
@@ -57,7 +58,11 @@ pub(super) fn requests() -> BTreeMap<&'static str, Bytes> {
         row("ReadMany", wire::ReadManyRequest { reads }),
         row("Tail", wire::TailRequest { log: name(), ..Default::default() }),
         row("Export", copy::ExportRequest { step: Some(Step::Open(open)) }),
-        row("Copy", copy::CopyRequest { logs }),
+        row("Copy", copy::CopyRequest { logs, mirror: None }),
+        row("ChangeLink", copy::ChangeLinkRequest { link: link(), ..Default::default() }),
+        row("ListLinks", copy::ListLinksRequest::default()),
+        row("ListForks", copy::ListForksRequest { link: link(), ..Default::default() }),
+        row("Prove", copy::ProveRequest { link: link(), ..Default::default() }),
         row("ReportArchive", copy::ReportArchiveRequest::default()),
         row("SetArchiveReads", copy::SetArchiveReadsRequest { name: name(), ..Default::default() }),
         row("Status", StatusRequest {}),
@@ -165,7 +170,7 @@ async fn every_rpc_refuses_callers_without_permission() {
                 // Nodes recognise each other by what everybody gets.
                 ("Status", ErrorKind::NotAuthenticated) => None,
                 // It is shorter for callers that may read less.
-                ("ListLogs", ErrorKind::NotAllowed) => None,
+                ("ListLogs" | "ListLinks", ErrorKind::NotAllowed) => None,
                 // Neither is for principals: a join token decides, or the certificate of the new node.
                 ("Join", _) => Some(ErrorKind::NotAuthenticated),
                 ("JoinByName", _) => Some(ErrorKind::Invalid),

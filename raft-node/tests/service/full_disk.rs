@@ -221,6 +221,24 @@ async fn elections_and_deletes_go_on_while_all_disks_are_full() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_starts_on_a_full_disk() {
+    let cluster = Cluster::prepared(1);
+    let Some(disk) = SmallDisk::at(&cluster.data_dir(0)) else { return };
+    let mut cluster = cluster.started(&SETTINGS.replace("memtable_mb = 4", "")).await;
+    cluster.wait_for(0, "has the highest level", |group| group.level == HIGHEST).await;
+    create(&mut cluster.logs(0), "a").await;
+    append(&mut cluster.logs(0), "a", &["first"]).await;
+    cluster.stop(0).await;
+    disk.fill();
+    cluster.run(0);
+    cluster.wait_for(0, "is back", |group| group.leader.is_some() && group.logs == 1).await;
+    let (values, _) = read(&mut cluster.logs(0), all("a", Level::Eventual)).await.expect("a read");
+    assert_eq!(values, ["first"]);
+    disk.free_space();
+    append_until_taken(&cluster, "last").await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_upgrade_that_finishes_on_a_full_disk_waits_for_space() {
     let cluster = Cluster::prepared(1);
     let Some(disk) = SmallDisk::at(&cluster.data_dir(0)) else { return };

@@ -121,6 +121,7 @@ fn seeds() -> Vec<Bytes> {
                 max_staleness_ms: Some(5),
                 at_least: vec![vec![1; 49].into()],
                 on_unmet: 3,
+                bookmark: None,
             }),
             ..Default::default()
         }

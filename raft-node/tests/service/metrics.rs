@@ -41,7 +41,7 @@ async fn every_documented_metric_is_scraped() {
         scraped.extend(types.map(|(name, kind)| (name.to_owned(), kind.to_owned())));
     }
     // These appear with the first read that is forwarded, the first caller that is refused, the first worker,
-    // a certificate, and an archive.
+    // a certificate, an archive, and a link.
     for (name, kind) in [
         ("quorate_read_forwarded", "counter"),
         ("quorate_access_refused", "counter"),
@@ -52,6 +52,14 @@ async fn every_documented_metric_is_scraped() {
         ("quorate_archive_exposure_limit_seconds", "gauge"),
         ("quorate_archive_gaps", "gauge"),
         ("quorate_archive_damaged", "gauge"),
+        ("quorate_link_role", "gauge"),
+        ("quorate_link_age_seconds", "gauge"),
+        ("quorate_link_age_unknown", "gauge"),
+        ("quorate_link_age_limit_seconds", "gauge"),
+        ("quorate_link_behind_records", "gauge"),
+        ("quorate_link_skipped_records", "gauge"),
+        ("quorate_link_unconfirmed_seconds", "gauge"),
+        ("quorate_link_loss_limit_seconds", "gauge"),
     ] {
         assert!(scraped.insert((name.to_owned(), kind.to_owned())), "{name} is not there yet");
     }

@@ -93,7 +93,7 @@ impl Salvage {
 
     /// Exports a group. Returns the number of its records too, without those of the audit log.
     pub async fn export(&self, group: u32) -> quorate_client::Result<(copy::Opened, u32)> {
-        let open = copy::Open { group, patterns: vec!["*".to_owned()], log_index: 0 };
+        let open = copy::Open { group, patterns: vec!["*".to_owned()], ..Default::default() };
         let mut export = self.client().export(open, Vec::new()).await?;
         export.request(copy::Cut::default());
         let mut records = 0;

@@ -5,11 +5,13 @@ use axum::{
     http::{HeaderValue, StatusCode, header},
     response::Response,
 };
-use quorate_client::{Position, ReadHeader};
+use quorate_client::{Bookmark, Position, ReadHeader};
 use quorate_kit::output::json_text;
 use serde::Serialize;
 
-use super::names::{AGE_MS, END_OFFSET, INCARNATION, NEXT_OFFSET, POSITION, START_OFFSET};
+use super::names::{
+    AGE_MS, BOOKMARK, END_OFFSET, INCARNATION, NEXT_OFFSET, POSITION, START_OFFSET,
+};
 
 pub fn json(document: &impl Serialize) -> Response {
     json_bytes((json_text(document, false) + "\n").into())
@@ -50,9 +52,16 @@ pub fn position(answer: &mut Response, position: &Position, incarnation: u64) {
     answer.headers_mut().insert(INCARNATION, incarnation.into());
 }
 
+/// Adds a point in the log that is valid at every site.
+pub fn bookmark(answer: &mut Response, bookmark: Bookmark) {
+    let text = HeaderValue::from_str(&bookmark.to_string()).expect("it is digits and a colon");
+    answer.headers_mut().insert(BOOKMARK, text);
+}
+
 /// Adds which state of a log the answer shows, and how old it may be.
 pub fn state(answer: &mut Response, header: &ReadHeader, age_ms: Option<u64>) {
     position(answer, &Position::from_bytes(header.position.clone()), header.incarnation);
+    bookmark(answer, header.into());
     let headers = answer.headers_mut();
     headers.insert(START_OFFSET, header.start_offset.into());
     headers.insert(END_OFFSET, header.next_offset.into());

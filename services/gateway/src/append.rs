@@ -109,12 +109,14 @@ async fn append(
         "next_offset": appended.next_offset,
         "timestamp_ms": appended.timestamp_ms,
         "deduplicated": appended.deduplicated,
+        "bookmark": appended.bookmark().to_string(),
     });
     if let Some(nodes) = durable_on {
         document["durable_on"] = nodes.into();
     }
     let mut answer = answers::json(&document);
     answers::position(&mut answer, &appended.position, appended.incarnation);
+    answers::bookmark(&mut answer, appended.bookmark());
     Ok(answer)
 }
 

@@ -81,6 +81,7 @@ async fn append(Input { client, call, upload, .. }: Input<'_>) -> Result<Respons
             "timestamp_ms": part.timestamp_ms,
             "deduplicated": part.deduplicated,
             "incarnation": part.incarnation.to_string(),
+            "bookmark": part.bookmark().to_string(),
         })
     });
     let mut document = json!({ "parts": parts.collect::<Value>() });

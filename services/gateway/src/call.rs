@@ -7,7 +7,7 @@ use axum::{
     extract::Query,
     http::{HeaderMap, Uri, header},
 };
-use quorate_client::{Consistency, ErrorKind, Position};
+use quorate_client::{Bookmark, Consistency, ErrorKind, Position};
 use quorate_kit::output::units;
 
 use super::{
@@ -108,12 +108,21 @@ impl Call {
         self.header(INCARNATION, number)
     }
 
+    /// The point in the log that the answer must include, if the request names one.
+    ///
+    /// # Errors
+    /// It is malformed.
+    pub fn bookmark(&self) -> Result<Option<Bookmark>, Problem> {
+        self.query("bookmark", Bookmark::from_str)
+    }
+
     /// How fresh the answer must be; `default` if the request does not say.
     ///
     /// # Errors
-    /// A time or a position is malformed.
+    /// A time, a position or a bookmark is malformed.
     pub fn consistency(&self, default: Consistency) -> Result<Consistency, Problem> {
         let consistency = self.query("max_staleness", staleness)?.unwrap_or(default);
+        let consistency = self.bookmark()?.into_iter().fold(consistency, Consistency::bookmark);
         let position = self.header(POSITION, Position::from_str)?;
         Ok(match position {
             Some(position) => consistency.at_least(position),
@@ -151,9 +160,14 @@ fn staleness(text: &str) -> Result<Consistency, String> {
 
 /// How to repeat a read that was refused by a replica that may not have heard of the log or the offset yet.
 /// `None` if the answer is final.
-pub fn newest(requested: &Consistency, error: &quorate_client::Error) -> Option<Consistency> {
+pub fn newest(
+    requested: &Consistency,
+    bookmark: Option<Bookmark>,
+    error: &quorate_client::Error,
+) -> Option<Consistency> {
     use ErrorKind::{LogNotFound, LogRecreated, OutOfRange};
-    let newest = Consistency::linearizable();
+    // Without the bookmark, the repetition would accept another incarnation of the log.
+    let newest = bookmark.into_iter().fold(Consistency::linearizable(), Consistency::bookmark);
     let may_be_old = matches!(error.kind(), LogNotFound | LogRecreated | OutOfRange);
     (may_be_old && *requested != newest).then_some(newest)
 }

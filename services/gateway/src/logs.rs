@@ -28,7 +28,7 @@ const LOG: &str = "/v1/logs/{name}";
 pub const OPERATIONS: &[Operation] = &[
     Operation::new("GET", "/v1/logs", |i| Box::pin(list(i))).query(&["prefix", "limit", "page"]),
     Operation::new("GET", LOG, |i| Box::pin(show(i)))
-        .query(&["max_staleness"])
+        .query(&["max_staleness", "bookmark"])
         .headers(&[POSITION]),
     Operation::new("PUT", LOG, |i| Box::pin(put(i))),
     Operation::new("PATCH", LOG, |i| Box::pin(patch(i))),

@@ -20,6 +20,8 @@ pub const LAST_EVENT_ID: &str = "last-event-id";
 /// Shows that a request is from a program. Browsers don't let pages send headers that begin with `Sec-`.
 pub const FROM_PROGRAM: &str = "sec-quorate-client";
 
+/// A point in the log that is valid at every site; for the parameter `bookmark` of a later read.
+pub const BOOKMARK: &str = "quorate-bookmark";
 /// The answer is at most this old.
 pub const AGE_MS: &str = "quorate-age-ms";
 /// The first offset that can be read.
@@ -30,8 +32,8 @@ pub const NEXT_OFFSET: &str = "quorate-next-offset";
 pub const END_OFFSET: &str = "quorate-end-offset";
 
 /// What web pages of allowed origins may see of an answer.
-pub const OF_ANSWERS: [&str; 7] =
-    [POSITION, INCARNATION, AGE_MS, START_OFFSET, NEXT_OFFSET, END_OFFSET, "retry-after"];
+pub const OF_ANSWERS: [&str; 8] =
+    [POSITION, INCARNATION, BOOKMARK, AGE_MS, START_OFFSET, NEXT_OFFSET, END_OFFSET, "retry-after"];
 
 /// Headers that begin like this are refused where they mean nothing: a mistyped condition must not be
 /// ignored.

@@ -177,7 +177,7 @@ fn status(kind: ErrorKind) -> StatusCode {
         K::ResourceExhausted => StatusCode::TOO_MANY_REQUESTS,
         K::Unsupported => StatusCode::NOT_IMPLEMENTED,
         K::Corrupt => StatusCode::BAD_GATEWAY,
-        K::Unavailable | K::NotLeader | K::ShuttingDown | K::TooStale => {
+        K::Unavailable | K::NotLeader | K::ShuttingDown | K::TooStale | K::MirrorBehind => {
             StatusCode::SERVICE_UNAVAILABLE
         }
         K::Deadline => StatusCode::GATEWAY_TIMEOUT,
@@ -227,15 +227,17 @@ fn advice(kind: ErrorKind) -> Option<&'static str> {
         }
         K::ResourceExhausted => "try again after retry_after_ms",
         K::TooStale | K::Deadline => "try again, or accept an older answer with max_staleness",
-        K::BadPosition => "leave out Quorate-Position",
+        K::BadPosition => "leave out Quorate-Position, or the bookmark",
         K::NotAuthenticated => "send a valid token: Authorization: Bearer TOKEN",
         K::NotAllowed => "ask an administrator of the cluster for the permission",
         K::LogFull => {
             "raise the limit, or set trim_acknowledged, with PATCH /v1/logs/NAME; or trim the log"
         }
         K::ReadOnly => {
-            "wait until the restore is finished: GET /v1/logs/NAME then shows copying: null"
+            "if GET /v1/logs/NAME shows a mirror, write at the source site; if it shows copying, wait \
+             until the restore is finished"
         }
+        K::MirrorBehind => "try again; if it persists, quorate mirror status shows why",
         _ => return None,
     })
 }

@@ -20,7 +20,16 @@ use super::{
 
 pub const OPERATIONS: &[Operation] =
     &[Operation::new("GET", "/v1/logs/{name}/records", |i| Box::pin(read(i)))
-        .query(&["from", "last", "since", "on_trimmed", "limit", "wait", "max_staleness"])
+        .query(&[
+            "from",
+            "last",
+            "since",
+            "on_trimmed",
+            "limit",
+            "wait",
+            "max_staleness",
+            "bookmark",
+        ])
         .headers(&[POSITION, INCARNATION])];
 
 /// Records of an answer, unless the caller wants fewer or more.
@@ -122,7 +131,7 @@ pub fn on_trimmed(call: &Call) -> Result<OnTrimmed, Problem> {
 
 async fn first(client: &Client, call: &Call, limit: u64) -> Result<Page, Problem> {
     let (mut start, skips) = (start(call)?, on_trimmed(call)? == OnTrimmed::Skip);
-    let incarnation = call.incarnation()?;
+    let (incarnation, bookmark) = (call.incarnation()?, call.bookmark()?);
     let mut consistency = call.consistency(Consistency::of_log())?;
     let mut reader = loop {
         let read = client.read(&call.log).consistency(consistency.clone());
@@ -139,7 +148,7 @@ async fn first(client: &Client, call: &Call, limit: u64) -> Result<Page, Problem
             Err(error) if skips && error.kind() == ErrorKind::Trimmed => {
                 start = Some(Start::From(error.start_offset().ok_or(error)?));
             }
-            Err(error) => consistency = newest(&consistency, &error).ok_or(error)?,
+            Err(error) => consistency = newest(&consistency, bookmark, &error).ok_or(error)?,
         }
     };
     let header = reader.header().clone();

@@ -27,7 +27,7 @@ use super::{
 
 pub const OPERATIONS: &[Operation] =
     &[Operation::new("GET", "/v1/logs/{name}/tail", |i| Box::pin(tail(i)))
-        .query(&["from", "last", "since", "on_trimmed", "max_staleness"])
+        .query(&["from", "last", "since", "on_trimmed", "max_staleness", "bookmark"])
         .headers(&[LAST_EVENT_ID, POSITION, INCARNATION])];
 
 /// A quiet log sends a state this often. Proxies close connections that are silent for a minute.
@@ -114,7 +114,9 @@ async fn open(client: &Client, call: &Call, resumed: Option<EventId>) -> Result<
         Ok(tailer) => return Ok(tailer),
         Err(error) => error,
     };
-    let Some(newest) = newest(&consistency, &error) else { return Err(error.into()) };
+    let Some(newest) = newest(&consistency, call.bookmark()?, &error) else {
+        return Err(error.into());
+    };
     // Only the beginning has to be that new: otherwise the tail would end whenever there is no quorum.
     let (_, header) = client.describe_log(&call.log, &newest).await?;
     let position = Position::from_bytes(header.position);
@@ -170,6 +172,7 @@ async fn step(
                 "next_offset": next_offset,
                 "end_offset": header.next_offset,
                 "age_ms": age,
+                "bookmark": tailer.bookmark().to_string(),
                 "position": Position::from_bytes(header.position).to_string(),
             });
             Ok(event("state", Some(id), &json_text(&state, false)))

@@ -9,7 +9,7 @@ use crate::exit::{Exit, Failure};
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct Detail {
     /// The node's error kind (`LOG_NOT_FOUND`), or the command's own: `USAGE`, `FAILED`, `DIFFERS`,
-    /// `INTERRUPTED`.
+    /// `STAGED`, `INTERRUPTED`.
     kind: &'static str,
     /// What the request has done: `NONE`, `APPLIED` or `UNKNOWN`.
     effect: &'static str,
@@ -75,6 +75,7 @@ impl Detail {
             Exit::Usage => ("USAGE", "NONE"),
             Exit::Unknown => ("FAILED", "UNKNOWN"),
             Exit::Differs => ("DIFFERS", "NONE"),
+            Exit::Staged => ("STAGED", "UNKNOWN"),
             Exit::Interrupted => ("INTERRUPTED", "UNKNOWN"),
         };
         Self { kind, effect, retryable: false, added: Box::default() }

@@ -16,6 +16,8 @@ pub enum Exit {
     Unknown = 3,
     /// `quorate verify` found replicas that differ, or an archive is damaged.
     Differs = 4,
+    /// `quorate append --outbox` has staged records, but not delivered all of them.
+    Staged = 5,
     /// Ctrl-C or SIGTERM (128 + SIGINT, as in shells).
     Interrupted = 130,
 }

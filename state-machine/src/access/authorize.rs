@@ -4,7 +4,8 @@ use super::{AUDIT_KEPT_MS, AUDIT_LOG, Action};
 use crate::{
     apply::Session,
     codec::owned,
-    command::CommandView,
+    command::{CommandView, CursorId},
+    cursor::PROGRESS_PREFIX,
     level::FormatLevel,
     outcome::Refused,
     planted,
@@ -18,6 +19,8 @@ type Need<'a> = (Action, Option<&'a str>);
 /// What a command requires of its caller.
 pub(crate) struct Permission<'a> {
     needs: Vec<Need<'a>>,
+    /// The logs whose cursors for a writer's progress it uses.
+    progress: Vec<&'a str>,
     /// Nodes propose the command themselves, without a principal.
     by_nodes: bool,
     /// The level from which the command may name the audit log. Reading may from [`FormatLevel::SEALS`] on.
@@ -26,7 +29,19 @@ pub(crate) struct Permission<'a> {
 
 impl<'a> Permission<'a> {
     pub(crate) fn all(needs: impl IntoIterator<Item = Need<'a>>) -> Self {
-        Self { needs: needs.into_iter().collect(), by_nodes: false, audit_log_since: None }
+        let (needs, progress) = (needs.into_iter().collect(), Vec::new());
+        Self { needs, progress, by_nodes: false, audit_log_since: None }
+    }
+
+    /// Adds what working with these cursors needs: `read`, or for a writer's progress `append`.
+    pub(crate) fn and_cursors(mut self, cursors: impl IntoIterator<Item = &'a CursorId>) -> Self {
+        for CursorId { log, name, .. } in cursors {
+            match name.as_str().starts_with(PROGRESS_PREFIX) {
+                true => self.progress.push(log.as_str()),
+                false => self.needs.push((Action::Read, Some(log.as_str()))),
+            }
+        }
+        self
     }
 
     pub(crate) fn on_log(action: Action, log: &'a LogName) -> Self {
@@ -55,7 +70,9 @@ pub(crate) fn authorize<V: View>(
         return Ok(None);
     }
     let principal = command.principal();
-    let Permission { needs, by_nodes, audit_log_since } = command.permission();
+    let Permission { mut needs, progress, by_nodes, audit_log_since } = command.permission();
+    let action = if session.has(FormatLevel::MIRRORS) { Action::Append } else { Action::Read };
+    needs.extend(progress.into_iter().map(|log| (action, Some(log))));
     assert!(!needs.is_empty(), "every command needs a permission");
     let refused = |(action, log): &Need<'_>| Refused::NotAllowed {
         principal: principal.map(str::to_owned),

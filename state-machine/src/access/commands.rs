@@ -19,6 +19,8 @@ use crate::{
 const SET_ACCESS: u8 = 11;
 /// [`SET_ACCESS`], with storage quotas.
 const SET_ACCESS_STORED: u8 = 15;
+/// [`SET_ACCESS_STORED`], with the action `replicate`.
+const SET_ACCESS_REPLICATE: u8 = 32;
 
 /// A change of the table of principals.
 ///
@@ -49,12 +51,17 @@ impl From<AccessChange> for Command {
 }
 
 impl AccessChange {
-    pub(crate) const KINDS: Kinds =
-        &[(SET_ACCESS, FormatLevel::ACCESS), (SET_ACCESS_STORED, FormatLevel::CURSORS)];
+    pub(crate) const KINDS: Kinds = &[
+        (SET_ACCESS, FormatLevel::ACCESS),
+        (SET_ACCESS_STORED, FormatLevel::CURSORS),
+        (SET_ACCESS_REPLICATE, FormatLevel::MIRRORS),
+    ];
 
     fn kind(&self) -> u8 {
         let mut principals = self.changes.iter().filter_map(|(_, new)| new.as_ref());
-        if principals.any(|new| new.quotas.stored_bytes.is_some()) {
+        if principals.clone().any(Principal::replicates) {
+            SET_ACCESS_REPLICATE
+        } else if principals.any(|new| new.quotas.stored_bytes.is_some()) {
             SET_ACCESS_STORED
         } else {
             SET_ACCESS

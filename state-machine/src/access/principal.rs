@@ -69,6 +69,9 @@ const FORM: u8 = 1;
 /// A principal with a limit on what it stores.
 const FORM_STORED: u8 = 2;
 
+/// A principal with the action `replicate`, and an optional limit on what it stores.
+const FORM_REPLICATE: u8 = 3;
+
 /// The row about the table as a whole.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct AccessMeta {
@@ -178,6 +181,12 @@ impl Principal {
         self.may(Action::Admin, None)
     }
 
+    /// Whether a rule names [`Action::Replicate`], which earlier levels don't know.
+    #[must_use]
+    pub fn replicates(&self) -> bool {
+        self.rules.iter().any(|rule| rule.actions.iter().any(|action| action == Action::Replicate))
+    }
+
     pub(crate) fn encoded_len(&self) -> usize {
         let rule = |rule: &Rule| match &rule.logs {
             Logs::All => 4,
@@ -188,11 +197,16 @@ impl Principal {
             + 40 * self.tokens.len()
             + quotas.into_iter().map(crate::codec::option_len).sum::<usize>()
             + if self.quotas.stored_bytes.is_some() { 8 } else { 0 }
+            + usize::from(self.replicates())
     }
 
     pub(crate) fn encode_to(&self, out: &mut Vec<u8>) {
         let count = |n: usize| u8::try_from(n).expect("limits keep such lists below 256");
-        let form = if self.quotas.stored_bytes.is_some() { FORM_STORED } else { FORM };
+        let form = match self.quotas.stored_bytes {
+            _ if self.replicates() => FORM_REPLICATE,
+            Some(_) => FORM_STORED,
+            None => FORM,
+        };
         out.extend_from_slice(&[form, count(self.rules.len())]);
         for rule in &self.rules {
             out.extend_from_slice(&rule.actions.0.to_le_bytes());
@@ -211,6 +225,9 @@ impl Principal {
         }
         crate::codec::put_option(out, self.quotas.appends_per_s);
         crate::codec::put_option(out, self.quotas.bytes_per_s);
+        if form == FORM_REPLICATE {
+            out.push(u8::from(self.quotas.stored_bytes.is_some()));
+        }
         if let Some(bytes) = self.quotas.stored_bytes {
             out.extend_from_slice(&bytes.to_le_bytes());
         }
@@ -219,7 +236,7 @@ impl Principal {
     /// Reads a principal and leaves `input` after it.
     pub(crate) fn read(input: &mut Input<'_>) -> Result<Self, Malformed> {
         let form = match input.u8()? {
-            known @ (FORM | FORM_STORED) => known,
+            known @ (FORM | FORM_STORED | FORM_REPLICATE) => known,
             _ => return Err(Malformed("a format version this build does not know")),
         };
         let mut this = Self::default();
@@ -247,7 +264,10 @@ impl Principal {
         }
         this.quotas.appends_per_s = input.option()?;
         this.quotas.bytes_per_s = input.option()?;
-        if form == FORM_STORED {
+        if this.replicates() != (form == FORM_REPLICATE) {
+            return Err(Malformed("an action this build does not know"));
+        }
+        if form == FORM_STORED || form == FORM_REPLICATE && input.flag()? {
             this.quotas.stored_bytes = Some(input.u64()?);
         }
         if this.rules.len() > MAX_RULES || this.tokens.len() > MAX_TOKENS {

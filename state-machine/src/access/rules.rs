@@ -48,6 +48,8 @@ actions! {
     Delete = 5, "delete", true;
     /// Change a log's read level, retention and cursors.
     Configure = 6, "configure", true;
+    /// Export logs, write their copies, and change which site writes them.
+    Replicate = 11, "replicate", true;
     /// See the cluster's status.
     Observe = 7, "observe", false;
     /// Change members, leaders and levels; take snapshots.

@@ -1,7 +1,7 @@
 //! Append: checks every part first, and then appends all of them or none.
 //!
 //! The checks of a part, in order: the log exists; it is the expected incarnation; the (producer,
-//! sequence) is not a repetition; the writer epoch; the expected offset; the sequence.
+//! sequence) is not a repetition; the log is no mirror's copy; the writer epoch; the expected offset; the sequence.
 //!
 //! Repetitions come before the conditions on purpose. A retry asks what happened to the first
 //! attempt, and that answer never changes. A writer may have been fenced, or another may have
@@ -22,6 +22,7 @@ use crate::{
     keys::BatchKey,
     level::FormatLevel,
     limits::MAX_PRODUCERS_PER_LOG,
+    mirror,
     outcome::{Appended, Refused},
     planted,
     producers::{
@@ -83,6 +84,11 @@ pub(crate) fn apply<V: View>(
     if let Some(done) = over_quota(session, parts, &verdicts)? {
         return Ok(done);
     }
+    let new_parts = if verdicts.iter().any(repeated) { &[] } else { parts };
+    let bounds = match mirror::loss::check(session, new_parts)? {
+        Ok(bounds) => bounds,
+        Err(refused) => return Ok(Done::refused(session.log(parts[0].log)?, refused)),
+    };
     let mut cursors: Vec<Acknowledged<'_>> = Vec::with_capacity(acks.len());
     // A repetition was acknowledged by the first attempt.
     if !verdicts.iter().any(repeated) {
@@ -97,6 +103,7 @@ pub(crate) fn apply<V: View>(
             cursor::apply::store(session, *incarnation, id.name.as_str(), Some(cursor));
         }
     }
+    bounds.appended(session, context.at.index);
     let mut appended = Vec::with_capacity(parts.len());
     let mut first_log = None;
     for (part, verdict) in parts.iter().zip(verdicts) {
@@ -113,6 +120,7 @@ pub(crate) fn apply<V: View>(
                     timestamp: original.timestamp,
                     deduplicated: true,
                     incarnation: log.incarnation,
+                    shown: log.mirroring.shown,
                 });
                 log
             }
@@ -162,13 +170,13 @@ fn check<V: View>(session: &mut Session<'_, V>, part: &PartView<'_>) -> Result<V
     let h = &part.header;
     let name = || owned(part.log);
     let Some(log) = session.log(part.log)?.cloned() else {
-        return Ok(Verdict::Refused(None, Refused::LogNotFound(name())));
+        return Ok(Verdict::Refused(None, mirror::absent(session, part.log)?));
     };
     let incarnation = log.incarnation;
     if let Some(asked) = h.incarnation
-        && asked != incarnation
+        && asked != log.shown()
     {
-        let refused = Refused::LogRecreated { name: name(), asked, actual: incarnation };
+        let refused = Refused::LogRecreated { name: name(), asked, actual: log.shown() };
         return Ok(Verdict::Refused(Some(log), refused));
     }
     if log.copying.is_some() {
@@ -210,6 +218,9 @@ fn conditions<V: View>(
 ) -> Result<Option<Refused>, ViewError> {
     let h = &part.header;
     let name = || owned(part.log);
+    if let Some(refused) = log.mirroring.refusal(part.log) {
+        return Ok(Some(refused));
+    }
     match (h.writer_epoch, log.writer_epoch) {
         (None, None) => {}
         (Some(asked), Some(current)) if asked == current => {}
@@ -290,6 +301,7 @@ fn write_part<V: View>(
         timestamp,
         deduplicated: false,
         incarnation: log.incarnation,
+        shown: log.mirroring.shown,
     };
     Ok((log, appended))
 }

@@ -92,8 +92,7 @@ impl Append {
         acks: &'a [(CursorId, Ack)],
     ) -> Permission<'a> {
         let appended = parts.iter().map(|part| (Action::Append, Some(part.log)));
-        let acknowledged = acks.iter().map(|(id, _)| (Action::Read, Some(id.log.as_str())));
-        Permission::all(appended.chain(acknowledged))
+        Permission::all(appended).and_cursors(acks.iter().map(|(id, _)| id))
     }
 }
 

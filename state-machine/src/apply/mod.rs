@@ -8,6 +8,7 @@
 //! about the replicated state, and nothing is written.
 
 mod batches;
+mod scans;
 mod session;
 
 use bytes::Bytes;
@@ -21,7 +22,7 @@ use crate::{
     level::{self, Form, FormatLevel, Found, Newer},
     outcome::{Accepted, Outcome, Refused},
     planted,
-    types::{LogPoint, Offset, TimestampMs, WriterEpoch},
+    types::{Incarnation, LogPoint, Offset, TimestampMs, WriterEpoch},
     values::LogMeta,
     view::{View, ViewError, Writes},
 };
@@ -169,7 +170,7 @@ fn fold_command<V>(
             session.fold_name(principal);
             fold_command(session, command::inner(content), Some(command));
         }
-        Some(CommandView::Step { .. } | CommandView::CopyLogs(_)) => {
+        Some(CommandView::Step { .. } | CommandView::CopyLogs(_) | CommandView::MirrorLogs(_)) => {
             session.fold(&digest::of_bytes(content).0);
         }
         Some(_) => session.fold(content),
@@ -187,6 +188,13 @@ pub(crate) struct Context<'a> {
     pub timestamp: TimestampMs,
     /// `None` for a node, and where access is not enforced.
     pub principal: Option<&'a str>,
+}
+
+impl Context<'_> {
+    /// A number that no other command of the group has, and that is above those of all earlier ones.
+    pub(crate) fn number(&self) -> u64 {
+        self.at.index.0 << u16::BITS | u64::from(self.position)
+    }
 }
 
 /// The result of applying a command of type `C`. An error is a local failure.
@@ -207,6 +215,7 @@ pub(crate) use or_refuse;
 pub(crate) struct Done<T> {
     next_offset: Offset,
     writer_epoch: Option<WriterEpoch>,
+    shown: Option<Incarnation>,
     pub result: Result<T, Refused>,
 }
 
@@ -220,14 +229,15 @@ impl<T> Done<T> {
     }
 
     pub(crate) fn map<U>(self, wrap: impl FnOnce(T) -> U) -> Done<U> {
-        let Self { next_offset, writer_epoch, result } = self;
-        Done { next_offset, writer_epoch, result: result.map(wrap) }
+        let Self { next_offset, writer_epoch, shown, result } = self;
+        Done { next_offset, writer_epoch, shown, result: result.map(wrap) }
     }
 
     fn new(log: Option<&LogMeta>, result: Result<T, Refused>) -> Self {
         Self {
             next_offset: log.map_or(Offset(0), |l| l.next_offset),
             writer_epoch: log.and_then(|l| l.writer_epoch),
+            shown: log.and_then(|l| l.mirroring.shown),
             result,
         }
     }
@@ -255,6 +265,7 @@ impl Done<Accepted> {
             at,
             next_offset: self.next_offset,
             writer_epoch: self.writer_epoch,
+            shown: self.shown,
             result: self.result,
         }
     }

@@ -14,6 +14,7 @@ use crate::{
     keys::{self, BATCH, BatchKey, CHUNK, CURSOR, EXPIRY, HOLD, Key, PRODUCER},
     level::FormatLevel,
     limits::{DIGEST_MARKS, MAX_MARKED_LOGS},
+    mirror::Link,
     planted,
     producers::Head,
     types::{Incarnation, LogIndex, LogName, LogPoint, ProducerId, Term, TimestampMs},
@@ -33,6 +34,7 @@ pub(crate) struct Session<'v, V> {
     logs: BTreeMap<LogName, Cached<LogMeta>>,
     pub(crate) producers: BTreeMap<(Incarnation, ProducerId), Cached<Head>>,
     access: Option<AccessMeta>,
+    links: Option<Vec<Link>>,
     principals: BTreeMap<String, Option<Principal>>,
     /// By how much the bytes in the logs of principals have changed.
     stored: BTreeMap<PrincipalName, i64>,
@@ -63,6 +65,7 @@ impl<'v, V: View> Session<'v, V> {
             logs: BTreeMap::new(),
             producers: BTreeMap::new(),
             access: None,
+            links: None,
             principals: BTreeMap::new(),
             stored: BTreeMap::new(),
             rows: BTreeMap::new(),
@@ -147,6 +150,33 @@ impl<'v, V: View> Session<'v, V> {
     pub(crate) fn log(&mut self, name: &str) -> Result<Option<&LogMeta>, ViewError> {
         self.load_log(name)?;
         Ok(self.logs[name].value.as_ref())
+    }
+
+    /// The names whose rows this session has read or written.
+    pub(super) fn loaded_logs(&self) -> impl Iterator<Item = &LogName> {
+        self.logs.keys()
+    }
+
+    /// The group's links, sorted by name.
+    pub(crate) fn links(&mut self) -> Result<&[Link], ViewError> {
+        if self.links.is_none() && self.group.links > 0 {
+            let links = Link::decode_all(&self.row(&keys::links())?.unwrap_or_default());
+            self.links = Some(links.map_err(ViewError::damaged("the row about links"))?);
+        }
+        Ok(self.links.as_deref().unwrap_or_default())
+    }
+
+    /// Replaces the group's links, and adds a change to the digest.
+    pub(crate) fn set_links(&mut self, mut links: Vec<Link>) -> Result<(), ViewError> {
+        links.sort_by(|a, b| a.key.name.cmp(&b.key.name));
+        if self.links()? != links.as_slice() {
+            let row = Link::encode_all(&links);
+            self.fold(&row);
+            self.set_row(keys::links(), (!links.is_empty()).then(|| row.into()));
+            self.group.links = links.len() as u64;
+            self.links = Some(links);
+        }
+        Ok(())
     }
 
     /// Sets or removes a log's row, and adds that to the digest.
@@ -385,7 +415,10 @@ fn assert_follows(before: &LogMeta, after: &LogMeta) {
     assert!(before.next_offset <= after.next_offset, "an offset is never reused");
     assert!(before.start_offset <= after.start_offset, "a trimmed record never returns");
     assert!(before.copying.is_some() || after.copying.is_none(), "a finished copy stays finished");
-    assert!(before.writer_epoch <= after.writer_epoch, "the writer epoch never falls");
+    assert!(
+        before.writer_epoch <= after.writer_epoch || after.mirroring.copy.is_some(),
+        "the writer epoch never falls, except to that of a copy's source"
+    );
     assert!(before.last_timestamp <= after.last_timestamp, "a log's timestamps never fall");
     assert!(
         before.next_offset < after.next_offset

@@ -12,10 +12,11 @@ use crate::{
     command::{CopiedBatch, CopyLogs, FinishCopy, LogCopy},
     cursor, keys,
     limits::MAX_LOGS_PER_GROUP,
+    mirror,
     outcome::{Appended, Refused},
     producers::{self, Remembered},
     retention,
-    types::WriterEpoch,
+    types::{LogName, Offset, WriterEpoch},
     values::LogMeta,
     view::{View, ViewError},
 };
@@ -115,24 +116,13 @@ fn check<'a, V: View, T>(
     if owner.is_some_and(|owner| log.owner.as_ref() != Some(owner)) {
         return refuse(invalid("another principal has begun it"));
     }
-    let known = copy.batches.iter().take_while(|batch| batch.next_offset() <= log.next_offset);
-    let batches = &copy.batches[known.count()..];
-    let (mut next, mut time, mut bytes) = (log.next_offset, log.last_timestamp, log.total_bytes);
-    for batch in batches {
-        let holds_start = bytes == 0 && batch.first_offset < next;
-        if batch.first_offset != next && !holds_start {
-            let expected = batch.first_offset;
-            return refuse(Refused::OffsetMismatch { log: name(), expected, actual: next });
-        }
-        if batch.timestamp < time {
-            return refuse(invalid("the timestamps of its batches fall"));
-        }
-        let sequence = batch.header.producer.map_or(0, |(_, sequence)| sequence.0);
-        if batch.next_offset().0 == u64::MAX || sequence == u64::MAX {
-            return refuse(Refused::Overflow { log: name(), what: "an offset or a sequence" });
-        }
-        (next, time, bytes) = (batch.next_offset(), batch.timestamp, bytes + batch.bytes());
+    if let Some(refused) = mirror::reserved(session, copy.name.as_str())? {
+        return refuse(refused);
     }
+    let (batches, next) = match new_batches(&copy.name, &log, &copy.batches) {
+        Ok(new) => new,
+        Err(refused) => return refuse(refused),
+    };
     if let Some(finish) = copy.finish.as_ref().filter(|finish| finish.next != next) {
         return refuse(Refused::OffsetMismatch {
             log: name(),
@@ -149,6 +139,63 @@ fn check<'a, V: View, T>(
     Ok(Ok(Some(Checked { copy, log, is_new, batches })))
 }
 
+/// Those of `batches` that the log lacks, and its end after them.
+pub(crate) fn new_batches<'a>(
+    name: &LogName,
+    log: &LogMeta,
+    batches: &'a [CopiedBatch],
+) -> Result<(&'a [CopiedBatch], Offset), Refused> {
+    let known = batches.iter().take_while(|batch| batch.next_offset() <= log.next_offset);
+    let batches = &batches[known.count()..];
+    let (mut next, mut time, log_name) = (log.next_offset, log.last_timestamp, || name.clone());
+    for batch in batches {
+        let holds_start = next == log.start_offset && batch.first_offset < next;
+        if batch.first_offset != next && !holds_start {
+            let expected = batch.first_offset;
+            return Err(Refused::OffsetMismatch { log: log_name(), expected, actual: next });
+        }
+        if batch.timestamp < time {
+            let why = "the timestamps of its batches fall";
+            return Err(Refused::BadCopy { log: log_name(), why });
+        }
+        let sequence = batch.header.producer.map_or(0, |(_, sequence)| sequence.0);
+        if batch.next_offset().0 == u64::MAX || sequence == u64::MAX {
+            return Err(Refused::Overflow { log: log_name(), what: "an offset or a sequence" });
+        }
+        (next, time) = (batch.next_offset(), batch.timestamp);
+    }
+    Ok((batches, next))
+}
+
+/// Adds checked batches to a log, and remembers their producers. The caller stores the log.
+pub(crate) fn write_batches<V: View>(
+    session: &mut Session<'_, V>,
+    log: &mut LogMeta,
+    batches: &[CopiedBatch],
+    appended: &mut Vec<Appended>,
+) -> Result<(), ViewError> {
+    for batch in batches {
+        let (first_offset, next_offset) = (batch.first_offset, batch.next_offset());
+        let (timestamp, header) = (batch.timestamp, batch.header);
+        append::store_batch(session, log, next_offset, timestamp, &batch.stored, batch.bytes());
+        if let Some(producer) = header.producer {
+            let (count, crc32c) = (header.count, header.crc32c);
+            let append = Remembered { first_offset, count, timestamp, crc32c };
+            producers::apply::remember_copied(session, log, producer, append)?;
+        }
+        let (deduplicated, incarnation, shown) = (false, log.incarnation, log.mirroring.shown);
+        appended.push(Appended {
+            first_offset,
+            next_offset,
+            timestamp,
+            deduplicated,
+            incarnation,
+            shown,
+        });
+    }
+    Ok(())
+}
+
 fn write<V: View>(
     session: &mut Session<'_, V>,
     Checked { copy, mut log, is_new, batches }: Checked<'_>,
@@ -160,25 +207,7 @@ fn write<V: View>(
         session.set_row(keys::name(incarnation), Some(Bytes::copy_from_slice(name.as_bytes())));
         session.set_row(keys::copied(incarnation), Some(Bytes::new()));
     }
-    for batch in batches {
-        let (first_offset, next_offset) = (batch.first_offset, batch.next_offset());
-        let (timestamp, header) = (batch.timestamp, batch.header);
-        append::store_batch(
-            session,
-            &mut log,
-            next_offset,
-            timestamp,
-            &batch.stored,
-            batch.bytes(),
-        );
-        if let Some(producer) = header.producer {
-            let (count, crc32c) = (header.count, header.crc32c);
-            let append = Remembered { first_offset, count, timestamp, crc32c };
-            producers::apply::remember_copied(session, &mut log, producer, append)?;
-        }
-        let deduplicated = false;
-        appended.push(Appended { first_offset, next_offset, timestamp, deduplicated, incarnation });
-    }
+    write_batches(session, &mut log, batches, appended)?;
     cursor::copy::store(session, copy)?;
     if let Some(finish) = &copy.finish {
         open(session, name, &mut log, finish)?;

@@ -105,7 +105,7 @@ impl CopiedBatch {
         Offset(self.first_offset.0.saturating_add(self.header.count.into()))
     }
 
-    fn decode(entry: &Bytes, input: &mut Input<'_>) -> Result<Self, Malformed> {
+    pub(crate) fn decode(entry: &Bytes, input: &mut Input<'_>) -> Result<Self, Malformed> {
         let (first_offset, timestamp) = (Offset(input.varint()?), TimestampMs(input.varint()?));
         let stored = sized(input)?;
         let (header, at) = PartHeader::parse(stored)?;
@@ -126,11 +126,50 @@ fn sized<'a>(input: &mut Input<'a>) -> Result<&'a [u8], Malformed> {
     input.bytes(length)
 }
 
-fn list<'a, T>(
+pub(crate) fn list<'a, T>(
     input: &mut Input<'a>,
     mut item: impl FnMut(&mut Input<'a>) -> Result<T, Malformed>,
 ) -> Result<Vec<T>, Malformed> {
     (0..input.varint()?).map(|_| item(input)).collect()
+}
+
+pub(crate) fn put_batches(out: &mut impl Output, batches: &[CopiedBatch]) {
+    put_varint(out, batches.len() as u64);
+    for batch in batches {
+        put_varint(out, batch.first_offset.0);
+        put_varint(out, batch.timestamp.0);
+        put_sized(out, &batch.stored);
+    }
+}
+
+pub(crate) fn put_cursors(out: &mut impl Output, cursors: &[(CursorName, Cursor)]) {
+    put_varint(out, cursors.len() as u64);
+    for (name, cursor) in cursors {
+        put_text(out, name.as_str());
+        put_sized(out, &cursor.encode());
+    }
+}
+
+pub(crate) fn read_cursor(input: &mut Input<'_>) -> Result<(CursorName, Cursor), Malformed> {
+    let name =
+        CursorName::new(input.text()?).map_err(|_| Malformed("no valid name of a cursor"))?;
+    Ok((name, Cursor::from_copy(Cursor::decode(sized(input)?)?.copy())?))
+}
+
+pub(crate) fn put_retention(out: &mut impl Output, retention: Option<Retention>) {
+    out.push(u8::from(retention.is_some()));
+    if let Some(retention) = retention {
+        out.push(u8::from(retention.trim_acknowledged));
+        retention.encode_to(out);
+    }
+}
+
+pub(crate) fn read_retention(input: &mut Input<'_>) -> Result<Option<Retention>, Malformed> {
+    let retention = input.flag()?.then(|| {
+        let trim_acknowledged = input.flag()?;
+        Retention::read(input, trim_acknowledged)
+    });
+    retention.transpose()
 }
 
 impl BeginCopy {
@@ -157,22 +196,14 @@ impl FinishCopy {
     fn encode(&self, out: &mut impl Output) {
         [self.next.0, self.epoch_floor.0, self.next_claim].iter().for_each(|n| put_varint(out, *n));
         out.push(u8::from(self.fenced));
-        out.push(u8::from(self.retention.is_some()));
-        if let Some(retention) = self.retention {
-            out.push(u8::from(retention.trim_acknowledged));
-            retention.encode_to(out);
-        }
+        put_retention(out, self.retention);
     }
 
     fn decode(input: &mut Input<'_>) -> Result<Self, Malformed> {
         let (next, epoch_floor, next_claim) = (input.varint()?, input.varint()?, input.varint()?);
         let fenced = input.flag()?;
-        let retention = input.flag()?.then(|| {
-            let trim_acknowledged = input.flag()?;
-            Retention::read(input, trim_acknowledged)
-        });
         let (next, epoch_floor) = (Offset(next), WriterEpoch(epoch_floor));
-        Ok(Self { next, epoch_floor, fenced, next_claim, retention: retention.transpose()? })
+        Ok(Self { next, epoch_floor, fenced, next_claim, retention: read_retention(input)? })
     }
 }
 
@@ -182,17 +213,8 @@ impl LogCopy {
         put_varint(out, self.incarnation.0);
         out.push(u8::from(self.begin.is_some()));
         self.begin.iter().for_each(|begin| begin.encode(out));
-        put_varint(out, self.batches.len() as u64);
-        for batch in &self.batches {
-            put_varint(out, batch.first_offset.0);
-            put_varint(out, batch.timestamp.0);
-            put_sized(out, &batch.stored);
-        }
-        put_varint(out, self.cursors.len() as u64);
-        for (name, cursor) in &self.cursors {
-            put_text(out, name.as_str());
-            put_sized(out, &cursor.encode());
-        }
+        put_batches(out, &self.batches);
+        put_cursors(out, &self.cursors);
         out.push(u8::from(self.finish.is_some()));
         self.finish.iter().for_each(|finish| finish.encode(out));
     }
@@ -204,11 +226,7 @@ impl LogCopy {
         }
         let begin = input.flag()?.then(|| BeginCopy::decode(input)).transpose()?;
         let batches = list(input, |input| CopiedBatch::decode(entry, input))?;
-        let cursors = list(input, |input| {
-            let name = CursorName::new(input.text()?);
-            let name = name.map_err(|_| Malformed("no valid name of a cursor"))?;
-            Ok((name, Cursor::from_copy(Cursor::decode(sized(input)?)?.copy())?))
-        })?;
+        let cursors = list(input, read_cursor)?;
         let finish = input.flag()?.then(|| FinishCopy::decode(input)).transpose()?;
         Ok(Self { name, incarnation, begin, batches, cursors, finish })
     }

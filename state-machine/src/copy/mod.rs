@@ -3,7 +3,7 @@
 //! A copy is read-only until it is finished. Its caller chooses its incarnation, which no other log of the group has
 //! ever had, and every step names the offset that it expects. So any step may be repeated or arrive late.
 
-mod apply;
+pub(crate) mod apply;
 pub(crate) mod commands;
 
 use std::ops::Range;

@@ -9,7 +9,6 @@ use crate::{
     command::{Acknowledge, CursorId},
     keys::{self, CURSOR},
     limits::{MAX_CURSOR_PIECES, MAX_CURSORS_PER_LOG, MAX_HOLDING_CURSORS},
-    logs,
     outcome::Refused,
     retention,
     types::{Incarnation, Offset},
@@ -112,7 +111,7 @@ pub(super) fn settle<'a, V: View, T>(
     claim: u64,
     change: impl FnOnce(&mut Cursor, Scene) -> Result<(), AckRefused>,
 ) -> Result<Result<Acknowledged<'a>, Done<T>>, ViewError> {
-    let log = match logs::find(session, id.log.as_str(), id.incarnation)? {
+    let log = match super::mirror::find(session, id)? {
         Ok(log) => log,
         Err(done) => return Ok(Err(done)),
     };

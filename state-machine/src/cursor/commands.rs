@@ -9,6 +9,7 @@ use super::{
         summary, wrong_mode,
     },
     codec::{ack, id, mode, put_ack, put_id, put_start, start},
+    mirror,
 };
 use crate::{
     access::{Action, Permission},
@@ -18,7 +19,6 @@ use crate::{
     keys::{self, HOLD},
     level::FormatLevel,
     limits::MAX_WORKER_BYTES,
-    logs,
     outcome::Refused,
     retention,
     types::{Incarnation, LogName, Offset},
@@ -90,12 +90,12 @@ impl Replicated for ClaimRecords {
     }
 
     fn permission(&self) -> Permission<'_> {
-        Permission::on_log(Action::Read, &self.id.log)
+        Permission::all([]).and_cursors([&self.id])
     }
 
     fn apply<V: View>(&self, session: &mut Session<'_, V>, _: Context<'_>) -> Applied<Self> {
         let Self { id, ask } = self;
-        let log = or_refuse!(logs::find(session, id.log.as_str(), id.incarnation)?);
+        let log = or_refuse!(mirror::find(session, id)?);
         let (of, name) = (log.incarnation, id.name.as_str());
         let found = load(session, of, name)?;
         let exists = found.is_some();
@@ -120,9 +120,10 @@ impl Replicated for ClaimRecords {
         }
         // Creating a cursor by a claim needs only the permission to read.
         if !exists
+            && !super::holds::is_progress(session, name)
             && log.trims_acknowledged()
             && cursor.position > log.start_offset
-            && summary(session, of)?.cursors == 0
+            && !super::holds::has_consumer(session, of)?
         {
             let why = "as the only cursor of a log that trims acknowledged records, it must start at the oldest \
                            record, or the earlier ones would be trimmed unread";
@@ -139,6 +140,7 @@ impl Replicated for ClaimRecords {
         if session.has(FormatLevel::DELIVERIES) {
             cursor.discount_idle_claims(&mut claimed, log.next_offset);
         }
+        mirror::mark(session, &log, name, true);
         store(session, of, name, Some(&cursor));
         retention::apply::cursor_changed(session, id.log.as_str(), Some(cursor.position))?;
         Ok(Done::accepted(Some(&log), (of, Box::new(claimed))))
@@ -168,7 +170,7 @@ impl Replicated for Acknowledge {
     }
 
     fn permission(&self) -> Permission<'_> {
-        Permission::on_log(Action::Read, &self.id.log)
+        Permission::all([]).and_cursors([&self.id])
     }
 
     fn apply<V: View>(&self, session: &mut Session<'_, V>, _: Context<'_>) -> Applied<Self> {
@@ -203,7 +205,7 @@ impl Replicated for Release {
     }
 
     fn permission(&self) -> Permission<'_> {
-        Permission::on_log(Action::Read, &self.id.log)
+        Permission::all([]).and_cursors([&self.id])
     }
 
     fn apply<V: View>(&self, session: &mut Session<'_, V>, _: Context<'_>) -> Applied<Self> {
@@ -266,7 +268,7 @@ impl Replicated for SetCursor {
 
     fn apply<V: View>(&self, session: &mut Session<'_, V>, _: Context<'_>) -> Applied<Self> {
         let Self { id, mode, to, hold } = self;
-        let log = or_refuse!(logs::find(session, id.log.as_str(), id.incarnation)?);
+        let log = or_refuse!(mirror::find(session, id)?);
         let (of, name) = (log.incarnation, id.name.as_str());
         let found = load(session, of, name)?;
         let exists = found.is_some();
@@ -293,6 +295,7 @@ impl Replicated for SetCursor {
         }
         let kept = cursor.hold.is_some().then(Bytes::new);
         session.set_row(keys::cursor(HOLD, of, name), kept);
+        mirror::mark(session, &log, name, true);
         store(session, of, name, Some(&cursor));
         retention::apply::cursor_changed(session, id.log.as_str(), Some(cursor.position))?;
         Ok(Done::accepted(Some(&log), (of, Box::new(cursor))))
@@ -325,7 +328,7 @@ impl Replicated for DeleteCursor {
 
     fn apply<V: View>(&self, session: &mut Session<'_, V>, _: Context<'_>) -> Applied<Self> {
         let id = &self.id;
-        let log = or_refuse!(logs::find(session, id.log.as_str(), id.incarnation)?);
+        let log = or_refuse!(mirror::find(session, id)?);
         let (of, name) = (log.incarnation, id.name.as_str());
         let found = load(session, of, name)?;
         let exists = found.is_some();
@@ -336,6 +339,7 @@ impl Replicated for DeleteCursor {
                 return refuse(refused);
             }
             session.set_row(keys::cursor(HOLD, of, name), None);
+            mirror::mark(session, &log, name, false);
             store(session, of, name, None);
             retention::apply::cursor_changed(session, id.log.as_str(), None)?;
         }

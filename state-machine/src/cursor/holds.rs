@@ -13,13 +13,29 @@ use crate::{
     level::FormatLevel,
     planted,
     retention::{OnFull, Retention},
-    types::{Offset, TimestampMs},
+    types::{Incarnation, Offset, TimestampMs},
     values::LogMeta,
     view::{View, ViewError},
 };
 
 fn is_archiver<V>(session: &Session<'_, V>, name: &str) -> bool {
     session.has(FormatLevel::COPIES) && name.starts_with(CURSOR_PREFIX)
+}
+
+pub(super) fn is_progress<V>(session: &Session<'_, V>, name: &str) -> bool {
+    session.has(FormatLevel::MIRRORS) && name.starts_with(super::PROGRESS_PREFIX)
+}
+
+/// Whether the log has a cursor that counts for trimming acknowledged records.
+pub(super) fn has_consumer<V: View>(
+    session: &Session<'_, V>,
+    of: Incarnation,
+) -> Result<bool, ViewError> {
+    if !session.has(FormatLevel::MIRRORS) {
+        return Ok(super::apply::summary(session, of)?.cursors > 0);
+    }
+    let cursors = super::mirror::rows(session, CURSOR, of)?;
+    Ok(cursors.iter().any(|(name, _)| !is_archiver(session, name) && !is_progress(session, name)))
 }
 
 /// The lowest position of the log's consumers. `None` if there are none, or if it is not past `start`.
@@ -35,7 +51,8 @@ pub(crate) fn acknowledged_by_all<V: View>(
     let mut lowest = Ok(None::<Offset>);
     let mut visit = |key: &[u8], row: &[u8]| {
         if key != summary.as_slice()
-            && !keys::parse_cursor(key).is_ok_and(|name| is_archiver(session, name))
+            && !keys::parse_cursor(key)
+                .is_ok_and(|name| is_archiver(session, name) || is_progress(session, name))
             && let Ok(before) = lowest
         {
             let position = Cursor::decode(row).map(|cursor| cursor.position);

@@ -25,6 +25,7 @@ pub(crate) mod copy;
 mod deliveries;
 pub(crate) mod holds;
 mod messages;
+pub(crate) mod mirror;
 mod missed;
 mod pieces;
 mod row;
@@ -50,6 +51,9 @@ use crate::{
     planted,
     types::{LogName, Offset, checked_name},
 };
+
+/// Cursors whose names begin with this keep a writer's progress in their state. They are no consumers.
+pub const PROGRESS_PREFIX: &str = "_progress.";
 
 /// A checked name of a cursor.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use super::{find, find_any};
+use super::{find, find_any, remove};
 use crate::{
     access::{self, Action, Permission, PrincipalName},
     apply::{Applied, Context, Done, Session, or_refuse},
@@ -11,13 +11,13 @@ use crate::{
     keys,
     level::FormatLevel,
     limits::{MAX_ENTRY_COMMANDS, MAX_LOGS_PER_GROUP, MAX_MIN_EPOCH},
+    mirror,
     outcome::{LogDescription, Refused},
     planted,
     retention::{self, Retention},
     types::{Incarnation, LogName, Offset, ReadLevel, WriterEpoch},
     values::LogMeta,
     view::View,
-    view::ViewError,
 };
 
 const CREATE: u8 = 2;
@@ -110,6 +110,9 @@ impl Replicated for CreateLog {
                 Done::refused(Some(&log), Refused::LogExists(Box::new(description)))
             });
         }
+        if let Some(refused) = mirror::reserved(session, name)? {
+            return Ok(Done::refused(None, refused));
+        }
         if session.group.logs >= MAX_LOGS_PER_GROUP {
             return Ok(Done::refused(None, Refused::TooManyLogs { limit: MAX_LOGS_PER_GROUP }));
         }
@@ -118,7 +121,7 @@ impl Replicated for CreateLog {
             let refused = Refused::Overflow { log: self.name.clone(), what: "the incarnation" };
             return Ok(Done::refused(None, refused));
         }
-        let mut incarnation = Incarnation(index << POSITION_BITS | u64::from(context.position));
+        let mut incarnation = Incarnation(context.number());
         if planted::is("identity_by_name") {
             incarnation = Incarnation(
                 name.bytes().fold(1, |sum, byte| sum % (1 << 40) * 31 + u64::from(byte)),
@@ -126,6 +129,7 @@ impl Replicated for CreateLog {
         }
         let mut log = LogMeta::new(incarnation, session.now());
         log.read_level = self.read_level;
+        log.mirroring = mirror::of_new_log(session, name, incarnation)?;
         if session.has(FormatLevel::CURSORS) {
             log.owner = context.principal.and_then(|owner| PrincipalName::new(owner).ok());
         }
@@ -170,15 +174,10 @@ impl Replicated for DeleteLog {
     fn apply<V: View>(&self, session: &mut Session<'_, V>, _: Context<'_>) -> Applied<Self> {
         let name = self.name.as_str();
         let log = or_refuse!(find_any(session, name, self.incarnation)?);
-        let group = &mut session.group;
-        group.epoch_floor = group.epoch_floor.max(log.writer_epoch.map_or(0, |e| e.0));
-        group.logs = group.logs.checked_sub(1).ok_or_else(|| {
-            ViewError::corrupt("the group's row", "it counts fewer logs than there are")
-        })?;
-        retention::apply::unschedule(session, &log);
-        session.delete_incarnation(log.incarnation);
-        session.set_row(keys::name(log.incarnation), None);
-        session.set_log(name, None);
+        if let Some(refused) = log.mirroring.refusal(name) {
+            return Ok(Done::refused(Some(&log), refused));
+        }
+        remove(session, name, &log)?;
         Ok(Done::accepted(None, log.incarnation))
     }
 }

@@ -5,7 +5,9 @@ pub(crate) mod commands;
 use crate::{
     apply::{Done, Session},
     codec::owned,
+    keys, mirror,
     outcome::Refused,
+    retention,
     types::Incarnation,
     values::LogMeta,
     view::{View, ViewError},
@@ -17,25 +19,48 @@ pub(crate) fn find<V: View, T>(
     name: &str,
     asked: Option<Incarnation>,
 ) -> Result<Result<LogMeta, Done<T>>, ViewError> {
-    Ok(find_any(session, name, asked)?.and_then(|log| match log.copying {
-        Some(_) => Err(Done::refused(Some(&log), Refused::ReadOnly(owned(name)))),
-        None => Ok(log),
+    if session.log(name)?.is_none() {
+        return Ok(Err(Done::refused(None, mirror::absent(session, name)?)));
+    }
+    Ok(find_any(session, name, asked)?.and_then(|log| {
+        let restoring = log.copying.as_ref().map(|_| Refused::ReadOnly(owned(name)));
+        match restoring.or_else(|| log.mirroring.refusal(name)) {
+            Some(refused) => Err(Done::refused(Some(&log), refused)),
+            None => Ok(log),
+        }
     }))
 }
 
 /// The same, also if it is read-only.
-fn find_any<V: View, T>(
+pub(crate) fn find_any<V: View, T>(
     session: &mut Session<'_, V>,
     name: &str,
     asked: Option<Incarnation>,
 ) -> Result<Result<LogMeta, Done<T>>, ViewError> {
     Ok(match (session.log(name)?.cloned(), asked) {
         (None, _) => Err(Done::refused(None, Refused::LogNotFound(owned(name)))),
-        (Some(log), Some(asked)) if asked != log.incarnation => {
-            let actual = log.incarnation;
-            let refused = Refused::LogRecreated { name: owned(name), asked, actual };
+        (Some(log), Some(asked)) if asked != log.shown() => {
+            let refused = Refused::LogRecreated { name: owned(name), asked, actual: log.shown() };
             Err(Done::refused(Some(&log), refused))
         }
         (Some(log), _) => Ok(log),
     })
+}
+
+/// Deletes a log with everything that is stored for it.
+pub(crate) fn remove<V: View>(
+    session: &mut Session<'_, V>,
+    name: &str,
+    log: &LogMeta,
+) -> Result<(), ViewError> {
+    let group = &mut session.group;
+    group.epoch_floor = group.epoch_floor.max(log.writer_epoch.map_or(0, |e| e.0));
+    group.logs = group.logs.checked_sub(1).ok_or_else(|| {
+        ViewError::corrupt("the group's row", "it counts fewer logs than there are")
+    })?;
+    retention::apply::unschedule(session, log);
+    session.delete_incarnation(log.incarnation);
+    session.set_row(keys::name(log.incarnation), None);
+    session.set_log(name, None);
+    Ok(())
 }

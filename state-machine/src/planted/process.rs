@@ -33,6 +33,10 @@ pub const FAULTS: &[(&str, &str)] = &[
     ("all_is_a_quorum", "an append that asks for all voters is acknowledged by a quorum"),
     ("founder_founds_again", "the node of `init` creates its cluster again on an empty disk"),
     ("ready_by_local_commit", "a node is ready with what it knows itself to be committed"),
+    ("ticket_after_cut", "a mirror counts its age from the end of a round, not from its start"),
+    ("chain_drops_age", "a mirror's export doesn't report the mirror's own age"),
+    ("producers_not_copied", "a copy doesn't remember the producers of its batches"),
+    ("promotion_keeps_incarnation", "logs keep their incarnations in a forced promotion"),
     ("drain_counts_no_voters", "a node is drained whoever else is missing"),
 ];
 

@@ -14,6 +14,7 @@ use crate::{
     keys::{self, Key, PRODUCER},
     level::FormatLevel,
     limits::{MAX_PRODUCERS_PER_LOG, PRODUCER_SWEEP, PRODUCERS_EVICTED},
+    planted,
     types::{Incarnation, Offset, ProducerId, Sequence},
     values::LogMeta,
     view::{View, ViewError},
@@ -72,7 +73,10 @@ pub(crate) fn remember<V: View>(
     let incarnation = log.incarnation;
     let Writer { id, mut head, first } = writer;
     assert!(
-        first == First::No || head.next == 0 || log.copying.is_some(),
+        first == First::No
+            || head.next == 0
+            || log.copying.is_some()
+            || log.mirroring.copy.is_some(),
         "a new or expired producer starts at sequence 0, except in a copy"
     );
     let bucket = bucket(session.idle_time());
@@ -109,11 +113,18 @@ pub(crate) fn remember_copied<V: View>(
     (id, sequence): (ProducerId, Sequence),
     append: Remembered,
 ) -> Result<(), ViewError> {
-    if bucket(append.timestamp) < first_live_bucket(session.idle_time()) {
+    if bucket(append.timestamp) < first_live_bucket(session.idle_time())
+        || planted::is("producers_not_copied")
+    {
         return Ok(());
     }
     let (mut head, first) = lookup(session, log, id)?;
-    if head.next != sequence.0 {
+    // The batch that holds the start of a trimmed copy may begin anywhere.
+    let overlaps = head
+        .recent
+        .last()
+        .is_some_and(|last| last.count > 0 && last.first_offset >= append.first_offset);
+    if head.next != sequence.0 || overlaps {
         let unknown = [Remembered::UNKNOWN; CHUNK as usize];
         head.next = sequence.0;
         head.recent = unknown[..(sequence.0 % CHUNK) as usize].to_vec();

@@ -82,8 +82,7 @@ impl<V: View> Reader<V> {
             let cursors = self.cursors(&log, None, left)?;
             left -= cursors.len().max(1);
             // Archivers are no consumers, and have alarms of their own.
-            for found in cursors.into_iter().filter(|c| !c.name.as_str().starts_with(CURSOR_PREFIX))
-            {
+            for found in cursors.into_iter().filter(|c| is_consumer(c.name.as_str())) {
                 visit(&log, found);
             }
         }
@@ -97,4 +96,8 @@ impl<V: View> Reader<V> {
         let name = std::str::from_utf8(&name).ok().and_then(|name| LogName::new(name).ok());
         self.log(&name.ok_or_else(orphan)?)?.ok_or_else(orphan)
     }
+}
+
+fn is_consumer(cursor: &str) -> bool {
+    !cursor.starts_with(CURSOR_PREFIX) && !cursor.starts_with(crate::cursor::PROGRESS_PREFIX)
 }

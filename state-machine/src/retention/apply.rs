@@ -23,7 +23,7 @@ pub(crate) fn schedule<V: View>(
     set_due(session, log, due);
 }
 
-pub(super) fn set_due<V: View>(
+pub(crate) fn set_due<V: View>(
     session: &mut Session<'_, V>,
     log: &mut LogMeta,
     due: Option<TimestampMs>,
@@ -61,6 +61,7 @@ pub(crate) fn cursor_changed<V: View>(
 ) -> Result<(), ViewError> {
     let may_trim = |log: &&LogMeta| {
         log.trims_acknowledged()
+            && log.mirroring.copy.is_none()
             && log.retained.is_some_and(|retained| retained.due != Some(AT_ONCE))
             && position.unwrap_or(log.next_offset) > log.start_offset
     };

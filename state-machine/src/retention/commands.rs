@@ -119,7 +119,11 @@ impl Replicated for Retain {
 
     fn apply<V: View>(&self, session: &mut Session<'_, V>, context: Context<'_>) -> Applied<Self> {
         let (name, incarnation) = (self.name.as_str(), self.incarnation);
-        let mut log = or_refuse!(logs::find(session, name, Some(incarnation))?);
+        // Nodes name the log by the number in its keys.
+        let stored = session.log(name)?.filter(|log| log.incarnation == incarnation);
+        let shown = stored.map_or(incarnation, |log| log.shown());
+        let mut log = or_refuse!(logs::find(session, name, Some(shown))?);
+        let incarnation = log.incarnation;
         let Some(retained) = log.retained else {
             let accepted = Accepted::Trimmed(incarnation, log.start_offset);
             return Ok(Done::accepted(Some(&log), accepted));
@@ -130,7 +134,7 @@ impl Replicated for Retain {
         };
         let idle = || retained.retention.due(&log, retained.since, None, &session.group.gains);
         if log.records() == 0 && idle().is_some_and(|due| due <= now) {
-            let delete = DeleteLog { name: self.name.clone(), incarnation: Some(incarnation) };
+            let delete = DeleteLog { name: self.name.clone(), incarnation: Some(shown) };
             return Ok(delete.apply(session, context)?.map(DeleteLog::accepted));
         }
         let (trim, held) = decide(session, name, &log, &retained.retention, now)?;

@@ -139,7 +139,11 @@ impl StoreOptions {
         table.set_bloom_filter(10.0, false);
         table.set_format_version(6);
 
-        let mut options = Options::default();
+        // RocksDB would allocate megabytes ahead for each file. On a nearly full disk that takes the last
+        // blocks, and its next small write fails. The library has no setter for this option.
+        let mut options = Options::default()
+            .get_options_from_string("allow_fallocate=false")
+            .expect("RocksDB knows this option");
         // Only `open` creates a store. A missing file must not.
         options.create_if_missing(false);
         options.set_block_based_table_factory(&table);

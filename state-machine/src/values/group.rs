@@ -52,6 +52,10 @@ pub struct GroupMeta {
     pub led_ms: u64,
     /// What the clock has gained since the group reached [`FormatLevel::LOSSES`].
     pub gains: Gains,
+    /// Number of links. Without any, their row is never read.
+    pub links: u64,
+    /// Number of the copies that mirrors have ever created.
+    pub copies_made: u64,
 }
 
 impl GroupMeta {
@@ -83,6 +87,10 @@ impl GroupMeta {
         }
         if self.level >= FormatLevel::LOSSES {
             self.gains.encode_to(&mut out);
+        }
+        if self.level >= FormatLevel::MIRRORS {
+            put_varint(&mut out, self.links);
+            put_varint(&mut out, self.copies_made);
         }
         out
     }
@@ -120,6 +128,8 @@ impl GroupMeta {
             clock: GroupClock::default(),
             led_ms: 0,
             gains: Gains::default(),
+            links: 0,
+            copies_made: 0,
         };
         for _ in 0..input.varint()? {
             this.marks.push(LogIndex(input.varint()?));
@@ -132,6 +142,9 @@ impl GroupMeta {
         }
         if level >= FormatLevel::LOSSES {
             this.gains = Gains::decode(&mut input)?;
+        }
+        if level >= FormatLevel::MIRRORS {
+            (this.links, this.copies_made) = (input.varint()?, input.varint()?);
         }
         input.end()?;
         Ok(this)

@@ -4,6 +4,7 @@ use super::FORMAT;
 use crate::{
     access::PrincipalName,
     codec::{Input, Malformed, put_option, put_read_level, put_text, put_varint},
+    mirror::Mirroring,
     outcome::LogDescription,
     retention::{Retained, Retention},
     types::{Digest, Incarnation, LogName, Offset, ReadLevel, TimestampMs, WriterEpoch},
@@ -25,6 +26,9 @@ const FORMAT_OWNED_QUEUE: u8 = 6;
 /// What concerns copies and archives, followed by a row of one of the other formats.
 const FORMAT_ARCHIVED: u8 = 7;
 
+/// What concerns other sites, followed by a row of one of the other formats.
+const FORMAT_MIRRORED: u8 = 8;
+
 /// Additions of a log.
 mod addition {
     pub const READ_LEVEL: u8 = 1;
@@ -35,6 +39,7 @@ mod addition {
 /// A log's row.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LogMeta {
+    /// The number in its keys. Clients see [`Self::shown`].
     pub incarnation: Incarnation,
     /// First readable offset.
     pub start_offset: Offset,
@@ -67,6 +72,7 @@ pub struct LogMeta {
     pub trimmed_on_request: Offset,
     /// The label of a copy that is not finished, and so is read-only.
     pub copying: Option<Box<str>>,
+    pub mirroring: Mirroring,
 }
 
 impl LogMeta {
@@ -88,7 +94,14 @@ impl LogMeta {
             archive_reads: false,
             trimmed_on_request: Offset(0),
             copying: None,
+            mirroring: Mirroring::default(),
         }
+    }
+
+    /// The incarnation that clients see.
+    #[must_use]
+    pub fn shown(&self) -> Incarnation {
+        self.mirroring.shown.unwrap_or(self.incarnation)
     }
 
     /// Bytes of the batches that are not entirely trimmed.
@@ -110,6 +123,10 @@ impl LogMeta {
 
     /// Appends the stored form to `out`.
     pub(crate) fn encode_to(&self, out: &mut Vec<u8>) {
+        if self.mirroring != Mirroring::default() {
+            out.push(FORMAT_MIRRORED);
+            self.mirroring.encode_to(out);
+        }
         if self.archive_reads || self.trimmed_on_request.0 > 0 || self.copying.is_some() {
             out.extend([FORMAT_ARCHIVED, u8::from(self.archive_reads)]);
             put_varint(out, self.trimmed_on_request.0);
@@ -171,7 +188,15 @@ impl LogMeta {
     pub fn decode(bytes: &[u8]) -> Result<Self, Malformed> {
         let mut input = Input(bytes);
         let (mut archive_reads, mut trimmed_on_request, mut copying) = (false, Offset(0), None);
-        if bytes.first() == Some(&FORMAT_ARCHIVED) {
+        let mut mirroring = Mirroring::default();
+        if input.0.first() == Some(&FORMAT_MIRRORED) {
+            input.version(FORMAT_MIRRORED)?;
+            mirroring = Mirroring::read(&mut input)?;
+            if mirroring == Mirroring::default() {
+                return Err(Malformed("a mirrored log without another site"));
+            }
+        }
+        if input.0.first() == Some(&FORMAT_ARCHIVED) {
             input.version(FORMAT_ARCHIVED)?;
             (archive_reads, trimmed_on_request) = (input.flag()?, Offset(input.varint()?));
             copying = Some(input.text()?).filter(|label| !label.is_empty()).map(Box::from);
@@ -199,6 +224,7 @@ impl LogMeta {
             archive_reads,
             trimmed_on_request,
             copying,
+            mirroring,
         };
         let additions = match format {
             FORMAT => 0,
@@ -251,6 +277,7 @@ impl LogMeta {
             archive_reads: self.archive_reads,
             trimmed_on_request: self.trimmed_on_request,
             copying: self.copying.clone(),
+            mirroring: self.mirroring.clone(),
         }
     }
 }

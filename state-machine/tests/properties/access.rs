@@ -185,7 +185,9 @@ fn command(plain: &Plain, ask: &Ask) -> Command {
 }
 
 fn rules() -> impl Strategy<Value = Rules> {
-    let all: Vec<Action> = Action::ALL.to_vec();
+    // These histories stay at the level that introduced principals.
+    let all: Vec<Action> =
+        Action::ALL.iter().copied().filter(|a| *a != Action::Replicate).collect();
     let rule = (subsequence(all, 1..4), select(&PATTERNS[..])).prop_map(|(actions, logs)| {
         // Actions that concern the cluster are allowed for all logs at once.
         let whole = actions.iter().any(|action| !action.concerns_logs());

@@ -229,6 +229,10 @@ fn stored() -> Vec<Vec<u8>> {
         archive_reads: true,
         trimmed_on_request: Offset(2),
         copying: Some("label".into()),
+        mirroring: quorate_state_machine::mirror::Mirroring {
+            shown: Some(Incarnation(9)),
+            copy: None,
+        },
     };
     let mut rows = vec![
         group.encode(),
@@ -445,6 +449,8 @@ fn of_the_first_level(command: &CommandView<'_>) -> bool {
         | CommandView::CopyLogs(_)
         | CommandView::ReportArchive(_)
         | CommandView::SetArchiveReads(_)
+        | CommandView::ChangeLink(_)
+        | CommandView::MirrorLogs(_)
         | CommandView::Step { .. } => false,
     }
 }

@@ -89,6 +89,7 @@ impl Log {
             archive_reads: false,
             trimmed_on_request: Offset(0),
             copying: None,
+            mirroring: Default::default(),
         }
     }
 }
@@ -157,6 +158,8 @@ impl Model {
             | Command::CopyLogs(_)
             | Command::ReportArchive(_)
             | Command::SetArchiveReads(_)
+            | Command::ChangeLink(_)
+            | Command::MirrorLogs(_)
             | Command::Step { .. }
             | Command::Retain(_) => {
                 unreachable!("the streams are those of the first level")
@@ -167,6 +170,7 @@ impl Model {
             at,
             next_offset: Offset(log.map_or(0, Log::next)),
             writer_epoch: log.and_then(|log| log.epoch),
+            shown: None,
             result,
         }
     }
@@ -384,6 +388,7 @@ impl Model {
             timestamp: TimestampMs(*timestamp),
             deduplicated,
             incarnation: log.incarnation,
+            shown: None,
         }
     }
 }

@@ -76,6 +76,8 @@ fn changed(command: &Command, choice: usize) -> Command {
             _ => *incarnation = Some(Incarnation(incarnation.map_or(0, |i| flip(i.0)))),
         },
         Command::CopyLogs(copy) => copy.logs[0].name = other(&copy.logs[0].name),
+        Command::ChangeLink(change) => change.key.id ^= 1,
+        Command::MirrorLogs(mirror) => mirror.run ^= 1,
         Command::ReportArchive(report) => report.report = None,
         Command::SetArchiveReads(set) => set.enabled = !set.enabled,
         Command::DeleteLog(DeleteLog { name, incarnation }) => match choice % 2 {

@@ -5,7 +5,7 @@ use std::fs;
 use super::{open, temp};
 
 #[test]
-fn a_write_of_a_flush_is_short() {
+fn writes_are_short_and_nothing_is_allocated_ahead() {
     let dir = temp();
     let store = open(dir.path());
     let names = fs::read_dir(dir.path()).expect("the store's directory");
@@ -17,7 +17,9 @@ fn a_write_of_a_flush_is_short() {
     drop(store);
     assert!(!said.is_empty(), "RocksDB says what it was told");
     // Settings of the whole database, which are in the file once.
-    for wanted in ["writable_file_max_buffer_size=262144", "bytes_per_sync=1048576"] {
+    for wanted in
+        ["writable_file_max_buffer_size=262144", "bytes_per_sync=1048576", "allow_fallocate=false"]
+    {
         let lines = said.iter().flat_map(|file| file.lines());
         let found = lines.filter(|line| line.trim() == wanted).count();
         assert_eq!(found, said.len(), "{wanted} in {} files", said.len());

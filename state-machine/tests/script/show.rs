@@ -45,6 +45,8 @@ pub fn outcome(outcome: &Outcome) -> String {
         Ok(Accepted::Copied(batches)) => format!("Copied {} batches", batches.len()),
         Ok(Accepted::ArchiveReported(_)) => "ArchiveReported".to_owned(),
         Ok(Accepted::ArchiveReadsSet(log)) => format!("ArchiveReadsSet {}", description(log)),
+        Ok(Accepted::LinkChanged(..)) => "LinkChanged".to_owned(),
+        Ok(Accepted::Mirrored(done)) => format!("Mirrored {} batches", done.batches.len()),
         Ok(Accepted::Sealed) => "Sealed".to_owned(),
         Ok(Accepted::Marked(index)) => format!("Marked {index}"),
         Ok(Accepted::Raised(level)) => format!("Raised to {level}"),
@@ -93,7 +95,7 @@ fn got(claimed: &Claimed) -> String {
 }
 
 fn appended(part: &Appended) -> String {
-    let Appended { first_offset, next_offset, timestamp, deduplicated, incarnation: i } = part;
+    let Appended { first_offset, next_offset, timestamp, deduplicated, incarnation: i, .. } = part;
     let again = if *deduplicated { " again" } else { "" };
     format!("{first_offset}..{next_offset}{again} @{timestamp} to {}", incarnation(*i))
 }

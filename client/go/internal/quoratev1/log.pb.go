@@ -209,7 +209,8 @@ func (CursorMode) EnumDescriptor() ([]byte, []int) {
 	return file_quorate_v1_log_proto_rawDescGZIP(), []int{2}
 }
 
-// How fresh the answer to a read must be. Every replica can serve every level.
+// How fresh the answer to a read must be. Every replica can serve every level. At a mirror, levels and ages refer to the
+// site that writes the log; only ListLogs refers to the mirror itself.
 type Level int32
 
 const (
@@ -630,8 +631,10 @@ const (
 	// The disks of the leader or of too many voters are nearly full. Appends resume as soon as disk space is freed; trims
 	// and deletions still work.
 	ErrorKind_ERROR_KIND_STORAGE_FULL ErrorKind = 34
-	// The log is being restored. Until that is finished, it can only be read or deleted.
+	// The log is a mirror's copy, or it is being restored.
 	ErrorKind_ERROR_KIND_READ_ONLY ErrorKind = 35
+	// The log's mirror is further behind than its link's bound on loss allows. Appends resume when it has caught up.
+	ErrorKind_ERROR_KIND_MIRROR_BEHIND ErrorKind = 36
 )
 
 // Enum value maps for ErrorKind.
@@ -673,6 +676,7 @@ var (
 		33: "ERROR_KIND_QUOTA_EXCEEDED",
 		34: "ERROR_KIND_STORAGE_FULL",
 		35: "ERROR_KIND_READ_ONLY",
+		36: "ERROR_KIND_MIRROR_BEHIND",
 	}
 	ErrorKind_value = map[string]int32{
 		"ERROR_KIND_UNSPECIFIED":          0,
@@ -711,6 +715,7 @@ var (
 		"ERROR_KIND_QUOTA_EXCEEDED":       33,
 		"ERROR_KIND_STORAGE_FULL":         34,
 		"ERROR_KIND_READ_ONLY":            35,
+		"ERROR_KIND_MIRROR_BEHIND":        36,
 	}
 )
 
@@ -1740,9 +1745,16 @@ type LogInfo struct {
 	// Reads below `start_offset` are served from the archive.
 	ArchiveReads bool `protobuf:"varint,13,opt,name=archive_reads,json=archiveReads,proto3" json:"archive_reads,omitempty"`
 	// Not empty while the log is being restored, and so is read-only. The text identifies the restore.
-	Copying       string `protobuf:"bytes,14,opt,name=copying,proto3" json:"copying,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Copying string `protobuf:"bytes,14,opt,name=copying,proto3" json:"copying,omitempty"`
+	// Not empty if the log is a read-only copy of a log at another site: the name of its link.
+	Mirror string `protobuf:"bytes,15,opt,name=mirror,proto3" json:"mirror,omitempty"`
+	// The copy is catching up. It may have only a part of an atomic append, and its cursors may lag its records.
+	Partial bool `protobuf:"varint,16,opt,name=partial,proto3" json:"partial,omitempty"`
+	// The number under which this cluster stores the log, for the calls of admin.proto that compare replicas. 0: the
+	// same as `incarnation`.
+	LocalIncarnation uint64 `protobuf:"varint,17,opt,name=local_incarnation,json=localIncarnation,proto3" json:"local_incarnation,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *LogInfo) Reset() {
@@ -1871,6 +1883,27 @@ func (x *LogInfo) GetCopying() string {
 		return x.Copying
 	}
 	return ""
+}
+
+func (x *LogInfo) GetMirror() string {
+	if x != nil {
+		return x.Mirror
+	}
+	return ""
+}
+
+func (x *LogInfo) GetPartial() bool {
+	if x != nil {
+		return x.Partial
+	}
+	return false
+}
+
+func (x *LogInfo) GetLocalIncarnation() uint64 {
+	if x != nil {
+		return x.LocalIncarnation
+	}
+	return 0
 }
 
 // Limits on what a log keeps. As soon as one is exceeded, whole batches are trimmed, oldest first. A limit that is
@@ -4664,8 +4697,11 @@ type Consistency struct {
 	// Position tokens from earlier answers. The answer includes at least these positions, whatever the
 	// level. Only tokens of the log's own group count. Tokens of other groups are checked for form,
 	// version, cluster and group number, and the header gives their number.
-	AtLeast       [][]byte `protobuf:"bytes,3,rep,name=at_least,json=atLeast,proto3" json:"at_least,omitempty"`
-	OnUnmet       OnUnmet  `protobuf:"varint,4,opt,name=on_unmet,json=onUnmet,proto3,enum=quorate.v1.OnUnmet" json:"on_unmet,omitempty"`
+	AtLeast [][]byte `protobuf:"bytes,3,rep,name=at_least,json=atLeast,proto3" json:"at_least,omitempty"`
+	OnUnmet OnUnmet  `protobuf:"varint,4,opt,name=on_unmet,json=onUnmet,proto3,enum=quorate.v1.OnUnmet" json:"on_unmet,omitempty"`
+	// The answer includes the log up to here, whatever the level. Ignored by ListLogs, and by releases before 0.8.0:
+	// compare it with the answer's header.
+	Bookmark      *Bookmark `protobuf:"bytes,5,opt,name=bookmark,proto3" json:"bookmark,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4728,6 +4764,67 @@ func (x *Consistency) GetOnUnmet() OnUnmet {
 	return OnUnmet_ON_UNMET_UNSPECIFIED
 }
 
+func (x *Consistency) GetBookmark() *Bookmark {
+	if x != nil {
+		return x.Bookmark
+	}
+	return nil
+}
+
+// A point in one log that is valid at every site: the incarnation and next offset of any append or read. If the log
+// can't reach it any more, the read fails with LOG_NOT_FOUND, LOG_RECREATED or BAD_POSITION.
+type Bookmark struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Incarnation   uint64                 `protobuf:"varint,1,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
+	NextOffset    uint64                 `protobuf:"varint,2,opt,name=next_offset,json=nextOffset,proto3" json:"next_offset,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Bookmark) Reset() {
+	*x = Bookmark{}
+	mi := &file_quorate_v1_log_proto_msgTypes[55]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Bookmark) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Bookmark) ProtoMessage() {}
+
+func (x *Bookmark) ProtoReflect() protoreflect.Message {
+	mi := &file_quorate_v1_log_proto_msgTypes[55]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Bookmark.ProtoReflect.Descriptor instead.
+func (*Bookmark) Descriptor() ([]byte, []int) {
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{55}
+}
+
+func (x *Bookmark) GetIncarnation() uint64 {
+	if x != nil {
+		return x.Incarnation
+	}
+	return 0
+}
+
+func (x *Bookmark) GetNextOffset() uint64 {
+	if x != nil {
+		return x.NextOffset
+	}
+	return 0
+}
+
 // The leader of a group, as far as the node that answers knows it.
 type LeaderHint struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
@@ -4743,7 +4840,7 @@ type LeaderHint struct {
 
 func (x *LeaderHint) Reset() {
 	*x = LeaderHint{}
-	mi := &file_quorate_v1_log_proto_msgTypes[55]
+	mi := &file_quorate_v1_log_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4755,7 +4852,7 @@ func (x *LeaderHint) String() string {
 func (*LeaderHint) ProtoMessage() {}
 
 func (x *LeaderHint) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[55]
+	mi := &file_quorate_v1_log_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4768,7 +4865,7 @@ func (x *LeaderHint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaderHint.ProtoReflect.Descriptor instead.
 func (*LeaderHint) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{55}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *LeaderHint) GetNodeId() uint64 {
@@ -4828,7 +4925,7 @@ type ReadHeader struct {
 	// Number of entries that the replica knows to be committed but that are not in the answer. There may
 	// be others that it has not heard of; `age_ms` covers those, too.
 	EntriesBehind uint64 `protobuf:"varint,14,opt,name=entries_behind,json=entriesBehind,proto3" json:"entries_behind,omitempty"`
-	// The answer does not include a position in `at_least`. Only with ON_UNMET_SERVE_AND_MARK.
+	// The answer does not include a position in `at_least`, or the bookmark. Only with ON_UNMET_SERVE_AND_MARK.
 	PositionUnmet bool `protobuf:"varint,15,opt,name=position_unmet,json=positionUnmet,proto3" json:"position_unmet,omitempty"`
 	// Number of position tokens in the request that belong to other groups. They had no influence on this
 	// answer.
@@ -4846,7 +4943,7 @@ type ReadHeader struct {
 
 func (x *ReadHeader) Reset() {
 	*x = ReadHeader{}
-	mi := &file_quorate_v1_log_proto_msgTypes[56]
+	mi := &file_quorate_v1_log_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4858,7 +4955,7 @@ func (x *ReadHeader) String() string {
 func (*ReadHeader) ProtoMessage() {}
 
 func (x *ReadHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[56]
+	mi := &file_quorate_v1_log_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4871,7 +4968,7 @@ func (x *ReadHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadHeader.ProtoReflect.Descriptor instead.
 func (*ReadHeader) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{56}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *ReadHeader) GetGroup() uint32 {
@@ -5022,7 +5119,7 @@ type ReadFrom struct {
 
 func (x *ReadFrom) Reset() {
 	*x = ReadFrom{}
-	mi := &file_quorate_v1_log_proto_msgTypes[57]
+	mi := &file_quorate_v1_log_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5034,7 +5131,7 @@ func (x *ReadFrom) String() string {
 func (*ReadFrom) ProtoMessage() {}
 
 func (x *ReadFrom) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[57]
+	mi := &file_quorate_v1_log_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5047,7 +5144,7 @@ func (x *ReadFrom) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadFrom.ProtoReflect.Descriptor instead.
 func (*ReadFrom) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{57}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *ReadFrom) GetFrom() isReadFrom_From {
@@ -5128,7 +5225,7 @@ type ReadRequest struct {
 
 func (x *ReadRequest) Reset() {
 	*x = ReadRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[58]
+	mi := &file_quorate_v1_log_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5140,7 +5237,7 @@ func (x *ReadRequest) String() string {
 func (*ReadRequest) ProtoMessage() {}
 
 func (x *ReadRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[58]
+	mi := &file_quorate_v1_log_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5153,7 +5250,7 @@ func (x *ReadRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadRequest.ProtoReflect.Descriptor instead.
 func (*ReadRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{58}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *ReadRequest) GetLog() string {
@@ -5214,7 +5311,7 @@ type ReadManyRequest struct {
 
 func (x *ReadManyRequest) Reset() {
 	*x = ReadManyRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[59]
+	mi := &file_quorate_v1_log_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5226,7 +5323,7 @@ func (x *ReadManyRequest) String() string {
 func (*ReadManyRequest) ProtoMessage() {}
 
 func (x *ReadManyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[59]
+	mi := &file_quorate_v1_log_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5239,7 +5336,7 @@ func (x *ReadManyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadManyRequest.ProtoReflect.Descriptor instead.
 func (*ReadManyRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{59}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *ReadManyRequest) GetReads() []*TaggedRead {
@@ -5262,7 +5359,7 @@ type TaggedRead struct {
 
 func (x *TaggedRead) Reset() {
 	*x = TaggedRead{}
-	mi := &file_quorate_v1_log_proto_msgTypes[60]
+	mi := &file_quorate_v1_log_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5274,7 +5371,7 @@ func (x *TaggedRead) String() string {
 func (*TaggedRead) ProtoMessage() {}
 
 func (x *TaggedRead) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[60]
+	mi := &file_quorate_v1_log_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5287,7 +5384,7 @@ func (x *TaggedRead) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaggedRead.ProtoReflect.Descriptor instead.
 func (*TaggedRead) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{60}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *TaggedRead) GetTag() uint64 {
@@ -5320,7 +5417,7 @@ type ReadManyResponse struct {
 
 func (x *ReadManyResponse) Reset() {
 	*x = ReadManyResponse{}
-	mi := &file_quorate_v1_log_proto_msgTypes[61]
+	mi := &file_quorate_v1_log_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5332,7 +5429,7 @@ func (x *ReadManyResponse) String() string {
 func (*ReadManyResponse) ProtoMessage() {}
 
 func (x *ReadManyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[61]
+	mi := &file_quorate_v1_log_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5345,7 +5442,7 @@ func (x *ReadManyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadManyResponse.ProtoReflect.Descriptor instead.
 func (*ReadManyResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{61}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *ReadManyResponse) GetAnswers() []*ReadAnswer {
@@ -5371,7 +5468,7 @@ type ReadAnswer struct {
 
 func (x *ReadAnswer) Reset() {
 	*x = ReadAnswer{}
-	mi := &file_quorate_v1_log_proto_msgTypes[62]
+	mi := &file_quorate_v1_log_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5383,7 +5480,7 @@ func (x *ReadAnswer) String() string {
 func (*ReadAnswer) ProtoMessage() {}
 
 func (x *ReadAnswer) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[62]
+	mi := &file_quorate_v1_log_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5396,7 +5493,7 @@ func (x *ReadAnswer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadAnswer.ProtoReflect.Descriptor instead.
 func (*ReadAnswer) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{62}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *ReadAnswer) GetTag() uint64 {
@@ -5480,7 +5577,7 @@ type TailRequest struct {
 
 func (x *TailRequest) Reset() {
 	*x = TailRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[63]
+	mi := &file_quorate_v1_log_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5492,7 +5589,7 @@ func (x *TailRequest) String() string {
 func (*TailRequest) ProtoMessage() {}
 
 func (x *TailRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[63]
+	mi := &file_quorate_v1_log_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5505,7 +5602,7 @@ func (x *TailRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TailRequest.ProtoReflect.Descriptor instead.
 func (*TailRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{63}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *TailRequest) GetLog() string {
@@ -5558,7 +5655,7 @@ type ReadResponse struct {
 
 func (x *ReadResponse) Reset() {
 	*x = ReadResponse{}
-	mi := &file_quorate_v1_log_proto_msgTypes[64]
+	mi := &file_quorate_v1_log_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5570,7 +5667,7 @@ func (x *ReadResponse) String() string {
 func (*ReadResponse) ProtoMessage() {}
 
 func (x *ReadResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[64]
+	mi := &file_quorate_v1_log_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5583,7 +5680,7 @@ func (x *ReadResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadResponse.ProtoReflect.Descriptor instead.
 func (*ReadResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{64}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *ReadResponse) GetHeader() *ReadHeader {
@@ -5640,7 +5737,7 @@ type StoredBatch struct {
 
 func (x *StoredBatch) Reset() {
 	*x = StoredBatch{}
-	mi := &file_quorate_v1_log_proto_msgTypes[65]
+	mi := &file_quorate_v1_log_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5652,7 +5749,7 @@ func (x *StoredBatch) String() string {
 func (*StoredBatch) ProtoMessage() {}
 
 func (x *StoredBatch) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[65]
+	mi := &file_quorate_v1_log_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5665,7 +5762,7 @@ func (x *StoredBatch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StoredBatch.ProtoReflect.Descriptor instead.
 func (*StoredBatch) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{65}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *StoredBatch) GetFirstOffset() uint64 {
@@ -5767,7 +5864,7 @@ type ErrorDetail struct {
 
 func (x *ErrorDetail) Reset() {
 	*x = ErrorDetail{}
-	mi := &file_quorate_v1_log_proto_msgTypes[66]
+	mi := &file_quorate_v1_log_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5779,7 +5876,7 @@ func (x *ErrorDetail) String() string {
 func (*ErrorDetail) ProtoMessage() {}
 
 func (x *ErrorDetail) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[66]
+	mi := &file_quorate_v1_log_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5792,7 +5889,7 @@ func (x *ErrorDetail) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ErrorDetail.ProtoReflect.Descriptor instead.
 func (*ErrorDetail) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{66}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *ErrorDetail) GetKind() ErrorKind {
@@ -5983,7 +6080,7 @@ const file_quorate_v1_log_proto_rawDesc = "" +
 	"\tlog_index\x18\x03 \x01(\x04R\blogIndex\x12\x1f\n" +
 	"\vnext_offset\x18\x04 \x01(\x04R\n" +
 	"nextOffset\x12!\n" +
-	"\fwriter_epoch\x18\x05 \x01(\x04R\vwriterEpoch\"\x88\x04\n" +
+	"\fwriter_epoch\x18\x05 \x01(\x04R\vwriterEpoch\"\xe7\x04\n" +
 	"\aLogInfo\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05group\x18\x02 \x01(\rR\x05group\x12 \n" +
@@ -6002,7 +6099,10 @@ const file_quorate_v1_log_proto_rawDesc = "" +
 	"read_level\x18\v \x01(\v2\x15.quorate.v1.ReadLevelR\treadLevel\x123\n" +
 	"\tretention\x18\f \x01(\v2\x15.quorate.v1.RetentionR\tretention\x12#\n" +
 	"\rarchive_reads\x18\r \x01(\bR\farchiveReads\x12\x18\n" +
-	"\acopying\x18\x0e \x01(\tR\acopyingB\x0f\n" +
+	"\acopying\x18\x0e \x01(\tR\acopying\x12\x16\n" +
+	"\x06mirror\x18\x0f \x01(\tR\x06mirror\x12\x18\n" +
+	"\apartial\x18\x10 \x01(\bR\apartial\x12+\n" +
+	"\x11local_incarnation\x18\x11 \x01(\x04R\x10localIncarnationB\x0f\n" +
 	"\r_writer_epoch\"\xbb\x02\n" +
 	"\tRetention\x12!\n" +
 	"\n" +
@@ -6250,13 +6350,18 @@ const file_quorate_v1_log_proto_rawDesc = "" +
 	"\x14DeleteCursorResponse\x12\x18\n" +
 	"\aexisted\x18\x01 \x01(\bR\aexisted\x12\x1a\n" +
 	"\bposition\x18\x02 \x01(\fR\bposition\x12'\n" +
-	"\x05stamp\x18\x03 \x01(\v2\x11.quorate.v1.StampR\x05stamp\"\xc5\x01\n" +
+	"\x05stamp\x18\x03 \x01(\v2\x11.quorate.v1.StampR\x05stamp\"\xf7\x01\n" +
 	"\vConsistency\x12'\n" +
 	"\x05level\x18\x01 \x01(\x0e2\x11.quorate.v1.LevelR\x05level\x12-\n" +
 	"\x10max_staleness_ms\x18\x02 \x01(\x04H\x00R\x0emaxStalenessMs\x88\x01\x01\x12\x19\n" +
 	"\bat_least\x18\x03 \x03(\fR\aatLeast\x12.\n" +
-	"\bon_unmet\x18\x04 \x01(\x0e2\x13.quorate.v1.OnUnmetR\aonUnmetB\x13\n" +
-	"\x11_max_staleness_ms\"p\n" +
+	"\bon_unmet\x18\x04 \x01(\x0e2\x13.quorate.v1.OnUnmetR\aonUnmet\x120\n" +
+	"\bbookmark\x18\x05 \x01(\v2\x14.quorate.v1.BookmarkR\bbookmarkB\x13\n" +
+	"\x11_max_staleness_ms\"M\n" +
+	"\bBookmark\x12 \n" +
+	"\vincarnation\x18\x01 \x01(\x04R\vincarnation\x12\x1f\n" +
+	"\vnext_offset\x18\x02 \x01(\x04R\n" +
+	"nextOffset\"p\n" +
 	"\n" +
 	"LeaderHint\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12\x18\n" +
@@ -6417,7 +6522,7 @@ const file_quorate_v1_log_proto_rawDesc = "" +
 	"\x12EFFECT_UNSPECIFIED\x10\x00\x12\x0f\n" +
 	"\vEFFECT_NONE\x10\x01\x12\x12\n" +
 	"\x0eEFFECT_APPLIED\x10\x02\x12\x12\n" +
-	"\x0eEFFECT_UNKNOWN\x10\x03*\x9c\b\n" +
+	"\x0eEFFECT_UNKNOWN\x10\x03*\xba\b\n" +
 	"\tErrorKind\x12\x1a\n" +
 	"\x16ERROR_KIND_UNSPECIFIED\x10\x00\x12\x16\n" +
 	"\x12ERROR_KIND_INVALID\x10\x01\x12\x1c\n" +
@@ -6455,7 +6560,8 @@ const file_quorate_v1_log_proto_rawDesc = "" +
 	"\x1fERROR_KIND_ALREADY_ACKNOWLEDGED\x10 \x12\x1d\n" +
 	"\x19ERROR_KIND_QUOTA_EXCEEDED\x10!\x12\x1b\n" +
 	"\x17ERROR_KIND_STORAGE_FULL\x10\"\x12\x18\n" +
-	"\x14ERROR_KIND_READ_ONLY\x10#2\xe3\v\n" +
+	"\x14ERROR_KIND_READ_ONLY\x10#\x12\x1c\n" +
+	"\x18ERROR_KIND_MIRROR_BEHIND\x10$2\xe3\v\n" +
 	"\n" +
 	"LogService\x12H\n" +
 	"\tCreateLog\x12\x1c.quorate.v1.CreateLogRequest\x1a\x1d.quorate.v1.CreateLogResponse\x12N\n" +
@@ -6492,7 +6598,7 @@ func file_quorate_v1_log_proto_rawDescGZIP() []byte {
 }
 
 var file_quorate_v1_log_proto_enumTypes = make([]protoimpl.EnumInfo, 10)
-var file_quorate_v1_log_proto_msgTypes = make([]protoimpl.MessageInfo, 67)
+var file_quorate_v1_log_proto_msgTypes = make([]protoimpl.MessageInfo, 68)
 var file_quorate_v1_log_proto_goTypes = []any{
 	(Ack)(0),                        // 0: quorate.v1.Ack
 	(OnFull)(0),                     // 1: quorate.v1.OnFull
@@ -6559,18 +6665,19 @@ var file_quorate_v1_log_proto_goTypes = []any{
 	(*DeleteCursorRequest)(nil),     // 62: quorate.v1.DeleteCursorRequest
 	(*DeleteCursorResponse)(nil),    // 63: quorate.v1.DeleteCursorResponse
 	(*Consistency)(nil),             // 64: quorate.v1.Consistency
-	(*LeaderHint)(nil),              // 65: quorate.v1.LeaderHint
-	(*ReadHeader)(nil),              // 66: quorate.v1.ReadHeader
-	(*ReadFrom)(nil),                // 67: quorate.v1.ReadFrom
-	(*ReadRequest)(nil),             // 68: quorate.v1.ReadRequest
-	(*ReadManyRequest)(nil),         // 69: quorate.v1.ReadManyRequest
-	(*TaggedRead)(nil),              // 70: quorate.v1.TaggedRead
-	(*ReadManyResponse)(nil),        // 71: quorate.v1.ReadManyResponse
-	(*ReadAnswer)(nil),              // 72: quorate.v1.ReadAnswer
-	(*TailRequest)(nil),             // 73: quorate.v1.TailRequest
-	(*ReadResponse)(nil),            // 74: quorate.v1.ReadResponse
-	(*StoredBatch)(nil),             // 75: quorate.v1.StoredBatch
-	(*ErrorDetail)(nil),             // 76: quorate.v1.ErrorDetail
+	(*Bookmark)(nil),                // 65: quorate.v1.Bookmark
+	(*LeaderHint)(nil),              // 66: quorate.v1.LeaderHint
+	(*ReadHeader)(nil),              // 67: quorate.v1.ReadHeader
+	(*ReadFrom)(nil),                // 68: quorate.v1.ReadFrom
+	(*ReadRequest)(nil),             // 69: quorate.v1.ReadRequest
+	(*ReadManyRequest)(nil),         // 70: quorate.v1.ReadManyRequest
+	(*TaggedRead)(nil),              // 71: quorate.v1.TaggedRead
+	(*ReadManyResponse)(nil),        // 72: quorate.v1.ReadManyResponse
+	(*ReadAnswer)(nil),              // 73: quorate.v1.ReadAnswer
+	(*TailRequest)(nil),             // 74: quorate.v1.TailRequest
+	(*ReadResponse)(nil),            // 75: quorate.v1.ReadResponse
+	(*StoredBatch)(nil),             // 76: quorate.v1.StoredBatch
+	(*ErrorDetail)(nil),             // 77: quorate.v1.ErrorDetail
 }
 var file_quorate_v1_log_proto_depIdxs = []int32{
 	11,  // 0: quorate.v1.Record.headers:type_name -> quorate.v1.Header
@@ -6584,7 +6691,7 @@ var file_quorate_v1_log_proto_depIdxs = []int32{
 	23,  // 8: quorate.v1.AppendResponse.stamp:type_name -> quorate.v1.Stamp
 	16,  // 9: quorate.v1.AppendStreamRequest.append:type_name -> quorate.v1.AppendRequest
 	17,  // 10: quorate.v1.AppendStreamResponse.ok:type_name -> quorate.v1.AppendResponse
-	76,  // 11: quorate.v1.AppendStreamResponse.error:type_name -> quorate.v1.ErrorDetail
+	77,  // 11: quorate.v1.AppendStreamResponse.error:type_name -> quorate.v1.ErrorDetail
 	15,  // 12: quorate.v1.AppendMultiRequest.parts:type_name -> quorate.v1.AppendPart
 	0,   // 13: quorate.v1.AppendMultiRequest.ack:type_name -> quorate.v1.Ack
 	52,  // 14: quorate.v1.AppendMultiRequest.acknowledgements:type_name -> quorate.v1.Acknowledgement
@@ -6600,10 +6707,10 @@ var file_quorate_v1_log_proto_depIdxs = []int32{
 	23,  // 24: quorate.v1.CreateLogResponse.stamp:type_name -> quorate.v1.Stamp
 	64,  // 25: quorate.v1.DescribeLogRequest.consistency:type_name -> quorate.v1.Consistency
 	24,  // 26: quorate.v1.DescribeLogResponse.log:type_name -> quorate.v1.LogInfo
-	66,  // 27: quorate.v1.DescribeLogResponse.header:type_name -> quorate.v1.ReadHeader
+	67,  // 27: quorate.v1.DescribeLogResponse.header:type_name -> quorate.v1.ReadHeader
 	64,  // 28: quorate.v1.ListLogsRequest.consistency:type_name -> quorate.v1.Consistency
 	24,  // 29: quorate.v1.ListLogsResponse.logs:type_name -> quorate.v1.LogInfo
-	66,  // 30: quorate.v1.ListLogsResponse.headers:type_name -> quorate.v1.ReadHeader
+	67,  // 30: quorate.v1.ListLogsResponse.headers:type_name -> quorate.v1.ReadHeader
 	23,  // 31: quorate.v1.TrimLogResponse.stamp:type_name -> quorate.v1.Stamp
 	23,  // 32: quorate.v1.DeleteLogResponse.stamp:type_name -> quorate.v1.Stamp
 	23,  // 33: quorate.v1.FenceResponse.stamp:type_name -> quorate.v1.Stamp
@@ -6626,7 +6733,7 @@ var file_quorate_v1_log_proto_depIdxs = []int32{
 	23,  // 50: quorate.v1.AcknowledgeResponse.stamp:type_name -> quorate.v1.Stamp
 	64,  // 51: quorate.v1.DescribeCursorsRequest.consistency:type_name -> quorate.v1.Consistency
 	57,  // 52: quorate.v1.DescribeCursorsResponse.cursors:type_name -> quorate.v1.CursorInfo
-	66,  // 53: quorate.v1.DescribeCursorsResponse.header:type_name -> quorate.v1.ReadHeader
+	67,  // 53: quorate.v1.DescribeCursorsResponse.header:type_name -> quorate.v1.ReadHeader
 	2,   // 54: quorate.v1.CursorInfo.mode:type_name -> quorate.v1.CursorMode
 	58,  // 55: quorate.v1.CursorInfo.claims:type_name -> quorate.v1.CursorClaim
 	59,  // 56: quorate.v1.CursorInfo.hold:type_name -> quorate.v1.CursorHold
@@ -6638,73 +6745,74 @@ var file_quorate_v1_log_proto_depIdxs = []int32{
 	23,  // 62: quorate.v1.DeleteCursorResponse.stamp:type_name -> quorate.v1.Stamp
 	3,   // 63: quorate.v1.Consistency.level:type_name -> quorate.v1.Level
 	4,   // 64: quorate.v1.Consistency.on_unmet:type_name -> quorate.v1.OnUnmet
-	6,   // 65: quorate.v1.ReadHeader.method:type_name -> quorate.v1.ReadMethod
-	5,   // 66: quorate.v1.ReadHeader.role:type_name -> quorate.v1.Role
-	65,  // 67: quorate.v1.ReadHeader.leader:type_name -> quorate.v1.LeaderHint
-	26,  // 68: quorate.v1.ReadHeader.given:type_name -> quorate.v1.ReadLevel
-	67,  // 69: quorate.v1.ReadRequest.from:type_name -> quorate.v1.ReadFrom
-	64,  // 70: quorate.v1.ReadRequest.consistency:type_name -> quorate.v1.Consistency
-	70,  // 71: quorate.v1.ReadManyRequest.reads:type_name -> quorate.v1.TaggedRead
-	68,  // 72: quorate.v1.TaggedRead.read:type_name -> quorate.v1.ReadRequest
-	72,  // 73: quorate.v1.ReadManyResponse.answers:type_name -> quorate.v1.ReadAnswer
-	74,  // 74: quorate.v1.ReadAnswer.ok:type_name -> quorate.v1.ReadResponse
-	76,  // 75: quorate.v1.ReadAnswer.error:type_name -> quorate.v1.ErrorDetail
-	7,   // 76: quorate.v1.ReadAnswer.call_read:type_name -> quorate.v1.CallRead
-	67,  // 77: quorate.v1.TailRequest.from:type_name -> quorate.v1.ReadFrom
-	64,  // 78: quorate.v1.TailRequest.consistency:type_name -> quorate.v1.Consistency
-	66,  // 79: quorate.v1.ReadResponse.header:type_name -> quorate.v1.ReadHeader
-	75,  // 80: quorate.v1.ReadResponse.batches:type_name -> quorate.v1.StoredBatch
-	13,  // 81: quorate.v1.StoredBatch.producer:type_name -> quorate.v1.Producer
-	9,   // 82: quorate.v1.ErrorDetail.kind:type_name -> quorate.v1.ErrorKind
-	8,   // 83: quorate.v1.ErrorDetail.effect:type_name -> quorate.v1.Effect
-	65,  // 84: quorate.v1.ErrorDetail.leader:type_name -> quorate.v1.LeaderHint
-	23,  // 85: quorate.v1.ErrorDetail.stamp:type_name -> quorate.v1.Stamp
-	66,  // 86: quorate.v1.ErrorDetail.header:type_name -> quorate.v1.ReadHeader
-	27,  // 87: quorate.v1.LogService.CreateLog:input_type -> quorate.v1.CreateLogRequest
-	29,  // 88: quorate.v1.LogService.DescribeLog:input_type -> quorate.v1.DescribeLogRequest
-	31,  // 89: quorate.v1.LogService.ListLogs:input_type -> quorate.v1.ListLogsRequest
-	33,  // 90: quorate.v1.LogService.TrimLog:input_type -> quorate.v1.TrimLogRequest
-	35,  // 91: quorate.v1.LogService.DeleteLog:input_type -> quorate.v1.DeleteLogRequest
-	37,  // 92: quorate.v1.LogService.Fence:input_type -> quorate.v1.FenceRequest
-	41,  // 93: quorate.v1.LogService.SetReadLevel:input_type -> quorate.v1.SetReadLevelRequest
-	43,  // 94: quorate.v1.LogService.SetRetention:input_type -> quorate.v1.SetRetentionRequest
-	39,  // 95: quorate.v1.LogService.EndProducer:input_type -> quorate.v1.EndProducerRequest
-	16,  // 96: quorate.v1.LogService.Append:input_type -> quorate.v1.AppendRequest
-	19,  // 97: quorate.v1.LogService.AppendStream:input_type -> quorate.v1.AppendStreamRequest
-	21,  // 98: quorate.v1.LogService.AppendMulti:input_type -> quorate.v1.AppendMultiRequest
-	47,  // 99: quorate.v1.LogService.Claim:input_type -> quorate.v1.ClaimRequest
-	53,  // 100: quorate.v1.LogService.Acknowledge:input_type -> quorate.v1.AcknowledgeRequest
-	55,  // 101: quorate.v1.LogService.DescribeCursors:input_type -> quorate.v1.DescribeCursorsRequest
-	60,  // 102: quorate.v1.LogService.SetCursor:input_type -> quorate.v1.SetCursorRequest
-	62,  // 103: quorate.v1.LogService.DeleteCursor:input_type -> quorate.v1.DeleteCursorRequest
-	68,  // 104: quorate.v1.LogService.Read:input_type -> quorate.v1.ReadRequest
-	69,  // 105: quorate.v1.LogService.ReadMany:input_type -> quorate.v1.ReadManyRequest
-	73,  // 106: quorate.v1.LogService.Tail:input_type -> quorate.v1.TailRequest
-	28,  // 107: quorate.v1.LogService.CreateLog:output_type -> quorate.v1.CreateLogResponse
-	30,  // 108: quorate.v1.LogService.DescribeLog:output_type -> quorate.v1.DescribeLogResponse
-	32,  // 109: quorate.v1.LogService.ListLogs:output_type -> quorate.v1.ListLogsResponse
-	34,  // 110: quorate.v1.LogService.TrimLog:output_type -> quorate.v1.TrimLogResponse
-	36,  // 111: quorate.v1.LogService.DeleteLog:output_type -> quorate.v1.DeleteLogResponse
-	38,  // 112: quorate.v1.LogService.Fence:output_type -> quorate.v1.FenceResponse
-	42,  // 113: quorate.v1.LogService.SetReadLevel:output_type -> quorate.v1.SetReadLevelResponse
-	44,  // 114: quorate.v1.LogService.SetRetention:output_type -> quorate.v1.SetRetentionResponse
-	40,  // 115: quorate.v1.LogService.EndProducer:output_type -> quorate.v1.EndProducerResponse
-	17,  // 116: quorate.v1.LogService.Append:output_type -> quorate.v1.AppendResponse
-	20,  // 117: quorate.v1.LogService.AppendStream:output_type -> quorate.v1.AppendStreamResponse
-	22,  // 118: quorate.v1.LogService.AppendMulti:output_type -> quorate.v1.AppendMultiResponse
-	48,  // 119: quorate.v1.LogService.Claim:output_type -> quorate.v1.ClaimResponse
-	54,  // 120: quorate.v1.LogService.Acknowledge:output_type -> quorate.v1.AcknowledgeResponse
-	56,  // 121: quorate.v1.LogService.DescribeCursors:output_type -> quorate.v1.DescribeCursorsResponse
-	61,  // 122: quorate.v1.LogService.SetCursor:output_type -> quorate.v1.SetCursorResponse
-	63,  // 123: quorate.v1.LogService.DeleteCursor:output_type -> quorate.v1.DeleteCursorResponse
-	74,  // 124: quorate.v1.LogService.Read:output_type -> quorate.v1.ReadResponse
-	71,  // 125: quorate.v1.LogService.ReadMany:output_type -> quorate.v1.ReadManyResponse
-	74,  // 126: quorate.v1.LogService.Tail:output_type -> quorate.v1.ReadResponse
-	107, // [107:127] is the sub-list for method output_type
-	87,  // [87:107] is the sub-list for method input_type
-	87,  // [87:87] is the sub-list for extension type_name
-	87,  // [87:87] is the sub-list for extension extendee
-	0,   // [0:87] is the sub-list for field type_name
+	65,  // 65: quorate.v1.Consistency.bookmark:type_name -> quorate.v1.Bookmark
+	6,   // 66: quorate.v1.ReadHeader.method:type_name -> quorate.v1.ReadMethod
+	5,   // 67: quorate.v1.ReadHeader.role:type_name -> quorate.v1.Role
+	66,  // 68: quorate.v1.ReadHeader.leader:type_name -> quorate.v1.LeaderHint
+	26,  // 69: quorate.v1.ReadHeader.given:type_name -> quorate.v1.ReadLevel
+	68,  // 70: quorate.v1.ReadRequest.from:type_name -> quorate.v1.ReadFrom
+	64,  // 71: quorate.v1.ReadRequest.consistency:type_name -> quorate.v1.Consistency
+	71,  // 72: quorate.v1.ReadManyRequest.reads:type_name -> quorate.v1.TaggedRead
+	69,  // 73: quorate.v1.TaggedRead.read:type_name -> quorate.v1.ReadRequest
+	73,  // 74: quorate.v1.ReadManyResponse.answers:type_name -> quorate.v1.ReadAnswer
+	75,  // 75: quorate.v1.ReadAnswer.ok:type_name -> quorate.v1.ReadResponse
+	77,  // 76: quorate.v1.ReadAnswer.error:type_name -> quorate.v1.ErrorDetail
+	7,   // 77: quorate.v1.ReadAnswer.call_read:type_name -> quorate.v1.CallRead
+	68,  // 78: quorate.v1.TailRequest.from:type_name -> quorate.v1.ReadFrom
+	64,  // 79: quorate.v1.TailRequest.consistency:type_name -> quorate.v1.Consistency
+	67,  // 80: quorate.v1.ReadResponse.header:type_name -> quorate.v1.ReadHeader
+	76,  // 81: quorate.v1.ReadResponse.batches:type_name -> quorate.v1.StoredBatch
+	13,  // 82: quorate.v1.StoredBatch.producer:type_name -> quorate.v1.Producer
+	9,   // 83: quorate.v1.ErrorDetail.kind:type_name -> quorate.v1.ErrorKind
+	8,   // 84: quorate.v1.ErrorDetail.effect:type_name -> quorate.v1.Effect
+	66,  // 85: quorate.v1.ErrorDetail.leader:type_name -> quorate.v1.LeaderHint
+	23,  // 86: quorate.v1.ErrorDetail.stamp:type_name -> quorate.v1.Stamp
+	67,  // 87: quorate.v1.ErrorDetail.header:type_name -> quorate.v1.ReadHeader
+	27,  // 88: quorate.v1.LogService.CreateLog:input_type -> quorate.v1.CreateLogRequest
+	29,  // 89: quorate.v1.LogService.DescribeLog:input_type -> quorate.v1.DescribeLogRequest
+	31,  // 90: quorate.v1.LogService.ListLogs:input_type -> quorate.v1.ListLogsRequest
+	33,  // 91: quorate.v1.LogService.TrimLog:input_type -> quorate.v1.TrimLogRequest
+	35,  // 92: quorate.v1.LogService.DeleteLog:input_type -> quorate.v1.DeleteLogRequest
+	37,  // 93: quorate.v1.LogService.Fence:input_type -> quorate.v1.FenceRequest
+	41,  // 94: quorate.v1.LogService.SetReadLevel:input_type -> quorate.v1.SetReadLevelRequest
+	43,  // 95: quorate.v1.LogService.SetRetention:input_type -> quorate.v1.SetRetentionRequest
+	39,  // 96: quorate.v1.LogService.EndProducer:input_type -> quorate.v1.EndProducerRequest
+	16,  // 97: quorate.v1.LogService.Append:input_type -> quorate.v1.AppendRequest
+	19,  // 98: quorate.v1.LogService.AppendStream:input_type -> quorate.v1.AppendStreamRequest
+	21,  // 99: quorate.v1.LogService.AppendMulti:input_type -> quorate.v1.AppendMultiRequest
+	47,  // 100: quorate.v1.LogService.Claim:input_type -> quorate.v1.ClaimRequest
+	53,  // 101: quorate.v1.LogService.Acknowledge:input_type -> quorate.v1.AcknowledgeRequest
+	55,  // 102: quorate.v1.LogService.DescribeCursors:input_type -> quorate.v1.DescribeCursorsRequest
+	60,  // 103: quorate.v1.LogService.SetCursor:input_type -> quorate.v1.SetCursorRequest
+	62,  // 104: quorate.v1.LogService.DeleteCursor:input_type -> quorate.v1.DeleteCursorRequest
+	69,  // 105: quorate.v1.LogService.Read:input_type -> quorate.v1.ReadRequest
+	70,  // 106: quorate.v1.LogService.ReadMany:input_type -> quorate.v1.ReadManyRequest
+	74,  // 107: quorate.v1.LogService.Tail:input_type -> quorate.v1.TailRequest
+	28,  // 108: quorate.v1.LogService.CreateLog:output_type -> quorate.v1.CreateLogResponse
+	30,  // 109: quorate.v1.LogService.DescribeLog:output_type -> quorate.v1.DescribeLogResponse
+	32,  // 110: quorate.v1.LogService.ListLogs:output_type -> quorate.v1.ListLogsResponse
+	34,  // 111: quorate.v1.LogService.TrimLog:output_type -> quorate.v1.TrimLogResponse
+	36,  // 112: quorate.v1.LogService.DeleteLog:output_type -> quorate.v1.DeleteLogResponse
+	38,  // 113: quorate.v1.LogService.Fence:output_type -> quorate.v1.FenceResponse
+	42,  // 114: quorate.v1.LogService.SetReadLevel:output_type -> quorate.v1.SetReadLevelResponse
+	44,  // 115: quorate.v1.LogService.SetRetention:output_type -> quorate.v1.SetRetentionResponse
+	40,  // 116: quorate.v1.LogService.EndProducer:output_type -> quorate.v1.EndProducerResponse
+	17,  // 117: quorate.v1.LogService.Append:output_type -> quorate.v1.AppendResponse
+	20,  // 118: quorate.v1.LogService.AppendStream:output_type -> quorate.v1.AppendStreamResponse
+	22,  // 119: quorate.v1.LogService.AppendMulti:output_type -> quorate.v1.AppendMultiResponse
+	48,  // 120: quorate.v1.LogService.Claim:output_type -> quorate.v1.ClaimResponse
+	54,  // 121: quorate.v1.LogService.Acknowledge:output_type -> quorate.v1.AcknowledgeResponse
+	56,  // 122: quorate.v1.LogService.DescribeCursors:output_type -> quorate.v1.DescribeCursorsResponse
+	61,  // 123: quorate.v1.LogService.SetCursor:output_type -> quorate.v1.SetCursorResponse
+	63,  // 124: quorate.v1.LogService.DeleteCursor:output_type -> quorate.v1.DeleteCursorResponse
+	75,  // 125: quorate.v1.LogService.Read:output_type -> quorate.v1.ReadResponse
+	72,  // 126: quorate.v1.LogService.ReadMany:output_type -> quorate.v1.ReadManyResponse
+	75,  // 127: quorate.v1.LogService.Tail:output_type -> quorate.v1.ReadResponse
+	108, // [108:128] is the sub-list for method output_type
+	88,  // [88:108] is the sub-list for method input_type
+	88,  // [88:88] is the sub-list for extension type_name
+	88,  // [88:88] is the sub-list for extension extendee
+	0,   // [0:88] is the sub-list for field type_name
 }
 
 func init() { file_quorate_v1_log_proto_init() }
@@ -6742,21 +6850,21 @@ func file_quorate_v1_log_proto_init() {
 	file_quorate_v1_log_proto_msgTypes[50].OneofWrappers = []any{}
 	file_quorate_v1_log_proto_msgTypes[52].OneofWrappers = []any{}
 	file_quorate_v1_log_proto_msgTypes[54].OneofWrappers = []any{}
-	file_quorate_v1_log_proto_msgTypes[56].OneofWrappers = []any{}
-	file_quorate_v1_log_proto_msgTypes[57].OneofWrappers = []any{
+	file_quorate_v1_log_proto_msgTypes[57].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[58].OneofWrappers = []any{
 		(*ReadFrom_Offset)(nil),
 		(*ReadFrom_TimestampMs)(nil),
 		(*ReadFrom_Last)(nil),
 	}
-	file_quorate_v1_log_proto_msgTypes[58].OneofWrappers = []any{}
-	file_quorate_v1_log_proto_msgTypes[62].OneofWrappers = []any{
+	file_quorate_v1_log_proto_msgTypes[59].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[63].OneofWrappers = []any{
 		(*ReadAnswer_Ok)(nil),
 		(*ReadAnswer_Error)(nil),
 		(*ReadAnswer_CallRead)(nil),
 	}
-	file_quorate_v1_log_proto_msgTypes[63].OneofWrappers = []any{}
-	file_quorate_v1_log_proto_msgTypes[65].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[64].OneofWrappers = []any{}
 	file_quorate_v1_log_proto_msgTypes[66].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[67].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		TypeRegistry: new(protoregistry.Types),
@@ -6765,7 +6873,7 @@ func file_quorate_v1_log_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_quorate_v1_log_proto_rawDesc), len(file_quorate_v1_log_proto_rawDesc)),
 			NumEnums:      10,
-			NumMessages:   67,
+			NumMessages:   68,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

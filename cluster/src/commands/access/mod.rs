@@ -92,7 +92,7 @@ fn unknown(name: &str) -> Failure {
 /// Adds what `rule` allows. There is one rule for the same logs, with its actions in the order of the
 /// cluster.
 fn allow(rules: &mut Vec<AccessRule>, rule: &AccessRule) {
-    const ORDER: [&str; 11] = [
+    const ORDER: [&str; 12] = [
         "read",
         "append",
         "fence",
@@ -100,6 +100,7 @@ fn allow(rules: &mut Vec<AccessRule>, rule: &AccessRule) {
         "create",
         "delete",
         "configure",
+        "replicate",
         "observe",
         "operate",
         "access",

@@ -3,13 +3,17 @@
 //! A thread reads the input and makes batches ([`quorate_kit::input`]). [`pump`] sends them with the SDK's
 //! producer, which numbers them, and waits for the answers; [`tally`] counts. Before that, [`resume`]
 //! asks the log which batches it has, and [`compare`] finds out by reading them if the input has
-//! changed.
+//! changed, or if the producer has expired and only its [`checkpoint`] is left. [`work`] runs these steps.
+//! With [`outbox`], the batches go to a local folder instead.
 
+mod checkpoint;
 mod compare;
 mod options;
+mod outbox;
 mod pump;
 mod resume;
 mod tally;
+mod work;
 
 use std::{
     cell::RefCell,
@@ -39,9 +43,10 @@ use tokio::sync::watch;
 
 pub use self::options::check_key;
 use self::{
-    pump::{Input, Pump, Sent, Stop},
+    pump::{Input, Sent, Stop},
     resume::Begin,
     tally::Tally,
+    work::Work,
 };
 use crate::args::AppendArgs;
 
@@ -65,15 +70,17 @@ pub async fn run(args: &AppendArgs, global: &Global, output: Output) -> Result<(
     let source = source::open(&args.file)?;
     let waits = Arc::<Waits>::default();
     let client = waits.clone().client(global, output)?.with_acknowledgement(args.ack.into());
-    let created = args.create && client.create_log(&args.log, true).await?.created;
+    let created =
+        args.create && args.outbox.is_none() && client.create_log(&args.log, true).await?.created;
     if created {
         output.note(&format!("created the log {}", args.log));
     }
     let run =
         Run { args, framing, created, global, output, client, waits, notices: RefCell::default() };
-    match args.expected_offset {
-        Some(expected) => run.at_offset(expected, source).await,
-        None => run.all(source).await,
+    match (args.expected_offset, &args.outbox) {
+        (Some(expected), _) => run.at_offset(expected, source).await,
+        (None, Some(dir)) => run.through_outbox(dir, source).await,
+        (None, None) => run.all(source).await,
     }
 }
 
@@ -196,7 +203,7 @@ impl Run<'_> {
         let id = match (args.producer_id, eager) {
             (Some(id), _) => Some(ProducerId(id)),
             (None, true) => None,
-            (None, false) => Some(ProducerId::random()),
+            (None, false) => Some(resume::generate()),
         };
         let begin = resume::find(&self.client, args, id).await?;
         let progress = self.waits.progress.get_or_init(|| match source.typed {
@@ -337,79 +344,4 @@ fn invalid_input(failure: Failure, tally: &Tally, id: Option<ProducerId>) -> Fai
         None => "correct or remove it, and append the input from there on".to_owned(),
     };
     Failure { what, ..failure }.advise(advice)
-}
-
-/// The appending itself, which an interruption can stop.
-struct Work<'a> {
-    run: &'a Run<'a>,
-    id: Option<ProducerId>,
-    eager: bool,
-    tally: &'a RefCell<Tally>,
-    progress: &'a Progress,
-    stopped: watch::Receiver<bool>,
-}
-
-impl Work<'_> {
-    async fn run(&self, source: Source, begin: Begin) -> Result<(), Stop> {
-        let name = source.name.clone();
-        let differs = match self.pump(self.input(source), begin, &name).await {
-            Err(Stop::Differs(failure)) => failure,
-            ended => return ended,
-        };
-        let args = self.run.args;
-        let (Some(id), Some(known)) = (self.id, begin.known) else {
-            return Err(Stop::Differs(differs));
-        };
-        // A pipe can't be read again, and stdin may not be at its start.
-        let source = source::open(&args.file)?;
-        if source.len.is_none() || source.is_stdin {
-            return Err(Stop::Differs(differs.advise(
-                "if the input has changed or grown, save it in a file and append that: quorate then \
-                 compares it with the log, and appends what is new",
-            )));
-        }
-        self.progress.note(
-            self.run.output,
-            "the input has changed or grown: comparing it with the records in the log",
-        );
-        let input = self.input(source);
-        let input = compare::skip(&self.run.client, &args.log, (id, known), input, &name).await?;
-        self.tally.replace(Tally::new());
-        let (records, keyed) = (input.records(), input.keyed());
-        self.tally.borrow_mut().skipped(records, keyed, input.consumed_bytes());
-        self.pump(input, Begin::after(known), &name).await
-    }
-
-    fn input(&self, source: Source) -> Input {
-        let rule = BatchRule {
-            max_bytes: self.run.args.batch_bytes,
-            max_records: self.run.args.batch_records,
-            eager: self.eager,
-        };
-        self.run.input(source, rule)
-    }
-
-    async fn pump(&self, input: Input, begin: Begin, name: &str) -> Result<(), Stop> {
-        let Run { args, global, client, .. } = self.run;
-        let producer = client.producer(&args.log).delivery_timeout(Some(global.append_timeout()));
-        let producer = match args.writer_epoch {
-            Some(epoch) => producer.writer_epoch(epoch),
-            None => producer,
-        };
-        let producer = match self.id {
-            Some(id) => producer.resume(id, begin.sequence),
-            None => producer,
-        };
-        let producer = producer.open().await?;
-        let pump = Pump {
-            producer,
-            begin,
-            rate: args.rate,
-            tally: self.tally,
-            progress: self.progress,
-            notice: &|notice| self.run.notice(notice),
-            stopped: self.stopped.clone(),
-        };
-        pump.run(input, name).await
-    }
 }

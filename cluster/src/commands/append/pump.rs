@@ -72,6 +72,8 @@ pub struct Sent {
     pub keyed: u64,
     /// How many bytes of the input are read at its end.
     pub input_end: u64,
+    /// The checksum of the input up to its end.
+    pub crc32c: u32,
     /// Whether the log had it before this run.
     pub known: bool,
 }
@@ -79,8 +81,8 @@ pub struct Sent {
 impl Sent {
     /// For a batch that is about to be sent.
     pub fn of(batch: &InputBatch, known: bool) -> Self {
-        let &InputBatch { sequence, first_record, records, keyed, input_end, .. } = batch;
-        Self { sequence, first_record, records, keyed, input_end, known }
+        let &InputBatch { sequence, first_record, records, keyed, input_end, crc32c, .. } = batch;
+        Self { sequence, first_record, records, keyed, input_end, crc32c, known }
     }
 }
 
@@ -102,7 +104,7 @@ pub struct Pump<'a> {
     pub stopped: watch::Receiver<bool>,
 }
 
-type Queue = mpsc::Receiver<Result<InputBatch, InputError>>;
+pub type Queue = mpsc::Receiver<Result<InputBatch, InputError>>;
 
 impl Pump<'_> {
     /// Runs until the whole input is acknowledged.
@@ -249,7 +251,7 @@ pub fn differs(before: u64, records: u64) -> String {
 
 /// Reads on a separate thread: a pipe or a terminal can block without limit, and the program must be
 /// able to end meanwhile.
-fn read(mut input: Input) -> Result<Queue, Failure> {
+pub fn read(mut input: Input) -> Result<Queue, Failure> {
     let (batches, queue) = mpsc::channel(READ_AHEAD);
     let read = move || {
         loop {

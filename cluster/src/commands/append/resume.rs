@@ -1,8 +1,11 @@
 //! Asks the log how much of an input it has.
 
-use quorate_client::{AppendOptions, Batch, Client, ErrorKind, MAX_BATCHES_IN_FLIGHT, ProducerId};
-use quorate_kit::exit::Failure;
+use quorate_client::{
+    AppendOptions, Batch, Client, Consistency, Error, ErrorKind, MAX_BATCHES_IN_FLIGHT, ProducerId,
+};
+use quorate_kit::{exit::Failure, output::units};
 
+use super::{checkpoint::Checkpoint, compare};
 use crate::args::AppendArgs;
 
 /// A sequence number that no producer reaches. The log refuses an append with it, and the refusal has
@@ -13,6 +16,27 @@ const BEYOND: u64 = u64::MAX - 1;
 /// differ, before anything new is appended. Not more than the log remembers (64), so that it answers
 /// all of them.
 const COMPARED: u64 = MAX_BATCHES_IN_FLIGHT as u64;
+
+/// A generated id begins with these bytes and the minute of its creation. Its run stores no checkpoint.
+const GENERATED: [u8; 4] = [0x9e, 0x17, 0xe4, 0xa7];
+
+/// A new id.
+pub fn generate() -> ProducerId {
+    let mut id = ProducerId::random();
+    id.0[..4].copy_from_slice(&GENERATED);
+    id.0[4..8].copy_from_slice(&minute().to_be_bytes());
+    id
+}
+
+fn minute() -> u32 {
+    (units::now_ms() / 60_000) as u32
+}
+
+/// Whether the id was generated so long ago that the log may have forgotten it. Half a day allows for wrong clocks.
+fn may_have_expired(id: ProducerId) -> bool {
+    let generated = id.0.strip_prefix(&GENERATED).and_then(<[u8]>::first_chunk);
+    generated.is_some_and(|at| minute().abs_diff(u32::from_be_bytes(*at)) > 12 * 60)
+}
 
 /// Where to start.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -40,13 +64,14 @@ impl Begin {
         self.known.is_some_and(|known| known > self.sequence)
     }
 
-    const START: Self = Self { before: 0, sequence: 0, known: None };
+    /// For a producer without batches.
+    pub const START: Self = Self { before: 0, sequence: 0, known: None };
 }
 
 /// Asks for the producer's last batch, without changing anything.
 ///
 /// # Errors
-/// The log refuses this writer, or, with `--resume`, does not know the producer.
+/// The log refuses this writer.
 pub async fn find(
     client: &Client,
     args: &AppendArgs,
@@ -70,13 +95,36 @@ pub async fn find(
     };
     match (error.kind(), error.next_sequence()) {
         (ErrorKind::SequenceGap, Some(known)) => Ok(Begin::with(known)),
-        (ErrorKind::ProducerUnknown, _) if args.resume => {
-            Err(Failure::refused(format!("log {} does not know producer {id}", args.log))
-                .advise("check the id; without --resume, the whole input is appended"))
-        }
         (ErrorKind::ProducerUnknown, _) => Ok(Begin::START),
         _ => Err(error.into()),
     }
+}
+
+/// The checkpoint to continue from. `None` if `--resume` has found nothing to resume.
+pub async fn checkpoint(
+    client: &Client,
+    args: &AppendArgs,
+    id: ProducerId,
+    begin: Begin,
+) -> Result<Option<Checkpoint>, Error> {
+    let (info, _) = client.describe_log(&args.log, &Consistency::linearizable()).await?;
+    if let Some(checkpoint) = Checkpoint::load(client, &args.log, id).await? {
+        return Ok(Some(checkpoint));
+    }
+    let offset = if begin.known.is_some() {
+        Some(0)
+    } else if args.resume || may_have_expired(id) {
+        // Its batches may be among those that were trimmed.
+        let otherwise = if info.start_offset > 0 { 0 } else { info.next_offset };
+        compare::first_offset(client, &args.log, id).await?.or((!args.resume).then_some(otherwise))
+    } else {
+        return Ok(Some(Checkpoint {
+            offset: info.next_offset,
+            finished: true,
+            ..Checkpoint::default()
+        }));
+    };
+    Ok(offset.map(|offset| Checkpoint { offset, ..Checkpoint::default() }))
 }
 
 #[cfg(test)]

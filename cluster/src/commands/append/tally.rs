@@ -2,14 +2,14 @@
 
 use std::time::{Duration, Instant};
 
-use quorate_client::{Appended, ProducerId};
+use quorate_client::{Appended, Bookmark, ProducerId};
 use quorate_kit::{
     exit::Failure,
     output::{Output, units},
 };
 use serde::Serialize;
 
-use super::pump::Sent;
+use super::{checkpoint::Checkpoint, pump::Sent};
 
 /// Counts acknowledgements.
 #[derive(Debug)]
@@ -29,6 +29,8 @@ pub struct Tally {
     input_bytes: u64,
     /// How many bytes of the input are before the first new record.
     skipped_bytes: u64,
+    /// The checksum of the input up to the last acknowledged batch.
+    crc32c: u32,
     next_offset: Option<u64>,
     incarnation: Option<u64>,
 }
@@ -50,6 +52,8 @@ struct Summary<'a> {
     /// The last record's; null if nothing was sent.
     last_offset: Option<u64>,
     incarnation: Option<u64>,
+    /// For reads that must include these records, at any site.
+    bookmark: Option<String>,
     elapsed_ms: u128,
     records_per_s: f64,
     /// The longest time without an acknowledgement.
@@ -72,6 +76,7 @@ impl Tally {
             unanswered: 0,
             input_bytes: 0,
             skipped_bytes: 0,
+            crc32c: 0,
             next_offset: None,
             incarnation: None,
         }
@@ -103,6 +108,12 @@ impl Tally {
         self.incarnation
     }
 
+    /// The checkpoint after the last acknowledged batch.
+    pub fn checkpoint(&self, restarted: bool, finished: bool) -> Option<Checkpoint> {
+        let (records, crc32c, offset) = (self.records, self.crc32c, self.next_offset?);
+        Some(Checkpoint { records, crc32c, offset, restarted, finished })
+    }
+
     /// An earlier run appended the input up to here.
     pub fn skipped(&mut self, records: u64, keyed: u64, input_end: u64) {
         (self.records, self.already, self.keyed) = (records, records, keyed);
@@ -123,7 +134,7 @@ impl Tally {
         self.last_answer = now;
         self.unanswered -= u64::from(sent.records);
         self.records += u64::from(sent.records);
-        self.keyed = sent.keyed;
+        (self.keyed, self.crc32c) = (sent.keyed, sent.crc32c);
         self.input_bytes = sent.input_end;
         if sent.known {
             self.already += u64::from(sent.records);
@@ -171,6 +182,9 @@ impl Tally {
             input_bytes: self.input_bytes,
             last_offset: self.next_offset.map(|next| next - 1),
             incarnation: self.incarnation,
+            bookmark: self.incarnation.zip(self.next_offset).map(|(incarnation, next_offset)| {
+                Bookmark { incarnation, next_offset }.to_string()
+            }),
             elapsed_ms: elapsed.as_millis(),
             records_per_s: self.rate(elapsed),
             longest_pause_ms: self.longest_pause.as_millis(),

@@ -11,7 +11,9 @@ use super::{
         read::role,
     },
     alarms::AlarmView,
-    is_member, lag, problems,
+    is_member, lag,
+    links::{self, LinkView},
+    problems,
 };
 
 /// The whole status.
@@ -54,6 +56,7 @@ struct StatusView<'a> {
     /// When its certificate ends.
     certificate_ends_ms: Option<u64>,
     groups: Vec<GroupView<'a>>,
+    links: Vec<LinkView<'a>>,
 }
 
 #[derive(Serialize)]
@@ -173,6 +176,7 @@ fn status_view<'a>(s: &'a StatusResponse, answers: &[NodeAnswer]) -> StatusView<
             .map(|p| OpenPortView { port: &p.port, plaintext: p.plaintext, anonymous: p.anonymous })
             .collect(),
         certificate_ends_ms: s.certificate_ends_ms,
+        links: links::of(s),
         groups: s
             .groups
             .iter()

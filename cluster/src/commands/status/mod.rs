@@ -2,6 +2,7 @@
 
 mod alarms;
 mod document;
+mod links;
 mod table;
 
 use std::{io::IsTerminal, time::Duration};

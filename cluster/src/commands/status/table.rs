@@ -14,16 +14,16 @@ use super::{
         nodes::{NodeAnswer, answered},
         read::role,
     },
-    is_member, lag, leads,
+    is_member, lag, leads, links,
 };
 
-/// Three tables, because one would be wider than a terminal: the progress of each replica, the
-/// freshness of its reads, and the nodes.
+/// Several tables, because one would be wider than a terminal: the progress of each replica, the
+/// freshness of its reads, the nodes, and the links to other sites.
 pub(super) fn text(answers: &[NodeAnswer], color: bool) -> String {
-    let tables = [replicas(answers), freshness(answers), nodes(answers)];
+    let tables = [replicas(answers), freshness(answers), nodes(answers), links::table(answers)];
     let tables = tables.iter().filter(|table| !table.is_empty());
     let tables = tables.map(|table| table.render(color)).collect::<Vec<_>>().join("\n");
-    tables + &levels(answers) + &open_ports(answers)
+    tables + &links::problems(answers) + &levels(answers) + &open_ports(answers)
 }
 
 /// A line for the ports that everyone can use who reaches them. Ports of several nodes that are open

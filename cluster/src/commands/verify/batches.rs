@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 
 use futures::{StreamExt, future::join_all};
-use quorate_client::{BatchDigest, Client, Consistency, Error, ErrorKind};
+use quorate_client::{BatchDigest, Client, Consistency, Error, ErrorKind, Position};
 use quorate_kit::exit::Failure;
 use quorate_proto::admin::v1::BatchDigestsResponse;
 
@@ -68,7 +68,7 @@ pub async fn scan(
                 }
             }
             Verdict::Finding { offset, what } => {
-                if !is_gone(client, log, offset).await? {
+                if !is_gone(client, group, log, offset).await? {
                     scan.findings.push(format!("log {}, offset {offset}: {what}", log.name));
                 }
                 return Ok(scan);
@@ -83,9 +83,21 @@ fn unanswered(log: &LogRange, id: u64, error: &Error) -> String {
 
 /// Whether the batch at `offset` was trimmed, or its log deleted, in the meantime. Replicas do that at
 /// different times, and that is no difference.
-async fn is_gone(client: &Client, log: &LogRange, offset: u64) -> Result<bool, Failure> {
-    match client.describe_log(&log.name, &Consistency::linearizable()).await {
-        Ok((now, _)) => Ok(now.incarnation != log.incarnation || now.start_offset > offset),
+async fn is_gone(
+    client: &Client,
+    group: u32,
+    log: &LogRange,
+    offset: u64,
+) -> Result<bool, Failure> {
+    // A linearizable description of a mirror's copy would need its source. A list refers to this cluster.
+    let list = client.list_logs(&log.name, 1, None, &Consistency::linearizable()).await?;
+    let of_group = list.headers.into_iter().filter(|header| header.group == group);
+    let positions = of_group.map(|header| Position::from_bytes(header.position));
+    let newest = positions.fold(Consistency::eventual(), Consistency::at_least);
+    match client.describe_log(&log.name, &newest).await {
+        Ok((now, _)) => {
+            Ok(super::rest::stored_as(&now) != log.incarnation || now.start_offset > offset)
+        }
         Err(error) if error.kind() == ErrorKind::LogNotFound => Ok(true),
         Err(error) => Err(error.into()),
     }

@@ -28,15 +28,20 @@ pub async fn find(client: &Client, nodes: &[Node], group: &Group) -> Result<Rest
     Ok(Rest { logs, replicas })
 }
 
+/// The incarnation by which replicas know the log. A mirror's copy shows another one to clients.
+pub fn stored_as(log: &LogInfo) -> u64 {
+    if log.local_incarnation == 0 { log.incarnation } else { log.local_incarnation }
+}
+
 fn unlisted<'a>(
     logs: &'a [LogInfo],
     group: u32,
     listed: &'a BTreeSet<u64>,
 ) -> impl Iterator<Item = LogRange> + 'a {
-    let wanted = move |log: &&LogInfo| log.group == group && !listed.contains(&log.incarnation);
+    let wanted = move |log: &&LogInfo| log.group == group && !listed.contains(&stored_as(log));
     logs.iter().filter(wanted).map(|log| LogRange {
         name: log.name.clone(),
-        incarnation: log.incarnation,
+        incarnation: stored_as(log),
         from: log.start_offset,
         to: log.next_offset,
     })
@@ -59,5 +64,8 @@ mod tests {
         let logs = [log(0, 5), log(1, 6), log(0, 7)];
         let found: Vec<_> = unlisted(&logs, 0, &BTreeSet::from([5])).collect();
         assert_eq!(found, [LogRange { name: "l7".into(), incarnation: 7, from: 1, to: 3 }]);
+        let copies = [5, 8].map(|local_incarnation| LogInfo { local_incarnation, ..log(0, 5) });
+        let found: Vec<_> = unlisted(&copies, 0, &BTreeSet::from([5])).collect();
+        assert_eq!(found, [LogRange { name: "l5".into(), incarnation: 8, from: 1, to: 3 }]);
     }
 }

@@ -3,6 +3,7 @@
 
 mod appends;
 mod archived;
+mod bookmarks;
 mod client;
 mod description;
 mod pages;

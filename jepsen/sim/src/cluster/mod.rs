@@ -15,21 +15,26 @@ use crate::{
     disk,
     host::{self, Host},
     node::{Node, Setup},
-    transport,
-    world::{self, CLIENTS, HostId},
+    sites, transport,
+    world::{self, CLIENTS, HostId, PER_SITE, site_of},
 };
 use crash_points::{ARMED, DYING};
 pub use crash_points::{die, passed};
 use nodes::{IN_SERVICE, NODES, RETIRING};
-pub use nodes::{group, in_service, leader, node, retire, stopped};
+pub use nodes::{
+    at_site, group, group_number, in_service, leader, node, retire, several_sites, stopped,
+};
 
 /// A cluster's shape.
 #[derive(Clone, Copy, Debug)]
 pub struct Shape {
-    /// Nodes at the beginning, numbered from 1.
+    /// Clusters: one, or a chain of three.
+    pub sites: u64,
+    /// Nodes of each site at the beginning, numbered from 1, 101 and 201.
     pub nodes: u64,
     /// Nodes that can be switched on later; their numbers follow.
     pub spares: u64,
+    /// Groups of the first site.
     pub groups: u32,
     /// Heartbeats and elections.
     pub timing: Timing,
@@ -52,12 +57,29 @@ pub struct Shape {
 impl Shape {
     /// The nodes at the beginning.
     pub fn ids(&self) -> impl Iterator<Item = HostId> + use<> {
-        1..=self.nodes
+        self.numbered(self.nodes)
     }
 
     /// All nodes that there can be.
     pub fn all_ids(&self) -> impl Iterator<Item = HostId> + use<> {
-        1..=self.nodes + self.spares
+        self.numbered(self.nodes + self.spares)
+    }
+
+    fn numbered(&self, count: u64) -> impl Iterator<Item = HostId> + use<> {
+        (0..self.sites).flat_map(move |site| (1..=count).map(move |n| site * PER_SITE + n))
+    }
+
+    /// The number of a site's groups. It differs between sites, so that logs change their group.
+    #[must_use]
+    pub fn groups_at(&self, site: u64) -> u32 {
+        [self.groups, 1 + self.groups % 2, 1][site as usize]
+    }
+
+    /// The [`group_number`] of every group.
+    #[must_use]
+    pub fn group_numbers(&self) -> Vec<u32> {
+        let of = |site| (0..self.groups_at(site)).map(move |n| (site * PER_SITE) as u32 + n);
+        (0..self.sites).flat_map(of).collect()
     }
 }
 
@@ -136,6 +158,12 @@ impl Cluster {
         self.start_node(id)
     }
 
+    /// Starts a host that runs one of the [`sites::programs`]. Like a node, it starts again after a crash.
+    pub fn start_program(&mut self, id: HostId) {
+        disk::create(id, &self.seed, self.shape.sync_ticks);
+        self.starts.insert(id, world::tick());
+    }
+
     /// A node that was never switched on, if there is one left.
     #[must_use]
     pub fn spare(&self) -> Option<HostId> {
@@ -162,6 +190,11 @@ impl Cluster {
         let dir = self.dir.path().join(format!("n{id}"));
         std::fs::create_dir_all(&dir)?;
         let mut host = Host::start(id, life, &self.seed);
+        if sites::programs::ALL.contains(&id) {
+            self.hosts.insert(id, host);
+            host::spawn(id, sites::programs::run(id, dir));
+            return Ok(());
+        }
         host.rate_ppm = self.rates.get(&id).copied().unwrap_or(0);
         // Some nodes run the first release until they are started again, so that some clusters have two
         // builds. Principals need a level that the first release does not have.
@@ -172,8 +205,8 @@ impl Cluster {
         self.hosts.insert(id, host);
         let setup = Setup {
             id,
-            first_members: self.shape.ids().collect(),
-            groups: self.shape.groups,
+            first_members: self.shape.ids().filter(|n| site_of(*n) == site_of(id)).collect(),
+            groups: self.shape.groups_at(site_of(id)),
             dir,
             timing: self.shape.timing,
             tail_cache_bytes: self.shape.tail_cache_bytes,

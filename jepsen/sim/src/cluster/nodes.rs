@@ -10,7 +10,10 @@ use openraft::async_runtime::WatchReceiver as _;
 use quorate_raft_node::raft::group::Group;
 use quorate_state_machine::types::GroupId;
 
-use crate::{node::Node, world::HostId};
+use crate::{
+    node::Node,
+    world::{HostId, PER_SITE, site_of},
+};
 
 thread_local! {
     pub(super) static NODES: RefCell<BTreeMap<HostId, Rc<Node>>> =
@@ -34,14 +37,33 @@ pub fn in_service() -> Vec<HostId> {
     IN_SERVICE.with_borrow(|all| all.iter().copied().collect())
 }
 
+/// Those of them that are at this site.
+#[must_use]
+pub fn at_site(site: u64) -> Vec<HostId> {
+    in_service().into_iter().filter(|id| site_of(*id) == site).collect()
+}
+
+/// Whether this run has more than one cluster.
+#[must_use]
+pub fn several_sites() -> bool {
+    IN_SERVICE.with_borrow(|all| all.last().is_some_and(|id| site_of(*id) > 0))
+}
+
+/// The number by which the simulation knows a group of this node. It is unique among all sites.
+#[must_use]
+pub fn group_number(id: HostId, group: GroupId) -> u32 {
+    (site_of(id) * PER_SITE) as u32 + group.0
+}
+
 /// Stops a node permanently at the end of this tick.
 pub fn retire(id: HostId) {
     RETIRING.with_borrow_mut(|retiring| retiring.insert(id));
 }
 
-/// A group on a node, if it runs there.
+/// The group with this [`group_number`] on a node, if it runs there.
 #[must_use]
 pub fn group(id: HostId, group: u32) -> Option<Group> {
+    let group = group.checked_sub(group_number(id, GroupId(0)))?;
     let replica = node(id)?.logs.context.replicas.get(GroupId(group)).ok()?;
     Some(replica.group().clone())
 }

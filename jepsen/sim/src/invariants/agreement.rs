@@ -25,7 +25,7 @@ impl Agreement {
         for id in cluster::in_service() {
             let Some(node) = cluster::node(id) else { continue };
             for group in &node.groups() {
-                let number = group.id.0;
+                let number = cluster::group_number(id, group.id);
                 let applied = group.watch_applied().borrow().index.0;
                 if self.last.insert((id, number), applied) == Some(applied) {
                     continue;

@@ -31,10 +31,11 @@ impl Leaders {
             let Some(node) = cluster::node(id) else { continue };
             let groups = node.groups();
             // A group that is restarted starts afresh, like a process.
-            let runs = |number| groups.iter().any(|group| group.id.0 == number);
+            let runs =
+                |number| groups.iter().any(|group| cluster::group_number(id, group.id) == number);
             self.terms.retain(|(of, _, number), _| *of != id || runs(*number));
             for group in &groups {
-                let number = group.id.0;
+                let number = cluster::group_number(id, group.id);
                 let metrics = group.raft().metrics();
                 let (state, term) = {
                     let metrics = metrics.borrow_watched();

@@ -2,6 +2,7 @@
 //! loses its claim before its lease is over.
 
 use quorate_proto::v1::RecordBatch;
+use quorate_raft_node::raft::group::Group;
 
 use super::Violation;
 use crate::{
@@ -39,27 +40,27 @@ pub fn look(groups: u32, found: &mut Vec<Violation>) {
                 found.push(Violation::new(LOST, what));
             }
         }
-        once(group, found);
+        let replica = cluster::in_service().into_iter().find_map(|id| cluster::group(id, group));
+        if let Some((value, place)) = replica.and_then(|of| misplaced(&of, &pipes::output(group))) {
+            let what = format!("group {group}: record {value} is at place {place}");
+            found.push(Violation::new(NOT_ONCE, what));
+        }
     }
 }
 
-fn once(group: u32, found: &mut Vec<Violation>) {
-    let replica = cluster::in_service().into_iter().find_map(|id| cluster::group(id, group));
+/// The first result that is not at the offset of its input, and its offset.
+#[must_use]
+pub fn misplaced(replica: &Group, output: &str) -> Option<(String, u64)> {
     // A replica that can't be read is a violation of its own.
-    let Some(Ok(view)) = replica.map(|replica| replica.view()) else { return };
-    let name = quorate_state_machine::types::LogName::new(&pipes::output(group));
-    let Ok(Some(log)) = view.log(&name.expect("a plain name")) else { return };
+    let view = replica.view().ok()?;
+    let name = quorate_state_machine::types::LogName::new(output);
+    let log = view.log(&name.expect("a plain name")).ok()??;
     let batches = view.batches(log.incarnation, log.start_offset, log.next_offset, usize::MAX);
     let batches = batches.unwrap_or_default();
     let decoded = batches.iter().flat_map(|batch| {
         let decoded: RecordBatch = prost::Message::decode(batch.bytes.clone()).unwrap_or_default();
         decoded.records
     });
-    for (expected, record) in (0_u64..).zip(decoded) {
-        if record.value != expected.to_string().as_bytes() {
-            let value = String::from_utf8_lossy(&record.value).into_owned();
-            let what = format!("group {group}: record {value} is at place {expected}");
-            return found.push(Violation::new(NOT_ONCE, what));
-        }
-    }
+    let values = decoded.map(|record| String::from_utf8_lossy(&record.value).into_owned());
+    values.zip(0_u64..).find(|(value, place)| *value != place.to_string())
 }

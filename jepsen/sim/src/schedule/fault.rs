@@ -76,6 +76,14 @@ pub enum Fault {
     LoseDisk { who: Who },
     /// The same, while another node is to be removed.
     RemoveAfterLoss { who: Who, lost: Who },
+    /// Nothing gets from one site to the others, or back.
+    CutSite { site: u64, ticks: u64 },
+    /// The operator begins a planned switch between the first two sites.
+    Switch,
+    /// The operator promotes the second site by force, and later lets the first one rejoin.
+    Promote,
+    /// The outbox stops while it waits for answers, and two days pass until it starts again.
+    Offline,
 }
 
 impl fmt::Display for Fault {
@@ -120,6 +128,10 @@ impl fmt::Display for Fault {
             Self::RemoveAfterLoss { who, lost } => {
                 write!(f, "{lost} loses its disk, and {who} is to be removed")
             }
+            Self::CutSite { site, ticks } => write!(f, "cut off site {site} for {ticks}"),
+            Self::Switch => write!(f, "switch the writing site"),
+            Self::Promote => write!(f, "promote site 1"),
+            Self::Offline => write!(f, "the outbox is offline for two days"),
         }
     }
 }
@@ -153,6 +165,10 @@ impl Fault {
             Self::RemoveNode { .. } => "remove-node",
             Self::LoseDisk { .. } => "lose-disk",
             Self::RemoveAfterLoss { .. } => "remove-after-loss",
+            Self::CutSite { .. } => "cut-site",
+            Self::Switch => "switch",
+            Self::Promote => "promote",
+            Self::Offline => "offline",
         }
     }
 }

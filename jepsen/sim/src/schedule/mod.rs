@@ -2,6 +2,7 @@
 //! run can be tried again with fewer.
 
 mod fault;
+mod sites;
 mod theme;
 
 use std::fmt;
@@ -9,7 +10,10 @@ use std::fmt;
 use quorate_jepsen_core::seed::Seed;
 use quorate_raft_node::crash;
 
-use crate::{cluster::Shape, world::HostId};
+use crate::{
+    cluster::Shape,
+    world::{HostId, PER_SITE},
+};
 pub use fault::{Fault, Who};
 use theme::KINDS;
 pub use theme::Theme;
@@ -45,6 +49,9 @@ pub fn draw(seed: &Seed, shape: &Shape, theme: Option<Theme>, from: u64, to: u64
     let mut seed = seed.fork("schedule");
     let drawn = Theme::draw(&mut seed);
     let kinds = theme.unwrap_or(drawn).draw_kinds(&mut seed);
+    if let Some(theme) = theme.filter(|theme| theme.has_sites()) {
+        return sites::draw(&mut seed, shape, theme, &kinds, from..to);
+    }
     let mut planned = Vec::new();
     let mut at = from;
     loop {
@@ -78,9 +85,10 @@ pub fn draw(seed: &Seed, shape: &Shape, theme: Option<Theme>, from: u64, to: u64
 const YEAR_MS: i64 = 365 * 24 * 3_600_000;
 
 fn draw_who(seed: &mut Seed, shape: &Shape) -> Who {
-    let group = seed.below(u64::from(shape.groups)) as u32;
+    let site = if shape.sites > 1 { seed.below(shape.sites) } else { 0 };
+    let group = (site * PER_SITE + seed.below(u64::from(shape.groups_at(site)))) as u32;
     match seed.below(4) {
-        0 => Who::Node(1 + seed.below(shape.nodes)),
+        0 => Who::Node(site * PER_SITE + 1 + seed.below(shape.nodes)),
         1 | 2 => Who::Leader(group),
         _ => Who::Follower(group, seed.next_u64() % 1000),
     }

@@ -52,6 +52,16 @@ pub enum Theme {
     Flips,
     /// Changes of members, with crashes, partitions and changes of leader meanwhile.
     Members,
+    /// Three chained sites, with one of the next four themes.
+    Sites,
+    /// Faults within and between sites, and of runners. The next three have these, too.
+    Mirror,
+    /// Planned switches, some of them interrupted.
+    Switch,
+    /// A forced promotion and the rejoin, and sometimes a switch back.
+    Promotion,
+    /// An outbox that is offline for two days.
+    Offline,
 }
 
 impl Theme {
@@ -66,11 +76,31 @@ impl Theme {
         ("snapshot", Self::Snapshot),
         ("flips", Self::Flips),
         ("members", Self::Members),
+        ("sites", Self::Sites),
+        ("mirror", Self::Mirror),
+        ("switch", Self::Switch),
+        ("promotion", Self::Promotion),
+        ("offline", Self::Offline),
     ];
+
+    /// Whether its runs have three sites. Such a theme is never drawn for a run without a theme.
+    #[must_use]
+    pub fn has_sites(self) -> bool {
+        self >= Self::Sites
+    }
+
+    /// The theme that [`Self::Sites`] stands for with this seed; any other theme itself.
+    #[must_use]
+    pub fn resolve(self, seed: &Seed) -> Self {
+        use Theme::{Mirror, Offline, Promotion, Switch};
+        let all = [Mirror, Switch, Switch, Promotion, Promotion, Offline];
+        if self == Self::Sites { *seed.fork("sites").pick(&all) } else { self }
+    }
 
     pub(super) fn draw(seed: &mut Seed) -> Self {
         // Half of the runs are mixed.
-        if seed.one_in(2) { Self::Mixed } else { seed.pick(Self::ALL).1 }
+        let one_site: Vec<_> = Self::ALL.iter().filter(|(_, theme)| !theme.has_sites()).collect();
+        if seed.one_in(2) { Self::Mixed } else { seed.pick(&one_site).1 }
     }
 
     /// The names of all faults that runs of this theme can have.
@@ -107,6 +137,9 @@ impl Theme {
             Self::Flips => vec![15, 18, 0],
             Self::Members => {
                 vec![19, 19, 20, 20, 20, 21, 21, 22, 22, 0, 2, 3, 4, 5, 6, 9, 14, 18]
+            }
+            Self::Sites | Self::Mirror | Self::Switch | Self::Promotion | Self::Offline => {
+                vec![0, 1, 3, 4, 5, 7, 8, 9, 10, 12, 13, 18]
             }
         }
     }

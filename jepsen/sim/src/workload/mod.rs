@@ -16,8 +16,9 @@ mod writers;
 use std::{cell::Cell, time::Duration};
 
 use quorate_jepsen_core::{
+    history::Event,
     ids::{Incarnation, Offset, Process},
-    op::{Answer, Append},
+    op::{Answer, Append, Identity},
     payload,
     seed::Seed,
 };
@@ -29,7 +30,8 @@ use crate::{
     host,
     record::{self, Token},
     rpc::{self, Failure},
-    world::{CLIENTS, HostId},
+    sites,
+    world::{self, CLIENTS, HostId},
 };
 
 /// How many clients of each kind.
@@ -37,6 +39,8 @@ use crate::{
 pub struct Mix {
     /// Per group.
     pub producers: u64,
+    /// Per group: producers that repeat their batches much later.
+    pub repeating: u64,
     /// Per group.
     pub plain: u64,
     /// Per group.
@@ -113,6 +117,8 @@ pub struct Client {
     seed: Seed,
     /// The node to call next: the last one that answered, or that was named as the leader.
     at: HostId,
+    /// The incarnation that answered its last append.
+    answered_by: Option<u64>,
     process: Process,
     /// On whose behalf it appends.
     principal: &'static str,
@@ -125,6 +131,7 @@ pub fn start(shape: &Shape, mix: &Mix, seed: &Seed) {
     let client = |kind: &str, number: u64| Client {
         seed: seed.fork(&format!("{kind}-{number}")),
         at: 1 + number % shape.nodes,
+        answered_by: None,
         process: record::process(),
         principal: principals::EVERYBODY,
         pause_ms: mix.pause_ms,
@@ -134,6 +141,9 @@ pub fn start(shape: &Shape, mix: &Mix, seed: &Seed) {
         let number = |n: u64| u64::from(group) * 100 + n;
         for n in 0..mix.producers {
             run(client("producer", number(n)).produce(shared.clone()));
+        }
+        for n in 0..mix.repeating {
+            run(client("repeating", number(n)).repeat_later(shared.clone()));
         }
         for n in 0..mix.plain {
             run(client("plain", number(n)).write_plainly(shared.clone()));
@@ -211,7 +221,7 @@ impl Client {
     pub fn alone(at: HostId) -> Self {
         let process = record::process();
         let (seed, principal) = (Seed::new(u64::from(process.0)), principals::EVERYBODY);
-        Self { seed, at, process, principal, pause_ms: 0 }
+        Self { seed, at, answered_by: None, process, principal, pause_ms: 0 }
     }
 
     async fn pause(&mut self) {
@@ -222,11 +232,20 @@ impl Client {
     /// Chooses the next node after a failure: the leader that was named, or any node.
     fn move_on(&mut self, failure: &Failure) {
         let hint = failure.detail.as_ref().and_then(|d| d.leader.as_ref()).map(|l| l.node_id);
-        let all = cluster::in_service();
+        if cluster::several_sites() && (failure.kind == "READ_ONLY" || self.seed.one_in(6)) {
+            return self.change_site();
+        }
+        let all = cluster::at_site(world::site_of(self.at));
         self.at = match hint {
             Some(node) if all.contains(&node) && !self.seed.one_in(5) => node,
             _ => *self.seed.pick(&all),
         };
+    }
+
+    /// Goes to any node of the first two sites, or sometimes of the last one, which never writes.
+    fn change_site(&mut self) {
+        let site = *self.seed.pick(&[0, 0, 0, 1, 1, 1, 2]);
+        self.at = *self.seed.pick(&cluster::at_site(site));
     }
 
     fn new_append(&mut self, log: &str) -> Append {
@@ -250,14 +269,24 @@ impl Client {
         incarnation: Option<Incarnation>,
     ) -> Result<(Answer, Option<u64>), Failure> {
         let part = part(append, producer, incarnation);
+        let asked = world::moment();
         let answer = rpc::append(self.at, self.principal, part, ATTEMPT).await;
         match answer {
             Ok(answer) => {
                 let part = answer.part.unwrap_or_default();
+                if cluster::several_sites() {
+                    self.answered_by = Some(part.incarnation);
+                    sites::verdict::acknowledged(self.at, asked, append, &part);
+                    // Otherwise nobody would notice a second writing site.
+                    if self.seed.one_in(15) {
+                        self.change_site();
+                    }
+                }
                 if !part.deduplicated {
                     record::give(Token {
                         log: append.log.clone(),
                         bytes: answer.position,
+                        incarnation: part.incarnation,
                         next_offset: Offset(part.next_offset),
                     });
                 }
@@ -285,6 +314,10 @@ impl Client {
         // A process of the history ends with an operation whose outcome is unknown.
         if matches!(answer, Answer::Unknown { .. }) {
             self.process = record::process();
+        }
+        if let (Answer::Appended { .. }, Some(incarnation)) = (&answer, self.answered_by) {
+            let answered = Some(Incarnation(incarnation));
+            record::event(Event::Identity(Identity { op, asked: None, answered }));
         }
         record::answer(op, answer);
     }

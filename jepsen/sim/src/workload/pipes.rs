@@ -9,6 +9,7 @@ use quorate_raft_node::runtime;
 
 use super::{ATTEMPT, Client, stopped};
 use crate::{
+    cluster,
     rpc::{self, Failure},
     world,
 };
@@ -109,7 +110,9 @@ impl Client {
         let level = wire::Level::Eventual.into();
         let at_least = vec![position];
         let consistency = wire::Consistency { level, at_least, ..Default::default() };
-        while !stopped() && !self.seed.one_in(8) {
+        // A worker must be busy when the writing site changes.
+        let rarely = if cluster::several_sites() { 10 } else { 1 };
+        while !stopped() && !self.seed.one_in(8 * rarely) {
             let from = wire::ReadFrom { from: Some(wire::read_from::From::Offset(next)) };
             let read = wire::ReadRequest {
                 log: input.to_owned(),
@@ -118,12 +121,12 @@ impl Client {
                 consistency: Some(consistency.clone()),
                 ..wire::ReadRequest::default()
             };
-            let node = *self.seed.pick(&crate::cluster::in_service());
+            let node = *self.seed.pick(&cluster::at_site(world::site_of(self.at)));
             let records = match rpc::read(node, read, ATTEMPT).await {
                 Ok(shown) => shown.batches.iter().map(|batch| batch.records.len() as u64).sum(),
                 Err(_) => 0,
             };
-            if self.seed.one_in(12) {
+            if self.seed.one_in(12 * rarely) {
                 let ms = LEASE_MS / 2 + self.seed.below(2 * LEASE_MS);
                 runtime::sleep(Duration::from_millis(ms)).await;
             }

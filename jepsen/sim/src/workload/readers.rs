@@ -43,14 +43,23 @@ impl Client {
         ]);
         let with_token = self.seed.one_in(3);
         let token = record::token(self.seed.next_u64()).filter(|t| with_token && t.log == log);
+        // Positions stay within their cluster.
+        let (position, bookmark) = match cluster::several_sites() {
+            true => (None, token.as_ref()),
+            false => (token.as_ref(), None),
+        };
         let request = wire::ReadRequest {
             log: log.to_owned(),
             from: Some(wire::ReadFrom { from: Some(wire::read_from::From::Last(10)) }),
             consistency: Some(wire::Consistency {
                 level: level.into(),
                 max_staleness_ms: bound_ms,
-                at_least: token.iter().map(|t| t.bytes.clone()).collect(),
+                at_least: position.iter().map(|t| t.bytes.clone()).collect(),
                 on_unmet: on_unmet.into(),
+                bookmark: bookmark.map(|t| wire::Bookmark {
+                    incarnation: t.incarnation,
+                    next_offset: t.next_offset.0,
+                }),
             }),
             ..wire::ReadRequest::default()
         };
@@ -84,7 +93,7 @@ impl Client {
                 let answer =
                     Answer::Read { batches: shown.batches, next_offset, stamp: Some(stamp) };
                 record::answer(op, answer);
-                if recreated::is(&log) {
+                if recreated::is(&log) || cluster::several_sites() {
                     recreated::note_incarnation(&log, op, None, Some(header.incarnation));
                 }
                 record::event(Event::Claim(Claim {
@@ -97,7 +106,8 @@ impl Client {
                     at_least: token.filter(|_| !header.position_unmet).map(|t| t.next_offset),
                     served: Some(shown.served),
                 }));
-                record::give(Token { log, bytes: header.position, next_offset });
+                let incarnation = header.incarnation;
+                record::give(Token { log, bytes: header.position, incarnation, next_offset });
             }
             Err(failure) => {
                 if failure.kind == "TOO_STALE" && bound.is_some() {

@@ -1,17 +1,22 @@
 //! Writers: plain ones, producers, and those with a writer epoch.
 
+use std::time::Duration;
+
 use quorate_jepsen_core::{
     ids::{Epoch, Offset, hex},
     op::{Answer, Call},
 };
 use quorate_proto::v1 as wire;
+use quorate_raft_node::runtime;
 use quorate_state_machine::planted;
 
 use super::{ATTEMPT, Client, stopped};
 use crate::{
-    record,
+    cluster, record,
     rpc::{self, Failure},
 };
+
+const FORGOTTEN: [&str; 2] = ["SEQUENCE_GAP", "PRODUCER_UNKNOWN"];
 
 impl Client {
     pub(super) async fn write_plainly(mut self, log: String) {
@@ -57,7 +62,8 @@ impl Client {
                     Err(failure) => {
                         // A refusal says nothing about an earlier attempt whose answer was lost.
                         lost |= failure.effect == wire::Effect::Unknown;
-                        let again = failure.detail.as_ref().is_none_or(|d| d.retryable);
+                        let again = failure.detail.as_ref().is_none_or(|d| d.retryable)
+                            || failure.kind == "READ_ONLY";
                         if failure.effect == wire::Effect::Applied {
                             break Err(failure);
                         }
@@ -74,9 +80,35 @@ impl Client {
             match result {
                 Ok(_) => sequence += 1,
                 Err(failure) if failure.effect == wire::Effect::Applied => sequence += 1,
+                // A forced promotion has lost this producer's last batches.
+                Err(failure)
+                    if cluster::several_sites() && FORGOTTEN.contains(&failure.kind.as_str()) =>
+                {
+                    (id, sequence) = (self.new_id(), 0);
+                }
                 Err(failure) if failure.effect == wire::Effect::None => {}
                 // It is unknown whether the sequence was used, so a new producer goes on.
                 Err(_) => (id, sequence) = (self.new_id(), 0),
+            }
+            self.pause().await;
+        }
+    }
+
+    /// Sends the first batch of a new producer, and much later sends it again to any site, as if the answer had been
+    /// lost. A site that doesn't know the producer would store it twice.
+    pub(super) async fn repeat_later(mut self, log: String) {
+        while !stopped() {
+            let (id, mut append) = (self.new_id(), self.new_append(&log));
+            append.producer = Some(hex(&id));
+            let op = record::invoke(self.process, Call::Append(append.clone()));
+            let result = self.append_once(&append, Some((id, 0))).await;
+            self.note(op, &result);
+            if result.is_ok() {
+                runtime::sleep(Duration::from_millis(self.seed.below(1500))).await;
+                self.change_site();
+                while !stopped() && self.append_once(&append, Some((id, 0))).await.is_err() {
+                    self.pause().await;
+                }
             }
             self.pause().await;
         }

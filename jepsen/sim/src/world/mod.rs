@@ -21,11 +21,20 @@ use conn::Conn;
 pub use conn::{ConnId, close, lost_host, on_break, open, send};
 pub use delivery::deliver;
 
-/// A host: 0 has the clients, the others are nodes.
+/// A host: 0 has the clients, the others are nodes, or programs that work between sites.
 pub type HostId = u64;
 
 /// The host of the clients.
 pub const CLIENTS: HostId = 0;
+
+/// Each site has this many numbers for its hosts, and for its groups. Most runs have only site 0.
+pub const PER_SITE: u64 = 100;
+
+/// The site of a host.
+#[must_use]
+pub fn site_of(host: HostId) -> u64 {
+    host / PER_SITE
+}
 
 /// A message: what runs at the other end.
 pub type Deliver = Box<dyn FnOnce()>;
@@ -43,9 +52,12 @@ pub struct Link {
     pub delay: (u64, u64),
 }
 
-impl Default for Link {
-    fn default() -> Self {
-        Self { cut: false, loss_per_mille: 0, twice_per_mille: 0, delay: (1, 2) }
+impl Link {
+    /// The clients are close to every site, so that they notice when one is behind.
+    fn healthy(from: HostId, to: HostId) -> Self {
+        let far = site_of(from) != site_of(to) && from != CLIENTS && to != CLIENTS;
+        let delay = if far { (10, 30) } else { (1, 2) };
+        Self { cut: false, loss_per_mille: 0, twice_per_mille: 0, delay }
     }
 }
 
@@ -174,7 +186,7 @@ pub fn presence(host: HostId) -> Presence {
 
 /// Changes a link.
 pub fn set_link(from: HostId, to: HostId, change: impl FnOnce(&mut Link)) {
-    with(|w| change(w.links.entry((from, to)).or_default()));
+    with(|w| change(w.links.entry((from, to)).or_insert(Link::healthy(from, to))));
 }
 
 /// Removes all faults of links.
@@ -184,7 +196,7 @@ pub fn heal_links() {
 
 impl World {
     fn link(&self, from: HostId, to: HostId) -> Link {
-        self.links.get(&(from, to)).cloned().unwrap_or_default()
+        self.links.get(&(from, to)).cloned().unwrap_or(Link::healthy(from, to))
     }
 
     /// When a message sent now arrives; `None` if it is lost.

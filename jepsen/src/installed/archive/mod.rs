@@ -33,13 +33,13 @@ use crate::{
 
 /// A planted fault, and the program that has it.
 #[derive(Clone, Copy, Debug)]
-enum Planted {
+pub(super) enum Planted {
     Cli(&'static str),
     Node(&'static str),
 }
 
 impl Planted {
-    fn in_node(self) -> Option<&'static str> {
+    pub(super) fn in_node(self) -> Option<&'static str> {
         match self {
             Self::Cli(_) => None,
             Self::Node(fault) => Some(fault),
@@ -164,13 +164,13 @@ impl Archive {
     }
 }
 
-fn planted_program() -> Result<PathBuf> {
+pub(super) fn planted_program() -> Result<PathBuf> {
     let build = "cargo build --release -p quorate-cluster --features planted --bin quorate-planted";
     Ok(program::sibling("quorate-planted", build)?)
 }
 
 /// The same command for the program with planted faults.
-fn planted_cli(command: &Command, fault: &str) -> Result<Command> {
+pub(super) fn planted_cli(command: &Command, fault: &str) -> Result<Command> {
     let mut planted = program::command(planted_program()?);
     planted.envs(command.get_envs().filter_map(|(name, value)| Some((name, value?))));
     planted.args(command.get_args()).env(mutants::VARIABLE, fault);

@@ -27,6 +27,10 @@ use crate::{
 /// The longest time until retention trims a log that exceeds its limits.
 const RETENTION_ACTS: Duration = Duration::from_millis(2500);
 
+/// `--exact` goes by timestamps. A leader that is descheduled between reading its two clocks stamps an entry that
+/// much too early.
+const CLOCK_LAG_MS: u64 = 50;
+
 #[derive(Clone, Copy, Debug)]
 enum Fault {
     KillLeader,
@@ -254,7 +258,8 @@ impl Stage {
         let plan = Plan::of(restore).await?;
         let took = began.elapsed();
         let restored = plan.read_back(&target.client()?, prefix).await?;
-        let promise = Promise::of_archive(plan.round()?.complete_until_ms, at_ms, extent);
+        let until_ms = at_ms + if extent == Extent::Exact { CLOCK_LAG_MS } else { 0 };
+        let promise = Promise::of_archive(plan.round()?.complete_until_ms, until_ms, extent);
         check::logs(&self.load.ledger(), &restored, |_| promise)?;
         plan.check_against(&restored)?;
         Ok(took)

@@ -71,7 +71,7 @@ impl Stage {
     ) -> Result<Self> {
         let (recorder, seed) = (Recorder::new(dir, "archive", seed)?, Seed::new(seed));
         let store = Store::new(dir, options.weed.as_deref(), seed.fork("proxy")).await?;
-        let layout = Layout { groups: GROUPS, settings: store.settings(), is_harsh: false };
+        let layout = Layout { groups: GROUPS, settings: store.settings(), ..Layout::default() };
         let mutant = planted.and_then(Planted::in_node);
         let site = install(&dir.join("original"), layout, &recorder, mutant).await?;
         let load = Load::prepare(site.client()?, seed.fork("clients")).await?;
@@ -100,7 +100,7 @@ impl Stage {
 
     /// Installs a cluster to restore into.
     pub(super) async fn install_target(&self) -> Result<Site> {
-        let layout = Layout { groups: TARGET_GROUPS, settings: Vec::new(), is_harsh: false };
+        let layout = Layout { groups: TARGET_GROUPS, ..Layout::default() };
         install(&self.dir.join("target"), layout, &self.recorder, None).await
     }
 

@@ -289,7 +289,13 @@ impl Access {
     /// This second's quota is used up.
     pub(super) fn charge(&self, context: &Context, command: &Command) -> Result<(), ApiError> {
         let Command::As { principal, command } = command else { return Ok(()) };
-        if !matches!(**command, Command::Append(_) | Command::Step { .. } | Command::CopyLogs(_)) {
+        if !matches!(
+            **command,
+            Command::Append(_)
+                | Command::Step { .. }
+                | Command::CopyLogs(_)
+                | Command::MirrorLogs(_)
+        ) {
             return Ok(());
         }
         let table = self.table(context)?;
@@ -304,8 +310,19 @@ impl Access {
         caller: &Caller,
         log: &str,
     ) -> Result<bool, ApiError> {
+        self.may(context, caller, Action::Read, Some(log))
+    }
+
+    /// The same for any action.
+    pub(super) fn may(
+        &self,
+        context: &Context,
+        caller: &Caller,
+        action: Action,
+        log: Option<&str>,
+    ) -> Result<bool, ApiError> {
         let Some(name) = &caller.principal else { return Ok(true) };
         let table = self.table(context)?;
-        Ok(table.principals.get(name).is_some_and(|p| p.may(Action::Read, Some(log))))
+        Ok(table.principals.get(name).is_some_and(|p| p.may(action, log)))
     }
 }

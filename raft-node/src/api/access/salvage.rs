@@ -1,4 +1,4 @@
-//! Who may read a salvaged node.
+//! Access control on a node that is being salvaged.
 //!
 //! Its table of principals may lack revocations, and the administrators' credentials may have been lost with the other
 //! nodes. So the table is ignored, and the operator gets a token that is valid until this process exits.

@@ -225,25 +225,21 @@ impl Admin {
         });
         let remove = request.remove.iter().map(|name| Ok((PrincipalName::new(name)?, None)));
         let changes: Vec<_> = set.chain(remove).collect::<Result<_, ApiError>>()?;
-        if changes
-            .iter()
-            .any(|(_, new)| new.as_ref().is_some_and(|new| new.quotas.stored_bytes.is_some()))
-        {
+        let new = || changes.iter().filter_map(|(_, new)| new.as_ref());
+        let limits_storage = new().any(|new| new.quotas.stored_bytes.is_some());
+        let used = [
+            (limits_storage, FormatLevel::CURSORS, "a limit on stored bytes"),
+            (new().any(Principal::replicates), FormatLevel::MIRRORS, "the action replicate"),
+        ];
+        for (_, level, what) in used.into_iter().filter(|(used, ..)| *used) {
             // All groups get the table, and none may find something in it that it does not know.
+            levels::needs(context, GroupId(0), level, what).await?;
             for group in context.replicas.all_groups()? {
-                if group.state().level() < FormatLevel::CURSORS {
-                    levels::needs(
-                        context,
-                        GroupId(0),
-                        FormatLevel::CURSORS,
-                        "a limit on stored bytes",
-                    )
-                    .await?;
+                if group.state().level() < level {
                     return Err(ApiError::unsupported(format!(
-                        "group {} has format level {}, and a limit on stored bytes needs level {}",
+                        "group {} has format level {}, and {what} needs level {level}",
                         group.id,
                         group.state().level(),
-                        FormatLevel::CURSORS
                     )));
                 }
             }

@@ -1,23 +1,27 @@
 //! A cut: the difference between what a caller has and one view of a group.
 //!
-//! Each cut compares all logs of the group, unless nothing was applied since the last one. That needs no record of
-//! changes, so it is right after any restart, snapshot or change of replica.
+//! The first cut compares all logs of the group, so it is right after any restart or change of replica. Later ones
+//! compare the logs that apply has touched, or all again if that is not known.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use prost::Message;
 use quorate_proto::copy::v1::{CursorState, CutEnd, ExportResponse, KnownLog, LogChange, LogState};
 use quorate_state_machine::{
-    access::Logs,
+    access::{AUDIT_LOG, Logs},
+    change::Touched,
     digest,
     limits::{MAX_LOGS_PER_GROUP, MAX_PAGE},
     outcome::LogDescription,
     store::ReadView,
-    types::{GroupId, Incarnation, LogName, LogPoint, Offset},
+    types::{GroupId, Incarnation, LogIndex, LogName, Offset},
 };
 
 use super::cursors;
-use crate::api::{errors::ApiError, logs, read};
+use crate::{
+    api::{errors::ApiError, logs, read},
+    raft::touched::Journal,
+};
 
 /// A response takes no more once it has this many bytes.
 const RESPONSE_BYTES: usize = 1024 * 1024;
@@ -30,12 +34,16 @@ pub(super) struct Known {
     group: GroupId,
     patterns: Vec<Logs>,
     logs: BTreeMap<LogName, KnownState>,
+    /// The caller is a link's runner.
+    for_link: bool,
+    journal: Journal,
     /// The view of the last cut.
-    applied: Option<LogPoint>,
+    applied: Option<LogIndex>,
 }
 
 struct KnownState {
     incarnation: Incarnation,
+    start: Offset,
     next: Offset,
     fingerprint: u64,
     /// The fingerprints of its cursors; `None` if this export has not sent them.
@@ -48,12 +56,18 @@ fn fingerprint(bytes: &[u8]) -> u64 {
 }
 
 impl Known {
-    pub(super) fn new(group: GroupId, patterns: Vec<Logs>) -> Self {
-        Self { group, patterns, logs: BTreeMap::new(), applied: None }
+    pub(super) fn new(
+        group: GroupId,
+        patterns: Vec<Logs>,
+        for_link: bool,
+        journal: Journal,
+    ) -> Self {
+        Self { group, patterns, for_link, journal, logs: BTreeMap::new(), applied: None }
     }
 
     fn matches(&self, name: &LogName) -> bool {
         self.patterns.iter().any(|pattern| pattern.contain(name.as_str()))
+            && !(self.for_link && name.as_str() == AUDIT_LOG)
     }
 
     pub(super) fn add(&mut self, logs: Vec<KnownLog>) -> Result<(), ApiError> {
@@ -67,21 +81,62 @@ impl Known {
                 return Err(error.limited_by("MAX_LOGS_PER_GROUP", MAX_LOGS_PER_GROUP));
             }
             let (incarnation, next) = (Incarnation(log.incarnation), Offset(log.next_offset));
-            let state =
-                KnownState { incarnation, next, fingerprint: log.fingerprint, cursors: None };
+            let state = KnownState {
+                incarnation,
+                start: Offset(log.start_offset),
+                next,
+                fingerprint: log.fingerprint,
+                cursors: None,
+            };
             self.logs.insert(name, state);
         }
         Ok(())
     }
 
     /// The caller must take all of the cut's responses, or end the export.
-    pub(super) fn cut<'a>(&'a mut self, view: &'a ReadView, with_batches: bool) -> Cut<'a> {
-        let applied = Some(view.applied().unwrap_or_default());
-        let unchanged = std::mem::replace(&mut self.applied, applied) == applied;
-        let unseen = if unchanged { BTreeMap::new() } else { std::mem::take(&mut self.logs) };
-        let (page, queued) = Default::default();
-        let (listed, after, batches, ended) = (unchanged, None, None, false);
-        Cut { known: self, view, with_batches, unseen, page, after, listed, queued, batches, ended }
+    pub(super) fn cut<'a>(
+        &'a mut self,
+        view: &'a ReadView,
+        with_batches: bool,
+        end: CutEnd,
+    ) -> Result<Cut<'a>, ApiError> {
+        let applied = LogIndex(end.log_index);
+        let touched = match self.applied.replace(applied) {
+            last if last == Some(applied) => Some(Vec::new()),
+            last => self.journal.take(last, applied),
+        };
+        let (mut unseen, mut page, listed) = (BTreeMap::new(), VecDeque::new(), touched.is_some());
+        if !listed {
+            unseen = std::mem::take(&mut self.logs);
+        }
+        let mut names = BTreeSet::new();
+        for touched in touched.into_iter().flatten() {
+            names.extend(match touched {
+                Touched::Log(name) => Some(name),
+                Touched::CursorsOf(log) => view.name_of(log)?,
+            });
+        }
+        for name in names {
+            page.extend(view.log(&name)?.filter(|log| self.wants(log)));
+            unseen.extend(self.logs.remove_entry(&name));
+        }
+        let (after, queued, batches, end) = (None, VecDeque::new(), None, Some(end));
+        Ok(Cut {
+            known: self,
+            view,
+            with_batches,
+            unseen,
+            page,
+            after,
+            listed,
+            queued,
+            batches,
+            end,
+        })
+    }
+
+    fn wants(&self, log: &LogDescription) -> bool {
+        log.copying.is_none() && self.matches(&log.name)
     }
 }
 
@@ -99,7 +154,8 @@ pub(super) struct Cut<'a> {
     /// Changes of the current log, and then its batches from this offset on.
     queued: VecDeque<LogChange>,
     batches: Option<(LogDescription, Offset)>,
-    ended: bool,
+    /// `None` once it is sent.
+    end: Option<CutEnd>,
 }
 
 fn change(name: &LogName, incarnation: Incarnation) -> LogChange {
@@ -109,16 +165,13 @@ fn change(name: &LogName, incarnation: Incarnation) -> LogChange {
 impl Cut<'_> {
     /// `None` after the response with the cut's end. Reads from the disk.
     pub(super) fn next_response(&mut self) -> Result<Option<ExportResponse>, ApiError> {
-        if self.ended {
+        if self.end.is_none() {
             return Ok(None);
         }
         let (mut response, mut bytes) = (ExportResponse::default(), 0);
         while bytes < RESPONSE_BYTES {
             let Some(change) = self.next_change()? else {
-                let at = self.view.applied().unwrap_or_default();
-                let epoch_floor = self.view.epoch_floor().0;
-                response.end = Some(CutEnd { term: at.term.0, log_index: at.index.0, epoch_floor });
-                self.ended = true;
+                response.end = self.end.take();
                 break;
             };
             bytes += change.encoded_len();
@@ -136,16 +189,10 @@ impl Cut<'_> {
                 return self.next_batches(log, from).map(Some);
             }
             self.fill_page()?;
-            let next = self.page.front();
-            let is_gone = |name: &LogName, known: &KnownState| {
-                next.is_none_or(|log| {
-                    *name < log.name || *name == log.name && known.incarnation != log.incarnation
-                })
-            };
-            if let Some(first) = self.unseen.first_entry()
-                && is_gone(first.key(), first.get())
+            if let Some((name, known)) = self.unseen.first_key_value()
+                && self.is_gone(name, known)?
+                && let Some((name, known)) = self.unseen.pop_first()
             {
-                let (name, known) = first.remove_entry();
                 return Ok(Some(LogChange { deleted: true, ..change(&name, known.incarnation) }));
             }
             let Some(log) = self.page.pop_front() else { return Ok(None) };
@@ -153,14 +200,27 @@ impl Cut<'_> {
         }
     }
 
+    /// Whether the first of the caller's unseen logs is not in the view.
+    fn is_gone(&self, name: &LogName, known: &KnownState) -> Result<bool, ApiError> {
+        let Some(log) = self.page.front().filter(|log| log.name <= *name) else { return Ok(true) };
+        if log.name < *name || known.incarnation == log.shown() {
+            return Ok(false);
+        }
+        // A forced promotion renames a log. A copy without records from after that moment is still valid.
+        let fork = self.view.fork(name)?.filter(|_| self.known.for_link);
+        Ok(!fork.is_some_and(|fork| {
+            (fork.incarnation, fork.promoted) == (known.incarnation, log.shown())
+                && known.next <= fork.next_offset
+                && known.start <= log.start_offset
+        }))
+    }
+
     fn fill_page(&mut self) -> Result<(), ApiError> {
         while self.page.is_empty() && !self.listed {
             let logs = self.view.list("", self.after.as_ref().map(LogName::as_str), MAX_PAGE)?;
             self.listed = logs.len() < MAX_PAGE;
             self.after = logs.last().map(|log| log.name.clone());
-            let wanted =
-                |log: &LogDescription| log.copying.is_none() && self.known.matches(&log.name);
-            self.page = logs.into_iter().filter(wanted).collect();
+            self.page = logs.into_iter().filter(|log| self.known.wants(log)).collect();
         }
         Ok(())
     }
@@ -181,7 +241,7 @@ impl Cut<'_> {
         let prints = cursors.iter().map(|c| (c.name.clone(), fingerprint(&c.encode_to_vec())));
         let prints: BTreeMap<_, _> = prints.collect();
         let mut info = logs::info(self.known.group, &log);
-        info.producers = 0;
+        (info.producers, info.local_incarnation) = (0, 0);
         let mut state = LogState {
             info: Some(info),
             owner: exported.owner.map(|owner| owner.to_string()).unwrap_or_default(),
@@ -192,14 +252,22 @@ impl Cut<'_> {
         let mut all = state.encode_to_vec();
         all.extend(prints.values().flat_map(|print| print.to_le_bytes()));
         state.fingerprint = fingerprint(&all);
-        let (incarnation, next, fingerprint) =
-            (log.incarnation, log.next_offset, state.fingerprint);
+        let (incarnation, next, fingerprint) = (log.shown(), log.next_offset, state.fingerprint);
         if known.as_ref().is_none_or(|known| (known.fingerprint, known.next) != (fingerprint, next))
         {
-            let first = LogChange { state: Some(state), ..change(&log.name, incarnation) };
+            let continues =
+                known.as_ref().map(|known| known.incarnation.0).filter(|old| *old != incarnation.0);
+            let first =
+                LogChange { state: Some(state), continues, ..change(&log.name, incarnation) };
             self.queue(first, cursors, &prints, known.and_then(|known| known.cursors));
         }
-        let state = KnownState { incarnation, next, fingerprint, cursors: Some(prints) };
+        let state = KnownState {
+            incarnation,
+            start: log.start_offset,
+            next,
+            fingerprint,
+            cursors: Some(prints),
+        };
         self.known.logs.insert(log.name.clone(), state);
         let from = from.max(log.start_offset);
         self.batches = (self.with_batches && from < next).then_some((log, from));
@@ -239,7 +307,7 @@ impl Cut<'_> {
             ApiError::corrupt(format!("log {:?} lacks its records from offset {from} on", log.name))
         })?;
         let batches = batches.into_iter().map(read::whole_batch).collect();
-        let change = LogChange { batches, ..change(&log.name, log.incarnation) };
+        let change = LogChange { batches, ..change(&log.name, log.shown()) };
         self.batches = (next < log.next_offset).then_some((log, next));
         Ok(change)
     }

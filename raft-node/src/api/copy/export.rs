@@ -4,13 +4,17 @@ use std::{sync::Arc, time::Duration};
 
 use futures::{StreamExt, stream::BoxStream};
 use quorate_proto::{
-    copy::v1::{ExportRequest, ExportResponse, Open, Opened, export_request::Step},
-    v1::{Consistency, Effect, Level},
+    copy::v1::{
+        Confirm, CutEnd, ExportRequest, ExportResponse, Open, Opened, export_request::Step,
+    },
+    v1::{Consistency, Effect, ErrorKind, Level},
 };
 use quorate_state_machine::{
     access::Logs,
     level::FormatLevel,
     limits::MAX_PATTERNS,
+    mirror::{LinkKey, Role},
+    planted,
     store::ReadView,
     types::{GroupId, LogIndex},
 };
@@ -23,8 +27,8 @@ use crate::{
     api::{
         access::Credentials,
         context::{Context, Deadline},
-        errors::ApiError,
-        levels, read,
+        errors::{self, ApiError},
+        levels, links, read,
     },
     runtime,
 };
@@ -78,6 +82,29 @@ fn patterns(open: &Open) -> Result<Vec<Logs>, ApiError> {
     parsed.collect::<Result<_, _>>().map_err(|why| ApiError::invalid(why.to_string()))
 }
 
+fn link(open: &Open) -> Result<Option<LinkKey>, ApiError> {
+    match &open.link {
+        Some(link) if link.patterns != open.patterns => {
+            Err(ApiError::invalid("the export of a link has the link's patterns"))
+        }
+        link => link.as_ref().map(|link| links::key(Some(link))).transpose(),
+    }
+}
+
+/// Refuses to export a link's logs from a group that isn't their source any more.
+fn check_source(view: &ReadView, key: &LinkKey, term: u64) -> Result<(), ApiError> {
+    let link = links::find(view, key)?;
+    let (is_source, role) = match link.role {
+        Role::Source => (link.term == term && !link.forced, "the source"),
+        Role::Copy => (link.term - 1 == term, "a copy"),
+    };
+    let (name, now) = (key.name.as_str(), link.term);
+    let why = format!(
+        "link {name:?}: this site is {role} in term {now}, and not to be copied in term {term}"
+    );
+    if is_source { Ok(()) } else { Err(ApiError::of(ErrorKind::Conflict, why)) }
+}
+
 impl Export {
     async fn run(&self, mut requests: Streaming<ExportRequest>) -> Result<(), ApiError> {
         let out_of_order =
@@ -85,9 +112,10 @@ impl Export {
         let first = Deadline::default_for_streams().run(next(&mut requests), Effect::None).await?;
         let Some(Step::Open(open)) = first else { return Err(out_of_order()) };
         self.authorize(&open)?;
-        let group = GroupId(open.group);
-        let mut known = Known::new(group, patterns(&open)?);
-        let opened = Some(self.open(&open).await?);
+        let (group, link) = (links::group(&self.context, open.group)?, link(&open)?);
+        let journal = self.context.replicas.get(group)?.group().recent().journal();
+        let mut known = Known::new(group, patterns(&open)?, link.is_some(), journal);
+        let opened = Some(self.open(&open, link.as_ref()).await?);
         self.send(&open, ExportResponse { opened, ..Default::default() }).await?;
         let mut has_cut = false;
         while let Some(step) = next(&mut requests).await? {
@@ -96,7 +124,9 @@ impl Export {
                 Step::Cut(asked) => {
                     has_cut = true;
                     let view = self.view(group).await?;
-                    let mut cut = known.cut(&view, !asked.without_batches);
+                    let end = self.end(&open, link.as_ref(), &view)?;
+                    let mut cut =
+                        runtime::in_place(|| known.cut(&view, !asked.without_batches, end))?;
                     while let Some(response) = runtime::in_place(|| cut.next_response())? {
                         self.send(&open, response).await?;
                     }
@@ -111,23 +141,51 @@ impl Export {
         self.context.access.authorize(&self.context, &self.credentials, open).map(drop)
     }
 
-    async fn open(&self, open: &Open) -> Result<Opened, ApiError> {
-        let (context, group) = (&*self.context, GroupId(open.group));
-        let groups = context.replicas.group_count();
-        if group.0 >= groups {
-            let why = format!("there is no group {group}: the cluster has {groups}");
-            return Err(ApiError::invalid(why));
+    /// The end of a cut of this view. Its age is taken now, which is after the cut was requested.
+    fn end(
+        &self,
+        open: &Open,
+        link: Option<&LinkKey>,
+        view: &ReadView,
+    ) -> Result<CutEnd, ApiError> {
+        let (group, at) = (GroupId(open.group), view.applied().unwrap_or_default());
+        let mut age = Some(Duration::ZERO);
+        for copy in view.links()?.iter().filter(|link| link.role == Role::Copy) {
+            if open.patterns.iter().any(|pattern| copy.key.overlaps(pattern))
+                && !planted::is("chain_drops_age")
+            {
+                let of_copy = self.context.origins.age((group, copy.generation), at.index);
+                age = age.zip(of_copy).map(|(one, other)| one.max(other));
+            }
         }
+        let mut confirm = None;
+        if let Some(link) = link {
+            check_source(view, link, open.link_term)?;
+            let (clock_ms, led_ms) = (view.moment().clock.0, view.moment().led_ms);
+            confirm = view.unconfirmed_ms(link)?.map(|_| Confirm {
+                log_index: at.index.0,
+                clock_ms,
+                led_ms,
+            });
+        }
+        let (epoch_floor, age_ms) = (view.epoch_floor().0, age.map(errors::age_ms));
+        Ok(CutEnd { term: at.term.0, log_index: at.index.0, epoch_floor, age_ms, confirm })
+    }
+
+    async fn open(&self, open: &Open, link: Option<&LinkKey>) -> Result<Opened, ApiError> {
+        let (context, group) = (&*self.context, GroupId(open.group));
         let salvaged = context.salvaged.get();
         if salvaged.is_none() {
             // Earlier levels don't remember trims on request, which an archive must not undo.
             levels::needs(context, group, FormatLevel::COPIES, "an archive").await?;
         }
+        let view = self.view(group).await?;
+        link.map(|link| check_source(&view, link, open.link_term)).transpose()?;
         Ok(Opened {
             cluster_id: context.cluster.to_vec().into(),
-            groups,
+            groups: context.replicas.group_count(),
             node_id: context.node_id,
-            term_at_index: self.view(group).await?.term_at(LogIndex(open.log_index))?.map(|t| t.0),
+            term_at_index: view.term_at(LogIndex(open.log_index))?.map(|t| t.0),
             salvaged: salvaged.and_then(|groups| groups.get(&group)).cloned(),
         })
     }

@@ -10,18 +10,18 @@ use quorate_proto::{
 };
 use quorate_state_machine::{
     access::PrincipalName,
-    command::{BeginCopy, Command, CopiedBatch, CopyLogs, FinishCopy, LogCopy, Request},
+    command::{BeginCopy, Command, CopiedBatch, CopyLogs, FinishCopy, LogCopy},
     level::FormatLevel,
     limits::{MAX_COPY_BYTES, MAX_MULTI_BYTES},
-    types::{Batch, GroupId, Incarnation, Offset, Sequence, TimestampMs, WriterEpoch},
+    types::{Batch, GroupId, Incarnation, LogName, Offset, Sequence, TimestampMs, WriterEpoch},
 };
 use tokio::sync::oneshot;
 use tonic::{Status, Streaming};
 
-use super::cursors;
+use super::{cursors, mirror};
 use crate::{
     api::{
-        access::Credentials,
+        access::{Authorized, Credentials},
         append::producer_id,
         context::{Context, Deadline, accept},
         cursors::at_most,
@@ -52,9 +52,9 @@ pub(super) fn serve(
     });
     let answers = submitted.map(|submitted| async move {
         let (group, receiver) = submitted?;
-        let answer = accept(group, receiver, CopyLogs::answer);
-        Deadline::default_for_streams().run(answer, Effect::Unknown).await?;
-        Ok(CopyResponse {})
+        let answer = accept(group, receiver, |_| Some(()));
+        let (outcome, ()) = Deadline::default_for_streams().run(answer, Effect::Unknown).await?;
+        Ok(CopyResponse { log_index: outcome.at.index.0 })
     });
     answers.buffered(IN_FLIGHT).boxed()
 }
@@ -65,41 +65,67 @@ async fn submit(
     request: CopyRequest,
 ) -> Result<(GroupId, oneshot::Receiver<Answer>), ApiError> {
     let caller = context.access.authorize(context, credentials, &request)?;
-    let too_large = |bytes: usize, limit: usize| {
-        let why = format!("the request has {bytes} bytes, and at most {limit}: split it");
-        Err(ApiError::invalid(why).limited_by("copy_bytes", limit as u64))
-    };
-    if request.encoded_len() > MAX_COPY_BYTES {
-        return too_large(request.encoded_len(), MAX_COPY_BYTES);
+    check_size(request.encoded_len(), MAX_COPY_BYTES)?;
+    if let Some(wire) = request.mirror {
+        if !request.logs.is_empty() {
+            return Err(ApiError::invalid("a request has `logs` or `mirror`, not both"));
+        }
+        let (group, command) = mirror::command(context, wire)?;
+        return propose(context, group, caller.asks(command), (FormatLevel::MIRRORS, "a mirror"))
+            .await;
     }
-    let first = request.logs.first().ok_or_else(|| ApiError::invalid("the request has no log"))?;
-    let (first, group) = context.locate(&first.name)?;
-    let logs = request.logs.into_iter().map(|log| match log_copy(context, log)? {
-        (of, log) if of == group => Ok(log),
-        (of, log) => Err(ApiError::cross_group((first.as_str(), group), (log.name.as_str(), of))),
-    });
-    let command = caller.asks(CopyLogs { logs: logs.collect::<Result<_, _>>()? });
+    let group = one_group(context, request.logs.iter().map(|log| log.name.as_str()))?;
+    let logs = request.logs.into_iter().map(log_copy).collect::<Result<_, _>>()?;
+    propose(context, group, caller.asks(CopyLogs { logs }), (FormatLevel::COPIES, "a restore"))
+        .await
+}
+
+async fn propose<A>(
+    context: &Context,
+    group: GroupId,
+    command: Authorized<A>,
+    (level, what): (FormatLevel, &str),
+) -> Result<(GroupId, oneshot::Receiver<Answer>), ApiError> {
     // Tiny batches take more space in an entry than on the wire.
-    let bytes = Command::encoded_len(&command.command);
-    if bytes > MAX_MULTI_BYTES {
-        return too_large(bytes, MAX_MULTI_BYTES);
-    }
-    levels::needs(context, group, FormatLevel::COPIES, "a restore").await?;
+    check_size(Command::encoded_len(&command.command), MAX_MULTI_BYTES)?;
+    levels::needs(context, group, level, what).await?;
     Ok((group, context.submit(group, command)?))
 }
 
+fn check_size(bytes: usize, limit: usize) -> Result<(), ApiError> {
+    if bytes <= limit {
+        return Ok(());
+    }
+    let why = format!("the request has {bytes} bytes, and at most {limit}: split it");
+    Err(ApiError::invalid(why).limited_by("copy_bytes", limit as u64))
+}
+
+/// The group of a request's logs.
+pub(super) fn one_group<'a>(
+    context: &Context,
+    mut names: impl Iterator<Item = &'a str>,
+) -> Result<GroupId, ApiError> {
+    let first = names.next().ok_or_else(|| ApiError::invalid("the request has no log"))?;
+    let (_, group) = context.locate(first)?;
+    for name in names {
+        let (_, of) = context.locate(name)?;
+        if of != group {
+            return Err(ApiError::cross_group((first, group), (name, of)));
+        }
+    }
+    Ok(group)
+}
+
 /// Apply refuses incarnations, epochs and claim numbers that are out of range.
-fn log_copy(context: &Context, wire: wire::LogCopy) -> Result<(GroupId, LogCopy), ApiError> {
-    let (name, group) = context.locate(&wire.name)?;
-    let copy = LogCopy {
-        name,
+fn log_copy(wire: wire::LogCopy) -> Result<LogCopy, ApiError> {
+    Ok(LogCopy {
+        name: LogName::new(&wire.name)?,
         incarnation: Incarnation(wire.incarnation),
         begin: wire.begin.map(begin).transpose()?,
         batches: wire.batches.into_iter().map(batch).collect::<Result<_, _>>()?,
         cursors: wire.cursors.into_iter().map(cursors::from_wire).collect::<Result<_, _>>()?,
         finish: wire.finish.map(finish).transpose()?,
-    };
-    Ok((group, copy))
+    })
 }
 
 fn begin(wire: wire::BeginCopy) -> Result<BeginCopy, ApiError> {
@@ -114,7 +140,7 @@ fn begin(wire: wire::BeginCopy) -> Result<BeginCopy, ApiError> {
     })
 }
 
-fn batch(wire: StoredBatch) -> Result<CopiedBatch, ApiError> {
+pub(super) fn batch(wire: StoredBatch) -> Result<CopiedBatch, ApiError> {
     let batch = Batch::validate(wire.batch, Some(wire.batch_crc32c))?;
     if batch.count != wire.count {
         return Err(ApiError::invalid(format!(

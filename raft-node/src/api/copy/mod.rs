@@ -1,7 +1,7 @@
-//! The service for archivers and restores.
+//! The service for archivers, restores and mirrors.
 //!
 //! - `export`: the conversation of `Export`; `cut`: the difference between a caller's logs and a view.
-//! - `import`: `Copy`.
+//! - `import`: `Copy`; `mirror`: a mirror's requests on it.
 //! - `cursors`: cursors on the wire, in both directions.
 //! - `archive`: archivers' reports, and the setting for reads from an archive.
 mod archive;
@@ -9,6 +9,7 @@ mod cursors;
 mod cut;
 mod export;
 mod import;
+mod mirror;
 
 use std::sync::Arc;
 
@@ -20,6 +21,7 @@ use tonic::{Request, Response, Status, Streaming};
 use super::{
     access::{Credentials, Need, Needs, needs},
     context::{Context, open, unary},
+    links,
 };
 
 /// `quorate.copy.v1.CopyService` on this node.
@@ -33,6 +35,10 @@ impl CopyService for Copies {
     unary! {
         report_archive(ReportArchiveRequest) -> ReportArchiveResponse = archive::report;
         set_archive_reads(SetArchiveReadsRequest) -> SetArchiveReadsResponse = archive::set_reads;
+        change_link(ChangeLinkRequest) -> ChangeLinkResponse = links::change;
+        list_links(ListLinksRequest) -> ListLinksResponse = links::list;
+        list_forks(ListForksRequest) -> ListForksResponse = links::forks;
+        prove(ProveRequest) -> ProveResponse = links::prove;
     }
 
     type ExportStream = BoxStream<'static, Result<wire::ExportResponse, Status>>;
@@ -68,6 +74,10 @@ impl Needs for wire::Open {
         needs.extend(self.patterns.iter().map(|pattern| (Action::Read, Some(pattern.as_str()))));
     }
 
+    fn instead(&self) -> Option<Action> {
+        Some(Action::Replicate)
+    }
+
     fn only_reads(&self) -> bool {
         true
     }
@@ -79,5 +89,7 @@ impl Needs for wire::CopyRequest {
         for log in &self.logs {
             needs.extend(CopyLogs::ACTIONS.map(|action| (action, Some(log.name.as_str()))));
         }
+        let mirrored = self.mirror.iter().flat_map(|mirror| &mirror.logs);
+        needs.extend(mirrored.map(|log| (Action::Replicate, Some(log.name.as_str()))));
     }
 }

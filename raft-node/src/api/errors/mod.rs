@@ -6,6 +6,7 @@
 mod archive;
 mod from;
 mod refused;
+mod sites;
 
 use std::time::Duration;
 
@@ -254,10 +255,14 @@ impl ApiError {
 
     /// The name belongs to another incarnation (decided by a read).
     pub fn log_recreated(name: &str, requested: u64, actual: u64) -> Self {
+        let how = match quorate_state_machine::copy::INCARNATIONS.contains(&actual) {
+            true => "restored, or promoted by force",
+            false => "deleted and created again",
+        };
         Self::of(
             ErrorKind::LogRecreated,
             format!(
-                "log {name:?} was deleted and created again: its incarnation is {actual}, not \
+                "log {name:?} was {how}: its incarnation is {actual}, not \
                  {requested}. Offsets and positions of the old log mean nothing in the new one"
             ),
         )

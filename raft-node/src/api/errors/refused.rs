@@ -2,11 +2,15 @@
 
 use quorate_proto::v1::{ErrorKind, Stamp};
 use quorate_state_machine::{
+    copy::INCARNATIONS,
     outcome::{Outcome, Refused},
     types::GroupId,
 };
 
 use super::ApiError;
+
+/// Each refused append is a Raft entry, and a mirror needs a round or more to catch up.
+const MIRROR_RETRY_MS: u64 = 250;
 
 /// Where an outcome was decided, for its answer.
 #[must_use]
@@ -42,13 +46,17 @@ pub fn refused(group: GroupId, outcome: &Outcome, refused: &Refused) -> ApiError
         | Refused::Undecodable(_)
         | Refused::BadCopy { .. }
         | Refused::TooManyArchives { .. }
+        | Refused::TooManyLinks { .. }
         | Refused::LastAdministrator
         | Refused::TooManyPrincipals { .. } => ErrorKind::Invalid,
         // Calls without a principal were authorized before the cluster had its rules (`api::access`).
         Refused::NotAllowed { principal: None, .. } => ErrorKind::Unavailable,
         Refused::NotAllowed { .. } | Refused::Protected { .. } => ErrorKind::NotAllowed,
-        Refused::AccessChanged { .. } => ErrorKind::Conflict,
-        Refused::ReadOnly(_) => ErrorKind::ReadOnly,
+        Refused::AccessChanged { .. } | Refused::LinkState { .. } => ErrorKind::Conflict,
+        Refused::ReadOnly(_) | Refused::Mirrored { .. } | Refused::CursorMirrored { .. } => {
+            ErrorKind::ReadOnly
+        }
+        Refused::MirrorBehind { .. } => ErrorKind::MirrorBehind,
         Refused::LogFull { .. } => ErrorKind::LogFull,
         Refused::CursorNotFound { .. } => ErrorKind::CursorNotFound,
         Refused::ClaimLost { .. } => ErrorKind::ClaimLost,
@@ -60,6 +68,9 @@ pub fn refused(group: GroupId, outcome: &Outcome, refused: &Refused) -> ApiError
         Refused::NotAllowed { principal: None, .. } => {
             "the cluster began to require authentication while this request was in flight; send it again"
                 .into()
+        }
+        Refused::LogRecreated { name, asked, actual } if INCARNATIONS.contains(&actual.0) => {
+            ApiError::log_recreated(name.as_str(), asked.0, actual.0).0.message
         }
         _ => refused.to_string(),
     };
@@ -78,6 +89,11 @@ pub fn refused(group: GroupId, outcome: &Outcome, refused: &Refused) -> ApiError
         }
         Refused::TooManyCursors { what, limit, .. } => error = error.limited_by(what, *limit),
         Refused::TooManyArchives { limit } => error = error.limited_by("archives", *limit),
+        Refused::TooManyLinks { limit } => error = error.limited_by("links", *limit),
+        Refused::MirrorBehind { limit_ms, .. } => {
+            error = error.limited_by("max_loss_ms", *limit_ms);
+            error.0.retry_after_ms = MIRROR_RETRY_MS;
+        }
         Refused::NoRoom { limit, .. } => error = error.limited_by("stored_bytes", *limit),
         Refused::EpochNotGranted { current, .. } => error.0.writer_epoch = current.map(|e| e.0),
         Refused::Fenced { current, .. } => error.0.writer_epoch = Some(current.0),
@@ -107,6 +123,7 @@ mod tests {
             at: LogPoint::default(),
             next_offset: Offset(0),
             writer_epoch: None,
+            shown: None,
             result: Err(late.clone()),
         };
         let error = refused(GroupId(0), &outcome, &late).0;

@@ -151,7 +151,7 @@ pub(in crate::api) fn header(
     shown: &Provenance,
     log: Option<&LogDescription>,
 ) -> ReadHeader {
-    let Provenance { applied, grant } = shown;
+    let Provenance { applied, grant, .. } = shown;
     let (standing, age_ms) = match context.replicas.get(group) {
         Ok(replica) => (replica.group().standing(), replica.reader.age(shown).map(errors::age_ms)),
         // It was stopped after the data was read.
@@ -178,7 +178,7 @@ pub(in crate::api) fn header(
         leader: standing.leader.map(errors::hint),
         start_offset: log.map_or(0, |l| l.start_offset.0),
         next_offset: log.map_or(0, |l| l.next_offset.0),
-        incarnation: incarnation.0,
+        incarnation: log.map_or(0, |log| log.shown().0),
         given: Some(wire_level(grant.level)),
         entries_behind: standing.commit_index.0.saturating_sub(applied.index.0),
         position_unmet: grant.position_unmet,

@@ -1,6 +1,7 @@
 //! `Read`, `ReadMany` and `Tail`, and what they share with the other RPCs that read.
 //!
 //! - `consistency`: what a request requires, and what its answer reports about its freshness.
+//! - `elsewhere`: levels at a mirror, and bookmarks.
 //! - `source`: where batches come from.
 //! - `cursor`: which batches go into the next message.
 //! - `serve`, `many`, `tail`: the RPCs.
@@ -9,6 +10,7 @@
 mod archive;
 mod consistency;
 mod cursor;
+mod elsewhere;
 mod many;
 mod serve;
 mod source;
@@ -140,26 +142,33 @@ pub(super) async fn find<T>(
     let LogQuery { group, name, consistency, incarnation } = log;
     let replica = context.replicas.get(group)?;
     let reader = &replica.reader;
+    let bookmark = consistency.as_ref().and_then(|consistency| consistency.bookmark);
     let mut requested = consistency::requested(context, group, consistency)?;
     if !requested.names_level {
         requested.level = requested.level_for(consistency::own_level(replica.group(), &name)?);
     }
     loop {
-        let grant = grant(context, &replica, &requested, deadline).await?;
+        let grant = grant(context, &replica, &requested, deadline).await;
+        let grant = grant.map_err(|error| elsewhere::correct_offer(&replica, &name, error))?;
         // The log's own level may have been raised meanwhile. The state that is read decides.
         let raised = |log: &LogDescription| {
             let level = requested.level_for(log.read_level);
             (stricter(requested.level, level) != requested.level).then_some(level)
         };
         if let Some((shown, log)) = reader.cached_log(&requested, grant, &name)
-            && incarnation.is_none_or(|incarnation| incarnation == log.incarnation.0)
+            && incarnation.is_none_or(|incarnation| incarnation == log.shown().0)
             && raised(&log).is_none()
+            && let Some(shown) =
+                elsewhere::at_once((context, group), &requested, bookmark, (shown, &log))
             && let Some(answer) = quick(&shown, &log)
         {
             return Ok(Found::Answer(answer));
         }
-        let view = reader.view(&requested, grant)?;
-        let log = log_in(&view, &name, incarnation)
+        let (replica, name) = (&*replica, &name);
+        let read =
+            elsewhere::Granted { context, replica, name, requested: &requested, bookmark, grant };
+        let (view, log) = read.view(deadline).await?;
+        let log = expected(log, name, incarnation)
             .map_err(|error| error.decided_by(header(context, group, &view.provenance, None)))?;
         match raised(&log) {
             Some(level) => requested.level = level,
@@ -180,15 +189,15 @@ pub(super) async fn view_of_log(
     }
 }
 
-fn log_in(
-    view: &ConsistentView,
+fn expected(
+    log: Option<LogDescription>,
     name: &LogName,
     incarnation: Option<u64>,
 ) -> Result<LogDescription, ApiError> {
-    let log = view.state.log(name)?.ok_or_else(|| ApiError::log_not_found(name.as_str()))?;
+    let log = log.ok_or_else(|| ApiError::log_not_found(name.as_str()))?;
     match incarnation {
-        Some(requested) if requested != log.incarnation.0 => {
-            Err(ApiError::log_recreated(name.as_str(), requested, log.incarnation.0))
+        Some(requested) if requested != log.shown().0 => {
+            Err(ApiError::log_recreated(name.as_str(), requested, log.shown().0))
         }
         _ => Ok(log),
     }

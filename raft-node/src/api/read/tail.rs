@@ -149,8 +149,8 @@ impl Tail {
         from: Offset,
         mut archived: Archived,
     ) -> Result<(), ApiError> {
-        let incarnation = log.incarnation;
-        let mut following = self.recent().follow(incarnation);
+        let incarnation = log.shown();
+        let mut following = self.recent().follow(log.incarnation);
         let mut cursor = Cursor {
             next: from,
             end: log.next_offset,

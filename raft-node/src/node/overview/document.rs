@@ -18,7 +18,13 @@ use super::{
     verdict::{self, Missing, Verdict},
 };
 use crate::{
-    alarms::archives::Archive, member::NodeId, membership::caught_up, observe::health::ShownAlarm,
+    alarms::{
+        archives::Archive,
+        links::{self, Link},
+    },
+    member::NodeId,
+    membership::caught_up,
+    observe::health::ShownAlarm,
 };
 
 /// Changes of leader that are shown.
@@ -39,6 +45,8 @@ pub(super) struct Document {
     cursors: Cursors,
     archives: Vec<Archive>,
     logs: Logs,
+    /// The worst of all nodes that answer.
+    links: Vec<Link>,
 }
 
 #[derive(Clone, Debug, Default, Serialize)]
@@ -216,6 +224,11 @@ impl Document {
         let recent = answers.iter().filter_map(|answer| answer.recent.as_ref());
         let group_count = statuses(answers).map(|(_, status)| status.groups.len()).max();
         let size = Size { nodes: answers.len(), groups: group_count.unwrap_or_default() };
+        let mut links = links::summarize(statuses(answers).flat_map(|(_, status)| &status.links));
+        // A runner's text may name logs and addresses.
+        for link in links.iter_mut().filter(|_| !logs.shown) {
+            link.problem = None;
+        }
         Self {
             now_ms,
             cluster: Uuid::from_bytes(cluster),
@@ -229,6 +242,7 @@ impl Document {
             alarms,
             archives,
             logs,
+            links,
         }
     }
 

@@ -155,7 +155,10 @@ pub(super) fn summarize(
                 1 => " There is one more alarm.".to_owned(),
                 n => format!(" There are {n} more alarms."),
             };
-            say(first.level, format!("{} Appends work.{more}", first.text))
+            // The logs of a link may be read-only here, or may be waiting for their mirror.
+            let link = alarms.iter().any(|alarm| alarm.name == AlarmKind::LinkBehind.name());
+            let which = if link { " to logs without a link" } else { "" };
+            say(first.level, format!("{} Appends{which} work.{more}", first.text))
         }
     }
 }
@@ -195,6 +198,7 @@ mod tests {
         let minutes = |n: u64| Some(NOW - n * 60_000);
         let filling = [alarm("The disk fills."), alarm("Another.")];
         let full = [ShownAlarm { name: "disk_full".into(), level: "critical", ..alarm("Full.") }];
+        let link = [ShownAlarm { name: "link_behind".into(), ..alarm("Behind.") }];
         let one_full = |group| Group { full: 1, ..group };
         type Case<'a> = (&'a [Group], &'a [Missing], &'a [ShownAlarm], &'a str, &'a str);
         let table: &[Case<'_>] = &[
@@ -206,6 +210,7 @@ mod tests {
                 "All is well. The cluster can survive the loss of one node.",
             ),
             (&[one_full(group(3, 3))], &[], &full, "critical", "Full. Appends work."),
+            (&[group(3, 3)], &[], &link, "warning", "Behind. Appends to logs without a link work."),
             (
                 &[one_full(group(3, 3)), Group { leader_is_full: true, ..one_full(group(3, 3)) }],
                 &[],

@@ -149,6 +149,22 @@ table! {
         "Gaps in the archive that have not been accepted; only on the leader of group 0";
     ArchiveDamaged: Gauge "quorate_archive_damaged" None ["archive"]
         "1 while the archive has damage and no complete newer copy, else 0; only on the leader of group 0";
+    LinkRole: Gauge "quorate_link_role" None ["link" "role"]
+        "1 for this site's role in the link, else 0; role is source, copy, forced (promoted, and the other site has not rejoined) or changing";
+    LinkAge: Gauge "quorate_link_age" Seconds ["link"]
+        "This node's copies have everything that the writing site acknowledged longer ago; absent at a source, and while it is unknown";
+    LinkAgeUnknown: Gauge "quorate_link_age_unknown" None ["link"]
+        "1 while this node has no proof of its copies' age, else 0; absent at a source";
+    LinkAgeLimit: Gauge "quorate_link_age_limit" Seconds ["link"]
+        "Age above which the copies count as behind; absent at a source, and without a limit";
+    LinkBehind: Gauge "quorate_link_behind_records" None ["link"]
+        "Records that the source had at its last cut and that are not copied yet; absent unless a working runner has reported in the last 10 s";
+    LinkSkipped: Gauge "quorate_link_skipped_records" None ["link"]
+        "Records that the source trimmed before they were copied";
+    LinkUnconfirmed: Gauge "quorate_link_unconfirmed" Seconds ["link"]
+        "Age of the oldest append that the mirror has not confirmed; only at a source with a bound on loss";
+    LinkLossLimit: Gauge "quorate_link_loss_limit" Seconds ["link"]
+        "Unconfirmed time above which the source refuses appends; only at a source with a bound on loss";
     TlsValid: Gauge "quorate_tls_certificate_valid" Seconds []
         "Time until this node's certificate expires; absent without one";
     TlsFailed: Counter "quorate_tls_handshakes_failed" None ["port"]

@@ -92,7 +92,7 @@ impl Lane {
         }
         self.places.clear();
         self.bytes = 0;
-        self.copier.send(CopyRequest { logs: std::mem::take(&mut self.logs) }).await
+        self.copier.send(CopyRequest { logs: std::mem::take(&mut self.logs), mirror: None }).await
     }
 
     async fn flush(&mut self) -> Result<()> {

@@ -55,7 +55,7 @@ impl Target {
 
 /// Opening an export needs the same format level as writing a copy, and changes nothing.
 async fn open(client: &Client, group: u32, log: &str) -> Result<copy::Opened, Failure> {
-    let open = copy::Open { group, patterns: vec![log.to_owned()], log_index: 0 };
+    let open = copy::Open { group, patterns: vec![log.to_owned()], ..Default::default() };
     let export = client.export(open, Vec::new()).await.map_err(failure)?;
     if export.opened().salvaged.is_some() {
         return Err(Failure::refused("the target is a salvaged node, which can't be written to")

@@ -45,7 +45,10 @@ impl Exports {
     ) -> Result<Self, Problem> {
         let open = |group: u32| {
             let log_index = positions.get(group as usize).map_or(0, |end| end.log_index);
-            client.export(Open { group, patterns: patterns.to_vec(), log_index }, known(group))
+            client.export(
+                Open { group, patterns: patterns.to_vec(), log_index, ..Open::default() },
+                known(group),
+            )
         };
         let mut streams = vec![open(0).await?];
         let groups = streams[0].opened().groups;

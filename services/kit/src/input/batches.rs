@@ -48,6 +48,8 @@ pub struct InputBatch {
     pub keyed: u64,
     /// How many bytes of the input are read at its end.
     pub input_end: u64,
+    /// The checksum of the input's encoded records up to its end, however they are batched.
+    pub crc32c: u32,
     /// The encoded records.
     pub batch: Batch,
     /// What the user should know about its records.
@@ -103,6 +105,7 @@ pub struct Batches<R> {
     sequence: u64,
     records: u64,
     keyed: u64,
+    crc32c: u32,
     /// The error after the batch that was returned last.
     failed: Option<InputError>,
 }
@@ -122,6 +125,7 @@ impl<R: Read> Batches<R> {
             sequence: 0,
             records: 0,
             keyed: 0,
+            crc32c: 0,
             failed: None,
         }
     }
@@ -150,6 +154,11 @@ impl<R: Read> Batches<R> {
         self.keyed
     }
 
+    /// Their checksum; see [`InputBatch::crc32c`].
+    pub fn crc32c(&self) -> u32 {
+        self.crc32c
+    }
+
     /// How many bytes of the input were returned so far.
     pub fn consumed_bytes(&self) -> u64 {
         self.splitter.consumed_bytes()
@@ -171,8 +180,20 @@ impl<R: Read> Batches<R> {
     /// # Errors
     /// As [`Batches::next_batch`].
     pub fn next_of(&mut self, records: u32) -> Result<Option<InputBatch>, InputError> {
-        let exactly = BatchRule { max_bytes: usize::MAX, max_records: records, eager: false };
-        let rule = std::mem::replace(&mut self.rule, exactly);
+        self.next_by(BatchRule { max_bytes: usize::MAX, max_records: records, eager: false })
+    }
+
+    /// The next batch, with at most this many records.
+    ///
+    /// # Errors
+    /// As [`Batches::next_batch`].
+    pub fn next_up_to(&mut self, records: u64) -> Result<Option<InputBatch>, InputError> {
+        let max_records = records.min(self.rule.max_records.into()) as u32;
+        self.next_by(BatchRule { max_records, ..self.rule })
+    }
+
+    fn next_by(&mut self, rule: BatchRule) -> Result<Option<InputBatch>, InputError> {
+        let rule = std::mem::replace(&mut self.rule, rule);
         let batch = self.next_batch();
         self.rule = rule;
         batch
@@ -197,12 +218,14 @@ impl<R: Read> Batches<R> {
         let batch = batch.expect("a builder that holds a record builds");
         let sequence = self.sequence;
         self.sequence += 1;
+        self.crc32c = crc32c::crc32c_append(self.crc32c, batch.bytes());
         Ok(Some(InputBatch {
             sequence,
             first_record,
             records: batch.record_count(),
             keyed: self.keyed,
             input_end: self.splitter.consumed_bytes(),
+            crc32c: self.crc32c,
             batch,
             notices: self.notices.take(),
         }))

@@ -76,7 +76,8 @@ fn advice(error: &Error) -> Option<String> {
     // The node is healthy, and the other replicas don't have these records either.
     if error.message().contains(" the archive, ") {
         let verify = || "quorate archive verify shows which records are affected".into();
-        return (error.kind() == ErrorKind::Corrupt).then(verify);
+        let mut attempts = error.attempts().iter().chain([error]);
+        return attempts.any(|attempt| attempt.kind() == ErrorKind::Corrupt).then(verify);
     }
     if error.kind() == ErrorKind::Unavailable
         && let Some(advice) = connection_advice(error.message())
@@ -110,9 +111,16 @@ fn advice(error: &Error) -> Option<String> {
         ErrorKind::OutOfRange => "to wait for new records, use quorate tail".into(),
         ErrorKind::Trimmed => format!("start with --from {}", error.start_offset()?),
         ErrorKind::LogRecreated => {
-            "the log was deleted, and there is a new one of that name; the old one's offsets, writer \
-             epochs and producers don't apply to it"
+            "the log was deleted, restored or promoted, so there is a new one of that name; the old one's \
+             offsets, writer epochs and producers don't apply to it"
                 .into()
+        }
+        // A producer reports that its time is up, and the reason is among its attempts.
+        _ if error.attempts().iter().chain([error]).any(|e| e.kind() == ErrorKind::MirrorBehind) => {
+            "appends resume when the mirror has caught up; quorate mirror status shows why it is behind".into()
+        }
+        ErrorKind::Deadline if error.attempts().iter().any(|e| e.kind() == ErrorKind::TooStale) => {
+            "accept an older answer with --consistency; at a mirror, quorate mirror status shows why it is behind".into()
         }
         _ if error.no_leader() => {
             "quorate status shows which nodes answer; more than half of the nodes must run"
@@ -133,7 +141,7 @@ fn advice(error: &Error) -> Option<String> {
         ErrorKind::ResourceExhausted => "the node is busy; try again later, or append more slowly (--rate)".into(),
         ErrorKind::TooStale => match error.age() {
             Some(age) => format!("its data is up to {} old; accept that, or read from another node", units::duration(age)),
-            None => "read from another node".into(),
+            None => "read from another node; at a mirror, quorate mirror status shows whether its runner works".into(),
         },
         ErrorKind::Corrupt => "quorate verify --deep shows which replica is damaged; the others have the data".into(),
         ErrorKind::LogFull => {
@@ -142,11 +150,12 @@ fn advice(error: &Error) -> Option<String> {
                 .into()
         }
         ErrorKind::ReadOnly => {
-            "wait until the restore is finished; if it was interrupted, run the same quorate restore command again"
+            "if the log is a mirror's copy, write at the source site (quorate mirror status); if it is being \
+             restored, wait, or run the same quorate restore command again if it was interrupted"
                 .into()
         }
         ErrorKind::CursorNotFound => "quorate cursor list LOG shows the existing cursors".into(),
-        ErrorKind::BadPosition => "read without a position".into(),
+        ErrorKind::BadPosition => "read without the position or the bookmark".into(),
         _ => return None,
     })
 }
@@ -177,6 +186,7 @@ mod tests {
         let table = [
             (K::LogNotFound, E::None, Exit::Refused),
             (K::Unavailable, E::None, Exit::Refused),
+            (K::MirrorBehind, E::None, Exit::Refused),
             (K::Unavailable, E::Unknown, Exit::Unknown),
             (K::SequenceStale, E::Applied, Exit::Unknown),
             (K::Internal, E::Unspecified, Exit::Unknown),

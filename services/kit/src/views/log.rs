@@ -28,6 +28,10 @@ pub struct LogView<'a> {
     archive_reads: bool,
     /// The label of the unfinished copy that keeps the log read-only; null for an ordinary log.
     copying: Option<&'a str>,
+    /// The link through which the log is a read-only copy of a log at another site; null for an ordinary log.
+    mirror: Option<&'a str>,
+    /// The copy is catching up: it may have only a part of an atomic append, and its cursors may lag.
+    partial: bool,
 }
 
 impl<'a> LogView<'a> {
@@ -48,6 +52,8 @@ impl<'a> LogView<'a> {
             retention: retention::View::of(log),
             archive_reads: log.archive_reads,
             copying: copying(log),
+            mirror: mirror(log),
+            partial: log.partial,
         }
     }
 }
@@ -65,6 +71,11 @@ pub fn level(level: &wire::ReadLevel) -> String {
 /// The label of the copy that is writing the log, if it is not finished.
 pub fn copying(log: &LogInfo) -> Option<&str> {
     Some(log.copying.as_str()).filter(|label| !label.is_empty())
+}
+
+/// The name of the link, if the log is a mirror's copy.
+pub fn mirror(log: &LogInfo) -> Option<&str> {
+    Some(log.mirror.as_str()).filter(|link| !link.is_empty())
 }
 
 /// How many records can be read.

@@ -98,7 +98,8 @@ pub struct Shape {
     #[arg(long, default_value_t = 6000)]
     pub fault_ms: u64,
     /// Kinds of faults: mixed, power, partition, vote, time, network, snapshot, flips or members
-    /// [default: drawn from the seed].
+    /// [default: drawn from the seed]. For three chained sites: mirror, switch, promotion, offline, or
+    /// sites for any of these.
     #[arg(long)]
     pub theme: Option<String>,
     /// Whether some logs are deleted and created again [default: drawn from the seed].

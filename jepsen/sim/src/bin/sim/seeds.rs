@@ -72,11 +72,17 @@ fn not_covered(total: &BTreeMap<&'static str, u64>, theme: Option<Theme>) -> Opt
         "records acknowledged",
         "records unknown but stored",
         "fences",
-        "logs deleted",
         "reads",
         "refused bounds",
         "leader changes",
     ];
+    match theme {
+        Some(Theme::Sites) => {
+            wanted.extend(["switch", "promote", "offline", "records reported lost"])
+        }
+        Some(theme) if theme.has_sites() => wanted.retain(|what| *what != "fences"),
+        _ => wanted.push("logs deleted"),
+    }
     let faults = theme.unwrap_or(Theme::Mixed).faults();
     if faults.contains("crash-point") {
         wanted.push("deaths at crash points");

@@ -192,6 +192,7 @@ mod tests {
             archive_reads: true,
             trimmed_on_request: Offset(trimmed_on_request),
             copying: None,
+            mirroring: Default::default(),
         }
     }
 

@@ -108,7 +108,7 @@ pub(super) async fn open(
         Start::Time(_) => fetched.from,
     };
     let fetched = (from < log.start_offset).then_some(fetched);
-    let incarnation = Some(log.incarnation.0);
+    let incarnation = Some(log.shown().0);
     let query = LogQuery { group, name: log.name, consistency, incarnation };
     let (view, log) = view_of_log(context, query, deadline).await?;
     Ok(Opened { view, log, from, archived: Archived { fetching: None, fetched } })

@@ -96,7 +96,7 @@ impl Read {
                     () = self.context.stop.cancelled() => return Err(ApiError::shutting_down()),
                 }
             }
-            let (name, incarnation) = (log.name, Some(log.incarnation.0));
+            let (incarnation, name) = (Some(log.shown().0), log.name);
             let query = LogQuery { group: self.group, name, consistency: Some(any()), incarnation };
             let view;
             (view, log) =

@@ -116,7 +116,7 @@ impl Archive for StoredArchive {
         log: &LogDescription,
         offset: Offset,
     ) -> Result<Option<Vec<wire::StoredBatch>>, ApiError> {
-        let (name, incarnation) = (log.name.as_str(), log.incarnation.0);
+        let (name, incarnation) = (log.name.as_str(), log.shown().0);
         let read =
             async { self.lookup().await?.read(name, incarnation, offset.0, MESSAGE_BYTES).await };
         self.answer(read.await).await
@@ -127,7 +127,7 @@ impl Archive for StoredArchive {
         log: &LogDescription,
         offset: Offset,
     ) -> Result<Option<Offset>, ApiError> {
-        let (name, incarnation) = (log.name.as_str(), log.incarnation.0);
+        let (name, incarnation) = (log.name.as_str(), log.shown().0);
         let first = async { self.lookup().await?.first_from(name, incarnation, offset.0).await };
         Ok(self.answer(first.await).await?.map(Offset))
     }
@@ -137,7 +137,7 @@ impl Archive for StoredArchive {
         log: &LogDescription,
         time: TimestampMs,
     ) -> Result<Option<Offset>, ApiError> {
-        let (name, incarnation) = (log.name.as_str(), log.incarnation.0);
+        let (name, incarnation) = (log.name.as_str(), log.shown().0);
         let first = async { self.lookup().await?.offset_at(name, incarnation, time.0).await };
         Ok(self.answer(first.await).await?.map(Offset))
     }

@@ -63,7 +63,8 @@ impl Node {
 
     /// `None` if the group is damaged.
     async fn open(&self, group: u32, log_index: u64) -> Result<Option<Export>, Failure> {
-        let open = copy::Open { group, patterns: self.patterns.clone(), log_index };
+        let open =
+            copy::Open { group, patterns: self.patterns.clone(), log_index, ..Default::default() };
         match self.client.export(open, Vec::new()).await {
             Ok(export) => Ok(Some(export)),
             Err(error) if error.kind() == ErrorKind::Corrupt => Ok(None),
@@ -91,6 +92,7 @@ impl Node {
                         incarnation: change.incarnation,
                         next_offset: info.next_offset,
                         fingerprint: state.fingerprint,
+                        start_offset: info.start_offset,
                     });
                     let log = Log {
                         owner: state.owner,
@@ -121,7 +123,7 @@ impl Node {
 
     /// Asks for the batches of a group that are not `known`.
     pub async fn batches(&self, group: u32, known: Vec<copy::KnownLog>) -> Result<Export, Failure> {
-        let open = copy::Open { group, patterns: self.patterns.clone(), log_index: 0 };
+        let open = copy::Open { group, patterns: self.patterns.clone(), ..Default::default() };
         let mut export = self.client.export(open, known).await.map_err(|e| self.failure(e))?;
         export.request(copy::Cut { without_batches: false });
         Ok(export)

@@ -1,0 +1,81 @@
+//! Links between two clusters: the calls from which mirrors are built.
+
+use quorate_proto::{
+    copy::v1::{ChangeLinkRequest, ListForksRequest, ListLinksRequest},
+    route::AUDIT_LOG,
+};
+
+use super::{
+    Change, ChangeLinkResponse, Fork, LinkKey, ListLinksResponse, ProveRequest, ProveResponse,
+};
+use crate::{
+    call::{Call, rpc},
+    client::Client,
+    consistency::Consistency,
+    errors::Result,
+    replicas::Route,
+    retry::Safety,
+    transport::Endpoint,
+};
+
+impl Client {
+    /// Changes one group's part of a link, at the leader of that group.
+    ///
+    /// # Errors
+    /// - [`Conflict`](crate::ErrorKind::Conflict) if the change doesn't fit the link's state
+    /// - [`NotAllowed`](crate::ErrorKind::NotAllowed) without `replicate` on the link's patterns
+    /// - [`Unsupported`](crate::ErrorKind::Unsupported) while a node of the cluster runs an older release
+    pub async fn change_link(
+        &self,
+        group: u32,
+        link: &LinkKey,
+        change: Change,
+    ) -> Result<ChangeLinkResponse> {
+        let request = ChangeLinkRequest { group, link: Some(link.clone()), change: Some(change) };
+        // Leaders are remembered by the name of a log. No log has this one.
+        let route = format!("group {group}");
+        let call = Call::write("ChangeLink", &route, Safety::Repeatable);
+        Ok(self.call(call, rpc!(change_link, request)).await?.0)
+    }
+
+    /// Lists the links of all groups, as one node sees them. To choose the node, use [`Client::pinned_to`].
+    ///
+    /// # Errors
+    /// No node answers, or `linearizable` is set and a group has no quorum.
+    pub async fn list_links(&self, linearizable: bool) -> Result<ListLinksResponse> {
+        let request = ListLinksRequest { linearizable };
+        let level =
+            if linearizable { Consistency::linearizable() } else { Consistency::eventual() };
+        // No node is sure to lead all groups.
+        let client = self.with_route(Route::Spread);
+        let call = Call::read("ListLinks", AUDIT_LOG, &level);
+        Ok(client.call(call, rpc!(list_links, request)).await?.0)
+    }
+
+    /// Lists where the last forced promotion began new incarnations in a group, sorted by name.
+    ///
+    /// # Errors
+    /// The group has no quorum, or doesn't have this link.
+    pub async fn list_forks(&self, group: u32, link: &LinkKey) -> Result<Vec<Fork>> {
+        let (client, level) = (self.with_route(Route::Spread), Consistency::linearizable());
+        let (mut forks, mut page_token) = (Vec::new(), String::new());
+        loop {
+            let request = ListForksRequest { group, link: Some(link.clone()), page_token };
+            let call = Call::read("ListForks", AUDIT_LOG, &level);
+            let (page, _) = client.call(call, rpc!(list_forks, request)).await?;
+            forks.extend(page.forks);
+            if page.next_page.is_empty() {
+                return Ok(forks);
+            }
+            page_token = page.next_page;
+        }
+    }
+
+    /// Proves the age of a link's copies to one node, and gets its ticket for the next proof. Makes one attempt.
+    ///
+    /// # Errors
+    /// The node can't be reached, or refuses the caller.
+    pub async fn prove(&self, node: &Endpoint, request: ProveRequest) -> Result<ProveResponse> {
+        self.shared.transport.prove(node, request, self.timeout()).await
+    }
+}

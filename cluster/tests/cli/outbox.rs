@@ -1,0 +1,210 @@
+//! The outbox, and files whose producer has expired: every record is appended exactly once.
+
+use std::{fs, io::Write as _, path::Path, process::Stdio, time::Duration};
+
+use quorate_client::{Client, OutboxError};
+
+use crate::{
+    cluster::{Cluster, Guard, TIMEOUT, text},
+    sites::{Site, block_on},
+};
+
+const ID: &str = "0123456789abcdef0123456789abcdef";
+
+fn lines(numbers: std::ops::Range<u64>) -> String {
+    numbers.map(|number| format!("line {number}\n")).collect()
+}
+
+/// Waits until the cluster has reached the format level that progress cursors need, and creates the log `l`.
+fn prepare(cluster: &Cluster) {
+    cluster.wait("the format level", |c| {
+        let node = &c.json(&["status"])["nodes"][0];
+        node["groups"][0]["level"] == node["supported_level"]
+    });
+    cluster.ok(&["log", "create", "l"]);
+}
+
+fn client_of(cluster: &Cluster) -> Client {
+    Client::builder().endpoints([cluster.address(1)]).build().unwrap()
+}
+
+/// Makes the log forget the producer of its last batch, as it does after a day.
+fn expire(cluster: &Cluster) {
+    block_on(async {
+        let client = client_of(cluster);
+        let mut reader = client.read("l").last(1).open().await.unwrap();
+        let (id, _) = reader.next_batch().await.unwrap().unwrap().producer().unwrap();
+        client.end_producer("l", id, None).await.unwrap();
+    });
+}
+
+/// Returns the exit code, and stdout with stderr.
+fn stage(cluster: &Cluster, dir: &Path, options: &[&str], input: &str) -> (i32, String) {
+    let args = [&["append", "l", "--outbox", dir.to_str().unwrap()], options].concat();
+    let output = cluster.quorate_with(&args, input.as_bytes());
+    (output.status.code().unwrap(), text(&output.stdout) + &text(&output.stderr))
+}
+
+#[track_caller]
+fn assert_ends((code, said): (i32, String), wanted: i32, part: &str) {
+    assert!(code == wanted && said.contains(part), "exit code {code}: {said}");
+}
+
+fn copy(from: &Path, to: &Path) {
+    fs::create_dir(to).unwrap();
+    for entry in fs::read_dir(from).unwrap().map(Result::unwrap) {
+        fs::copy(entry.path(), to.join(entry.file_name())).unwrap();
+    }
+}
+
+#[test]
+fn records_staged_offline_arrive_once_and_in_order() {
+    let mut cluster = Cluster::of(1);
+    prepare(&cluster);
+    let (dir, old) = (cluster.path("outbox"), cluster.path("old"));
+    assert_ends(stage(&cluster, &dir, &[], &lines(0..2)), 0, "delivered 2 records");
+    assert!(cluster.ok(&["cursor", "list", "l"]).contains(" writer "), "it shows no lag");
+    cluster.kill_node(1);
+    let offline = ["--timeout", "200ms", "--outbox-max-bytes", "1KiB"];
+    assert_ends(stage(&cluster, &dir, &offline, &lines(2..5)), 5, "3 records only staged");
+    assert_ends(stage(&cluster, &dir, &offline, &"x".repeat(1000)), 1, "is full");
+    cluster.start_node(1);
+    copy(&dir, &old);
+    assert_ends(stage(&cluster, &dir, &["--timeout", "60s"], ""), 0, "delivered 3 records");
+    // The folder as it is after a crash that lost the answer, opened when the producer has expired.
+    expire(&cluster);
+    assert_ends(stage(&cluster, &old, &[], &lines(5..6)), 0, "staged 1 record");
+    assert_eq!(cluster.ok(&["read", "l"]), lines(0..6));
+
+    assert_ends(stage(&cluster, &dir, &[], &lines(6..7)), 3, "the folder was copied");
+    assert_ends(stage(&cluster, &dir, &["--outbox-recover"], ""), 0, "delivered 1 record");
+    // Many times the limit passes through while the cluster is up.
+    let small = ["--outbox-max-bytes", "2KiB", "--batch-records", "20"];
+    assert_ends(stage(&cluster, &dir, &small, &lines(7..600)), 0, "delivered 593 records");
+    assert_eq!(cluster.ok(&["read", "l"]), lines(0..600));
+
+    cluster.ok(&["log", "delete", "l", "--yes"]);
+    assert_ends(stage(&cluster, &dir, &[], "new\n"), 3, "1 record undelivered");
+    assert_ends(stage(&cluster, &dir, &["--create"], ""), 1, "does not know this outbox");
+    assert_ends(stage(&cluster, &dir, &["--outbox-recover"], ""), 0, "delivered 1 record");
+    assert_eq!(cluster.ok(&["read", "l"]), "new\n");
+}
+
+#[test]
+fn an_outbox_that_is_closed_in_flight_repeats_nothing() {
+    let cluster = Cluster::of(1);
+    prepare(&cluster);
+    let dir = cluster.path("outbox");
+    let test = async {
+        let client = client_of(&cluster);
+        for number in 0..60u64 {
+            let outbox = client.outbox(&dir, "l").keep_delivered(0).open().await.unwrap();
+            let staged = outbox.stage([format!("line {number}")]).await.unwrap();
+            // The time limit chooses the point of the crash.
+            let delivered =
+                tokio::time::timeout(Duration::from_millis(number % 20), staged.delivered()).await;
+            if let Ok(delivered) = delivered {
+                assert_eq!(delivered.unwrap().unwrap().first_offset, number);
+            }
+            outbox.close().await;
+        }
+        let outbox = client.outbox(&dir, "l").keep_delivered(0).open().await.unwrap();
+        outbox.flush().await.unwrap();
+        assert_eq!(outbox.status().bytes, 0);
+        let cursor = client.cursors("l").await.unwrap().remove(0);
+        client.delete_cursor("l", &cursor.name).await.unwrap();
+        let stopped = outbox.stage(["more"]).await.unwrap().delivered().await;
+        assert!(matches!(stopped, Err(OutboxError::ProgressLost)), "{stopped:?}");
+    };
+    block_on(async { tokio::time::timeout(TIMEOUT, test).await.unwrap() });
+    assert_eq!(cluster.ok(&["read", "l"]), lines(0..60));
+}
+
+#[test]
+fn an_outbox_follows_a_switch_and_makes_up_for_a_promotion() {
+    let (eu, us) = Site::pair();
+    prepare(&eu);
+    let (dir, link) = (eu.path("outbox"), us.mirror("dr", &eu, "l"));
+    assert_ends(stage(&eu, &dir, &[], &lines(0..2)), 0, "delivered 2 records");
+    us.ok(&["mirror", "switch", "dr", "--from", &eu.profile]);
+    assert_ends(stage(&eu, &dir, &["--timeout", "300ms"], &lines(2..3)), 5, "1 record only staged");
+    assert_ends(stage(&us, &dir, &[], ""), 0, "delivered 1 record");
+    link.cut();
+    assert_ends(stage(&us, &dir, &[], &lines(3..5)), 0, "delivered 2 records");
+    eu.ok(&["mirror", "promote", "dr", "--force"]);
+    assert_ends(stage(&eu, &dir, &[], &lines(5..6)), 0, "staged 1 record");
+    assert_eq!(eu.ok(&["read", "l"]), lines(0..6));
+}
+
+#[test]
+fn a_file_resumes_after_its_producer_has_expired() {
+    let cluster = Cluster::of(1);
+    prepare(&cluster);
+    let file = cluster.path("input");
+    let append =
+        ["append", "l", file.to_str().unwrap(), "--producer-id", ID, "--batch-records", "7"];
+    // A run that is killed while it waits for more input.
+    let mut command =
+        cluster.command(&["append", "l", "--producer-id", ID, "--batch-records", "7"]);
+    let mut run = Guard(command.stdin(Stdio::piped()).spawn().unwrap());
+    run.0.stdin.as_mut().unwrap().write_all(lines(0..24).as_bytes()).unwrap();
+    cluster.wait("three batches", |c| c.next_offset("l") == 21);
+    drop(run);
+    let mut before = 21;
+    for (end, expired) in
+        [(50, true), (50, true), (53, false), (80, false), (90, true), (90, false)]
+    {
+        if expired {
+            expire(&cluster);
+        }
+        fs::write(&file, lines(0..end).replacen("line 1", "line I", 1)).unwrap();
+        assert!(
+            cluster.fails(&append, 1).contains("are not those that this producer has appended")
+        );
+        fs::write(&file, lines(0..end)).unwrap();
+        assert_eq!(cluster.json(&append)["already_there"], before, "up to {end}");
+        assert_eq!(cluster.ok(&["read", "l"]), lines(0..end));
+        before = end;
+    }
+    // The checkpoint of a finished run needs none of its records.
+    expire(&cluster);
+    block_on(async { client_of(&cluster).trim_log("l", 90, None).await.unwrap() });
+    assert_eq!(cluster.json(&append)["already_there"], 90);
+}
+
+/// Earlier releases, and runs with a generated id, store no checkpoint.
+#[test]
+fn a_run_without_a_checkpoint_is_found_in_the_log() {
+    let cluster = Cluster::of(1);
+    prepare(&cluster);
+    let file = cluster.path("input");
+    fs::write(&file, lines(0..5)).unwrap();
+    let append = ["append", "l", file.to_str().unwrap()];
+    let summary = cluster.json(&append);
+    expire(&cluster);
+    fs::write(&file, lines(0..9)).unwrap();
+    cluster.ok(&[
+        &append[..],
+        &["--resume", "--producer-id", summary["producer_id"].as_str().unwrap()],
+    ]
+    .concat());
+    assert_eq!(cluster.ok(&["read", "l"]), lines(0..9));
+}
+
+#[test]
+fn permission_to_append_is_enough() {
+    let cluster = Cluster::secured();
+    prepare(&cluster);
+    cluster.ok(&["access", "add", "till", "--allow", "append:l"]);
+    let (token, file, dir) = (cluster.path("token"), cluster.path("input"), cluster.path("outbox"));
+    fs::write(&token, cluster.json(&["access", "token", "till"])["token"].as_str().unwrap())
+        .unwrap();
+    fs::write(&file, "one\n").unwrap();
+    let append = ["append", "l", file.to_str().unwrap(), "--token-file", token.to_str().unwrap()];
+    for options in
+        [["--producer-id", ID], ["--outbox", dir.to_str().unwrap()], ["--producer-id", ID]]
+    {
+        cluster.ok(&[&append[..], &options].concat());
+    }
+    assert_eq!(cluster.ok(&["read", "l"]), "one\none\n");
+}

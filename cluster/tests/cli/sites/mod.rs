@@ -1,0 +1,12 @@
+//! Two sites. The examples show what an application can rely on, each under a fault.
+
+mod clients;
+mod commands;
+mod document;
+mod feed;
+mod fixture;
+mod library;
+mod payments;
+mod profile;
+
+pub use self::fixture::{Site, block_on};

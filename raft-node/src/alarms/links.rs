@@ -1,0 +1,207 @@
+//! The links to other sites: one summary for each, and their alarm.
+//!
+//! Every node has its own proofs of age, so every node raises the alarm for what it sees.
+
+use std::collections::BTreeMap;
+
+use quorate_proto::admin::v1::{LinkRole, LinkStatus};
+use serde::Serialize;
+
+use super::archives::rounded;
+use crate::{member::NodeId, runtime::Instant};
+
+/// The values of [`Link::role`]. A link is `changing` while its groups differ.
+pub const ROLES: [&str; 4] = ["source", "copy", "forced", "changing"];
+
+/// After this time, a runner's count of uncopied records is outdated.
+const RUNNER_SILENT_MS: u64 = 10_000;
+
+/// A link at one moment: the worst of its groups.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+pub struct Link {
+    pub name: String,
+    pub role: &'static str,
+    /// Some of its groups are read-only here, so it should have an age.
+    pub is_copy: bool,
+    /// `None`: unknown, or no copy.
+    pub age_ms: Option<u64>,
+    /// `None`: no age raises an alarm.
+    pub max_age_ms: Option<u64>,
+    /// `None`: no working runner has reported it.
+    pub behind_records: Option<u64>,
+    pub skipped_records: u64,
+    pub unconfirmed_ms: Option<u64>,
+    /// `None`: this site never refuses appends for this link.
+    pub max_loss_ms: Option<u64>,
+    /// The runner's text. `None` where it is hidden.
+    pub problem: Option<String>,
+}
+
+fn role(row: &LinkStatus) -> &'static str {
+    match row.role() {
+        LinkRole::Source if row.forced => "forced",
+        LinkRole::Source => "source",
+        LinkRole::Copy | LinkRole::Unspecified => "copy",
+    }
+}
+
+impl Link {
+    fn of(name: &str, rows: &[&LinkStatus]) -> Self {
+        let (copies, sources): (Vec<&LinkStatus>, Vec<&LinkStatus>) =
+            rows.iter().copied().partition(|row| role(row) == "copy");
+        let ages: Option<Vec<u64>> = copies.iter().map(|row| row.age_ms).collect();
+        let runner = rows.iter().filter_map(|row| row.runner.as_ref()).min_by_key(|r| r.silent_ms);
+        let working = runner.filter(|it| it.problem.is_empty() && it.silent_ms < RUNNER_SILENT_MS);
+        // Replicas of a group count the same records.
+        let skipped: BTreeMap<u32, u64> =
+            rows.iter().map(|r| (r.group, r.skipped_records)).collect();
+        let agree = rows.iter().all(|row| role(row) == role(rows[0]));
+        Self {
+            name: name.to_owned(),
+            role: if agree { role(rows[0]) } else { "changing" },
+            is_copy: !copies.is_empty(),
+            age_ms: ages.and_then(|ages| ages.into_iter().max()),
+            max_age_ms: copies.iter().map(|row| row.max_age_ms).filter(|ms| *ms != 0).min(),
+            behind_records: working.and_then(|runner| runner.behind_records),
+            skipped_records: skipped.values().sum(),
+            unconfirmed_ms: sources.iter().filter_map(|row| row.unconfirmed_ms).max(),
+            max_loss_ms: sources.iter().map(|row| row.max_loss_ms).filter(|ms| *ms != 0).min(),
+            problem: runner.map(|runner| runner.problem.clone()).filter(|text| !text.is_empty()),
+        }
+    }
+
+    /// What is wrong, if this node has known no age for `unknown_ms`.
+    fn trouble(&self, node: NodeId, unknown_ms: u64) -> Option<String> {
+        if self.role == "forced" {
+            return Some("was promoted by force, and the other site has not rejoined".to_owned());
+        }
+        if let Some(ms) = self.unconfirmed_ms
+            && self.max_loss_ms.is_some_and(|limit| ms > limit)
+        {
+            return Some(format!("refuses appends, because its mirror is {} behind", rounded(ms)));
+        }
+        let limit = self.max_age_ms?;
+        match self.age_ms {
+            Some(ms) => (ms > limit).then(|| format!("is {} behind on node {node}", rounded(ms))),
+            None => (unknown_ms > limit).then(|| {
+                format!("has had no proven age on node {node} for {}", rounded(unknown_ms))
+            }),
+        }
+    }
+}
+
+/// One summary for each link, from the rows of one node or of several.
+#[must_use]
+pub fn summarize<'a>(rows: impl IntoIterator<Item = &'a LinkStatus>) -> Vec<Link> {
+    let mut by_name: BTreeMap<&str, Vec<&LinkStatus>> = BTreeMap::new();
+    for row in rows {
+        by_name.entry(row.name.as_str()).or_default().push(row);
+    }
+    by_name.into_iter().map(|(name, rows)| Link::of(name, &rows)).collect()
+}
+
+/// Since when each copy's age has been unknown.
+#[derive(Default)]
+pub(super) struct Unproven(BTreeMap<String, Instant>);
+
+impl Unproven {
+    /// The text of the alarm. It names every affected link, because clients merge alarms of the same kind, and omits the
+    /// runners' texts, because the status page needs no login.
+    pub(super) fn alarm(&mut self, links: &[Link], node: NodeId, now: Instant) -> Option<String> {
+        let unknown = links.iter().filter(|link| link.is_copy && link.age_ms.is_none());
+        let since =
+            |link: &Link| (link.name.clone(), self.0.get(&link.name).copied().unwrap_or(now));
+        self.0 = unknown.map(since).collect();
+        let clause = |link: &Link| {
+            let unknown_ms = self.0.get(&link.name).map_or(0, |at| (now - *at).as_millis() as u64);
+            Some(format!("{} {}", link.name, link.trouble(node, unknown_ms)?))
+        };
+        let clauses: Vec<String> = links.iter().filter_map(clause).collect();
+        (!clauses.is_empty()).then(|| format!("Link {}.", clauses.join("; link ")))
+    }
+}
+
+#[cfg(test)]
+pub(crate) mod tests {
+    use std::time::Duration;
+
+    use quorate_proto::admin::v1::RunnerStatus;
+
+    use super::*;
+
+    pub(crate) fn copy(name: &str, group: u32, age_ms: Option<u64>) -> LinkStatus {
+        LinkStatus {
+            name: name.to_owned(),
+            group,
+            role: LinkRole::Copy.into(),
+            max_age_ms: 60_000,
+            skipped_records: 5,
+            age_ms,
+            runner: Some(RunnerStatus { behind_records: Some(0), ..RunnerStatus::default() }),
+            ..LinkStatus::default()
+        }
+    }
+
+    fn source(name: &str, unconfirmed_ms: u64, forced: bool) -> LinkStatus {
+        LinkStatus {
+            name: name.to_owned(),
+            role: LinkRole::Source.into(),
+            max_age_ms: 60_000,
+            max_loss_ms: 30_000,
+            unconfirmed_ms: Some(unconfirmed_ms),
+            forced,
+            ..LinkStatus::default()
+        }
+    }
+
+    #[test]
+    fn a_link_is_as_old_as_its_oldest_replica() {
+        let mut rows = vec![copy("a", 0, Some(7)), copy("a", 1, Some(9)), copy("a", 0, Some(8))];
+        let link = summarize(&rows).remove(0);
+        assert_eq!((link.role, link.age_ms, link.skipped_records), ("copy", Some(9), 10));
+        rows.extend([copy("a", 1, None), source("a", 0, false)]);
+        let link = summarize(&rows).remove(0);
+        assert_eq!((link.role, link.age_ms), ("changing", None));
+    }
+
+    #[test]
+    fn a_runner_that_is_stuck_does_not_look_current() {
+        for (problem, silent_ms, behind) in
+            [("", 0, Some(0)), ("down", 0, None), ("", 10_000, None)]
+        {
+            let mut row = copy("a", 0, None);
+            let runner = row.runner.as_mut().unwrap();
+            (runner.problem, runner.silent_ms) = (problem.to_owned(), silent_ms);
+            assert_eq!(summarize([&row])[0].behind_records, behind, "{problem} {silent_ms}");
+        }
+    }
+
+    #[test]
+    fn the_alarm_names_every_affected_link() {
+        let rows = [
+            copy("current", 0, Some(60_000)),
+            source("confirmed", 30_000, false),
+            LinkStatus { max_age_ms: 0, ..copy("lax", 0, Some(u64::MAX)) },
+            copy("old", 0, Some(60_001)),
+            source("promoted", 0, true),
+            source("refusing", 31_000, false),
+        ];
+        assert_eq!(
+            Unproven::default().alarm(&summarize(&rows), 2, crate::runtime::now()).unwrap(),
+            "Link old is 61 s behind on node 2; link promoted was promoted by force, and the other site has not \
+             rejoined; link refusing refuses appends, because its mirror is 31 s behind."
+        );
+    }
+
+    #[test]
+    fn an_unknown_age_raises_the_alarm_once_it_has_lasted_as_long_as_the_limit() {
+        let (mut unproven, start) = (Unproven::default(), crate::runtime::now());
+        let mut at = |seconds, age_ms| {
+            let links = summarize([&copy("a", 0, age_ms)]);
+            unproven.alarm(&links, 1, start + Duration::from_secs(seconds))
+        };
+        assert_eq!([at(0, None), at(60, None)], [None, None]);
+        assert_eq!(at(61, None).unwrap(), "Link a has had no proven age on node 1 for 61 s.");
+        assert_eq!([at(62, Some(5)), at(63, None)], [None, None]);
+    }
+}

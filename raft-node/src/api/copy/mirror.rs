@@ -1,0 +1,67 @@
+//! A mirror's requests on the stream of `Copy`.
+
+use quorate_proto::copy::v1 as wire;
+use quorate_state_machine::{
+    access::PrincipalName,
+    command::{LogUpdate, MirrorLogs, SourceLog},
+    cursor::CursorName,
+    limits::{MAX_LANES, MAX_MIRRORED_LOGS},
+    types::{GroupId, Incarnation, LogName, Offset, TimestampMs, WriterEpoch},
+};
+
+use super::{
+    cursors,
+    import::{batch, one_group},
+};
+use crate::api::{context::Context, cursors::at_most, errors::ApiError, links, read, retention};
+
+/// Apply refuses epochs and claim numbers that are out of range.
+pub(super) fn command(
+    context: &Context,
+    wire: wire::MirrorLogs,
+) -> Result<(GroupId, MirrorLogs), ApiError> {
+    at_most("the number of logs", wire.logs.len() as u64, MAX_MIRRORED_LOGS as u64)?;
+    at_most("the lane", wire.lane.into(), (MAX_LANES - 1).into())?;
+    let group = one_group(context, wire.logs.iter().map(|log| log.name.as_str()))?;
+    let command = MirrorLogs {
+        link: links::name(&wire.link)?,
+        run: wire.run,
+        lane: wire.lane,
+        sequence: wire.sequence,
+        epoch_floor: WriterEpoch(wire.epoch_floor),
+        logs: wire.logs.into_iter().map(update).collect::<Result<_, _>>()?,
+    };
+    Ok((group, command))
+}
+
+fn update(wire: wire::LogUpdate) -> Result<LogUpdate, ApiError> {
+    let deleted = wire.deleted_cursors.iter().map(|name| CursorName::new(name));
+    Ok(LogUpdate {
+        name: LogName::new(&wire.name)?,
+        source: wire.state.map(source).transpose()?,
+        continues: wire.continues.map(Incarnation),
+        batches: wire.batches.into_iter().map(batch).collect::<Result<_, _>>()?,
+        reset_cursors: wire.reset_cursors,
+        cursors: wire.cursors.into_iter().map(cursors::from_wire).collect::<Result<_, _>>()?,
+        deleted_cursors: deleted.collect::<Result<_, _>>()?,
+        partial: wire.partial,
+    })
+}
+
+fn source(state: wire::LogState) -> Result<SourceLog, ApiError> {
+    let info = state.info.ok_or_else(|| ApiError::invalid("a log's state has no `info`"))?;
+    let is_empty = info.start_offset == info.next_offset;
+    let owner = Some(state.owner.as_str()).filter(|owner| !owner.is_empty());
+    Ok(SourceLog {
+        incarnation: Incarnation(info.incarnation),
+        start: Offset(info.start_offset),
+        trimmed_on_request: Offset(state.trimmed_on_request),
+        created: TimestampMs(info.created_ms),
+        trimmed_timestamp: TimestampMs(if is_empty { info.last_timestamp_ms } else { 0 }),
+        writer_epoch: info.writer_epoch.map(WriterEpoch),
+        next_claim: state.next_claim,
+        read_level: read::read_level(info.read_level)?,
+        retention: retention::from_wire(info.retention)?,
+        owner: owner.map(PrincipalName::new).transpose()?,
+    })
+}

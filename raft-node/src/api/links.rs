@@ -1,0 +1,303 @@
+//! Links to other sites: changing and listing them, and the proofs of their age.
+
+use std::time::Duration;
+
+use quorate_proto::{
+    admin::v1::{LinkRole, LinkStatus, RunnerStatus},
+    copy::v1::{self as wire, change_link_request::Change},
+    v1::ErrorKind,
+};
+use quorate_state_machine::{
+    access::{Action, Logs},
+    command::{ChangeLink, LinkChange},
+    level::FormatLevel,
+    limits::{MAX_LINK_PATTERNS, MAX_PAGE},
+    mirror::{Link, LinkKey, LinkLimits, LinkName, Moment, Role},
+    store::ReadView,
+    types::{GroupId, LogIndex, Term, TimestampMs, WriterEpoch},
+};
+
+use super::{
+    access::{Caller, Need, Needs},
+    context::{Context, Deadline},
+    cursors::at_most,
+    errors::{self, ApiError},
+    levels, read,
+};
+use crate::{raft::group::Leader, read::origin::RunnerReport};
+
+/// The longest problem that a runner reports.
+const MAX_PROBLEM_BYTES: u64 = 1024;
+
+pub(super) fn key(wire: Option<&wire::LinkKey>) -> Result<LinkKey, ApiError> {
+    let wire = wire.ok_or_else(|| ApiError::invalid("the request names no link"))?;
+    if !(1..=MAX_LINK_PATTERNS).contains(&wire.patterns.len()) {
+        let why = format!("{} patterns; a link has 1 to {MAX_LINK_PATTERNS}", wire.patterns.len());
+        return Err(ApiError::invalid(why).limited_by("link_patterns", MAX_LINK_PATTERNS as u64));
+    }
+    for pattern in &wire.patterns {
+        Logs::parse(pattern).map_err(|why| ApiError::invalid(why.to_string()))?;
+    }
+    let patterns = wire.patterns.iter().map(|pattern| pattern.as_str().into()).collect();
+    Ok(LinkKey { name: name(&wire.name)?, id: wire.id, patterns })
+}
+
+pub(super) fn name(text: &str) -> Result<LinkName, ApiError> {
+    LinkName::new(text)
+        .map_err(|why| ApiError::invalid(format!("a link is named like a cursor, and {why}")))
+}
+
+pub(super) fn group(context: &Context, number: u32) -> Result<GroupId, ApiError> {
+    let groups = context.replicas.group_count();
+    let absent =
+        || ApiError::invalid(format!("there is no group {number}: the cluster has {groups}"));
+    (number < groups).then_some(GroupId(number)).ok_or_else(absent)
+}
+
+/// The link with this key, as a view has it.
+pub(super) fn find(view: &ReadView, key: &LinkKey) -> Result<Link, ApiError> {
+    view.links()?.into_iter().find(|link| link.key == *key).ok_or_else(|| {
+        ApiError::of(
+            ErrorKind::Conflict,
+            format!("link {:?}: there is no such link here", key.name.as_str()),
+        )
+    })
+}
+
+fn status(
+    context: &Context,
+    group: GroupId,
+    view: &ReadView,
+    link: &Link,
+) -> Result<LinkStatus, ApiError> {
+    let (copy, applied) = ((group, link.generation), view.applied().unwrap_or_default().index);
+    let runner = context.origins.runner(copy).map(|(silent, report)| RunnerStatus {
+        name: report.name,
+        behind_records: report.behind_records,
+        problem: report.problem,
+        silent_ms: errors::age_ms(silent),
+    });
+    Ok(LinkStatus {
+        name: link.key.name.as_str().to_owned(),
+        id: link.key.id,
+        patterns: link.key.patterns.iter().map(ToString::to_string).collect(),
+        group: group.0,
+        role: if link.role == Role::Copy { LinkRole::Copy } else { LinkRole::Source }.into(),
+        peer_cluster_id: link.peer.to_vec().into(),
+        term: link.term,
+        forced: link.forced,
+        max_loss_ms: link.limits.max_loss_ms,
+        max_age_ms: link.limits.max_age_ms,
+        run: link.run,
+        skipped_records: link.skipped_records,
+        age_ms: context.origins.age(copy, applied).map(errors::age_ms),
+        unconfirmed_ms: view.unconfirmed_ms(&link.key)?,
+        runner,
+    })
+}
+
+/// The links of the groups that run here, sorted by name and then by group.
+///
+/// # Errors
+/// The state can't be read.
+pub fn statuses(context: &Context) -> Result<Vec<LinkStatus>, ApiError> {
+    let mut all = Vec::new();
+    for group in context.replicas.local_groups() {
+        let view = group.view()?;
+        for link in view.links()? {
+            all.push(status(context, group.id, &view, &link)?);
+        }
+    }
+    all.sort_by(|a, b| (&a.name, a.group).cmp(&(&b.name, b.group)));
+    Ok(all)
+}
+
+fn link_change(context: &Context, change: Option<Change>) -> Result<LinkChange, ApiError> {
+    let limits = |wire: wire::LinkLimits| LinkLimits {
+        max_loss_ms: wire.max_loss_ms,
+        max_age_ms: wire.max_age_ms,
+    };
+    Ok(
+        match change
+            .ok_or_else(|| ApiError::invalid("the request has no change that this release knows"))?
+        {
+            Change::Create(create) => {
+                let peer = <[u8; 16]>::try_from(&create.peer_cluster_id[..]).ok();
+                let peer = peer.filter(|peer| *peer != context.cluster);
+                let peer = peer
+                    .ok_or_else(|| ApiError::invalid("a link needs the id of another cluster"))?;
+                let role = match create.role() {
+                    LinkRole::Source => Role::Source,
+                    LinkRole::Copy => Role::Copy,
+                    LinkRole::Unspecified => {
+                        return Err(ApiError::invalid("a new link needs a role"));
+                    }
+                };
+                LinkChange::Create { peer, role, limits: limits(create.limits.unwrap_or_default()) }
+            }
+            Change::StartRun(_) => LinkChange::StartRun,
+            Change::Seal(term) => LinkChange::Seal { term },
+            Change::Open(open) => {
+                LinkChange::Open { term: open.term, epoch_floor: WriterEpoch(open.epoch_floor) }
+            }
+            Change::Promote(term) => LinkChange::Promote { term },
+            Change::Rejoined(term) => LinkChange::Rejoined { term },
+            Change::SetLimits(new) => LinkChange::SetLimits(limits(new)),
+            Change::Confirm(cut) => LinkChange::Confirm {
+                index: LogIndex(cut.log_index),
+                at: Moment { clock: TimestampMs(cut.clock_ms), led_ms: cut.led_ms },
+            },
+            Change::Delete(_) => LinkChange::Delete,
+        },
+    )
+}
+
+pub(super) async fn change(
+    context: &Context,
+    caller: Caller,
+    request: wire::ChangeLinkRequest,
+    deadline: Deadline,
+) -> Result<wire::ChangeLinkResponse, ApiError> {
+    let (id, key) = (group(context, request.group)?, key(request.link.as_ref())?);
+    let change = link_change(context, request.change)?;
+    levels::needs(context, id, FormatLevel::MIRRORS, "a mirror").await?;
+    let (name, by) = (key.name.clone(), caller.name().map(ToString::to_string));
+    let (outcome, (link, _)) =
+        context.execute(id, caller.asks(ChangeLink { key, change }), deadline).await?;
+    if !matches!(change, LinkChange::Confirm { .. }) {
+        tracing::info!(link = name.as_str(), group = id.0, by, ?change, "a link was changed");
+    }
+    let view = context.replicas.get(id)?.group().view()?;
+    let link = link.map(|link| status(context, id, &view, &link)).transpose()?;
+    Ok(wire::ChangeLinkResponse { link, log_index: outcome.at.index.0 })
+}
+
+pub(super) async fn list(
+    context: &Context,
+    caller: Caller,
+    request: wire::ListLinksRequest,
+    deadline: Deadline,
+) -> Result<wire::ListLinksResponse, ApiError> {
+    if request.linearizable {
+        let views = context.replicas.ids().map(|id| read::view(context, id, None, deadline));
+        futures::future::try_join_all(views).await?;
+    }
+    let may = |action, log: Option<&str>| context.access.may(context, &caller, action, log);
+    let (observes, mut links) = (may(Action::Observe, None)?, Vec::new());
+    for link in statuses(context)? {
+        let mut replicates =
+            link.patterns.iter().map(|pattern| may(Action::Replicate, Some(pattern)));
+        if observes || replicates.try_fold(true, |all, one| one.map(|one| all && one))? {
+            links.push(link);
+        }
+    }
+    // A runner has to reach every node. Others have no use for their addresses.
+    let members = context.replicas.first().group().members().nodes.into_iter();
+    let nodes = members.filter(|_| observes || !links.is_empty()).map(|(id, member)| {
+        errors::hint(Leader { id, client_address: member.address.client, term: Term(0) })
+    });
+    Ok(wire::ListLinksResponse {
+        cluster_id: context.cluster.to_vec().into(),
+        groups: context.replicas.group_count(),
+        node_id: context.node_id,
+        nodes: nodes.collect(),
+        links,
+    })
+}
+
+pub(super) async fn forks(
+    context: &Context,
+    _: Caller,
+    request: wire::ListForksRequest,
+    deadline: Deadline,
+) -> Result<wire::ListForksResponse, ApiError> {
+    let (id, key) = (group(context, request.group)?, key(request.link.as_ref())?);
+    let view = read::view(context, id, None, deadline).await?.state;
+    let found = view.forks(&find(&view, &key)?.key, &request.page_token, MAX_PAGE)?;
+    let last = found.last().filter(|_| found.len() == MAX_PAGE);
+    let next_page = last.map(|(log, _)| log.clone()).unwrap_or_default();
+    let forks = found.into_iter().map(|(log, fork)| wire::Fork {
+        log,
+        incarnation: fork.incarnation.0,
+        next_offset: fork.next_offset.0,
+        promoted_incarnation: fork.promoted.0,
+    });
+    Ok(wire::ListForksResponse { forks: forks.collect(), next_page })
+}
+
+fn report(runner: RunnerStatus) -> Result<RunnerReport, ApiError> {
+    at_most("the number of bytes in the runner's name", runner.name.len() as u64, u8::MAX.into())?;
+    at_most("the number of bytes in `problem`", runner.problem.len() as u64, MAX_PROBLEM_BYTES)?;
+    Ok(RunnerReport {
+        name: runner.name,
+        behind_records: runner.behind_records,
+        problem: runner.problem,
+    })
+}
+
+pub(super) async fn prove(
+    context: &Context,
+    _: Caller,
+    request: wire::ProveRequest,
+    _: Deadline,
+) -> Result<wire::ProveResponse, ApiError> {
+    let (key, report) = (key(request.link.as_ref())?, request.runner.map(report).transpose()?);
+    let round = (&request.ticket[..], Duration::from_millis(request.source_age_ms));
+    let mut links = Vec::new();
+    for group in context.replicas.local_groups() {
+        let view = group.view()?;
+        let all = view.links()?;
+        let copies = all.iter().filter(|link| link.role == Role::Copy);
+        context
+            .origins
+            .keep_only(group.id, &copies.map(|link| link.generation).collect::<Vec<_>>());
+        let Some(link) = all.iter().find(|link| link.key == key) else { continue };
+        // Only a copy has a run, and each generation has runs of its own.
+        let is_current =
+            |of: &&wire::ProvenGroup| of.group == group.id.0 && of.run == link.run && of.run > 0;
+        if let Some(proven) = request.groups.iter().find(is_current) {
+            let (copy, applied) =
+                ((group.id, link.generation), view.applied().unwrap_or_default().index);
+            context.origins.prove(copy, round, LogIndex(proven.log_index), applied);
+            context.origins.report(copy, report.clone());
+        }
+        links.push(status(context, group.id, &view, link)?);
+    }
+    Ok(wire::ProveResponse { ticket: context.origins.ticket(), links })
+}
+
+/// Without a link a request is refused as malformed by its handler.
+fn replicate<'a>(link: Option<&'a wire::LinkKey>, needs: &mut Vec<Need<'a>>) {
+    let patterns = link.into_iter().flat_map(|link| &link.patterns);
+    needs.extend(patterns.map(|pattern| (Action::Replicate, Some(pattern.as_str()))));
+}
+
+impl Needs for wire::ChangeLinkRequest {
+    fn needs<'a>(&'a self, needs: &mut Vec<Need<'a>>) {
+        replicate(self.link.as_ref(), needs);
+        if matches!(self.change, Some(Change::Create(_) | Change::Delete(_))) {
+            needs.push((Action::Operate, None));
+        }
+    }
+}
+
+/// The answer leaves out the links that the caller may not see.
+impl Needs for wire::ListLinksRequest {
+    fn needs<'a>(&'a self, _: &mut Vec<Need<'a>>) {}
+
+    fn only_reads(&self) -> bool {
+        true
+    }
+}
+
+impl Needs for wire::ListForksRequest {
+    fn needs<'a>(&'a self, needs: &mut Vec<Need<'a>>) {
+        replicate(self.link.as_ref(), needs);
+    }
+}
+
+impl Needs for wire::ProveRequest {
+    fn needs<'a>(&'a self, needs: &mut Vec<Need<'a>>) {
+        replicate(self.link.as_ref(), needs);
+    }
+}

@@ -1,0 +1,157 @@
+//! `quorate mirror promote` and `rejoin`.
+
+use std::path::Path;
+
+use quorate_client::LogInfo;
+use quorate_kit::{
+    exit::{Exit, Failure},
+    options::Global,
+    output::{Align, Output, Table, progress::Progress, units},
+    sdk, shell,
+};
+use serde_json::{Value, json};
+
+use super::{
+    args::{PromoteArgs, RejoinArgs},
+    lost::{self, Keep, Saver},
+    sites::Sites,
+    time,
+};
+use crate::{Loss, LostLog, Preview};
+
+/// A longer list would delay the promotion, and hide the age.
+const SHOWN_LOGS: usize = 50;
+const REJOINED: &str = "The old source is a copy again.\n";
+const CHECK_FIRST: &str = "Check saved records before you append them at the new source: outboxes, \
+                           resumed producers and workers may have repeated some there.\n";
+
+pub async fn promote(args: &PromoteArgs, global: &Global, output: Output) -> Result<Exit, Failure> {
+    let (name, force) = (&args.name, args.force);
+    let client = sdk::client(global)?;
+    let preview = crate::preview(&client, name).await?;
+    // A closed pipe must not end the command as a success before it has promoted.
+    if !output.is_json() {
+        output.print(&preview_text(&preview, output.color)).unwrap_or_else(|e| output.fail(&e));
+    }
+    let Preview { link, logs } = &preview;
+    let term = if force { crate::promote(&client, name).await? } else { link.term };
+    let end =
+        |l: &LogInfo| json!({"log": l.name, "next_offset": l.next_offset, "partial": l.partial});
+    let document = json!({
+        "name": name, "promoted": force, "term": term, "age_ms": link.age_ms,
+        "max_loss_ms": link.limits.max_loss_ms, "logs": Value::from_iter(logs.iter().map(end)),
+    });
+    let name = shell::word(name);
+    let loss = link.limits.max_loss_ms;
+    let bound = (loss > 0).then(|| format!("--max-loss ({}) was switched off.\n", time(loss)));
+    output.answer(&document, || match force {
+        false => "\nNothing was changed. To accept the loss, add --force.\n".to_owned(),
+        true => format!(
+            "\nThis site is the source of {name}, in term {term}. Point the writers at it.\n{}\
+             The other site may accept appends until a runner reaches it. When it is back, run:\n  \
+             quorate mirror rejoin {name} --from PROFILE --save-lost DIR\n",
+            bound.unwrap_or_default()
+        ),
+    })?;
+    Ok(if force { Exit::Ok } else { Exit::Refused })
+}
+
+fn preview_text(Preview { link, logs }: &Preview, color: bool) -> String {
+    let mut text = match link.age_ms.map(time) {
+        Some(age) => format!("Last proven age: {age}. Newer records may be lost.\n\n"),
+        None => "Last proven age: unknown. Any number of records may be lost.\n\n".to_owned(),
+    };
+    let mut table =
+        Table::new(&[("LOG", Align::Left), ("NEXT OFFSET", Align::Right), ("STATE", Align::Left)]);
+    let (partial, others): (Vec<_>, Vec<_>) = logs.iter().partition(|log| log.partial);
+    for log in partial.iter().chain(&others).take(SHOWN_LOGS) {
+        let state = if log.partial { "partial" } else { "ok" };
+        table.row(vec![(&log.name).into(), log.next_offset.into(), state.into()]);
+    }
+    text += &table.render(color);
+    if logs.len() > SHOWN_LOGS {
+        text += &format!("and {} more; --output json lists all\n", logs.len() - SHOWN_LOGS);
+    }
+    if !partial.is_empty() {
+        text += &format!(
+            "\nPartial logs: {}. They were catching up, so they may have only a part of an atomic \
+             append, and their cursors may lag.\n",
+            partial.len()
+        );
+    }
+    text
+}
+
+fn saved_file(log: &LostLog, dir: Option<&Path>) -> Option<String> {
+    dir.filter(|_| lost::kept(log) > 0)
+        .map(|dir| dir.join(lost::file_name(log)).display().to_string())
+}
+
+pub fn loss_document(loss: &Loss, dir: Option<&Path>) -> Value {
+    let logs = loss.logs.iter().map(|log| {
+        json!({
+            "log": log.name, "incarnation": log.incarnation, "file": saved_file(log, dir),
+            "from_offset": log.offsets.start, "to_offset": log.offsets.end,
+            "trimmed_records": log.start_offset.saturating_sub(log.offsets.start),
+        })
+    });
+    json!({
+        "lost_records": loss.records(), "lost": logs.collect::<Vec<_>>(),
+        "lost_deletions": loss.deletions, "sealed": loss.sealed,
+    })
+}
+
+fn loss_text(loss: &Loss, dir: Option<&Path>) -> String {
+    let mut text = format!("Lost records: {}\n", units::grouped(loss.records()));
+    for log in &loss.logs {
+        text += &match log.offsets.clone().next_back() {
+            Some(last) => format!("  {}: offsets {} to {last}", log.name, log.offsets.start),
+            None => format!("  {}: an empty log", log.name),
+        };
+        if log.start_offset > log.offsets.start {
+            text +=
+                &format!(" (those before {} were trimmed, and can't be saved)", log.start_offset);
+        }
+        if let Some(file) = saved_file(log, dir) {
+            let words = shell::command([&log.name, &file]);
+            text += &format!("; saved for\n    quorate append --create --format json -- {words}");
+        }
+        text.push('\n');
+    }
+    text.extend(loss.deletions.iter().map(|log| format!("  {log}: its deletion\n")));
+    text + if loss.sealed { "" } else { "The old source accepts appends, so the loss may grow.\n" }
+}
+
+pub async fn rejoin(args: &RejoinArgs, global: &Global, output: Output) -> Result<(), Failure> {
+    let name = &args.link.name;
+    let sites = Sites::open(name, &args.link.from, global).await?;
+    let answer = |loss: Option<&Loss>, rejoined: bool| {
+        let dir = args.save_lost.as_deref().filter(|_| rejoined);
+        let none = Loss { term: 0, sealed: true, logs: Vec::new(), deletions: Vec::new() };
+        let mut document = loss_document(loss.unwrap_or(&none), dir);
+        (document["name"], document["rejoined"]) = (json!(name), json!(rejoined));
+        output.answer(&document, || match loss.map(|loss| loss_text(loss, dir)) {
+            None => format!("{name} has no lost records that are waiting to be saved.\n"),
+            Some(text) if dir.is_some() => text + REJOINED + CHECK_FIRST,
+            Some(text) if rejoined => text + REJOINED,
+            Some(text) => text + "Nothing was changed.\n",
+        })
+    };
+
+    let expected = sites.mirror.loss().await.map_err(|e| sites.failure(e))?;
+    let to_save: u64 = expected.iter().flat_map(|loss| &loss.logs).map(lost::kept).sum();
+    let keep = match &args.save_lost {
+        _ if args.dry_run => return answer(expected.as_ref(), false),
+        Some(dir) => Keep::In(dir),
+        None if args.discard_lost => Keep::Nothing,
+        None if to_save == 0 => Keep::Undecided,
+        None => {
+            answer(expected.as_ref(), false).unwrap_or_else(|failure| output.fail(&failure));
+            return Err(Failure::refused(lost::UNDECIDED));
+        }
+    };
+    let mut saver = Saver::new(keep, Progress::counting(output, "lost records"), to_save);
+    let loss = sites.mirror.rejoin(&mut saver).await.map_err(|e| sites.failure(e))?;
+    drop(saver);
+    answer(loss.as_ref(), true)
+}

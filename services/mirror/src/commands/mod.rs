@@ -1,0 +1,41 @@
+//! `quorate mirror`: the library's operations as commands. `sites` connects to the clusters, and `lost` writes files.
+
+mod args;
+mod failover;
+mod lost;
+mod manage;
+mod serve;
+mod sites;
+mod status;
+
+use quorate_kit::{
+    exit::{Exit, Failure},
+    options::Global,
+    output::{Output, units},
+};
+
+use self::args::Command;
+pub use self::args::MirrorArgs;
+
+/// Runs `quorate mirror`.
+///
+/// # Errors
+/// The command failed; the caller prints the error.
+pub async fn run(args: &MirrorArgs, global: &Global, output: Output) -> Result<Exit, Failure> {
+    match &args.command {
+        Command::Create(args) => manage::create(args, global, output).await?,
+        Command::Run(args) => serve::run(args, global, output).await?,
+        Command::Set(args) => manage::set(args, global, output).await?,
+        Command::Switch(args) => manage::switch(args, global, output).await?,
+        Command::Rejoin(args) => failover::rejoin(args, global, output).await?,
+        Command::Delete(args) => manage::delete(args, global, output).await?,
+        Command::Status { name } => return status::run(name.as_deref(), global, output).await,
+        Command::Promote(args) => return failover::promote(args, global, output).await,
+    }
+    Ok(Exit::Ok)
+}
+
+/// A number of milliseconds, for people.
+fn time(ms: u64) -> String {
+    units::duration(std::time::Duration::from_millis(ms))
+}

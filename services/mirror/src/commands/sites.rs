@@ -1,0 +1,89 @@
+//! The clients of both sites, and errors that say which site they concern.
+
+use std::path::Path;
+
+use quorate_client::{Client, Effect};
+use quorate_kit::{
+    exit::Failure,
+    options::Global,
+    output::{Output, records::escaped},
+    profile, sdk, shell,
+};
+
+use crate::{Error, Mirror};
+
+const PROFILE: &str = "the other site's profile needs endpoints = [\"HOST:PORT\"]; for TLS, add ca, \
+                       and either token_file or certificate and key";
+
+/// A link, seen from this site.
+pub struct Sites {
+    pub mirror: Mirror,
+    other: Client,
+    /// The path of the other site's profile, as a word for a shell.
+    pub profile: String,
+}
+
+impl Sites {
+    /// For a command that ends: it reports its steps, and explains long waits.
+    pub async fn open(name: &str, from: &Path, global: &Global) -> Result<Self, Failure> {
+        let output = Output::new(global.output, global.color);
+        let mut sites = Self::with_clients(name, from, global, sdk::client).await?;
+        let note = move |event: crate::Event| output.note(&escaped(event.to_string().as_bytes()));
+        sites.mirror = sites.mirror.on_event(note);
+        Ok(sites)
+    }
+
+    pub async fn with_clients(
+        name: &str,
+        from: &Path,
+        global: &Global,
+        client: fn(&Global) -> Result<Client, Failure>,
+    ) -> Result<Self, Failure> {
+        let other = other_site(from, global).await.and_then(|other| client(&other));
+        let other = other.map_err(|failure| failure.at("--from").advise(PROFILE))?;
+        let mirror = Mirror::new(name, client(global)?, other.clone());
+        Ok(Self { mirror, other, profile: shell::word(&from.to_string_lossy()).into_owned() })
+    }
+
+    /// The usual advice names options such as `--ca`, which don't apply to the other site.
+    pub fn failure(&self, error: Error) -> Failure {
+        let is_other = |at: &str| self.other.endpoints().iter().any(|other| other.as_str() == at);
+        match error {
+            Error::Client(error) if error.endpoint().is_some_and(is_other) => {
+                let advice =
+                    format!("check that site, and its profile {}; then repeat", self.profile);
+                Failure::from(error).at("the other site").advise(advice)
+            }
+            error => error.into(),
+        }
+    }
+}
+
+/// Starts from empty options, so that this site's credentials are never sent to the other.
+async fn other_site(from: &Path, here: &Global) -> Result<Global, Failure> {
+    let (other, members) = profile::complete(Global {
+        given_endpoints: None,
+        ca: None,
+        certificate: None,
+        key: None,
+        token_file: None,
+        profile: Some(from.to_owned()),
+        output: here.output,
+        given_timeout: here.given_timeout,
+        color: here.color,
+    })?;
+    let no_endpoints = || Failure::refused(format!("{} has no endpoints", from.display()));
+    Ok(members.ok_or_else(no_endpoints)?.complete(&other, false).await)
+}
+
+impl From<Error> for Failure {
+    fn from(error: Error) -> Self {
+        match error {
+            Error::Client(error) if error.effect() == Effect::None => error.into(),
+            Error::Client(error) => {
+                Self::from(error).advise("repeat this command; it continues where it stopped")
+            }
+            error => Self::refused(escaped(error.to_string().as_bytes())),
+        }
+    }
+}

@@ -1,0 +1,122 @@
+//! `quorate mirror status`: what this site knows about its links.
+
+use quorate_kit::{
+    exit::{Exit, Failure},
+    options::Global,
+    output::{Align, Output, Table, records::escaped, units},
+    sdk, shell,
+};
+use serde_json::{Value, json};
+
+use super::time;
+use crate::{Link, Role};
+
+/// A runner that works reports several times a second.
+const SILENT_MS: u64 = 3000;
+
+pub async fn run(name: Option<&str>, global: &Global, output: Output) -> Result<Exit, Failure> {
+    let mut status = crate::status(&sdk::client(global)?).await?;
+    if let Some(name) = name {
+        status.links.retain(|link| link.name == name);
+        if status.links.is_empty() {
+            return Err(Failure::refused(format!("this site has no link {name:?}"))
+                .advise("quorate mirror status lists the links that you may see"));
+        }
+    }
+    for (node, why) in &status.unreachable {
+        output.note(&format!("Node {node} did not answer: {}", escaped(why.as_bytes())));
+    }
+    let links: Vec<_> = status.links.iter().map(|l| (l, attention(l, status.groups))).collect();
+    let documents: Vec<_> = links.iter().map(document).collect();
+    output.answer(&json!({ "links": documents }), || text(&links, output.color))?;
+    Ok(if links.iter().all(|(_, attention)| attention.is_none()) {
+        Exit::Ok
+    } else {
+        Exit::Refused
+    })
+}
+
+fn document((link, attention): &(&Link, Option<String>)) -> Value {
+    let runner = link.runner.as_ref();
+    json!({
+        "name": link.name, "role": link.role.as_str(), "term": link.term, "patterns": link.patterns,
+        "peer_cluster_id": uuid::Uuid::from_slice(&link.peer_cluster_id).ok(),
+        "max_age_ms": link.limits.max_age_ms, "max_loss_ms": link.limits.max_loss_ms,
+        "age_ms": link.age_ms, "unconfirmed_ms": link.unconfirmed_ms,
+        "behind_records": runner.and_then(|runner| runner.behind_records),
+        "skipped_records": link.skipped_records, "attention": attention,
+        "runner": runner.map(|runner| &runner.name),
+        "runner_silent_ms": runner.map(|runner| runner.silent_ms),
+        "problem": runner.map(|runner| &runner.problem).filter(|text| !text.is_empty()),
+    })
+}
+
+/// What is wrong with the link, and what to do.
+fn attention(link: &Link, groups: u32) -> Option<String> {
+    let (name, max_age, max_loss) =
+        (shell::word(&link.name), link.limits.max_age_ms, link.limits.max_loss_ms);
+    let runner =
+        format!("Check that quorate mirror run {name} is running, and reaches both sites.");
+    Some(match link.role {
+        _ if link.groups.len() < groups as usize => {
+            "Only some groups have this link. Repeat quorate mirror create or delete.".to_owned()
+        }
+        Role::Mixed if link.groups.iter().any(|group| group.forced) => format!(
+            "A promotion or a rejoin was interrupted. Repeat quorate mirror promote {name} --force, \
+             or quorate mirror rejoin."
+        ),
+        Role::Mixed => format!(
+            "A switch was interrupted, and some logs have no writing site. Repeat quorate mirror \
+             switch {name} at the new source."
+        ),
+        Role::Forced => format!(
+            "This site was promoted by force, and has no mirror. When the other site is back, run \
+             quorate mirror rejoin {name} --from PROFILE --save-lost DIR."
+        ),
+        Role::Copy if max_age > 0 && link.age_ms.is_none() => format!(
+            "The copy has no proven age. {runner} If a switch was interrupted, repeat it at the \
+             new source."
+        ),
+        Role::Copy if max_age > 0 && link.age_ms > Some(max_age) => {
+            format!("The copy is older than {}. {runner}", time(max_age))
+        }
+        Role::Source if max_loss > 0 && link.unconfirmed_ms > Some(max_loss) => format!(
+            "Appends are refused, because the copy is more than {} behind. {runner} To continue \
+             without the bound, run quorate mirror set {name} --max-loss 0.",
+            time(max_loss)
+        ),
+        _ if link.runner.iter().all(|runner| runner.problem.is_empty()) => return None,
+        _ => "The runner reports a problem.".to_owned(),
+    })
+}
+
+fn text(links: &[(&Link, Option<String>)], color: bool) -> String {
+    if links.is_empty() {
+        return "This site has no links. quorate mirror create makes one.\n".to_owned();
+    }
+    let titles = ["LINK", "ROLE", "AGE", "BEHIND", "SKIPPED", "MAX LOSS", "RUNNER", "LOGS"];
+    let mut table = Table::new(&titles.map(|title| (title, Align::Left)));
+    let mut notes = String::new();
+    for (link, attention) in links {
+        let runner = link.runner.as_ref();
+        let cells = [
+            Some(link.name.clone()),
+            Some(link.role.as_str().to_owned()),
+            link.age_ms.map(time).or_else(|| (link.role == Role::Copy).then(|| "unknown".into())),
+            runner.and_then(|runner| runner.behind_records).map(units::grouped),
+            Some(units::grouped(link.skipped_records)),
+            Some(link.limits.max_loss_ms).filter(|ms| *ms > 0).map(time),
+            runner.map(|runner| escaped(runner.name.as_bytes())),
+            Some(link.patterns.join(",")),
+        ];
+        table.row(cells.map(|cell| cell.as_deref().unwrap_or("-").into()).into());
+        let report = runner.filter(|r| !r.problem.is_empty() || r.silent_ms > SILENT_MS).map(|r| {
+            let problem = if r.problem.is_empty() { "no problem" } else { &r.problem };
+            format!("{} ago, the runner reported: {problem}", time(r.silent_ms))
+        });
+        for note in attention.iter().chain(&report) {
+            notes += &format!("\n{}: {}\n", link.name, escaped(note.as_bytes()));
+        }
+    }
+    table.render(color) + &notes
+}

@@ -1,0 +1,47 @@
+//! Why an operation failed.
+
+use quorate_client::ErrorKind;
+
+/// A result with an [`Error`].
+pub type Result<T, E = Error> = std::result::Result<T, E>;
+
+/// Why an operation failed. It may have changed some groups; repeating it finishes the work.
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    /// A call to one of the sites failed.
+    #[error(transparent)]
+    Client(#[from] quorate_client::Error),
+    /// A site has no link of this name.
+    #[error("{0}")]
+    NoLink(String),
+    /// The link doesn't join these two clusters, or another link has its name.
+    #[error("{0}")]
+    Mismatch(String),
+    /// The operation doesn't fit the link's state.
+    #[error("{0}")]
+    State(String),
+    /// Another runner or command has taken over the link.
+    #[error("another runner or command has taken over the link; check its status and try again")]
+    Superseded,
+    /// A switch can't copy a group of the source.
+    #[error("the source can't be copied: {0}")]
+    Stuck(String),
+    /// The sink of a rejoin failed.
+    #[error("the lost records could not be saved, so the old site keeps them: {0}")]
+    Save(std::io::Error),
+}
+
+impl Error {
+    /// The kind of a failed call.
+    pub(crate) fn kind(&self) -> Option<ErrorKind> {
+        match self {
+            Self::Client(error) => Some(error.kind()),
+            _ => None,
+        }
+    }
+
+    /// Whether the link is no longer as the caller found it.
+    pub(crate) fn is_outdated(&self) -> bool {
+        matches!(self, Self::Superseded) || self.kind() == Some(ErrorKind::Conflict)
+    }
+}

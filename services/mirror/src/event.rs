@@ -1,0 +1,49 @@
+//! What long operations report while they work.
+
+use std::fmt;
+
+use crate::Loss;
+
+/// A change that an operator may want to know about.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Event {
+    /// Another runner is active.
+    Standby { runner: String },
+    /// This runner has taken over. `reversed`: it copies from `here` to `other`.
+    Copying { term: u64, reversed: bool },
+    /// About once a second while catching up.
+    Behind { records: u64 },
+    /// Every group was copied, for the first time or after a problem.
+    CaughtUp,
+    /// Something failed, and will be tried again.
+    Problem(String),
+    /// The old source refuses writes.
+    Sealed { term: u64 },
+    /// What a forced promotion has lost. A runner reports it once.
+    Lost(Loss),
+}
+
+impl fmt::Display for Event {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Standby { runner } => write!(f, "standing by while {runner:?} runs the link"),
+            Self::Copying { term, reversed } => {
+                let direction = if *reversed { "to" } else { "from" };
+                write!(f, "copying {direction} the other site, in term {term}")
+            }
+            Self::Behind { records } => write!(f, "catching up; records to copy: {records}"),
+            Self::CaughtUp => write!(f, "caught up"),
+            Self::Problem(problem) => write!(f, "{problem}; trying again"),
+            Self::Sealed { term } => write!(f, "the old source is sealed with term {term}"),
+            Self::Lost(loss) => write!(
+                f,
+                "the promotion in term {} lost records: {}, in logs: {}; lost deletions: {}. \
+                 Nothing is copied until `quorate mirror rejoin` has run",
+                loss.term,
+                loss.records(),
+                loss.logs.len(),
+                loss.deletions.len()
+            ),
+        }
+    }
+}

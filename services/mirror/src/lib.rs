@@ -1,0 +1,94 @@
+//! Mirrors: read-only copies of logs in another cluster, with a proven age, and changes of the writing site.
+//!
+//! A [`Mirror`] is a link's name and a client for each of its two sites. All state is in the clusters, so every
+//! operation may be interrupted at any step and repeated. The library prints nothing, spawns nothing and uses only
+//! Tokio's clock, which lets the simulation run it. `copy.proto` documents the protocol.
+//!
+//! | module | content |
+//! |---|---|
+//! | `site` | one cluster's rows of a link, and what they allow |
+//! | `links`, `status` | creating, changing and deleting links; what all nodes know about them |
+//! | `packer` | turns cuts into requests, keeping atomic changes together; no I/O |
+//! | `run` | one runner's turn at a link: a lane for each source group, a prover for each target node |
+//! | `service` | the runner: standby, direction, outages |
+//! | `failover`, `loss` | switch and forced promotion; what a promotion lost, and the rejoin |
+//! | `error`, `event` | what callers are told |
+//! | `commands` | `quorate mirror` |
+
+#[cfg(feature = "commands")]
+pub mod commands;
+mod error;
+mod event;
+mod failover;
+mod links;
+mod loss;
+mod packer;
+pub mod planted;
+mod run;
+mod service;
+mod site;
+mod status;
+
+use std::{sync::Arc, time::Duration};
+
+use quorate_client::Client;
+pub use quorate_client::copy::LinkLimits as Limits;
+
+pub use self::{
+    error::{Error, Result},
+    event::Event,
+    failover::{Preview, Switched, preview, promote},
+    links::{Deleted, delete, set_limits},
+    loss::{Loss, LostLog, Sink},
+    status::{Link, Role, Status, status},
+};
+
+/// A link between two sites.
+#[derive(Clone)]
+pub struct Mirror {
+    name: String,
+    here: Client,
+    other: Client,
+    timing: Timing,
+    listener: Arc<dyn Fn(Event) + Send + Sync>,
+    faults: planted::Faults,
+}
+
+/// The pace of a runner. Neither value affects safety.
+#[derive(Clone, Copy, Debug)]
+pub struct Timing {
+    /// The time between the cuts of a group, and between the proofs for a node. Default: 50 ms.
+    pub interval: Duration,
+    /// A standby takes over when no node has heard from a runner for this long. Default: 10 s.
+    pub takeover: Duration,
+}
+
+impl Default for Timing {
+    fn default() -> Self {
+        Self { interval: Duration::from_millis(50), takeover: Duration::from_secs(10) }
+    }
+}
+
+impl Mirror {
+    /// Only [`Self::create`] and [`Self::switch`] treat the two sites differently.
+    pub fn new(name: impl Into<String>, here: Client, other: Client) -> Self {
+        let (name, timing, faults) = (name.into(), Timing::default(), planted::Faults::global());
+        Self { name, here, other, timing, listener: Arc::new(drop::<Event>), faults }
+    }
+
+    /// Calls `listener` with each event. It must not block.
+    #[must_use]
+    pub fn on_event(self, listener: impl Fn(Event) + Send + Sync + 'static) -> Self {
+        Self { listener: Arc::new(listener), ..self }
+    }
+
+    /// Sets another pace.
+    #[must_use]
+    pub fn with_timing(self, timing: Timing) -> Self {
+        Self { timing, ..self }
+    }
+
+    fn emit(&self, event: Event) {
+        (self.listener)(event);
+    }
+}

@@ -1,0 +1,243 @@
+//! What a forced promotion has lost, and the rejoin of the old site.
+
+use std::{collections::BTreeMap, io, ops::Range};
+
+use futures::future::try_join_all;
+use quorate_client::{
+    LogInfo, ReadBatch,
+    copy::{Change, Cut, Fork, KnownLog, LinkRole, Open, read_batch},
+};
+
+use crate::{
+    Error, Mirror, Result,
+    packer::known_log,
+    site::{Site, is_copy},
+};
+
+/// What the old site has, and the promoted one doesn't.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Loss {
+    /// The term of the promotion.
+    pub term: u64,
+    /// The old site refuses writes, so the loss is final.
+    pub sealed: bool,
+    /// Sorted by name.
+    pub logs: Vec<LostLog>,
+    /// Logs that the old site has deleted, and the promoted one had. Sorted.
+    pub deletions: Vec<String>,
+}
+
+/// The lost records of one log.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct LostLog {
+    pub name: String,
+    /// At the old site.
+    pub incarnation: u64,
+    pub offsets: Range<u64>,
+    /// The old site has trimmed the records before this one, so they can't be saved.
+    pub start_offset: u64,
+    /// The promoted site never had this log. `offsets` may be empty.
+    pub whole: bool,
+}
+
+impl Loss {
+    /// The number of lost records.
+    #[must_use]
+    pub fn records(&self) -> u64 {
+        self.logs.iter().map(|log| log.offsets.end - log.offsets.start).sum()
+    }
+}
+
+impl LostLog {
+    /// The lost records that the old site still has.
+    fn kept(&self) -> Range<u64> {
+        self.offsets.start.max(self.start_offset)..self.offsets.end
+    }
+}
+
+/// Where a rejoin saves the lost records. A repeated rejoin saves all of them again.
+pub trait Sink: Send {
+    /// Takes the batches of one log after another, in the order of their offsets. They show only lost records.
+    fn save(&mut self, log: &LostLog, batch: &ReadBatch) -> io::Result<()>;
+
+    /// Makes everything durable. If it succeeds, the old site may be overwritten.
+    fn flush(&mut self, loss: &Loss) -> io::Result<()>;
+}
+
+async fn forks(site: &Site) -> Result<Vec<Fork>> {
+    let key = site.key();
+    let groups = try_join_all((0..site.groups).map(|group| site.client.list_forks(group, &key)));
+    Ok(groups.await?.concat())
+}
+
+/// Compares the old site's logs with the copies at the moment of their promotion. `earlier`: the old site's own forks.
+fn compare(
+    old: &BTreeMap<String, LogInfo>,
+    forks: Vec<Fork>,
+    earlier: Vec<Fork>,
+) -> (Vec<LostLog>, Vec<String>) {
+    let mut forks: BTreeMap<_, _> =
+        forks.into_iter().map(|fork| (fork.log.clone(), fork)).collect();
+    // The copy had not caught up with the old site's own promotion. The two agree up to the earlier fork.
+    for own in earlier {
+        if let Some(fork) = forks.get_mut(&own.log)
+            && fork.incarnation == own.incarnation
+        {
+            fork.incarnation = own.promoted_incarnation;
+            fork.next_offset = fork.next_offset.min(own.next_offset);
+        }
+    }
+    let mut lost = Vec::new();
+    for (name, log) in old {
+        let LogInfo { incarnation, start_offset, next_offset, .. } = *log;
+        let whole = forks.get(name).is_none_or(|fork| fork.incarnation != incarnation);
+        let fork = if whole { None } else { forks.remove(name) };
+        let offsets = fork.map_or(start_offset, |fork| fork.next_offset)..next_offset;
+        if whole || !offsets.is_empty() {
+            lost.push(LostLog { name: name.clone(), incarnation, offsets, start_offset, whole });
+        }
+    }
+    (lost, forks.into_keys().collect())
+}
+
+impl Mirror {
+    /// Reports the loss of a forced promotion, and changes nothing. `None` unless the old site has yet to rejoin.
+    pub async fn loss(&self) -> Result<Option<Loss>> {
+        let Some((new, old)) = self.promoted().await? else { return Ok(None) };
+        let sealed = old.rows.iter().all(|row| is_copy(row) && row.term == new.term());
+        Ok(self.measure(&new, &old, sealed).await?.map(|(loss, _)| loss))
+    }
+
+    /// Seals the old site, saves what it has lost, and lets runners overwrite it. Returns `None`, without a call to
+    /// `sink`, if there was no promotion or an earlier call has saved the records.
+    pub async fn rejoin(&self, sink: &mut dyn Sink) -> Result<Option<Loss>> {
+        let Some((new, old)) = self.promoted().await? else { return Ok(None) };
+        self.fence(&old, new.term()).await?;
+        let measured = self.measure(&new, &old, true).await?;
+        if let Some((loss, logs)) = &measured {
+            for group in 0..old.groups {
+                save(&old, group, loss, logs, sink).await?;
+            }
+            sink.flush(loss).map_err(Error::Save)?;
+        }
+        new.change(Change::Rejoined(new.term()), |row| row.forced).await?;
+        Ok(measured.map(|(loss, _)| loss))
+    }
+
+    /// The promoted site and the old one.
+    async fn promoted(&self) -> Result<Option<(Site, Site)>> {
+        let (here, other) = self.sites(true).await?;
+        let (new, old) = if here.overrules(&other) { (here, other) } else { (other, here) };
+        if !new.is_forced() && !old.is_forced() {
+            return Ok(None);
+        }
+        if !new.overrules(&old) || !new.is_all(LinkRole::Source) {
+            return Err(Error::State(format!(
+                "a promotion of link {:?} is unfinished; repeat it at the site with the higher term",
+                self.name
+            )));
+        }
+        Ok(Some((new, old)))
+    }
+
+    /// The loss and the old site's logs. `None` once a rejoin has saved the records, and has changed a group.
+    async fn measure(
+        &self,
+        new: &Site,
+        old: &Site,
+        sealed: bool,
+    ) -> Result<Option<(Loss, BTreeMap<String, LogInfo>)>> {
+        let term = new.term();
+        let waits = |site: &Site| site.rows.iter().all(|row| row.forced && row.term == term);
+        if !waits(new) {
+            return Ok(None);
+        }
+        let all = old.list().await?.logs;
+        let (logs, deletions) = compare(&all, forks(new).await?, forks(old).await?);
+        // After another caller's rejoin, the logs may have been overwritten before they were listed.
+        let still = waits(&Site::read(&new.client, &self.name, true).await?);
+        Ok(still.then_some((Loss { term, sealed, logs, deletions }, all)))
+    }
+}
+
+/// Exports the lost records of one group of the old site.
+async fn save(
+    old: &Site,
+    group: u32,
+    loss: &Loss,
+    all: &BTreeMap<String, LogInfo>,
+    sink: &mut dyn Sink,
+) -> Result<()> {
+    let find = |name: &str| {
+        let place = loss.logs.binary_search_by(|log| log.name.as_str().cmp(name));
+        place.ok().map(|place| &loss.logs[place])
+    };
+    let (mut known, mut missing) = (Vec::new(), 0);
+    for log in all.values().filter(|log| log.group == group) {
+        let next_offset = find(&log.name).map_or(log.next_offset, |lost| lost.kept().start);
+        missing += log.next_offset - next_offset;
+        known.push(KnownLog { next_offset, ..known_log(log) });
+    }
+    if missing == 0 {
+        return Ok(());
+    }
+    // A pattern `*` includes the audit log, whose batches are passed over.
+    let open = Open { group, patterns: old.key().patterns, ..Open::default() };
+    let mut export = old.client.export(open, known).await?;
+    export.request(Cut { without_batches: false });
+    let mut saved = 0;
+    loop {
+        let response = export.next().await?;
+        for change in response.changes {
+            let lost = find(&change.name).filter(|lost| lost.incarnation == change.incarnation);
+            let Some(lost) = lost else { continue };
+            for mut batch in change.batches {
+                batch.visible_from = lost.kept().start;
+                let batch = read_batch(batch)?;
+                saved += batch.offsets().end.saturating_sub(batch.offsets().start);
+                sink.save(lost, &batch).map_err(Error::Save)?;
+            }
+        }
+        if response.end.is_some() {
+            return if saved == missing { Ok(()) } else { Err(Error::Superseded) };
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_loss_is_what_the_old_site_has_past_the_forks() {
+        let log = |(name, incarnation, start_offset, next_offset): (&str, u64, u64, u64)| {
+            let name = name.to_owned();
+            (
+                name.clone(),
+                LogInfo { name, incarnation, start_offset, next_offset, ..Default::default() },
+            )
+        };
+        let fork = |(log, incarnation, next_offset): (&str, u64, u64)| Fork {
+            log: log.to_owned(),
+            incarnation,
+            next_offset,
+            promoted_incarnation: 99,
+        };
+        let old = [("ahead", 1, 7, 9), ("equal", 2, 0, 4), ("new", 3, 0, 0), ("again", 5, 1, 2)];
+        let forks = [("ahead", 1, 5), ("equal", 2, 4), ("gone", 6, 1), ("again", 4, 8)];
+        let (lost, deletions) = compare(&old.map(log).into(), forks.map(fork).into(), Vec::new());
+        let lost: Vec<_> = lost
+            .iter()
+            .map(|log| (&*log.name, log.offsets.clone(), log.kept(), log.whole))
+            .collect();
+        assert_eq!(
+            lost,
+            [("again", 1..2, 1..2, true), ("ahead", 5..9, 7..9, false), ("new", 0..0, 0..0, true)]
+        );
+        assert_eq!(deletions, ["again", "gone"]);
+
+        let renamed = [log(("l", 99, 0, 9))].into();
+        let (lost, deletions) = compare(&renamed, vec![fork(("l", 1, 6))], vec![fork(("l", 1, 4))]);
+        assert_eq!((lost[0].offsets.clone(), lost[0].whole, deletions.len()), (4..9, false, 0));
+    }
+}

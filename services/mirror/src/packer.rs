@@ -1,0 +1,255 @@
+//! Turns the cuts of one source group into requests for the groups of the target. No I/O.
+//!
+//! A cut's changes to one group travel in one request, so atomic appends and acknowledgements stay atomic. If they are
+//! too large for that, or the cut is too large to be held until its end, batches travel ahead and mark their logs
+//! `partial`. Cursors follow all batches, and the marks are cleared last. So states and cursors are always held until
+//! the end of their cut.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use prost::Message;
+use quorate_client::{
+    LogInfo,
+    copy::{CursorState, KnownLog, LogChange, LogUpdate},
+};
+use quorate_proto::{route::group_of, v1::StoredBatch};
+
+/// A group of the target, and the updates of one request to it.
+pub(crate) type Request = (u32, Vec<LogUpdate>);
+
+#[derive(Clone, Copy)]
+struct Sizes {
+    /// Batches and cursors of a cut that are held before its batches are streamed.
+    held: usize,
+    /// The usual size of a request.
+    request: usize,
+    /// The largest request with more than one batch or cursor.
+    atomic: usize,
+}
+
+const SIZES: Sizes = Sizes { held: 8 << 20, request: 1 << 20, atomic: 4 << 20 };
+
+/// The least that a log counts for. The group applies nothing else during a request, and a log costs more than its
+/// bytes suggest. This also keeps a request within its 4096 logs.
+const LOG_BYTES: usize = 1024;
+
+/// More than a batch, a cursor or a span takes in an entry in addition to its size on the wire.
+const FRAMING_BYTES: usize = 64;
+
+pub(crate) struct Packer {
+    groups: u32,
+    sizes: Sizes,
+    /// What the target has once all requests so far have taken effect.
+    known: BTreeMap<String, KnownLog>,
+    /// The changes of the current cut that are in no request yet.
+    pending: BTreeMap<String, LogUpdate>,
+    /// The pending logs that have batches.
+    with_batches: BTreeSet<String>,
+    /// Batches and cursors that were added since the last request.
+    held_bytes: usize,
+    streaming: bool,
+}
+
+/// The fingerprint stays 0, so an export sends the log's state and cursors again.
+pub(crate) fn known_log(info: &LogInfo) -> KnownLog {
+    let LogInfo { incarnation, next_offset, start_offset, .. } = *info;
+    KnownLog { name: info.name.clone(), incarnation, next_offset, start_offset, fingerprint: 0 }
+}
+
+fn info(update: &LogUpdate) -> Option<&LogInfo> {
+    update.state.as_ref()?.info.as_ref()
+}
+
+fn batch_bytes(batch: &StoredBatch) -> usize {
+    batch.encoded_len() + FRAMING_BYTES
+}
+
+fn cursor_bytes(cursor: &CursorState) -> usize {
+    cursor.encoded_len() + FRAMING_BYTES + cursor.delivered.len() * FRAMING_BYTES / 4
+}
+
+fn bytes(updates: &[LogUpdate]) -> usize {
+    let of = |update: &LogUpdate| {
+        let spans: usize = update.cursors.iter().map(|cursor| cursor.delivered.len()).sum();
+        let items = 1 + update.batches.len() + update.cursors.len() + spans / 4;
+        (update.encoded_len() + items * FRAMING_BYTES).max(LOG_BYTES)
+    };
+    updates.iter().map(of).sum()
+}
+
+/// Splits `items` into runs of at most `limit` bytes, or of one item.
+fn runs<T>(items: Vec<T>, size: fn(&T) -> usize, limit: usize) -> Vec<Vec<T>> {
+    let (mut runs, mut used) = (Vec::<Vec<T>>::new(), 0);
+    for item in items {
+        let size = size(&item);
+        used += size;
+        match runs.last_mut() {
+            Some(run) if used <= limit => run.push(item),
+            _ => {
+                runs.push(vec![item]);
+                used = size;
+            }
+        }
+    }
+    runs
+}
+
+/// An update that travels ahead of the rest of `update`, and so is the first to name the old incarnation.
+fn piece(update: &mut LogUpdate) -> LogUpdate {
+    let (name, state) = (update.name.clone(), update.state.clone());
+    LogUpdate {
+        name,
+        state,
+        continues: update.continues.take(),
+        partial: true,
+        ..Default::default()
+    }
+}
+
+impl Packer {
+    /// `known`: the target's copies of this source group's logs.
+    pub fn new(groups: u32, known: impl IntoIterator<Item = KnownLog>) -> Self {
+        let known = known.into_iter().map(|log| (log.name.clone(), log)).collect();
+        let (pending, with_batches) = Default::default();
+        Self { groups, sizes: SIZES, known, pending, with_batches, held_bytes: 0, streaming: false }
+    }
+
+    /// Drops what is held of an unfinished cut, and returns the known logs for a new export.
+    pub fn restart(&mut self) -> Vec<KnownLog> {
+        (self.pending, self.with_batches, self.held_bytes, self.streaming) = Default::default();
+        self.known.values().cloned().collect()
+    }
+
+    /// Whether the current cut is too large to be held.
+    pub fn is_streaming(&self) -> bool {
+        self.streaming
+    }
+
+    /// The number of a source log's records that the target lacks.
+    pub fn lacks(&self, log: &LogInfo) -> u64 {
+        let known = self.known.get(&log.name).filter(|known| known.incarnation == log.incarnation);
+        let from = known.map_or(0, |known| known.next_offset).max(log.start_offset);
+        log.next_offset.saturating_sub(from)
+    }
+
+    /// Takes the next changes of a cut.
+    pub fn add(&mut self, changes: Vec<LogChange>) -> Vec<Request> {
+        for change in changes {
+            self.held_bytes += change.cursors.iter().map(cursor_bytes).sum::<usize>();
+            if !change.batches.is_empty() {
+                self.held_bytes += change.batches.iter().map(batch_bytes).sum::<usize>();
+                self.with_batches.insert(change.name.clone());
+            }
+            // An update without a state is a deletion. A recreation adds the state, and then replaces the old log.
+            let new = |name: &String| LogUpdate { name: name.clone(), ..LogUpdate::default() };
+            let update = self.pending.entry(change.name).or_insert_with_key(new);
+            if change.state.is_some() {
+                (update.state, update.continues) = (change.state, change.continues);
+                update.partial = info(update).is_some_and(|info| info.partial);
+            }
+            update.batches.extend(change.batches);
+            update.reset_cursors |= change.reset_cursors;
+            update.cursors.extend(change.cursors);
+            update.deleted_cursors.extend(change.deleted_cursors);
+        }
+        let mut requests = Requests::new(self);
+        self.streaming |= self.held_bytes > self.sizes.held;
+        if self.streaming && self.held_bytes >= self.sizes.request {
+            self.held_bytes = 0;
+            for name in std::mem::take(&mut self.with_batches) {
+                let update = self.pending.get_mut(&name).expect("a log with batches is pending");
+                if let (Some(info), Some(last)) = (info(update), update.batches.last()) {
+                    let next_offset = last.first_offset + u64::from(last.count);
+                    self.known.insert(name, KnownLog { next_offset, ..known_log(info) });
+                }
+                requests.batches_ahead(update);
+            }
+        }
+        requests.all()
+    }
+
+    /// Ends the cut. The first requests have no cursors, and should take effect before the second ones are sent: a cursor
+    /// may stand for records in another group.
+    pub fn finish(&mut self) -> [Vec<Request>; 2] {
+        let mut groups = BTreeMap::<u32, Vec<LogUpdate>>::new();
+        for (name, update) in std::mem::take(&mut self.pending) {
+            let group = group_of(&name, self.groups);
+            match (info(&update), &update.state) {
+                (Some(info), Some(state)) => {
+                    let fingerprint = state.fingerprint;
+                    self.known.insert(name, KnownLog { fingerprint, ..known_log(info) })
+                }
+                _ => self.known.remove(&name),
+            };
+            groups.entry(group).or_default().push(update);
+        }
+        (self.with_batches, self.held_bytes, self.streaming) = Default::default();
+        let (mut first, mut second) = (Requests::new(self), Requests::new(self));
+        for mut updates in groups.into_values() {
+            if bytes(&updates) > self.sizes.atomic {
+                updates.iter_mut().for_each(|update| first.batches_ahead(update));
+            }
+            let has_cursors = updates.iter().any(|update| !update.cursors.is_empty());
+            let rest = if has_cursors { &mut second } else { &mut first };
+            if bytes(&updates) <= self.sizes.atomic {
+                rest.push(updates);
+                continue;
+            }
+            updates.iter_mut().for_each(|update| rest.cursors_ahead(update));
+            updates.into_iter().for_each(|update| rest.push(vec![update]));
+        }
+        [first.all(), second.all()]
+    }
+}
+
+/// Fills requests, keeping the order within each group.
+struct Requests {
+    groups: u32,
+    limit: usize,
+    full: Vec<Request>,
+    /// Each group's next request, its logs and its size.
+    open: BTreeMap<u32, (Vec<LogUpdate>, BTreeSet<String>, usize)>,
+}
+
+impl Requests {
+    fn new(packer: &Packer) -> Self {
+        let (groups, limit) = (packer.groups, packer.sizes.request);
+        Self { groups, limit, full: Vec::new(), open: BTreeMap::new() }
+    }
+
+    /// Adds updates that must be in one request.
+    fn push(&mut self, updates: Vec<LogUpdate>) {
+        let (group, size) = (group_of(&updates[0].name, self.groups), bytes(&updates));
+        let (logs, names, used) = self.open.entry(group).or_default();
+        let again = updates.iter().any(|update| names.contains(&update.name));
+        if !logs.is_empty() && (again || *used + size > self.limit) {
+            self.full.push((group, std::mem::take(logs)));
+            (*names, *used) = Default::default();
+        }
+        names.extend(updates.iter().map(|update| update.name.clone()));
+        logs.extend(updates);
+        *used += size;
+    }
+
+    fn batches_ahead(&mut self, update: &mut LogUpdate) {
+        for batches in runs(std::mem::take(&mut update.batches), batch_bytes, self.limit) {
+            self.push(vec![LogUpdate { batches, ..piece(update) }]);
+        }
+    }
+
+    fn cursors_ahead(&mut self, update: &mut LogUpdate) {
+        for cursors in runs(std::mem::take(&mut update.cursors), cursor_bytes, self.limit) {
+            let reset_cursors = std::mem::take(&mut update.reset_cursors);
+            self.push(vec![LogUpdate { reset_cursors, cursors, ..piece(update) }]);
+        }
+    }
+
+    fn all(mut self) -> Vec<Request> {
+        self.full.extend(self.open.into_iter().map(|(group, (logs, ..))| (group, logs)));
+        self.full
+    }
+}
+
+#[cfg(test)]
+#[path = "packer_tests.rs"]
+mod tests;

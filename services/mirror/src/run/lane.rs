@@ -1,0 +1,183 @@
+//! Copies one group of the source, cut after cut, and confirms the cuts there.
+
+use std::{collections::VecDeque, convert::Infallible, time::Duration};
+
+use quorate_client::copy::{Change, Cut, Export, ExportResponse, KnownLog, LogUpdate, Open};
+use tokio::time::{Instant, sleep, sleep_until};
+
+use super::{Backoff, Copied, LaneProgress, Run, Writer};
+use crate::{
+    Error, Event, Result,
+    packer::{Packer, Request},
+};
+
+/// Cuts are requested before earlier ones have arrived. Otherwise the age would include the round trip twice.
+const CUTS_IN_FLIGHT: usize = 4;
+
+struct Lane<'a> {
+    run: &'a Run<'a>,
+    group: u32,
+    packer: Packer,
+    writer: Writer,
+    backoff: Backoff,
+    /// Only with a planted fault.
+    late_cursors: Vec<Request>,
+}
+
+impl Run<'_> {
+    pub(super) async fn lane(&self, group: u32, known: Vec<KnownLog>) -> Result<Infallible> {
+        let packer = Packer::new(self.target.groups, known);
+        let writer = Writer::new(self.target, &self.runs, group);
+        let (backoff, late_cursors) = Default::default();
+        let mut lane = Lane { run: self, group, packer, writer, backoff, late_cursors };
+        loop {
+            let error = match lane.open().await {
+                Ok(export) => lane.follow(export).await?,
+                Err(error) => error,
+            };
+            if error.is_outdated() {
+                return Err(error);
+            }
+            lane.update(|lane| {
+                let since = lane.problem.take().map_or_else(Instant::now, |(since, _)| since);
+                lane.problem = Some((since, format!("group {group} of the source: {error}")));
+                lane.behind_records = None;
+            });
+            lane.writer.flush().await?;
+            lane.backoff.pause().await;
+        }
+    }
+
+    /// Tells the source which cut is copied, often enough that its bound on loss refuses no append.
+    pub(super) async fn confirm(&self, group: u32) -> Result<Infallible> {
+        let (mut confirmed, mut failing) = (None, false);
+        loop {
+            let (copied, max_loss_ms) = {
+                let progress = self.progress.borrow();
+                (progress.lanes[group as usize].copied, progress.max_loss_ms)
+            };
+            let due = copied.and_then(|cut| cut.confirm).filter(|due| Some(*due) != confirmed);
+            let Some(confirm) = due else {
+                sleep(self.mirror.timing.interval).await;
+                continue;
+            };
+            let next = Instant::now() + Duration::from_millis((max_loss_ms / 4).clamp(25, 1000));
+            let answer = self.source.client.change_link(group, &self.key, Change::Confirm(confirm));
+            match answer.await.map_err(Error::from) {
+                Ok(_) => (confirmed, failing) = (due, false),
+                // The group was sealed, and needs no confirmation.
+                Err(error) if error.is_outdated() => confirmed = due,
+                Err(error) if !failing => {
+                    failing = true;
+                    let problem =
+                        format!("group {group} of the source got no confirmation: {error}");
+                    self.mirror.emit(Event::Problem(problem));
+                }
+                Err(_) => {}
+            }
+            sleep_until(next).await;
+        }
+    }
+}
+
+impl Lane<'_> {
+    fn update(&self, change: impl FnOnce(&mut LaneProgress)) {
+        self.run.progress.send_modify(|progress| change(&mut progress.lanes[self.group as usize]));
+    }
+
+    async fn open(&mut self) -> Result<Export> {
+        let (source, key, group) = (self.run.source, &self.run.key, self.group);
+        // A cut doesn't say in advance how large it is.
+        let (logs, _) = source.list_group(group, &key.patterns).await?;
+        let behind = logs.iter().map(|log| self.packer.lacks(log)).sum();
+        self.update(|lane| lane.behind_records = Some(behind));
+        let (patterns, link, link_term) = (key.patterns.clone(), Some(key.clone()), self.run.term);
+        let open = Open { group, patterns, link, link_term, log_index: 0 };
+        Ok(source.client.export(open, self.packer.restart()).await?)
+    }
+
+    /// Copies cuts until the export fails, and returns its error. `Err`: the target has failed.
+    async fn follow(&mut self, mut export: Export) -> Result<Error> {
+        let (mut requested, mut due) = (VecDeque::new(), Instant::now());
+        loop {
+            let response = tokio::select! {
+                biased;
+                () = sleep_until(due), if requested.len() < 2 => None,
+                response = export.next(), if !requested.is_empty() => Some(response),
+                // More only while none has arrived. Behind a slow target, cuts would grow old in the queue.
+                () = sleep_until(due), if requested.len() < CUTS_IN_FLIGHT => None,
+            };
+            match response {
+                None => {
+                    let now = Instant::now();
+                    requested.push_back(now);
+                    due = now + self.run.mirror.timing.interval;
+                    export.request(Cut { without_batches: false });
+                }
+                Some(Ok(response)) => self.copy(response, &mut requested).await?,
+                Some(Err(error)) => return Ok(error.into()),
+            }
+        }
+    }
+
+    async fn copy(
+        &mut self,
+        response: ExportResponse,
+        requested: &mut VecDeque<Instant>,
+    ) -> Result<()> {
+        self.backoff = Backoff::default();
+        let batches = response.changes.iter().flat_map(|change| &change.batches);
+        let records: u64 = batches.map(|batch| u64::from(batch.count)).sum();
+        let mut requests = self.packer.add(response.changes);
+        let Some(end) = response.end else {
+            self.writer.send(requests, 0).await?;
+            self.update(|lane| {
+                let left = lane.behind_records.map(|behind| behind.saturating_sub(records));
+                // A long cut may have more than was counted.
+                lane.behind_records = left.filter(|left| *left > 0 || !self.packer.is_streaming());
+                lane.problem = None;
+            });
+            return Ok(());
+        };
+        let [records, mut with_cursors] = self.packer.finish();
+        requests.extend(records);
+        if self.run.mirror.faults.has("cursors_travel_separately") {
+            requests.append(&mut with_cursors);
+            requests = self.delay_cursors(requests);
+        }
+        self.writer.send(requests, end.epoch_floor).await?;
+        if !with_cursors.is_empty() {
+            self.writer.flush().await?;
+            self.writer.send(with_cursors, end.epoch_floor).await?;
+        }
+        let indexes = self.writer.flush().await?;
+        let requested = requested.pop_front().expect("only requested cuts are read");
+        let (age_ms, epoch_floor, confirm) = (end.age_ms, end.epoch_floor, end.confirm);
+        let copied = Some(Copied { requested, age_ms, epoch_floor, confirm });
+        self.run.advance(indexes.into_iter(), |progress| {
+            progress.lanes[self.group as usize] =
+                LaneProgress { copied, behind_records: Some(0), problem: None };
+        });
+        Ok(())
+    }
+
+    /// The planted fault: cursors travel with the next cut.
+    fn delay_cursors(&mut self, mut requests: Vec<Request>) -> Vec<Request> {
+        let mut now = std::mem::take(&mut self.late_cursors);
+        for (group, logs) in &mut requests {
+            let late = logs.iter_mut().filter(|log| !log.cursors.is_empty()).map(|log| {
+                let (name, state) = (log.name.clone(), log.state.clone());
+                LogUpdate {
+                    name,
+                    state,
+                    cursors: std::mem::take(&mut log.cursors),
+                    ..Default::default()
+                }
+            });
+            self.late_cursors.push((*group, late.collect()));
+        }
+        self.late_cursors.retain(|(_, logs)| !logs.is_empty());
+        now.extend(requests);
+        now
+    }
+}

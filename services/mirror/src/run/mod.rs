@@ -1,0 +1,250 @@
+//! One runner's turn at a link, from `StartRun` until it stops or is superseded.
+//!
+//! Each source group has a lane, which copies cuts, and each target node a prover. They share only [`Progress`], so a
+//! group without a quorum or a dead node delays nobody else.
+
+mod lane;
+mod prover;
+mod writer;
+
+use std::{collections::BTreeMap, convert::Infallible, time::Duration};
+
+use futures::{
+    FutureExt,
+    future::{BoxFuture, select_all},
+};
+use quorate_client::copy::{
+    Change, Confirm, KnownLog, LinkKey, LinkStatus, ProvenGroup, RunnerStatus, StartRun,
+};
+use quorate_proto::route::group_of;
+use tokio::{
+    sync::watch,
+    time::{Instant, sleep},
+};
+
+pub(crate) use self::writer::Writer;
+use crate::{
+    Error, Event, Mirror, Result,
+    packer::known_log,
+    site::{Site, is_copy, is_sealed},
+};
+
+/// The limits of `RunnerStatus`.
+const NAME_BYTES: usize = 255;
+const PROBLEM_BYTES: usize = 1024;
+
+const INTERRUPTED: &str = "a switch was interrupted after it sealed the source, so logs have no \
+                           writing site: repeat `quorate mirror switch` at this site";
+
+pub(crate) struct Run<'a> {
+    mirror: &'a Mirror,
+    source: &'a Site,
+    target: &'a Site,
+    runner: &'a str,
+    key: LinkKey,
+    term: u64,
+    runs: Runs,
+    progress: watch::Sender<Progress>,
+}
+
+/// For each group of the target, its number for this run and the entry that granted it.
+pub(crate) type Runs = BTreeMap<u32, ProvenGroup>;
+
+struct Progress {
+    lanes: Vec<LaneProgress>,
+    /// The lanes' last completed cuts are in the target as of these entries.
+    groups: Vec<ProvenGroup>,
+    max_loss_ms: u64,
+}
+
+#[derive(Clone, Default)]
+struct LaneProgress {
+    copied: Option<Copied>,
+    behind_records: Option<u64>,
+    /// Since when the lane has been failing, and its last error.
+    problem: Option<(Instant, String)>,
+}
+
+/// A cut that the target has completely.
+#[derive(Clone, Copy)]
+struct Copied {
+    requested: Instant,
+    age_ms: Option<u64>,
+    epoch_floor: u64,
+    confirm: Option<Confirm>,
+}
+
+impl Progress {
+    /// When the oldest of the lanes' last completed cuts was requested. `None` until each has one.
+    fn copied_until(&self) -> Option<Instant> {
+        self.lanes.iter().map(|lane| Some(lane.copied?.requested)).min()?
+    }
+
+    fn behind_records(&self) -> Option<u64> {
+        self.lanes.iter().map(|lane| lane.behind_records).sum()
+    }
+
+    fn problem(&self) -> Option<&(Instant, String)> {
+        self.lanes.iter().filter_map(|lane| lane.problem.as_ref()).min()
+    }
+}
+
+/// Pauses between attempts: short at first, and never so long that they prolong an outage much.
+#[derive(Default)]
+pub(crate) struct Backoff(u32);
+
+impl Backoff {
+    pub async fn pause(&mut self) {
+        let bound = Duration::from_millis(100 << self.0);
+        self.0 = (self.0 + 1).min(4);
+        sleep(jittered(bound)).await;
+    }
+}
+
+/// Between half of `bound` and all of it, so that runners that began together drift apart.
+pub(crate) fn jittered(bound: Duration) -> Duration {
+    bound.mul_f64(rand::random_range(0.5..1.0))
+}
+
+fn shortened(text: &str, bytes: usize) -> String {
+    let end = (0..=bytes.min(text.len())).rev().find(|end| text.is_char_boundary(*end));
+    text[..end.unwrap_or_default()].to_owned()
+}
+
+/// Takes the run in every group of a copy, so that earlier runners can write nothing more.
+pub(crate) async fn start_run(target: &Site) -> Result<Runs> {
+    let mut runs = Runs::new();
+    for answer in target.change(Change::StartRun(StartRun {}), |_| true).await? {
+        let current = answer.link.filter(|row| is_copy(row) && row.term == target.term());
+        let LinkStatus { group, run, .. } = current.ok_or(Error::Superseded)?;
+        runs.insert(group, ProvenGroup { group, run, log_index: answer.log_index });
+    }
+    Ok(runs)
+}
+
+impl<'a> Run<'a> {
+    pub async fn start(
+        mirror: &'a Mirror,
+        source: &'a Site,
+        target: &'a Site,
+        runner: &'a str,
+    ) -> Result<Self> {
+        let runs = start_run(target).await?;
+        let progress = watch::Sender::new(Progress {
+            lanes: vec![LaneProgress::default(); source.groups as usize],
+            groups: runs.values().copied().collect(),
+            max_loss_ms: target.rows[0].max_loss_ms,
+        });
+        let (key, term) = (target.key(), target.term());
+        Ok(Self { mirror, source, target, runner, key, term, runs, progress })
+    }
+
+    /// Copies and proves, until the target fails or the link changes. Outages of the source don't end it.
+    pub async fn work(&self) -> Error {
+        let Err(error) =
+            select_all([self.copy().boxed(), self.prove().boxed(), self.report().boxed()]).await.0;
+        error
+    }
+
+    async fn copy(&self) -> Result<Infallible> {
+        // After StartRun, so no earlier runner can add to this view.
+        let listing = self.target.list().await?;
+        self.advance(listing.ends.iter().map(|end| end.log_index), |_| {});
+        let mut known: Vec<Vec<KnownLog>> = vec![Vec::new(); self.source.groups as usize];
+        for (name, log) in listing.logs {
+            known[group_of(&name, self.source.groups) as usize].push(known_log(&log));
+        }
+        let mut loops: Vec<BoxFuture<'_, Result<Infallible>>> = Vec::new();
+        for (group, known) in (0..self.source.groups).zip(known) {
+            loops.push(self.lane(group, known).boxed());
+            loops.push(self.confirm(group).boxed());
+        }
+        select_all(loops).await.0
+    }
+
+    /// Raises the target's entries in one step with the change that depends on them.
+    fn advance(&self, indexes: impl Iterator<Item = u64>, change: impl FnOnce(&mut Progress)) {
+        self.progress.send_modify(|progress| {
+            for (group, index) in progress.groups.iter_mut().zip(indexes) {
+                group.log_index = group.log_index.max(index);
+            }
+            change(progress);
+        });
+    }
+
+    /// Turns progress into events.
+    async fn report(&self) -> Result<Infallible> {
+        let (mut reported, mut told_behind) = (None, Instant::now());
+        loop {
+            sleep(self.mirror.timing.interval * 2).await;
+            let (event, behind) = {
+                let progress = self.progress.borrow();
+                let behind = progress.behind_records();
+                let event = match progress.problem() {
+                    Some((_, problem)) => Some(Event::Problem(problem.clone())),
+                    None => progress
+                        .copied_until()
+                        .and(behind)
+                        .filter(|n| *n == 0)
+                        .map(|_| Event::CaughtUp),
+                };
+                (event, behind.filter(|records| *records > 0))
+            };
+            // An outage has many different messages. The nodes have the latest one.
+            if let Some(event) = event
+                && reported.replace(event == Event::CaughtUp) != Some(event == Event::CaughtUp)
+            {
+                self.mirror.emit(event);
+            }
+            if let Some(records) = behind
+                && told_behind.elapsed() >= Duration::from_secs(1)
+            {
+                told_behind = Instant::now();
+                self.mirror.emit(Event::Behind { records });
+            }
+        }
+    }
+
+    fn runner_status(&self, progress: &Progress) -> RunnerStatus {
+        // A switch takes over the run before it seals, so only a later run finds the source sealed.
+        let sealed = self.source.rows.iter().any(|row| is_sealed(row, self.term));
+        let otherwise = if sealed { INTERRUPTED } else { "" };
+        let problem = progress.problem().map_or(otherwise, |(_, problem)| problem.as_str());
+        RunnerStatus {
+            name: shortened(self.runner, NAME_BYTES),
+            behind_records: progress.behind_records(),
+            problem: shortened(problem, PROBLEM_BYTES),
+            silent_ms: 0,
+        }
+    }
+
+    /// Waits until everything that the source has acknowledged so far is copied. Returns the highest epoch floor.
+    pub async fn catch_up(&self) -> Result<u64> {
+        let (now, timeout) = (Instant::now(), self.source.client.timeout());
+        let mut changes = self.progress.subscribe();
+        loop {
+            {
+                let progress = changes.borrow_and_update();
+                if progress.copied_until() > Some(now) {
+                    let cuts = progress.lanes.iter().filter_map(|lane| lane.copied);
+                    return Ok(cuts.map(|cut| cut.epoch_floor).max().unwrap_or_default());
+                }
+                if let Some((since, problem)) = progress.problem()
+                    && since.elapsed() > timeout
+                {
+                    return Err(Error::Stuck(problem.clone()));
+                }
+            }
+            changes.changed().await.expect("the run has the sender");
+        }
+    }
+
+    /// Fails if these rows of the target show a later term or run. Those of a lagging node show an earlier one.
+    pub fn check(&self, rows: &[LinkStatus]) -> Result<()> {
+        let later = |row: &LinkStatus| {
+            let ours = self.runs.get(&row.group).map(|ours| (self.term, ours.run));
+            row.id == self.key.id && Some((row.term, row.run)) > ours
+        };
+        if rows.iter().any(later) { Err(Error::Superseded) } else { Ok(()) }
+    }
+}

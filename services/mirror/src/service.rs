@@ -1,0 +1,158 @@
+//! The runner: finds out which way the link runs, waits for its turn, and outlasts outages.
+
+use std::{pin::pin, time::Duration};
+
+use futures::{
+    FutureExt,
+    future::{Either, select},
+};
+use quorate_client::ErrorKind;
+use tokio::time::sleep;
+
+use crate::{
+    Error, Event, Mirror, Result,
+    run::{Backoff, Run, jittered},
+    site::Site,
+    status,
+};
+
+/// The longest time between two checks of a runner that has nothing to do.
+const POLL: Duration = Duration::from_millis(500);
+
+/// A runner that took over has reported to the nodes within half of this.
+const YIELD: Duration = Duration::from_secs(1);
+
+struct Service<'a> {
+    mirror: &'a Mirror,
+    /// Both sites have accepted the runner's credentials.
+    admitted: bool,
+    /// The last event, which is not repeated.
+    reported: Option<Event>,
+    /// The term of the last promotion whose loss was reported.
+    lost_in: u64,
+    backoff: Backoff,
+}
+
+impl Mirror {
+    /// Runs the link until `stop`, in whichever direction it has. `runner` names this runner in the link's status.
+    ///
+    /// # Errors
+    /// Only if waiting can't help: the link doesn't exist or doesn't join these sites, or a site refuses the
+    /// credentials from the start.
+    pub async fn run(&self, runner: &str, stop: impl Future<Output = ()>) -> Result<()> {
+        let (admitted, reported, lost_in, backoff) = Default::default();
+        let mut service = Service { mirror: self, admitted, reported, lost_in, backoff };
+        let mut stop = pin!(stop);
+        loop {
+            let (here, other, reversed) = tokio::select! {
+                biased;
+                () = &mut stop => return Ok(()),
+                turn = service.turn() => turn?,
+            };
+            let (source, target) = if reversed { (&here, &other) } else { (&other, &here) };
+            let started = tokio::select! {
+                biased;
+                () = &mut stop => return Ok(()),
+                started = Run::start(self, source, target, runner) => started,
+            };
+            let error = match started {
+                Ok(run) => {
+                    service.report(Event::Copying { term: target.term(), reversed });
+                    let error = match select(stop.as_mut(), run.work().boxed()).await {
+                        Either::Left(_) => None,
+                        Either::Right((error, _)) => Some(error),
+                    };
+                    run.leave().await;
+                    let Some(error) = error else { return Ok(()) };
+                    error
+                }
+                Err(error) => error,
+            };
+            if !matches!(error, Error::Superseded) {
+                service.report(Event::Problem(error.to_string()));
+            }
+            tokio::select! {
+                biased;
+                () = &mut stop => return Ok(()),
+                () = sleep(jittered(YIELD)) => {}
+            }
+        }
+    }
+}
+
+impl Service<'_> {
+    fn report(&mut self, event: Event) {
+        if self.reported.as_ref() != Some(&event) {
+            self.reported = Some(event.clone());
+            self.mirror.emit(event);
+        }
+    }
+
+    /// Waits until this runner should copy. Returns `here`, `other`, and whether `here` is the source.
+    async fn turn(&mut self) -> Result<(Site, Site, bool)> {
+        let mut failing = None;
+        loop {
+            let error = match self.check().await {
+                Ok(Some(turn)) => return Ok(turn),
+                Ok(None) => {
+                    (failing, self.backoff) = Default::default();
+                    sleep(jittered(POLL)).await;
+                    continue;
+                }
+                Err(error) => error,
+            };
+            let refused =
+                matches!(error.kind(), Some(ErrorKind::NotAuthenticated | ErrorKind::NotAllowed));
+            if refused && !self.admitted || matches!(error, Error::NoLink(_) | Error::Mismatch(_)) {
+                return Err(error);
+            }
+            // The message of a failed call differs from attempt to attempt.
+            if error.kind().is_none() || failing != error.kind() {
+                self.report(Event::Problem(error.to_string()));
+            }
+            failing = error.kind();
+            self.backoff.pause().await;
+        }
+    }
+
+    async fn check(&mut self) -> Result<Option<(Site, Site, bool)>> {
+        let mirror = self.mirror;
+        // Outdated rows are safe, because the nodes check terms and runs. A missing row may be outdated, too.
+        let (here, other) = match mirror.sites(false).await {
+            Err(Error::NoLink(_) | Error::Mismatch(_)) => mirror.sites(true).await?,
+            sites => sites?,
+        };
+        self.admitted = true;
+        for (first, second) in [(&here, &other), (&other, &here)] {
+            if first.overrules(second) {
+                mirror.fence(second, first.term()).await?;
+                if self.lost_in < first.term()
+                    && let Some(loss) = mirror.loss().await?
+                {
+                    self.lost_in = loss.term;
+                    self.report(Event::Lost(loss));
+                }
+                return Ok(None);
+            }
+        }
+        let reversed = here.feeds(&other);
+        if !reversed && !other.feeds(&here) {
+            return Err(Error::State(format!(
+                "nothing can be copied while link {:?} changes its writing site, which takes a \
+                 second switch if the first was interrupted",
+                mirror.name
+            )));
+        }
+        let target = if reversed { &other } else { &here };
+        let links = status(&target.client).await?.links;
+        let heard = links.into_iter().find(|link| link.name == mirror.name).and_then(|l| l.runner);
+        match heard.filter(|other| Duration::from_millis(other.silent_ms) < mirror.timing.takeover)
+        {
+            Some(active) => {
+                self.report(Event::Standby { runner: active.name });
+                Ok(None)
+            }
+            None => Ok(Some((here, other, reversed))),
+        }
+    }
+}

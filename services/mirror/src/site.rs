@@ -1,0 +1,186 @@
+//! One cluster's rows of a link, and what they allow.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use futures::future::{join, join_all, try_join_all};
+use quorate_client::{
+    Client, LogInfo,
+    copy::{
+        Change, ChangeLinkResponse, Cut, CutEnd, LinkKey, LinkRole, LinkStatus, ListLinksResponse,
+        Open,
+    },
+};
+use quorate_proto::route::AUDIT_LOG;
+
+use crate::{Error, Mirror, Result};
+
+pub(crate) struct Site {
+    pub client: Client,
+    pub name: String,
+    pub cluster_id: Bytes,
+    pub groups: u32,
+    /// Sorted by group. Some are missing while the link is half created or half deleted.
+    pub rows: Vec<LinkStatus>,
+    pub nodes: Vec<String>,
+}
+
+/// A site's logs of a link, without their records.
+pub(crate) struct Listing {
+    pub logs: BTreeMap<String, LogInfo>,
+    /// For each group.
+    pub ends: Vec<CutEnd>,
+}
+
+pub(crate) fn key_of(row: &LinkStatus) -> LinkKey {
+    LinkKey { name: row.name.clone(), id: row.id, patterns: row.patterns.clone() }
+}
+
+pub(crate) fn is_copy(row: &LinkStatus) -> bool {
+    row.role() == LinkRole::Copy
+}
+
+/// Whether the source has been sealed for a successor that is a copy in `term`.
+pub(crate) fn is_sealed(row: &LinkStatus, term: u64) -> bool {
+    is_copy(row) && row.term == term + 1
+}
+
+impl Site {
+    /// Unless `linearizable`, the rows may be outdated, but no group needs a quorum.
+    pub async fn read(client: &Client, name: &str, linearizable: bool) -> Result<Self> {
+        let ListLinksResponse { cluster_id, groups, links, nodes, .. } =
+            client.list_links(linearizable).await?;
+        let rows = links.into_iter().filter(|row| row.name == name).collect();
+        let nodes = nodes.into_iter().map(|node| node.address).collect();
+        Ok(Self { client: client.clone(), name: name.to_owned(), cluster_id, groups, rows, nodes })
+    }
+
+    /// Fails unless every group has the link.
+    pub fn complete(self) -> Result<Self> {
+        let (name, node) = (&self.name, &self.client.endpoints()[0]);
+        if self.rows.is_empty() {
+            return Err(Error::NoLink(format!(
+                "the cluster at {node} has no link {name:?}, or the caller lacks `replicate` on \
+                 its logs"
+            )));
+        }
+        if self.rows.len() != self.groups as usize {
+            return Err(Error::State(format!(
+                "only some groups of the cluster at {node} have link {name:?}: repeat the \
+                 interrupted create or delete"
+            )));
+        }
+        Ok(self)
+    }
+
+    /// The site must have a row.
+    pub fn key(&self) -> LinkKey {
+        key_of(&self.rows[0])
+    }
+
+    /// The highest term of any group.
+    pub fn term(&self) -> u64 {
+        self.rows.iter().map(|row| row.term).max().unwrap_or_default()
+    }
+
+    /// Whether a forced promotion began the latest term, and the rejoin has not ended.
+    pub fn is_forced(&self) -> bool {
+        let term = self.term();
+        self.rows.iter().any(|row| row.forced && row.term == term)
+    }
+
+    /// Whether all groups have this role, in one term.
+    pub fn is_all(&self, role: LinkRole) -> bool {
+        let term = self.term();
+        self.rows.iter().all(|row| row.role() == role && row.term == term)
+    }
+
+    /// Whether this site's logs may be copied to `target`.
+    pub fn feeds(&self, target: &Self) -> bool {
+        let term = target.term();
+        let writes = |row: &LinkStatus| !is_copy(row) && row.term == term && !row.forced;
+        target.is_all(LinkRole::Copy)
+            && self.rows.iter().all(|row| writes(row) || is_sealed(row, term))
+    }
+
+    /// Whether this site was promoted by force, and `old` must give way.
+    pub fn overrules(&self, old: &Self) -> bool {
+        let term = self.term();
+        self.is_forced()
+            && old.rows.iter().all(|row| row.term < term || row.term == term && is_copy(row))
+    }
+
+    /// Makes a change in the groups whose rows are `wanted`. One group's failure doesn't stop the others.
+    pub async fn change(
+        &self,
+        change: Change,
+        wanted: impl Fn(&LinkStatus) -> bool,
+    ) -> Result<Vec<ChangeLinkResponse>> {
+        let mut calls = Vec::new();
+        for row in self.rows.iter().filter(|row| wanted(row)) {
+            let (group, key, change) = (row.group, key_of(row), change.clone());
+            calls.push(async move { self.client.change_link(group, &key, change).await });
+        }
+        Ok(join_all(calls).await.into_iter().collect::<Result<_, _>>()?)
+    }
+
+    /// A linearizable view of one group's logs.
+    pub async fn list_group(
+        &self,
+        group: u32,
+        patterns: &[String],
+    ) -> Result<(Vec<LogInfo>, CutEnd)> {
+        let open = Open { group, patterns: patterns.to_vec(), ..Open::default() };
+        let mut export = self.client.export(open, Vec::new()).await?;
+        export.request(Cut { without_batches: true });
+        let mut logs = Vec::new();
+        loop {
+            let response = export.next().await?;
+            let infos = response.changes.into_iter().filter_map(|change| change.state?.info);
+            logs.extend(infos.filter(|info| info.name != AUDIT_LOG));
+            if let Some(end) = response.end {
+                return Ok((logs, end));
+            }
+        }
+    }
+
+    pub async fn list(&self) -> Result<Listing> {
+        self.list_matching(&self.rows[0].patterns).await
+    }
+
+    pub async fn list_matching(&self, patterns: &[String]) -> Result<Listing> {
+        let groups = try_join_all((0..self.groups).map(|group| self.list_group(group, patterns)));
+        let (logs, ends): (Vec<_>, _) = groups.await?.into_iter().unzip();
+        let logs = logs.into_iter().flatten().map(|log| (log.name.clone(), log)).collect();
+        Ok(Listing { logs, ends })
+    }
+}
+
+impl Mirror {
+    /// `here` and `other`, whose rows, if they have any, belong to one link between them.
+    pub(crate) async fn peers(&self, linearizable: bool) -> Result<(Site, Site)> {
+        let read = |client| Site::read(client, &self.name, linearizable);
+        let (here, other) = join(read(&self.here), read(&self.other)).await;
+        let (here, other, name) = (here?, other?, &self.name);
+        let joins = |site: &Site, peer: &Site| {
+            site.rows.iter().all(|row| row.peer_cluster_id == peer.cluster_id)
+        };
+        let ids: Vec<u64> = here.rows.iter().chain(&other.rows).map(|row| row.id).collect();
+        let why = if here.cluster_id == other.cluster_id {
+            "both sites have the same cluster id; a link joins two different clusters".to_owned()
+        } else if !joins(&here, &other) || !joins(&other, &here) {
+            format!("link {name:?} leads to another cluster; check the addresses of both sites")
+        } else if ids.iter().any(|id| *id != ids[0]) {
+            format!("there are two different links named {name:?}; delete one at its site alone")
+        } else {
+            return Ok((here, other));
+        };
+        Err(Error::Mismatch(why))
+    }
+
+    /// The same, if every group of both has the link.
+    pub(crate) async fn sites(&self, linearizable: bool) -> Result<(Site, Site)> {
+        let (here, other) = self.peers(linearizable).await?;
+        Ok((here.complete()?, other.complete()?))
+    }
+}

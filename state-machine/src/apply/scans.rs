@@ -1,0 +1,53 @@
+//! Ranges of rows during apply, with the changes of the batch so far.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ops::ControlFlow::Continue,
+};
+
+use bytes::Bytes;
+
+use super::session::Session;
+use crate::{
+    keys::{self, Key},
+    mirror::LinkKey,
+    types::LogName,
+    values::LogMeta,
+    view::{View, ViewError},
+};
+
+impl<V: View> Session<'_, V> {
+    /// All rows of a range, in a table that is not kept decoded.
+    pub(crate) fn scan(&self, from: &Key, to: &Key) -> Result<BTreeMap<Key, Bytes>, ViewError> {
+        let mut rows = BTreeMap::new();
+        self.view.scan(from, to, &mut |key, row| {
+            rows.insert(Key::from_slice(key), Bytes::copy_from_slice(row));
+            Continue(())
+        })?;
+        for (key, row) in self.rows.range(from.clone()..to.clone()) {
+            match row {
+                Some(row) => rows.insert(key.clone(), row.clone()),
+                None => rows.remove(key),
+            };
+        }
+        Ok(rows)
+    }
+
+    /// The logs of a link, sorted by name.
+    pub(crate) fn logs_of(&mut self, link: &LinkKey) -> Result<Vec<(LogName, LogMeta)>, ViewError> {
+        let mut names: BTreeSet<LogName> = self.loaded_logs().cloned().collect();
+        for pattern in &link.patterns {
+            let prefix = pattern.trim_end_matches('*');
+            for key in self.scan(&keys::log(prefix), &keys::after_logs(prefix))?.keys() {
+                let name = keys::parse_log(key).ok().and_then(|name| LogName::new(name).ok());
+                names
+                    .insert(name.ok_or_else(|| ViewError::corrupt("the key of a log", "no name"))?);
+            }
+        }
+        let mut logs = Vec::new();
+        for name in names.into_iter().filter(|name| link.covers(name.as_str())) {
+            logs.extend(self.log(name.as_str())?.cloned().map(|log| (name, log)));
+        }
+        Ok(logs)
+    }
+}

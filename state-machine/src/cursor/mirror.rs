@@ -1,0 +1,199 @@
+//! Cursors on a mirror's copies. Those of the source are read-only. One that was created on the copy has a mark, and
+//! works as usual.
+
+use std::collections::BTreeSet;
+
+use bytes::Bytes;
+
+use super::{Cursor, Summary, apply};
+use crate::{
+    apply::{Done, Session},
+    archive::CURSOR_PREFIX,
+    command::{CursorId, LogUpdate},
+    copy::LEAP,
+    keys::{self, CURSOR, HOLD, OWN_CURSOR},
+    limits::{MAX_CURSORS_PER_LOG, MAX_HOLDING_CURSORS},
+    logs,
+    outcome::Refused,
+    types::Incarnation,
+    values::LogMeta,
+    view::{View, ViewError},
+};
+
+fn is_local<V: View>(
+    session: &Session<'_, V>,
+    of: Incarnation,
+    name: &str,
+) -> Result<bool, ViewError> {
+    Ok(name.starts_with(CURSOR_PREFIX)
+        || session.row(&keys::cursor(OWN_CURSOR, of, name))?.is_some())
+}
+
+/// The cursor's log, if it exists and clients may change the cursor.
+pub(super) fn find<V: View, T>(
+    session: &mut Session<'_, V>,
+    id: &CursorId,
+) -> Result<Result<LogMeta, Done<T>>, ViewError> {
+    let log = match logs::find_any(session, id.log.as_str(), id.incarnation)? {
+        Ok(log) => log,
+        Err(done) => return Ok(Err(done)),
+    };
+    let (of, name) = (log.incarnation, id.name.as_str());
+    let refused = match &log.mirroring.copy {
+        _ if log.copying.is_some() => Refused::ReadOnly(id.log.clone()),
+        Some(copy)
+            if !is_local(session, of, name)?
+                && session.row(&keys::cursor(CURSOR, of, name))?.is_some() =>
+        {
+            Refused::CursorMirrored { cursor: id.name.clone(), link: copy.link.clone() }
+        }
+        _ => return Ok(Ok(log)),
+    };
+    Ok(Err(Done::refused(Some(&log), refused)))
+}
+
+/// After a client has created or deleted a cursor.
+pub(super) fn mark<V: View>(session: &mut Session<'_, V>, log: &LogMeta, name: &str, exists: bool) {
+    if log.mirroring.copy.is_some() {
+        session.set_row(keys::cursor(OWN_CURSOR, log.incarnation, name), exists.then(Bytes::new));
+    }
+}
+
+/// The rows of a log in one of the tables about cursors, by name.
+pub(super) fn rows<V: View>(
+    session: &Session<'_, V>,
+    table: u8,
+    of: Incarnation,
+) -> Result<Vec<(String, Bytes)>, ViewError> {
+    // Most logs have never had a cursor, and a lookup costs much less than a scan.
+    if session.row(&keys::cursor(CURSOR, of, ""))?.is_none() {
+        return Ok(Vec::new());
+    }
+    let mut from = keys::cursor(table, of, "");
+    from.push(0);
+    let rows = session.scan(&from, &keys::after_incarnation(table, of))?.into_iter();
+    let named = rows.map(|(key, row)| Ok((keys::parse_cursor(&key)?.to_owned(), row)));
+    named.collect::<Result<_, _>>().map_err(ViewError::damaged("the key of a cursor"))
+}
+
+/// The log is no longer a copy.
+pub(crate) fn forget_local_marks<V: View>(
+    session: &mut Session<'_, V>,
+    of: Incarnation,
+) -> Result<(), ViewError> {
+    for (name, _) in rows(session, OWN_CURSOR, of)? {
+        session.set_row(keys::cursor(OWN_CURSOR, of, &name), None);
+    }
+    Ok(())
+}
+
+/// Makes every claim invalid that the source may have granted.
+pub(crate) fn leap_claims<V: View>(
+    session: &mut Session<'_, V>,
+    of: Incarnation,
+) -> Result<(), ViewError> {
+    for (name, row) in rows(session, CURSOR, of)? {
+        let mut cursor = Cursor::decode(&row).map_err(ViewError::damaged("the row of a cursor"))?;
+        // A sealed source still has the claims that it granted itself.
+        if !is_local(session, of, &name)? {
+            cursor = Cursor::from_copy(cursor.copy()).unwrap_or(cursor);
+        }
+        cursor.next_claim = cursor.next_claim.saturating_add(LEAP);
+        apply::store(session, of, &name, Some(&cursor));
+    }
+    let mut summary = apply::summary(session, of)?;
+    summary.first_claim = summary.first_claim.saturating_add(LEAP);
+    session.set_row(keys::cursor(CURSOR, of, ""), Some(summary.encode().into()));
+    Ok(())
+}
+
+/// Why the cursors of an update are refused, if they are. A copy has room for its source's cursors, its own, and a
+/// replacement of all of the source's, so that its readers can't stop the mirror.
+pub(crate) fn check<V: View>(
+    session: &Session<'_, V>,
+    of: Incarnation,
+    update: &LogUpdate,
+) -> Result<Option<Refused>, ViewError> {
+    if update.cursors.is_empty() {
+        return Ok(None);
+    }
+    let (log, mut names) = (update.name.clone(), BTreeSet::new());
+    let is_valid = |name: &str| !name.starts_with(CURSOR_PREFIX);
+    if !update.cursors.iter().all(|(name, _)| names.insert(name) && is_valid(name.as_str())) {
+        let why = "a cursor appears twice, or is an archiver's";
+        return Ok(Some(Refused::BadCopy { log, why }));
+    }
+    let mut after = apply::summary(session, of)?;
+    for (name, cursor) in &update.cursors {
+        let is_stored =
+            |table| session.row(&keys::cursor(table, of, name.as_str())).map(|row| row.is_some());
+        after.cursors += u64::from(!is_stored(CURSOR)?);
+        after.holding += u64::from(cursor.hold.is_some() && !is_stored(HOLD)?);
+    }
+    let counts = [
+        ("cursors", after.cursors, 3 * MAX_CURSORS_PER_LOG),
+        ("cursors that keep records", after.holding, 3 * MAX_HOLDING_CURSORS),
+    ];
+    let over = counts.into_iter().find(|(_, count, limit)| count > limit);
+    Ok(over.map(|(what, _, limit)| Refused::TooManyCursors { log, what, limit }))
+}
+
+/// Stores the checked cursors of an update. `next_claim`: above all claims that the source's log has granted.
+pub(crate) fn update<V: View>(
+    session: &mut Session<'_, V>,
+    of: Incarnation,
+    update: &LogUpdate,
+    next_claim: u64,
+) -> Result<(), ViewError> {
+    let before = apply::summary(session, of)?;
+    let mut summary = before;
+    let mut gone: Vec<String> =
+        update.deleted_cursors.iter().map(|n| n.as_str().to_owned()).collect();
+    if update.reset_cursors {
+        gone.extend(rows(session, CURSOR, of)?.into_iter().map(|(name, _)| name));
+    }
+    for name in gone {
+        if !is_local(session, of, &name)? {
+            replace(session, of, &name, None, &mut summary)?;
+        }
+    }
+    for (name, cursor) in &update.cursors {
+        assert!(cursor.claims.is_empty(), "a copied cursor has no claims");
+        replace(session, of, name.as_str(), Some(cursor.clone()), &mut summary)?;
+    }
+    if next_claim > 1 {
+        summary.first_claim = summary.first_claim.max(next_claim);
+    }
+    if summary != before {
+        session.set_row(keys::cursor(CURSOR, of, ""), Some(summary.encode().into()));
+    }
+    Ok(())
+}
+
+fn replace<V: View>(
+    session: &mut Session<'_, V>,
+    of: Incarnation,
+    name: &str,
+    mut new: Option<Cursor>,
+    summary: &mut Summary,
+) -> Result<(), ViewError> {
+    let old = apply::load(session, of, name)?;
+    if let (Some(old), Some(new)) = (&old, &mut new)
+        && is_local(session, of, name)?
+    {
+        // The workers of the cursor that it replaces must lose their claims permanently.
+        new.next_claim = new.next_claim.max(old.next_claim);
+        session.set_row(keys::cursor(OWN_CURSOR, of, name), None);
+    }
+    let holds =
+        |cursor: &Option<Cursor>| cursor.as_ref().is_some_and(|cursor| cursor.hold.is_some());
+    let count =
+        |count: u64, old: bool, new: bool| (count + u64::from(new)).saturating_sub(old.into());
+    summary.cursors = count(summary.cursors, old.is_some(), new.is_some());
+    summary.holding = count(summary.holding, holds(&old), holds(&new));
+    if holds(&old) != holds(&new) {
+        session.set_row(keys::cursor(HOLD, of, name), holds(&new).then(Bytes::new));
+    }
+    apply::store(session, of, name, new.as_ref());
+    Ok(())
+}

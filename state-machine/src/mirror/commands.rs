@@ -1,0 +1,296 @@
+//! The commands of links and mirrors.
+
+use bytes::Bytes;
+
+use super::{Link, LinkKey, LinkLimits, LinkName, Moment, Role, link};
+use crate::{
+    access::{Action, Permission, PrincipalName},
+    apply::{Applied, Context, Session},
+    codec::{Input, Malformed, Output, put_option, put_read_level, put_text, put_varint},
+    command::{CopiedBatch, Kinds, Replicated, answer},
+    copy::commands::{list, put_batches, put_cursors, put_retention, read_cursor, read_retention},
+    cursor::{Cursor, CursorName},
+    level::FormatLevel,
+    limits::{MAX_COPIED_NUMBER, MAX_LANES, MAX_MIRRORED_LOGS},
+    outcome::Mirrored,
+    retention::Retention,
+    types::{Incarnation, LogIndex, LogName, Offset, ReadLevel, TimestampMs, WriterEpoch},
+    view::View,
+};
+
+const CHANGE_LINK: u8 = 30;
+const MIRROR: u8 = 31;
+
+/// Changes the group's part of a link. Each change may be repeated.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ChangeLink {
+    pub key: LinkKey,
+    pub change: LinkChange,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum LinkChange {
+    Create {
+        peer: [u8; 16],
+        role: Role,
+        limits: LinkLimits,
+    },
+    /// Earlier runners can write nothing more.
+    StartRun,
+    /// Makes this site a copy.
+    Seal {
+        term: u64,
+    },
+    /// Makes a complete copy the source.
+    Open {
+        term: u64,
+        epoch_floor: WriterEpoch,
+    },
+    /// Makes a copy the source, whatever it lacks.
+    Promote {
+        term: u64,
+    },
+    /// The peer has saved what it lost.
+    Rejoined {
+        term: u64,
+    },
+    SetLimits(LinkLimits),
+    /// The mirror has everything up to this entry, which was made at this moment.
+    Confirm {
+        index: LogIndex,
+        at: Moment,
+    },
+    Delete,
+}
+
+answer!(ChangeLink => LinkChanged(link: Option<Box<Link>>, renamed: Vec<Incarnation>));
+
+/// An epoch, a claim number or a term from another site. The rest of the range is left for this site to count on.
+fn copied_number(number: u64) -> Result<u64, Malformed> {
+    (number <= MAX_COPIED_NUMBER).then_some(number).ok_or(Malformed("a number above 2^63"))
+}
+
+impl Replicated for ChangeLink {
+    const KINDS: Kinds = &[(CHANGE_LINK, FormatLevel::MIRRORS)];
+
+    fn encode(&self, out: &mut impl Output) {
+        out.push(CHANGE_LINK);
+        self.key.encode(out);
+        let (kind, numbers): (u8, &[u64]) = match self.change {
+            LinkChange::Create { .. } => (0, &[]),
+            LinkChange::StartRun => (1, &[]),
+            LinkChange::Seal { term } => (2, &[term]),
+            LinkChange::Open { term, epoch_floor } => (3, &[term, epoch_floor.0]),
+            LinkChange::Promote { term } => (4, &[term]),
+            LinkChange::Rejoined { term } => (5, &[term]),
+            LinkChange::SetLimits(limits) => (6, &[limits.max_loss_ms, limits.max_age_ms]),
+            LinkChange::Confirm { index, at } => (7, &[index.0, at.clock.0, at.led_ms]),
+            LinkChange::Delete => (8, &[]),
+        };
+        out.push(kind);
+        numbers.iter().for_each(|number| put_varint(out, *number));
+        if let LinkChange::Create { peer, role, limits } = self.change {
+            out.extend_from_slice(&peer);
+            role.encode(out);
+            limits.encode(out);
+        }
+    }
+
+    fn decode(_: u8, input: &mut Input<'_>) -> Result<Self, Malformed> {
+        let key = LinkKey::read(input)?;
+        let number = |input: &mut Input<'_>| copied_number(input.varint()?);
+        let change = match input.u8()? {
+            0 => LinkChange::Create {
+                peer: input.array()?,
+                role: Role::read(input)?,
+                limits: LinkLimits::read(input)?,
+            },
+            1 => LinkChange::StartRun,
+            2 => LinkChange::Seal { term: number(input)? },
+            3 => {
+                LinkChange::Open { term: number(input)?, epoch_floor: WriterEpoch(number(input)?) }
+            }
+            4 => LinkChange::Promote { term: number(input)? },
+            5 => LinkChange::Rejoined { term: number(input)? },
+            6 => LinkChange::SetLimits(LinkLimits::read(input)?),
+            7 => LinkChange::Confirm {
+                index: LogIndex(input.varint()?),
+                at: Moment { clock: TimestampMs(input.varint()?), led_ms: input.varint()? },
+            },
+            8 => LinkChange::Delete,
+            _ => return Err(Malformed("a change of a link that this build does not know")),
+        };
+        Ok(Self { key, change })
+    }
+
+    fn permission(&self) -> Permission<'_> {
+        let logs = self.key.patterns.iter().map(|pattern| (Action::Replicate, Some(&**pattern)));
+        // A group has few links, so they are the operator's to hand out.
+        let counted = matches!(self.change, LinkChange::Create { .. } | LinkChange::Delete);
+        Permission::all(logs.chain(counted.then_some((Action::Operate, None))))
+    }
+
+    fn apply<V: View>(&self, session: &mut Session<'_, V>, context: Context<'_>) -> Applied<Self> {
+        super::roles::apply(session, context, self)
+    }
+}
+
+/// Applies a source's changes to copies: all of them, or none.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct MirrorLogs {
+    pub link: LinkName,
+    /// Must be [`Link::run`].
+    pub run: u64,
+    /// Each lane's commands take effect in the order of their sequences, from 1 on.
+    pub lane: u32,
+    pub sequence: u64,
+    /// The highest writer epoch of the source's deleted logs.
+    pub epoch_floor: WriterEpoch,
+    /// At least one, and at most one for each log.
+    pub logs: Vec<LogUpdate>,
+}
+
+/// The steps for one copy, in the order of the fields.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct LogUpdate {
+    pub name: LogName,
+    /// `None` deletes the log.
+    pub source: Option<SourceLog>,
+    /// An incarnation that a forced promotion has renamed to the source's.
+    pub continues: Option<Incarnation>,
+    /// Those that the log has are skipped.
+    pub batches: Vec<CopiedBatch>,
+    /// Delete all copied cursors first.
+    pub reset_cursors: bool,
+    /// From [`Cursor::from_copy`].
+    pub cursors: Vec<(CursorName, Cursor)>,
+    pub deleted_cursors: Vec<CursorName>,
+    pub partial: bool,
+}
+
+/// What a copy takes over from its source's row.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct SourceLog {
+    pub incarnation: Incarnation,
+    pub start: Offset,
+    pub trimmed_on_request: Offset,
+    pub created: TimestampMs,
+    /// The time of its last batch if all are trimmed, or 0. After a switch, the copy's batches must not be older.
+    pub trimmed_timestamp: TimestampMs,
+    pub writer_epoch: Option<WriterEpoch>,
+    /// Above the number of every claim that the log has granted.
+    pub next_claim: u64,
+    pub read_level: Option<ReadLevel>,
+    pub retention: Option<Retention>,
+    pub owner: Option<PrincipalName>,
+}
+
+impl SourceLog {
+    fn encode(&self, out: &mut impl Output) {
+        for number in [self.incarnation.0, self.start.0, self.trimmed_on_request.0, self.created.0]
+        {
+            put_varint(out, number);
+        }
+        put_varint(out, self.trimmed_timestamp.0);
+        put_option(out, self.writer_epoch.map(|epoch| epoch.0));
+        put_varint(out, self.next_claim);
+        put_read_level(out, self.read_level);
+        put_retention(out, self.retention);
+        put_text(out, self.owner.as_ref().map_or("", PrincipalName::as_str));
+    }
+
+    fn decode(input: &mut Input<'_>) -> Result<Self, Malformed> {
+        Ok(Self {
+            incarnation: Incarnation(input.varint()?),
+            start: Offset(input.varint()?),
+            trimmed_on_request: Offset(input.varint()?),
+            created: TimestampMs(input.varint()?),
+            trimmed_timestamp: TimestampMs(input.varint()?),
+            writer_epoch: input.option()?.map(copied_number).transpose()?.map(WriterEpoch),
+            next_claim: copied_number(input.varint()?)?,
+            read_level: input.read_level()?,
+            retention: read_retention(input)?,
+            owner: match input.text()? {
+                "" => None,
+                name => Some(PrincipalName::new(name).map_err(|_| Malformed("no valid owner"))?),
+            },
+        })
+    }
+}
+
+impl LogUpdate {
+    fn encode(&self, out: &mut impl Output) {
+        put_text(out, self.name.as_str());
+        out.push(u8::from(self.source.is_some()));
+        self.source.iter().for_each(|source| source.encode(out));
+        put_option(out, self.continues.map(|incarnation| incarnation.0));
+        put_batches(out, &self.batches);
+        out.push(u8::from(self.reset_cursors));
+        put_cursors(out, &self.cursors);
+        put_varint(out, self.deleted_cursors.len() as u64);
+        self.deleted_cursors.iter().for_each(|name| put_text(out, name.as_str()));
+        out.push(u8::from(self.partial));
+    }
+
+    fn decode(entry: &Bytes, input: &mut Input<'_>) -> Result<Self, Malformed> {
+        Ok(Self {
+            name: input.log_name()?,
+            source: input.flag()?.then(|| SourceLog::decode(input)).transpose()?,
+            continues: input.option()?.map(Incarnation),
+            batches: list(input, |input| CopiedBatch::decode(entry, input))?,
+            reset_cursors: input.flag()?,
+            cursors: list(input, |input| {
+                let (name, cursor) = read_cursor(input)?;
+                copied_number(cursor.next_claim()).map(|_| (name, cursor))
+            })?,
+            deleted_cursors: list(input, link::name)?,
+            partial: input.flag()?,
+        })
+    }
+}
+
+answer!(MirrorLogs => Mirrored(done: Mirrored));
+
+impl Replicated for MirrorLogs {
+    const KINDS: Kinds = &[(MIRROR, FormatLevel::MIRRORS)];
+
+    fn encode(&self, out: &mut impl Output) {
+        out.push(MIRROR);
+        put_text(out, self.link.as_str());
+        let count = self.logs.len() as u64;
+        for number in [self.run, self.lane.into(), self.sequence, self.epoch_floor.0, count] {
+            put_varint(out, number);
+        }
+        self.logs.iter().for_each(|log| log.encode(out));
+    }
+
+    fn decode(kind: u8, input: &mut Input<'_>) -> Result<Self, Malformed> {
+        let copy = Bytes::copy_from_slice(std::mem::take(&mut input.0));
+        let mut input = Input(&copy);
+        let this = Self::decode_in(&copy, kind, &mut input)?;
+        input.end().map(|()| this)
+    }
+
+    fn decode_in(entry: &Bytes, _: u8, input: &mut Input<'_>) -> Result<Self, Malformed> {
+        let (link, run) = (link::name(input)?, input.varint()?);
+        let lane = u32::try_from(input.varint()?).ok().filter(|lane| *lane < MAX_LANES);
+        let lane = lane.ok_or(Malformed("a lane above 1023"))?;
+        let (sequence, epoch_floor) =
+            (input.varint()?, WriterEpoch(copied_number(input.varint()?)?));
+        let logs = list(input, |input| LogUpdate::decode(entry, input))?;
+        if sequence == 0 || !(1..=MAX_MIRRORED_LOGS).contains(&logs.len()) {
+            return Err(Malformed(
+                "a mirror's command has a sequence from 1 on, and 1 to 4096 logs",
+            ));
+        }
+        Ok(Self { link, run, lane, sequence, epoch_floor, logs })
+    }
+
+    fn permission(&self) -> Permission<'_> {
+        Permission::all(self.logs.iter().map(|log| (Action::Replicate, Some(log.name.as_str()))))
+    }
+
+    fn apply<V: View>(&self, session: &mut Session<'_, V>, context: Context<'_>) -> Applied<Self> {
+        super::update::apply(session, context, self)
+    }
+}

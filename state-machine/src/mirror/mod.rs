@@ -1,0 +1,108 @@
+//! Mirrors: logs that another cluster writes, and that this one keeps read-only copies of.
+//!
+//! Each group of both clusters has a [`Link`]. Its role says which site writes, and its term which of two sites has the
+//! later word. A copy shows its source's incarnation, and is stored under one of its own.
+//!
+//! - `link`: a link and its row; `commands`: the two commands.
+//! - `roles`: creating a link, and changing the writing site.
+//! - `update`: applying a source's changes to copies.
+//! - `loss`: the bound on what a source may have that its mirror lacks.
+
+pub(crate) mod commands;
+pub(crate) mod link;
+pub(crate) mod loss;
+mod roles;
+mod update;
+
+pub use self::{
+    link::{Fork, Link, LinkKey, LinkLimits, LinkName, Role},
+    loss::Moment,
+};
+use crate::{
+    apply::Session,
+    codec::{Input, Malformed, owned, put_option, put_text, put_varint},
+    outcome::Refused,
+    types::{Incarnation, LogIndex},
+    view::{View, ViewError},
+};
+
+/// What a log's row says about other sites.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Mirroring {
+    /// The incarnation that clients see, if it is not the one in the log's keys.
+    pub shown: Option<Incarnation>,
+    /// Set while another site writes the log.
+    pub copy: Option<Box<CopyOf>>,
+}
+
+/// How a log is a copy.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct CopyOf {
+    pub link: LinkName,
+    /// [`Link::generation`]: only proofs of this generation say how old the copy is.
+    pub generation: u64,
+    /// The entry at which the copy replaced another log, or 0. Earlier proofs are about that other log.
+    pub replaced_at: LogIndex,
+    /// Other changes of the same cut are still to come.
+    pub partial: bool,
+}
+
+impl Mirroring {
+    pub(crate) fn encode_to(&self, out: &mut Vec<u8>) {
+        put_option(out, self.shown.map(|shown| shown.0));
+        out.push(u8::from(self.copy.is_some()));
+        if let Some(copy) = &self.copy {
+            put_text(out, copy.link.as_str());
+            put_varint(out, copy.generation);
+            put_varint(out, copy.replaced_at.0);
+            out.push(u8::from(copy.partial));
+        }
+    }
+
+    pub(crate) fn read(input: &mut Input<'_>) -> Result<Self, Malformed> {
+        let shown = input.option()?.map(Incarnation);
+        let copy = input.flag()?.then(|| {
+            let (link, generation) = (link::name(input)?, input.varint()?);
+            let (replaced_at, partial) = (LogIndex(input.varint()?), input.flag()?);
+            Ok(Box::new(CopyOf { link, generation, replaced_at, partial }))
+        });
+        Ok(Self { shown, copy: copy.transpose()? })
+    }
+
+    /// Why clients can't change the log with this name, if they can't.
+    pub(crate) fn refusal(&self, name: &str) -> Option<Refused> {
+        self.copy
+            .as_ref()
+            .map(|copy| Refused::Mirrored { log: owned(name), link: copy.link.clone() })
+    }
+}
+
+/// Why no log can be created under this name here, if that is so.
+pub(crate) fn reserved<V: View>(
+    session: &mut Session<'_, V>,
+    name: &str,
+) -> Result<Option<Refused>, ViewError> {
+    let link = session.links()?.iter().find(|link| link.copies(name));
+    Ok(link.map(|link| Refused::Mirrored { log: owned(name), link: link.key.name.clone() }))
+}
+
+/// The refusal of a change to a log that doesn't exist here.
+pub(crate) fn absent<V: View>(
+    session: &mut Session<'_, V>,
+    name: &str,
+) -> Result<Refused, ViewError> {
+    Ok(reserved(session, name)?.unwrap_or_else(|| Refused::LogNotFound(owned(name))))
+}
+
+/// The state of a log that a client creates. Once the writing site has changed, this site's own numbers might repeat one
+/// that the other site has given to the same name.
+pub(crate) fn of_new_log<V: View>(
+    session: &mut Session<'_, V>,
+    name: &str,
+    local: Incarnation,
+) -> Result<Mirroring, ViewError> {
+    let link = session.links()?.iter().find(|link| link.term > 1 && link.key.covers(name));
+    // Below the range of restored and promoted logs, which archives and outboxes take for continuations of others.
+    let shown = link.map(|link| Incarnation(link.new_incarnation(name, local).0 / 2));
+    Ok(Mirroring { shown, copy: None })
+}

@@ -1,0 +1,204 @@
+//! Applies a source's changes to copies: checks every log first, and then changes all of them or none.
+
+use std::collections::BTreeSet;
+
+use bytes::Bytes;
+
+use super::{
+    CopyOf, Link, Role,
+    link::{decode_numbers, encode_numbers},
+};
+use crate::{
+    access::Action,
+    apply::{Applied, Context, Done, Session},
+    command::{CopiedBatch, LogUpdate, MirrorLogs, SourceLog},
+    copy::{self, INCARNATIONS},
+    cursor, keys,
+    limits::MAX_LOGS_PER_GROUP,
+    logs,
+    outcome::{Mirrored, Refused},
+    retention::Retained,
+    types::{Incarnation, LogIndex},
+    values::LogMeta,
+    view::{View, ViewError},
+};
+
+/// The steps of a log that may be taken.
+struct Checked<'a> {
+    update: &'a LogUpdate,
+    /// The log of this name, if the update continues it.
+    kept: Option<LogMeta>,
+    /// The log of this name, if it is deleted or replaced.
+    removed: Option<LogMeta>,
+    /// Those that the log lacks.
+    batches: &'a [CopiedBatch],
+}
+
+pub(super) fn apply<V: View>(
+    session: &mut Session<'_, V>,
+    context: Context<'_>,
+    command: &MirrorLogs,
+) -> Applied<MirrorLogs> {
+    let refuse = |why: &str| {
+        let (link, why) = (command.link.clone(), why.to_owned());
+        Ok(Done::refused(None, Refused::LinkState { link, why }))
+    };
+    let mut links = session.links()?.to_vec();
+    let Some(link) = links.iter_mut().find(|link| link.key.name == command.link) else {
+        return refuse("there is no such link here");
+    };
+    if link.role != Role::Copy || link.run != command.run || link.run == 0 {
+        return refuse("this runner was replaced by another, or this site is the source now");
+    }
+    if let Some(name) = context.principal
+        && let Some(principal) = session.principal(name)?
+    {
+        // A request uses up a sequence of the whole link, whichever logs it names.
+        let action = Action::Replicate;
+        if let Some(pattern) = link.key.patterns.iter().find(|p| !principal.may(action, Some(p))) {
+            let (principal, log) = (Some(name.to_owned()), Some(pattern.to_string()));
+            return Ok(Done::refused(None, Refused::NotAllowed { principal, action, log }));
+        }
+        // Copies keep their owners, and are never refused for lack of quota.
+        if principal.quotas.stored_bytes.is_some() {
+            return refuse("a principal with a limit on stored bytes can't run a mirror");
+        }
+    }
+    let lane = keys::lane(link.key.id, command.lane.into());
+    let last = session.row(&lane)?.as_deref().map(decode_numbers).transpose();
+    let last = match last.map_err(ViewError::damaged("the row of a lane"))? {
+        Some([run, sequence]) if run == link.run => sequence,
+        _ => 0,
+    };
+    if command.sequence <= last {
+        return Ok(Done::accepted(None, Mirrored::default()));
+    }
+    if command.sequence != last + 1 {
+        return refuse("an earlier request of this runner has not taken effect");
+    }
+    let (mut names, mut all) = (BTreeSet::new(), Vec::new());
+    for update in &command.logs {
+        if !names.insert(&update.name) {
+            return Ok(Done::refused(None, Refused::DuplicateLog(update.name.clone())));
+        }
+        match check(session, link, update)? {
+            Ok(checked) => all.push(checked),
+            Err(refused) => return Ok(Done::refused(None, refused)),
+        }
+    }
+    let created = all.iter().filter(|c| c.kept.is_none() && c.update.source.is_some()).count();
+    let removed = all.iter().filter(|checked| checked.removed.is_some()).count();
+    if session.group.logs + created as u64 > MAX_LOGS_PER_GROUP + removed as u64 {
+        return Ok(Done::refused(None, Refused::TooManyLogs { limit: MAX_LOGS_PER_GROUP }));
+    }
+    session.set_row(lane, Some(encode_numbers([command.run, command.sequence]).into()));
+    session.group.epoch_floor = session.group.epoch_floor.max(command.epoch_floor.0);
+    let mut done = Mirrored::default();
+    for checked in all {
+        write(session, context, link, checked, &mut done)?;
+    }
+    session.set_links(links)?;
+    Ok(Done::accepted(None, done))
+}
+
+fn check<'a, V: View>(
+    session: &mut Session<'_, V>,
+    link: &Link,
+    update: &'a LogUpdate,
+) -> Result<Result<Checked<'a>, Refused>, ViewError> {
+    let invalid = |why| Ok(Err(Refused::BadCopy { log: update.name.clone(), why }));
+    if !link.key.covers(update.name.as_str()) {
+        return invalid("it matches none of the link's patterns");
+    }
+    let found = session.log(update.name.as_str())?.cloned();
+    let Some(source) = &update.source else {
+        return Ok(Ok(Checked { update, kept: None, removed: found, batches: &[] }));
+    };
+    let is_continued = |log: &LogMeta| {
+        log.mirroring.copy.is_some()
+            && (log.shown() == source.incarnation || Some(log.shown()) == update.continues)
+    };
+    let (kept, removed) = match found {
+        Some(log) if is_continued(&log) => (Some(log), None),
+        other => (None, other),
+    };
+    // The log as it will be after its trim.
+    let mut log = kept.clone().unwrap_or_else(|| LogMeta::new(Incarnation(0), source.created));
+    log.start_offset = log.start_offset.max(source.start);
+    log.next_offset = log.next_offset.max(source.start);
+    let (batches, next) = match copy::apply::new_batches(&update.name, &log, &update.batches) {
+        Ok(new) => new,
+        Err(refused) => return Ok(Err(refused)),
+    };
+    if update.cursors.iter().any(|(_, cursor)| cursor.next() > next) {
+        return invalid("a cursor is past its end");
+    }
+    if let Some(refused) = cursor::mirror::check(session, log.incarnation, update)? {
+        return Ok(Err(refused));
+    }
+    Ok(Ok(Checked { update, kept, removed, batches }))
+}
+
+fn write<V: View>(
+    session: &mut Session<'_, V>,
+    context: Context<'_>,
+    link: &mut Link,
+    Checked { update, kept, removed, batches }: Checked<'_>,
+    done: &mut Mirrored,
+) -> Result<(), ViewError> {
+    let name = update.name.as_str();
+    if let Some(log) = &removed {
+        cursor::mirror::forget_local_marks(session, log.incarnation)?;
+        logs::remove(session, name, log)?;
+        done.deleted.push(log.incarnation);
+    }
+    let Some(source) = &update.source else { return Ok(()) };
+    let mut log = kept.unwrap_or_else(|| {
+        let replaced_at = if removed.is_some() { context.at.index } else { LogIndex(0) };
+        create(session, name, source, link, replaced_at)
+    });
+    if source.start > log.start_offset || source.incarnation != log.shown() {
+        done.changed.push(log.incarnation);
+    }
+    if source.start > log.start_offset {
+        let trim = session.trim_to(name, &log, source.start.min(log.next_offset))?;
+        session.remove_batches(name, &mut log, &trim)?;
+    }
+    if source.start > log.next_offset {
+        link.skipped_records =
+            link.skipped_records.saturating_add(source.start.0 - log.next_offset.0);
+        (log.start_offset, log.next_offset) = (source.start, source.start);
+    }
+    copy::apply::write_batches(session, &mut log, batches, &mut done.batches)?;
+    log.last_timestamp = log.last_timestamp.max(source.trimmed_timestamp);
+    log.mirroring.shown = Some(source.incarnation);
+    log.mirroring.copy.as_mut().expect("only copies are updated").partial = update.partial;
+    (log.writer_epoch, log.read_level) = (source.writer_epoch, source.read_level);
+    (log.trimmed_on_request, log.owner) = (source.trimmed_on_request, source.owner.clone());
+    assert!(log.retained.is_none_or(|r| r.due.is_none()), "a copy's retention is never due");
+    log.retained =
+        source.retention.map(|retention| Retained { retention, since: source.created, due: None });
+    cursor::mirror::update(session, log.incarnation, update, source.next_claim)?;
+    session.set_log(name, Some(log));
+    Ok(())
+}
+
+/// An empty copy. Its keys get the next number above all incarnations that clients can see.
+fn create<V: View>(
+    session: &mut Session<'_, V>,
+    name: &str,
+    source: &SourceLog,
+    link: &Link,
+    replaced_at: LogIndex,
+) -> LogMeta {
+    let incarnation = Incarnation(INCARNATIONS.end + session.group.copies_made);
+    session.group.copies_made += 1;
+    session.group.logs += 1;
+    session.set_row(keys::name(incarnation), Some(Bytes::copy_from_slice(name.as_bytes())));
+    let mut log = LogMeta::new(incarnation, source.created);
+    (log.start_offset, log.next_offset) = (source.start, source.start);
+    let (link, generation) = (link.key.name.clone(), link.generation);
+    log.mirroring.shown = Some(source.incarnation);
+    log.mirroring.copy = Some(Box::new(CopyOf { link, generation, replaced_at, partial: false }));
+    log
+}
