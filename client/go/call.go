@@ -180,7 +180,7 @@ func tryOnce[T any](
 
 // How long an attempt of a repeatable call may take.
 func (c *Client) attemptLimit(call call, number int) time.Duration {
-	elsewhere := call.requested != nil && len(call.requested.AtLeast) > 0 &&
+	elsewhere := call.requested != nil && call.requested.hasPositions() &&
 		c.routeOf(call.log, *call.requested) != RouteLeader
 	if elsewhere {
 		return min(attemptTimeout, fairWait<<min(number, 8))
@@ -261,7 +261,8 @@ func (c *Client) probe(log string, probe probe) {
 	ctx, cancel := context.WithTimeout(c.root, probeTimeout)
 	defer cancel()
 	required := probe.required
-	required.OnUnmet = OnUnmetFail
+	// The replica may have been ejected in a read of another log.
+	required.OnUnmet, required.Bookmark = OnUnmetFail, Bookmark{}
 	request := &pb.DescribeLogRequest{Name: log, Consistency: required.toWire()}
 	began := time.Now()
 	answer, err := unary(c, false, func(ctx context.Context, stub pb.LogServiceClient) (*pb.DescribeLogResponse, error) {

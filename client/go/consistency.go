@@ -50,6 +50,8 @@ type Consistency struct {
 	// enough.
 	AtLeast []Position
 	OnUnmet OnUnmet
+	// Bookmark is a point in the log that the answer must include. It may come from another site.
+	Bookmark Bookmark
 }
 
 // ReadLevel is a log's own level, for reads that don't name one. The zero value means that the log has none.
@@ -91,6 +93,9 @@ func (c Consistency) toWire() *pb.Consistency {
 	for _, position := range c.AtLeast {
 		wire.AtLeast = append(wire.AtLeast, []byte(position.token))
 	}
+	if !c.Bookmark.IsZero() {
+		wire.Bookmark = &pb.Bookmark{Incarnation: c.Bookmark.Incarnation, NextOffset: c.Bookmark.NextOffset}
+	}
 	return wire
 }
 
@@ -105,11 +110,14 @@ func (c Consistency) withLevel(level ReadLevel) Consistency {
 	return c
 }
 
+// Whether the answer must include certain positions or a bookmark.
+func (c Consistency) hasPositions() bool { return len(c.AtLeast) > 0 || !c.Bookmark.IsZero() }
+
 // The staleness bound of a read. false: any age will do. A read that requires a position counts as one with the
 // bound 0, because a replica that lacked one position will lack the next one, too.
 func (c Consistency) bound() (time.Duration, bool) {
 	switch {
-	case len(c.AtLeast) > 0:
+	case c.hasPositions():
 		return 0, true
 	case c.Level == Bounded:
 		return c.MaxStaleness, true

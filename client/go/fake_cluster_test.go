@@ -51,6 +51,8 @@ const (
 	stopping
 	// The node can't read the request and ends the stream.
 	cannotRead
+	// It is refused until the log's mirror has caught up.
+	mirrorBehind
 )
 
 // What goes wrong with one message of a read or a tail.

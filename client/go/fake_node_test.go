@@ -101,6 +101,8 @@ func (n *fakeNode) carryOut(part *pb.AppendPart, apply func() outcome) outcome {
 		return outcome{ended: errCut}
 	case busy:
 		return outcome{refused: refusal(pb.ErrorKind_ERROR_KIND_RESOURCE_EXHAUSTED)}
+	case mirrorBehind:
+		return outcome{refused: refusal(pb.ErrorKind_ERROR_KIND_MIRROR_BEHIND)}
 	case moved:
 		c.moveLeader()
 		return outcome{refused: c.notLeader(pb.Effect_EFFECT_NONE)}

@@ -114,7 +114,7 @@ func (c *Client) openFeed(
 	}
 	began, at, err := perform(ctx, c, readCall(log, requested),
 		func(ctx context.Context, to endpoint) (begun, *Error) {
-			stream, first, err := c.begin(ctx, to, request)
+			stream, first, err := c.begin(ctx, to, requested, request)
 			return begun{stream, first}, err
 		})
 	if err != nil {
@@ -133,7 +133,7 @@ func (c *Client) openFeed(
 }
 
 func (c *Client) begin(
-	ctx context.Context, to endpoint, request streamRequest,
+	ctx context.Context, to endpoint, requested Consistency, request streamRequest,
 ) (*readStream, *pb.ReadResponse, *Error) {
 	stream := c.openReadStream(to, request)
 	var err *Error
@@ -147,7 +147,9 @@ func (c *Client) begin(
 		case first.response.Header == nil:
 			err = incomplete("header", to).withEffect(EffectNone)
 		default:
-			return stream, first.response, nil
+			if err = requested.checkBookmark(first.response.Header, to); err == nil {
+				return stream, first.response, nil
+			}
 		}
 	case <-ctx.Done():
 		err = newError(ErrDeadline, "no answer in time").at(to)
@@ -259,7 +261,7 @@ func (f *feed) reopen(ctx context.Context, request streamRequest) (*pb.ReadRespo
 	}
 	ctx, cancel := context.WithTimeout(ctx, min(f.client.timeout, f.idle))
 	defer cancel()
-	stream, first, err := f.client.begin(ctx, f.endpoint, request)
+	stream, first, err := f.client.begin(ctx, f.endpoint, f.requested, request)
 	if err != nil {
 		return nil, err
 	}

@@ -85,8 +85,11 @@ const (
 	ErrQuotaExceeded
 	// ErrStorageFull: the disks of the leader or of too many nodes are nearly full.
 	ErrStorageFull
-	// ErrReadOnly: the log is being restored. Until that is finished, it can only be read or deleted.
+	// ErrReadOnly: the log is a mirror's copy, or it is being restored.
 	ErrReadOnly
+	// ErrMirrorBehind: the log's mirror is further behind than its link's bound on loss allows. Appends resume when it
+	// has caught up.
+	ErrMirrorBehind
 )
 
 // The kinds that only this client has. Their numbers leave a gap for those that nodes may add.
@@ -141,6 +144,7 @@ var meanings = map[Kind]meaning{
 	ErrQuotaExceeded:       {"QUOTA_EXCEEDED", false, EffectNone},
 	ErrStorageFull:         {"STORAGE_FULL", false, EffectNone},
 	ErrReadOnly:            {"READ_ONLY", false, EffectNone},
+	ErrMirrorBehind:        {"MIRROR_BEHIND", true, EffectNone},
 	ErrCanceled:            {"CANCELED", false, EffectNone},
 	ErrClosed:              {"CLOSED", false, EffectNone},
 }

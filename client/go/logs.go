@@ -37,6 +37,11 @@ type LogInfo struct {
 	// Copying identifies the restore that is writing this log, and is otherwise empty. Until the restore is finished,
 	// changes fail with [ErrReadOnly].
 	Copying string
+	// Mirror names the link through which this log is a copy of a log at another site, and is otherwise empty. Changes
+	// fail with [ErrReadOnly].
+	Mirror string
+	// Partial: the copy is catching up. It may have only a part of an atomic append, and its cursors may lag.
+	Partial bool
 }
 
 func unixTime(ms uint64) time.Time {
@@ -62,6 +67,8 @@ func logFromWire(log *pb.LogInfo) LogInfo {
 		Retention:    retentionFromWire(log.Retention),
 		ArchiveReads: log.ArchiveReads,
 		Copying:      log.Copying,
+		Mirror:       log.Mirror,
+		Partial:      log.Partial,
 	}
 }
 
@@ -89,7 +96,7 @@ type ReadHeader struct {
 	Incarnation uint64
 	// Given is the level that the answer meets. It is lower than the requested one only with OnUnmetServe.
 	Given ReadLevel
-	// PositionUnmet: the answer does not include a position in AtLeast. Only with OnUnmetServe.
+	// PositionUnmet: the answer does not include a position in AtLeast, or the bookmark. Only with OnUnmetServe.
 	PositionUnmet bool
 }
 
@@ -173,10 +180,17 @@ func (c *Client) describe(
 	ctx context.Context, name string, consistency Consistency,
 ) (*pb.LogInfo, *pb.ReadHeader, *Error) {
 	request := &pb.DescribeLogRequest{Name: name, Consistency: consistency.toWire()}
-	answer, at, err := perform(ctx, c, readCall(name, consistency), unary(c, false,
-		func(ctx context.Context, stub pb.LogServiceClient) (*pb.DescribeLogResponse, error) {
-			return stub.DescribeLog(ctx, request)
-		}))
+	ask := unary(c, false, func(ctx context.Context, stub pb.LogServiceClient) (*pb.DescribeLogResponse, error) {
+		return stub.DescribeLog(ctx, request)
+	})
+	answer, at, err := perform(ctx, c, readCall(name, consistency),
+		func(ctx context.Context, to endpoint) (*pb.DescribeLogResponse, *Error) {
+			answer, err := ask(ctx, to)
+			if err != nil {
+				return nil, err
+			}
+			return answer, consistency.checkBookmark(answer.Header, to)
+		})
 	if err != nil {
 		return nil, nil, err
 	}

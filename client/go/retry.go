@@ -28,8 +28,8 @@ func targetOf(err *Error) target {
 	switch {
 	case err.Leader != nil:
 		return targetLeader
-	case err.Kind == ErrResourceExhausted:
-		// The node works, but is busy. Another one could not accept its writes.
+	case err.Kind == ErrResourceExhausted, err.Kind == ErrMirrorBehind:
+		// The node works, but has to wait. Another one could not accept its writes.
 		return targetSame
 	default:
 		return targetNext

@@ -132,6 +132,7 @@ const ErrorKind_ERROR_KIND_ALREADY_ACKNOWLEDGED = pb.ErrorKind_ERROR_KIND_ALREAD
 const ErrorKind_ERROR_KIND_QUOTA_EXCEEDED = pb.ErrorKind_ERROR_KIND_QUOTA_EXCEEDED
 const ErrorKind_ERROR_KIND_STORAGE_FULL = pb.ErrorKind_ERROR_KIND_STORAGE_FULL
 const ErrorKind_ERROR_KIND_READ_ONLY = pb.ErrorKind_ERROR_KIND_READ_ONLY
+const ErrorKind_ERROR_KIND_MIRROR_BEHIND = pb.ErrorKind_ERROR_KIND_MIRROR_BEHIND
 
 var ErrorKind_name = pb.ErrorKind_name
 var ErrorKind_value = pb.ErrorKind_value
@@ -196,6 +197,7 @@ type SetCursorResponse = pb.SetCursorResponse
 type DeleteCursorRequest = pb.DeleteCursorRequest
 type DeleteCursorResponse = pb.DeleteCursorResponse
 type Consistency = pb.Consistency
+type Bookmark = pb.Bookmark
 type LeaderHint = pb.LeaderHint
 type ReadHeader = pb.ReadHeader
 type ReadFrom = pb.ReadFrom

@@ -164,3 +164,21 @@ def test_logs(client: Client, log: str) -> None:
     assert raised.value.kind == "LOG_RECREATED"
     client.delete_log(log)
     assert [found.name for found in client.list_logs(log)] == [log + "-x"]
+
+
+def test_a_read_includes_its_bookmark(client: Client, log: str) -> None:
+    done = client.append(log, ["a", "b"])
+    assert done.bookmark == f"{done.incarnation}:2"
+    reader = client.read(log, level="eventual", bookmark=done.bookmark)
+    assert [record.value for record in reader.collect()] == [b"a", b"b"]
+    assert reader.bookmark == done.bookmark
+    described = client.describe_log(log, level="eventual", bookmark=done.bookmark)
+    assert (described.header.bookmark, described.log.mirror, described.log.partial) == (done.bookmark, None, False)
+    with client.tail(log, level="eventual", bookmark=done.bookmark) as tail:
+        later = client.append(log, "c")
+        assert (next(tail).value, tail.bookmark) == (b"c", later.bookmark)
+    with pytest.raises(quorate.Error) as refused:
+        client.describe_log(log, level="eventual", bookmark=f"{done.incarnation}:99", on_unmet="fail")
+    assert refused.value.kind in ("TOO_STALE", "BAD_POSITION")
+    with pytest.raises(quorate.Invalid, match="INCARNATION:OFFSET"):
+        client.read(log, bookmark="2")

@@ -8,6 +8,8 @@ export interface Appended {
   /** Give it to a read that has to include these records. */
   position: string;
   incarnation: string;
+  /** Give it to a read of this log, at any site, that has to include these records. */
+  bookmark: string;
   /** With `receipt`: the ids of the voters that had the records on disk. */
   durableOn?: number[];
 }
@@ -93,15 +95,21 @@ export async function sendRecords(
   };
   return call(transport, request, async (response) => {
     const answer = (await response.json()) as Answer;
+    const incarnation = response.headers.get("Quorate-Incarnation") ?? "";
     return {
       firstOffset: answer.first_offset,
       nextOffset: answer.next_offset,
       timestampMs: answer.timestamp_ms,
       position: response.headers.get("Quorate-Position") ?? "",
-      incarnation: response.headers.get("Quorate-Incarnation") ?? "",
+      incarnation,
+      bookmark: bookmarkAt(incarnation, answer.next_offset),
       ...(answer.durable_on === undefined ? {} : { durableOn: answer.durable_on }),
     };
   });
+}
+
+export function bookmarkAt(incarnation: string, nextOffset: number): string {
+  return `${incarnation}:${nextOffset}`;
 }
 
 /** 128 random bits as hexadecimal digits. `crypto.randomUUID` exists only on pages with TLS. */

@@ -1,5 +1,6 @@
 import {
   type Appended,
+  bookmarkAt,
   CONDITIONS,
   type Conditions,
   DURABILITY,
@@ -116,6 +117,7 @@ export class AtomicAppends {
         timestampMs: part.timestamp_ms,
         position: response.headers.get("Quorate-Position") ?? "",
         incarnation: part.incarnation,
+        bookmark: bookmarkAt(part.incarnation, part.next_offset),
         ...(answer.durable_on === undefined ? {} : { durableOn: answer.durable_on }),
       }));
     });

@@ -17,7 +17,7 @@ import * as cursors from "./cursors.js";
 import { invalid } from "./errors.js";
 import type { Transport } from "./http.js";
 import * as logs from "./logs.js";
-import { type Page, read, type ReadOptions } from "./read.js";
+import { type Freshness, type Page, read, type ReadOptions } from "./read.js";
 import { encodeAll, type NewRecord } from "./records.js";
 import { tail, type TailedRecord, type TailOptions } from "./tail.js";
 import { Worker } from "./worker.js";
@@ -176,9 +176,9 @@ export class Quorate {
     return logs.updateRetention(this.#transport, log, limits);
   }
 
-  /** Describes a log. */
-  log(log: string): Promise<logs.Log> {
-    return logs.describeLog(this.#transport, log);
+  /** Describes a log. At a mirror, `{ bookmark, maxStalenessMs: "any" }` waits until the mirror has an append. */
+  log(log: string, options: Freshness = {}): Promise<logs.Log> {
+    return logs.describeLog(this.#transport, log, options);
   }
 
   /** Yields all logs whose names begin with `prefix`, by name. */

@@ -28,7 +28,7 @@ export type { Delivery, Failed, Retry } from "./delivery.js";
 export { QuorateError } from "./errors.js";
 export type { Effect, Problem } from "./errors.js";
 export type { Fenced, FenceOptions, Log, LogSettings, Retention } from "./logs.js";
-export type { Page, ReadOptions, Start } from "./read.js";
+export type { Freshness, Page, ReadOptions, Start } from "./read.js";
 export { withKey } from "./records.js";
 export type { Content, Header, LogRecord, NewHeaders, NewRecord, Value } from "./records.js";
 export type { Span, State, TailedRecord, TailOptions } from "./tail.js";

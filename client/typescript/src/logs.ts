@@ -1,5 +1,6 @@
 import { checkFields } from "./checks.js";
 import { call, callJson, defined, logPath, query, type Request, type Transport } from "./http.js";
+import { type Freshness, readParameters } from "./read.js";
 import { type BothSpellings, bothSpellings, type Camel, camel, camelName, snakeName } from "./spelling.js";
 
 interface WireRetention {
@@ -43,6 +44,10 @@ interface WireLog {
   archive_reads?: boolean;
   /** Identifies the restore that is writing this log. Until it is finished, changes fail with `READ_ONLY`. */
   copying?: string | null;
+  /** The link through which this log is a copy of a log at another site. Changes fail with `READ_ONLY`. */
+  mirror?: string | null;
+  /** The copy is catching up. It may have only a part of an atomic append, and its cursors may lag its records. */
+  partial?: boolean;
   /** After `putLog`: the limits that the log had, and the new retention lacks. */
   removed_limits?: string[];
 }
@@ -67,8 +72,10 @@ export interface Fenced {
   incarnation: string;
 }
 
-export async function describeLog(transport: Transport, log: string): Promise<Log> {
-  return toLog(await callJson(transport, { method: "GET", path: logPath(log), repeatable: true }));
+export async function describeLog(transport: Transport, log: string, options: Freshness): Promise<Log> {
+  checkFields("the options of log", options, ["maxStalenessMs", "bookmark"]);
+  const path = logPath(log) + query(readParameters(options));
+  return toLog(await callJson(transport, { method: "GET", path, repeatable: true }));
 }
 
 export async function* listLogs(transport: Transport, prefix: string): AsyncGenerator<Log, void, void> {

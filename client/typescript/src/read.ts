@@ -1,3 +1,4 @@
+import { bookmarkAt } from "./append.js";
 import { checkFields } from "./checks.js";
 import { invalid } from "./errors.js";
 import { call, defined, logPath, query, type Request, type Transport } from "./http.js";
@@ -27,10 +28,15 @@ export interface ReadOptions extends Start {
   maxStalenessMs?: number | "any";
   /** The answer has to include this position, of an append or of an earlier read. */
   position?: string;
+  /** The answer has to include this bookmark, of an append or of an earlier read at any site. */
+  bookmark?: string;
   /** Read only this log, and not a later one of the same name. */
   incarnation?: string;
   signal?: AbortSignal;
 }
+
+/** What an answer has to include. */
+export type Freshness = Pick<ReadOptions, "maxStalenessMs" | "bookmark">;
 
 /** Records, and the state of the log that they show. */
 export interface Page {
@@ -43,13 +49,15 @@ export interface Page {
   endOffset: number;
   position: string;
   incarnation: string;
+  /** The end of the log. Give it to a later read, at any site, that must not go back in time. */
+  bookmark: string;
   /** The answer has everything that was acknowledged longer ago than this. Missing if unknown. */
   ageMs?: number;
 }
 
 /** The parameters that reads and tails have in common. */
-export function readParameters(options: Start & Pick<ReadOptions, "maxStalenessMs">): Record<string, string> {
-  const { from, last, since, onTrimmed, maxStalenessMs } = options;
+export function readParameters(options: Start & Freshness): Record<string, string> {
+  const { from, last, since, onTrimmed, maxStalenessMs, bookmark } = options;
   if (since instanceof Date && Number.isNaN(since.getTime())) {
     throw invalid("since is an invalid Date");
   }
@@ -59,11 +67,12 @@ export function readParameters(options: Start & Pick<ReadOptions, "maxStalenessM
     since: since instanceof Date ? since.getTime() : since,
     on_trimmed: onTrimmed === "fail" ? undefined : onTrimmed,
     max_staleness: typeof maxStalenessMs === "number" ? `${maxStalenessMs}ms` : maxStalenessMs,
+    bookmark,
   });
 }
 
 export async function read(transport: Transport, log: string, options: ReadOptions): Promise<Page> {
-  const known = [...START, "limit", "waitMs", "maxStalenessMs", "position", "incarnation", "signal"] as const;
+  const known = [...START, "limit", "waitMs", "maxStalenessMs", "position", "bookmark", "incarnation", "signal"] as const;
   checkFields("the options of read", options, known);
   const wait = options.waitMs === undefined ? undefined : `${options.waitMs}ms`;
   const request: Request = {
@@ -77,13 +86,15 @@ export async function read(transport: Transport, log: string, options: ReadOptio
   return call(transport, request, async (response) => {
     const { headers } = response;
     const age = headers.get("Quorate-Age-Ms");
+    const [incarnation, endOffset] = [headers.get("Quorate-Incarnation") ?? "", Number(headers.get("Quorate-End-Offset"))];
     return {
       records: ((await response.json()) as WireRecord[]).map(decode),
       nextOffset: Number(headers.get("Quorate-Next-Offset")),
       startOffset: Number(headers.get("Quorate-Start-Offset")),
-      endOffset: Number(headers.get("Quorate-End-Offset")),
+      endOffset,
       position: headers.get("Quorate-Position") ?? "",
-      incarnation: headers.get("Quorate-Incarnation") ?? "",
+      incarnation,
+      bookmark: bookmarkAt(incarnation, endOffset),
       ...(age === null ? {} : { ageMs: Number(age) }),
     };
   });

@@ -31,6 +31,8 @@ interface WireState {
   /** The tail has everything that was acknowledged longer ago than this; `null` if unknown. */
   age_ms: number | null;
   position: string;
+  /** Includes this state and all records before it. Gateways before 0.8.0 omit it. */
+  bookmark?: string;
 }
 
 /** Where a tail starts, and when it ends. */
@@ -39,6 +41,8 @@ export interface TailOptions extends Start {
   after?: string;
   /** How fresh the gateway has to prove its view to be. Default: `"any"`. */
   maxStalenessMs?: number | "any";
+  /** Start only when the log has reached this bookmark, of an append or of a read at any site. */
+  bookmark?: string;
   /** Called every few seconds, also while nothing is appended. */
   onState?: (state: State) => void;
   /** With `onTrimmed: "skip"`: called with the offsets that were skipped. */
@@ -55,7 +59,7 @@ interface ServerEvent {
 
 /** Returns the records of a log. Once the first connection has worked, it reconnects without a time limit. */
 export function tail(transport: Transport, log: string, options: TailOptions): AsyncGenerator<TailedRecord, void, void> {
-  checkFields("the options of tail", options, [...START, "after", "maxStalenessMs", "onState", "onGap", "signal"]);
+  checkFields("the options of tail", options, [...START, "after", "maxStalenessMs", "bookmark", "onState", "onGap", "signal"]);
   return follow(transport, `${logPath(log)}/tail${query(readParameters(options))}`, options);
 }
 

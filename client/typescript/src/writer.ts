@@ -1,4 +1,4 @@
-import { type Appended, randomId, sendRecords } from "./append.js";
+import { type Appended, bookmarkAt, randomId, sendRecords } from "./append.js";
 import { failure, QuorateError } from "./errors.js";
 import type { Transport } from "./http.js";
 import { encodeAll, type NewRecord } from "./records.js";
@@ -78,7 +78,7 @@ export class Writer implements Producer {
         for (const { records, resolve } of joined) {
           const firstOffset = next;
           next += records.length;
-          resolve({ ...appended, firstOffset, nextOffset: next });
+          resolve({ ...appended, firstOffset, nextOffset: next, bookmark: bookmarkAt(appended.incarnation, next) });
         }
       } catch (error) {
         if (joined.length > 1 && error instanceof QuorateError && error.kind === "INVALID" && error.effect === "NONE") {

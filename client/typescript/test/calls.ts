@@ -34,6 +34,23 @@ export function calls(quorate: Quorate, url: string): void {
     assert.equal((await rejects(producer.append("d"), "FENCED")).problem.writerEpoch, newer.writerEpoch);
   });
 
+  it("gives each append its own bookmark, and reads up to one", async () => {
+    const { incarnation } = await quorate.putLog("marks");
+    const appended = await Promise.all(["a", "b"].map((value) => quorate.append("marks", value)));
+    const [part] = await quorate.appendMulti([{ log: "marks", records: "c" }]);
+    const bookmark = `${incarnation}:3`;
+    assert.deepEqual([...appended, part].map((one) => one?.bookmark), [`${incarnation}:1`, `${incarnation}:2`, bookmark]);
+    const required = { bookmark, maxStalenessMs: "any" } as const;
+    const page = await quorate.read("marks", required);
+    assert.deepEqual([page.records.length, page.bookmark], [3, bookmark]);
+    const { nextOffset, mirror, partial } = await quorate.log("marks", required);
+    assert.deepEqual([nextOffset, mirror, partial], [3, null, false]);
+    const tail = quorate.tail("marks", { ...required, last: 1 });
+    assert.equal((await tail.next()).value?.value, "c");
+    await tail.return();
+    await rejects(quorate.read("marks", { bookmark: "3" }), "INVALID");
+  });
+
   it("reads from a time, and past trimmed records", async () => {
     await quorate.putLog("times");
     const { timestampMs } = await quorate.append("times", ["a", "b"]);

@@ -12,8 +12,8 @@ async with quorate.connect("127.0.0.1:7101") as client:
 """
 
 from . import sync
-from ._native import Appended, Batch, Position, ReadRecord, Record
-from .aio import Client, Consumer, Delivery, Producer, Reader, Session, Ticket, connect
+from ._native import Appended, Batch, Position, ReadRecord, Record, Seen
+from .aio import Client, Consumer, Delivery, Outbox, Producer, Reader, Session, Staged, Ticket, View, connect
 from .claims import Acknowledgement, Claimed, Handed
 from .errors import (
     ClaimLost,
@@ -27,6 +27,7 @@ from .errors import (
     LogExists,
     LogNotFound,
     OffsetMismatch,
+    OutboxError,
     TooStale,
     Trimmed,
     Unavailable,
@@ -42,10 +43,12 @@ from .results import (
     Fence,
     LogInfo,
     Missed,
+    OutboxStatus,
     Part,
     ReadHeader,
     Retained,
     Retention,
+    Sibling,
     Trim,
 )
 
@@ -79,6 +82,9 @@ __all__ = [
     "LogNotFound",
     "Missed",
     "OffsetMismatch",
+    "Outbox",
+    "OutboxError",
+    "OutboxStatus",
     "Part",
     "Position",
     "Producer",
@@ -88,12 +94,16 @@ __all__ = [
     "Record",
     "Retained",
     "Retention",
+    "Seen",
     "Session",
+    "Sibling",
+    "Staged",
     "Ticket",
     "TooStale",
     "Trim",
     "Trimmed",
     "Unavailable",
+    "View",
     "connect",
     "sync",
 ]

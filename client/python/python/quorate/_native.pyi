@@ -1,6 +1,6 @@
 """The part that is written in Rust."""
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from os import PathLike
 from typing import Any, Generic, TypeVar, final
 
@@ -17,12 +17,14 @@ from .results import (
     Level,
     LogInfo,
     Missed,
+    OutboxStatus,
     Part,
     Place,
     ReadHeader,
     Records,
     Retained,
     Retention,
+    Sibling,
     Trim,
 )
 
@@ -34,13 +36,17 @@ __all__ = [
     "Delivery",
     "Feed",
     "Loop",
+    "Outbox",
     "Pending",
     "Position",
     "Producer",
     "ReadRecord",
     "Record",
+    "Seen",
     "Session",
+    "Staged",
     "Ticket",
+    "View",
     "end_log",
     "next_log",
 ]
@@ -153,6 +159,9 @@ class Appended:
     def position(self) -> Position:
         """For reads that must include the append."""
     @property
+    def bookmark(self) -> str:
+        """For reads of this log, at any site, that must include the append."""
+    @property
     def durable_on(self) -> list[int] | None:
         """With `receipt=True`: the ids of the voters that had the records on disk."""
 
@@ -243,6 +252,60 @@ class Session:
     def observe(self, log: str, appended: Appended) -> None: ...
 
 @final
+class Seen:
+    """What a merged view had for one key. Pass it to the write that replaces it."""
+
+    @property
+    def siblings(self) -> list[Sibling]:
+        """The concurrent versions, deletions included, sorted by timestamp, site and offset."""
+    @property
+    def last(self) -> bytes | None:
+        """The value of the last sibling (last write wins). `None` if it is a deletion or there is none."""
+    @property
+    def age(self) -> float | None:
+        """The view had every write that any site acknowledged more than this many seconds earlier. `None`: unknown."""
+    def merge(self, merge: Callable[[list[bytes]], _T]) -> _T:
+        """Returns the result of `merge` for the siblings' values, in their order and without deletions."""
+    def draft(self, value: Any, *, revising: Record | None = None) -> Record:
+        """Builds a write that replaces these siblings, to stage in an outbox for your site's log. `None` deletes.
+
+        With `revising`, it replaces that earlier draft and what that replaces instead. Stage them in order.
+        """
+
+@final
+class View:
+    def __new__(
+        cls, client: Client, name: str, sites: Sequence[str], writing_at: str | None, saved: bytes | None
+    ) -> Self: ...
+    def ready(self) -> Pending[None]: ...
+    def get(self, key: _Bytes) -> Seen: ...
+    def keys(self) -> list[bytes]: ...
+    def save(self) -> bytes: ...
+    def write(self, write: Record, seen: Seen) -> Pending[Appended]: ...
+    def close(self) -> None: ...
+
+@final
+class Staged:
+    def delivered(self) -> Pending[Appended | None]: ...
+
+@final
+class Outbox:
+    def __new__(
+        cls,
+        client: Client,
+        folder: str | PathLike[str],
+        log: str,
+        max_bytes: int,
+        keep_delivered: int,
+        writer_epoch: int | None,
+        recover: bool,
+    ) -> Self: ...
+    def stage(self, records: Records) -> tuple[Pending[int], Staged]: ...
+    def flush(self) -> Pending[None]: ...
+    def status(self) -> Pending[OutboxStatus]: ...
+    def close(self) -> Pending[None]: ...
+
+@final
 class Client:
     def __new__(
         cls,
@@ -300,6 +363,7 @@ class Client:
         max_records: int | None,
         level: Level | None,
         at_least: Position | Iterable[Position] | None,
+        bookmark: str | None,
         on_unmet: str,
         incarnation: int | None,
     ) -> Feed: ...
@@ -312,6 +376,7 @@ class Client:
         last: int | None,
         level: Level | None,
         at_least: Position | Iterable[Position] | None,
+        bookmark: str | None,
         on_unmet: str,
         incarnation: int | None,
         patience: float | None,
@@ -358,6 +423,7 @@ class Client:
         session: Session | None,
         level: Level | None,
         at_least: Position | Iterable[Position] | None,
+        bookmark: str | None,
         on_unmet: str,
     ) -> Pending[Description]: ...
     def list_logs(self, prefix: str, page: str | None) -> Pending[tuple[list[LogInfo], str | None]]: ...

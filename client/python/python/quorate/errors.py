@@ -44,6 +44,7 @@ Kind = Literal[
     "QUOTA_EXCEEDED",
     "STORAGE_FULL",
     "READ_ONLY",
+    "MIRROR_BEHIND",
 ]
 """What went wrong. The manual's page about errors says for each kind what to do about it."""
 
@@ -179,6 +180,14 @@ class Closed(Error):
 
 class Forked(Closed):
     """The object was opened before a fork, in the parent process. The call did nothing."""
+
+
+class OutboxError(Error):
+    """An outbox can't be opened, can't stage, or has stopped delivering. No staged record is dropped."""
+
+    reason: Literal["locked", "unusable", "full", "damaged", "io", "diverged", "progress_lost", "lost"]
+    """The last three mean that the folder was copied or restored, that the outbox's cursor is gone, and that the log
+    has lost delivered records. See `recover` in `Client.outbox`."""
 
 
 class Lost(Error):

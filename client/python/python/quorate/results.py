@@ -99,6 +99,10 @@ class LogInfo:
     """Reads below `start_offset` are served from the archive."""
     copying: str | None = None
     """Identifies the restore that is writing this log. Until it is finished, changes fail with `READ_ONLY`."""
+    mirror: str | None = None
+    """The link through which this log is a copy of a log at another site. Changes fail with `READ_ONLY`."""
+    partial: bool = False
+    """The copy is catching up. It may have only a part of an atomic append, and its cursors may lag its records."""
 
 
 @dataclass(frozen=True)
@@ -119,9 +123,14 @@ class ReadHeader:
     """The level that the answer meets."""
     entries_behind: int
     position_unmet: bool
-    """The answer lacks a position in `at_least`. Only with `on_unmet="serve_and_mark"`."""
+    """The answer lacks a position in `at_least`, or the bookmark. Only with `on_unmet="serve_and_mark"`."""
     zone: str
     """The zone of the node that answered. Empty: unknown."""
+
+    @property
+    def bookmark(self) -> str:
+        """The end of the log in this state. Pass it to a later read, at any site, that must not go back in time."""
+        return f"{self.incarnation}:{self.next_offset}"
 
 
 @dataclass(frozen=True)
@@ -239,3 +248,31 @@ class CursorInfo:
     """The number of records that workers have moved to a dead-letter log."""
     dead_letter_log: str | None = None
     """Where the last one was moved."""
+
+
+@dataclass(frozen=True)
+class Sibling:
+    """A version of a key in a merged view that no write has replaced. The `value` of a deletion is `None`."""
+
+    site: str
+    offset: int
+    timestamp_ms: int
+    value: bytes | None
+
+
+@dataclass(frozen=True)
+class OutboxStatus:
+    """The state of an outbox. Records are counted from the creation of its folder."""
+
+    staged: int
+    """The number of records that were staged, including delivered ones."""
+    delivered: int
+    """How many of them are known to be in the log."""
+    size: int
+    """The size of the batches in the folder, in bytes."""
+    repaired_bytes: int
+    """The size of the incomplete batch that was cut off when the folder was opened."""
+    waiting: str | None
+    """Why the last attempt to deliver failed. There will be another one."""
+    stopped: str | None
+    """Why nothing more is delivered until the outbox is reopened."""

@@ -2,8 +2,22 @@
 
 from ._client import Client, connect
 from ._consumer import Consumer, Delivery
+from ._merged import View
+from ._outbox import Outbox, Staged
 from ._producer import Producer, Ticket
 from ._reader import Reader
 from ._session import Session
 
-__all__ = ["Client", "Consumer", "Delivery", "Producer", "Reader", "Session", "Ticket", "connect"]
+__all__ = [
+    "Client",
+    "Consumer",
+    "Delivery",
+    "Outbox",
+    "Producer",
+    "Reader",
+    "Session",
+    "Staged",
+    "Ticket",
+    "View",
+    "connect",
+]

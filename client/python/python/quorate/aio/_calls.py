@@ -154,6 +154,7 @@ class Calls:
         max_records: int | None = None,
         level: Level | None = None,
         at_least: Position | Iterable[Position] | None = None,
+        bookmark: str | None = None,
         on_unmet: OnUnmet = "wait",
         incarnation: int | None = None,
     ) -> Reader:
@@ -161,7 +162,7 @@ class Calls:
 
         `level` says how fresh the answer must be. By default, it is the log's own level, or `"linearizable"` if it has
         none. `at_least` is the position of an earlier append or read that the answer must include, and `on_unmet` says
-        what a replica does if it can't meet that at once.
+        what a replica does if it can't meet that at once. `bookmark` is like `at_least`, but is valid at every site.
 
         >>> done = await client.append("orders", ["first", "second"])
         >>> async for record in client.read("orders", level="eventual", at_least=done.position):
@@ -180,6 +181,7 @@ class Calls:
                 max_records,
                 level,
                 at_least,
+                bookmark,
                 on_unmet,
                 incarnation,
             )
@@ -194,6 +196,7 @@ class Calls:
         last: int | None = None,
         level: Level | None = None,
         at_least: Position | Iterable[Position] | None = None,
+        bookmark: str | None = None,
         on_unmet: OnUnmet = "wait",
         incarnation: int | None = None,
         resume_timeout: float | None = 60.0,
@@ -225,6 +228,7 @@ class Calls:
                 last,
                 level,
                 at_least,
+                bookmark,
                 on_unmet,
                 incarnation,
                 resume_timeout if patience is ... else patience,
@@ -257,14 +261,21 @@ class Calls:
         *,
         level: Level | None = None,
         at_least: Position | Iterable[Position] | None = None,
+        bookmark: str | None = None,
         on_unmet: OnUnmet = "wait",
     ) -> Description:
         """Returns a log's offsets, size and settings, and how fresh they are. The arguments are those of `read`.
 
         >>> (await client.describe_log("orders")).log.next_offset
         0
+
+        With a client of a mirror, this waits until the mirror has an append:
+
+        >>> done = await client.append("orders", "paid")
+        >>> (await client.describe_log("orders", level="eventual", bookmark=done.bookmark)).log.next_offset
+        1
         """
-        return await wait(self._client.describe_log(name, self._session, level, at_least, on_unmet))
+        return await wait(self._client.describe_log(name, self._session, level, at_least, bookmark, on_unmet))
 
     async def list_logs(self, prefix: str = "") -> AsyncIterator[LogInfo]:
         """Yields the logs whose names start with `prefix`, sorted by name.

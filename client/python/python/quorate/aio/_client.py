@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Sequence
 from os import PathLike
 from types import TracebackType
 from typing import Literal
@@ -14,6 +14,8 @@ from ..errors import Error
 from ..results import Ack, CursorInfo, DeadLetter, Missed, Place, Route
 from ._calls import Calls
 from ._consumer import Consumer
+from ._merged import View
+from ._outbox import Outbox
 from ._reports import Reports
 from ._session import Session
 from ._wait import settle, wait
@@ -48,6 +50,35 @@ class Client(Calls):
         if token is not None:
             session.join(token)
         return Session(self._client, session)
+
+    def outbox(
+        self,
+        folder: str | PathLike[str],
+        log: str,
+        *,
+        max_bytes: int = 256 << 20,
+        keep_delivered: int = 1 << 20,
+        writer_epoch: int | None = None,
+        recover: bool = False,
+    ) -> Outbox:
+        """Returns an outbox for `log`. Its first use creates and locks `folder`, which needs no network.
+
+        - `max_bytes`: the size limit of the folder
+        - `keep_delivered`: the bytes that are kept after delivery, to send them again after a forced promotion
+        - `recover`: continues if the log's record of this outbox is gone or does not match the folder. **Staged records
+          may then be appended a second time.** Use it once, after such an `OutboxError`
+        """
+        return Outbox(_native.Outbox(self._client, folder, log, max_bytes, keep_delivered, writer_epoch, recover))
+
+    def merged(
+        self, name: str, sites: Sequence[str], *, writing_at: str | None = None, saved: bytes | None = None
+    ) -> View:
+        """Starts a view of the logs `SITE/NAME` of up to 8 sites. It returns at once, also offline.
+
+        - `writing_at`: this cluster's site, whose log must exist; without it, the view is read-only
+        - `saved`: continues from `View.save`
+        """
+        return View(_native.View(self._client, name, sites, writing_at, saved))
 
     def with_timeout(self, seconds: float) -> Client:
         """Returns a variant with another time limit for its calls. They share their connections."""

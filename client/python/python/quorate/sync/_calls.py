@@ -155,6 +155,7 @@ class Calls:
         max_records: int | None = None,
         level: Level | None = None,
         at_least: Position | Iterable[Position] | None = None,
+        bookmark: str | None = None,
         on_unmet: OnUnmet = "wait",
         incarnation: int | None = None,
     ) -> Reader:
@@ -162,7 +163,7 @@ class Calls:
 
         `level` says how fresh the answer must be. By default, it is the log's own level, or `"linearizable"` if it has
         none. `at_least` is the position of an earlier append or read that the answer must include, and `on_unmet` says
-        what a replica does if it can't meet that at once.
+        what a replica does if it can't meet that at once. `bookmark` is like `at_least`, but is valid at every site.
 
         >>> done = client.append("orders", ["first", "second"])
         >>> for record in client.read("orders", level="eventual", at_least=done.position):
@@ -181,6 +182,7 @@ class Calls:
                 max_records,
                 level,
                 at_least,
+                bookmark,
                 on_unmet,
                 incarnation,
             )
@@ -195,6 +197,7 @@ class Calls:
         last: int | None = None,
         level: Level | None = None,
         at_least: Position | Iterable[Position] | None = None,
+        bookmark: str | None = None,
         on_unmet: OnUnmet = "wait",
         incarnation: int | None = None,
         resume_timeout: float | None = 60.0,
@@ -226,6 +229,7 @@ class Calls:
                 last,
                 level,
                 at_least,
+                bookmark,
                 on_unmet,
                 incarnation,
                 resume_timeout if patience is ... else patience,
@@ -258,14 +262,21 @@ class Calls:
         *,
         level: Level | None = None,
         at_least: Position | Iterable[Position] | None = None,
+        bookmark: str | None = None,
         on_unmet: OnUnmet = "wait",
     ) -> Description:
         """Returns a log's offsets, size and settings, and how fresh they are. The arguments are those of `read`.
 
         >>> (client.describe_log("orders")).log.next_offset
         0
+
+        With a client of a mirror, this waits until the mirror has an append:
+
+        >>> done = client.append("orders", "paid")
+        >>> (client.describe_log("orders", level="eventual", bookmark=done.bookmark)).log.next_offset
+        1
         """
-        return wait(self._client.describe_log(name, self._session, level, at_least, on_unmet))
+        return wait(self._client.describe_log(name, self._session, level, at_least, bookmark, on_unmet))
 
     def list_logs(self, prefix: str = "") -> Iterator[LogInfo]:
         """Yields the logs whose names start with `prefix`, sorted by name.

@@ -99,6 +99,13 @@ class Reader:
         return self._feed.next_offset
 
     @property
+    def bookmark(self) -> str | None:
+        """Includes the newest header and every record that was taken. Pass it to a later read of this log, at any site,
+        that must not go back in time. `None` before the start."""
+        header = self.header
+        return None if header is None else f"{header.incarnation}:{max(header.next_offset, self.next_offset or 0)}"
+
+    @property
     def gaps(self) -> list[range]:
         """Offsets of records that were trimmed before the tail got to them. Only with `skip_trimmed`."""
         return [range(start, end) for start, end in self._feed.gaps]
