@@ -116,6 +116,7 @@ make_debian() {
   install -D "$stage/bin/quorate" "$root/usr/bin/quorate"
   debian_unit "$root" quorate-gateway.service
   debian_unit "$root" quorate-archive.service
+  debian_unit "$root" quorate-mirror@.service
   unit_settings "$root/etc/default"
   debian_package quorate
 

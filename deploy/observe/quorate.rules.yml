@@ -247,6 +247,45 @@ groups:
             `quorate archive verify` lists the affected logs. Check the store, and what else writes to it. See
             docs/backup.md#alarms.
 
+  - name: quorate-links
+    interval: 15s
+    rules:
+      # Every node has its own proofs of age, and the worst one counts.
+      - alert: QuorateLinkBehind
+        expr: |
+          max by (cluster, link) (
+            (quorate_link_age_seconds > quorate_link_age_limit_seconds)
+            or (quorate_link_age_unknown == 1 and quorate_link_age_limit_seconds)
+          )
+        for: 5m
+        labels: {severity: page}
+        annotations:
+          summary: The copies of link {{ $labels.link }} are too old, or of unknown age
+          description: >-
+            Bounded and linearizable reads of them fail, and a forced promotion would lose the missing records.
+            The runner is down, or can't reach one of the sites; `quorate mirror status` gives the reason. See
+            docs/sites.md#failures.
+
+      - alert: QuorateLinkRefusesAppends
+        expr: max by (cluster, link) (quorate_link_unconfirmed_seconds > quorate_link_loss_limit_seconds)
+        for: 1m
+        labels: {severity: page}
+        annotations:
+          summary: Appends to the logs of link {{ $labels.link }} are refused, because its mirror is behind
+          description: >-
+            They resume when the mirror has caught up. Start the runner, or repair the network between the sites.
+            See docs/sites.md#failures.
+
+      - alert: QuorateLinkNotRejoined
+        expr: max by (cluster, link) (quorate_link_role{role="forced"}) == 1
+        for: 1h
+        labels: {severity: warn}
+        annotations:
+          summary: Link {{ $labels.link }} was promoted by force, and the other site has not rejoined
+          description: >-
+            Its logs have no mirror, and the other site may still accept appends. When that site is reachable, run
+            `quorate mirror rejoin`. See docs/sites.md#failures.
+
   - name: quorate-access
     interval: 15s
     rules:

@@ -350,3 +350,40 @@ tests:
           - {labels: 'ALERTS{alertname="QuorateArchiveGap",alertstate="firing",archive="one",severity="warn"}', value: 1}
           - {labels: 'ALERTS{alertname="QuorateArchiveDamaged",alertstate="firing",archive="two",severity="warn"}', value: 1}
       - {expr: 'ALERTS{alertstate="firing"}', eval_time: 7m}
+
+  - name: a link that is old, one that a node has no proof for, a restarted node, and a link without a limit
+    interval: 15s
+    input_series:
+      - {series: 'quorate_link_age_seconds{instance="a",link="old"}', values: '0+15x60'}
+      - {series: 'quorate_link_age_limit_seconds{instance="a",link="old"}', values: '60x60'}
+      - {series: 'quorate_link_age_seconds{instance="a",link="unproven"}', values: '0.2x60'}
+      - {series: 'quorate_link_age_limit_seconds{instance="a",link="unproven"}', values: '60x60'}
+      - {series: 'quorate_link_age_unknown{instance="b",link="unproven"}', values: '1x60'}
+      - {series: 'quorate_link_age_limit_seconds{instance="b",link="unproven"}', values: '60x60'}
+      - {series: 'quorate_link_age_unknown{instance="a",link="restarted"}', values: '0x10 1x2 0x46'}
+      - {series: 'quorate_link_age_limit_seconds{instance="a",link="restarted"}', values: '60x60'}
+      - {series: 'quorate_link_age_unknown{instance="a",link="lax"}', values: '1x60'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 4m}
+      - expr: 'ALERTS{alertstate="firing"}'
+        eval_time: 10m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="QuorateLinkBehind",alertstate="firing",link="old",severity="page"}', value: 1}
+          - {labels: 'ALERTS{alertname="QuorateLinkBehind",alertstate="firing",link="unproven",severity="page"}', value: 1}
+
+  - name: a source that waits for its mirror, and a forced promotion
+    interval: 1m
+    input_series:
+      - {series: 'quorate_link_unconfirmed_seconds{instance="a",link="one"}', values: '0 60+60x9 0x60'}
+      - {series: 'quorate_link_loss_limit_seconds{instance="a",link="one"}', values: '30x70'}
+      - {series: 'quorate_link_role{instance="a",link="one",role="forced"}', values: '0x70'}
+      - {series: 'quorate_link_role{instance="a",link="two",role="forced"}', values: '1x70'}
+    promql_expr_test:
+      - expr: 'ALERTS{alertstate="firing"}'
+        eval_time: 5m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="QuorateLinkRefusesAppends",alertstate="firing",link="one",severity="page"}', value: 1}
+      - expr: 'ALERTS{alertstate="firing"}'
+        eval_time: 65m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="QuorateLinkNotRejoined",alertstate="firing",link="two",severity="warn"}', value: 1}

@@ -10,9 +10,9 @@ usage() {
 Usage: deploy/packages/check.sh [--full]
 
 Packs quorate and quorate-node from target/release, or from QUORATE_BIN_DIR; target/dist has those of a release.
-Boots a bare Debian in a folder, installs the Debian packages there, runs a node, the gateway and the archiver,
-upgrades, purges and installs them again. Runs the container image as the pods of the Helm chart and as the services
-of the Compose file. Checks the chart, the systemd units and what the programs need of a system.
+Boots a bare Debian in a folder, installs the Debian packages there, runs a node, the gateway, the archiver and a
+mirror, upgrades, purges and installs them again. Runs the container image as the pods of the Helm chart and as the
+services of the Compose file. Checks the chart, the systemd units and what the programs need of a system.
 
 Needs root on Debian. Installs the tools that are missing, changes nothing else on this machine, and says what could
 not be tested.
@@ -133,8 +133,8 @@ check_tarball() {
   local needed newest unit
   mkdir "$work/tarball"
   tar -C "$work/tarball" --strip-components 1 -xzf "$out"/quorate-*-linux-*.tar.gz
-  for unit in quorate-gateway quorate-archive; do
-    [[ -s $work/tarball/systemd/$unit.service && -s $work/tarball/default/$unit ]] ||
+  for unit in quorate-gateway quorate-archive quorate-mirror@; do
+    [[ -s $work/tarball/systemd/$unit.service && -s $work/tarball/default/${unit%@} ]] ||
       die "the tarball lacks the unit $unit or its settings"
   done
   needed=$(readelf -V "$work"/tarball/bin/* | grep -oP 'Name: \K\w+_[0-9.]+' | sort -Vu)
@@ -191,7 +191,8 @@ check_chart() {
   done
   ! grep -q quorate-gateway "$manifest" || die "the chart has the gateway by default"
   ! grep -qi archive "$manifest" || die "the chart has an archive by default"
-  render --set gateway=null,archive=null || die "the chart needs values that older releases lack"
+  ! grep -q quorate-mirror "$manifest" || die "the chart has a mirror by default"
+  render --set gateway=null,archive=null,mirror=null || die "the chart needs values that older releases lack"
   render --set gateway.enabled=true,gateway.requireToken=false,tls.secret=certificates
   ! grep -q -e --require-token "$manifest" || die "the chart ignores gateway.requireToken"
   refuses 'needs tls.secret' gateway.enabled=true,gateway.requireToken=true
@@ -199,6 +200,10 @@ check_chart() {
   refuses 'must begin with s3://' archive.reads.enabled=true,archive.url=/backup
   refuses 'needs archive.archiver.tokenSecret' 'archive.archiver.enabled=true,tls.administrators={ann}'
   refuses 'needs tls.secret' archive.archiver.enabled=true,archive.archiver.tokenSecret=token
+  local link='mirror.links[0].name=dr,mirror.links[0].fromSecret=eu'
+  refuses 'needs a name and a fromSecret' 'mirror.links[0].name=dr'
+  refuses 'need mirror.tokenSecret' "$link,tls.administrators={ann}"
+  refuses 'needs tls.secret' "$link,mirror.tokenSecret=token"
   render --set settings.upgrade.hold=true --set 'settings.auth.administrators={a,b}'
   { grep -q 'QUORATE_UPGRADE_HOLD, value: "true"' "$manifest" &&
     grep -q 'QUORATE_AUTH_ADMINISTRATORS, value: "a,b"' "$manifest"; } || die "the chart loses nested settings or lists"

@@ -44,7 +44,7 @@ dpkg --verify quorate quorate-server || fail "installed files differ from the pa
   fail "wrong owners: $(stat --format '%n %U:%G %a' /var/lib/quorate /etc/quorate)"
 [[ -s /usr/share/bash-completion/completions/quorate ]] || fail "no completions"
 [[ -s /usr/share/man/man1/quorate-log-create.1.gz ]] || fail "no manual pages"
-for unit in quorate-node@ quorate-gateway quorate-archive; do
+for unit in quorate-node@ quorate-gateway quorate-archive quorate-mirror@; do
   systemd-analyze security --offline=true --threshold=20 "/usr/lib/systemd/system/$unit.service" >/tmp/unit.log ||
     fail "$unit allows too much: $(tail -n 1 /tmp/unit.log)"
 done
@@ -66,11 +66,13 @@ systemctl reload quorate-node@node || fail "reload"
 source /packages/debian-gateway.sh
 # shellcheck source=deploy/packages/check/debian-archive.sh
 source /packages/debian-archive.sh
+# shellcheck source=deploy/packages/check/debian-mirror.sh
+source /packages/debian-mirror.sh
 
 step "an upgrade leaves the services running, and keeps the gateway's settings"
-before=$(pid; gateway_pid; archiver_pid; cat "$settings")
+before=$(pid; gateway_pid; archiver_pid; mirror_pid; cat "$settings")
 apply dpkg --install /packages/newer/*.deb
-[[ $(pid) != 0 && $(pid; gateway_pid; archiver_pid; cat "$settings") == "$before" ]] ||
+[[ $(pid) != 0 && $(pid; gateway_pid; archiver_pid; mirror_pid; cat "$settings") == "$before" ]] ||
   fail "one was restarted or changed"
 echo 'second order' | quorate append orders >/dev/null
 
@@ -79,10 +81,12 @@ systemctl restart quorate-node@node
 answers
 has_both_records
 
-step "a purge stops all three, and keeps the node's data and keys, and the archive"
+step "a purge stops all services, and keeps the node's data and keys, and the archive"
 apply dpkg --purge quorate-server quorate
 [[ ! -e /proc/$(pid) || $(pid) == 0 ]] || fail "the node still runs"
 [[ $(gateway_pid) == 0 ]] || fail "the gateway still runs"
+[[ $(mirror_pid) == 0 && ! -L /etc/systemd/system/multi-user.target.wants/quorate-mirror@dr.service ]] ||
+  fail "the mirror still runs, or is still enabled"
 [[ $(archiver_pid) == 0 && -s $archive/archive.json ]] || fail "the archiver still runs, or the archive is gone"
 [[ ! -e $settings && ! -L /etc/systemd/system/multi-user.target.wants/quorate-gateway.service ]] ||
   fail "files of the gateway are left"

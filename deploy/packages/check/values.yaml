@@ -27,3 +27,11 @@ archive:
     nodeSelector: {disk: any}
     tolerations: [{operator: Exists}]
   reads: {enabled: true, credentialsSecret: keys-that-read}
+mirror:
+  links: [{name: dr, fromSecret: site-eu}, {name: Carts_from.Asia, fromSecret: site-asia}]
+  replicas: 2
+  tokenSecret: mirror-token
+  extraArgs: [--timeout, 30]
+  podAnnotations: {a: b}
+  nodeSelector: {disk: any}
+  tolerations: [{operator: Exists}]

@@ -98,3 +98,25 @@ archive:
     enabled: false
     # As above. These keys only need to read.
     credentialsSecret: ""
+
+# Pods of `quorate mirror run`, for links between this cluster and others. Create each link with
+# `quorate mirror create` first.
+mirror:
+  # For example: [{ name: dr, fromSecret: site-eu }]
+  # The secret has the other site's profile under the key `from.toml`, and the files that the profile names (authority,
+  # token, or certificate and key) under their names.
+  links: []
+  # Pods for each link. One copies, and the others wait as standbys.
+  replicas: 1
+  # A secret with the key `token`, for a cluster with tls.administrators. The token's principal needs `replicate` on the
+  # links' logs.
+  tokenSecret: ""
+  # More options, for example: ["--output=json"]
+  extraArgs: []
+  resources:
+    requests:
+      cpu: 250m
+      memory: 256Mi
+  podAnnotations: {}
+  nodeSelector: {}
+  tolerations: []

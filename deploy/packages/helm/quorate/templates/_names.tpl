@@ -39,6 +39,13 @@ app.kubernetes.io/name: quorate-archiver
 app.kubernetes.io/instance: {{ .Release.Name }}
 {{- end -}}
 
+{{- /* Arguments: `root`, and `link`, which must be valid in a label. */ -}}
+{{- define "quorate.mirror.selector" -}}
+app.kubernetes.io/name: quorate-mirror
+app.kubernetes.io/instance: {{ .root.Release.Name }}
+app.kubernetes.io/component: {{ quote .link }}
+{{- end -}}
+
 {{- /* What follows the name of a pod in its address, from every namespace. */ -}}
 {{- define "quorate.domain" -}}
 {{ include "quorate.name" . }}.{{ .Release.Namespace }}.svc
