@@ -22,6 +22,10 @@ pub(crate) const TENTHS_PER_MS: u64 = 11;
 /// its two clocks at slightly different moments.
 pub(crate) const BEHIND_MS: u64 = 1000;
 
+/// The term of a clock that has not seen a tenure yet. Every entry counts as a new leader's first and corrects
+/// the clock, so the time before the first tenure is not lost.
+pub(crate) const UNSETTLED: Term = Term(0);
+
 /// What an entry has done to the clock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Step {
@@ -44,7 +48,7 @@ pub struct Tenure {
 pub struct GroupClock {
     /// Tenths of a millisecond, so that nothing is lost between two entries.
     tenths: u64,
-    /// Of the last entry.
+    /// Of the last entry, or [`UNSETTLED`].
     term: Term,
     /// The last known tenure of its leader; `None` while no entry of the term has one.
     tenure_ms: Option<u64>,
@@ -87,7 +91,9 @@ impl GroupClock {
         let behind = wall > steady.saturating_add(BEHIND_MS * 10);
         self.tenths = self.tenths.max(wall.min(most));
         self.tenure_ms = if term == self.term { tenure_ms.or(self.tenure_ms) } else { tenure_ms };
-        self.term = term;
+        if self.term != UNSETTLED || tenure_ms.is_some() {
+            self.term = term;
+        }
         let gained_tenths = if behind { self.tenths.saturating_sub(steady) } else { 0 };
         Step { led_ms: passed, gained_tenths }
     }

@@ -133,14 +133,19 @@ fn the_producer_that_was_idle_longest_is_evicted() {
 #[test]
 fn the_clock_of_a_new_group_counts_the_time_before_its_first_use() {
     const DAY: u64 = 86_400_000;
-    let mut group = Group::new();
-    group.apply(&[RaiseLevel { level: FormatLevel::SEALS, version: "0.8.0".to_owned() }.into()]);
-    let clock = |group: &Group| group.state.reader().expect("sound state").clock();
-    let later = TimestampMs(clock(&group).expect("it has started").0 + DAY);
-    let mut entry = EntryBuilder::with_tenure(Tenure { term: Term(1), ms: DAY });
-    entry.push(&append(1, 0));
-    let at = LogPoint { term: Term(1), index: LogIndex(group.index + 1) };
-    let item = ApplyItem { at, payload: Some(entry.finish(later)), ..ApplyItem::default() };
-    group.state.apply(&[item]).expect("sound state");
-    assert_eq!(clock(&group), Some(later));
+    // Entries that were built before the level rose have no tenure.
+    for in_flight in 0..3 {
+        let mut group = Group::new();
+        let raise = RaiseLevel { level: FormatLevel::SEALS, version: "0.8.0".to_owned() };
+        group.apply(&[raise.into()]);
+        (0..in_flight).for_each(|sequence| drop(group.apply(&[append(2, sequence)])));
+        let clock = |group: &Group| group.state.reader().expect("sound state").clock();
+        let later = TimestampMs(clock(&group).expect("it has started").0 + DAY);
+        let mut entry = EntryBuilder::with_tenure(Tenure { term: Term(1), ms: DAY });
+        entry.push(&append(1, 0));
+        let at = LogPoint { term: Term(1), index: LogIndex(group.index + 1) };
+        let item = ApplyItem { at, payload: Some(entry.finish(later)), ..ApplyItem::default() };
+        group.state.apply(&[item]).expect("sound state");
+        assert_eq!(clock(&group), Some(later), "after {in_flight} entries without a tenure");
+    }
 }

@@ -3,13 +3,13 @@
 use crate::{
     access::{Action, Permission},
     apply::{Applied, Context, Done, Session},
-    clock::GroupClock,
+    clock::{GroupClock, UNSETTLED},
     codec::{Input, Malformed, Output, put_text},
     command::{Kinds, Replicated, Request, answer},
     level::{FormatLevel, Newer},
     limits::MAX_VERSION_BYTES,
     outcome::Accepted,
-    types::{LogIndex, Term},
+    types::LogIndex,
     view::View,
 };
 
@@ -126,10 +126,9 @@ impl Replicated for RaiseLevel {
         }
         let group = &mut session.group;
         if group.level < FormatLevel::PRODUCERS && level >= FormatLevel::PRODUCERS {
-            // This entry has no tenure, so the time until the next one is unknown. Term 0 makes that one
-            // count as a new leader's first, which corrects the clock. At lower levels, released nodes may apply
+            // Neither this entry nor those in flight have a tenure. At lower levels, released nodes may apply
             // this entry too, and must get the same state.
-            let term = if level >= FormatLevel::SEALS { Term(0) } else { context.at.term };
+            let term = if level >= FormatLevel::SEALS { UNSETTLED } else { context.at.term };
             group.clock = GroupClock::starting(group.log_time, term);
         }
         if level > group.level {
