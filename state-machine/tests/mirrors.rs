@@ -276,6 +276,8 @@ fn a_copy_that_has_not_diverged_takes_the_new_incarnation() {
         (log.incarnation, log.shown().0, log.start_offset.0, log.next_offset.0),
         (stored, 99, 0, 6)
     );
+    let fork = group.state.reader().unwrap().fork(&name()).unwrap().expect("for its own mirrors");
+    assert_eq!((fork.incarnation, fork.next_offset.0, fork.promoted.0), (SOURCE, 4, 99));
 }
 
 #[test]

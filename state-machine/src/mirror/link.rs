@@ -61,7 +61,7 @@ pub struct Link {
     pub skipped_records: u64,
 }
 
-/// A copy at the moment of its forced promotion.
+/// A copy at the moment of its forced promotion, or when it followed that of its source.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Fork {
     pub incarnation: Incarnation,

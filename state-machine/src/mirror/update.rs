@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 
 use super::{
-    CopyOf, Link, Role,
+    CopyOf, Fork, Link, Role,
     link::{decode_numbers, encode_numbers},
 };
 use crate::{
@@ -157,6 +157,12 @@ fn write<V: View>(
         let replaced_at = if removed.is_some() { context.at.index } else { LogIndex(0) };
         create(session, name, source, link, replaced_at)
     });
+    if source.incarnation != log.shown() {
+        // Mirrors of this copy continue in the same way, instead of losing the log and their own cursors.
+        let (incarnation, promoted) = (log.shown(), source.incarnation);
+        let fork = Fork { incarnation, next_offset: log.next_offset, promoted };
+        session.set_row(keys::fork(name), Some(fork.encode().into()));
+    }
     if source.start > log.start_offset || source.incarnation != log.shown() {
         done.changed.push(log.incarnation);
     }

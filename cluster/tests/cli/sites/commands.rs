@@ -145,6 +145,26 @@ fn lost_records_are_named_saved_and_can_be_appended_again() {
 }
 
 #[test]
+fn a_mirror_of_the_old_source_keeps_its_own_cursors_after_a_promotion() {
+    let ((eu, us), asia) = (Site::pair(), Site::with_groups(3));
+    eu.ok(&["log", "create", "a/1"]);
+    append(&eu, "a/1", "{\"value\":\"before\"}\n");
+    let _runners = (us.mirror("dr", &eu, "a/*"), asia.mirror("feed", &eu, "a/*"));
+    for site in [&us, &asia] {
+        assert_eq!(site.ok(&["read", "a/1"]), "before\n");
+    }
+    asia.ok(&["cursor", "move", "a/1", "local", "--to", "1"]);
+
+    us.ok(&["mirror", "promote", "dr", "--force"]);
+    us.ok(&line("rejoin", &eu, &["--discard-lost"]));
+    append(&us, "a/1", "{\"value\":\"after\"}\n");
+    asia.wait("the new source's record", |site| {
+        site.quorate(&["read", "a/1", "--consistency", "eventual"]).stdout == b"before\nafter\n"
+    });
+    has(&asia.ok(&["cursor", "list", "a/1", "--consistency", "eventual"]), "local");
+}
+
+#[test]
 fn each_site_has_its_own_authority_and_credentials() {
     let secured = |id: char, credentials| {
         let id = format!("{id}c5d9f0e-6f3a-4e0e-9a51-1d2f0b3c7a10");
