@@ -19,7 +19,7 @@ pub struct Refusal {
 }
 
 /// One for each kind of error, in the order of their numbers.
-pub const REFUSALS: [Refusal; 36] = {
+pub const REFUSALS: [Refusal; 38] = {
     use Code::{
         Aborted, AlreadyExists, DataLoss, DeadlineExceeded, FailedPrecondition, InvalidArgument,
         NotFound, PermissionDenied, ResourceExhausted, Unauthenticated, Unavailable, Unimplemented,
@@ -65,6 +65,8 @@ pub const REFUSALS: [Refusal; 36] = {
         refusal(Kind::StorageFull, ResourceExhausted, false, None),
         refusal(Kind::ReadOnly, FailedPrecondition, false, None),
         refusal(Kind::MirrorBehind, ResourceExhausted, true, None),
+        refusal(Kind::KeyMismatch, FailedPrecondition, false, None),
+        refusal(Kind::TableFull, ResourceExhausted, false, None),
     ]
 };
 
