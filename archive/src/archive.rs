@@ -7,7 +7,7 @@ use prost::Message;
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    Damage, Error, FORMAT, Result, Store,
+    Damage, Error, FIRST_FORMAT, FORMAT, Result, Store,
     codec::{self, Unreadable},
     layout, task,
 };
@@ -118,7 +118,7 @@ impl Archive {
         patterns.sort();
         patterns.dedup();
         let (id, cluster_id) = (layout::hex(&rand::random::<[u8; 16]>()), layout::hex(cluster_id));
-        let wanted = Manifest { format: FORMAT, id, cluster_id, groups, patterns };
+        let wanted = Manifest { format: FIRST_FORMAT, id, cluster_id, groups, patterns };
 
         // Listed first: whatever another archiver has written by then came after its manifest.
         let names = store.list("").await?;
@@ -193,7 +193,7 @@ impl Archive {
 
     /// Writes or replaces a small object.
     pub(crate) async fn save(&self, name: &str, message: &impl Message) -> Result<()> {
-        self.store.put(name, codec::seal(message).0).await
+        self.store.put(name, codec::seal(message, FIRST_FORMAT).0).await
     }
 }
 

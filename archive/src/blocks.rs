@@ -8,10 +8,13 @@ use futures::{
     future::try_join_all,
     stream::{self, BoxStream},
 };
-use quorate_proto::v1::StoredBatch;
+use quorate_proto::v1::{Row, StoredBatch};
 
 use crate::{
-    Archive, Damage, Point, Result, Span, codec, error::split_damage, format::Block, layout, task,
+    Archive, Damage, Point, Result, Span, codec,
+    error::split_damage,
+    format::{Batches, Block},
+    layout, task,
 };
 
 /// A sequential read keeps this many chunks of this size under way.
@@ -33,15 +36,26 @@ pub struct Located {
     pub block: Block,
 }
 
-/// Consecutive batches of one log: at most 1 MiB, or one larger batch.
+/// Consecutive batches or sorted rows of one log: at most 1 MiB, or what one larger batch holds.
 #[derive(Clone, Debug, PartialEq)]
 pub struct LogBatches {
     /// The log's name.
     pub log: Arc<str>,
     /// The log's incarnation.
     pub incarnation: u64,
-    /// At least one.
+    /// Empty in the results of [`Archive::rows`].
     pub batches: Vec<StoredBatch>,
+    /// Empty in all other results.
+    pub rows: Vec<Row>,
+}
+
+impl LogBatches {
+    /// Keeps what overlaps the log's span.
+    pub(crate) fn trim(&mut self, wanted: &Wanted) {
+        let span = &wanted[&(self.log.to_string(), self.incarnation)];
+        self.batches.retain(|b| codec::end_of(b) > span.start && b.first_offset < span.end);
+        self.rows.retain(|row| span.contains(&row.offset));
+    }
 }
 
 impl Block {
@@ -57,9 +71,9 @@ impl Block {
     }
 }
 
-type Wanted = HashMap<(String, u64), Range<u64>>;
+pub(crate) type Wanted = HashMap<(String, u64), Range<u64>>;
 
-fn wanted(spans: Vec<Span>) -> Arc<Wanted> {
+pub(crate) fn wanted(spans: Vec<Span>) -> Arc<Wanted> {
     let entry = |span: Span| ((span.log, span.incarnation), span.from_offset..span.to_offset);
     Arc::new(spans.into_iter().filter(|s| s.from_offset < s.to_offset).map(entry).collect())
 }
@@ -107,19 +121,28 @@ impl Archive {
         point: &Point,
         spans: Vec<Span>,
     ) -> BoxStream<'static, Result<LogBatches>> {
-        let (archive, chain, wanted) = (self.clone(), point.header().chain, wanted(spans));
+        let wanted = wanted(spans);
+        self.read(point.header().chain, self.wanted_blocks(point, wanted.clone()), wanted)
+    }
+
+    /// Reads blocks that overlap the wanted offsets, in order and a few chunks at a time.
+    pub(crate) fn read(
+        &self,
+        chain: u64,
+        blocks: BoxStream<'static, Result<Vec<Located>>>,
+        wanted: Arc<Wanted>,
+    ) -> BoxStream<'static, Result<LogBatches>> {
+        let archive = self.clone();
         let fetch = move |chunk: Vec<Located>| {
             let archive = archive.clone();
             task::spawn(async move { archive.fetch(chain, chunk).await })
         };
-        let periods = self.wanted_blocks(point, wanted.clone());
         let trim = move |mut found: LogBatches| {
-            let span = &wanted[&(found.log.to_string(), found.incarnation)];
-            found.batches.retain(|b| codec::end_of(b) > span.start && b.first_offset < span.end);
+            found.trim(&wanted);
             found
         };
         // Errors queue with the chunks, so that the earliest damage is the one reported.
-        periods
+        blocks
             .flat_map(|blocks| {
                 stream::iter(match blocks {
                     Ok(blocks) => chunks(blocks, CHUNK_BYTES).into_iter().map(Ok).collect(),
@@ -232,8 +255,8 @@ pub(crate) fn unpack(
     for located in blocks {
         let Located { log, incarnation, block } = located;
         match range.ok_or(Damage::MISSING).and_then(|r| codec::unpack(block, r, position.into())) {
-            Ok(batches) => {
-                take(LogBatches { log: log.clone(), incarnation: *incarnation, batches })
+            Ok(Batches { batches, rows }) => {
+                take(LogBatches { log: log.clone(), incarnation: *incarnation, batches, rows })
             }
             Err(problem) => {
                 first_problem.get_or_insert(problem);

@@ -6,8 +6,8 @@ use quorate_proto::v1::StoredBatch;
 use sha2::{Digest, Sha256};
 
 use crate::{
-    FORMAT,
-    format::{Batches, Block},
+    FIRST_FORMAT, FORMAT,
+    format::{Batches, Block, LogDelta},
 };
 
 const MAGIC: &[u8; 4] = b"QARC";
@@ -23,11 +23,17 @@ pub(crate) fn sha256(bytes: &[u8]) -> Bytes {
     Bytes::copy_from_slice(&Sha256::digest(bytes))
 }
 
+/// The lowest format that can describe these logs.
+pub(crate) fn format_for(logs: &[LogDelta]) -> u32 {
+    let has_table = logs.iter().filter_map(LogDelta::info).any(|info| info.table.is_some());
+    if has_table { FORMAT } else { FIRST_FORMAT }
+}
+
 /// An object and its hash.
-pub(crate) fn seal(message: &impl Message) -> (Bytes, Bytes) {
+pub(crate) fn seal(message: &impl Message, format: u32) -> (Bytes, Bytes) {
     let raw = message.encode_to_vec();
     let mut object = MAGIC.to_vec();
-    object.put_u32(FORMAT);
+    object.put_u32(format);
     object.put_u32(u32::try_from(raw.len()).expect("a message is smaller than 4 GiB"));
     object.extend(compress(&mut zstd_safe::CCtx::create(), &raw));
     let hash = sha256(&object);
@@ -77,12 +83,8 @@ pub(crate) fn pack(
     object.extend_from_slice(stored);
 }
 
-/// The batches of a block. `range` is the part of its data object that begins at `position`.
-pub(crate) fn unpack(
-    block: &Block,
-    range: &Bytes,
-    position: u64,
-) -> Result<Vec<StoredBatch>, &'static str> {
+/// The batches or rows of a block. `range` is the part of its data object that begins at `position`.
+pub(crate) fn unpack(block: &Block, range: &Bytes, position: u64) -> Result<Batches, &'static str> {
     let start = (u64::from(block.position) - position) as usize;
     let end = start + block.stored_bytes as usize;
     if end > range.len() {
@@ -98,18 +100,44 @@ pub(crate) fn unpack(
     if block.raw_bytes > block.stored_bytes {
         raw = decompress(&raw, block.raw_bytes).ok_or("a block can't be decompressed")?.into();
     }
-    let batches = Batches::decode(raw).map_err(|_| "a block can't be decoded")?.batches;
-    let mut next = Some(block.first_offset);
-    for batch in &batches {
-        if crc32c::crc32c(&batch.batch) != batch.batch_crc32c {
-            return Err("the checksum of a batch is wrong");
-        }
-        next = next.filter(|&next| next == batch.first_offset).map(|_| end_of(batch));
+    let content = Batches::decode(raw).map_err(|_| "a block can't be decoded")?;
+    if content.batches.iter().any(|batch| crc32c::crc32c(&batch.batch) != batch.batch_crc32c) {
+        return Err("the checksum of a batch is wrong");
     }
-    if batches.is_empty() || next != Some(block.next_offset) {
+    let offsets = |block: &Block| (block.has_rows, block.first_offset, block.next_offset);
+    if content.address().as_ref().map(offsets) != Some(offsets(block)) {
         return Err("a block doesn't have the offsets of its address");
     }
-    Ok(batches)
+    Ok(content)
+}
+
+impl Batches {
+    /// The part of a block's address that follows from its content. `None` unless that is either
+    /// consecutive batches or sorted rows.
+    pub(crate) fn address(&self) -> Option<Block> {
+        let (first, last) = match (&self.batches[..], &self.rows[..]) {
+            (batches, []) if batches.is_sorted_by(|a, b| end_of(a) == b.first_offset) => {
+                let (first, last) = (batches.first()?, batches.last()?);
+                ((first.first_offset, first.timestamp_ms), (end_of(last), last.timestamp_ms))
+            }
+            ([], rows) if rows.is_sorted_by(|a, b| a.offset < b.offset) => {
+                let (first, last) = (rows.first()?, rows.last()?);
+                (
+                    (first.offset, first.timestamp_ms),
+                    (last.offset.checked_add(1)?, last.timestamp_ms),
+                )
+            }
+            _ => return None,
+        };
+        Some(Block {
+            first_offset: first.0,
+            next_offset: last.0,
+            first_timestamp_ms: first.1,
+            last_timestamp_ms: last.1,
+            has_rows: !self.rows.is_empty(),
+            ..Block::default()
+        })
+    }
 }
 
 /// One more than the last offset of a batch.

@@ -1,16 +1,19 @@
 //! A round in the making: from the responses of `Export` to a `Round`.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ops::Range,
+};
 
 use bytes::Bytes;
 use quorate_proto::{
     admin::v1::Principal,
-    copy::v1::{CutEnd, ExportResponse, LogChange, LogState},
+    copy::v1::{CutEnd, ExportResponse, LogChange, LogState, Rows},
 };
 
 use crate::{
     Committed, Error, Log, Outcome, Point, Result, Writer, codec,
-    format::{Block, Gap, Header, LogBlocks, LogDelta, Principals, Round},
+    format::{Block, Gap, Header, LogBlocks, LogDelta, Principals, Round, StoredRows},
     packer::Packer,
 };
 
@@ -40,6 +43,35 @@ struct Changed {
     /// Where the next batch must begin.
     next_offset: u64,
     blocks: Vec<Block>,
+    /// While a table's rows arrive: the offsets that the next one may have.
+    row_offsets: Option<Range<u64>>,
+}
+
+impl Changed {
+    /// Checks a table's next rows. They count only once they are complete.
+    fn add_rows(&mut self, name: &str, rows: &Rows) -> Result<()> {
+        let misplaced = || bad_cut(format!("the rows of {name:?} are out of order"));
+        if rows.reset && self.row_offsets.replace(0..self.next_offset).is_some() {
+            return Err(misplaced());
+        }
+        for row in &rows.rows {
+            let offsets = self.row_offsets.as_mut().filter(|next| next.contains(&row.offset));
+            offsets.ok_or_else(misplaced)?.start = row.offset + 1;
+        }
+        if rows.complete {
+            let to_offset = self.row_offsets.take().ok_or_else(misplaced)?.end;
+            self.delta.rows = Some(StoredRows { to_offset, blocks: Vec::new() });
+        }
+        Ok(())
+    }
+
+    fn add_block(&mut self, block: Block) {
+        match &mut self.delta.rows {
+            _ if !block.has_rows => self.blocks.push(block),
+            Some(rows) => rows.blocks.push(block),
+            None => {}
+        }
+    }
 }
 
 fn bad_cut(problem: String) -> Error {
@@ -117,6 +149,8 @@ impl<'a> Draft<'a> {
             log.delta.cursors.push(cursor);
         }
         log.delta.deleted_cursors.extend(change.deleted_cursors);
+        let rows = change.rows.unwrap_or_default();
+        log.add_rows(&name, &rows)?;
         let start_offset = log.delta.info().map_or(0, |info| info.start_offset);
         for batch in &batches {
             let (offset, end) = (batch.first_offset, codec::end_of(batch));
@@ -132,7 +166,7 @@ impl<'a> Draft<'a> {
             log.next_offset = end;
             self.records += u64::from(batch.count);
         }
-        self.packer.add(&name, batches).await
+        self.packer.add(&name, rows.rows, batches).await
     }
 
     fn add_state(&mut self, name: &str, incarnation: u64, state: LogState) -> Result<()> {
@@ -152,7 +186,7 @@ impl<'a> Draft<'a> {
         let delta = LogDelta { state: Some(state), first_offset, ..LogDelta::default() };
         self.logs.insert(
             name.to_owned(),
-            Changed { incarnation, delta, next_offset, blocks: Vec::new() },
+            Changed { incarnation, delta, next_offset, blocks: Vec::new(), row_offsets: None },
         );
         Ok(())
     }
@@ -163,7 +197,7 @@ impl<'a> Draft<'a> {
         self.ends.iter().all(Option::is_some)
     }
 
-    /// The size of the batches so far.
+    /// The size of the batches and rows so far.
     #[must_use]
     pub fn raw_bytes(&self) -> u64 {
         self.packer.raw_bytes
@@ -197,7 +231,7 @@ impl<'a> Draft<'a> {
         };
         for (log, block) in self.packer.finish().await? {
             summary.stored_bytes += u64::from(block.stored_bytes);
-            self.logs.get_mut(&log).expect("a state precedes its batches").blocks.push(block);
+            self.logs.get_mut(&log).expect("a state precedes its batches").add_block(block);
         }
 
         let deleted_logs = self.deleted.into_iter().collect();
@@ -235,7 +269,7 @@ impl<'a> Draft<'a> {
 /// Adds a log to the round, with the gap before its new records, unless it is unchanged. `before` is
 /// the end of the previous chain, if this round begins a new one.
 fn add_log(round: &mut Round, point: &Point, before: Option<&Point>, name: String, log: Changed) {
-    let Changed { incarnation, mut delta, next_offset, blocks } = log;
+    let Changed { incarnation, mut delta, next_offset, blocks, .. } = log;
     let known = point.incarnation(&name, incarnation);
     let resumes = blocks.first().map_or(next_offset, |block| block.first_offset);
     let archived = match known.or_else(|| before?.incarnation(&name, incarnation)) {
@@ -269,7 +303,8 @@ fn add_log(round: &mut Round, point: &Point, before: Option<&Point>, name: Strin
     }
     let has_cursors = !delta.cursors.is_empty() || !delta.deleted_cursors.is_empty();
     let drops_cursors = delta.reset_cursors && known.is_some_and(|log| !log.cursors.is_empty());
-    if has_cursors || drops_cursors || known.map(Log::state) != delta.state {
+    if has_cursors || drops_cursors || delta.rows.is_some() || known.map(Log::state) != delta.state
+    {
         round.logs.push(delta);
     }
 }

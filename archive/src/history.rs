@@ -188,7 +188,11 @@ impl Archive {
     pub(crate) async fn write_index(&self, point: &Point) {
         let (name, point) =
             (layout::index(point.header().chain, point.header().period), point.clone());
-        let (object, _) = task::blocking(move || codec::seal(&point.into_index())).await;
+        let seal = move || {
+            let index = point.into_index();
+            codec::seal(&index, codec::format_for(&index.logs))
+        };
+        let (object, _) = task::blocking(seal).await;
         if let Err(error) = self.store.put(&name, object).await {
             tracing::warn!(%error, object = %name, "can't write an index");
         }

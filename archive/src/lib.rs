@@ -10,6 +10,7 @@
 //! | add rounds | [`Writer`], [`Draft`] | `writer`, `draft`, `packer` |
 //! | get the state at a round | [`Point`] | `point`, `history`, `last_seen` |
 //! | read the records up to a round | [`Archive::batches`] | `blocks` |
+//! | read the rows of tables | [`Archive::rows`] | `rows` |
 //! | read from an offset or a time | [`Lookup`] | `lookup`, `cache` |
 //! | find damage | [`Verifier`] | `verify` |
 //!
@@ -31,6 +32,7 @@ mod lookup;
 mod packer;
 pub mod planted;
 mod point;
+mod rows;
 mod store;
 mod task;
 #[cfg(test)]
@@ -59,5 +61,8 @@ pub mod format {
     include!(concat!(env!("OUT_DIR"), "/quorate.archive.v1.rs"));
 }
 
-/// The version of the stored format.
-pub const FORMAT: u32 = 1;
+/// The newest version of the stored format. Only objects that describe a table need it: an older
+/// reader would take the table for an ordinary log.
+pub const FORMAT: u32 = 2;
+/// The version of all other objects.
+const FIRST_FORMAT: u32 = 1;

@@ -1,10 +1,11 @@
-//! Packs the batches of a round into blocks and data objects, and uploads those as they fill up.
+//! Packs the batches and rows of a round into blocks and data objects, and uploads those as they
+//! fill up.
 
 use std::{collections::VecDeque, mem};
 
 use futures::future::RemoteHandle;
 use prost::Message;
-use quorate_proto::v1::StoredBatch;
+use quorate_proto::v1::{Row, StoredBatch};
 
 use crate::{
     Error, Result, Store,
@@ -48,32 +49,25 @@ impl Packer {
         }
     }
 
-    /// Adds consecutive batches of a log. Waits while the uploads are behind.
-    pub(crate) async fn add(&mut self, log: &str, batches: Vec<StoredBatch>) -> Result<()> {
-        let (mut block, mut bytes) = (Vec::new(), 0);
-        for batch in batches {
-            let batch_bytes = prost::encoding::message::encoded_len(1, &batch);
-            if bytes + batch_bytes > BLOCK_BYTES {
-                self.add_block(log, mem::take(&mut block)).await?;
-                bytes = 0;
-            }
-            bytes += batch_bytes;
-            block.push(batch);
+    /// Adds sorted rows and consecutive batches of a log. Waits while the uploads are behind.
+    pub(crate) async fn add(
+        &mut self,
+        log: &str,
+        rows: Vec<Row>,
+        batches: Vec<StoredBatch>,
+    ) -> Result<()> {
+        for rows in split(rows) {
+            self.add_block(log, Batches { rows, ..Batches::default() }).await?;
         }
-        self.add_block(log, block).await
+        for batches in split(batches) {
+            self.add_block(log, Batches { batches, ..Batches::default() }).await?;
+        }
+        Ok(())
     }
 
-    async fn add_block(&mut self, log: &str, batches: Vec<StoredBatch>) -> Result<()> {
-        let (Some(first), Some(last)) = (batches.first(), batches.last()) else { return Ok(()) };
-        let block = Block {
-            round: self.round,
-            first_offset: first.first_offset,
-            next_offset: codec::end_of(last),
-            first_timestamp_ms: first.timestamp_ms,
-            last_timestamp_ms: last.timestamp_ms,
-            ..Block::default()
-        };
-        let raw = Batches { batches }.encode_to_vec();
+    async fn add_block(&mut self, log: &str, content: Batches) -> Result<()> {
+        let address = content.address().expect("the draft has checked the offsets");
+        let (block, raw) = (Block { round: self.round, ..address }, content.encode_to_vec());
         if raw.len() > MAX_DATA_BYTES {
             return Err(Error::BadCut { problem: format!("a batch of {log:?} exceeds 16 MiB") });
         }
@@ -117,6 +111,23 @@ impl Packer {
         self.wait_until_at_most(0).await?;
         Ok(self.uploaded)
     }
+}
+
+/// Splits batches or rows into the contents of blocks.
+fn split<T: Message>(items: Vec<T>) -> Vec<Vec<T>> {
+    let (mut blocks, mut bytes) = (Vec::<Vec<T>>::new(), 0);
+    for item in items {
+        let item_bytes = prost::encoding::message::encoded_len(1, &item);
+        bytes += item_bytes;
+        match blocks.last_mut() {
+            Some(block) if bytes <= BLOCK_BYTES => block.push(item),
+            _ => {
+                blocks.push(vec![item]);
+                bytes = item_bytes;
+            }
+        }
+    }
+    blocks
 }
 
 /// The name and content of a data object, and the addresses of its blocks.

@@ -9,7 +9,9 @@ use quorate_proto::{
     v1::LogInfo,
 };
 
-use crate::format::{Block, Gap, Header, Index, LogBlocks, LogDelta, Principals, Round};
+use crate::format::{
+    Block, Gap, Header, Index, LogBlocks, LogDelta, Principals, Round, StoredRows,
+};
 
 /// A period normally ends after this many rounds, which a reader fetches within a second. Unit
 /// tests need many periods.
@@ -38,6 +40,8 @@ pub struct Log {
     pub first_offset: u64,
     /// The chain has every record from here to the end. Not above the start offset.
     pub contiguous_from: u64,
+    /// The rows of a table that were last stored.
+    pub(crate) rows: Option<Arc<StoredRows>>,
 }
 
 impl Log {
@@ -134,7 +138,9 @@ impl Point {
 
     /// The number of entries that an index needs for the state.
     pub(crate) fn size(&self) -> usize {
-        self.logs().map(|log| 1 + log.cursors.len()).sum::<usize>() + self.gaps.len()
+        let row_blocks = |log: &Log| log.rows.as_ref().map_or(0, |rows| rows.blocks.len());
+        let logs = self.logs().map(|log| 1 + log.cursors.len() + row_blocks(log));
+        logs.sum::<usize>() + self.gaps.len()
     }
 
     /// Whether the period should end with this next round.
@@ -218,9 +224,9 @@ impl Point {
             delta.state.unwrap_or_default();
         let (info, first_offset) = (info.unwrap_or_default(), delta.first_offset);
         let old = self.logs.remove(&info.name).filter(|l| l.info.incarnation == info.incarnation);
-        let (mut cursors, contiguous_from) = match old.map(Arc::unwrap_or_clone) {
-            Some(old) => (old.cursors, old.contiguous_from),
-            None => (BTreeMap::new(), first_offset),
+        let (mut cursors, contiguous_from, rows) = match old.map(Arc::unwrap_or_clone) {
+            Some(old) => (old.cursors, old.contiguous_from, old.rows),
+            None => (BTreeMap::new(), first_offset, None),
         };
         if delta.reset_cursors {
             cursors.clear();
@@ -238,6 +244,7 @@ impl Point {
             cursors,
             first_offset,
             contiguous_from,
+            rows: delta.rows.map(Arc::new).or(rows),
         };
         self.logs.insert(log.info.name.clone(), Arc::new(log));
     }
@@ -256,6 +263,7 @@ impl Point {
             state: Some(log.state()),
             first_offset: log.first_offset,
             cursors: log.cursors.values().cloned().collect(),
+            rows: log.rows.as_deref().cloned(),
             ..LogDelta::default()
         });
         let logs = logs.collect();

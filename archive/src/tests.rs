@@ -5,6 +5,7 @@ mod damage;
 mod faulty_store;
 mod history;
 mod input;
+mod tables;
 mod writers;
 
 use std::sync::Arc;

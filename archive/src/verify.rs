@@ -22,7 +22,7 @@ pub struct Step {
 }
 
 /// A walk through a chain that checks the hashes of all objects, the links between rounds, the
-/// indexes, the checksums of batches, and that no offset is left out.
+/// indexes, the checksums of batches and rows, and that no offset is left out.
 #[derive(Debug)]
 pub struct Verifier {
     archive: Archive,
@@ -159,7 +159,10 @@ impl Verifier {
 
     fn apply(&mut self, Loaded { message, hash, .. }: Loaded<Round>) {
         let logs = message.blocks.iter();
-        self.queue(logs.flat_map(|l| blocks::locate(&l.log, l.incarnation, &l.blocks)).collect());
+        let batches = logs.flat_map(|l| blocks::locate(&l.log, l.incarnation, &l.blocks));
+        let tables = message.logs.iter().filter_map(|log| log.info().zip(log.rows.as_ref()));
+        let rows = tables.flat_map(|(info, rows)| rows.locate(&info.name, info.incarnation));
+        self.queue(batches.chain(rows).collect());
         if let Some(Err(problem)) = self.point.as_mut().map(|point| point.apply(message, hash)) {
             self.point = None;
             self.unreported.push(bad_round(self.chain, self.round, &problem));
@@ -171,6 +174,10 @@ impl Verifier {
         for ((log, incarnation), blocks) in index.iter().flat_map(|index| &index.blocks) {
             let of_round = blocks.iter().filter(|block| block.round == self.round);
             found.extend(blocks::locate(log, *incarnation, of_round));
+        }
+        for log in index.iter().flat_map(Point::logs) {
+            let rows = log.rows.iter().flat_map(|r| r.locate(&log.info.name, log.info.incarnation));
+            found.extend(rows.filter(|located| located.block.round == self.round));
         }
         damage.affected = blocks::spans(found.iter().collect());
         self.unreported.push(damage);

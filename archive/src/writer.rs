@@ -35,7 +35,7 @@ pub struct Committed {
     pub gaps: Vec<Gap>,
     /// The number of records.
     pub records: u64,
-    /// The size of their batches.
+    /// The size of their batches, and of the rows of tables.
     pub raw_bytes: u64,
     /// The same after compression.
     pub stored_bytes: u64,
@@ -84,8 +84,9 @@ impl Writer {
             name: log.info.name.clone(),
             incarnation: log.info.incarnation,
             next_offset: log.info.next_offset,
-            fingerprint: log.fingerprint,
+            fingerprint: if log.lacks_rows() { 0 } else { log.fingerprint },
             start_offset: log.info.start_offset,
+            lacks_rows: log.lacks_rows(),
         })
         .collect()
     }
@@ -168,7 +169,8 @@ impl Writer {
     /// Stores a checked round whose data is stored. False if its number is taken.
     pub(crate) async fn commit(&mut self, round: Round) -> Result<bool> {
         let name = layout::round(self.chain(), self.point.header().round + 1);
-        let ((object, hash), round) = task::blocking(move || (codec::seal(&round), round)).await;
+        let seal = move || (codec::seal(&round, codec::format_for(&round.logs)), round);
+        let ((object, hash), round) = task::blocking(seal).await;
         if planted::is("round_overwritten") {
             self.archive.store.put(&name, object).await?;
         } else if !self.is_at_end().await? || !self.archive.store.create(&name, object).await? {

@@ -3,10 +3,11 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use prost::Message;
 use quorate_proto::{
-    copy::v1::{CursorState, CutEnd, ExportResponse, KnownLog, LogChange, LogState},
+    copy::v1::{CursorState, CutEnd, ExportResponse, KnownLog, LogChange, LogState, Rows},
     route::group_of,
-    v1::{LogInfo, StoredBatch},
+    v1::{LogInfo, Record, RecordBatch, Row, StoredBatch},
 };
 use rand::{Rng, rngs::StdRng};
 
@@ -55,6 +56,16 @@ impl Cluster {
             ..StoredBatch::default()
         });
         log.info.next_offset += u64::from(count);
+    }
+
+    /// Appends to a table.
+    pub(super) fn write(&mut self, name: &str, records: Vec<Record>) {
+        self.change(name).info.table.get_or_insert_default();
+        self.append(name, records.len() as u32, RecordBatch { records }.encode_to_vec());
+    }
+
+    pub(super) fn set_incomplete(&mut self, name: &str, incomplete: bool) {
+        self.change(name).info.table.get_or_insert_default().incomplete = incomplete;
     }
 
     pub(super) fn trim(&mut self, name: &str, offset: u64, on_request: bool) {
@@ -122,16 +133,29 @@ impl Cluster {
                 ..LogState::default()
             };
             let cursors = log.cursors.values().cloned().collect();
+            let from = known.map_or(0, |known| known.next_offset);
+            let lacks = from < log.info.start_offset || known.is_some_and(|known| known.lacks_rows);
+            let table = log.info.table.filter(|_| lacks);
             changes.push(LogChange {
                 state: Some(state),
+                rows: table.map(|_| Rows { reset: true, ..Rows::default() }),
                 reset_cursors: true,
                 cursors,
                 ..empty.clone()
             });
-            let batches = log.batches_from(known.map_or(0, |known| known.next_offset));
+            let complete = table.is_some_and(|table| !table.incomplete);
+            let mut rows = if complete { log.rows() } else { Vec::new() };
+            rows.retain(|row| row.offset < from.max(log.info.start_offset));
+            let with = |rows: &[Row], complete| LogChange {
+                rows: Some(Rows { reset: false, rows: rows.to_vec(), complete }),
+                ..empty.clone()
+            };
+            changes.extend(rows.chunks(3).map(|rows| with(rows, false)));
+            let batches = log.batches_from(from);
             changes.extend(
                 batches.chunks(3).map(|b| LogChange { batches: b.to_vec(), ..empty.clone() }),
             );
+            changes.extend(complete.then(|| with(&[], true)));
         }
         let response =
             |change| ExportResponse { changes: vec![change], ..ExportResponse::default() };
@@ -177,7 +201,28 @@ impl Cluster {
     }
 }
 
+/// The records of a table's batch.
+pub(super) fn rows_of(batch: &StoredBatch) -> Vec<Row> {
+    let records = RecordBatch::decode(batch.batch.clone()).unwrap().records;
+    let timestamp_ms = batch.timestamp_ms;
+    let row = |(record, offset)| Row { record: Some(record), offset, timestamp_ms };
+    records.into_iter().zip(batch.first_offset..).map(row).collect()
+}
+
+/// The last of each key unless it is a deletion, by offset.
+pub(super) fn fold(rows: Vec<Row>) -> Vec<Row> {
+    let keyed = rows.into_iter().map(|row| (row.record.clone().unwrap().key, row));
+    let mut rows: Vec<Row> = keyed.collect::<BTreeMap<_, _>>().into_values().collect();
+    rows.retain(|row| !row.record.as_ref().unwrap().deleted);
+    rows.sort_by_key(|row| row.offset);
+    rows
+}
+
 impl ModelLog {
+    pub(super) fn rows(&self) -> Vec<Row> {
+        fold(self.batches.iter().flat_map(rows_of).collect())
+    }
+
     /// What a cut sends to a caller that has the records below an offset.
     pub(super) fn batches_from(&self, offset: u64) -> &[StoredBatch] {
         let from = offset.max(self.info.start_offset);

@@ -2,6 +2,7 @@
 
 mod resume;
 mod survivors;
+mod tables;
 
 use std::{iter::once, time::Duration};
 

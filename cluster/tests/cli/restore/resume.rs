@@ -17,7 +17,7 @@ fn objects(cluster: &Cluster) -> Vec<PathBuf> {
 }
 
 /// Archives a round, and returns the one data object that it has added.
-fn next_object(cluster: &Cluster) -> PathBuf {
+pub(super) fn next_object(cluster: &Cluster) -> PathBuf {
     let before = objects(cluster);
     archive(cluster);
     let mut added = objects(cluster).into_iter().filter(|object| !before.contains(object));

@@ -160,7 +160,10 @@ impl Archived {
             if !logs.get(name).is_some_and(same) && later.info.created_ms <= until_ms {
                 let offsets = later.contiguous_from..later.contiguous_from;
                 let (cursors, spans) = (Vec::new(), BTreeMap::new());
-                let empty = Log { offsets, cursors, spans, bytes: 0, ..planned(next, later) };
+                // The rows that the round has stored are those of its end.
+                let lacks_rows = later.info.table.is_some();
+                let empty =
+                    Log { offsets, cursors, spans, bytes: 0, lacks_rows, ..planned(next, later) };
                 logs.insert(name.clone(), empty);
             }
             if let Some(log) = logs.get(name).filter(|log| same(log))
@@ -262,6 +265,7 @@ fn planned(point: &Point, log: &quorate_archive::Log) -> Log {
         next_claim: log.next_claim,
         epoch_floor: position.map_or(0, |position| position.epoch_floor),
         trimmed_on_request: log.trimmed_on_request,
+        lacks_rows: log.lacks_rows(),
         cursors: log.cursors.values().cloned().collect(),
         spans: [(round_of(point), log.info.start_offset..log.info.next_offset)].into(),
         ..Log::new(log.info.clone())

@@ -93,6 +93,8 @@ fn log_views<S: serde::Serializer>(logs: &[Log], serializer: S) -> Result<S::Ok,
             "bytes": log.bytes,
             "cursors": cursors.collect::<Vec<_>>(),
             "gaps": gaps.collect::<Vec<_>>(),
+            "table": log.info.table.is_some(),
+            "lacks_rows": log.lacks_rows,
             "retention": retention::View::of(&log.info),
             "unconfirmed_from": log.unconfirmed_from,
         })

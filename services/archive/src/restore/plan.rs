@@ -55,6 +55,8 @@ pub(super) struct Log {
     pub salvaged: bool,
     /// Earlier records that the archive lacks.
     pub gaps: Vec<Range<u64>>,
+    /// It is a table, and its source doesn't have all rows from before `offsets`.
+    pub lacks_rows: bool,
     /// Records from here on may never have been acknowledged.
     pub unconfirmed_from: Option<u64>,
     pub stage: Stage,
@@ -83,10 +85,16 @@ impl Log {
             spans: BTreeMap::new(),
             salvaged: false,
             gaps: Vec::new(),
+            lacks_rows: info.table.is_some_and(|table| table.incomplete),
             unconfirmed_from: None,
             stage: Stage::New,
             info,
         }
+    }
+
+    /// Whether this is a table with rows that don't follow from the copy's records.
+    pub fn needs_rows(&self) -> bool {
+        self.info.table.is_some() && self.offsets.start > 0
     }
 
     pub fn records(&self) -> u64 {
@@ -161,6 +169,16 @@ impl Plan {
             }
         } else {
             notes.push("survivors don't supply principals; add them with quorate access".into());
+        }
+        logs.iter_mut().for_each(|log| log.lacks_rows &= log.needs_rows());
+        let lacking = logs.iter().filter(|log| log.lacks_rows);
+        let lacking: Vec<&String> = lacking.map(|log| &log.name).collect();
+        if !lacking.is_empty() {
+            notes.push(format!(
+                "rows whose records were trimmed may be missing in {}: the source doesn't have them \
+                 for this point. Another --at may have all, without --exact",
+                names::some_of(&lacking)
+            ));
         }
         let read_through = logs.iter().filter(|log| log.info.archive_reads);
         let read_through: Vec<&String> = read_through.map(|log| &log.name).collect();

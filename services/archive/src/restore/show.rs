@@ -43,6 +43,11 @@ pub(super) fn plan(plan: &Plan, color: bool) -> String {
     let cursors = counted(plan.logs.iter().map(|log| log.cursors.len() as u64).sum(), "cursor");
     let logs = summary(plan.logs.len(), plan.records(), plan.bytes());
     facts.push(("restores", format!("{logs} and {cursors}")));
+    let tables = plan.logs.iter().filter(|log| log.info.table.is_some()).map(|log| &log.name);
+    let tables: Vec<&String> = tables.collect();
+    if !tables.is_empty() {
+        facts.push(("tables", names::some_of(&tables)));
+    }
     let limited = plan.logs.iter().filter(|log| log.info.retention.is_some()).count() as u64;
     let retention = match (counted(limited, "log"), plan.resume_retention) {
         _ if limited == 0 => "no log had any".to_owned(),
@@ -122,8 +127,9 @@ fn log_table(logs: &[Log]) -> Table {
         ("REMARKS", Align::Left),
     ]);
     // Those with a warning must not be cut off.
-    let (warned, plain): (Vec<&Log>, Vec<&Log>) =
-        logs.iter().partition(|log| !log.gaps.is_empty() || log.unconfirmed_from.is_some());
+    let (warned, plain): (Vec<&Log>, Vec<&Log>) = logs
+        .iter()
+        .partition(|log| !log.gaps.is_empty() || log.lacks_rows || log.unconfirmed_from.is_some());
     for log in warned.into_iter().chain(plain).take(ROWS) {
         table.row(vec![
             Cell::styled(&log.name, Style::Bold),
@@ -143,6 +149,7 @@ fn remarks(log: &Log) -> Cell {
     let gaps: Vec<String> = gaps.collect();
     let remarks = [
         (!gaps.is_empty()).then(|| format!("never archived: offsets {}", names::some_of(&gaps))),
+        log.lacks_rows.then(|| "may lack rows".to_owned()),
         log.unconfirmed_from.map(|from| format!("may never have been acknowledged from {from} on")),
         match log.stage {
             Stage::New => None,

@@ -1,15 +1,22 @@
 //! Carries out a plan. No log is finished, and so writable, before all of them are complete.
+//!
+//! A table that begins past offset 0 is incomplete until it gets `Rows.complete`. `Rows.reset` is never
+//! sent: repeating it would delete the rows of batches that the target then skips as known.
 
 use std::{collections::HashMap, time::Instant};
 
-use futures::StreamExt;
+use futures::{StreamExt, stream::BoxStream};
 use prost::Message;
+use quorate_archive::LogBatches;
 use quorate_client::{Effect, ErrorKind};
 use quorate_kit::{
     exit::Failure,
-    output::{Output, progress::Progress},
+    output::{Output, progress::Progress, units},
 };
-use quorate_proto::{copy::v1 as copy, v1::StoredBatch};
+use quorate_proto::{
+    copy::v1 as copy,
+    v1::{Row, StoredBatch},
+};
 
 use super::{
     CONTINUE, UNFINISHED,
@@ -37,6 +44,7 @@ struct Writer<'a> {
     /// What earlier runs have written.
     earlier_bytes: u64,
     copied: Copied,
+    rows: u64,
 }
 
 pub(super) async fn run(plan: &Plan, target: &Target, output: Output) -> Result<Copied, Failure> {
@@ -54,10 +62,12 @@ pub(super) async fn run(plan: &Plan, target: &Target, output: Output) -> Result<
     let progress = Progress::bytes(output, Some(plan.bytes()));
     progress.skipped(earlier_bytes);
     let packer = Packer::new(&target.client, target.groups, plan.label);
-    let mut writer = Writer { packer, logs, progress, earlier_bytes, copied: Copied::default() };
+    let mut writer =
+        Writer { packer, logs, progress, earlier_bytes, copied: Copied::default(), rows: 0 };
 
     writer.begin(plan).await?;
     if let Some(archived) = &plan.archived {
+        writer.copy_archived_rows(archived).await?;
         writer.copy_archived(archived).await?;
     }
     for group in &plan.survivors.groups {
@@ -79,11 +89,26 @@ impl Writer<'_> {
                 created_ms: log.info.created_ms,
                 read_level: log.info.read_level,
                 owner: log.owner.clone(),
+                table: log.info.table.map(|table| table.limits.unwrap_or_default()),
             };
             let part =
                 self.packer.reserve(&log.name, begin.encoded_len()).await.map_err(refused)?;
             part.begin = Some(begin);
         }
+        self.packer.flush().await.map_err(refused)
+    }
+
+    /// All rows take effect before the first batch is sent, so a copy with a record has its rows.
+    async fn copy_archived_rows(&mut self, archived: &Archived) -> Result<(), Failure> {
+        let point = archived.point();
+        let tables = self.logs.values().filter_map(|&(log, next_offset)| {
+            let table = point.log(&log.info.name)?;
+            let is_source = !log.salvaged && table.info.incarnation == log.info.incarnation;
+            let is_due = log.needs_rows() && next_offset == log.offsets.start;
+            (is_source && is_due).then_some((table, next_offset))
+        });
+        let blocks = archived.archive.rows(point, tables);
+        self.copy_blocks(archived, blocks).await?;
         self.packer.flush().await.map_err(refused)
     }
 
@@ -98,14 +123,22 @@ impl Writer<'_> {
             if spans.is_empty() {
                 continue;
             }
-            let mut blocks = archived.archive.batches(point, spans);
-            while let Some(block) = blocks.next().await {
-                let damaged = block.as_ref().is_err_and(|error| error.damage().is_some());
-                match explained(&archived.archive, block).await {
-                    Ok(block) => self.add(&block.log, block.batches).await?,
-                    Err(failure) if damaged => return Err(self.stop_at_damage(failure).await),
-                    Err(failure) => return Err(unfinished(failure)),
-                }
+            self.copy_blocks(archived, archived.archive.batches(point, spans)).await?;
+        }
+        Ok(())
+    }
+
+    async fn copy_blocks(
+        &mut self,
+        archived: &Archived,
+        mut blocks: BoxStream<'static, quorate_archive::Result<LogBatches>>,
+    ) -> Result<(), Failure> {
+        while let Some(block) = blocks.next().await {
+            let damaged = block.as_ref().is_err_and(|error| error.damage().is_some());
+            match explained(&archived.archive, block).await {
+                Ok(block) => self.add(&block.log, block.rows, block.batches).await?,
+                Err(failure) if damaged => return Err(self.stop_at_damage(failure).await),
+                Err(failure) => return Err(unfinished(failure)),
             }
         }
         Ok(())
@@ -127,8 +160,13 @@ impl Writer<'_> {
     async fn copy_salvaged(&mut self, group: u32, supplier: &Supplier) -> Result<(), Failure> {
         let known =
             supplier.known.iter().filter_map(|all| match self.logs.get(all.name.as_str()) {
-                Some(&(log, next_offset)) if log.salvaged && next_offset < log.offsets.end => {
-                    let some = copy::KnownLog { next_offset, fingerprint: 0, ..all.clone() };
+                Some(&(log, next_offset))
+                    if log.salvaged && (next_offset < log.offsets.end || log.needs_rows()) =>
+                {
+                    // Nothing in the target shows how many rows an earlier run has written.
+                    let lacks_rows = log.needs_rows();
+                    let some =
+                        copy::KnownLog { next_offset, fingerprint: 0, lacks_rows, ..all.clone() };
                     (next_offset > log.info.start_offset).then_some(some)
                 }
                 _ => Some(all.clone()),
@@ -138,7 +176,8 @@ impl Writer<'_> {
         loop {
             let response = export.next().await.map_err(|e| unfinished(node.failure(e)))?;
             for change in response.changes {
-                self.add(&change.name, change.batches).await?;
+                let rows = change.rows.unwrap_or_default().rows;
+                self.add(&change.name, rows, change.batches).await?;
             }
             match response.end {
                 None => {}
@@ -151,9 +190,20 @@ impl Writer<'_> {
         }
     }
 
-    /// Packs those of a log's batches that continue its copy.
-    async fn add(&mut self, original: &str, batches: Vec<StoredBatch>) -> Result<(), Failure> {
+    /// Packs the rows from before a log's copy, and the batches that continue it.
+    async fn add(
+        &mut self,
+        original: &str,
+        rows: Vec<Row>,
+        batches: Vec<StoredBatch>,
+    ) -> Result<(), Failure> {
         let Some((log, next_offset)) = self.logs.get_mut(original) else { return Ok(()) };
+        let has_rows = !rows.is_empty();
+        for row in rows.into_iter().filter(|row| row.offset < log.offsets.start) {
+            self.rows += 1;
+            let part = self.packer.reserve(&log.name, row.encoded_len()).await;
+            part.map_err(refused)?.rows.get_or_insert_default().rows.push(row);
+        }
         for batch in batches {
             let end = batch.first_offset + u64::from(batch.count);
             if batch.first_offset > *next_offset {
@@ -167,7 +217,11 @@ impl Writer<'_> {
                 part.map_err(refused)?.batches.push(batch);
             }
         }
-        self.progress.at(self.earlier_bytes + self.copied.bytes, self.copied.records);
+        let bytes = self.earlier_bytes + self.copied.bytes;
+        match has_rows {
+            true => self.progress.moved(bytes, || format!("{} rows", units::grouped(self.rows))),
+            false => self.progress.at(bytes, self.copied.records),
+        }
         Ok(())
     }
 
@@ -181,6 +235,11 @@ impl Writer<'_> {
                 let part = self.packer.reserve(&log.name, cursor.encoded_len()).await;
                 part.map_err(refused)?.cursors.push(cursor.clone());
             }
+        }
+        self.packer.flush().await.map_err(refused)?;
+        for log in logs().filter(|log| log.needs_rows()) {
+            let part = self.packer.reserve(&log.name, 0).await;
+            part.map_err(refused)?.rows.get_or_insert_default().complete = true;
         }
         self.packer.flush().await.map_err(refused)?;
         for log in logs() {

@@ -93,6 +93,7 @@ impl Node {
                         next_offset: info.next_offset,
                         fingerprint: state.fingerprint,
                         start_offset: info.start_offset,
+                        lacks_rows: false,
                     });
                     let log = Log {
                         owner: state.owner,
@@ -121,7 +122,7 @@ impl Node {
         Ok(Some(View { opened, end, logs, known }))
     }
 
-    /// Asks for the batches of a group that are not `known`.
+    /// Asks for the batches and rows of a group that are not `known`.
     pub async fn batches(&self, group: u32, known: Vec<copy::KnownLog>) -> Result<Export, Failure> {
         let open = copy::Open { group, patterns: self.patterns.clone(), ..Default::default() };
         let mut export = self.client.export(open, known).await.map_err(|e| self.failure(e))?;
