@@ -39,7 +39,7 @@ pub struct Switched {
 pub struct Preview {
     /// Its age bounds the loss.
     pub link: Link,
-    /// Sorted by name. The cursors of a `partial` log may lag its records.
+    /// Sorted by name. The cursors of a `partial` log may lag its records, and an `incomplete` table lacks rows.
     pub logs: Vec<LogInfo>,
 }
 

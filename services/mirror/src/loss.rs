@@ -3,10 +3,12 @@
 use std::{collections::BTreeMap, io, ops::Range};
 
 use futures::future::try_join_all;
+use prost::Message;
 use quorate_client::{
     LogInfo, ReadBatch,
     copy::{Change, Cut, Fork, KnownLog, LinkRole, Open, read_batch},
 };
+use quorate_proto::v1::{RecordBatch, Row, StoredBatch};
 
 use crate::{
     Error, Mirror, Result,
@@ -38,6 +40,8 @@ pub struct LostLog {
     pub start_offset: u64,
     /// The promoted site never had this log. `offsets` may be empty.
     pub whole: bool,
+    /// It is a table. Lost records that were trimmed are saved if they are still the latest of their key.
+    pub table: bool,
 }
 
 impl Loss {
@@ -52,6 +56,11 @@ impl LostLog {
     /// The lost records that the old site still has.
     fn kept(&self) -> Range<u64> {
         self.offsets.start.max(self.start_offset)..self.offsets.end
+    }
+
+    /// Whether some lost records remain only as rows.
+    fn has_rows(&self) -> bool {
+        self.table && self.offsets.start < self.start_offset
     }
 }
 
@@ -92,9 +101,18 @@ fn compare(
         let LogInfo { incarnation, start_offset, next_offset, .. } = *log;
         let whole = forks.get(name).is_none_or(|fork| fork.incarnation != incarnation);
         let fork = if whole { None } else { forks.remove(name) };
-        let offsets = fork.map_or(start_offset, |fork| fork.next_offset)..next_offset;
+        let table = log.table.is_some();
+        let first = if table { 0 } else { start_offset };
+        let offsets = fork.map_or(first, |fork| fork.next_offset)..next_offset;
         if whole || !offsets.is_empty() {
-            lost.push(LostLog { name: name.clone(), incarnation, offsets, start_offset, whole });
+            lost.push(LostLog {
+                name: name.clone(),
+                incarnation,
+                offsets,
+                start_offset,
+                whole,
+                table,
+            });
         }
     }
     (lost, forks.into_keys().collect())
@@ -172,11 +190,14 @@ async fn save(
         let place = loss.logs.binary_search_by(|log| log.name.as_str().cmp(name));
         place.ok().map(|place| &loss.logs[place])
     };
+    // Counts the records, and one for each table whose rows are asked for.
     let (mut known, mut missing) = (Vec::new(), 0);
     for log in all.values().filter(|log| log.group == group) {
         let next_offset = find(&log.name).map_or(log.next_offset, |lost| lost.kept().start);
-        missing += log.next_offset - next_offset;
-        known.push(KnownLog { next_offset, ..known_log(log) });
+        let lacks_rows =
+            find(&log.name).is_some_and(LostLog::has_rows) && !known_log(log).lacks_rows;
+        missing += log.next_offset - next_offset + u64::from(lacks_rows);
+        known.push(KnownLog { next_offset, lacks_rows, ..known_log(log) });
     }
     if missing == 0 {
         return Ok(());
@@ -191,6 +212,11 @@ async fn save(
         for change in response.changes {
             let lost = find(&change.name).filter(|lost| lost.incarnation == change.incarnation);
             let Some(lost) = lost else { continue };
+            let rows = change.rows.unwrap_or_default();
+            for row in rows.rows.into_iter().filter(|row| row.offset >= lost.offsets.start) {
+                sink.save(lost, &read_batch(batch_of(row))?).map_err(Error::Save)?;
+            }
+            saved += u64::from(rows.complete);
             for mut batch in change.batches {
                 batch.visible_from = lost.kept().start;
                 let batch = read_batch(batch)?;
@@ -201,6 +227,19 @@ async fn save(
         if response.end.is_some() {
             return if saved == missing { Ok(()) } else { Err(Error::Superseded) };
         }
+    }
+}
+
+/// The record of a row, as a batch of its own.
+fn batch_of(Row { record, offset, timestamp_ms }: Row) -> StoredBatch {
+    let batch = RecordBatch { records: vec![record.unwrap_or_default()] }.encode_to_vec();
+    StoredBatch {
+        first_offset: offset,
+        count: 1,
+        timestamp_ms,
+        batch_crc32c: crc32c::crc32c(&batch),
+        batch: batch.into(),
+        ..StoredBatch::default()
     }
 }
 

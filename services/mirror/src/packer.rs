@@ -3,7 +3,7 @@
 //! A cut's changes to one group travel in one request, so atomic appends and acknowledgements stay atomic. If they are
 //! too large for that, or the cut is too large to be held until its end, batches travel ahead and mark their logs
 //! `partial`. Cursors follow all batches, and the marks are cleared last. So states and cursors are always held until
-//! the end of their cut.
+//! the end of their cut. A table's rows travel like batches, and before them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,18 +12,18 @@ use quorate_client::{
     LogInfo,
     copy::{CursorState, KnownLog, LogChange, LogUpdate},
 };
-use quorate_proto::{route::group_of, v1::StoredBatch};
+use quorate_proto::{copy::v1::Rows, route::group_of};
 
 /// A group of the target, and the updates of one request to it.
 pub(crate) type Request = (u32, Vec<LogUpdate>);
 
 #[derive(Clone, Copy)]
 struct Sizes {
-    /// Batches and cursors of a cut that are held before its batches are streamed.
+    /// Rows, batches and cursors of a cut that are held before its batches are streamed.
     held: usize,
     /// The usual size of a request.
     request: usize,
-    /// The largest request with more than one batch or cursor.
+    /// The largest request with more than one row, batch or cursor.
     atomic: usize,
 }
 
@@ -33,7 +33,7 @@ const SIZES: Sizes = Sizes { held: 8 << 20, request: 1 << 20, atomic: 4 << 20 };
 /// bytes suggest. This also keeps a request within its 4096 logs.
 const LOG_BYTES: usize = 1024;
 
-/// More than a batch, a cursor or a span takes in an entry in addition to its size on the wire.
+/// More than a row, a batch, a cursor or a span takes in an entry in addition to its size on the wire.
 const FRAMING_BYTES: usize = 64;
 
 pub(crate) struct Packer {
@@ -43,9 +43,9 @@ pub(crate) struct Packer {
     known: BTreeMap<String, KnownLog>,
     /// The changes of the current cut that are in no request yet.
     pending: BTreeMap<String, LogUpdate>,
-    /// The pending logs that have batches.
-    with_batches: BTreeSet<String>,
-    /// Batches and cursors that were added since the last request.
+    /// The pending logs that have rows or batches.
+    with_records: BTreeSet<String>,
+    /// Rows, batches and cursors that were added since the last request.
     held_bytes: usize,
     streaming: bool,
 }
@@ -53,15 +53,28 @@ pub(crate) struct Packer {
 /// The fingerprint stays 0, so an export sends the log's state and cursors again.
 pub(crate) fn known_log(info: &LogInfo) -> KnownLog {
     let LogInfo { incarnation, next_offset, start_offset, .. } = *info;
-    KnownLog { name: info.name.clone(), incarnation, next_offset, start_offset, fingerprint: 0 }
+    let (name, lacks_rows) = (info.name.clone(), info.table.is_some_and(|table| table.incomplete));
+    KnownLog { name, incarnation, next_offset, start_offset, fingerprint: 0, lacks_rows }
+}
+
+/// What the target has after the rows and batches of an update, which may not be all of its cut. `None`: a deletion.
+fn known_after(before: Option<KnownLog>, update: &LogUpdate) -> Option<KnownLog> {
+    let info = info(update)?;
+    let same = |log: &KnownLog| log.incarnation == update.continues.unwrap_or(info.incarnation);
+    let before = before.filter(same).unwrap_or_default();
+    let end = update.batches.last().map(|last| last.first_offset + u64::from(last.count));
+    let next_offset = end.unwrap_or(before.next_offset.max(info.start_offset));
+    // The state says whether the source's table is complete, and not whether the copy is.
+    let lacks_rows = update.rows.as_ref().map_or(before.lacks_rows, |rows| !rows.complete);
+    Some(KnownLog { next_offset, lacks_rows, ..known_log(info) })
 }
 
 fn info(update: &LogUpdate) -> Option<&LogInfo> {
     update.state.as_ref()?.info.as_ref()
 }
 
-fn batch_bytes(batch: &StoredBatch) -> usize {
-    batch.encoded_len() + FRAMING_BYTES
+fn item_bytes<T: Message>(row_or_batch: &T) -> usize {
+    row_or_batch.encoded_len() + FRAMING_BYTES
 }
 
 fn cursor_bytes(cursor: &CursorState) -> usize {
@@ -71,7 +84,8 @@ fn cursor_bytes(cursor: &CursorState) -> usize {
 fn bytes(updates: &[LogUpdate]) -> usize {
     let of = |update: &LogUpdate| {
         let spans: usize = update.cursors.iter().map(|cursor| cursor.delivered.len()).sum();
-        let items = 1 + update.batches.len() + update.cursors.len() + spans / 4;
+        let rows = update.rows.as_ref().map_or(0, |rows| rows.rows.len());
+        let items = 1 + rows + update.batches.len() + update.cursors.len() + spans / 4;
         (update.encoded_len() + items * FRAMING_BYTES).max(LOG_BYTES)
     };
     updates.iter().map(of).sum()
@@ -110,13 +124,13 @@ impl Packer {
     /// `known`: the target's copies of this source group's logs.
     pub fn new(groups: u32, known: impl IntoIterator<Item = KnownLog>) -> Self {
         let known = known.into_iter().map(|log| (log.name.clone(), log)).collect();
-        let (pending, with_batches) = Default::default();
-        Self { groups, sizes: SIZES, known, pending, with_batches, held_bytes: 0, streaming: false }
+        let (pending, with_records) = Default::default();
+        Self { groups, sizes: SIZES, known, pending, with_records, held_bytes: 0, streaming: false }
     }
 
     /// Drops what is held of an unfinished cut, and returns the known logs for a new export.
     pub fn restart(&mut self) -> Vec<KnownLog> {
-        (self.pending, self.with_batches, self.held_bytes, self.streaming) = Default::default();
+        (self.pending, self.with_records, self.held_bytes, self.streaming) = Default::default();
         self.known.values().cloned().collect()
     }
 
@@ -136,9 +150,10 @@ impl Packer {
     pub fn add(&mut self, changes: Vec<LogChange>) -> Vec<Request> {
         for change in changes {
             self.held_bytes += change.cursors.iter().map(cursor_bytes).sum::<usize>();
-            if !change.batches.is_empty() {
-                self.held_bytes += change.batches.iter().map(batch_bytes).sum::<usize>();
-                self.with_batches.insert(change.name.clone());
+            if change.rows.is_some() || !change.batches.is_empty() {
+                let rows = change.rows.iter().flat_map(|rows| &rows.rows).map(item_bytes);
+                self.held_bytes += rows.chain(change.batches.iter().map(item_bytes)).sum::<usize>();
+                self.with_records.insert(change.name.clone());
             }
             // An update without a state is a deletion. A recreation adds the state, and then replaces the old log.
             let new = |name: &String| LogUpdate { name: name.clone(), ..LogUpdate::default() };
@@ -146,6 +161,12 @@ impl Packer {
             if change.state.is_some() {
                 (update.state, update.continues) = (change.state, change.continues);
                 update.partial = info(update).is_some_and(|info| info.partial);
+            }
+            if let Some(Rows { reset, rows, complete }) = change.rows {
+                let held = update.rows.get_or_insert_default();
+                held.reset |= reset;
+                held.rows.extend(rows);
+                held.complete |= complete;
             }
             update.batches.extend(change.batches);
             update.reset_cursors |= change.reset_cursors;
@@ -156,13 +177,11 @@ impl Packer {
         self.streaming |= self.held_bytes > self.sizes.held;
         if self.streaming && self.held_bytes >= self.sizes.request {
             self.held_bytes = 0;
-            for name in std::mem::take(&mut self.with_batches) {
-                let update = self.pending.get_mut(&name).expect("a log with batches is pending");
-                if let (Some(info), Some(last)) = (info(update), update.batches.last()) {
-                    let next_offset = last.first_offset + u64::from(last.count);
-                    self.known.insert(name, KnownLog { next_offset, ..known_log(info) });
-                }
-                requests.batches_ahead(update);
+            for name in std::mem::take(&mut self.with_records) {
+                let update = self.pending.get_mut(&name).expect("a log with records is pending");
+                let known = known_after(self.known.remove(&name), update);
+                self.known.extend(known.map(|known| (name, known)));
+                requests.records_ahead(update);
             }
         }
         requests.all()
@@ -174,20 +193,20 @@ impl Packer {
         let mut groups = BTreeMap::<u32, Vec<LogUpdate>>::new();
         for (name, update) in std::mem::take(&mut self.pending) {
             let group = group_of(&name, self.groups);
-            match (info(&update), &update.state) {
-                (Some(info), Some(state)) => {
-                    let fingerprint = state.fingerprint;
-                    self.known.insert(name, KnownLog { fingerprint, ..known_log(info) })
-                }
-                _ => self.known.remove(&name),
-            };
+            let known = known_after(self.known.remove(&name), &update);
+            if let (Some(KnownLog { lacks_rows, .. }), Some(info), Some(state)) =
+                (known, info(&update), &update.state)
+            {
+                let fingerprint = if lacks_rows { 0 } else { state.fingerprint };
+                self.known.insert(name, KnownLog { fingerprint, lacks_rows, ..known_log(info) });
+            }
             groups.entry(group).or_default().push(update);
         }
-        (self.with_batches, self.held_bytes, self.streaming) = Default::default();
+        (self.with_records, self.held_bytes, self.streaming) = Default::default();
         let (mut first, mut second) = (Requests::new(self), Requests::new(self));
         for mut updates in groups.into_values() {
             if bytes(&updates) > self.sizes.atomic {
-                updates.iter_mut().for_each(|update| first.batches_ahead(update));
+                updates.iter_mut().for_each(|update| first.records_ahead(update));
             }
             let has_cursors = updates.iter().any(|update| !update.cursors.is_empty());
             let rest = if has_cursors { &mut second } else { &mut first };
@@ -231,10 +250,27 @@ impl Requests {
         *used += size;
     }
 
-    fn batches_ahead(&mut self, update: &mut LogUpdate) {
-        for batches in runs(std::mem::take(&mut update.batches), batch_bytes, self.limit) {
-            self.push(vec![LogUpdate { batches, ..piece(update) }]);
+    /// Sends the rows and then the batches, with `reset` in the first piece and `complete` in the last.
+    fn records_ahead(&mut self, update: &mut LogUpdate) {
+        let Rows { reset, rows, complete } = update.rows.take().unwrap_or_default();
+        let mut pieces = Vec::new();
+        for rows in runs(rows, item_bytes, self.limit) {
+            pieces
+                .push(LogUpdate { rows: Some(Rows { rows, ..Rows::default() }), ..piece(update) });
         }
+        for batches in runs(std::mem::take(&mut update.batches), item_bytes, self.limit) {
+            pieces.push(LogUpdate { batches, ..piece(update) });
+        }
+        if pieces.is_empty() && (reset || complete) {
+            pieces.push(piece(update));
+        }
+        if let Some(first) = pieces.first_mut().filter(|_| reset) {
+            first.rows.get_or_insert_default().reset = true;
+        }
+        if let Some(last) = pieces.last_mut().filter(|_| complete) {
+            last.rows.get_or_insert_default().complete = true;
+        }
+        pieces.into_iter().for_each(|piece| self.push(vec![piece]));
     }
 
     fn cursors_ahead(&mut self, update: &mut LogUpdate) {
@@ -250,6 +286,9 @@ impl Requests {
     }
 }
 
+#[cfg(test)]
+#[path = "packer_table_tests.rs"]
+mod table_tests;
 #[cfg(test)]
 #[path = "packer_tests.rs"]
 mod tests;

@@ -1,6 +1,7 @@
 //! Random cuts, packed with small limits and applied to a model of the target.
 
 use quorate_client::copy::{CopyRequest, LogState, MAX_REQUEST_BYTES, MirrorLogs};
+use quorate_proto::v1::StoredBatch;
 use rand::{Rng, SeedableRng, rngs::StdRng};
 
 use super::*;

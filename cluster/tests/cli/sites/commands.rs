@@ -99,7 +99,7 @@ fn lost_records_are_named_saved_and_can_be_appended_again() {
     let preview = us.quorate(&["mirror", "promote", "dr"]);
     assert_eq!(preview.status.code(), Some(1));
     has(&text(&preview.stdout), "Nothing was changed");
-    let ends = json!([{ "log": "a/1", "next_offset": 1, "partial": false }]);
+    let ends = json!([{ "log": "a/1", "next_offset": 1, "partial": false, "incomplete": false }]);
     assert_eq!(us.json(&["mirror", "promote", "dr"])["logs"], ends);
     assert_eq!(link(&us)["role"], "copy");
     let promoted = us.ok(&["mirror", "promote", "dr", "--force"]);

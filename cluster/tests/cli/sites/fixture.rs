@@ -5,7 +5,7 @@ use std::{fs, ops::Deref, thread};
 use quorate_client::Client;
 use quorate_local::Process;
 
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, TIMEOUT};
 
 /// A site. It must be used on the test's own thread: its processes end with the thread that started them.
 pub struct Site {
@@ -73,6 +73,11 @@ impl Runner {
     /// Cuts the link. All traffic between the sites passes through the runner, so pausing it is a partition.
     pub fn cut(&self) {
         self.0.pause().expect("it runs");
+    }
+
+    /// Sends SIGTERM, so that the next runner need not wait.
+    pub fn stop(&mut self) {
+        assert!(block_on(self.0.stop(TIMEOUT)).expect("it ran").success());
     }
 
     /// Ends the partition.

@@ -8,5 +8,9 @@ mod fixture;
 mod library;
 mod payments;
 mod profile;
+mod tables;
 
-pub use self::fixture::{Site, block_on};
+pub use self::{
+    fixture::{Site, block_on},
+    tables::TestTable,
+};

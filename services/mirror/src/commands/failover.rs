@@ -35,8 +35,12 @@ pub async fn promote(args: &PromoteArgs, global: &Global, output: Output) -> Res
     }
     let Preview { link, logs } = &preview;
     let term = if force { crate::promote(&client, name).await? } else { link.term };
-    let end =
-        |l: &LogInfo| json!({"log": l.name, "next_offset": l.next_offset, "partial": l.partial});
+    let end = |l: &LogInfo| {
+        json!({
+            "log": l.name, "next_offset": l.next_offset, "partial": l.partial,
+            "incomplete": is_incomplete(l),
+        })
+    };
     let document = json!({
         "name": name, "promoted": force, "term": term, "age_ms": link.age_ms,
         "max_loss_ms": link.limits.max_loss_ms, "logs": Value::from_iter(logs.iter().map(end)),
@@ -56,6 +60,10 @@ pub async fn promote(args: &PromoteArgs, global: &Global, output: Output) -> Res
     Ok(if force { Exit::Ok } else { Exit::Refused })
 }
 
+fn is_incomplete(log: &LogInfo) -> bool {
+    log.table.is_some_and(|table| table.incomplete)
+}
+
 fn preview_text(Preview { link, logs }: &Preview, color: bool) -> String {
     let mut text = match link.age_ms.map(time) {
         Some(age) => format!("Last proven age: {age}. Newer records may be lost.\n\n"),
@@ -63,20 +71,32 @@ fn preview_text(Preview { link, logs }: &Preview, color: bool) -> String {
     };
     let mut table =
         Table::new(&[("LOG", Align::Left), ("NEXT OFFSET", Align::Right), ("STATE", Align::Left)]);
-    let (partial, others): (Vec<_>, Vec<_>) = logs.iter().partition(|log| log.partial);
-    for log in partial.iter().chain(&others).take(SHOWN_LOGS) {
-        let state = if log.partial { "partial" } else { "ok" };
+    let mut worst_first: Vec<_> = logs.iter().collect();
+    worst_first.sort_by_key(|log| (!is_incomplete(log), !log.partial));
+    for log in worst_first.into_iter().take(SHOWN_LOGS) {
+        let state = match (is_incomplete(log), log.partial) {
+            (true, _) => "incomplete",
+            (false, true) => "partial",
+            (false, false) => "ok",
+        };
         table.row(vec![(&log.name).into(), log.next_offset.into(), state.into()]);
     }
     text += &table.render(color);
     if logs.len() > SHOWN_LOGS {
         text += &format!("and {} more; --output json lists all\n", logs.len() - SHOWN_LOGS);
     }
-    if !partial.is_empty() {
+    let partial = logs.iter().filter(|log| log.partial).count();
+    if partial > 0 {
         text += &format!(
-            "\nPartial logs: {}. They were catching up, so they may have only a part of an atomic \
-             append, and their cursors may lag.\n",
-            partial.len()
+            "\nPartial logs: {partial}. They were catching up, so they may have only a part of an \
+             atomic append, and their cursors may lag.\n"
+        );
+    }
+    let incomplete = logs.iter().filter(|log| is_incomplete(log)).count();
+    if incomplete > 0 {
+        text += &format!(
+            "\nIncomplete tables: {incomplete}. Their rows were still being copied, so a promotion \
+             may lose rows of any age.\n"
         );
     }
     text
@@ -109,12 +129,17 @@ fn loss_text(loss: &Loss, dir: Option<&Path>) -> String {
             None => format!("  {}: an empty log", log.name),
         };
         if log.start_offset > log.offsets.start {
+            let fate = if log.table { "only their rows can" } else { "can't" };
             text +=
-                &format!(" (those before {} were trimmed, and can't be saved)", log.start_offset);
+                &format!(" (those before {} were trimmed, and {fate} be saved)", log.start_offset);
         }
         if let Some(file) = saved_file(log, dir) {
             let words = shell::command([&log.name, &file]);
-            text += &format!("; saved for\n    quorate append --create --format json -- {words}");
+            text += "; saved for\n";
+            if log.table && log.whole {
+                text += &format!("    quorate log create --table -- {}\n", shell::word(&log.name));
+            }
+            text += &format!("    quorate append --create --format json -- {words}");
         }
         text.push('\n');
     }

@@ -44,9 +44,10 @@ struct Draft {
     target: PathBuf,
 }
 
-/// How many of a log's lost records the old source still has.
+/// How many of a log's lost records the old source still has. For a table, it is an upper bound.
 pub fn kept(log: &LostLog) -> u64 {
-    log.offsets.end.saturating_sub(log.offsets.start.max(log.start_offset))
+    let start_offset = if log.table { 0 } else { log.start_offset };
+    log.offsets.end.saturating_sub(log.offsets.start.max(start_offset))
 }
 
 /// Percent-encodes the log's name, so that the file is not in another folder, hidden, or taken for an option.
@@ -153,7 +154,14 @@ mod tests {
 
     fn name_for(log: &str, number: u64) -> String {
         let (name, offsets) = (log.to_owned(), number - 1..number);
-        file_name(&LostLog { name, incarnation: number, offsets, start_offset: 0, whole: false })
+        file_name(&LostLog {
+            name,
+            incarnation: number,
+            offsets,
+            start_offset: 0,
+            whole: false,
+            table: false,
+        })
     }
 
     #[test]
