@@ -1,15 +1,19 @@
 //! Failures for programs: the JSON object that `--output json` prints on stderr.
 
+use base64::{Engine as _, engine::general_purpose::STANDARD};
 use quorate_client::{Effect, Error};
 use serde::Serialize;
 
-use crate::exit::{Exit, Failure};
+use crate::{
+    exit::{Exit, Failure},
+    output::units,
+};
 
 /// The details of a failure.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct Detail {
     /// The node's error kind (`LOG_NOT_FOUND`), or the command's own: `USAGE`, `FAILED`, `DIFFERS`,
-    /// `STAGED`, `INTERRUPTED`.
+    /// `STAGED`, `KEY_NOT_FOUND`, `INTERRUPTED`.
     kind: &'static str,
     /// What the request has done: `NONE`, `APPLIED` or `UNKNOWN`.
     effect: &'static str,
@@ -41,9 +45,25 @@ struct Added {
     next_sequence: Option<u64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     age_ms: Option<u64>,
+    /// The key whose condition failed.
+    #[serde(flatten)]
+    key: Option<Key>,
+    /// The offset of that key's row; absent if it has none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    key_offset: Option<u64>,
     /// The entry of the group's Raft log that decided it.
     #[serde(skip_serializing_if = "Option::is_none")]
     decided: Option<Decided>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+enum Key {
+    #[serde(rename = "key")]
+    Text(String),
+    #[serde(rename = "key_hex")]
+    Hex(String),
+    #[serde(rename = "key_base64")]
+    Base64(String),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -76,9 +96,21 @@ impl Detail {
             Exit::Unknown => ("FAILED", "UNKNOWN"),
             Exit::Differs => ("DIFFERS", "NONE"),
             Exit::Staged => ("STAGED", "UNKNOWN"),
+            Exit::KeyNotFound => ("KEY_NOT_FOUND", "NONE"),
             Exit::Interrupted => ("INTERRUPTED", "UNKNOWN"),
         };
         Self { kind, effect, retryable: false, added: Box::default() }
+    }
+
+    /// As `from`, but a key that is not UTF-8 is in `key_base64` instead of `key_hex`, as in the gateway's
+    /// records.
+    #[must_use]
+    pub fn with_base64(error: &Error) -> Self {
+        let mut detail = Self::from(error);
+        if let (Some(Key::Hex(_)), Some(key)) = (&detail.added.key, error.key()) {
+            detail.added.key = Some(Key::Base64(STANDARD.encode(key)));
+        }
+        detail
     }
 
     /// The same, with effect `NONE`.
@@ -105,6 +137,11 @@ impl From<&Error> for Detail {
             writer_epoch: error.writer_epoch(),
             next_sequence: error.next_sequence(),
             age_ms: error.age().map(ms),
+            key: error.key().map(|key| match std::str::from_utf8(key) {
+                Ok(text) => Key::Text(text.to_owned()),
+                Err(_) => Key::Hex(units::hex(key)),
+            }),
+            key_offset: error.key_offset(),
             decided: error.stamp().map(|stamp| Decided {
                 group: stamp.group,
                 term: stamp.term,
@@ -178,6 +215,29 @@ mod tests {
             "message": "so it is", "advice": "start again", "exit_code": 1,
         }});
         assert_eq!(object(&Failure::from(error).advise("start again")), want);
+    }
+
+    #[test]
+    fn a_key_has_the_form_that_it_has_in_records() {
+        let mismatch = |key: &'static [u8], key_offset| {
+            Error::from_detail(wire::ErrorDetail {
+                kind: wire::ErrorKind::KeyMismatch.into(),
+                effect: wire::Effect::None.into(),
+                key: Some(key.into()),
+                key_offset,
+                ..Default::default()
+            })
+        };
+        let (text, binary) = (mismatch(b"ada", Some(0)), mismatch(b"\xff", None));
+        let table = [
+            (Detail::from(&text), json!({ "key": "ada", "key_offset": 0 })),
+            (Detail::with_base64(&text), json!({ "key": "ada", "key_offset": 0 })),
+            (Detail::from(&binary), json!({ "key_hex": "ff" })),
+            (Detail::with_base64(&binary), json!({ "key_base64": "/w==" })),
+        ];
+        for (detail, want) in table {
+            assert_eq!(serde_json::to_value(&detail.added).expect("JSON"), want);
+        }
     }
 
     #[test]

@@ -18,6 +18,8 @@ pub enum Exit {
     Differs = 4,
     /// `quorate append --outbox` has staged records, but not delivered all of them.
     Staged = 5,
+    /// `quorate get` has its answer, in which a key has no row. Scripts must not take a failure for that.
+    KeyNotFound = 6,
     /// Ctrl-C or SIGTERM (128 + SIGINT, as in shells).
     Interrupted = 130,
 }
@@ -65,6 +67,11 @@ impl Failure {
     /// A failure whose effect is unknown.
     pub fn unknown(what: impl Into<String>) -> Self {
         Self::new(what, Exit::Unknown)
+    }
+
+    /// A table has no row for a key.
+    pub fn key_not_found(what: impl Into<String>) -> Self {
+        Self::new(what, Exit::KeyNotFound)
     }
 
     /// Ctrl-C or SIGTERM. There is no message: the user knows.

@@ -1,4 +1,4 @@
-//! Prints records to stdout.
+//! Prints records, and the rows of tables, to stdout.
 
 use std::{
     fs::File,
@@ -7,7 +7,7 @@ use std::{
 };
 
 use clap::ValueEnum;
-use quorate_client::{ReadBatch, ReadRecord};
+use quorate_client::{ReadBatch, ReadRecord, Record, table::Row};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use serde::Serialize;
 
@@ -86,6 +86,48 @@ impl<W: Write> RecordWriter<W> {
         Ok(())
     }
 
+    /// Writes a row, in the same form as its record.
+    ///
+    /// # Errors
+    /// Stdout can't be written to.
+    pub fn row(&mut self, row: Row) -> Result<(), Failure> {
+        let Row { key, value, headers, offset, timestamp_ms, deleted, .. } = row;
+        let record = Record { key: Some(key), value, headers };
+        let read = ReadRecord { offset, timestamp_ms, record };
+        self.record(&read, deleted).map_err(|e| stdout_failed(&e))?;
+        self.written += 1;
+        Ok(())
+    }
+
+    /// Writes that a key has lost its row. There is no `offset` if a scan found that out.
+    ///
+    /// # Errors
+    /// Stdout can't be written to.
+    pub fn deletion(&mut self, key: &[u8], offset: Option<u64>) -> Result<(), Failure> {
+        let line = match self.show {
+            Show::Raw => String::new(),
+            Show::Value => "\n".into(),
+            Show::Full => {
+                let offset = offset.map_or("-".into(), |offset| offset.to_string());
+                format!("{offset}\t-\t{}\t\tdeleted\n", key_column(Some(key)))
+            }
+            Show::Json => {
+                let view = RecordView {
+                    offset,
+                    timestamp_ms: None,
+                    key: Some(KeyView::of(key)),
+                    value: ValueView::Text(""),
+                    deleted: true,
+                    headers: Vec::new(),
+                };
+                json_text(&view, false) + "\n"
+            }
+        };
+        self.out.write_all(line.as_bytes()).map_err(|e| stdout_failed(&e))?;
+        self.written += 1;
+        Ok(())
+    }
+
     /// Writes what is buffered.
     ///
     /// # Errors
@@ -105,12 +147,7 @@ impl<W: Write> RecordWriter<W> {
             }
             Show::Full => {
                 let time = units::timestamp(read.timestamp_ms);
-                let key = match record.key.as_deref() {
-                    None => "-".to_owned(),
-                    // "-" alone means that there is no key.
-                    Some(b"-") => "\\x2d".to_owned(),
-                    Some(key) => escaped(key),
-                };
+                let key = key_column(record.key.as_deref());
                 writeln!(self.out, "{}\t{time}\t{key}\t{}", read.offset, escaped(&record.value))
             }
             Show::Json => writeln!(self.out, "{}", json_text(&view(read, deletes_key), false)),
@@ -118,11 +155,23 @@ impl<W: Write> RecordWriter<W> {
     }
 }
 
+fn key_column(key: Option<&[u8]>) -> String {
+    match key {
+        None => "-".to_owned(),
+        // "-" alone means that there is no key.
+        Some(b"-") => "\\x2d".to_owned(),
+        Some(key) => escaped(key),
+    }
+}
+
 /// A record as JSON. Bytes that are not UTF-8 are in the fields `key_hex` and `value_hex`.
 #[derive(Serialize)]
 struct RecordView<'a> {
-    offset: u64,
-    timestamp_ms: u64,
+    /// This and the time can only be absent in [`RecordWriter::deletion`].
+    #[serde(skip_serializing_if = "Option::is_none")]
+    offset: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    timestamp_ms: Option<u64>,
     #[serde(flatten)]
     key: Option<KeyView<'a>>,
     #[serde(flatten)]
@@ -140,6 +189,12 @@ enum KeyView<'a> {
     Text(&'a str),
     #[serde(rename = "key_hex")]
     Hex(String),
+}
+
+impl<'a> KeyView<'a> {
+    fn of(key: &'a [u8]) -> Self {
+        std::str::from_utf8(key).map_or_else(|_| Self::Hex(units::hex(key)), Self::Text)
+    }
 }
 
 #[derive(Serialize)]
@@ -162,14 +217,10 @@ fn view(read: &ReadRecord, deleted: bool) -> RecordView<'_> {
         Ok(text) => ValueView::Text(text),
         Err(_) => ValueView::Hex(units::hex(bytes)),
     };
-    let key = |bytes| match std::str::from_utf8(bytes) {
-        Ok(text) => KeyView::Text(text),
-        Err(_) => KeyView::Hex(units::hex(bytes)),
-    };
     RecordView {
-        offset: read.offset,
-        timestamp_ms: read.timestamp_ms,
-        key: read.record.key.as_deref().map(key),
+        offset: Some(read.offset),
+        timestamp_ms: Some(read.timestamp_ms),
+        key: read.record.key.as_deref().map(KeyView::of),
         value: value(&read.record.value),
         deleted,
         headers: (read.record.headers.iter())
@@ -201,8 +252,6 @@ pub fn escaped(bytes: &[u8]) -> String {
 
 #[cfg(test)]
 mod tests {
-    use quorate_client::Record;
-
     use super::*;
 
     fn shown(show: Show, record: Record) -> String {
@@ -237,6 +286,22 @@ mod tests {
         ];
         for (show, record, want) in table {
             assert_eq!(shown(show, record), want, "{show:?}");
+        }
+    }
+
+    #[test]
+    fn a_deletion_differs_from_an_empty_value_and_may_lack_an_offset() {
+        let table = [
+            (Show::Full, Some(7), "7\t-\tk\t\tdeleted\n"),
+            (Show::Full, None, "-\t-\tk\t\tdeleted\n"),
+            (Show::Json, Some(7), "{\"offset\":7,\"key\":\"k\",\"value\":\"\",\"deleted\":true}\n"),
+            (Show::Json, None, "{\"key\":\"k\",\"value\":\"\",\"deleted\":true}\n"),
+        ];
+        for (show, offset, want) in table {
+            let mut writer = RecordWriter::new(Vec::new(), show);
+            writer.deletion(b"k", offset).unwrap();
+            writer.flush().unwrap();
+            assert_eq!(String::from_utf8_lossy(writer.out.get_ref()), want);
         }
     }
 

@@ -108,6 +108,17 @@ fn advice(error: &Error) -> Option<String> {
              that is still right",
             error.next_offset()?
         ),
+        ErrorKind::KeyMismatch => match error.key_offset() {
+            Some(offset) => format!(
+                "read the key's row with quorate get, and use --if-offset {offset} if the change is still right"
+            ),
+            None => "the key has no row; to create one, use quorate put with --if-absent".into(),
+        },
+        ErrorKind::TableFull => {
+            "delete keys with quorate delete-key, or raise the limit of bytes with quorate log table-limits LOG \
+             --max-table-bytes SIZE"
+                .into()
+        }
         ErrorKind::OutOfRange => "to wait for new records, use quorate tail".into(),
         ErrorKind::Trimmed => format!("start with --from {}", error.start_offset()?),
         ErrorKind::LogRecreated => {
@@ -187,6 +198,8 @@ mod tests {
             (K::LogNotFound, E::None, Exit::Refused),
             (K::Unavailable, E::None, Exit::Refused),
             (K::MirrorBehind, E::None, Exit::Refused),
+            (K::KeyMismatch, E::None, Exit::Refused),
+            (K::TableFull, E::None, Exit::Refused),
             (K::Unavailable, E::Unknown, Exit::Unknown),
             (K::SequenceStale, E::Applied, Exit::Unknown),
             (K::Internal, E::Unspecified, Exit::Unknown),

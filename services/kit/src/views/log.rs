@@ -32,6 +32,35 @@ pub struct LogView<'a> {
     mirror: Option<&'a str>,
     /// The copy is catching up: it may have only a part of an atomic append, and its cursors may lag.
     partial: bool,
+    /// Null unless the log is a table.
+    table: Option<TableView>,
+}
+
+/// The size and the limits of a table.
+#[derive(Serialize)]
+pub struct TableView {
+    pub keys: u64,
+    pub bytes: u64,
+    /// Null if there is no limit.
+    pub max_bytes: Option<u64>,
+    pub keep_deletions_ms: Option<u64>,
+    /// The table is a copy that still lacks rows, and can't be read by key.
+    pub incomplete: bool,
+}
+
+impl TableView {
+    /// `None` unless the log is a table.
+    pub fn of(log: &LogInfo) -> Option<Self> {
+        let table = log.table.as_ref()?;
+        let limits = table.limits.as_ref();
+        Some(Self {
+            keys: table.keys,
+            bytes: table.bytes,
+            max_bytes: limits.and_then(|limits| limits.max_bytes),
+            keep_deletions_ms: limits.and_then(|limits| limits.keep_deletions_ms),
+            incomplete: table.incomplete,
+        })
+    }
 }
 
 impl<'a> LogView<'a> {
@@ -54,6 +83,7 @@ impl<'a> LogView<'a> {
             copying: copying(log),
             mirror: mirror(log),
             partial: log.partial,
+            table: TableView::of(log),
         }
     }
 }
