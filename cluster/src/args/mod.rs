@@ -12,6 +12,7 @@ mod leaders;
 mod member;
 mod operate;
 mod read;
+mod table;
 mod upgrade;
 
 use clap::{Parser, Subcommand};
@@ -37,9 +38,12 @@ pub use self::{
     },
     operate::{FenceArgs, StatusArgs, VerifyArgs},
     read::{ReadArgs, Start, TailArgs},
+    table::{ChangeArgs, DeleteKeyArgs, GetArgs, KeyForm, PutArgs, RowSource, ScanArgs},
     upgrade::{UpgradeArgs, UpgradeCommand},
 };
-pub use crate::logs::{LogArgs, LogCommand, RetentionArgs, SetRetentionArgs};
+pub use crate::logs::{
+    LogArgs, LogCommand, RetentionArgs, SetRetentionArgs, SetTableLimitsArgs, TableLimitsArgs,
+};
 
 const HELP: &str = "\
 Examples:
@@ -59,6 +63,7 @@ Exit codes:
   3    the outcome is unknown: it may have taken effect; the message says how to find out
   4    verify found replicas that differ, or an archive is damaged
   5    append --outbox has staged records that are not delivered yet
+  6    get found no row for a key
   130  interrupted
 
 With --output json, a command that fails writes one line to stderr, {\"error\": {...}}, with kind, \
@@ -87,6 +92,14 @@ pub enum Command {
     Read(ReadArgs),
     /// Print new records of a log as they arrive
     Tail(TailArgs),
+    /// Set the value of a key in a table
+    Put(PutArgs),
+    /// Print the values of keys in a table
+    Get(GetArgs),
+    /// Delete a key from a table
+    DeleteKey(DeleteKeyArgs),
+    /// Print the rows of a table, and follow its changes
+    Scan(ScanArgs),
     /// Process the records of a log, and track progress with a cursor
     Consume(ConsumeArgs),
     /// Send dead letters back to the logs that they came from
@@ -209,6 +222,13 @@ mod tests {
             "quorate append l --key-separator=",
             "quorate read l --from-timestamp yesterday",
             "quorate log trim l",
+            "quorate put t k v --if-offset 1 --if-absent",
+            "quorate put t k v --header trace",
+            "quorate get t",
+            "quorate delete-key t k v",
+            "quorate scan t --follow --from a",
+            "quorate scan t --limit 0",
+            "quorate log create t --table --max-table-bytes 0",
             "quorate read l --consistency bounded",
             "quorate --endpoints nonsense status",
             "quorate bench append --clients 0",

@@ -12,6 +12,7 @@ mod nodes;
 pub mod read;
 pub mod redrive;
 pub mod status;
+pub mod table;
 pub mod upgrade;
 pub mod verify;
 
@@ -106,6 +107,10 @@ async fn route(command: Command, global: &Global, output: Output) -> Result<Exit
         Command::Append(args) => append::run(&args, global, output).await?,
         Command::Read(args) => read::read(&args, global, output).await?,
         Command::Tail(args) => read::tail(&args, global, output).await?,
+        Command::Put(args) => table::change::put(&args, global, output).await?,
+        Command::Get(args) => table::read::get(&args, global, output).await?,
+        Command::DeleteKey(args) => table::change::delete(&args, global, output).await?,
+        Command::Scan(args) => table::read::scan(&args, global, output).await?,
         Command::Consume(args) => consume::run(&args, global, output).await?,
         Command::Redrive(args) => redrive::run(&args, global, output).await?,
         Command::Cursor(args) => cursors::run(&args.command, global, output).await?,

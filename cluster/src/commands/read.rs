@@ -1,6 +1,6 @@
 //! `quorate read` and `quorate tail`.
 
-use quorate_client::{Bookmark, Consistency, ReadHeader, TailEvent};
+use quorate_client::{Bookmark, Consistency, Endpoint, ReadHeader, TailEvent};
 use quorate_kit::{
     exit::Failure,
     options::Global,
@@ -45,13 +45,7 @@ pub async fn read(args: &ReadArgs, global: &Global, output: Output) -> Result<()
     }
     let mut reader = read.open().await?;
     if args.header {
-        let line = header_line(reader.header(), reader.endpoint().as_str());
-        let document = serde_json::json!({
-            "bookmark": reader.bookmark().to_string(),
-            "age_ms": reader.header().age_ms,
-            "text": line,
-        });
-        output.remark(&if output.is_json() { json_text(&document, false) } else { line });
+        remark_header(reader.header(), Some(reader.endpoint()), output);
     }
     let mut writer = RecordWriter::stdout(show(args.format, output))?;
     let end = loop {
@@ -139,12 +133,24 @@ fn explain_start(moment: &Moment, output: Output) {
 }
 
 /// The format of records: `--format`, or else what `--output` implies.
-fn show(asked: Option<Show>, output: Output) -> Show {
+#[must_use]
+pub fn show(asked: Option<Show>, output: Output) -> Show {
     asked.unwrap_or(if output.is_json() { Show::Json } else { Show::Value })
 }
 
+/// Prints what `--header` asks for.
+pub fn remark_header(header: &ReadHeader, endpoint: Option<&Endpoint>, output: Output) {
+    let line = header_line(header, endpoint.map(Endpoint::as_str));
+    let document = serde_json::json!({
+        "bookmark": Bookmark::from(header).to_string(),
+        "age_ms": header.age_ms,
+        "text": line,
+    });
+    output.remark(&if output.is_json() { json_text(&document, false) } else { line });
+}
+
 /// Which node answered, and how fresh the answer is.
-fn header_line(header: &ReadHeader, endpoint: &str) -> String {
+fn header_line(header: &ReadHeader, endpoint: Option<&str>) -> String {
     let age = match header.age_ms {
         Some(ms) => format!("at most {ms} ms old"),
         None => "of unknown age".into(),
@@ -156,11 +162,11 @@ fn header_line(header: &ReadHeader, endpoint: &str) -> String {
         ReadMethod::Local | ReadMethod::Unspecified => "from its own state",
     };
     format!(
-        "node {} ({}, {}) answered at level {level}: {age}, {method}; applied index {} of term {}; \
+        "node {} ({}{}) answered at level {level}: {age}, {method}; applied index {} of term {}; \
          the log starts at offset {} and ends before {}; bookmark {}",
         header.served_by,
         role(header.role()),
-        sdk::short(endpoint),
+        endpoint.map_or_else(String::new, |endpoint| format!(", {}", sdk::short(endpoint))),
         units::grouped(header.applied_index),
         header.term,
         header.start_offset,
@@ -206,7 +212,7 @@ mod tests {
             ..Default::default()
         };
         assert_eq!(
-            header_line(&header, "http://127.0.0.1:7102"),
+            header_line(&header, Some("http://127.0.0.1:7102")),
             "node 2 (follower, 127.0.0.1:7102) answered at level bounded:500ms: at most 12 ms old, \
              confirmed by the leader; applied index 12,345 of term 3; the log starts at \
              offset 5 and ends before 9; bookmark 77:9"

@@ -1,11 +1,16 @@
 //! `quorate log ...`: the arguments of each subcommand, and what it does.
 
 mod retention;
+mod tables;
 
 use std::io::{self, BufRead, IsTerminal, Write};
 
 use clap::{Args, Subcommand, ValueEnum};
-use quorate_client::{Bookmark, Client, Consistency, Level, LogInfo, LogOptions, RetentionPolicy};
+use quorate_client::{
+    Bookmark, Client, Consistency, CreatedLog, ErrorKind, Level, LogInfo, LogOptions,
+    RetentionPolicy,
+    table::{TableLimits, TableOptions},
+};
 use quorate_kit::{
     consistency::{self, parse_consistency},
     exit::Failure,
@@ -15,7 +20,10 @@ use quorate_kit::{
     views::log::{LogView, copying, level, mirror, records},
 };
 
-pub use self::retention::{RetentionArgs, SetRetentionArgs};
+pub use self::{
+    retention::{RetentionArgs, SetRetentionArgs},
+    tables::{SetTableLimitsArgs, TableLimitsArgs},
+};
 use crate::commands::read::required;
 
 /// Create, list, describe, trim and delete logs.
@@ -33,9 +41,12 @@ pub enum LogCommand {
     /// Create a log
     #[command(after_help = "Examples:\n  \
         quorate log create orders\n  \
-        quorate log create '{tenant-7}/orders' --if-absent\n\n\
+        quorate log create '{tenant-7}/orders' --if-absent\n  \
+        quorate log create users --table --max-age 7d --max-table-bytes 10GiB\n\n\
         Logs with the same {tag} in their names are in the same group, so that a program can \
-        append to several of them in one step.")]
+        append to several of them in one step.\n\n\
+        A table is a log that also keeps the latest record of each key, as a row. Retention trims \
+        its records, but a row stays until its key is deleted.")]
     Create {
         /// Its name: 1 to 255 of the characters A-Z a-z 0-9 . _ - / : @ { }
         name: String,
@@ -48,9 +59,17 @@ pub enum LogCommand {
         read_level: Option<consistency::Consistency>,
         #[command(flatten)]
         retention: RetentionArgs,
+        /// Make it a table, for quorate put, get and scan. Every record then needs a key. This can't
+        /// be changed later
+        #[arg(long)]
+        table: bool,
+        #[command(flatten)]
+        table_limits: TableLimitsArgs,
     },
     /// Show or set which records a log keeps
     Retention(SetRetentionArgs),
+    /// Show or change the limits of a table
+    TableLimits(SetTableLimitsArgs),
     /// Change how fresh reads are by default
     #[command(after_help = "Examples:\n  \
         quorate log read-level feed bounded:2s\n  \
@@ -156,16 +175,20 @@ fn parse_read_level(text: &str) -> Result<consistency::Consistency, String> {
 pub async fn run(command: &LogCommand, global: &Global, output: Output) -> Result<(), Failure> {
     let client = sdk::client(global)?;
     match command {
-        LogCommand::Create { name, if_absent, read_level, retention } => {
+        LogCommand::Create { name, if_absent, read_level, retention, table, table_limits } => {
+            if table_limits.any() && !table {
+                return Err(Failure::usage("--max-table-bytes and --keep-deletions need --table"));
+            }
             let options = LogOptions {
                 if_absent: *if_absent,
                 read_level: (*read_level).map_or(Level::OfLog, Into::into),
                 retention: None,
             };
-            create(&client, name, &options, retention.over(RetentionPolicy::default()), output)
-                .await
+            let asked = retention.over(RetentionPolicy::default());
+            create(&client, name, &options, asked, table.then_some(*table_limits), output).await
         }
         LogCommand::Retention(args) => retention::run(&client, args, output).await,
+        LogCommand::TableLimits(args) => tables::run(&client, args, output).await,
         LogCommand::ReadLevel { name, level } => {
             set_level(&client, name, (*level).into(), output).await
         }
@@ -193,10 +216,14 @@ async fn create(
     name: &str,
     options: &LogOptions,
     asked: RetentionPolicy,
+    table: Option<TableLimitsArgs>,
     output: Output,
 ) -> Result<(), Failure> {
     let policy = retention::effective(asked);
-    let answer = client.create_log_with_policy(name, options, policy.as_ref()).await?;
+    let answer = match table {
+        Some(limits) => create_table(client, name, options, policy, limits, output).await?,
+        None => client.create_log_with_policy(name, options, policy.as_ref()).await?,
+    };
     if policy.is_some() && policy != RetentionPolicy::of(&answer.log) && !answer.created {
         let own = retention::of_log(&answer.log);
         output.note(&format!("the existing log keeps its own retention: {own}"));
@@ -206,8 +233,36 @@ async fn create(
     let log = LogView::of(&answer.log);
     output.answer(&serde_json::json!({ "created": answer.created, "log": log }), || {
         let state = if answer.created { "created" } else { "already exists" };
-        format!("log {name} {state} (group {})\n", answer.log.group)
+        let noun = if table.is_some() { "table" } else { "log" };
+        format!("{noun} {name} {state} (group {})\n", answer.log.group)
     })
+}
+
+async fn create_table(
+    client: &Client,
+    name: &str,
+    options: &LogOptions,
+    retention: Option<RetentionPolicy>,
+    limits: TableLimitsArgs,
+    output: Output,
+) -> Result<CreatedLog, Failure> {
+    let options = TableOptions {
+        if_absent: options.if_absent,
+        read_level: options.read_level,
+        retention,
+        limits: limits.over(TableLimits::default()),
+    };
+    let answer = client.create_table(name, &options).await.map_err(|error| match error.kind() {
+        ErrorKind::LogExists if options.if_absent => {
+            Failure::from(error).advise("choose another name: an existing log can't become a table")
+        }
+        _ => error.into(),
+    })?;
+    if !answer.created && !limits.hold_for(&answer.log) {
+        let own = tables::limits_text(&answer.log);
+        output.note(&format!("the existing table keeps its own limits: {own}"));
+    }
+    Ok(answer)
 }
 
 async fn set_level(client: &Client, name: &str, new: Level, output: Output) -> Result<(), Failure> {
@@ -303,11 +358,14 @@ fn table(logs: &[LogInfo]) -> Table {
 }
 
 /// What is unusual about a log.
-fn notes(log: &LogInfo) -> Vec<&'static str> {
+fn notes(log: &LogInfo) -> Vec<String> {
+    let table = tables::keys(log).map(|keys| format!("table of {keys}"));
+    let incomplete = log.table.as_ref().filter(|table| table.incomplete).map(|_| "incomplete");
     let copy = copying(log).map(|_| "unfinished copy");
     let (mirrored, partial) = (mirror(log).map(|_| "mirror"), log.partial.then_some("partial"));
     let archive = log.archive_reads.then_some("archive reads");
-    [copy, mirrored, partial, archive].into_iter().flatten().collect()
+    let others = [incomplete, copy, mirrored, partial, archive].into_iter().flatten();
+    table.into_iter().chain(others.map(str::to_owned)).collect()
 }
 
 /// One line for each detail.
@@ -334,7 +392,8 @@ fn text(log: &LogInfo) -> String {
         .map(|label| ("copying", format!("{label:?}; read-only until the copy is finished")));
     let link = mirror(log).map(|link| ("mirror", format!("read-only copy through link {link:?}")));
     let partial = log.partial.then(|| ("partial", "catching up; its cursors may lag".to_owned()));
-    let facts = facts.into_iter().chain([archive, copy, link, partial].into_iter().flatten());
+    let unusual = [archive, copy, link, partial].into_iter().flatten();
+    let facts = facts.into_iter().chain(tables::facts(log)).chain(unusual);
     facts.map(|(name, value)| format!("{name:<14}{value}\n")).collect()
 }
 
@@ -354,8 +413,14 @@ async fn delete(client: &Client, name: &str, yes: bool, output: Output) -> Resul
     }
     client.delete_log(name, Some(log.incarnation)).await?;
     output.answer(&serde_json::json!({ "deleted": LogView::of(&log) }), || {
-        format!("log {name} deleted ({} records)\n", units::grouped(records(&log)))
+        format!("log {name} deleted ({})\n", contents(&log))
     })
+}
+
+/// What is lost with a log. A table may have rows although all its records are trimmed.
+fn contents(log: &LogInfo) -> String {
+    let keys = tables::keys(log).map_or_else(String::new, |keys| format!(" and a table of {keys}"));
+    format!("{} records{keys}", units::grouped(records(log)))
 }
 
 fn confirm(log: &LogInfo) -> Result<(), Failure> {
@@ -367,10 +432,10 @@ fn confirm(log: &LogInfo) -> Result<(), Failure> {
         ));
     }
     let question = format!(
-        "Delete {} with {} records ({})? [y/N] ",
+        "Delete {} with {} ({})? [y/N] ",
         log.name,
-        units::grouped(records(log)),
-        units::bytes(log.stored_bytes)
+        contents(log),
+        units::bytes(log.stored_bytes + log.table.as_ref().map_or(0, |table| table.bytes))
     );
     let mut answer = String::new();
     let asked = io::stderr().write_all(question.as_bytes()).and_then(|()| io::stderr().flush());
@@ -455,6 +520,21 @@ partial       catching up; its cursors may lag
 ";
         assert_eq!(text(&copy), text(&log()) + want);
         assert_eq!(notes(&copy), ["mirror", "partial"]);
+    }
+
+    #[test]
+    fn tables_are_shown() {
+        let limits =
+            wire::TableLimits { max_bytes: Some(10 << 30), keep_deletions_ms: Some(86_400_000) };
+        let rows =
+            wire::TableInfo { keys: 1200, bytes: 2048, limits: Some(limits), incomplete: true };
+        let users = LogInfo { table: Some(rows), ..log() };
+        let want = "\
+table         1,200 keys, 2.00 KiB; incomplete: this copy still lacks rows
+table limits  at most 10.0 GiB; remembers deletions for 1d 00h
+";
+        assert_eq!(text(&users), text(&log()) + want);
+        assert_eq!(notes(&users), ["table of 1,200 keys", "incomplete"]);
     }
 
     #[test]

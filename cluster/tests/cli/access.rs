@@ -7,7 +7,7 @@ use quorate_client::Client;
 use crate::cluster::{self, Cluster, text};
 
 /// Runs `quorate` with this token.
-fn with_token(cluster: &Cluster, token: &Path, args: &[&str]) -> Output {
+pub fn with_token(cluster: &Cluster, token: &Path, args: &[&str]) -> Output {
     let mut command = cluster::program(cluster.endpoints(), args);
     command.env("QUORATE_CA", cluster.path("certs/ca.pem")).env("QUORATE_TOKEN_FILE", token);
     command.output().expect("quorate runs")

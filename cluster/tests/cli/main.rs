@@ -25,6 +25,7 @@ mod retention;
 mod scripts;
 mod sites;
 mod stored;
+mod tables;
 mod terminal;
 mod text_in_out;
 mod trouble;

@@ -22,7 +22,7 @@ fn terminal() -> (File, OwnedFd) {
 }
 
 /// Runs `quorate` on a terminal where `typed` is typed; its exit code and all that was shown.
-fn on_a_terminal(cluster: &Cluster, args: &[&str], typed: &str) -> (Option<i32>, String) {
+pub fn on_a_terminal(cluster: &Cluster, args: &[&str], typed: &str) -> (Option<i32>, String) {
     let (mut person, program) = terminal();
     let end = || Stdio::from(program.try_clone().expect("a descriptor"));
     let mut command = cluster.command(args);

@@ -23,6 +23,17 @@ pub struct Scan {
     pub unanswered: Vec<String>,
 }
 
+impl Scan {
+    /// Notes a replica's error. A node checks the rows of a table itself, and reports damage as an error.
+    fn failed(&mut self, log: &LogRange, id: u64, error: &Error) {
+        let list = match error.kind() {
+            ErrorKind::Corrupt => &mut self.findings,
+            _ => &mut self.unanswered,
+        };
+        list.push(format!("log {}, node {id}: {error}", log.name));
+    }
+}
+
 /// Reads `log` back from each of `nodes`, up to the first difference.
 ///
 /// # Errors
@@ -43,7 +54,7 @@ pub async fn scan(
     for (id, opened) in join_all(opened).await {
         match opened {
             Ok(stream) => replicas.push(Replica { id, stream, waiting: VecDeque::new() }),
-            Err(error) => scan.unanswered.push(unanswered(log, id, &error)),
+            Err(error) => scan.failed(log, id, &error),
         }
     }
     loop {
@@ -52,7 +63,7 @@ pub async fn scan(
         for (id, head) in heads {
             match head {
                 Ok(head) => step.push((id, head)),
-                Err(error) => scan.unanswered.push(unanswered(log, id, &error)),
+                Err(error) => scan.failed(log, id, &error),
             }
         }
         if step.len() < replicas.len() {
@@ -75,10 +86,6 @@ pub async fn scan(
             }
         }
     }
-}
-
-fn unanswered(log: &LogRange, id: u64, error: &Error) -> String {
-    format!("log {}, node {id}: {error}", log.name)
 }
 
 /// Whether the batch at `offset` was trimmed, or its log deleted, in the meantime. Replicas do that at
@@ -214,6 +221,17 @@ mod tests {
                 Verdict::Finding { offset, what } => Err(format!("{offset}: {what}")),
             };
             assert_eq!(got, want.map_err(str::to_owned), "{heads:?}");
+        }
+    }
+
+    #[test]
+    fn damage_that_a_node_reports_is_a_finding() {
+        use quorate_proto::{refusals::Refusal, v1::ErrorKind as Kind};
+        let log = LogRange { name: "t".into(), incarnation: 1, from: 0, to: 0 };
+        for (kind, want) in [(Kind::Corrupt, (1, 0)), (Kind::Unavailable, (0, 1))] {
+            let mut scan = Scan::default();
+            scan.failed(&log, 2, &Error::from_detail(Refusal::of(kind).detail("so it is")));
+            assert_eq!((scan.findings.len(), scan.unanswered.len()), want, "{kind:?}");
         }
     }
 

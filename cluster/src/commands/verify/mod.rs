@@ -164,7 +164,7 @@ impl Check<'_> {
             if report.differences.len() == before {
                 report.differences.push(format!(
                     "log {}: {}; all records are the same, so the difference is in what the log \
-                     remembers (producers, writer epochs, times)",
+                     remembers (producers, writer epochs, times, rows)",
                     log.name,
                     group.differing_replicas(&log)
                 ));

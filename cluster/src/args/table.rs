@@ -1,0 +1,214 @@
+//! `quorate put`, `delete-key`, `get` and `scan`.
+//!
+//! No argument here is named `key`: that is the global option for the private key of a certificate.
+
+use std::{ffi::OsString, os::unix::ffi::OsStrExt};
+
+use bytes::Bytes;
+use clap::{Args, value_parser};
+use quorate_client::Bookmark;
+use quorate_kit::{
+    consistency::{Consistency, parse_consistency},
+    exit::Failure,
+    output::{records::Show, units},
+};
+
+use super::append::Acknowledge;
+
+const PUT_HELP: &str = "\
+Examples:
+  quorate put users ada '{\"mail\":\"ada@example.org\"}'
+  quorate put users ada '{\"mail\":\"ada@example.net\"}' --if-offset 41
+  quorate put locks nightly host-7 --if-absent --header reason=backup
+  quorate put photos ada < ada.jpg
+
+The log must be a table (quorate log create --table). The offset of a row is its version: put prints \
+it, and so does quorate get with --format full or json. If a condition is not met, nothing changes, \
+the exit code is 1, and the error KEY_MISMATCH has the row's offset. A condition needs the \
+permission read in addition to append. To write many rows, use quorate append.";
+
+const DELETE_KEY_HELP: &str = "\
+Examples:
+  quorate delete-key users ada
+  quorate delete-key locks nightly --if-offset 41
+
+It appends a record that removes the key's row, and succeeds even if there is none. The key's \
+earlier records stay in the log until they are trimmed. Conditions work as for quorate put.";
+
+const GET_HELP: &str = "\
+Examples:
+  quorate get users ada
+  quorate get users ada grace --format json
+  quorate get users ada --consistency bounded:500ms --header
+  quorate get photos ada --format raw > ada.jpg
+  quorate get users --key-hex 00ff
+
+All rows come from one state of the table, and are printed in the order of the keys. If a key has \
+no row, the other rows are still printed, and the exit code is 6. On a terminal, a value with \
+control characters is escaped unless you choose a --format.";
+
+const SCAN_HELP: &str = "\
+Examples:
+  quorate scan users
+  quorate scan users --prefix a --limit 10
+  quorate scan users --from ada --to grace
+  quorate scan users --prefix a --follow
+  quorate scan users --output json | quorate append copy --format json
+
+All rows come from one state of the table, sorted by the bytes of their keys. A scan must end \
+within five minutes.
+
+With --follow, each later change is printed too, until Ctrl-C. A deletion has a fifth column, \
+deleted, or \"deleted\": true in JSON. If changes are trimmed before they can be read, the table is \
+scanned again and only the differences are printed; such deletions have no offset.";
+
+/// Set the value of a key in a table.
+#[derive(Debug, Args)]
+#[command(after_help = PUT_HELP)]
+pub struct PutArgs {
+    /// The key, and the conditions.
+    #[command(flatten)]
+    pub change: ChangeArgs,
+    /// The new value; - is all of stdin, byte for byte
+    #[arg(default_value = "-", allow_negative_numbers = true)]
+    pub value: OsString,
+}
+
+/// Delete a key from a table.
+#[derive(Debug, Args)]
+#[command(after_help = DELETE_KEY_HELP)]
+pub struct DeleteKeyArgs {
+    /// The key, and the conditions.
+    #[command(flatten)]
+    pub change: ChangeArgs,
+}
+
+/// A change of one row.
+#[derive(Debug, Args)]
+pub struct ChangeArgs {
+    /// The table
+    pub log: String,
+    /// The key: at most 4KiB
+    #[arg(value_name = "KEY")]
+    pub row_key: OsString,
+    /// Only if the key's row has this offset
+    #[arg(long, value_name = "OFFSET", conflicts_with = "if_absent")]
+    pub if_offset: Option<u64>,
+    /// Only if the key has no row
+    #[arg(long)]
+    pub if_absent: bool,
+    /// Add this header to the record; can be repeated
+    #[arg(long = "header", value_name = "NAME=VALUE", value_parser = parse_header)]
+    pub headers: Vec<(String, Bytes)>,
+    /// How the key is written.
+    #[command(flatten)]
+    pub key_form: KeyForm,
+    /// When the change counts as made: quorum, all or all-applied, as for quorate append
+    #[arg(long, value_name = "LEVEL", value_enum, default_value_t)]
+    #[arg(hide_possible_values = true)]
+    pub ack: Acknowledge,
+    /// Write with this writer epoch, which quorate fence printed
+    #[arg(long, value_name = "EPOCH")]
+    pub writer_epoch: Option<u64>,
+}
+
+/// Print the values of keys in a table.
+#[derive(Debug, Args)]
+#[command(after_help = GET_HELP)]
+pub struct GetArgs {
+    /// The table
+    pub log: String,
+    /// The keys: at most 1000
+    #[arg(value_name = "KEY", required = true)]
+    pub keys: Vec<OsString>,
+    /// How the keys are written.
+    #[command(flatten)]
+    pub key_form: KeyForm,
+    /// Which node answers, and how fresh the answer is.
+    #[command(flatten)]
+    pub source: RowSource,
+    /// How to print rows [default: value; json with --output json]
+    #[arg(long, value_enum)]
+    pub format: Option<Show>,
+}
+
+/// Print the rows of a table.
+#[derive(Debug, Args)]
+#[command(after_help = SCAN_HELP)]
+pub struct ScanArgs {
+    /// The table
+    pub log: String,
+    /// Print only keys that start with this
+    #[arg(long, value_name = "KEY")]
+    pub prefix: Option<OsString>,
+    /// Start at this key
+    #[arg(long, value_name = "KEY")]
+    pub from: Option<OsString>,
+    /// Stop before this key
+    #[arg(long, value_name = "KEY")]
+    pub to: Option<OsString>,
+    /// Stop after this many rows; with --follow, changes count too
+    #[arg(long, value_name = "N", value_parser = value_parser!(u64).range(1..))]
+    pub limit: Option<u64>,
+    /// After the rows, print each change as it arrives
+    #[arg(long, conflicts_with_all = ["from", "to"])]
+    pub follow: bool,
+    /// How the keys are written.
+    #[command(flatten)]
+    pub key_form: KeyForm,
+    /// Which node answers, and how fresh the answer is.
+    #[command(flatten)]
+    pub source: RowSource,
+    /// How to print rows [default: full; json with --output json]
+    #[arg(long, value_enum)]
+    pub format: Option<Show>,
+}
+
+/// Which node answers, and how fresh the answer is.
+#[derive(Debug, Args)]
+pub struct RowSource {
+    /// How fresh the answer must be: linearizable (everything acknowledged before), bounded:TIME (at
+    /// most that old: bounded:500ms), eventual (whatever the node has), or log (the log's own level)
+    #[arg(long, value_name = "LEVEL", default_value = "log", value_parser = parse_consistency)]
+    pub consistency: Consistency,
+    /// Wait until the table has reached this bookmark, which a write or a read at any site has reported
+    #[arg(long, value_name = "INCARNATION:OFFSET")]
+    pub bookmark: Option<Bookmark>,
+    /// Read from this node only
+    #[arg(long, value_name = "ADDRESS")]
+    pub node: Option<String>,
+    /// Print to stderr which node answered, how fresh the answer is, and its bookmark
+    #[arg(long)]
+    pub header: bool,
+}
+
+/// How keys are written on the command line.
+#[derive(Clone, Copy, Debug, Args)]
+pub struct KeyForm {
+    /// Each KEY is hexadecimal, like key_hex in JSON
+    #[arg(long)]
+    key_hex: bool,
+}
+
+impl KeyForm {
+    /// The bytes of a key.
+    ///
+    /// # Errors
+    /// It should be hexadecimal, and is not.
+    pub fn bytes(self, written: &OsString) -> Result<Bytes, Failure> {
+        if !self.key_hex {
+            return Ok(Bytes::copy_from_slice(written.as_bytes()));
+        }
+        written.to_str().and_then(units::unhex).map(Bytes::from).ok_or_else(|| {
+            Failure::usage(format!("the key {written:?} is not hexadecimal"))
+                .advise("write two digits for each byte, such as 00ff, or leave out --key-hex")
+        })
+    }
+}
+
+fn parse_header(text: &str) -> Result<(String, Bytes), String> {
+    match text.split_once('=') {
+        Some((name, value)) if !name.is_empty() => Ok((name.to_owned(), value.to_owned().into())),
+        _ => Err("write NAME=VALUE, such as trace=a1".into()),
+    }
+}

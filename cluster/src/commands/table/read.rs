@@ -1,0 +1,168 @@
+//! `quorate get` and `quorate scan`.
+
+use std::{
+    collections::BTreeSet,
+    ffi::OsString,
+    fs::File,
+    io::{self, IsTerminal},
+    pin::pin,
+};
+
+use bytes::Bytes;
+use futures::FutureExt as _;
+use quorate_client::{
+    Consistency,
+    table::{FollowEvent, Follower, Scanner, Table},
+};
+use quorate_kit::{
+    exit::Failure,
+    options::Global,
+    output::{
+        Output,
+        records::{RecordWriter, Show, escaped},
+        units,
+    },
+    sdk,
+};
+
+use super::quoted;
+use crate::{
+    args::{GetArgs, RowSource, ScanArgs},
+    commands::read::{remark_header, required, show},
+};
+
+/// The most missing keys that an error names.
+const NAMED_KEYS: usize = 10;
+
+/// Runs `quorate get`.
+///
+/// # Errors
+/// A key has no row, the cluster refuses it, or stdout can't be written to.
+pub async fn get(args: &GetArgs, global: &Global, output: Output) -> Result<(), Failure> {
+    let keys = args.keys.iter().map(|key| args.key_form.bytes(key));
+    let keys = keys.collect::<Result<Vec<_>, _>>()?;
+    let (table, consistency) = open(&args.log, &args.source, global)?;
+    let found = table.get_many(keys.clone(), &consistency).await?;
+    if args.source.header {
+        remark_header(&found.header, None, output);
+    }
+    let present: BTreeSet<Bytes> = found.rows.iter().map(|row| row.key.clone()).collect();
+    let for_terminal = args.format.is_none() && !output.is_json() && io::stdout().is_terminal();
+    let mut writer = RecordWriter::stdout(show(args.format, output))?;
+    for mut row in found.rows {
+        if for_terminal && !is_plain_text(&row.value) {
+            row.value = escaped(&row.value).into();
+        }
+        writer.row(row)?;
+    }
+    writer.flush()?;
+    let missing: Vec<&Bytes> = keys.iter().filter(|key| !present.contains(*key)).collect();
+    if missing.is_empty() {
+        return Ok(());
+    }
+    let mut named: Vec<String> = missing.iter().take(NAMED_KEYS).map(|key| quoted(key)).collect();
+    if missing.len() > NAMED_KEYS {
+        named.push(format!("and {} more", missing.len() - NAMED_KEYS));
+    }
+    Err(Failure::key_not_found(format!("{} has no row for {}", args.log, named.join(", "))))
+}
+
+/// Whether a terminal shows the value, and takes none of it for a command.
+fn is_plain_text(value: &[u8]) -> bool {
+    let is_shown = |c: char| !c.is_control() || matches!(c, '\n' | '\t');
+    std::str::from_utf8(value).is_ok_and(|text| text.chars().all(is_shown))
+}
+
+/// Runs `quorate scan`.
+///
+/// # Errors
+/// The cluster refuses it, or stdout can't be written to.
+pub async fn scan(args: &ScanArgs, global: &Global, output: Output) -> Result<(), Failure> {
+    let key = |key: &Option<OsString>| key.as_ref().map(|key| args.key_form.bytes(key)).transpose();
+    let (prefix, from, to) = (key(&args.prefix)?, key(&args.from)?, key(&args.to)?);
+    let (prefix, from) = (prefix.unwrap_or_default(), from.unwrap_or_default());
+    let (table, consistency) = open(&args.log, &args.source, global)?;
+    let default = if output.is_json() { Show::Json } else { Show::Full };
+    let mut writer = RecordWriter::stdout(args.format.unwrap_or(default))?;
+    let end = if args.follow {
+        let follower = table.follow(prefix).consistency(consistency).open().await?;
+        if args.source.header {
+            remark_header(follower.header(), None, output);
+        }
+        print_changes(follower, args.limit.unwrap_or(u64::MAX), &mut writer, output).await
+    } else {
+        let mut scan = table.scan().prefix(prefix).from_key(from).consistency(consistency);
+        if let Some(key) = to {
+            scan = scan.to_key(key);
+        }
+        if let Some(limit) = args.limit {
+            scan = scan.max_rows(limit);
+        }
+        let scanner = scan.open().await?;
+        if args.source.header {
+            remark_header(scanner.header(), Some(scanner.endpoint()), output);
+        }
+        print_rows(scanner, &mut writer).await
+    };
+    // The rows before an error are valid, and are printed.
+    writer.flush()?;
+    end
+}
+
+/// The table, and what its answers must include.
+fn open(log: &str, source: &RowSource, global: &Global) -> Result<(Table, Consistency), Failure> {
+    let mut client = sdk::client(global)?;
+    if let Some(node) = &source.node {
+        client = client.pinned_to(&sdk::endpoint(&client, node)?);
+    }
+    Ok((client.table(log), required(source.consistency, source.bookmark)))
+}
+
+async fn print_rows(mut scanner: Scanner, writer: &mut RecordWriter<File>) -> Result<(), Failure> {
+    let mut last_key: Option<Bytes> = None;
+    loop {
+        match (scanner.next().await, last_key) {
+            (Ok(Some(row)), _) => {
+                last_key = Some(row.key.clone());
+                writer.row(row)?;
+            }
+            (Ok(None), _) => return Ok(()),
+            (Err(error), None) => return Err(error.into()),
+            (Err(error), Some(key)) => {
+                let (rows, key) = (units::grouped(writer.written()), quoted(&key));
+                let failure = Failure::from(error).at(format!("after {rows} rows, at key {key}"));
+                return Err(failure.advise(
+                    "scan again; --from with that key gives the remaining rows, from a later state",
+                ));
+            }
+        }
+    }
+}
+
+async fn print_changes(
+    mut follower: Follower,
+    limit: u64,
+    writer: &mut RecordWriter<File>,
+    output: Output,
+) -> Result<(), Failure> {
+    while writer.written() < limit {
+        // Flushing only before a wait keeps a large table from costing a system call for each row.
+        let mut next = pin!(follower.next());
+        let event = match next.as_mut().now_or_never() {
+            Some(event) => event,
+            None => {
+                writer.flush()?;
+                next.await
+            }
+        };
+        match event? {
+            FollowEvent::Put(row) => writer.row(row)?,
+            FollowEvent::Deleted { key, offset } => writer.deletion(&key, offset)?,
+            FollowEvent::Rescan => output.note("scanning again; only the differences are printed"),
+            // There is an event every second, even if nothing changes.
+            _ if writer.is_abandoned() => return Err(Failure::quiet()),
+            _ => {}
+        }
+    }
+    Ok(())
+}

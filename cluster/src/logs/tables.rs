@@ -1,0 +1,130 @@
+//! `quorate log table-limits`, and how `quorate log` shows a table.
+
+use std::time::Duration;
+
+use clap::{Args, ValueEnum};
+use quorate_client::{Client, Consistency, LogInfo, table::TableLimits};
+use quorate_kit::{
+    exit::Failure,
+    output::{Output, units},
+    views::log::LogView,
+};
+
+/// Show or change the limits of a table.
+#[derive(Debug, Args)]
+#[command(after_help = "Examples:\n  \
+    quorate log table-limits users\n  \
+    quorate log table-limits users --max-table-bytes 20GiB\n  \
+    quorate log table-limits users --unset max-table-bytes\n\n\
+    Limits that you don't name stay as they are. No limit removes a row: a table that is too large \
+    only refuses to grow. The log's records have their own limits; see quorate log retention.")]
+pub struct SetTableLimitsArgs {
+    /// The table's name
+    pub name: String,
+    /// The new limits
+    #[command(flatten)]
+    pub limits: TableLimitsArgs,
+    /// Return this limit to its default; can be repeated
+    #[arg(long, value_enum, value_name = "LIMIT")]
+    unset: Vec<Limit>,
+}
+
+/// Limits of a table.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Args)]
+pub struct TableLimitsArgs {
+    /// Refuse appends that would make the table's rows larger than this in total, for example 10GiB
+    /// [default: no limit]
+    #[arg(long, value_name = "SIZE", value_parser = units::parse_bytes)]
+    max_table_bytes: Option<u64>,
+    /// Remember deleted keys for this long, for programs that scan the table by offset [default: 1d]
+    #[arg(long, value_name = "TIME", value_parser = units::parse_duration_or_zero)]
+    keep_deletions: Option<Duration>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+enum Limit {
+    MaxTableBytes,
+    KeepDeletions,
+}
+
+impl TableLimitsArgs {
+    /// Whether any limit is given.
+    pub(super) fn any(self) -> bool {
+        self != Self::default()
+    }
+
+    /// The given limits, and those of `base` for the rest.
+    pub(super) fn over(self, base: TableLimits) -> TableLimits {
+        TableLimits {
+            max_bytes: self.max_table_bytes.or(base.max_bytes),
+            keep_deletions: self.keep_deletions.or(base.keep_deletions),
+        }
+    }
+
+    /// Whether the table has all the given limits.
+    pub(super) fn hold_for(self, log: &LogInfo) -> bool {
+        let own = limits(log);
+        self.over(own) == own
+    }
+}
+
+fn limits(log: &LogInfo) -> TableLimits {
+    let limits = log.table.as_ref().and_then(|table| table.limits.as_ref());
+    limits.map(TableLimits::from).unwrap_or_default()
+}
+
+/// For people: `at most 10.0 GiB; remembers deletions for 1d 00h`.
+pub(super) fn limits_text(log: &LogInfo) -> String {
+    let TableLimits { max_bytes, keep_deletions } = limits(log);
+    let size = max_bytes.map(|max| format!("at most {}", units::bytes(max)));
+    let kept = keep_deletions.map(|t| format!("; remembers deletions for {}", units::duration(t)));
+    size.unwrap_or_else(|| "no limit on size".into()) + &kept.unwrap_or_default()
+}
+
+/// For people: `1,200 keys`. `None` unless the log is a table.
+pub(super) fn keys(log: &LogInfo) -> Option<String> {
+    let keys = log.table.as_ref()?.keys;
+    Some(format!("{} key{}", units::grouped(keys), if keys == 1 { "" } else { "s" }))
+}
+
+/// The lines that `quorate log describe` adds for a table.
+pub(super) fn facts(log: &LogInfo) -> Vec<(&'static str, String)> {
+    let (Some(table), Some(keys)) = (&log.table, keys(log)) else { return Vec::new() };
+    let incomplete = if table.incomplete { "; incomplete: this copy still lacks rows" } else { "" };
+    vec![
+        ("table", format!("{keys}, {}{incomplete}", units::bytes(table.bytes))),
+        ("table limits", limits_text(log)),
+    ]
+}
+
+/// Shows or changes a table's limits.
+pub(super) async fn run(
+    client: &Client,
+    args: &SetTableLimitsArgs,
+    output: Output,
+) -> Result<(), Failure> {
+    let SetTableLimitsArgs { name, limits: given, unset } = args;
+    let both = |option: &str| Failure::usage(format!("{option} is both set and unset"));
+    let (unset_bytes, unset_deletions) =
+        (unset.contains(&Limit::MaxTableBytes), unset.contains(&Limit::KeepDeletions));
+    if unset_bytes && given.max_table_bytes.is_some() {
+        return Err(both("--max-table-bytes"));
+    }
+    if unset_deletions && given.keep_deletions.is_some() {
+        return Err(both("--keep-deletions"));
+    }
+    let (mut log, _) = client.describe_log(name, &Consistency::linearizable()).await?;
+    if log.table.is_none() {
+        return Err(Failure::refused(format!("the log {name} is not a table"))
+            .advise("quorate log retention sets the limits of its records"));
+    }
+    if given.any() || !unset.is_empty() {
+        let old = limits(&log);
+        let kept = TableLimits {
+            max_bytes: old.max_bytes.filter(|_| !unset_bytes),
+            keep_deletions: old.keep_deletions.filter(|_| !unset_deletions),
+        };
+        log = client.set_table_limits(name, &given.over(kept), Some(log.incarnation)).await?;
+    }
+    output.answer(&LogView::of(&log), || format!("{name}: {}\n", limits_text(&log)))
+}
