@@ -6,6 +6,7 @@
 mod copies;
 mod failure;
 mod read;
+mod table;
 mod work;
 
 use std::time::Duration;
@@ -19,7 +20,7 @@ use quorate_jepsen_core::{
 };
 use quorate_proto::v1::{
     Ack, AppendConditions, AppendPart, AppendRequest, CreateLogRequest, DeleteLogRequest,
-    ErrorKind, FenceRequest, Producer, Record, TrimLogRequest,
+    ErrorKind, FenceRequest, Producer, Record, TableLimits, TrimLogRequest,
     log_service_client::LogServiceClient,
 };
 use tonic::{
@@ -30,6 +31,7 @@ use tonic::{
 use crate::endpoints::Endpoints;
 pub use failure::{Failure, NO_ANSWER, stamp_of};
 pub use read::{Asked, Shown};
+pub use table::{id_of, row_of};
 
 /// Connections to all nodes, of which one is used next.
 #[derive(Clone, Debug)]
@@ -136,9 +138,22 @@ impl Direct {
     /// # Errors
     /// The failure; a retry is safe.
     pub async fn create(&mut self, log: &str) -> Result<Answer, Failure> {
+        self.create_as(log, None).await
+    }
+
+    /// As [`Direct::create`]; with limits, the log is a table.
+    ///
+    /// # Errors
+    /// The failure; a retry is safe.
+    pub async fn create_as(
+        &mut self,
+        log: &str,
+        table: Option<TableLimits>,
+    ) -> Result<Answer, Failure> {
         let message = CreateLogRequest {
             name: log.to_owned(),
             if_absent: true,
+            table,
             ..CreateLogRequest::default()
         };
         match self.client().create_log(self.request(message)).await {
@@ -279,16 +294,20 @@ fn part_of(
         .records
         .iter()
         .map(|id| Record { value: payload::encode(*id, record_bytes).into(), ..Record::default() });
+    let mut records: Vec<_> = records.collect();
+    let keys = append.keyed.as_ref().map(|keyed| table::add_keys(&mut records, keyed));
     let conditions = AppendConditions {
         expected_offset: append.expected_offset.map(|offset| offset.0),
         writer_epoch: append.writer_epoch.map(|epoch| epoch.0),
         producer: producer
             .map(|(id, sequence)| Producer { id: id.as_bytes().to_vec().into(), sequence }),
         incarnation: only.map(|only| only.0),
+        keys: keys.unwrap_or_default(),
+        ..AppendConditions::default()
     };
     AppendPart {
         log: append.log.clone(),
-        records: records.collect(),
+        records,
         conditions: Some(conditions),
         ..AppendPart::default()
     }

@@ -6,7 +6,6 @@ use anyhow::{Context as _, Result, ensure};
 use quorate_jepsen_core::{
     ids::{Epoch, Incarnation, Node, Offset, Stamp, hex},
     op::{Batch, ReplicaLog},
-    payload,
 };
 use quorate_proto::{
     admin::v1::{
@@ -20,6 +19,8 @@ use quorate_proto::{
     },
 };
 use tonic::transport::{Channel, Endpoint};
+
+use crate::direct::id_of;
 
 /// More than any answer takes on a busy machine.
 const ANSWER: Duration = Duration::from_secs(20);
@@ -251,7 +252,7 @@ pub fn batch_of(stored: StoredBatch) -> Result<Batch> {
     let intact = crc32c == stored.batch_crc32c;
     let decoded = RecordBatch::decode(&stored.batch[..]);
     let mut records: Vec<_> = match decoded {
-        Ok(batch) => batch.records.iter().map(|record| payload::decode(&record.value)).collect(),
+        Ok(batch) => batch.records.iter().map(id_of).collect(),
         Err(why) if intact => return Err(why).context(format!("batch at {at}: no RecordBatch")),
         Err(_) => Vec::new(),
     };

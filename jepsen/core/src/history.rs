@@ -13,6 +13,7 @@ use serde::{Deserialize, Serialize};
 use crate::{
     ids::{Moment, OpId, Process},
     op::{Answer, Asked, Call, Claim, Identity, Op, ReplicaDigest, ReplicaLog, VoterLog},
+    table::Mismatch,
     work::Limits,
 };
 
@@ -51,6 +52,8 @@ pub enum Event {
     Claim(Claim),
     /// What a voter had after an append that waited for all of them.
     VoterLog(VoterLog),
+    /// Why an append with key conditions was refused.
+    Mismatch(Mismatch),
     /// A log's retention limits. Without such a line, only trims remove any.
     Limits(Limits),
     /// How far the nodes' clocks may run wrong; not at all if there is no such line.
@@ -92,6 +95,8 @@ pub struct History {
     pub claims: Vec<Claim>,
     /// What voters had after appends that waited for all of them.
     pub voter_logs: Vec<VoterLog>,
+    /// Why appends with key conditions were refused.
+    pub mismatches: Vec<Mismatch>,
     /// The retention limits of logs.
     pub limits: Vec<Limits>,
     /// How far the nodes' clocks may have run wrong, in millionths.
@@ -152,6 +157,7 @@ impl History {
                 Event::Identity(identity) => history.identities.push(identity),
                 Event::Claim(claim) => history.claims.push(claim),
                 Event::VoterLog(log) => history.voter_logs.push(log),
+                Event::Mismatch(mismatch) => history.mismatches.push(mismatch),
                 Event::Limits(limits) => history.limits.push(limits),
                 Event::Clocks { error_ppm } => history.clock_error_ppm = error_ppm,
                 Event::Fault { at, what } => history.faults.push((at, what)),
@@ -207,6 +213,7 @@ impl History {
         events.extend(self.identities.iter().cloned().map(Event::Identity));
         events.extend(self.claims.iter().cloned().map(Event::Claim));
         events.extend(self.voter_logs.iter().cloned().map(Event::VoterLog));
+        events.extend(self.mismatches.iter().cloned().map(Event::Mismatch));
         events.extend(self.limits.iter().cloned().map(Event::Limits));
         if self.clock_error_ppm > 0 {
             events.push(Event::Clocks { error_ppm: self.clock_error_ppm });

@@ -7,6 +7,7 @@
 //! - [`ids`]: offsets, epochs, record ids; the words of a history.
 //! - [`op`]: a call, its answer, and the three kinds of outcome (done, refused, unknown).
 //! - [`work`]: claims and acknowledgements of workers, and the limits of logs with retention.
+//! - [`table`]: keys and conditions of appends, and the rows that clients saw.
 //! - [`history`]: events as JSON lines, and their pairing into operations.
 //! - [`payload`]: record payloads that identify themselves, so that a reader notices damage.
 //! - [`check`]: the checkers, one property per file, and the verdict.
@@ -31,4 +32,5 @@ pub mod op;
 pub mod payload;
 pub mod plan;
 pub mod seed;
+pub mod table;
 pub mod work;

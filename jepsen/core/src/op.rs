@@ -4,6 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     ids::{Epoch, Incarnation, Moment, Node, Offset, OpId, Process, RecordId, Stamp},
+    table::{Keyed, Query, Row},
     work::{Ack, Ask, Grant, Input},
 };
 
@@ -33,6 +34,13 @@ pub enum Call {
         /// True for a linearizable read: it must show everything acknowledged before it was sent.
         linearizable: bool,
     },
+    /// Read rows of a table.
+    Rows {
+        log: String,
+        query: Query,
+        /// As for [`Call::Read`].
+        linearizable: bool,
+    },
     /// Claim records of a cursor.
     Claim(Ask),
     /// Acknowledge records, or give them back.
@@ -49,9 +57,21 @@ impl Call {
             | Self::Delete { log }
             | Self::Fence { log }
             | Self::Trim { log, .. }
-            | Self::Read { log, .. } => log,
+            | Self::Read { log, .. }
+            | Self::Rows { log, .. } => log,
             Self::Claim(ask) => &ask.log,
             Self::Acknowledge(ack) => &ack.log,
+        }
+    }
+
+    /// For a read of records or rows, whether it is linearizable.
+    #[must_use]
+    pub fn linearizable(&self) -> Option<bool> {
+        match self {
+            Self::Read { linearizable, .. } | Self::Rows { linearizable, .. } => {
+                Some(*linearizable)
+            }
+            _ => None,
         }
     }
 
@@ -84,6 +104,9 @@ pub struct Append {
     /// The records are results of others, which are acknowledged in the same step.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub input: Option<Input>,
+    /// The log is a table.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub keyed: Option<Keyed>,
 }
 
 /// What came back.
@@ -147,6 +170,16 @@ pub enum Answer {
         #[serde(default, skip_serializing_if = "Option::is_none")]
         stamp: Option<Stamp>,
     },
+    /// The rows that a get, a scan or a follower showed.
+    Rows {
+        /// In the order received.
+        rows: Vec<Row>,
+        /// The log's end as of the state that was read.
+        next_offset: Offset,
+        /// The state that was read.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        stamp: Option<Stamp>,
+    },
     /// The claim, or that there is none.
     Claimed(Grant),
     /// The acknowledgement holds.
@@ -181,6 +214,15 @@ pub enum Answer {
 }
 
 impl Answer {
+    /// For records or rows, the end of the log that they show.
+    #[must_use]
+    pub fn shown_end(&self) -> Option<Offset> {
+        match self {
+            Self::Read { next_offset, .. } | Self::Rows { next_offset, .. } => Some(*next_offset),
+            _ => None,
+        }
+    }
+
     /// Where it was decided, if it says so.
     #[must_use]
     pub fn stamp(&self) -> Option<Stamp> {
@@ -191,6 +233,7 @@ impl Answer {
             | Self::Fenced { stamp, .. }
             | Self::Trimmed { stamp, .. }
             | Self::Read { stamp, .. }
+            | Self::Rows { stamp, .. }
             | Self::Acknowledged { stamp, .. }
             | Self::Refused { stamp, .. } => *stamp,
             Self::Claimed(grant) => grant.stamp,

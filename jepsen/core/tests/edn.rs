@@ -63,6 +63,7 @@ fn processes_do_one_thing_at_a_time_and_die_with_an_open_operation() {
         well_formed(&plain);
         well_formed(&text(&history, for_elle));
         well_formed(&text(&common::work::work(seed, 300), plainly));
+        well_formed(&text(&common::table::table(seed, 300), plainly));
         let events = 2 * history.ops.len() + 1 + 2 * history.replicas.len();
         assert_eq!(plain.lines().count(), events);
     }

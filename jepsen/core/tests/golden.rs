@@ -35,7 +35,7 @@ fn golden_histories_keep_their_verdicts() {
     // All that a history can break; P15 and P16 are about runs (`jepsen/tests/suite.rs`).
     let all: BTreeSet<&str> = Kind::ALL.iter().map(|kind| kind.property()).collect();
     assert_eq!(properties, all, "a bad history for each");
-    let named = (1..=14).chain(17..=20).map(|number| format!("P{number}"));
+    let named = (1..=14).chain(17..=22).map(|number| format!("P{number}"));
     assert_eq!(all, named.collect::<Vec<_>>().iter().map(String::as_str).collect());
 }
 

@@ -42,6 +42,11 @@ impl Failure {
         }
     }
 
+    /// An answer that does not fit its request.
+    pub(super) fn unexpected(answer: &impl std::fmt::Debug) -> Self {
+        Self::of(&Status::data_loss(format!("one read on a stream was answered with {answer:?}")))
+    }
+
     /// A failure that a node reported.
     pub(super) fn stated(detail: ErrorDetail) -> Self {
         Self {

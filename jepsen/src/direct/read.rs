@@ -8,8 +8,9 @@ use quorate_jepsen_core::{
     op::{Answer, Batch},
 };
 use quorate_proto::v1::{
-    Consistency, Level, OnUnmet, ReadAnswer, ReadFrom, ReadManyRequest, ReadRequest, ReadResponse,
-    TaggedRead, TailRequest, read_answer::Result as OnStream, read_from::From as WireFrom,
+    Consistency, Level, OnUnmet, ReadAnswer, ReadFrom, ReadHeader, ReadManyRequest, ReadRequest,
+    ReadResponse, TaggedRead, TailRequest, read_answer::Result as OnStream,
+    read_from::From as WireFrom,
 };
 use tonic::Status;
 
@@ -36,6 +37,16 @@ impl Asked {
         let (level, on_unmet) = (Level::Linearizable, OnUnmet::Wait);
         Self { level, bound_ms: None, at_least: None, on_unmet }
     }
+
+    pub(super) fn consistency(&self) -> Consistency {
+        Consistency {
+            level: self.level.into(),
+            max_staleness_ms: self.bound_ms,
+            at_least: self.at_least.iter().cloned().collect(),
+            on_unmet: self.on_unmet.into(),
+            bookmark: None,
+        }
+    }
 }
 
 /// The result of a read.
@@ -57,6 +68,20 @@ pub struct Shown {
     pub incarnation: Option<Incarnation>,
 }
 
+impl Shown {
+    pub(super) fn new(header: ReadHeader, from: Offset, answer: Answer) -> Self {
+        Self {
+            from,
+            next_offset: Offset(header.next_offset),
+            answer,
+            node: Node(header.served_by),
+            age_ms: header.age_ms,
+            position: header.position,
+            incarnation: Some(Incarnation(header.incarnation)),
+        }
+    }
+}
+
 impl Direct {
     /// Reads the last records of a log.
     ///
@@ -71,13 +96,7 @@ impl Direct {
         let message = ReadRequest {
             log: log.to_owned(),
             from: Some(ReadFrom { from: Some(WireFrom::Last(records)) }),
-            consistency: Some(Consistency {
-                level: asked.level.into(),
-                max_staleness_ms: asked.bound_ms,
-                at_least: asked.at_least.iter().cloned().collect(),
-                on_unmet: asked.on_unmet.into(),
-                bookmark: None,
-            }),
+            consistency: Some(asked.consistency()),
             ..ReadRequest::default()
         };
         match self.read(message).await {
@@ -86,7 +105,7 @@ impl Direct {
         }
     }
 
-    /// Reads records from an offset on, at most this many, from whatever state the node has. If the first of them
+    /// Reads records from an offset on, at most this many (0: all), from whatever state the node has. If the first of them
     /// is gone, the answer is where the log begins.
     ///
     /// # Errors
@@ -170,13 +189,10 @@ impl Direct {
 
     /// Reads on a stream of reads and with a call of its own, in turns, as the SDK does both.
     async fn read(&mut self, message: ReadRequest) -> Result<Shown, Failure> {
-        self.reads += 1;
-        let whole = match self.reads.is_multiple_of(2) {
-            true => self.read_on_stream(message.clone()).await?,
-            false => None,
-        };
-        let shown = match whole {
-            Some(whole) => shown(vec![whole]),
+        let read = TaggedRead { read: Some(message.clone()), ..TaggedRead::default() };
+        let shown = match self.sometimes_on_stream(read).await? {
+            Some(OnStream::Ok(whole)) => shown(vec![whole]),
+            Some(other) => return Err(Failure::unexpected(&other)),
             None => self.read_by_call(message).await.and_then(shown),
         };
         shown.map_err(|status| Failure::of(&status))
@@ -191,35 +207,43 @@ impl Direct {
         Ok(messages)
     }
 
-    /// Returns `None` if the node wants a separate call.
-    async fn read_on_stream(&self, message: ReadRequest) -> Result<Option<ReadResponse>, Failure> {
+    /// Sends every second read on a stream. Returns `None` for the others, and if the node wants a separate call.
+    pub(super) async fn sometimes_on_stream(
+        &mut self,
+        read: TaggedRead,
+    ) -> Result<Option<OnStream>, Failure> {
         const TAG: u64 = 7;
+        self.reads += 1;
+        if !self.reads.is_multiple_of(2) {
+            return Ok(None);
+        }
+        let timeout_ms = self.deadline.as_millis().try_into().unwrap_or(u64::MAX);
+        let reads = vec![TaggedRead { tag: TAG, timeout_ms, ..read }];
         let answered = async {
-            let timeout_ms = self.deadline.as_millis().try_into().unwrap_or(u64::MAX);
-            let reads = vec![TaggedRead { tag: TAG, read: Some(message), timeout_ms }];
             let requests = futures::stream::iter([ReadManyRequest { reads }]);
             let mut stream = self.client().read_many(requests).await?.into_inner();
-            let first = stream.message().await?;
-            let answers = first.map(|message| message.answers).unwrap_or_default();
-            match <[ReadAnswer; 1]>::try_from(answers) {
-                Ok([ReadAnswer { tag: TAG, result: Some(result) }]) => Ok(result),
-                // The node is stopping.
-                Err(none) if none.is_empty() => Err(Status::unavailable("the stream ended")),
-                other => {
-                    let why = format!("one read on a stream was answered with {other:?}");
-                    Err(Status::data_loss(why))
-                }
-            }
+            // The node is stopping.
+            let ended = || Status::unavailable("the stream ended");
+            stream.message().await?.filter(|message| !message.answers.is_empty()).ok_or_else(ended)
         };
-        // A stream has no deadline, and a paused node does not answer.
-        let limit = self.deadline + LATE;
-        let late = |_| Err(Status::deadline_exceeded("no answer on a stream of reads"));
-        let answered = tokio::time::timeout(limit, answered).await.unwrap_or_else(late);
-        match answered.map_err(|status| Failure::of(&status))? {
-            OnStream::Ok(whole) => Ok(Some(whole)),
-            OnStream::Error(detail) => Err(Failure::stated(detail)),
-            OnStream::CallRead(_) => Ok(None),
+        match <[ReadAnswer; 1]>::try_from(self.in_time(answered).await?.answers) {
+            Ok([ReadAnswer { tag: TAG, result: Some(result) }]) => match result {
+                OnStream::Error(detail) => Err(Failure::stated(detail)),
+                OnStream::CallRead(_) => Ok(None),
+                answer => Ok(Some(answer)),
+            },
+            other => Err(Failure::unexpected(&other)),
         }
+    }
+
+    /// Limits the time for the messages of a stream, because a paused node sends none.
+    pub(super) async fn in_time<T>(
+        &self,
+        answer: impl Future<Output = Result<T, Status>>,
+    ) -> Result<T, Failure> {
+        let late = |_| Err(Status::deadline_exceeded("no answer on a stream"));
+        let answer = tokio::time::timeout(self.deadline + LATE, answer).await.unwrap_or_else(late);
+        answer.map_err(|status| Failure::of(&status))
     }
 }
 
@@ -236,13 +260,5 @@ fn shown(messages: Vec<ReadResponse>) -> Result<Shown, Status> {
     let next_offset = Offset(header.next_offset);
     let from = batches.first().map_or(next_offset, |batch| batch.first_offset);
     let stamp = header_stamp(&header);
-    Ok(Shown {
-        from,
-        next_offset,
-        answer: Answer::Read { batches, next_offset, stamp: Some(stamp) },
-        node: Node(header.served_by),
-        age_ms: header.age_ms,
-        position: header.position,
-        incarnation: Some(Incarnation(header.incarnation)),
-    })
+    Ok(Shown::new(header, from, Answer::Read { batches, next_offset, stamp: Some(stamp) }))
 }

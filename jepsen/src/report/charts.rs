@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use quorate_jepsen_core::{
     history::History,
     ids::{Moment, Node},
-    op::{Answer, Call, Op},
+    op::{Answer, Op},
 };
 
 use super::{
@@ -23,10 +23,10 @@ const DOTS: usize = 2500;
 /// The name of an outcome, which is also the class for its colour.
 #[must_use]
 pub fn outcome(op: &Op) -> &'static str {
-    match (&op.call, &op.answer) {
-        (Call::Read { .. }, Answer::Read { .. }) => "read",
-        (_, Answer::Unknown { .. }) => "unknown",
-        (_, Answer::Refused { .. }) => "refused",
+    match op.answer {
+        Answer::Read { .. } | Answer::Rows { .. } => "read",
+        Answer::Unknown { .. } => "unknown",
+        Answer::Refused { .. } => "refused",
         _ => "ok",
     }
 }

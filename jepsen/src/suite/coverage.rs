@@ -6,7 +6,8 @@ use std::collections::BTreeMap;
 use quorate_jepsen_core::{
     history::History,
     ids::Moment,
-    op::{Answer, Call},
+    op::{Answer, Append, Call},
+    table::Query,
 };
 use serde::Serialize;
 
@@ -39,6 +40,59 @@ pub struct Done {
     pub followers: usize,
 }
 
+/// What the clients of a table did.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
+pub struct Table {
+    /// Acknowledged appends with key conditions.
+    pub conditions_held: usize,
+    /// Appends refused because of a key condition.
+    pub conditions_failed: usize,
+    /// Answered gets.
+    pub gets: usize,
+    /// Answered scans.
+    pub scans: usize,
+    /// Maps of followers that were checked.
+    pub maps: usize,
+}
+
+impl Table {
+    /// `None` for a run without a table.
+    fn of(history: &History) -> Option<Self> {
+        let mut table = None;
+        for op in &history.ops {
+            let appended = matches!(op.answer, Answer::Appended { .. });
+            let shown = usize::from(op.answer.shown_end().is_some());
+            match &op.call {
+                Call::Append(Append { keyed: Some(keyed), .. }) => {
+                    let held = appended && !keyed.conditions.is_empty();
+                    table.get_or_insert_with(Self::default).conditions_held += usize::from(held);
+                }
+                Call::Rows { query, .. } => {
+                    let table = table.get_or_insert_with(Self::default);
+                    match query {
+                        Query::Get(_) => table.gets += shown,
+                        Query::Scan(_) => table.scans += shown,
+                        Query::Follow(_) => table.maps += shown,
+                    }
+                }
+                _ => {}
+            }
+        }
+        Some(Self { conditions_failed: history.mismatches.len(), ..table? })
+    }
+
+    /// Each count with its name.
+    pub(super) fn counts(self) -> [(usize, &'static str); 5] {
+        [
+            (self.conditions_held, "appends whose key conditions held"),
+            (self.conditions_failed, "key mismatches"),
+            (self.gets, "gets"),
+            (self.scans, "scans"),
+            (self.maps, "maps of followers"),
+        ]
+    }
+}
+
 /// What a run covered.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct Coverage {
@@ -67,11 +121,14 @@ pub struct Coverage {
     pub longest_gap_ms: u64,
     /// How nodes answered reads while they were cut off from the majority.
     pub sides: Sides,
+    /// Only for a run with a table.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub table: Option<Table>,
 }
 
 /// All of it except `sides`.
 pub(super) fn of(history: &History, marks: &[Mark]) -> Coverage {
-    let mut coverage = Coverage::default();
+    let mut coverage = Coverage { table: Table::of(history), ..Coverage::default() };
     for fault in timeline::faults(marks) {
         let done = coverage.faults.entry(fault.kind).or_default();
         done.times += 1;
@@ -100,7 +157,7 @@ pub(super) fn of(history: &History, marks: &[Mark]) -> Coverage {
                 coverage.came_late += usize::from(grant.missed.is_some());
             }
             (Call::Read { .. }, Answer::Trimmed { .. }) => coverage.came_late += 1,
-            (Call::Read { .. }, Answer::Unknown { .. }) => {}
+            (Call::Read { .. } | Call::Rows { .. }, Answer::Unknown { .. }) => {}
             (_, Answer::Unknown { .. }) => coverage.open += 1,
             (_, Answer::Refused { kind, .. }) if kind == "FENCED" => coverage.fenced += 1,
             (_, Answer::Refused { kind, .. }) if kind == "TOO_STALE" => coverage.too_stale += 1,
@@ -136,6 +193,11 @@ pub(super) fn gaps(coverage: &Coverage, marks: &[Mark]) -> Vec<String> {
     let mut gaps = Vec::new();
     if coverage.claims > 0 && coverage.claims_lost + coverage.came_late == 0 {
         gaps.push("no worker lost its claim, and none came too late for a record".to_owned());
+    }
+    for (count, what) in coverage.table.into_iter().flat_map(Table::counts) {
+        if count == 0 {
+            gaps.push(format!("the table had no {what}"));
+        }
     }
     if coverage.ok < ENOUGH {
         gaps.push(format!("only {} appends were acknowledged", coverage.ok));

@@ -55,6 +55,9 @@ pub fn line(op: &Op) -> String {
             if let Some(producer) = &append.producer {
                 write!(call, " by {producer}").expect("a String takes everything");
             }
+            if let Some(keyed) = &append.keyed {
+                write!(call, " {keyed}").expect("a String takes everything");
+            }
             if let Some(input) = &append.input {
                 let ack = acknowledged(&input.ack);
                 write!(call, " with {ack} of {}", input.ack.log)
@@ -67,6 +70,7 @@ pub fn line(op: &Op) -> String {
         Call::Fence { log } => format!("fence {log}"),
         Call::Trim { log, before } => format!("trim {log} before {before}"),
         Call::Read { log, from, .. } => format!("read {log} from {from}"),
+        Call::Rows { log, query, .. } => format!("{query} of {log}"),
         Call::Claim(ask) => format!("claim {} {}", ask.log, ask.cursor),
         Call::Acknowledge(ack) => format!("{} {}", acknowledged(ack), ack.log),
     };
@@ -83,6 +87,11 @@ pub fn line(op: &Op) -> String {
         Answer::Trimmed { start, .. } => format!("ok starts at {start}"),
         Answer::Read { batches, next_offset, .. } => {
             format!("ok {} batches, end {next_offset}", batches.len())
+        }
+        Answer::Rows { rows, next_offset, .. } => {
+            let rows: Vec<_> =
+                rows.iter().map(|row| format!("{:?}@{}", row.key, row.offset)).collect();
+            format!("ok [{}], end {next_offset}", rows.join(" "))
         }
         Answer::Claimed(grant) => granted(grant),
         Answer::Acknowledged { position, .. } => format!("ok all before {position} is done"),

@@ -290,6 +290,28 @@ pub const ALL: &[Mutant] = &[
         time_limit: 12,
         caught_as: &[Anomaly::CopyMissing],
     },
+    Mutant {
+        name: "key_condition_outside_apply",
+        what: "key conditions are checked before the append has its place in the log",
+        breaks: "P22",
+        workload: Workload::Table,
+        concurrency: 12,
+        rate: 500,
+        windows: &[],
+        time_limit: 6,
+        caught_as: &[Anomaly::KeyConditionIgnored],
+    },
+    Mutant {
+        name: "scan_offset_from_later_index",
+        what: "a scan's header has the next offset of a later state than its rows",
+        breaks: "P21",
+        workload: Workload::Table,
+        concurrency: 24,
+        rate: 1000,
+        windows: &[],
+        time_limit: 8,
+        caught_as: &[Anomaly::ScanDiffers],
+    },
 ];
 
 #[cfg(test)]

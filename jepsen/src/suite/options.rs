@@ -44,6 +44,8 @@ pub enum Workload {
     Mixed,
     /// Plain appends, and appends that wait for all voters, which are then asked what they have.
     Copies,
+    /// Puts, deletions and compare-and-set on a table, with gets, scans, followers and trims.
+    Table,
 }
 
 impl Workload {
@@ -76,6 +78,11 @@ impl Workload {
             Self::Copies => {
                 let wary = writers.div_ceil(3);
                 Mix { plain: writers - wary, expect_one_in: 0, wary, ..none }
+            }
+            Self::Table => {
+                let table_readers = (writers / 4).max(1);
+                let table_writers = writers.saturating_sub(table_readers).max(2);
+                Mix { table_writers, table_readers, table_followers: 2, max_records: 3, ..none }
             }
             Self::Trim => Mix { trimmers: writers, ..none },
             Self::CreateDelete => Mix { recreators: writers, ..none },

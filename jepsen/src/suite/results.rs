@@ -196,6 +196,10 @@ impl fmt::Display for Results {
                 c.claims, c.claims_lost, c.came_late
             )?;
         }
+        if let Some(table) = c.table {
+            let counts = table.counts().map(|(count, what)| format!("{count} {what}"));
+            writeln!(f, "the table had {}", counts.join(", "))?;
+        }
         if c.sides != Sides::default() {
             let s = &c.sides;
             writeln!(

@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use quorate_jepsen_core::{
     history::History,
     ids::{Moment, Node, OpId},
-    op::{Answer, Asked, Call, Claim, Op},
+    op::{Answer, Asked, Claim, Op},
 };
 use serde::Serialize;
 
@@ -56,8 +56,8 @@ pub fn look(history: &History, marks: &[Mark]) -> (Sides, Vec<String>) {
                 continue;
             }
             let by = claims.get(&op.id).map(|claim| claim.node).filter(apart);
-            let answered = by.filter(|_| matches!(op.answer, Answer::Read { .. }));
-            if matches!(op.call, Call::Read { linearizable: true, .. }) {
+            let answered = by.filter(|_| op.answer.shown_end().is_some());
+            if op.call.linearizable() == Some(true) {
                 sides.linearizable += 1;
                 if let Some(node) = answered {
                     wrong.push(format!(
@@ -132,7 +132,7 @@ pub fn seen(asked: &[Asked], sides: &Sides) -> bool {
 mod tests {
     use quorate_jepsen_core::{
         ids::{Offset, Process},
-        op::Answer,
+        op::{Answer, Call},
     };
 
     use super::*;

@@ -41,6 +41,10 @@ pub struct Mix {
     /// Latecomers. They read the log of [`LATE`].
     pub latecomers: usize,
     pub feeders: usize,
+    /// Writers of the table. With any, it exists and is trimmed.
+    pub table_writers: usize,
+    pub table_readers: usize,
+    pub table_followers: usize,
     /// Some clocks of nodes run fast, so that leases end early.
     pub fast_clocks: bool,
     /// Some clocks of nodes are wrong, so that records may seem old.
@@ -78,6 +82,9 @@ impl Default for Mix {
             jobs: Vec::new(),
             latecomers: 0,
             feeders: 0,
+            table_writers: 0,
+            table_readers: 0,
+            table_followers: 0,
             fast_clocks: false,
             wrong_clocks: false,
             max_records: 5,
@@ -100,6 +107,10 @@ impl Mix {
         }
         let batch = if seed.one_in(HUGE_ONE_IN) { HUGE_BYTES } else { LARGE_BYTES };
         self.record_bytes.max(batch / append.records.len())
+    }
+
+    pub(super) fn has_table(&self) -> bool {
+        self.table_writers > 0
     }
 
     /// The logs to which feeders append.

@@ -12,7 +12,8 @@
 //! - *recreators* delete and recreate a log;
 //! - *workers* claim records of a cursor and acknowledge them;
 //! - *latecomers* read a log that trims its oldest records;
-//! - *feeders* append to the logs of the last two.
+//! - *feeders* append to the logs of the last two;
+//! - the clients of a *table* put, delete, get, scan and follow its keys, while one of them trims its log.
 //!
 //! In a run that tests an SDK, producers and readers use that instead.
 
@@ -20,6 +21,7 @@ mod limited;
 mod mix;
 mod readers;
 mod recreated;
+mod table;
 mod through_sdk;
 mod workers;
 
@@ -38,7 +40,7 @@ use quorate_jepsen_core::{
     op::{Answer, Append, Call, VoterLog},
     seed::Seed,
 };
-use quorate_proto::v1::{Ack, Effect, ErrorKind};
+use quorate_proto::v1::{Ack, Effect, ErrorKind, TableLimits};
 use tokio::task::JoinSet;
 
 use crate::{
@@ -64,6 +66,9 @@ pub const TRIMMED: &str = "trimmed";
 /// The log of recreators. It does not exist in runs without them.
 pub const RECREATED: &str = "recreated";
 
+/// The table. It does not exist in runs without its writers.
+pub const TABLE: &str = "table";
+
 /// Running clients.
 #[derive(Debug)]
 pub struct Workload {
@@ -75,6 +80,8 @@ pub struct Workload {
     last: Vec<Worker>,
     direct: Direct,
     limited: bool,
+    /// Scans the table at the end, at this many nodes.
+    last_scanner: Option<(Client, usize)>,
 }
 
 #[derive(Clone, Debug)]
@@ -97,7 +104,7 @@ impl Workload {
     /// The logs to read back from every replica at the end.
     #[must_use]
     pub fn logs() -> Vec<String> {
-        let mut logs = vec![SHARED, FENCED, TRIMMED, RECREATED];
+        let mut logs = vec![SHARED, FENCED, TRIMMED, RECREATED, TABLE];
         for job in [QUEUE, PIPE, SPREAD, LATE, KEEPER] {
             logs.extend([Some(job.log), job.output].into_iter().flatten());
         }
@@ -117,12 +124,16 @@ impl Workload {
         mix: &Mix,
     ) -> Result<Self> {
         let direct = Direct::new(endpoints, mix.deadline)?;
-        for log in Self::created_first().into_iter().chain(mix.worked_on()) {
+        let logs = Self::created_first().into_iter().chain(mix.worked_on());
+        for log in logs.chain(mix.has_table().then_some(TABLE)) {
+            let table = (log == TABLE).then(TableLimits::default);
             let mut direct = direct.clone();
             until("creating a log", TIMEOUT, || {
                 let mut asking = direct.clone();
                 direct.rotate();
-                async move { asking.create(log).await.map_err(|why| anyhow::anyhow!("{why:?}")) }
+                async move {
+                    asking.create_as(log, table).await.map_err(|why| anyhow::anyhow!("{why:?}"))
+                }
             })
             .await?;
         }
@@ -185,6 +196,22 @@ impl Workload {
         for number in 0..mix.latecomers {
             clients.spawn(client("latecomer", number).come_late());
         }
+        for number in 0..mix.table_writers {
+            clients.spawn(client("table-writer", number).write_keys());
+        }
+        for number in 0..mix.table_readers {
+            clients.spawn(client("table-reader", number).read_keys());
+        }
+        for number in 0..mix.table_followers {
+            let sdk = quorate_client::Client::builder().endpoints(endpoints.urls());
+            let sdk = sdk.request_timeout(mix.deadline).build()?;
+            clients.spawn(client("table-follower", number).follow_keys(sdk));
+        }
+        let mut last_scanner = None;
+        if mix.has_table() {
+            clients.spawn(client("table-trimmer", 0).trim_table());
+            last_scanner = Some((client("last-scanner", 0), endpoints.urls().len()));
+        }
         for (number, job) in mix.jobs.iter().enumerate() {
             let first = !mix.jobs[..number].contains(job);
             clients.spawn(Worker::new(client("worker", number), *job, first).work());
@@ -195,7 +222,7 @@ impl Workload {
         let last = jobs.into_iter().enumerate();
         let last = last.map(|(number, job)| Worker::new(client("last-worker", number), job, false));
         let last = last.collect();
-        Ok(Self { stop, pause_us, clients, through_sdk, last, direct, limited })
+        Ok(Self { stop, pause_us, clients, through_sdk, last, direct, limited, last_scanner })
     }
 
     /// Changes the average pause between two operations of a client.
@@ -217,6 +244,9 @@ impl Workload {
         };
         tokio::time::timeout(TIMEOUT, all).await.context("clients do not end")??;
         self.through_sdk.ended().await?;
+        if let Some((scanner, nodes)) = self.last_scanner {
+            scanner.scan_everywhere(nodes).await?;
+        }
         if self.limited {
             limited::keep_the_rest(&self.direct).await?;
         }

@@ -3,13 +3,13 @@
 use bytes::Bytes;
 use quorate_jepsen_core::{
     history::Event,
-    ids::{Offset, OpId, Process},
+    ids::{Moment, Node, Offset, OpId, Process},
     op::{self, Answer, Call, Claim},
 };
 use quorate_proto::v1::{Level, OnUnmet};
 
-use super::{Client, FENCED, SHARED, TRIMMED};
-use crate::direct::{Asked, Shown};
+use super::{Client, FENCED, SHARED, TABLE, TRIMMED};
+use crate::direct::{Asked, Failure, Shown};
 
 impl Client {
     /// Reads all logs, linearizable.
@@ -17,6 +17,7 @@ impl Client {
         let process = self.recorder.process();
         let mut logs = vec![SHARED, FENCED];
         logs.extend((self.mix.trimmers > 0).then_some(TRIMMED));
+        logs.extend(self.mix.has_table().then_some(TABLE));
         logs.extend(self.mix.worked_on());
         while !self.stopped() {
             let log = (*self.seed.pick(&logs)).to_owned();
@@ -37,15 +38,32 @@ impl Client {
         asked: &Asked,
         seen: Option<Offset>,
     ) -> (OpId, Option<Shown>) {
-        let endpoint = self.seed.below(64) as usize;
-        self.direct.aim(endpoint);
+        self.aim_anywhere();
         // The first offset of a read of the last records is known only from the answer. So the call is
         // recorded afterwards, with the time at which it was made.
-        let (invoked, node) = (self.recorder.moment(), self.direct.aimed());
+        let sent = (self.recorder.moment(), self.direct.aimed());
         let result = self.direct.read_last(&log, 20, asked).await;
         let from = result.as_ref().map_or(Offset(0), |shown| shown.from);
         let linearizable = asked.level == Level::Linearizable;
         let call = Call::Read { log, from, linearizable };
+        self.note_read(process, call, sent, asked, seen, result)
+    }
+
+    pub(super) fn aim_anywhere(&mut self) {
+        let endpoint = self.seed.below(64) as usize;
+        self.direct.aim(endpoint);
+    }
+
+    /// Records a read that was sent at a moment to a node, with what its answer claims.
+    pub(super) fn note_read(
+        &self,
+        process: Process,
+        call: Call,
+        (invoked, node): (Moment, Node),
+        asked: &Asked,
+        seen: Option<Offset>,
+        result: Result<Shown, Failure>,
+    ) -> (OpId, Option<Shown>) {
         let op = self.recorder.invoke_at(process, call, invoked);
         self.recorder.add(Event::Asked(op::Asked {
             op,
@@ -73,17 +91,22 @@ impl Client {
         }
     }
 
-    /// Reads from any node, with any staleness bound. If it is unmet, some wait and others want a refusal.
+    /// Any staleness bound, or none. If it is unmet, some wait and others want a refusal.
+    pub(super) fn any_bound(&mut self) -> Asked {
+        let bound_ms = *self.seed.pick(&[None, Some(20), Some(100), Some(500), Some(2000)]);
+        Asked {
+            level: if bound_ms.is_some() { Level::Bounded } else { Level::Eventual },
+            bound_ms,
+            at_least: None,
+            on_unmet: *self.seed.pick(&[OnUnmet::Wait, OnUnmet::Fail, OnUnmet::Forward]),
+        }
+    }
+
+    /// Reads from any node, with any staleness bound.
     pub(super) async fn read_bounded(mut self) {
         let process = self.recorder.process();
         while !self.stopped() {
-            let bound_ms = *self.seed.pick(&[None, Some(20), Some(100), Some(500), Some(2000)]);
-            let asked = Asked {
-                level: if bound_ms.is_some() { Level::Bounded } else { Level::Eventual },
-                bound_ms,
-                at_least: None,
-                on_unmet: *self.seed.pick(&[OnUnmet::Wait, OnUnmet::Fail, OnUnmet::Forward]),
-            };
+            let asked = self.any_bound();
             self.ask(process, SHARED.to_owned(), &asked, None).await;
             self.pause().await;
         }

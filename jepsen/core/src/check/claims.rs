@@ -10,7 +10,7 @@ use super::{Findings, Kind, lives::Lives, reads};
 use crate::{
     history::History,
     ids::{Moment, OpId},
-    op::{Answer, Op},
+    op::Op,
 };
 
 /// Clocks count whole milliseconds: one at each end.
@@ -32,10 +32,10 @@ pub(super) fn check(history: &History, lives: &Lives, found: &mut Findings) {
     let mut ends = BTreeMap::new();
     for claim in &history.claims {
         let Some(op) = ops.get(&claim.op) else { continue };
-        let Answer::Read { next_offset, .. } = &op.answer else { continue };
+        let Some(next_offset) = op.answer.shown_end() else { continue };
         let log = op.call.log();
         if let Some(position) = claim.at_least
-            && *next_offset < position
+            && next_offset < position
         {
             let what = format!(
                 "n{} showed the offsets before {next_offset} to a client that had seen all before \
@@ -67,7 +67,7 @@ pub(super) fn check(history: &History, lives: &Lives, found: &mut Findings) {
         }
         let before = ends.partition_point(|(returned, ..)| *returned < since((from, ms)));
         if let Some((at, end, ack)) = before.checked_sub(1).map(|at| ends[at])
-            && end > *next_offset
+            && end > next_offset
         {
             let what = format!(
                 "n{} showed the offsets before {next_offset}, and must lack nothing older than \

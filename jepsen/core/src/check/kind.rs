@@ -116,6 +116,18 @@ named! {
         ResultReordered = "result-reordered",
         /// A voter lacks an append that was acknowledged as stored by all voters.
         CopyMissing = "copy-missing",
+        /// A get shows other rows than the log gives up to the offset in its header.
+        GetDiffers = "get-differs",
+        /// A scan shows other rows than the log gives up to the offset in its header.
+        ScanDiffers = "scan-differs",
+        /// A follower has other rows than the log gives up to the offset that it states.
+        FollowerDiffers = "follower-differs",
+        /// A follower went back to an older state of the table.
+        FollowerBackwards = "follower-backwards",
+        /// An append is stored although a key had another row than it required.
+        KeyConditionIgnored = "key-condition-ignored",
+        /// An append was refused for a row that the key did not have, or that met its condition.
+        KeyConditionMisjudged = "key-condition-misjudged",
     }
 }
 
@@ -166,6 +178,11 @@ impl Kind {
             | Self::LeaseCutShort => "P18",
             Self::ResultMissing | Self::ResultDoubled | Self::ResultReordered => "P19",
             Self::CopyMissing => "P20",
+            Self::GetDiffers
+            | Self::ScanDiffers
+            | Self::FollowerDiffers
+            | Self::FollowerBackwards => "P21",
+            Self::KeyConditionIgnored | Self::KeyConditionMisjudged => "P22",
         }
     }
 }

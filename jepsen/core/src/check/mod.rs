@@ -20,6 +20,7 @@ mod property;
 mod reads;
 mod replicas;
 mod stamps;
+mod tables;
 mod trims;
 
 use std::{collections::BTreeMap, fmt};
@@ -192,12 +193,21 @@ pub fn check(history: &History) -> Report {
         }
         let ops: Vec<_> = lives.ops(history, &log.name, log.incarnation).collect();
         layout::check(log, &mut found);
-        appends::check(log, &ops, &mut found);
-        producers::check(log, &ops, &mut found);
-        fencing::check(log, &ops, &mut found);
-        expected::check(log, &ops, &mut found);
-        order::check(log, &ops, &mut found);
-        reads::check(log, &ops, &mut found);
+        let table = tables::is_table(&ops).then(|| tables::untrimmed(log, &ops)).transpose();
+        let table = table.unwrap_or_else(|unread| {
+            missing.push(unread);
+            None
+        });
+        let whole = table.as_ref().unwrap_or(log);
+        appends::check(whole, &ops, &mut found);
+        producers::check(whole, &ops, &mut found);
+        fencing::check(whole, &ops, &mut found);
+        expected::check(whole, &ops, &mut found);
+        order::check(whole, &ops, &mut found);
+        reads::check(whole, &ops, &mut found);
+        if let Some(table) = &table {
+            tables::check(history, table, &ops, &mut found);
+        }
         if !history.limits.iter().any(|limits| limits.log == log.name) {
             trims::check(log, &ops, &mut found);
         }
@@ -235,7 +245,7 @@ fn counts(history: &History, logs: &BTreeMap<String, FinalLog>) -> Counts {
             }
             (Call::Fence { .. }, Answer::Fenced { .. }) => counts.fences += 1,
             (Call::Delete { .. }, Answer::Deleted { .. }) => counts.deleted += 1,
-            (Call::Read { .. }, Answer::Read { .. }) => counts.reads += 1,
+            (_, Answer::Read { .. } | Answer::Rows { .. }) => counts.reads += 1,
             _ => {}
         }
     }

@@ -63,6 +63,15 @@ pub const PROPERTIES: &[(&str, &str)] = &[
          in the order of an ordered cursor",
     ),
     ("P20", "An append that waits for all voters is acknowledged only when each of them has it"),
+    (
+        "P21",
+        "Gets, scans and followers show exactly the fold of the table's log up to the offset that they state; a \
+         follower never goes back",
+    ),
+    (
+        "P22",
+        "An append with key conditions is stored only where they hold, and is refused only if one was wrong",
+    ),
 ];
 
 /// The words of a property, by its number as in [`super::Kind::property`]; `None` if there is none.

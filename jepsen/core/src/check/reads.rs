@@ -11,13 +11,13 @@ pub(super) fn check(log: &FinalLog, ops: &[&Op], found: &mut Findings) {
     linearizable(&log.name, ops, found);
     let starts = latest_call_up_to(log, ops);
     for op in ops {
-        let (Call::Read { from, .. }, Answer::Read { batches, next_offset, .. }, Some(returned)) =
-            (&op.call, &op.answer, op.returned)
-        else {
+        let (Some(next_offset), Some(returned)) = (op.answer.shown_end(), op.returned) else {
             continue;
         };
-        shows_the_log(log, op.id, *from, batches, *next_offset, found);
-        let below = starts.partition_point(|(offset, ..)| offset < next_offset);
+        if let (Call::Read { from, .. }, Answer::Read { batches, .. }) = (&op.call, &op.answer) {
+            shows_the_log(log, op.id, *from, batches, next_offset, found);
+        }
+        let below = starts.partition_point(|(offset, ..)| *offset < next_offset);
         if let Some((_, called, late)) = below.checked_sub(1).map(|at| starts[at])
             && called > returned
         {
@@ -31,14 +31,13 @@ pub(super) fn check(log: &FinalLog, ops: &[&Op], found: &mut Findings) {
 pub(super) fn linearizable(log: &str, ops: &[&Op], found: &mut Findings) {
     let acknowledged = acknowledged_ends(ops);
     for op in ops {
-        let (Call::Read { linearizable: true, .. }, Answer::Read { next_offset, .. }) =
-            (&op.call, &op.answer)
+        let (Some(true), Some(next_offset)) = (op.call.linearizable(), op.answer.shown_end())
         else {
             continue;
         };
         let before = acknowledged.partition_point(|(returned, ..)| *returned < op.invoked);
         if let Some((_, end, ack)) = before.checked_sub(1).map(|at| acknowledged[at])
-            && end > *next_offset
+            && end > next_offset
         {
             let what = format!(
                 "shows the offsets before {next_offset}; all before {end} had been acknowledged \

@@ -7,7 +7,7 @@ use super::{Findings, Kind, lives::Lives};
 use crate::{
     history::History,
     ids::{Incarnation, Moment, Offset, OpId, Stamp},
-    op::{Answer, Call, Op},
+    op::{Answer, Op},
 };
 
 pub(super) fn check(history: &History, lives: &Lives, found: &mut Findings) {
@@ -40,7 +40,7 @@ fn one_term_an_index(stamped: &[(&Op, Stamp)], found: &mut Findings) {
 
 /// Whether the answer must reflect everything that was answered before the call.
 fn ordered(op: &Op) -> bool {
-    !matches!(op.call, Call::Read { linearizable: false, .. })
+    op.call.linearizable() != Some(false)
 }
 
 /// A sweep from the highest index down, which keeps the earliest answer of a higher index.

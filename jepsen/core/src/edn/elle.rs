@@ -76,6 +76,7 @@ fn touches_lists(op: &Op) -> bool {
         | Call::Delete { .. }
         | Call::Fence { .. }
         | Call::Trim { .. }
+        | Call::Rows { .. }
         | Call::Claim(_)
         | Call::Acknowledge(_) => false,
     }

@@ -3,6 +3,7 @@
 //! [`plain`] exports everything in the form of Jepsen's histories; [`elle`] exports the part that
 //! Elle's list-append checker understands, in its terms. Both write one map a line.
 
+mod table;
 mod value;
 mod work;
 
@@ -36,6 +37,7 @@ impl Type {
             | Answer::Fenced { .. }
             | Answer::Trimmed { .. }
             | Answer::Read { .. }
+            | Answer::Rows { .. }
             | Answer::Claimed(_)
             | Answer::Acknowledged { .. }
             | Answer::AppliedUnplaced { .. } => Self::Ok,

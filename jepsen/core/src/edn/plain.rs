@@ -6,7 +6,7 @@ use std::{
     io::{self, Write},
 };
 
-use super::{Edn, Line, Type, end, error, event, free_process, lines, work};
+use super::{Edn, Line, Type, end, error, event, free_process, lines, table, work};
 use crate::{
     history::History,
     ids::{Incarnation, Offset, OpId, Stamp},
@@ -79,6 +79,7 @@ fn operation(line: &Line<'_>, notes: Notes<'_>, index: usize) -> Vec<(Edn, Edn)>
         Call::Fence { .. } => "fence",
         Call::Trim { .. } => "trim",
         Call::Read { .. } => "read",
+        Call::Rows { .. } => "rows",
         Call::Claim(_) => "claim",
         Call::Acknowledge(_) => "acknowledge",
     };
@@ -106,12 +107,16 @@ fn value(op: &Op, kind: Type, notes: Notes<'_>) -> Edn {
                 ("writer-epoch", append.writer_epoch.map(|epoch| Edn::number(epoch.0))),
                 ("producer", append.producer.as_deref().map(Edn::from)),
                 ("input", append.input.as_ref().map(work::input)),
+                ("keyed", append.keyed.as_ref().map(table::keyed)),
             ]);
         }
         Call::Create { .. } | Call::Delete { .. } | Call::Fence { .. } => {}
         Call::Trim { before, .. } => entries.push(("before", offset(*before))),
         Call::Read { from, linearizable, .. } => entries
             .extend([("from", offset(*from)), ("linearizable", Some(Edn::Bool(*linearizable)))]),
+        Call::Rows { query, linearizable, .. } => {
+            entries.extend([table::query(query), ("linearizable", Some(Edn::Bool(*linearizable)))])
+        }
         Call::Claim(ask) => entries.extend(work::ask(ask)),
         Call::Acknowledge(ack) => entries.extend(work::ack(ack)),
     }
@@ -147,6 +152,11 @@ fn value(op: &Op, kind: Type, notes: Notes<'_>) -> Edn {
             .extend([("start-offset", offset(*start)), ("stamp", stamp.as_ref().map(stamp_edn))]),
         Answer::Read { batches, next_offset, stamp } => entries.extend([
             ("batches", Some(Edn::Vector(batches.iter().map(batch).collect()))),
+            ("next-offset", offset(*next_offset)),
+            ("stamp", stamp.as_ref().map(stamp_edn)),
+        ]),
+        Answer::Rows { rows, next_offset, stamp } => entries.extend([
+            ("rows", Some(Edn::Vector(rows.iter().map(table::row).collect()))),
             ("next-offset", offset(*next_offset)),
             ("stamp", stamp.as_ref().map(stamp_edn)),
         ]),

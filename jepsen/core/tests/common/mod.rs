@@ -3,6 +3,7 @@
 #![allow(dead_code, reason = "each test uses a part of it")]
 
 pub mod lives;
+pub mod table;
 pub mod work;
 
 use quorate_jepsen_core::{
@@ -128,7 +129,7 @@ fn step(seed: &mut Seed, model: &mut Model) -> (Call, Answer) {
         expected_offset,
         writer_epoch,
         producer,
-        input: None,
+        ..Append::default()
     };
     let count = 1 + seed.below(4);
     match seed.below(10) {

@@ -4,6 +4,7 @@ mod find;
 mod lives;
 mod order;
 mod records;
+mod table;
 mod work;
 mod writers;
 
@@ -26,6 +27,11 @@ const SEEDS: u64 = 25;
 /// A history damaged so that `kind` describes it.
 fn damaged(kind: Kind, number: u64) -> History {
     let mut seed = Seed::new(number).fork(kind.name());
+    if table::has(kind) {
+        let mut history = common::table::table(number, 400);
+        table::damage(kind, &mut history, &mut seed);
+        return history;
+    }
     let mut history = common::good(number, 250);
     let done = records::damage(kind, &mut history, &mut seed)
         || order::damage(kind, &mut history, &mut seed)
@@ -50,6 +56,8 @@ fn honest_histories_are_valid() {
         assert_eq!(report.verdict(), Verdict::Valid, "logs of seed {seed}: {report}");
         let report = check(&common::work::work(seed, 400));
         assert_eq!(report.verdict(), Verdict::Valid, "workers of seed {seed}: {report}");
+        let report = check(&common::table::table(seed, 300));
+        assert_eq!(report.verdict(), Verdict::Valid, "table of seed {seed}: {report}");
     }
 }
 
@@ -174,7 +182,9 @@ fn a_replica_that_was_not_read_makes_the_verdict_unknown() {
 
 #[test]
 fn a_history_survives_its_file() {
-    for history in [common::good(3, 300), common::lives::lives(3, 300)] {
+    for history in
+        [common::good(3, 300), common::lives::lives(3, 300), common::table::table(3, 300)]
+    {
         let mut file = Vec::new();
         history.write(&mut file).unwrap();
         assert_eq!(History::read(file.as_slice()).unwrap(), history);

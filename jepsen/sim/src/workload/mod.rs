@@ -210,6 +210,7 @@ pub(crate) fn part(
                 sequence,
             }),
             incarnation: incarnation.map(|incarnation| incarnation.0),
+            ..Default::default()
         }),
         ..wire::AppendPart::default()
     }

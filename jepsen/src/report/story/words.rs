@@ -45,6 +45,9 @@ fn asked(op: &Op, claim: Option<&Claim>) -> String {
             let records = if append.records.len() == 1 { "record" } else { "records" };
             let mut text =
                 format!("appended {records} {}{more} to {:?}", ids.join(", "), append.log);
+            if let Some(keyed) = &append.keyed {
+                text += &format!(" ({keyed})");
+            }
             if let Some(offset) = append.expected_offset {
                 text += &format!(", but only at offset {offset}");
             }
@@ -60,6 +63,10 @@ fn asked(op: &Op, claim: Option<&Claim>) -> String {
                 text += &format!(", and in the same step {}", acknowledged(&input.ack));
             }
             text
+        }
+        Call::Rows { log, query, linearizable } => {
+            let level = if *linearizable { ", linearizable" } else { "" };
+            format!("asked {log:?} for rows ({query}){level}")
         }
         Call::Claim(ask) => {
             format!("asked for records of {:?}, as a worker of cursor {:?}", ask.log, ask.cursor)
@@ -105,6 +112,9 @@ pub(super) fn answered(op: &Op) -> String {
             };
             let at = stamp.map(|stamp| format!(", as of log index {}", stamp.log_index));
             format!("{end}{}", at.unwrap_or_default())
+        }
+        Answer::Rows { rows, next_offset, .. } => {
+            format!("{} rows, as of the log before offset {next_offset}", rows.len())
         }
         Answer::Claimed(grant) => granted(grant),
         Answer::Acknowledged { position, .. } => {

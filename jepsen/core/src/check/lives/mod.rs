@@ -14,7 +14,7 @@ use super::{FinalLog, Findings, fencing};
 use crate::{
     history::History,
     ids::{Incarnation, Moment, OpId},
-    op::{Answer, Call, Identity, Op},
+    op::{Answer, Identity, Op},
 };
 
 /// Which incarnation each call was about.
@@ -37,7 +37,7 @@ struct Ranked {
 
 /// Whether the answer must reflect everything that was answered before the call.
 fn ordered(op: &Op) -> bool {
-    !matches!(op.call, Call::Read { linearizable: false, .. })
+    op.call.linearizable() != Some(false)
 }
 
 impl<'a> Lives<'a> {
