@@ -45,6 +45,7 @@ fn appends(bytes: &Bytes, first: Option<u64>) -> Vec<Command> {
                 producer: first.map(|first| (ProducerId([1; 16]), Sequence(first + n))),
                 incarnation: None,
                 batch: batch.clone(),
+                keys: None,
             }])
         })
         .collect()
@@ -109,6 +110,7 @@ fn apply(c: &mut Criterion) {
                 if_absent: false,
                 read_level: None,
                 retention: None,
+                table: None,
             });
             memory.apply(&[item(1, pack(&[create]))]).expect("sound");
             // Some history, so that there are rows to read.

@@ -199,6 +199,23 @@ pub(crate) fn put_read_level(out: &mut impl Output, level: Option<ReadLevel>) {
     }
 }
 
+pub(crate) fn put_sized(out: &mut impl Output, bytes: &[u8]) {
+    put_varint(out, bytes.len() as u64);
+    out.extend_from_slice(bytes);
+}
+
+pub(crate) fn sized<'a>(input: &mut Input<'a>) -> Result<&'a [u8], Malformed> {
+    let length = usize::try_from(input.varint()?).map_err(|_| Malformed("too few bytes"))?;
+    input.bytes(length)
+}
+
+pub(crate) fn list<'a, T>(
+    input: &mut Input<'a>,
+    mut item: impl FnMut(&mut Input<'a>) -> Result<T, Malformed>,
+) -> Result<Vec<T>, Malformed> {
+    (0..input.varint()?).map(|_| item(input)).collect()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

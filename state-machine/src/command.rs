@@ -10,7 +10,7 @@ use bytes::Bytes;
 pub use crate::{
     access::commands::*, append::commands::*, archive::commands::*, copy::commands::*,
     cursor::commands::*, group::commands::*, logs::commands::*, mirror::commands::*,
-    producers::commands::*, retention::commands::*,
+    producers::commands::*, retention::commands::*, table::commands::*,
 };
 use crate::{
     access::{self, Permission, PrincipalName},
@@ -235,6 +235,7 @@ commands! {
     CreateLog, DeleteLog, TrimLog, Fence, SetReadLevel,
     EndProducer,
     SetRetention, Retain,
+    SetTableLimits,
     ClaimRecords, Acknowledge, Release, SetCursor, DeleteCursor,
     CopyLogs, ReportArchive, SetArchiveReads,
     ChangeLink, MirrorLogs,

@@ -25,6 +25,8 @@
 //! | lane     | `W` id of a link, lane                                          | run and sequence; or unconfirmed appends |
 //! | fork     | `F` name of a log                                               | [`crate::mirror::Fork`]      |
 //! | own      | `O` incarnation, name of a cursor that was created on a copy    | empty                        |
+//! | row      | `Y` incarnation, key                                            | [`crate::table::Row`]        |
+//! | row      | `Z` incarnation, offset                                         | the key of that row          |
 //! | access   | `A`                                                             | [`crate::access::AccessMeta`]|
 //! | access   | `A` name of a principal                                         | [`crate::access::Principal`] |
 //!
@@ -88,6 +90,10 @@ pub const LANE: u8 = b'W';
 pub const FORK: u8 = b'F';
 /// Table of the cursors that were created on copies.
 pub const OWN_CURSOR: u8 = b'O';
+/// Table of the rows of users' tables, by key.
+pub const ROW: u8 = b'Y';
+/// The same rows by offset.
+pub const ROW_BY_OFFSET: u8 = b'Z';
 
 fn key<const N: usize>(table: u8, numbers: [u64; N]) -> Key {
     let mut key = Key::new();
@@ -253,6 +259,30 @@ pub fn after_forks() -> Key {
 pub fn parse_fork(key: &[u8]) -> Result<&str, Malformed> {
     let name = key.strip_prefix(&[FORK]).and_then(|name| std::str::from_utf8(name).ok());
     name.ok_or(Malformed("not the key of a fork"))
+}
+
+/// Key of a table's row.
+#[must_use]
+pub fn row(incarnation: Incarnation, of: &[u8]) -> Key {
+    let mut key = key(ROW, [incarnation.0]);
+    key.extend_from_slice(of);
+    key
+}
+
+/// Key under which a table lists the row with this offset.
+#[must_use]
+pub fn row_by_offset(incarnation: Incarnation, offset: Offset) -> Key {
+    key(ROW_BY_OFFSET, [incarnation.0, offset.0])
+}
+
+/// The offset in such a key.
+///
+/// # Errors
+/// [`Malformed`] if it is none.
+pub fn parse_row_by_offset(key: &[u8]) -> Result<Offset, Malformed> {
+    let mut input = fields(key, ROW_BY_OFFSET, "not the key of a listed row")?;
+    let (_incarnation, offset) = (input.u64_be()?, input.u64_be()?);
+    input.end().map(|()| Offset(offset))
 }
 
 /// The key of a batch, with what apply decided about it.

@@ -45,8 +45,10 @@ impl FormatLevel {
     pub const COPIES: Self = Self(9);
     /// Links and mirrors; the action `replicate`; cursors that only record a writer's progress.
     pub const MIRRORS: Self = Self(10);
+    /// Tables.
+    pub const TABLES: Self = Self(11);
     /// The highest that this build can apply.
-    pub const HIGHEST: Self = Self::MIRRORS;
+    pub const HIGHEST: Self = Self::TABLES;
 
     /// The first version that can apply it; `None` if this build does not know the level.
     #[must_use]
@@ -59,7 +61,7 @@ impl FormatLevel {
             Self::CURSORS => Some("0.5.0"),
             Self::DELIVERIES => Some("0.6.0"),
             Self::LOSSES => Some("0.7.0"),
-            Self::SEALS | Self::COPIES | Self::MIRRORS => Some("0.8.0"),
+            Self::SEALS | Self::COPIES | Self::MIRRORS | Self::TABLES => Some("0.8.0"),
             _ => None,
         }
     }
@@ -110,6 +112,8 @@ pub enum Form {
     Archives,
     /// The row about links, and the rows of their forks and lanes.
     Links,
+    /// A row of a table.
+    Row,
 }
 
 /// Every form except the kinds of commands, by its number, with the level that introduced it.
@@ -128,6 +132,7 @@ pub const SINCE: &[(Form, u8, FormatLevel)] = &[
     (Form::Log, 6, FormatLevel::SEALS),     // 4, with such retention
     (Form::Log, 7, FormatLevel::COPIES),    // what concerns copies and archives, then another form
     (Form::Log, 8, FormatLevel::MIRRORS),   // what concerns other sites, then another form
+    (Form::Log, 9, FormatLevel::TABLES),    // a table's totals, then another form
     (Form::Producer, 1, FormatLevel::FIRST),
     (Form::Chunk, 1, FormatLevel::FIRST),
     (Form::Mark, 1, FormatLevel::FIRST),
@@ -146,6 +151,7 @@ pub const SINCE: &[(Form, u8, FormatLevel)] = &[
     (Form::Cursors, 1, FormatLevel::CURSORS),
     (Form::Archives, 1, FormatLevel::COPIES),
     (Form::Links, 1, FormatLevel::MIRRORS),
+    (Form::Row, 1, FormatLevel::TABLES),
 ];
 
 /// The meaning of a number.
@@ -240,6 +246,9 @@ mod tests {
                 crate::archive::row::decode(Some(&bytes)).err().map(|why| why.to_string())
             }
             Form::Links => crate::mirror::Link::decode_all(&bytes).err().map(|why| why.to_string()),
+            Form::Row => {
+                crate::table::Row::decode(&bytes.to_vec().into()).err().map(|why| why.to_string())
+            }
             Form::Record => return reads_field(number),
         };
         why.is_none_or(|why| !UNKNOWN.contains(&why.as_str()))
@@ -262,11 +271,11 @@ mod tests {
     fn the_table_lists_what_this_build_reads() {
         use Form::{
             Access, Archives, Chunk, Command, Cursor, Cursors, Entry, Group, Links, Log, Mark,
-            Part, Principal, Producer, Record,
+            Part, Principal, Producer, Record, Row,
         };
         for form in [
             Entry, Command, Group, Log, Producer, Chunk, Mark, Part, Record, Principal, Access,
-            Cursor, Cursors, Archives, Links,
+            Cursor, Cursors, Archives, Links, Row,
         ] {
             for number in 0..=u8::MAX {
                 let listed = matches!(find(form, number), Found::Since(_));
@@ -286,9 +295,9 @@ mod tests {
         assert!(kinds.iter().zip(1..).all(|((kind, _), expected)| *kind == expected), "{kinds:?}");
         let levels: Vec<_> = kinds.iter().map(|(_, level)| level.0).collect();
         assert!(levels.is_sorted() && levels.last() <= Some(&FormatLevel::HIGHEST.0), "{kinds:?}");
-        let counts = [1, 2, 3, 4, 5, 6, 7, 8, 9, 10]
+        let counts = [1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11]
             .map(|level| levels.iter().filter(|of| **of == level).count());
-        assert_eq!(counts, [7, 2, 2, 3, 6, 2, 0, 4, 3, 3]);
+        assert_eq!(counts, [7, 2, 2, 3, 6, 2, 0, 4, 3, 3, 5]);
     }
 
     #[test]

@@ -24,6 +24,7 @@
 //! | `producers` | deduplication of retried appends |
 //! | `retention` | when records expire |
 //! | `cursor` | named positions in a log, and the workers' claims |
+//! | `table` | the latest record of each key, and conditions on it |
 //! | `access` | principals and permissions |
 //! | `copy` | logs that are copied from elsewhere, as in a restore |
 //! | `archive` | archivers' reports, and which logs are read from an archive |
@@ -59,6 +60,7 @@ pub mod retention;
 #[cfg(feature = "rocksdb")]
 pub mod rocks;
 pub mod store;
+pub mod table;
 pub mod types;
 pub mod values;
 pub mod view;

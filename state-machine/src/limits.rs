@@ -167,6 +167,21 @@ limits! {
     /// Most acknowledgements in one call, and most separate spans in one of them.
     Replicated MAX_ACKS as "acks": usize = 255;
 
+    /// Longest key in a table, bytes. It is a part of the row's stored key.
+    Replicated MAX_TABLE_KEY_BYTES as "table_key_bytes": usize = 4096;
+
+    /// Most rows of one table. A mirror that has missed records copies all of them again.
+    Replicated MAX_TABLE_KEYS as "table_keys": u64 = 10_000_000;
+
+    /// Most key conditions in one part of an append. Apply reads a row for each.
+    Replicated MAX_KEY_CONDITIONS as "key_conditions": usize = 64;
+
+    /// Rows that an append passes in search of expired deletions, in addition to two for each row that it changes.
+    Replicated TABLE_SWEEP: usize = 64;
+
+    /// Most keys of one `GetKeys`, and most keys and prefixes of a tail's filter.
+    Edge MAX_KEYS_PER_READ as "keys": usize = 1000;
+
     /// Largest request of `Copy`, bytes. The largest batch fits into one.
     Edge MAX_COPY_BYTES as "copy_bytes": usize = MAX_BATCH_BYTES + 256 * 1024;
 
@@ -339,6 +354,35 @@ pub fn check_multi_parts(parts: usize) -> Result<(), LimitExceeded> {
 /// [`LimitExceeded`] naming [`MAX_MULTI_BYTES`].
 pub fn check_entry_bytes(bytes: usize) -> Result<(), LimitExceeded> {
     check("a multi-append", "bytes", bytes, "multi_bytes", MAX_MULTI_BYTES)
+}
+
+/// Checks a key of a table, or a prefix of such keys.
+///
+/// # Errors
+/// [`LimitExceeded`] naming [`MAX_TABLE_KEY_BYTES`].
+pub fn check_table_key(key: &[u8]) -> Result<(), LimitExceeded> {
+    check("a table's key", "bytes", key.len(), "table_key_bytes", MAX_TABLE_KEY_BYTES)
+}
+
+/// Checks the keys of a read.
+///
+/// # Errors
+/// [`LimitExceeded`] naming [`MAX_KEYS_PER_READ`] or [`MAX_TABLE_KEY_BYTES`].
+pub fn check_keys<'a>(mut keys: impl Iterator<Item = &'a [u8]>) -> Result<(), LimitExceeded> {
+    let count = keys.try_fold(0, |count, key| check_table_key(key).map(|()| count + 1))?;
+    if count == 0 {
+        let what = "the read has no key; it needs at least one".to_owned();
+        return Err(LimitExceeded { what, limit: "keys", value: MAX_KEYS_PER_READ as u64 });
+    }
+    check("a read", "keys", count, "keys", MAX_KEYS_PER_READ)
+}
+
+/// Checks the number of key conditions in one part of an append.
+///
+/// # Errors
+/// [`LimitExceeded`] naming [`MAX_KEY_CONDITIONS`].
+pub fn check_key_conditions(count: usize) -> Result<(), LimitExceeded> {
+    check("a part", "key conditions", count, "key_conditions", MAX_KEY_CONDITIONS)
 }
 
 /// The page size to use for a request; 0 asks for the default.

@@ -1,12 +1,15 @@
 //! The outcome of a command: a pure function of the state and the entry, and so the same on every
 //! replica. A refusal is an outcome. Errors are local failures, and stop apply.
 
+use bytes::Bytes;
+
 use crate::{
     access::Action,
     cursor::{Claimed, Cursor, CursorName},
     level::FormatLevel,
     mirror::{Link, LinkName, Mirroring},
     retention::Retention,
+    table::Table,
     types::{
         AccessRevision, Incarnation, LogIndex, LogName, LogPoint, Offset, ReadLevel, Sequence,
         TimestampMs, WriterEpoch,
@@ -55,6 +58,8 @@ pub enum Accepted {
     ReadLevelSet(LogDescription),
     /// The log after the change.
     RetentionSet(LogDescription),
+    /// The log after the change.
+    TableLimitsSet(LogDescription),
     /// The log index at which digests were recorded.
     Marked(LogIndex),
     /// A seal, which changes nothing.
@@ -144,6 +149,8 @@ pub struct LogDescription {
     /// The label of a copy that is not finished, and so is read-only.
     pub copying: Option<Box<str>>,
     pub mirroring: Mirroring,
+    /// `None` for an ordinary log.
+    pub table: Option<Box<Table>>,
 }
 
 impl LogDescription {
@@ -363,6 +370,53 @@ pub enum Refused {
         "this cluster has {limit} links, which is the limit: remove one with `quorate mirror delete`"
     )]
     TooManyLinks { limit: u64 },
+    /// The command is for a table.
+    #[error(
+        "log {0:?} is not a table. A log must be created as one: quorate log create NAME --table"
+    )]
+    NoTable(LogName),
+    /// A record of the batch has no key, or one that is too long for a table.
+    #[error("{}", bad_key(.log, *.record, *.key_bytes))]
+    BadKey {
+        log: LogName,
+        /// Its position in the batch.
+        record: u64,
+        key_bytes: Option<usize>,
+    },
+    /// A key's row is not the expected one. `None` stands for no row.
+    #[error("{}", key_mismatch(.log, .key, *.expected, *.actual))]
+    KeyMismatch { log: LogName, key: Bytes, expected: Option<Offset>, actual: Option<Offset> },
+    /// The table would grow past a limit.
+    #[error(
+        "table {log:?} is full: the append would take it to {after}, over the limit {limit} = {max}. Delete rows{}",
+        if *.limit == "max_table_bytes" { ", or raise the limit" } else { "" }
+    )]
+    TableFull { log: LogName, limit: &'static str, after: u64, max: u64 },
+}
+
+fn bad_key(log: &LogName, record: u64, key_bytes: Option<usize>) -> String {
+    let has = key_bytes.map_or("no key".to_owned(), |bytes| format!("a key of {bytes} bytes"));
+    format!(
+        "record {record} of the batch has {has}, but log {log:?} is a table: each record needs a key of at \
+         most {} bytes",
+        crate::limits::MAX_TABLE_KEY_BYTES
+    )
+}
+
+fn key_mismatch(
+    log: &LogName,
+    key: &[u8],
+    expected: Option<Offset>,
+    actual: Option<Offset>,
+) -> String {
+    // Messages travel in a trailer, whose size is limited.
+    const SHOWN_BYTES: usize = 100;
+    let (shown, rest) = key.split_at(key.len().min(SHOWN_BYTES));
+    let key =
+        format!("{:?}{}", String::from_utf8_lossy(shown), if rest.is_empty() { "" } else { "…" });
+    let row =
+        |at: Option<Offset>| at.map_or("no row".to_owned(), |at| format!("the row at offset {at}"));
+    format!("key {key} of table {log:?} has {}, but {} was expected", row(actual), row(expected))
 }
 
 fn claim_lost(cursor: &CursorName, claim: u64, holder: Option<&str>) -> String {
@@ -425,6 +479,10 @@ impl Refused {
             Self::MirrorBehind { .. } => 34,
             Self::LinkState { .. } => 35,
             Self::TooManyLinks { .. } => 36,
+            Self::NoTable(_) => 37,
+            Self::BadKey { .. } => 38,
+            Self::KeyMismatch { .. } => 39,
+            Self::TableFull { .. } => 40,
         }
     }
 }

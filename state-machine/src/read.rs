@@ -5,6 +5,7 @@ mod batches;
 mod export;
 mod lag;
 mod links;
+mod rows;
 
 use std::ops::ControlFlow;
 
@@ -12,6 +13,7 @@ pub use self::{
     batches::{BatchChecksum, FoundBatches, StoredBatch},
     export::Exported,
     lag::{CursorLag, LaggingCursors},
+    rows::{RowCheck, RowPage},
 };
 use crate::{
     access::{AccessMeta, Principal, PrincipalName},

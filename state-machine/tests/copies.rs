@@ -27,7 +27,7 @@ const PRODUCER: ProducerId = ProducerId([7; 16]);
 pub(super) struct Group {
     pub(super) state: Memory,
     pub(super) items: Vec<ApplyItem>,
-    /// The leader's tenure. Its wall clock stands still.
+    /// The leader's tenure. Its wall clock stands still, except in `run_at`.
     led_ms: Option<u64>,
 }
 
@@ -39,12 +39,20 @@ impl Group {
     }
 
     pub(super) fn run(&mut self, command: impl Into<Command>) -> Result<Accepted, Refused> {
+        self.run_at(command, NOW)
+    }
+
+    pub(super) fn run_at(
+        &mut self,
+        command: impl Into<Command>,
+        wall: u64,
+    ) -> Result<Accepted, Refused> {
         let mut entry = match self.led_ms {
             Some(ms) => EntryBuilder::with_tenure(Tenure { term: Term(1), ms }),
             None => EntryBuilder::new(),
         };
         entry.push(&command.into());
-        self.run_bytes(entry.finish(TimestampMs(NOW)))
+        self.run_bytes(entry.finish(TimestampMs(wall)))
     }
 
     pub(super) fn pass(&mut self, ms: u64) {
@@ -121,12 +129,21 @@ pub(super) fn append(epoch: Option<u64>, sequence: Option<u64>) -> Append {
         producer: sequence.map(|sequence| (PRODUCER, Sequence(sequence))),
         incarnation: None,
         batch: pair(),
+        keys: None,
     })
 }
 
 fn step() -> LogCopy {
     let (batches, cursors) = Default::default();
-    LogCopy { name: name(), incarnation: COPY, begin: None, batches, cursors, finish: None }
+    LogCopy {
+        name: name(),
+        incarnation: COPY,
+        begin: None,
+        batches,
+        cursors,
+        finish: None,
+        rows: Default::default(),
+    }
 }
 
 fn one(log: LogCopy) -> CopyLogs {
@@ -136,7 +153,10 @@ fn one(log: LogCopy) -> CopyLogs {
 fn begin(start: u64) -> LogCopy {
     let (label, start, created) = ("restore".into(), Offset(start), TimestampMs(5));
     let owner = PrincipalName::new("someone").ok();
-    LogCopy { begin: Some(BeginCopy { label, start, created, read_level: None, owner }), ..step() }
+    LogCopy {
+        begin: Some(BeginCopy { label, start, created, read_level: None, owner, table: None }),
+        ..step()
+    }
 }
 
 pub(super) fn batch(first: u64, sequence: Option<u64>) -> CopiedBatch {
@@ -306,7 +326,13 @@ fn queue_of(on_full: OnFull) -> Group {
     let (max_records, trim_acknowledged) = (Some(12), true);
     let retention =
         Some(Retention { max_records, on_full, trim_acknowledged, ..Default::default() });
-    group.ok(CreateLog { name: name(), if_absent: false, read_level: None, retention });
+    group.ok(CreateLog {
+        name: name(),
+        if_absent: false,
+        read_level: None,
+        retention,
+        table: None,
+    });
     (0..5).for_each(|_| drop(group.ok(append(None, None))));
     group
 }

@@ -42,6 +42,7 @@ fn part() -> impl Strategy<Value = AppendPart> {
             producer: producer.map(|(id, n)| (ProducerId(id), Sequence(n))),
             incarnation: incarnation.map(Incarnation),
             batch: batch(&values),
+            keys: None,
         })
 }
 
@@ -84,8 +85,7 @@ fn command() -> impl Strategy<Value = Command> {
                 name,
                 if_absent,
                 read_level,
-                retention,
-            })
+                retention, table: None })
         ),
         1 => (name(), retention(), incarnation()).prop_map(|(name, retention, incarnation)| {
             Command::SetRetention(SetRetention { name, retention, incarnation })
@@ -208,6 +208,7 @@ fn the_largest_overheads_are_as_stated() {
         producer: Some((ProducerId([0xff; 16]), Sequence(u64::MAX))),
         incarnation: Some(Incarnation(u64::MAX)),
         batch: batch(&[b"x".to_vec()]),
+        keys: None,
     };
     let bytes = part.batch.bytes.len();
     for parts in [1, 2, 64] {

@@ -14,3 +14,4 @@ mod rocks_model;
 mod script;
 #[cfg(feature = "rocksdb")]
 mod stream;
+mod tables;

@@ -26,19 +26,19 @@ fn key(name: &str, pattern: &str) -> LinkKey {
     }
 }
 
-fn change(change: LinkChange) -> ChangeLink {
+pub(super) fn change(change: LinkChange) -> ChangeLink {
     ChangeLink { key: key("dr", "*"), change }
 }
 
-fn create(role: Role, max_loss_ms: u64) -> LinkChange {
+pub(super) fn create(role: Role, max_loss_ms: u64) -> LinkChange {
     LinkChange::Create { peer: [1; 16], role, limits: LinkLimits { max_loss_ms, max_age_ms: 0 } }
 }
 
 fn create_log() -> CreateLog {
-    CreateLog { name: name(), if_absent: false, read_level: None, retention: None }
+    CreateLog { name: name(), if_absent: false, read_level: None, retention: None, table: None }
 }
 
-fn source() -> SourceLog {
+pub(super) fn source() -> SourceLog {
     SourceLog {
         incarnation: SOURCE,
         start: Offset(0),
@@ -50,11 +50,12 @@ fn source() -> SourceLog {
         read_level: None,
         retention: None,
         owner: None,
+        table: None,
     }
 }
 
 /// Batches of two records at these offsets, from one producer.
-fn update(source: SourceLog, firsts: &[u64]) -> LogUpdate {
+pub(super) fn update(source: SourceLog, firsts: &[u64]) -> LogUpdate {
     LogUpdate {
         name: name(),
         source: Some(source),
@@ -64,6 +65,7 @@ fn update(source: SourceLog, firsts: &[u64]) -> LogUpdate {
         cursors: Vec::new(),
         deleted_cursors: Vec::new(),
         partial: false,
+        rows: Default::default(),
     }
 }
 
@@ -73,20 +75,20 @@ fn group() -> Group {
     group
 }
 
-struct Runner {
+pub(super) struct Runner {
     run: u64,
     sequence: u64,
 }
 
 impl Runner {
-    fn start(group: &mut Group) -> Self {
+    pub(super) fn start(group: &mut Group) -> Self {
         let Accepted::LinkChanged(Some(link), _) = group.ok(change(LinkChange::StartRun)) else {
             panic!("a link")
         };
         Self { run: link.run, sequence: 0 }
     }
 
-    fn next(&mut self, update: LogUpdate) -> MirrorLogs {
+    pub(super) fn next(&mut self, update: LogUpdate) -> MirrorLogs {
         self.sequence += 1;
         let (link, epoch_floor, Self { run, sequence }) =
             (key("dr", "*").name, WriterEpoch(0), self);

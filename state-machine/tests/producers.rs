@@ -36,6 +36,7 @@ fn append(producer: u64, sequence: u64) -> Command {
         producer: Some((ProducerId(id), Sequence(sequence))),
         incarnation: None,
         batch: Batch::validate(encode([record]), None).expect("a valid batch"),
+        keys: None,
     }])
 }
 
@@ -47,6 +48,7 @@ impl Group {
             if_absent: false,
             read_level: None,
             retention: None,
+            table: None,
         })]);
         this
     }

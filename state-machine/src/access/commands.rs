@@ -92,6 +92,7 @@ impl AccessChange {
                 producer: None,
                 incarnation: None,
                 batch: batch.clone(),
+                keys: None,
             };
             part.encode(out);
         }
@@ -242,8 +243,13 @@ fn record<V: View>(
     part: &PartView<'_>,
 ) -> Result<Vec<Appended>, ViewError> {
     let damaged = |refused: Refused| ViewError::corrupt("the audit log", refused.to_string());
-    let create =
-        CreateLog { name: owned(AUDIT_LOG), if_absent: true, read_level: None, retention: None };
+    let create = CreateLog {
+        name: owned(AUDIT_LOG),
+        if_absent: true,
+        read_level: None,
+        retention: None,
+        table: None,
+    };
     create.apply(session, Context { principal: None, ..context })?.result.map_err(damaged)?;
     append::apply(session, context, std::slice::from_ref(part), &[])?.result.map_err(damaged)
 }

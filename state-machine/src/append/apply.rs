@@ -1,7 +1,8 @@
 //! Append: checks every part first, and then appends all of them or none.
 //!
 //! The checks of a part, in order: the log exists; it is the expected incarnation; the (producer,
-//! sequence) is not a repetition; the log is no mirror's copy; the writer epoch; the expected offset; the sequence.
+//! sequence) is not a repetition; the log is no mirror's copy; the writer epoch; the expected offset; the sequence;
+//! a table's conditions and limits.
 //!
 //! Repetitions come before the conditions on purpose. A retry asks what happened to the first
 //! attempt, and that answer never changes. A writer may have been fenced, or another may have
@@ -30,6 +31,7 @@ use crate::{
         apply::{First, Writer, lookup, remember},
     },
     retention,
+    table::{self, append::Changes},
     types::{Offset, Sequence, TimestampMs},
     values::LogMeta,
     view::{View, ViewError},
@@ -42,6 +44,7 @@ enum Verdict {
         /// The log before the append.
         log: LogMeta,
         producer: Option<Writer>,
+        rows: Changes,
     },
     /// It was appended before.
     Repetition { log: LogMeta, original: Remembered },
@@ -108,8 +111,8 @@ pub(crate) fn apply<V: View>(
     let mut first_log = None;
     for (part, verdict) in parts.iter().zip(verdicts) {
         let log = match verdict {
-            Verdict::New { log, producer } => {
-                let (log, done) = write_part(session, context, part, log, producer)?;
+            Verdict::New { log, producer, rows } => {
+                let (log, done) = write_part(session, context, part, (log, rows), producer)?;
                 appended.push(done);
                 log
             }
@@ -148,17 +151,17 @@ fn over_quota<V: View>(
 ) -> Result<Option<Done<Vec<Appended>>>, ViewError> {
     let mut wanted: BTreeMap<&PrincipalName, (u64, &LogMeta)> = BTreeMap::new();
     for (part, verdict) in parts.iter().zip(verdicts) {
-        if let Verdict::New { log, .. } = verdict
+        if let Verdict::New { log, rows, .. } = verdict
             && let Some(owner) = &log.owner
         {
-            wanted.entry(owner).or_insert((0, log)).0 += part.batch_len() as u64;
+            wanted.entry(owner).or_insert((0, log)).0 += rows.charge(log, part.batch_len() as u64);
         }
     }
     for (owner, (bytes, log)) in wanted {
         let principal = session.principal(owner.as_str())?;
         let Some(limit) = principal.and_then(|owner| owner.quotas.stored_bytes) else { continue };
         let stored_bytes = session.stored(owner)?;
-        if stored_bytes.saturating_add(bytes) > limit {
+        if bytes > 0 && stored_bytes.saturating_add(bytes) > limit {
             let refused = Refused::NoRoom { owner: owner.to_string(), stored_bytes, limit };
             return Ok(Some(Done::refused(Some(log), refused)));
         }
@@ -205,8 +208,12 @@ fn check<V: View>(session: &mut Session<'_, V>, part: &PartView<'_>) -> Result<V
     if let Some(refused) = refused {
         return Ok(Verdict::Refused(Some(log), refused));
     }
+    let rows = match table::append::check(session, &log, part)? {
+        Ok(rows) => rows,
+        Err(refused) => return Ok(Verdict::Refused(Some(log), refused)),
+    };
     let producer = h.producer.map(|(id, _)| Writer { id, head: head.0, first: head.1 });
-    Ok(Verdict::New { log, producer })
+    Ok(Verdict::New { log, producer, rows })
 }
 
 /// The checks of an append that is not a repetition.
@@ -279,7 +286,7 @@ fn write_part<V: View>(
     session: &mut Session<'_, V>,
     context: Context<'_>,
     part: &PartView<'_>,
-    mut log: LogMeta,
+    (mut log, rows): (LogMeta, Changes),
     producer: Option<Writer>,
 ) -> Result<(LogMeta, Appended), ViewError> {
     let count = part.header.count;
@@ -289,6 +296,7 @@ fn write_part<V: View>(
     let timestamp = log.last_timestamp.max(context.timestamp);
     let bytes = part.batch_len() as u64;
     let key = store_batch(session, &mut log, next_offset, timestamp, &part.stored, bytes);
+    rows.write(session, &mut log, timestamp)?;
     retention::apply::appended(session, &mut log, first_offset, &key);
     if let Some(writer) = producer {
         let append = Remembered { first_offset, count, timestamp, crc32c: part.header.crc32c };

@@ -10,6 +10,7 @@ use crate::{
     cursor::{self, Ack},
     level::FormatLevel,
     outcome::Appended,
+    table::KeyCondition,
     types::{Batch, Incarnation, LogName, Offset, ProducerId, Sequence, WriterEpoch},
 };
 
@@ -18,6 +19,8 @@ pub(crate) const APPEND: u8 = 1;
 const STEP: u8 = 20;
 /// [`STEP`], with the name of a dead-letter log, or an empty one, after each acknowledgement.
 const STEP_DEAD_LETTERS: u8 = 26;
+/// Optional acknowledgements as in [`STEP_DEAD_LETTERS`], then the parts, each followed by its key conditions.
+const KEYED: u8 = 33;
 
 /// Appends one batch to each of one or more logs, and acknowledges records of cursors: all or nothing. A
 /// deduplicated retry acknowledges nothing again.
@@ -42,6 +45,7 @@ impl Append {
         (APPEND, FormatLevel::FIRST),
         (STEP, FormatLevel::CURSORS),
         (STEP_DEAD_LETTERS, FormatLevel::SEALS),
+        (KEYED, FormatLevel::TABLES),
     ];
 
     /// An append to one log.
@@ -55,7 +59,12 @@ impl Append {
         acks: Option<&[(CursorId, Ack)]>,
         out: &mut impl Output,
     ) {
+        let keyed = parts.iter().any(|part| part.keys.is_some());
         match acks {
+            _ if keyed => {
+                out.extend_from_slice(&[KEYED, u8::from(acks.is_some())]);
+                acks.iter().for_each(|acks| cursor::codec::put_acks(out, acks, true));
+            }
             None => out.push(APPEND),
             Some(acks) => {
                 let dead_letters = acks.iter().any(|(_, ack)| ack.dead_letter_log.is_some());
@@ -65,7 +74,12 @@ impl Append {
         }
         let count = u8::try_from(parts.len()).ok().filter(|n| *n > 0);
         out.push(count.expect("an append has 1 to 255 parts"));
-        parts.iter().for_each(|part| part.encode(out));
+        for part in parts {
+            part.encode(out);
+            if keyed {
+                KeyCondition::put_all(out, part.keys.as_deref());
+            }
+        }
     }
 
     pub(crate) fn decode<'a>(
@@ -73,14 +87,20 @@ impl Append {
         entry: &Bytes,
         input: &mut Input<'a>,
     ) -> Result<CommandView<'a>, Malformed> {
-        let acks = (kind != APPEND)
-            .then(|| cursor::codec::acks(input, kind == STEP_DEAD_LETTERS))
-            .transpose()?;
+        let has_acks = if kind == KEYED { input.flag()? } else { kind != APPEND };
+        let acks = has_acks.then(|| cursor::codec::acks(input, kind != STEP)).transpose()?;
         let count = input.u8()?;
         if count == 0 {
             return Err(Malformed("an append without parts"));
         }
-        let parts = (0..count).map(|_| PartView::decode(entry, input)).collect::<Result<_, _>>()?;
+        let part = |_| {
+            let mut part = PartView::decode(entry, input)?;
+            if kind == KEYED {
+                part.keys = KeyCondition::read_all(entry, input)?;
+            }
+            Ok(part)
+        };
+        let parts = (0..count).map(part).collect::<Result<_, Malformed>>()?;
         Ok(match acks {
             None => CommandView::Append(parts),
             Some(acks) => CommandView::Step { parts, acks },
@@ -92,7 +112,10 @@ impl Append {
         acks: &'a [(CursorId, Ack)],
     ) -> Permission<'a> {
         let appended = parts.iter().map(|part| (Action::Append, Some(part.log)));
-        Permission::all(appended).and_cursors(acks.iter().map(|(id, _)| id))
+        // A key condition tells whether the key has a row.
+        let compared = parts.iter().filter(|part| part.keys.iter().any(|keys| !keys.is_empty()));
+        let needs = appended.chain(compared.map(|part| (Action::Read, Some(part.log))));
+        Permission::all(needs).and_cursors(acks.iter().map(|(id, _)| id))
     }
 }
 
@@ -108,6 +131,8 @@ pub struct AppendPart {
     pub producer: Option<(ProducerId, Sequence)>,
     /// Must equal the log's incarnation.
     pub incarnation: Option<Incarnation>,
+    /// `Some`: the log must be a table, with these rows.
+    pub keys: Option<Vec<KeyCondition>>,
     pub batch: Batch,
 }
 
@@ -137,6 +162,8 @@ pub struct PartView<'a> {
     pub log: &'a str,
     /// Conditions, count and checksum.
     pub header: PartHeader,
+    /// As in [`AppendPart`]. They are not stored.
+    pub keys: Option<Vec<KeyCondition>>,
     /// Header and batch: the value to store, a slice of the entry.
     pub stored: Bytes,
     /// Where the batch begins in `stored`.
@@ -153,7 +180,7 @@ impl<'a> PartView<'a> {
         if crc32c::crc32c(&part[batch_at..]) != header.crc32c {
             return Err(Malformed("a batch does not have its checksum"));
         }
-        Ok(Self { log, header, stored: entry.slice_ref(part), batch_at })
+        Ok(Self { log, header, keys: None, stored: entry.slice_ref(part), batch_at })
     }
 
     /// The serialized batch: a slice of the entry.
@@ -181,6 +208,7 @@ impl<'a> PartView<'a> {
             writer_epoch: h.writer_epoch,
             producer: h.producer,
             incarnation: h.incarnation,
+            keys: self.keys.clone(),
             batch: Batch { bytes: self.batch(), count: h.count, crc32c: h.crc32c },
         }
     }

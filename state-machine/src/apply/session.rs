@@ -1,7 +1,7 @@
 //! The state as the next entry of a batch must see it: the view, overlaid with the changes of the
 //! batch so far. Rows of logs and producers are kept decoded; each is read once and written once.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 
@@ -40,6 +40,8 @@ pub(crate) struct Session<'v, V> {
     stored: BTreeMap<PrincipalName, i64>,
     /// Other rows that later entries may read; `None` for a deleted one.
     pub(crate) rows: BTreeMap<Key, Option<Bytes>>,
+    /// Tables whose rows in the view this session has deleted.
+    pub(crate) cleared_tables: BTreeSet<Incarnation>,
     /// Batches appended by this session, in order.
     pub(crate) appended: BTreeMap<Incarnation, Vec<BatchKey>>,
     /// Batches and deleted ranges, in order. [`Self::finish`] adds the cached rows.
@@ -69,6 +71,7 @@ impl<'v, V: View> Session<'v, V> {
             principals: BTreeMap::new(),
             stored: BTreeMap::new(),
             rows: BTreeMap::new(),
+            cleared_tables: BTreeSet::new(),
             appended: BTreeMap::new(),
             writes: Writes::default(),
             folded: Vec::new(),
@@ -199,7 +202,7 @@ impl<'v, V: View> Session<'v, V> {
             if let Some(log) = log
                 && let Some(owner) = &log.owner
             {
-                let bytes = i64::try_from(log.stored_bytes()).expect("disks are smaller");
+                let bytes = i64::try_from(log.owned_bytes()).expect("disks are smaller");
                 *self.stored.entry(owner.clone()).or_default() += sign * bytes;
             }
         }
@@ -210,14 +213,19 @@ impl<'v, V: View> Session<'v, V> {
     /// Deletes everything stored for an incarnation. Nothing refers to it afterwards: the log's row
     /// is gone, and no other log gets the number.
     pub(crate) fn delete_incarnation(&mut self, incarnation: Incarnation) {
-        for table in OF_INCARNATION {
+        self.delete_rows_of(incarnation, &OF_INCARNATION);
+        self.producers.retain(|(of, _), _| *of != incarnation);
+        self.appended.remove(&incarnation);
+    }
+
+    /// Deletes an incarnation's rows in these tables. The view still shows them.
+    pub(crate) fn delete_rows_of(&mut self, incarnation: Incarnation, tables: &[u8]) {
+        for &table in tables {
             let from = keys::of_incarnation(table, incarnation);
             let to = keys::after_incarnation(table, incarnation);
             self.rows.retain(|key, _| *key < from || *key >= to);
             self.writes.delete_range(from, to);
         }
-        self.producers.retain(|(of, _), _| *of != incarnation);
-        self.appended.remove(&incarnation);
     }
 
     pub(crate) fn producer(
@@ -412,6 +420,11 @@ impl<'v, V: View> Session<'v, V> {
 /// The invariants of any change to an existing log.
 fn assert_follows(before: &LogMeta, after: &LogMeta) {
     assert_eq!(before.incarnation, after.incarnation, "a log keeps its incarnation");
+    assert_eq!(
+        before.table.is_some(),
+        after.table.is_some(),
+        "a log is a table for life, or never"
+    );
     assert!(before.next_offset <= after.next_offset, "an offset is never reused");
     assert!(before.start_offset <= after.start_offset, "a trimmed record never returns");
     assert!(before.copying.is_some() || after.copying.is_none(), "a finished copy stays finished");

@@ -126,6 +126,17 @@ pub struct RecordView<'a> {
 }
 
 impl<'a> RecordView<'a> {
+    /// Reads one serialized record.
+    pub(crate) fn of(record: &'a [u8]) -> Result<Self, BatchError> {
+        Self::parse(Cursor { rest: record, at: 0 })
+    }
+
+    /// The serialized record.
+    #[must_use]
+    pub fn bytes(&self) -> &'a [u8] {
+        self.content.rest
+    }
+
     fn parse(content: Cursor<'a>) -> Result<Self, BatchError> {
         let (mut value, mut key, mut deleted) = (None, None, false);
         let (mut header_count, mut header_bytes) = (0, 0);

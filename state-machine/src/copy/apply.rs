@@ -16,6 +16,10 @@ use crate::{
     outcome::{Appended, Refused},
     producers::{self, Remembered},
     retention,
+    table::{
+        Table,
+        append::{Changes, last_records},
+    },
     types::{LogName, Offset, WriterEpoch},
     values::LogMeta,
     view::{View, ViewError},
@@ -57,6 +61,7 @@ pub(super) fn apply<V: View>(
     }
     if let Some((owner, Some(limit))) = limited {
         let bytes: u64 = all.iter().flat_map(|c| c.batches).map(CopiedBatch::bytes).sum();
+        let bytes = bytes + all.iter().map(|checked| checked.copy.rows.bytes()).sum::<u64>();
         let stored_bytes = session.stored(&owner)?;
         if bytes > 0 && stored_bytes.saturating_add(bytes) > limit {
             let refused = Refused::NoRoom { owner: owner.to_string(), stored_bytes, limit };
@@ -106,6 +111,7 @@ fn check<'a, V: View, T>(
             read_level: begin.read_level,
             owner: owner.or(begin.owner.as_ref()).cloned(),
             copying: Some(begin.label.clone()),
+            table: begin.table.map(|limits| Table::new(limits, begin.start)),
             ..LogMeta::new(copy.incarnation, begin.created)
         },
     };
@@ -129,6 +135,16 @@ fn check<'a, V: View, T>(
             expected: finish.next,
             actual: next,
         });
+    }
+    if let Some(why) = copy.rows.obstacle(&log) {
+        return refuse(invalid(why));
+    }
+    let is_incomplete = |table: &Table| table.incomplete || is_new && copy.rows.reset;
+    if copy.finish.is_some()
+        && !copy.rows.complete
+        && log.table.as_deref().is_some_and(is_incomplete)
+    {
+        return refuse(invalid("its table is incomplete"));
     }
     if copy.cursors.iter().any(|(_, cursor)| cursor.next() > next) {
         return refuse(invalid("a cursor is past its end"));
@@ -162,6 +178,11 @@ pub(crate) fn new_batches<'a>(
         if batch.next_offset().0 == u64::MAX || sequence == u64::MAX {
             return Err(Refused::Overflow { log: log_name(), what: "an offset or a sequence" });
         }
+        let at = (batch.first_offset, batch.header.count);
+        if log.table.is_some() && last_records(&batch.batch(), at).is_err() {
+            let why = "a record has no key that a table accepts";
+            return Err(Refused::BadCopy { log: log_name(), why });
+        }
         (next, time) = (batch.next_offset(), batch.timestamp);
     }
     Ok((batches, next))
@@ -177,7 +198,15 @@ pub(crate) fn write_batches<V: View>(
     for batch in batches {
         let (first_offset, next_offset) = (batch.first_offset, batch.next_offset());
         let (timestamp, header) = (batch.timestamp, batch.header);
+        let before = log.next_offset;
         append::store_batch(session, log, next_offset, timestamp, &batch.stored, batch.bytes());
+        if log.table.is_some() {
+            let rows = last_records(&batch.batch(), (first_offset, header.count)).ok();
+            // The first batch may begin with trimmed records, whose rows are copied separately.
+            let rows =
+                rows.expect("they were checked").into_values().filter(|row| row.offset >= before);
+            Changes::of(session, log.incarnation, rows)?.write(session, log, timestamp)?;
+        }
         if let Some(producer) = header.producer {
             let (count, crc32c) = (header.count, header.crc32c);
             let append = Remembered { first_offset, count, timestamp, crc32c };
@@ -207,7 +236,9 @@ fn write<V: View>(
         session.set_row(keys::name(incarnation), Some(Bytes::copy_from_slice(name.as_bytes())));
         session.set_row(keys::copied(incarnation), Some(Bytes::new()));
     }
+    copy.rows.write(session, &mut log, is_new && copy.rows.reset)?;
     write_batches(session, &mut log, batches, appended)?;
+    copy.rows.end(&mut log);
     cursor::copy::store(session, copy)?;
     if let Some(finish) = &copy.finish {
         open(session, name, &mut log, finish)?;

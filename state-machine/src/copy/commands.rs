@@ -6,13 +6,16 @@ use super::INCARNATIONS;
 use crate::{
     access::{Action, Permission, PrincipalName},
     apply::{Applied, Context, Session},
-    codec::{Input, Malformed, Output, put_read_level, put_text, put_varint},
+    codec::{
+        Input, Malformed, Output, list, put_read_level, put_sized, put_text, put_varint, sized,
+    },
     command::{Kinds, Replicated, answer},
     cursor::{Cursor, CursorName},
     entry::PartHeader,
     level::FormatLevel,
     outcome::Appended,
     retention::Retention,
+    table::{Limits, Rows},
     types::{
         Batch, Incarnation, LogName, Offset, ProducerId, ReadLevel, Sequence, TimestampMs,
         WriterEpoch,
@@ -21,6 +24,8 @@ use crate::{
 };
 
 const COPY: u8 = 27;
+/// [`COPY`], with what concerns its table after each log.
+const COPY_TABLES: u8 = 35;
 
 /// Takes steps for several logs: all of them, or none.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -36,6 +41,8 @@ pub struct LogCopy {
     /// One of [`INCARNATIONS`].
     pub incarnation: Incarnation,
     pub begin: Option<BeginCopy>,
+    /// Only the command that creates the copy can reset them, so that every command may be repeated.
+    pub rows: Rows,
     /// Those that the log has are skipped.
     pub batches: Vec<CopiedBatch>,
     /// From [`Cursor::from_copy`].
@@ -53,6 +60,8 @@ pub struct BeginCopy {
     pub read_level: Option<ReadLevel>,
     /// Counts only for administrators. Any other principal owns what it creates.
     pub owner: Option<PrincipalName>,
+    /// `None` for an ordinary log.
+    pub table: Option<Limits>,
 }
 
 /// Makes the copy an ordinary log.
@@ -100,6 +109,11 @@ impl CopiedBatch {
         (self.stored.len() - self.header.encoded_len()) as u64
     }
 
+    /// The serialized batch.
+    pub(super) fn batch(&self) -> Bytes {
+        self.stored.slice(self.header.encoded_len()..)
+    }
+
     /// One past its last record.
     pub(super) fn next_offset(&self) -> Offset {
         Offset(self.first_offset.0.saturating_add(self.header.count.into()))
@@ -114,23 +128,6 @@ impl CopiedBatch {
         }
         Ok(Self { first_offset, timestamp, header, stored: entry.slice_ref(stored) })
     }
-}
-
-fn put_sized(out: &mut impl Output, bytes: &[u8]) {
-    put_varint(out, bytes.len() as u64);
-    out.extend_from_slice(bytes);
-}
-
-fn sized<'a>(input: &mut Input<'a>) -> Result<&'a [u8], Malformed> {
-    let length = usize::try_from(input.varint()?).map_err(|_| Malformed("too few bytes"))?;
-    input.bytes(length)
-}
-
-pub(crate) fn list<'a, T>(
-    input: &mut Input<'a>,
-    mut item: impl FnMut(&mut Input<'a>) -> Result<T, Malformed>,
-) -> Result<Vec<T>, Malformed> {
-    (0..input.varint()?).map(|_| item(input)).collect()
 }
 
 pub(crate) fn put_batches(out: &mut impl Output, batches: &[CopiedBatch]) {
@@ -188,7 +185,7 @@ impl BeginCopy {
         let read_level = input.read_level()?;
         let owner = Some(input.text()?).filter(|name| !name.is_empty()).map(PrincipalName::new);
         let owner = owner.transpose().map_err(|_| Malformed("no valid name of a principal"))?;
-        Ok(Self { label, start, created, read_level, owner })
+        Ok(Self { label, start, created, read_level, owner, table: None })
     }
 }
 
@@ -208,7 +205,11 @@ impl FinishCopy {
 }
 
 impl LogCopy {
-    fn encode(&self, out: &mut impl Output) {
+    fn table(&self) -> Option<Limits> {
+        self.begin.as_ref()?.table
+    }
+
+    fn encode(&self, tables: bool, out: &mut impl Output) {
         put_text(out, self.name.as_str());
         put_varint(out, self.incarnation.0);
         out.push(u8::from(self.begin.is_some()));
@@ -217,30 +218,36 @@ impl LogCopy {
         put_cursors(out, &self.cursors);
         out.push(u8::from(self.finish.is_some()));
         self.finish.iter().for_each(|finish| finish.encode(out));
+        if tables {
+            self.rows.encode(self.table(), out);
+        }
     }
 
-    fn decode(entry: &Bytes, input: &mut Input<'_>) -> Result<Self, Malformed> {
+    fn decode(entry: &Bytes, tables: bool, input: &mut Input<'_>) -> Result<Self, Malformed> {
         let (name, incarnation) = (input.log_name()?, Incarnation(input.varint()?));
         if !INCARNATIONS.contains(&incarnation.0) {
             return Err(Malformed("the incarnation of a copy is not between 2^52 and 2^53"));
         }
-        let begin = input.flag()?.then(|| BeginCopy::decode(input)).transpose()?;
+        let mut begin = input.flag()?.then(|| BeginCopy::decode(input)).transpose()?;
         let batches = list(input, |input| CopiedBatch::decode(entry, input))?;
         let cursors = list(input, read_cursor)?;
         let finish = input.flag()?.then(|| FinishCopy::decode(input)).transpose()?;
-        Ok(Self { name, incarnation, begin, batches, cursors, finish })
+        let (table, rows) = if tables { Rows::read(entry, input)? } else { Default::default() };
+        begin.iter_mut().for_each(|begin| begin.table = table);
+        Ok(Self { name, incarnation, begin, rows, batches, cursors, finish })
     }
 }
 
 answer!(CopyLogs => Copied(batches: Vec<Appended>));
 
 impl Replicated for CopyLogs {
-    const KINDS: Kinds = &[(COPY, FormatLevel::COPIES)];
+    const KINDS: Kinds = &[(COPY, FormatLevel::COPIES), (COPY_TABLES, FormatLevel::TABLES)];
 
     fn encode(&self, out: &mut impl Output) {
-        out.push(COPY);
+        let tables = self.has_tables();
+        out.push(if tables { COPY_TABLES } else { COPY });
         put_varint(out, self.logs.len() as u64);
-        self.logs.iter().for_each(|log| log.encode(out));
+        self.logs.iter().for_each(|log| log.encode(tables, out));
     }
 
     fn decode(kind: u8, input: &mut Input<'_>) -> Result<Self, Malformed> {
@@ -250,8 +257,8 @@ impl Replicated for CopyLogs {
         input.end().map(|()| this)
     }
 
-    fn decode_in(entry: &Bytes, _: u8, input: &mut Input<'_>) -> Result<Self, Malformed> {
-        let logs = list(input, |input| LogCopy::decode(entry, input))?;
+    fn decode_in(entry: &Bytes, kind: u8, input: &mut Input<'_>) -> Result<Self, Malformed> {
+        let logs = list(input, |input| LogCopy::decode(entry, kind == COPY_TABLES, input))?;
         if logs.is_empty() { Err(Malformed("a copy of no logs")) } else { Ok(Self { logs }) }
     }
 
@@ -269,4 +276,10 @@ impl CopyLogs {
     /// What a caller needs on each log.
     pub const ACTIONS: [Action; 4] =
         [Action::Create, Action::Append, Action::Fence, Action::Configure];
+
+    /// Whether it needs [`FormatLevel::TABLES`].
+    #[must_use]
+    pub fn has_tables(&self) -> bool {
+        self.logs.iter().any(|log| log.table().is_some() || log.rows != Rows::default())
+    }
 }

@@ -8,6 +8,7 @@ use crate::{
     apply::{Applied, Context, Done, Session, or_refuse},
     codec::{Input, Malformed, Output, put_option, put_read_level, put_text},
     command::{Kinds, Replicated, answer},
+    copy::commands::{put_retention, read_retention},
     keys,
     level::FormatLevel,
     limits::{MAX_ENTRY_COMMANDS, MAX_LOGS_PER_GROUP, MAX_MIN_EPOCH},
@@ -15,6 +16,7 @@ use crate::{
     outcome::{LogDescription, Refused},
     planted,
     retention::{self, Retention},
+    table::{Limits, Table},
     types::{Incarnation, LogName, Offset, ReadLevel, WriterEpoch},
     values::LogMeta,
     view::View,
@@ -29,6 +31,8 @@ const SET_READ_LEVEL: u8 = 7;
 const CREATE_RETAINED: u8 = 12;
 /// [`CREATE_RETAINED`], with retention that trims acknowledged records.
 const CREATE_QUEUE: u8 = 24;
+/// [`CREATE`], followed by optional retention and the limits of a table.
+const CREATE_TABLE: u8 = 32;
 
 /// Option bits of [`CreateLog`]. The other bits are unused.
 const IF_ABSENT: u8 = 1;
@@ -49,6 +53,8 @@ pub struct CreateLog {
     pub read_level: Option<ReadLevel>,
     /// `None` keeps all records.
     pub retention: Option<Retention>,
+    /// `None` for an ordinary log.
+    pub table: Option<Limits>,
 }
 
 answer!(CreateLog => Created(log: LogDescription, created: bool));
@@ -58,10 +64,12 @@ impl Replicated for CreateLog {
         (CREATE, FormatLevel::FIRST),
         (CREATE_RETAINED, FormatLevel::RETENTION),
         (CREATE_QUEUE, FormatLevel::SEALS),
+        (CREATE_TABLE, FormatLevel::TABLES),
     ];
 
     fn encode(&self, out: &mut impl Output) {
         out.push(match self.retention {
+            _ if self.table.is_some() => CREATE_TABLE,
             Some(retention) if retention.trim_acknowledged => CREATE_QUEUE,
             Some(_) => CREATE_RETAINED,
             None => CREATE,
@@ -72,7 +80,10 @@ impl Replicated for CreateLog {
         if self.read_level.is_some() {
             put_read_level(out, self.read_level);
         }
-        if let Some(retention) = self.retention {
+        if let Some(limits) = self.table {
+            put_retention(out, self.retention);
+            limits.encode(out);
+        } else if let Some(retention) = self.retention {
             retention.encode_to(out);
         }
     }
@@ -91,9 +102,11 @@ impl Replicated for CreateLog {
         let if_absent = options & IF_ABSENT != 0;
         let retention = match kind {
             CREATE => None,
+            CREATE_TABLE => read_retention(input)?,
             _ => Some(Retention::read(input, kind == CREATE_QUEUE)?),
         };
-        Ok(Self { name, if_absent, read_level, retention })
+        let table = (kind == CREATE_TABLE).then(|| Limits::read(input)).transpose()?;
+        Ok(Self { name, if_absent, read_level, retention, table })
     }
 
     fn permission(&self) -> Permission<'_> {
@@ -104,7 +117,7 @@ impl Replicated for CreateLog {
         let name = self.name.as_str();
         if let Some(log) = session.log(name)?.cloned() {
             let description = log.describe(self.name.clone());
-            return Ok(if self.if_absent {
+            return Ok(if self.if_absent && (self.table.is_none() || log.table.is_some()) {
                 Done::accepted(Some(&log), (description, false))
             } else {
                 Done::refused(Some(&log), Refused::LogExists(Box::new(description)))
@@ -129,6 +142,7 @@ impl Replicated for CreateLog {
         }
         let mut log = LogMeta::new(incarnation, session.now());
         log.read_level = self.read_level;
+        log.table = self.table.map(|limits| Table::new(limits, Offset(0)));
         log.mirroring = mirror::of_new_log(session, name, incarnation)?;
         if session.has(FormatLevel::CURSORS) {
             log.owner = context.principal.and_then(|owner| PrincipalName::new(owner).ok());

@@ -7,7 +7,7 @@ use crate::{
     codec::owned,
     keys, mirror,
     outcome::Refused,
-    retention,
+    retention, table,
     types::Incarnation,
     values::LogMeta,
     view::{View, ViewError},
@@ -60,6 +60,9 @@ pub(crate) fn remove<V: View>(
     })?;
     retention::apply::unschedule(session, log);
     session.delete_incarnation(log.incarnation);
+    if log.table.is_some() {
+        table::store::clear(session, log.incarnation);
+    }
     session.set_row(keys::name(log.incarnation), None);
     session.set_log(name, None);
     Ok(())

@@ -6,20 +6,23 @@ use super::{Link, LinkKey, LinkLimits, LinkName, Moment, Role, link};
 use crate::{
     access::{Action, Permission, PrincipalName},
     apply::{Applied, Context, Session},
-    codec::{Input, Malformed, Output, put_option, put_read_level, put_text, put_varint},
+    codec::{Input, Malformed, Output, list, put_option, put_read_level, put_text, put_varint},
     command::{CopiedBatch, Kinds, Replicated, answer},
-    copy::commands::{list, put_batches, put_cursors, put_retention, read_cursor, read_retention},
+    copy::commands::{put_batches, put_cursors, put_retention, read_cursor, read_retention},
     cursor::{Cursor, CursorName},
     level::FormatLevel,
     limits::{MAX_COPIED_NUMBER, MAX_LANES, MAX_MIRRORED_LOGS},
     outcome::Mirrored,
     retention::Retention,
+    table::{Limits, Rows},
     types::{Incarnation, LogIndex, LogName, Offset, ReadLevel, TimestampMs, WriterEpoch},
     view::View,
 };
 
 const CHANGE_LINK: u8 = 30;
 const MIRROR: u8 = 31;
+/// [`MIRROR`], with what concerns its table after each log.
+const MIRROR_TABLES: u8 = 36;
 
 /// Changes the group's part of a link. Each change may be repeated.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -158,6 +161,7 @@ pub struct LogUpdate {
     pub source: Option<SourceLog>,
     /// An incarnation that a forced promotion has renamed to the source's.
     pub continues: Option<Incarnation>,
+    pub rows: Rows,
     /// Those that the log has are skipped.
     pub batches: Vec<CopiedBatch>,
     /// Delete all copied cursors first.
@@ -183,6 +187,8 @@ pub struct SourceLog {
     pub read_level: Option<ReadLevel>,
     pub retention: Option<Retention>,
     pub owner: Option<PrincipalName>,
+    /// `None` for an ordinary log.
+    pub table: Option<Limits>,
 }
 
 impl SourceLog {
@@ -214,12 +220,17 @@ impl SourceLog {
                 "" => None,
                 name => Some(PrincipalName::new(name).map_err(|_| Malformed("no valid owner"))?),
             },
+            table: None,
         })
     }
 }
 
 impl LogUpdate {
-    fn encode(&self, out: &mut impl Output) {
+    fn table(&self) -> Option<Limits> {
+        self.source.as_ref()?.table
+    }
+
+    fn encode(&self, tables: bool, out: &mut impl Output) {
         put_text(out, self.name.as_str());
         out.push(u8::from(self.source.is_some()));
         self.source.iter().for_each(|source| source.encode(out));
@@ -230,10 +241,13 @@ impl LogUpdate {
         put_varint(out, self.deleted_cursors.len() as u64);
         self.deleted_cursors.iter().for_each(|name| put_text(out, name.as_str()));
         out.push(u8::from(self.partial));
+        if tables {
+            self.rows.encode(self.table(), out);
+        }
     }
 
-    fn decode(entry: &Bytes, input: &mut Input<'_>) -> Result<Self, Malformed> {
-        Ok(Self {
+    fn decode(entry: &Bytes, tables: bool, input: &mut Input<'_>) -> Result<Self, Malformed> {
+        let mut this = Self {
             name: input.log_name()?,
             source: input.flag()?.then(|| SourceLog::decode(input)).transpose()?,
             continues: input.option()?.map(Incarnation),
@@ -245,23 +259,39 @@ impl LogUpdate {
             })?,
             deleted_cursors: list(input, link::name)?,
             partial: input.flag()?,
-        })
+            rows: Rows::default(),
+        };
+        if tables {
+            let table;
+            (table, this.rows) = Rows::read(entry, input)?;
+            this.source.iter_mut().for_each(|source| source.table = table);
+        }
+        Ok(this)
     }
 }
 
 answer!(MirrorLogs => Mirrored(done: Mirrored));
 
+impl MirrorLogs {
+    /// Whether it needs [`FormatLevel::TABLES`].
+    #[must_use]
+    pub fn has_tables(&self) -> bool {
+        self.logs.iter().any(|log| log.table().is_some() || log.rows != Rows::default())
+    }
+}
+
 impl Replicated for MirrorLogs {
-    const KINDS: Kinds = &[(MIRROR, FormatLevel::MIRRORS)];
+    const KINDS: Kinds = &[(MIRROR, FormatLevel::MIRRORS), (MIRROR_TABLES, FormatLevel::TABLES)];
 
     fn encode(&self, out: &mut impl Output) {
-        out.push(MIRROR);
+        let tables = self.has_tables();
+        out.push(if tables { MIRROR_TABLES } else { MIRROR });
         put_text(out, self.link.as_str());
         let count = self.logs.len() as u64;
         for number in [self.run, self.lane.into(), self.sequence, self.epoch_floor.0, count] {
             put_varint(out, number);
         }
-        self.logs.iter().for_each(|log| log.encode(out));
+        self.logs.iter().for_each(|log| log.encode(tables, out));
     }
 
     fn decode(kind: u8, input: &mut Input<'_>) -> Result<Self, Malformed> {
@@ -271,13 +301,13 @@ impl Replicated for MirrorLogs {
         input.end().map(|()| this)
     }
 
-    fn decode_in(entry: &Bytes, _: u8, input: &mut Input<'_>) -> Result<Self, Malformed> {
+    fn decode_in(entry: &Bytes, kind: u8, input: &mut Input<'_>) -> Result<Self, Malformed> {
         let (link, run) = (link::name(input)?, input.varint()?);
         let lane = u32::try_from(input.varint()?).ok().filter(|lane| *lane < MAX_LANES);
         let lane = lane.ok_or(Malformed("a lane above 1023"))?;
         let (sequence, epoch_floor) =
             (input.varint()?, WriterEpoch(copied_number(input.varint()?)?));
-        let logs = list(input, |input| LogUpdate::decode(entry, input))?;
+        let logs = list(input, |input| LogUpdate::decode(entry, kind == MIRROR_TABLES, input))?;
         if sequence == 0 || !(1..=MAX_MIRRORED_LOGS).contains(&logs.len()) {
             return Err(Malformed(
                 "a mirror's command has a sequence from 1 on, and 1 to 4096 logs",

@@ -65,7 +65,10 @@ pub(super) fn apply<V: View>(
         }
         (LinkChange::Open { term, epoch_floor }, Role::Copy) if term == link.term + 1 => {
             let logs = copies(session, key)?;
-            let is_partial = |log: &LogMeta| log.mirroring.copy.as_ref().is_some_and(|c| c.partial);
+            let is_partial = |log: &LogMeta| {
+                log.mirroring.copy.as_ref().is_some_and(|copy| copy.partial)
+                    || log.table.as_ref().is_some_and(|table| table.incomplete)
+            };
             if let Some((name, _)) = logs.iter().find(|(_, log)| is_partial(log)) {
                 return refuse(format!("log {name:?} is not copied completely"));
             }
@@ -191,6 +194,8 @@ fn open<V: View>(
     mut log: LogMeta,
 ) -> Result<(), ViewError> {
     assert!(log.mirroring.copy.take().is_some(), "only a copy is opened");
+    // After a forced promotion, the missing rows will never come.
+    log.table.iter_mut().for_each(|table| table.incomplete = false);
     cursor::mirror::forget_local_marks(session, log.incarnation)?;
     let retention = log.retained.map(|retained| retained.retention);
     retention::apply::apply_to(session, name.as_str(), &mut log, retention)?;
@@ -215,7 +220,10 @@ fn promote<V: View>(
             false => link.new_incarnation(name.as_str(), log.incarnation),
         };
         let fork = Fork { incarnation: log.shown(), next_offset: log.next_offset, promoted };
-        session.set_row(keys::fork(name.as_str()), Some(fork.encode().into()));
+        // No other site's log agrees with a table that lacks rows.
+        if log.table.as_ref().is_none_or(|table| !table.incomplete) {
+            session.set_row(keys::fork(name.as_str()), Some(fork.encode().into()));
+        }
         log.mirroring.shown = Some(promoted);
         log.writer_epoch = log.writer_epoch.map(|_| WriterEpoch(floor.saturating_add(1)));
         cursor::mirror::leap_claims(session, log.incarnation)?;

@@ -18,6 +18,7 @@ use crate::{
     logs,
     outcome::{Mirrored, Refused},
     retention::Retained,
+    table::Table,
     types::{Incarnation, LogIndex},
     values::LogMeta,
     view::{View, ViewError},
@@ -123,9 +124,15 @@ fn check<'a, V: View>(
         other => (None, other),
     };
     // The log as it will be after its trim.
-    let mut log = kept.clone().unwrap_or_else(|| LogMeta::new(Incarnation(0), source.created));
+    let mut log = kept.clone().unwrap_or_else(|| empty(Incarnation(0), source));
+    if log.table.is_some() != source.table.is_some() {
+        return invalid("only one of it and its source is a table");
+    }
     log.start_offset = log.start_offset.max(source.start);
     log.next_offset = log.next_offset.max(source.start);
+    if let Some(why) = update.rows.obstacle(&log) {
+        return invalid(why);
+    }
     let (batches, next) = match copy::apply::new_batches(&update.name, &log, &update.batches) {
         Ok(new) => new,
         Err(refused) => return Ok(Err(refused)),
@@ -170,12 +177,18 @@ fn write<V: View>(
         let trim = session.trim_to(name, &log, source.start.min(log.next_offset))?;
         session.remove_batches(name, &mut log, &trim)?;
     }
-    if source.start > log.next_offset {
+    let skips = source.start > log.next_offset;
+    if skips {
         link.skipped_records =
             link.skipped_records.saturating_add(source.start.0 - log.next_offset.0);
         (log.start_offset, log.next_offset) = (source.start, source.start);
     }
+    if let Some((table, limits)) = log.table.as_mut().zip(source.table) {
+        table.limits = limits;
+    }
+    update.rows.write(session, &mut log, skips || update.rows.reset)?;
     copy::apply::write_batches(session, &mut log, batches, &mut done.batches)?;
+    update.rows.end(&mut log);
     log.last_timestamp = log.last_timestamp.max(source.trimmed_timestamp);
     log.mirroring.shown = Some(source.incarnation);
     log.mirroring.copy.as_mut().expect("only copies are updated").partial = update.partial;
@@ -187,6 +200,15 @@ fn write<V: View>(
     cursor::mirror::update(session, log.incarnation, update, source.next_claim)?;
     session.set_log(name, Some(log));
     Ok(())
+}
+
+fn empty(incarnation: Incarnation, source: &SourceLog) -> LogMeta {
+    LogMeta {
+        start_offset: source.start,
+        next_offset: source.start,
+        table: source.table.map(|limits| Table::new(limits, source.start)),
+        ..LogMeta::new(incarnation, source.created)
+    }
 }
 
 /// An empty copy. Its keys get the next number above all incarnations that clients can see.
@@ -201,8 +223,7 @@ fn create<V: View>(
     session.group.copies_made += 1;
     session.group.logs += 1;
     session.set_row(keys::name(incarnation), Some(Bytes::copy_from_slice(name.as_bytes())));
-    let mut log = LogMeta::new(incarnation, source.created);
-    (log.start_offset, log.next_offset) = (source.start, source.start);
+    let mut log = empty(incarnation, source);
     let (link, generation) = (link.key.name.clone(), link.generation);
     log.mirroring.shown = Some(source.incarnation);
     log.mirroring.copy = Some(Box::new(CopyOf { link, generation, replaced_at, partial: false }));

@@ -114,7 +114,8 @@ impl Retention {
     ) -> Option<TimestampMs> {
         let Some(oldest) = oldest else {
             let quiet = log.created.max(log.last_timestamp).max(since);
-            return self.delete_idle_ms.map(|idle| gains.reaches(quiet, idle));
+            let is_empty = log.table.as_ref().is_none_or(|table| table.keys == 0);
+            return self.delete_idle_ms.filter(|_| is_empty).map(|idle| gains.reaches(quiet, idle));
         };
         if self.is_exceeded(log) && !is_newest(log, oldest) {
             return Some(AT_ONCE);

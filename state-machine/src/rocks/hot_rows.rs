@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 
 use crate::{
-    keys::{BATCH, DUE, Key},
+    keys::{BATCH, DUE, Key, ROW, ROW_BY_OFFSET},
     view::{View, ViewError, Write, Writes},
 };
 
@@ -15,6 +15,11 @@ use crate::{
 const MAX_ROWS: usize = 8192;
 
 const MAX_ROW_BYTES: usize = 1024;
+
+/// Apply never reads batches or due logs by key. The rows of users' tables would displace all others.
+fn is_kept(key: &[u8]) -> bool {
+    !matches!(key.first(), Some(&(BATCH | DUE | ROW | ROW_BY_OFFSET)))
+}
 
 /// Each row here equals the one in the store; `None` if there is none. The store maintains this by passing every write to [`Self::follow`].
 #[derive(Default)]
@@ -26,9 +31,7 @@ impl HotRows {
         let is_batch = |key: &Key| key.first() == Some(&BATCH);
         for write in &writes.0 {
             match write {
-                Write::Put(key, _) | Write::Delete(key) if is_batch(key) => {}
-                // Apply never reads these.
-                Write::Put(key, _) | Write::Delete(key) if key.first() == Some(&DUE) => {}
+                Write::Put(key, _) | Write::Delete(key) if !is_kept(key) => {}
                 Write::DeleteRange(from, to) if is_batch(from) && is_batch(to) => {}
                 Write::Put(key, row) => self.keep(key, Some(row)),
                 Write::Delete(key) => drop(self.0.remove(key)),
@@ -47,7 +50,7 @@ impl HotRows {
             return Ok(row.clone());
         }
         let row = store.get(key)?;
-        if !matches!(key.first(), Some(&(BATCH | DUE))) {
+        if is_kept(key) {
             self.keep(key, row.as_deref());
         }
         Ok(row)

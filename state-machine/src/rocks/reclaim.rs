@@ -6,7 +6,7 @@ use std::{
 };
 
 use crate::{
-    keys::{self, BATCH, BatchKey, Key},
+    keys::{self, BATCH, BatchKey, Key, ROW, ROW_BY_OFFSET},
     types::{Incarnation, Offset},
     values::LogMeta,
     view::{View, ViewError},
@@ -32,12 +32,12 @@ pub(super) struct Ranges {
     complete: bool,
 }
 
-/// All ranges of the table of batches that hold no live batch, and may have held one.
+/// All ranges of batches and of tables' rows that hold nothing live, and may have held something.
 pub(super) fn unused(view: &impl View) -> Result<Vec<(Key, Key)>, ViewError> {
     let (mut logs, mut damaged) = (Vec::new(), None);
     view.scan(&[keys::LOG], &[keys::LOG + 1], &mut |_, row| match LogMeta::decode(row) {
         Ok(log) => {
-            logs.push((log.incarnation, log.start_offset));
+            logs.push((log.incarnation, log.start_offset, log.table.is_some()));
             Continue(())
         }
         Err(why) => {
@@ -48,13 +48,21 @@ pub(super) fn unused(view: &impl View) -> Result<Vec<(Key, Key)>, ViewError> {
     damaged.map_or(Ok(()), Err)?;
     logs.sort_unstable();
     let (mut ranges, mut from) = (Vec::new(), Key::from_slice(&[BATCH]));
-    for (log, start) in logs {
+    for &(log, start, _) in &logs {
         if start > Offset(0) || from != keys::of_incarnation(BATCH, log) {
             ranges.push((from, keys::batches_from(log, start)));
         }
         from = keys::after_incarnation(BATCH, log);
     }
     ranges.push((from, Key::from_slice(&[BATCH + 1])));
+    for table in [ROW, ROW_BY_OFFSET] {
+        let mut from = Key::from_slice(&[table]);
+        for &(log, ..) in logs.iter().filter(|(.., is_table)| *is_table) {
+            ranges.push((from, keys::of_incarnation(table, log)));
+            from = keys::after_incarnation(table, log);
+        }
+        ranges.push((from, Key::from_slice(&[table + 1])));
+    }
     Ok(ranges)
 }
 
@@ -73,10 +81,10 @@ impl Ranges {
         }
     }
 
-    /// Remembers a deleted range, merged with those that it touches. Ignores all but batches: the
-    /// rest is small.
+    /// Remembers a deleted range, merged with those that it touches. Ignores all but batches and
+    /// tables' rows: the rest is small.
     pub(super) fn add(&mut self, from: &Key, to: &Key) {
-        if from.first() != Some(&BATCH) || from >= to {
+        if !matches!(from.first(), Some(&(BATCH | ROW | ROW_BY_OFFSET))) || from >= to {
             return;
         }
         let (mut from, mut to) = (from.clone(), to.clone());

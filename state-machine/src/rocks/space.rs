@@ -14,7 +14,7 @@ use super::{
     reclaim,
     view::Live,
 };
-use crate::keys::{BATCH, Key};
+use crate::keys::{BATCH, Key, ROW};
 
 /// Live batches are copied if that frees at least this part of the files: a sixteenth.
 const WORTH_COPYING: u64 = 16;
@@ -95,7 +95,9 @@ impl Store {
         self.with_options(copy, || {
             let mut all = manual();
             all.set_bottommost_level_compaction(BottommostLevelCompaction::ForceOptimized);
-            self.db.compact_range_opt(Some([BATCH]), Some([BATCH + 1]), &all);
+            for table in [BATCH, ROW] {
+                self.db.compact_range_opt(Some([table]), Some([table + 1]), &all);
+            }
             self.check_writable()
         })?;
         Ok(true)

@@ -7,6 +7,7 @@ use crate::{
     mirror::Mirroring,
     outcome::LogDescription,
     retention::{Retained, Retention},
+    table::Table,
     types::{Digest, Incarnation, LogName, Offset, ReadLevel, TimestampMs, WriterEpoch},
 };
 
@@ -28,6 +29,9 @@ const FORMAT_ARCHIVED: u8 = 7;
 
 /// What concerns other sites, followed by a row of one of the other formats.
 const FORMAT_MIRRORED: u8 = 8;
+
+/// The totals of a table, followed by a row of one of the other formats.
+const FORMAT_TABLE: u8 = 9;
 
 /// Additions of a log.
 mod addition {
@@ -73,6 +77,8 @@ pub struct LogMeta {
     /// The label of a copy that is not finished, and so is read-only.
     pub copying: Option<Box<str>>,
     pub mirroring: Mirroring,
+    /// `None` for an ordinary log.
+    pub table: Option<Box<Table>>,
 }
 
 impl LogMeta {
@@ -95,6 +101,7 @@ impl LogMeta {
             trimmed_on_request: Offset(0),
             copying: None,
             mirroring: Mirroring::default(),
+            table: None,
         }
     }
 
@@ -110,6 +117,11 @@ impl LogMeta {
         self.total_bytes - self.trimmed_bytes
     }
 
+    /// What counts against its owner's quota: its batches and its rows.
+    pub(crate) fn owned_bytes(&self) -> u64 {
+        self.stored_bytes() + self.table.as_ref().map_or(0, |table| table.bytes)
+    }
+
     /// Number of readable records.
     #[must_use]
     pub fn records(&self) -> u64 {
@@ -123,6 +135,10 @@ impl LogMeta {
 
     /// Appends the stored form to `out`.
     pub(crate) fn encode_to(&self, out: &mut Vec<u8>) {
+        if let Some(table) = &self.table {
+            out.push(FORMAT_TABLE);
+            table.encode_to(out);
+        }
         if self.mirroring != Mirroring::default() {
             out.push(FORMAT_MIRRORED);
             self.mirroring.encode_to(out);
@@ -188,7 +204,11 @@ impl LogMeta {
     pub fn decode(bytes: &[u8]) -> Result<Self, Malformed> {
         let mut input = Input(bytes);
         let (mut archive_reads, mut trimmed_on_request, mut copying) = (false, Offset(0), None);
-        let mut mirroring = Mirroring::default();
+        let (mut mirroring, mut table) = (Mirroring::default(), None);
+        if input.0.first() == Some(&FORMAT_TABLE) {
+            input.version(FORMAT_TABLE)?;
+            table = Some(Box::new(Table::read(&mut input)?));
+        }
         if input.0.first() == Some(&FORMAT_MIRRORED) {
             input.version(FORMAT_MIRRORED)?;
             mirroring = Mirroring::read(&mut input)?;
@@ -225,6 +245,7 @@ impl LogMeta {
             trimmed_on_request,
             copying,
             mirroring,
+            table,
         };
         let additions = match format {
             FORMAT => 0,
@@ -278,6 +299,7 @@ impl LogMeta {
             trimmed_on_request: self.trimmed_on_request,
             copying: self.copying.clone(),
             mirroring: self.mirroring.clone(),
+            table: self.table.clone(),
         }
     }
 }

@@ -165,6 +165,7 @@ fn command(plain: &Plain, ask: &Ask) -> Command {
                 producer: None,
                 incarnation: None,
                 batch: batch.clone(),
+                keys: None,
             };
             Command::Append(logs.iter().map(part).collect())
         }
@@ -173,6 +174,7 @@ fn command(plain: &Plain, ask: &Ask) -> Command {
             if_absent: true,
             read_level: None,
             retention: None,
+            table: None,
         }),
         Action::Delete => Command::DeleteLog(DeleteLog { name: log, incarnation }),
         Action::Trim => Command::TrimLog(TrimLog { name: log, before: Offset(1), incarnation }),

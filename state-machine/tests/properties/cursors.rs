@@ -52,6 +52,7 @@ fn part(log: &str, records: u64) -> AppendPart {
         producer: None,
         incarnation: None,
         batch: Batch::validate(encode(records), None).expect("a valid batch"),
+        keys: None,
     }
 }
 
@@ -127,6 +128,7 @@ fn beginning() -> Vec<Command> {
             if_absent: false,
             read_level: None,
             retention,
+            table: None,
         })),
     };
     vec![raise, access, create(LOG, Some(retention)), create(OUT, None)]

@@ -233,6 +233,7 @@ fn stored() -> Vec<Vec<u8>> {
             shown: Some(Incarnation(9)),
             copy: None,
         },
+        table: None,
     };
     let mut rows = vec![
         group.encode(),
@@ -434,7 +435,7 @@ fn of_the_first_level(command: &CommandView<'_>) -> bool {
         | CommandView::SetReadLevel(_)
         | CommandView::MarkDigest(_)
         | CommandView::RaiseLevel(_) => true,
-        CommandView::CreateLog(create) => create.retention.is_none(),
+        CommandView::CreateLog(create) => create.retention.is_none() && create.table.is_none(),
         CommandView::SetRetention(_)
         | CommandView::Seal(_)
         | CommandView::Retain(_)
@@ -451,6 +452,7 @@ fn of_the_first_level(command: &CommandView<'_>) -> bool {
         | CommandView::SetArchiveReads(_)
         | CommandView::ChangeLink(_)
         | CommandView::MirrorLogs(_)
+        | CommandView::SetTableLimits(_)
         | CommandView::Step { .. } => false,
     }
 }

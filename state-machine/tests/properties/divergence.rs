@@ -34,6 +34,7 @@ fn append(value: &str, sequence: u64) -> Command {
         producer: Some((PRODUCER, Sequence(sequence))),
         incarnation: None,
         batch: Batch::validate(encode([record]), None).expect("a valid batch"),
+        keys: None,
     }])
 }
 
@@ -55,6 +56,7 @@ fn sound() -> Memory {
             if_absent: false,
             read_level: None,
             retention: None,
+            table: None,
         })],
     );
     let fence = Command::Fence(Fence { name: name(), min_epoch: None, incarnation: None });
@@ -123,6 +125,7 @@ fn a_log_that_is_missing_or_too_many() {
             if_absent: true,
             read_level: None,
             retention: None,
+            table: None,
         }),
         Command::DeleteLog(DeleteLog { name: name(), incarnation: None }),
         Command::TrimLog(TrimLog { name: name(), before: Offset(0), incarnation: None }),

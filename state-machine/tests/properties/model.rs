@@ -90,6 +90,7 @@ impl Log {
             trimmed_on_request: Offset(0),
             copying: None,
             mirroring: Default::default(),
+            table: None,
         }
     }
 }
@@ -160,6 +161,7 @@ impl Model {
             | Command::SetArchiveReads(_)
             | Command::ChangeLink(_)
             | Command::MirrorLogs(_)
+            | Command::SetTableLimits(_)
             | Command::Step { .. }
             | Command::Retain(_) => {
                 unreachable!("the streams are those of the first level")

@@ -63,6 +63,7 @@ fn changed(command: &Command, choice: usize) -> Command {
                 if_absent: false,
                 read_level: None,
                 retention: None,
+                table: None,
             })
         }
         Command::CreateLog(CreateLog { name, if_absent, read_level, .. }) => match choice % 3 {

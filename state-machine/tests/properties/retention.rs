@@ -151,8 +151,7 @@ proptest! {
             name: name(),
             if_absent: false,
             read_level: None,
-            retention: None,
-        });
+            retention: None, table: None });
         let mut items = vec![first, entry(2, START, &[create()])];
         let mut incarnation = Incarnation(2 << 16);
         let mut plain = Plain { created: START, ..Plain::default() };
@@ -183,8 +182,7 @@ proptest! {
                         writer_epoch: None,
                         producer: None,
                         incarnation: None,
-                        batch,
-                    }])
+                        batch, keys: None }])
                 }
                 Step::Keep(retention) => {
                     if plain.retention != *retention {

@@ -279,6 +279,7 @@ impl Resolver {
                     if_absent: *if_absent,
                     read_level,
                     retention: None,
+                    table: None,
                 })
             }
             Intent::SetReadLevel { log, level, incarnation } => {
@@ -338,6 +339,7 @@ impl Resolver {
             producer: Some((producer, Sequence(sequence))),
             incarnation: None,
             batch: self.batch(1),
+            keys: None,
         }])
     }
 
@@ -368,6 +370,7 @@ impl Resolver {
             producer,
             incarnation: self.incarnation(part.log, part.incarnation),
             batch,
+            keys: None,
         }
     }
 

@@ -146,6 +146,7 @@ fn command(text: &str) -> Command {
             if_absent: words.contains(&"absent"),
             read_level: option("level").and_then(read_level),
             retention: retention(&words),
+            table: None,
         }),
         "keep" => Command::SetRetention(SetRetention {
             name: name(),
@@ -258,6 +259,7 @@ fn part(words: &[&str]) -> AppendPart {
         }),
         incarnation: option("inc").map(incarnation),
         batch,
+        keys: None,
     }
 }
 

@@ -45,6 +45,7 @@ pub fn outcome(outcome: &Outcome) -> String {
         Ok(Accepted::Copied(batches)) => format!("Copied {} batches", batches.len()),
         Ok(Accepted::ArchiveReported(_)) => "ArchiveReported".to_owned(),
         Ok(Accepted::ArchiveReadsSet(log)) => format!("ArchiveReadsSet {}", description(log)),
+        Ok(Accepted::TableLimitsSet(log)) => format!("TableLimitsSet {}", description(log)),
         Ok(Accepted::LinkChanged(..)) => "LinkChanged".to_owned(),
         Ok(Accepted::Mirrored(done)) => format!("Mirrored {} batches", done.batches.len()),
         Ok(Accepted::Sealed) => "Sealed".to_owned(),

@@ -34,6 +34,7 @@ pub fn part(log: &str, batch: Batch) -> AppendPart {
         producer: None,
         incarnation: None,
         batch,
+        keys: None,
     }
 }
 
@@ -52,6 +53,7 @@ pub fn create(log: &str) -> Command {
         if_absent: true,
         read_level: None,
         retention: None,
+        table: None,
     })
 }
 

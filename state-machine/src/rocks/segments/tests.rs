@@ -164,7 +164,8 @@ fn name(log: &str) -> LogName {
 }
 
 fn create(log: &str) -> Command {
-    CreateLog { name: name(log), if_absent: true, read_level: None, retention: None }.into()
+    CreateLog { name: name(log), if_absent: true, read_level: None, retention: None, table: None }
+        .into()
 }
 
 fn delete(log: &str) -> Command {
@@ -186,6 +187,7 @@ fn append(log: &str, seed: u64, bytes: usize) -> Command {
         producer: None,
         incarnation: None,
         batch: Batch::validate(batch, None).unwrap(),
+        keys: None,
     }])
 }
 

@@ -1,0 +1,142 @@
+//! The rows of tables. Every `log` here is a description from the same view.
+
+use std::ops::ControlFlow::{Break, Continue};
+
+use bytes::Bytes;
+
+use super::Reader;
+use crate::{
+    keys::{self, Key, ROW},
+    outcome::LogDescription,
+    table::{Row, row::Listing},
+    types::Offset,
+    view::{View, ViewError},
+};
+
+/// What a row counts for in a page, in addition to its record. This also bounds the work for rows that are passed over.
+const ROW_BYTES: usize = 32;
+
+/// Rows in the order of their keys.
+#[derive(Debug, Default)]
+pub struct RowPage {
+    /// With deletions.
+    pub rows: Vec<Row>,
+    /// Where the next page begins. `None`: the range has no more.
+    pub next: Option<Vec<u8>>,
+}
+
+/// How far a comparison of a table's rows with its totals has got.
+#[derive(Debug, Default)]
+pub struct RowCheck {
+    next: Vec<u8>,
+    rows: u64,
+    digest: u128,
+}
+
+fn damaged(log: &LogDescription, why: impl Into<String>) -> ViewError {
+    ViewError::corrupt(format!("the rows of table {:?}", log.name.as_str()), why)
+}
+
+fn decode(log: &LogDescription, key: &[u8], stored: &Bytes) -> Result<Row, ViewError> {
+    let row = Row::decode(stored).map_err(|why| damaged(log, why.0))?;
+    match row.key == key && row.offset < log.next_offset {
+        true => Ok(row),
+        false => Err(damaged(log, format!("row {} is misplaced", row.offset))),
+    }
+}
+
+impl<V: View> Reader<V> {
+    /// The row of a key, which may be a deletion.
+    pub fn row(&self, log: &LogDescription, key: &[u8]) -> Result<Option<Row>, ViewError> {
+        let stored = self.view.get(&keys::row(log.incarnation, key))?;
+        stored.map(|stored| decode(log, key, &stored)).transpose()
+    }
+
+    /// The rows from the key `from` to before `to`, until they have `max_bytes` or are `max_rows`. At least one, if there
+    /// is any.
+    pub fn rows(
+        &self,
+        log: &LogDescription,
+        (from, to): (&[u8], Option<&[u8]>),
+        (max_rows, max_bytes): (usize, usize),
+    ) -> Result<RowPage, ViewError> {
+        let of = log.incarnation;
+        let to = to.map_or_else(|| keys::after_incarnation(ROW, of), |to| keys::row(of, to));
+        let (found, more) = self.page(&keys::row(of, from), &to, (max_rows, max_bytes))?;
+        let key = |key: &Key| key[keys::OF_INCARNATION_BYTES..].to_vec();
+        let next = found.last().filter(|_| more).map(|(last, _)| [key(last), vec![0]].concat());
+        let rows =
+            found.iter().map(|(at, row)| decode(log, &at[keys::OF_INCARNATION_BYTES..], row));
+        Ok(RowPage { rows: rows.collect::<Result<_, _>>()?, next })
+    }
+
+    /// The same in the order of offsets. Empty only if the range has none.
+    pub fn rows_by_offset(
+        &self,
+        log: &LogDescription,
+        (from, to): (Offset, Offset),
+        (max_rows, max_bytes): (usize, usize),
+    ) -> Result<Vec<Row>, ViewError> {
+        let [from, to] = [from, to].map(|offset| keys::row_by_offset(log.incarnation, offset));
+        let (mut rows, mut bytes) = (Vec::new(), 0);
+        // Listings are much smaller than large rows, so most of a full page might not be used.
+        for (key, listing) in self.page(&from, &to, (max_rows, max_bytes / 16))?.0 {
+            let offset = keys::parse_row_by_offset(&key).map_err(|why| damaged(log, why.0))?;
+            let listing = Listing::decode(&listing).map_err(|why| damaged(log, why.0))?;
+            let row = self.row(log, listing.key)?.filter(|row| row.offset == offset);
+            let row = row.ok_or_else(|| damaged(log, format!("row {offset} is missing")))?;
+            bytes += row.record.len() + ROW_BYTES;
+            rows.push(row);
+            if bytes >= max_bytes {
+                break;
+            }
+        }
+        Ok(rows)
+    }
+
+    /// One step of reading all rows of a table, and comparing them with its digest. Returns whether more steps follow.
+    ///
+    /// # Errors
+    /// [`ViewError::Corrupt`] if a row is missing, changed or unexpected.
+    pub fn check_rows(
+        &self,
+        log: &LogDescription,
+        check: &mut RowCheck,
+    ) -> Result<bool, ViewError> {
+        let Some(table) = &log.table else { return Ok(false) };
+        let page = self.rows(log, (&check.next, None), (usize::MAX, 1 << 20))?;
+        for row in &page.rows {
+            let listing = self.view.get(&keys::row_by_offset(log.incarnation, row.offset))?;
+            if listing != Some(row.listing()) {
+                return Err(damaged(log, format!("row {} is not listed by offset", row.offset)));
+            }
+            (check.rows, check.digest) = (check.rows + 1, check.digest.wrapping_add(row.hash()));
+        }
+        let expected = (table.keys.saturating_add(table.deletions), table.digest);
+        match page.next {
+            Some(next) => check.next = next,
+            None if (check.rows, check.digest) == expected => return Ok(false),
+            None => return Err(damaged(log, "they don't have the table's digest")),
+        }
+        Ok(true)
+    }
+
+    /// Stored keys and values, and whether a limit has ended the page.
+    fn page(
+        &self,
+        from: &Key,
+        to: &Key,
+        (max_rows, max_bytes): (usize, usize),
+    ) -> Result<(Vec<(Key, Bytes)>, bool), ViewError> {
+        let (mut found, mut bytes, mut is_full) = (Vec::new(), 0, false);
+        if from < to {
+            self.view.scan(from, to, &mut |key, value| {
+                bytes += value.len() + ROW_BYTES;
+                found.push((Key::from_slice(key), Bytes::copy_from_slice(value)));
+                is_full = found.len() >= max_rows || bytes >= max_bytes;
+                if is_full { Break(()) } else { Continue(()) }
+            })?;
+        }
+        Ok((found, is_full))
+    }
+}

@@ -1,0 +1,177 @@
+//! What an append requires of a table, and what it does to the rows.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+
+use super::{Row, Table, store};
+use crate::{
+    apply::Session,
+    batch,
+    codec::{Input, Malformed, Output, list, owned, put_option, put_sized, put_varint, sized},
+    command::PartView,
+    limits::{MAX_KEY_CONDITIONS, MAX_TABLE_KEY_BYTES, MAX_TABLE_KEYS},
+    outcome::Refused,
+    planted,
+    types::{Incarnation, Offset, TimestampMs},
+    values::LogMeta,
+    view::{View, ViewError},
+};
+
+/// What the row of a key must be.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct KeyCondition {
+    pub key: Bytes,
+    /// `None`: it must have no row.
+    pub offset: Option<Offset>,
+}
+
+impl KeyCondition {
+    pub(crate) fn put_all(out: &mut impl Output, conditions: Option<&[Self]>) {
+        out.push(u8::from(conditions.is_some()));
+        let Some(conditions) = conditions else { return };
+        put_varint(out, conditions.len() as u64);
+        for Self { key, offset } in conditions {
+            put_sized(out, key);
+            put_option(out, offset.map(|offset| offset.0));
+        }
+    }
+
+    pub(crate) fn read_all(
+        entry: &Bytes,
+        input: &mut Input<'_>,
+    ) -> Result<Option<Vec<Self>>, Malformed> {
+        if !input.flag()? {
+            return Ok(None);
+        }
+        let all = list(input, |input| {
+            Ok(Self { key: entry.slice_ref(sized(input)?), offset: input.option()?.map(Offset) })
+        })?;
+        let fit = all.iter().all(|condition| condition.key.len() <= MAX_TABLE_KEY_BYTES);
+        match fit && all.len() <= MAX_KEY_CONDITIONS {
+            true => Ok(Some(all)),
+            false => Err(Malformed("more than 64 key conditions, or a key above 4 KiB")),
+        }
+    }
+}
+
+/// The rows that a batch changes, by key: the stored one, and the last record of the batch.
+#[derive(Default)]
+pub(crate) struct Changes(Vec<(Option<Row>, Row)>);
+
+/// Why a table can't take a batch.
+pub(crate) struct BadRecord {
+    /// Its position in the batch.
+    pub record: u64,
+    /// `None`: it has no key.
+    pub key_bytes: Option<usize>,
+}
+
+/// The last record of each key in a batch of `count` records that begins at `first`. They get no timestamp.
+pub(crate) fn last_records(
+    batch: &Bytes,
+    (first, count): (Offset, u32),
+) -> Result<BTreeMap<Bytes, Row>, BadRecord> {
+    let (mut rows, mut records) = (BTreeMap::new(), batch::records(batch));
+    for record in 0..u64::from(count) {
+        let bad = |key_bytes| BadRecord { record, key_bytes };
+        let view = records.next().and_then(Result::ok).ok_or(bad(None))?;
+        let key = view.key.ok_or(bad(None))?;
+        if key.len() > MAX_TABLE_KEY_BYTES {
+            return Err(bad(Some(key.len())));
+        }
+        let (key, offset) = (batch.slice_ref(key), Offset(first.0.saturating_add(record)));
+        let (record, timestamp) = (batch.slice_ref(view.bytes()), TimestampMs(0));
+        rows.insert(key.clone(), Row { offset, timestamp, key, deleted: view.deleted, record });
+    }
+    Ok(rows)
+}
+
+impl Changes {
+    pub(crate) fn of<V: View>(
+        session: &Session<'_, V>,
+        of: Incarnation,
+        rows: impl IntoIterator<Item = Row>,
+    ) -> Result<Self, ViewError> {
+        let with_old = |new: Row| Ok((store::row(session, of, &new.key)?, new));
+        rows.into_iter().map(with_old).collect::<Result<_, _>>().map(Self)
+    }
+
+    /// The table's keys and bytes afterwards.
+    fn totals(&self, table: &Table) -> (u64, u64) {
+        self.0.iter().fold((table.keys, table.bytes), |(keys, bytes), (old, new)| {
+            let (old, new) = (old.as_ref().map_or((0, 0), Row::size), new.size());
+            ((keys + new.0).saturating_sub(old.0), (bytes + new.1).saturating_sub(old.1))
+        })
+    }
+
+    /// What an append with a batch of `batch_bytes` adds to the storage of the log's owner. Deleting rows is free, or an
+    /// owner whose rows fill its quota could never get below it.
+    pub(crate) fn charge(&self, log: &LogMeta, batch_bytes: u64) -> u64 {
+        let Some(table) = &log.table else { return batch_bytes };
+        let after = self.totals(table).1;
+        match self.0.iter().all(|(_, new)| new.deleted) {
+            true => batch_bytes.saturating_sub(2 * table.bytes.saturating_sub(after)),
+            false => batch_bytes + after.saturating_sub(table.bytes),
+        }
+    }
+
+    /// Stores the rows, if the log is a table. The caller stores the log.
+    pub(crate) fn write<V: View>(
+        self,
+        session: &mut Session<'_, V>,
+        log: &mut LogMeta,
+        timestamp: TimestampMs,
+    ) -> Result<(), ViewError> {
+        let (of, changed) = (log.incarnation, self.0.len());
+        let Some(table) = log.table.as_deref_mut() else {
+            assert_eq!(changed, 0, "only a table has rows");
+            return Ok(());
+        };
+        for (old, new) in self.0 {
+            assert!(new.offset < log.next_offset, "a row's record is in its log");
+            store::replace(session, (of, table), old.as_ref(), Some(&Row { timestamp, ..new }))?;
+        }
+        store::forget_deletions(session, (of, table), changed)
+    }
+}
+
+/// Checks a part's key conditions, its records and the table's limits, in this order.
+pub(crate) fn check<V: View>(
+    session: &Session<'_, V>,
+    log: &LogMeta,
+    part: &PartView<'_>,
+) -> Result<Result<Changes, Refused>, ViewError> {
+    let name = || owned(part.log);
+    let Some(table) = &log.table else {
+        return Ok(part
+            .keys
+            .as_ref()
+            .map_or(Ok(Changes::default()), |_| Err(Refused::NoTable(name()))));
+    };
+    assert!(!table.incomplete, "only a read-only copy is incomplete");
+    for KeyCondition { key, offset: expected } in part.keys.iter().flatten() {
+        let row = store::row(session, log.incarnation, key)?.filter(|row| !row.deleted);
+        let (expected, actual) = (*expected, row.map(|row| row.offset));
+        if actual != expected && !planted::is("key_condition_outside_apply") {
+            // A copy, so that the answer doesn't keep the whole entry.
+            let key = Bytes::copy_from_slice(key);
+            return Ok(Err(Refused::KeyMismatch { log: name(), key, expected, actual }));
+        }
+    }
+    let changes = match last_records(&part.batch(), (log.next_offset, part.header.count)) {
+        Ok(rows) => Changes::of(session, log.incarnation, rows.into_values())?,
+        Err(BadRecord { record, key_bytes }) => {
+            return Ok(Err(Refused::BadKey { log: name(), record, key_bytes }));
+        }
+    };
+    let (keys, bytes) = changes.totals(table);
+    let limits = [
+        ("table_keys", table.keys, keys, MAX_TABLE_KEYS),
+        ("max_table_bytes", table.bytes, bytes, table.limits.max_bytes.unwrap_or(u64::MAX)),
+    ];
+    Ok(match limits.into_iter().find(|(_, before, after, max)| after > before && after > max) {
+        Some((limit, _, after, max)) => Err(Refused::TableFull { log: name(), limit, after, max }),
+        None => Ok(changes),
+    })
+}

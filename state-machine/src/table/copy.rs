@@ -1,0 +1,99 @@
+//! The rows of a copy that don't follow from its batches, because their records were trimmed before they were copied.
+
+use bytes::Bytes;
+
+use super::{Limits, Row, Table, store};
+use crate::{
+    apply::Session,
+    codec::{Input, Malformed, Output, list, put_sized, put_varint, sized},
+    types::{Offset, TimestampMs},
+    values::LogMeta,
+    view::{View, ViewError},
+};
+
+/// Steps for a table, in the order of the fields. The default takes none.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Rows {
+    /// Deletes all rows, and makes the table incomplete.
+    pub reset: bool,
+    /// Each replaces an earlier row of its key. A complete table has them already.
+    pub rows: Vec<Row>,
+    /// After the batches of the same command, the table is complete.
+    pub complete: bool,
+}
+
+impl Rows {
+    pub(crate) fn encode(&self, table: Option<Limits>, out: &mut impl Output) {
+        for flag in [table.is_some(), self.reset, self.complete] {
+            out.push(u8::from(flag));
+        }
+        table.iter().for_each(|limits| limits.encode(out));
+        put_varint(out, self.rows.len() as u64);
+        for row in &self.rows {
+            put_varint(out, row.offset.0);
+            put_varint(out, row.timestamp.0);
+            put_sized(out, &row.record);
+        }
+    }
+
+    pub(crate) fn read(
+        entry: &Bytes,
+        input: &mut Input<'_>,
+    ) -> Result<(Option<Limits>, Self), Malformed> {
+        let (is_table, reset, complete) = (input.flag()?, input.flag()?, input.flag()?);
+        let table = is_table.then(|| Limits::read(input)).transpose()?;
+        let rows = list(input, |input| {
+            let (offset, timestamp) = (Offset(input.varint()?), TimestampMs(input.varint()?));
+            Row::new(offset, timestamp, entry.slice_ref(sized(input)?))
+        })?;
+        Ok((table, Self { reset, rows, complete }))
+    }
+
+    pub(crate) fn bytes(&self) -> u64 {
+        self.rows.iter().map(|row| row.record.len() as u64).sum()
+    }
+
+    /// Why the log, before its new batches, can't take these steps.
+    pub(crate) fn obstacle(&self, log: &LogMeta) -> Option<&'static str> {
+        if log.table.is_none() {
+            return (*self != Self::default()).then_some("it has rows, but is no table");
+        }
+        let is_late = |row: &Row| row.offset >= log.next_offset;
+        self.rows.iter().any(is_late).then_some("a row is past its end")
+    }
+
+    /// Stores the checked rows, after a reset if `reset` is set. The caller stores the log.
+    pub(crate) fn write<V: View>(
+        &self,
+        session: &mut Session<'_, V>,
+        log: &mut LogMeta,
+        reset: bool,
+    ) -> Result<(), ViewError> {
+        let of = log.incarnation;
+        let Some(table) = log.table.as_deref_mut() else { return Ok(()) };
+        if reset {
+            if table.keys + table.deletions > 0 {
+                store::clear(session, of);
+            }
+            *table = Table { limits: table.limits, incomplete: true, ..Table::default() };
+        }
+        if !table.incomplete {
+            return Ok(());
+        }
+        for new in &self.rows {
+            let old = store::row(session, of, &new.key)?;
+            let is_later = old.as_ref().is_none_or(|old| old.offset < new.offset);
+            if is_later && !store::has_offset(session, of, new.offset)? {
+                store::replace(session, (of, table), old.as_ref(), Some(new))?;
+            }
+        }
+        Ok(())
+    }
+
+    /// The step after the batches.
+    pub(crate) fn end(&self, log: &mut LogMeta) {
+        if let Some(table) = &mut log.table {
+            table.incomplete &= !self.complete;
+        }
+    }
+}

@@ -1,0 +1,94 @@
+//! Tables: logs that also keep the latest record of each key, as a row.
+//!
+//! The rows are the fold of all records that the log ever had, so they outlive trims. A deletion is a row too, until it
+//! is forgotten. A second keyspace lists the rows by offset.
+//!
+//! - `row`: a row and its stored form; `store`: changing rows during apply.
+//! - `append`: what an append requires of a table, and does to it.
+//! - `copy`: rows of a copy that don't follow from its batches.
+//! - `commands`: changing the limits.
+
+pub(crate) mod append;
+pub(crate) mod commands;
+pub(crate) mod copy;
+pub(crate) mod row;
+pub(crate) mod store;
+
+pub use self::{append::KeyCondition, copy::Rows, row::Row};
+use crate::{
+    codec::{Input, Malformed, Output, put_option, put_varint},
+    types::{Offset, TimestampMs},
+};
+
+/// The settings of a table.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Limits {
+    /// [`Table::bytes`] doesn't grow past this.
+    pub max_bytes: Option<u64>,
+    /// Deletions are remembered for at least this long.
+    pub keep_deletions_ms: u64,
+}
+
+impl Default for Limits {
+    fn default() -> Self {
+        Self { max_bytes: None, keep_deletions_ms: 24 * 60 * 60 * 1000 }
+    }
+}
+
+impl Limits {
+    pub(crate) fn encode(&self, out: &mut impl Output) {
+        put_option(out, self.max_bytes);
+        put_varint(out, self.keep_deletions_ms);
+    }
+
+    pub(crate) fn read(input: &mut Input<'_>) -> Result<Self, Malformed> {
+        Ok(Self { max_bytes: input.option()?, keep_deletions_ms: input.varint()? })
+    }
+}
+
+/// What a log's row says about its table.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Table {
+    pub limits: Limits,
+    /// Rows, without deletions.
+    pub keys: u64,
+    /// Bytes of their records.
+    pub bytes: u64,
+    /// It is a copy that still lacks rows.
+    pub incomplete: bool,
+    /// Deletions that are remembered.
+    pub(crate) deletions: u64,
+    /// No remembered deletion is earlier than this.
+    pub(crate) first_deletion: (Offset, TimestampMs),
+    /// The wrapping sum of the hashes of all stored rows, so that a change needs only the old row and the new one.
+    pub(crate) digest: u128,
+}
+
+impl Table {
+    /// An empty table of a log that begins at `start`. It lacks the rows of all earlier records.
+    pub(crate) fn new(limits: Limits, start: Offset) -> Box<Self> {
+        Box::new(Self { limits, incomplete: start.0 > 0, ..Self::default() })
+    }
+
+    pub(crate) fn encode_to(&self, out: &mut Vec<u8>) {
+        self.limits.encode(out);
+        let (offset, timestamp) = self.first_deletion;
+        for number in [self.keys, self.bytes, self.deletions, offset.0, timestamp.0] {
+            put_varint(out, number);
+        }
+        out.push(u8::from(self.incomplete));
+        out.extend_from_slice(&self.digest.to_le_bytes());
+    }
+
+    pub(crate) fn read(input: &mut Input<'_>) -> Result<Self, Malformed> {
+        Ok(Self {
+            limits: Limits::read(input)?,
+            keys: input.varint()?,
+            bytes: input.varint()?,
+            deletions: input.varint()?,
+            first_deletion: (Offset(input.varint()?), TimestampMs(input.varint()?)),
+            incomplete: input.flag()?,
+            digest: u128::from_le_bytes(input.array()?),
+        })
+    }
+}

@@ -1,0 +1,92 @@
+//! A row of a table, and its stored forms.
+//!
+//! ```text
+//! by key:    format u8 | offset varint | timestamp varint | the serialized record
+//! by offset: whether it is a deletion u8 | timestamp varint | key
+//! ```
+
+use bytes::Bytes;
+use xxhash_rust::xxh3::xxh3_128;
+
+use crate::{
+    batch::RecordView,
+    codec::{Input, Malformed, put_varint},
+    limits::MAX_TABLE_KEY_BYTES,
+    types::{Offset, TimestampMs},
+};
+
+const FORMAT: u8 = 1;
+
+/// The latest record of a key. It may be a deletion.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Row {
+    pub offset: Offset,
+    pub timestamp: TimestampMs,
+    pub key: Bytes,
+    pub deleted: bool,
+    /// A serialized `quorate.v1.Record`, as it was appended.
+    pub record: Bytes,
+}
+
+impl Row {
+    /// Reads the key from a serialized record.
+    ///
+    /// # Errors
+    /// [`Malformed`] if it is no record, or has no key that a table accepts.
+    pub fn new(offset: Offset, timestamp: TimestampMs, record: Bytes) -> Result<Self, Malformed> {
+        let view = RecordView::of(&record).map_err(|_| Malformed("a row that is no record"))?;
+        let key = view.key.filter(|key| key.len() <= MAX_TABLE_KEY_BYTES);
+        let key = record.slice_ref(key.ok_or(Malformed("a row without a valid key"))?);
+        Ok(Self { offset, timestamp, key, deleted: view.deleted, record })
+    }
+
+    pub(crate) fn encode(&self) -> Bytes {
+        let mut out = Vec::with_capacity(self.record.len() + 16);
+        out.push(FORMAT);
+        put_varint(&mut out, self.offset.0);
+        put_varint(&mut out, self.timestamp.0);
+        out.extend_from_slice(&self.record);
+        out.into()
+    }
+
+    pub(crate) fn decode(stored: &Bytes) -> Result<Self, Malformed> {
+        let mut input = Input(stored);
+        input.version(FORMAT)?;
+        let (offset, timestamp) = (Offset(input.varint()?), TimestampMs(input.varint()?));
+        Self::new(offset, timestamp, stored.slice_ref(input.0))
+    }
+
+    /// What it adds to its table's digest.
+    pub(crate) fn hash(&self) -> u128 {
+        let at = u128::from(self.offset.0) << 64 | u128::from(self.timestamp.0);
+        xxh3_128(&(xxh3_128(&self.record) ^ at).to_le_bytes())
+    }
+
+    /// The keys and bytes that it adds to its table.
+    pub(crate) fn size(&self) -> (u64, u64) {
+        if self.deleted { (0, 0) } else { (1, self.record.len() as u64) }
+    }
+
+    pub(crate) fn listing(&self) -> Bytes {
+        let mut out = Vec::with_capacity(self.key.len() + 8);
+        out.push(u8::from(self.deleted));
+        put_varint(&mut out, self.timestamp.0);
+        out.extend_from_slice(&self.key);
+        out.into()
+    }
+}
+
+/// A row's entry in the list by offset.
+pub(crate) struct Listing<'a> {
+    pub deleted: bool,
+    pub timestamp: TimestampMs,
+    pub key: &'a [u8],
+}
+
+impl<'a> Listing<'a> {
+    pub(crate) fn decode(stored: &'a [u8]) -> Result<Self, Malformed> {
+        let mut input = Input(stored);
+        let (deleted, timestamp) = (input.flag()?, TimestampMs(input.varint()?));
+        Ok(Self { deleted, timestamp, key: input.0 })
+    }
+}

@@ -1,0 +1,151 @@
+//! Changes rows during apply. Every change goes through [`replace`], which keeps both keyspaces and the totals equal.
+
+use std::{
+    collections::BTreeMap,
+    ops::ControlFlow::{Break, Continue},
+};
+
+use bytes::Bytes;
+
+use super::{Row, Table, row::Listing};
+use crate::{
+    apply::Session,
+    keys::{self, Key, ROW, ROW_BY_OFFSET},
+    limits::TABLE_SWEEP,
+    types::{Incarnation, Offset},
+    view::{View, ViewError},
+};
+
+/// The view still shows the rows that this session has cleared.
+fn stored<V: View>(
+    session: &Session<'_, V>,
+    of: Incarnation,
+    key: &Key,
+) -> Result<Option<Bytes>, ViewError> {
+    match session.cleared_tables.contains(&of) {
+        true => Ok(session.rows.get(key).cloned().flatten()),
+        false => session.row(key),
+    }
+}
+
+/// The row of a key, which may be a deletion.
+pub(super) fn row<V: View>(
+    session: &Session<'_, V>,
+    of: Incarnation,
+    key: &[u8],
+) -> Result<Option<Row>, ViewError> {
+    let stored = stored(session, of, &keys::row(of, key))?;
+    stored.as_ref().map(Row::decode).transpose().map_err(ViewError::damaged("a table's row"))
+}
+
+pub(super) fn has_offset<V: View>(
+    session: &Session<'_, V>,
+    of: Incarnation,
+    offset: Offset,
+) -> Result<bool, ViewError> {
+    Ok(stored(session, of, &keys::row_by_offset(of, offset))?.is_some())
+}
+
+/// `old` is the stored row of the key. The caller stores the log.
+pub(super) fn replace<V: View>(
+    session: &mut Session<'_, V>,
+    (of, table): (Incarnation, &mut Table),
+    old: Option<&Row>,
+    new: Option<&Row>,
+) -> Result<(), ViewError> {
+    if let Some((old, new)) = old.zip(new) {
+        assert!(
+            old.key == new.key && old.offset < new.offset,
+            "only a later record replaces a row"
+        );
+    }
+    if let Some(old) = old {
+        let less = |total: u64, part: u64| {
+            let wrong = || ViewError::corrupt("a table's totals", "they count less than its rows");
+            total.checked_sub(part).ok_or_else(wrong)
+        };
+        let (keys, bytes) = old.size();
+        (table.keys, table.bytes) = (less(table.keys, keys)?, less(table.bytes, bytes)?);
+        table.deletions = less(table.deletions, old.deleted.into())?;
+        table.digest = table.digest.wrapping_sub(old.hash());
+        session.set_row(keys::row_by_offset(of, old.offset), None);
+        if new.is_none() {
+            session.set_row(keys::row(of, &old.key), None);
+        }
+    }
+    let Some(new) = new else { return Ok(()) };
+    if new.deleted {
+        let (offset, timestamp) = table.first_deletion;
+        table.first_deletion = match table.deletions {
+            0 => (new.offset, new.timestamp),
+            _ => (offset.min(new.offset), timestamp.min(new.timestamp)),
+        };
+        table.deletions += 1;
+    }
+    let (keys, bytes) = new.size();
+    (table.keys, table.bytes) = (table.keys + keys, table.bytes + bytes);
+    table.digest = table.digest.wrapping_add(new.hash());
+    session.set_row(keys::row_by_offset(of, new.offset), Some(new.listing()));
+    session.set_row(keys::row(of, &new.key), Some(new.encode()));
+    Ok(())
+}
+
+/// Deletes all rows. The caller resets the totals, or deletes the log.
+pub(crate) fn clear<V: View>(session: &mut Session<'_, V>, of: Incarnation) {
+    session.delete_rows_of(of, &[ROW, ROW_BY_OFFSET]);
+    session.cleared_tables.insert(of);
+}
+
+/// The first `limit` listings from an offset on, however the entries were divided among sessions.
+fn listings<V: View>(
+    session: &Session<'_, V>,
+    of: Incarnation,
+    from: Offset,
+    limit: usize,
+) -> Result<Vec<(Key, Bytes)>, ViewError> {
+    let (from, to) = (keys::row_by_offset(of, from), keys::after_incarnation(ROW_BY_OFFSET, of));
+    let mut found = BTreeMap::new();
+    if !session.cleared_tables.contains(&of) {
+        session.view.scan(&from, &to, &mut |key, listing| {
+            if !session.rows.contains_key(key) {
+                found.insert(Key::from_slice(key), Bytes::copy_from_slice(listing));
+            }
+            if found.len() < limit { Continue(()) } else { Break(()) }
+        })?;
+    }
+    let changed = session.rows.range(from..to);
+    found.extend(changed.filter_map(|(key, row)| Some((key.clone(), row.clone()?))).take(limit));
+    Ok(found.into_iter().take(limit).collect())
+}
+
+/// Forgets expired deletions after `appended` records. It passes more rows than were added, so it keeps up.
+pub(super) fn forget_deletions<V: View>(
+    session: &mut Session<'_, V>,
+    (of, table): (Incarnation, &mut Table),
+    appended: usize,
+) -> Result<(), ViewError> {
+    let keep_ms = table.limits.keep_deletions_ms;
+    let is_expired = |session: &Session<'_, V>, timestamp| {
+        session.group.gains.reaches(timestamp, keep_ms) <= session.now()
+    };
+    let (from, timestamp) = table.first_deletion;
+    // Older rows of a deleted key may still arrive at an incomplete table.
+    if table.deletions == 0 || table.incomplete || !is_expired(session, timestamp) {
+        return Ok(());
+    }
+    for (key, listing) in listings(session, of, from, 2 * appended + TABLE_SWEEP)? {
+        let read =
+            keys::parse_row_by_offset(&key).and_then(|at| Ok((at, Listing::decode(&listing)?)));
+        let (offset, listing) = read.map_err(ViewError::damaged("a table's list of rows"))?;
+        table.first_deletion = (offset, listing.timestamp);
+        if !is_expired(session, listing.timestamp) {
+            break;
+        }
+        if listing.deleted {
+            let missing = || ViewError::corrupt("a table", format!("row {offset} is missing"));
+            let old = row(session, of, listing.key)?.filter(|row| row.offset == offset);
+            replace(session, (of, table), Some(&old.ok_or_else(missing)?), None)?;
+        }
+    }
+    Ok(())
+}
