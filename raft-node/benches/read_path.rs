@@ -41,6 +41,7 @@ fn fill(store: &Store, recent: &TailCache) {
         if_absent: false,
         read_level: None,
         retention: None,
+        table: None,
     });
     let bytes = encode([RecordRef { value: &[7; 128], ..RecordRef::default() }]);
     let batch = Batch::validate(bytes, None).expect("a valid batch");
@@ -51,6 +52,7 @@ fn fill(store: &Store, recent: &TailCache) {
         producer: None,
         incarnation: None,
         batch,
+        keys: None,
     };
     let appends: Vec<_> = (0..APPENDS).map(|_| Command::Append(vec![part.clone()])).collect();
     let mut items = vec![item(1, &[create])];

@@ -153,6 +153,8 @@ fn advice(kind: ErrorKind) -> &'static str {
         ErrorKind::MirrorBehind => {
             "try again; `quorate mirror status` shows why the mirror is behind"
         }
+        ErrorKind::KeyMismatch => "get the key again, and decide anew",
+        ErrorKind::TableFull => "delete rows, or raise the table's limit of bytes",
         ErrorKind::Conflict => "read it again, and repeat the change if it is still needed",
     }
 }

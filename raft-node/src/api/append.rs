@@ -20,7 +20,7 @@ use super::{
     context::{Context, Deadline},
     copies, cursors,
     errors::ApiError,
-    levels,
+    levels, tables,
 };
 use crate::runtime;
 
@@ -40,17 +40,23 @@ pub(super) async fn part(
         // Rare steps are boxed: the future of each append would be as large as theirs.
         Box::pin(levels::needs(context, group, level, "a record that deletes its key")).await?;
     }
-    Ok((
-        group,
-        AppendPart {
-            log,
-            expected_offset: conditions.expected_offset.map(Offset),
-            writer_epoch: conditions.writer_epoch.map(WriterEpoch),
-            producer,
-            incarnation: conditions.incarnation.map(Incarnation),
-            batch,
-        },
-    ))
+    let keys = tables::conditions(conditions.table, conditions.keys)?;
+    if keys.is_some() {
+        Box::pin(tables::needs_level(context, group)).await?;
+    }
+    let part = AppendPart {
+        log,
+        expected_offset: conditions.expected_offset.map(Offset),
+        writer_epoch: conditions.writer_epoch.map(WriterEpoch),
+        producer,
+        incarnation: conditions.incarnation.map(Incarnation),
+        keys,
+        batch,
+    };
+    if planted::is("key_condition_outside_apply") {
+        tables::conditions_by_leader(context, group, &part)?;
+    }
+    Ok((group, part))
 }
 
 pub(super) fn producer_id(bytes: &[u8]) -> Result<ProducerId, ApiError> {
@@ -221,7 +227,7 @@ pub(super) async fn append_multi(
         bytes += part.batch.bytes.len();
         parts.push(part);
     }
-    limits::check_entry_bytes(bytes)?;
+    limits::check_entry_bytes(bytes + parts.iter().map(tables::condition_bytes).sum::<usize>())?;
     let (_, group) =
         home.ok_or_else(|| ApiError::invalid("the append has no parts; it needs at least one"))?;
     let acks = cursors::acks(context, group, &parts, request.acknowledgements).await?;

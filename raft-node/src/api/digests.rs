@@ -9,6 +9,8 @@ use quorate_proto::{
 };
 use quorate_state_machine::{
     command::MarkDigest,
+    read::RowCheck,
+    store::ReadView,
     types::{Incarnation, LogIndex, Offset},
 };
 use tokio::sync::mpsc;
@@ -95,7 +97,7 @@ impl Admin {
                 let to = Offset(end.0.min(next.0.saturating_add(CHUNK_RECORDS)));
                 let chunk = view.checksums(incarnation, next, to, CHUNK_BYTES);
                 let message = match chunk {
-                    Ok(batches) if batches.is_empty() => return,
+                    Ok(batches) if batches.is_empty() => break,
                     Ok(batches) => {
                         let last = batches.last().expect("not empty");
                         next = Offset(last.first_offset.0 + u64::from(last.count));
@@ -118,7 +120,25 @@ impl Admin {
                     return;
                 }
             }
+            let wanted = || !stop.is_cancelled() && !sender.is_closed();
+            if let Err(error) = runtime::in_place(|| check_rows(&view, incarnation, wanted)) {
+                let _ = sender.send(Err(error.into_status())).await;
+            }
         });
         Ok(receiver)
     }
+}
+
+/// Compares a table's rows with its digest, which the group's digest covers.
+fn check_rows(view: &ReadView, of: Incarnation, wanted: impl Fn() -> bool) -> Result<(), ApiError> {
+    let Some(log) = view.name_of(of)?.map(|name| view.log(&name)).transpose()?.flatten() else {
+        return Ok(());
+    };
+    let mut check = RowCheck::default();
+    while view.check_rows(&log, &mut check)? {
+        if !wanted() {
+            return Err(ApiError::shutting_down());
+        }
+    }
+    Ok(())
 }

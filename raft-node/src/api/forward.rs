@@ -6,8 +6,8 @@ use std::{collections::HashMap, time::Duration};
 use futures::StreamExt;
 use parking_lot::Mutex;
 use quorate_proto::v1::{
-    Consistency, DescribeLogRequest, DescribeLogResponse, ErrorKind, OnUnmet, ReadHeader,
-    ReadRequest, log_service_client::LogServiceClient,
+    Consistency, DescribeLogRequest, DescribeLogResponse, ErrorKind, GetKeysRequest,
+    GetKeysResponse, OnUnmet, ReadHeader, ReadRequest, log_service_client::LogServiceClient,
 };
 use quorate_state_machine::types::GroupId;
 use tonic::{Code, Request, Status, transport::Channel};
@@ -189,6 +189,19 @@ pub(super) async fn describe(
     let mut answer = record(context, group, permit, answer, why)?.into_inner();
     complete(answer.header.as_mut());
     Ok(answer)
+}
+
+pub(super) async fn get(
+    context: &Context,
+    message: GetKeysRequest,
+    deadline: Deadline,
+    why: ApiError,
+) -> Result<GetKeysResponse, Status> {
+    let (_, group) = context.locate(&message.log)?;
+    let (permit, mut client) = begin(context, group, &why)?;
+    let message = GetKeysRequest { consistency: for_the_leader(message.consistency), ..message };
+    let answer = client.get_keys(request(message, deadline)).await;
+    Ok(record(context, group, permit, answer, why)?.into_inner())
 }
 
 /// Leaders of earlier releases leave `age_known` out.

@@ -22,7 +22,7 @@ use super::{
     append,
     context::{Context, Deadline},
     errors::ApiError,
-    forward, levels, read, retention,
+    forward, levels, read, retention, tables,
 };
 use crate::read::consistency::Provenance;
 
@@ -48,6 +48,7 @@ pub fn info(group: GroupId, log: &LogDescription) -> LogInfo {
         mirror: copy.map(|copy| copy.link.as_str().to_owned()).unwrap_or_default(),
         partial: copy.is_some_and(|copy| copy.partial),
         local_incarnation: log.mirroring.shown.map_or(0, |_| log.incarnation.0),
+        table: log.table.as_deref().map(tables::info),
     }
 }
 
@@ -63,7 +64,11 @@ pub(super) async fn create(
     if retention.is_some() {
         retention::needs_level(context, group, retention).await?;
     }
-    let command = CreateLog { name, if_absent: request.if_absent, read_level, retention };
+    let table = request.table.map(tables::limits_of).transpose()?;
+    if table.is_some() {
+        tables::needs_level(context, group).await?;
+    }
+    let command = CreateLog { name, if_absent: request.if_absent, read_level, retention, table };
     let (outcome, (log, created)) = context.execute(group, caller.asks(command), deadline).await?;
     let (position, stamp) = context.receipt(group, &outcome, log.incarnation);
     Ok(CreateLogResponse { log: Some(info(group, &log)), created, position, stamp })

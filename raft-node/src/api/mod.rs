@@ -43,3 +43,4 @@ pub mod service;
 #[cfg(feature = "planted")]
 mod split;
 mod status;
+mod tables;

@@ -10,7 +10,7 @@ use super::{
     access::{Credentials, Need, Needs, needs},
     append, append_stream,
     context::{Context, Deadline, open, open_stream, unary},
-    cursors, logs, metadata, read, retention,
+    cursors, forward, logs, metadata, read, retention, tables,
 };
 use crate::connections::{Backlog, ClientInfo};
 
@@ -42,6 +42,7 @@ impl LogService for Logs {
         fence(FenceRequest) -> FenceResponse = logs::fence;
         set_read_level(SetReadLevelRequest) -> SetReadLevelResponse = logs::set_read_level;
         set_retention(SetRetentionRequest) -> SetRetentionResponse = retention::set;
+        set_table_limits(SetTableLimitsRequest) -> SetTableLimitsResponse = tables::set_limits;
         end_producer(EndProducerRequest) -> EndProducerResponse = logs::end_producer;
         append(AppendRequest) -> AppendResponse = append::append;
         append_multi(AppendMultiRequest) -> AppendMultiResponse = append::append_multi;
@@ -117,6 +118,33 @@ impl LogService for Logs {
         Ok(Response::new(read::many(context, credentials, request.into_inner(), backlog)))
     }
 
+    async fn get_keys(
+        &self,
+        request: Request<wire::GetKeysRequest>,
+    ) -> Result<Response<wire::GetKeysResponse>, Status> {
+        let (_, request, deadline) = open(&self.context, request)?;
+        let answer = match read::get(&self.context, &request, deadline).await {
+            Err(error) if forward::applies(request.consistency.as_ref(), &error) => {
+                forward::get(&self.context, request, deadline, error).await?
+            }
+            answer => answer?,
+        };
+        let metadata = metadata::of(answer.header.as_slice());
+        Ok(with_metadata(answer, metadata))
+    }
+
+    type ScanTableStream = read::Scan;
+
+    async fn scan_table(
+        &self,
+        request: Request<wire::ScanTableRequest>,
+    ) -> Result<Response<Self::ScanTableStream>, Status> {
+        let (credentials, request, deadline) = open_stream(&self.context, request)?;
+        let (stream, header) =
+            read::scan(self.context.clone(), credentials, request, deadline).await?;
+        Ok(with_metadata(stream, metadata::of(&[header])))
+    }
+
     type TailStream = read::ResponseStream;
 
     async fn tail(
@@ -143,6 +171,9 @@ needs! {
     wire::EndProducerRequest => Append on log;
     wire::ReadRequest => Read on log, only_reads;
     wire::TailRequest => Read on log;
+    wire::GetKeysRequest => Read on log, only_reads;
+    wire::ScanTableRequest => Read on log, only_reads;
+    wire::SetTableLimitsRequest => Configure on name;
     wire::DescribeCursorsRequest => Read on log, only_reads;
     wire::SetCursorRequest => Configure on log;
     wire::DeleteCursorRequest => Configure on log;
@@ -184,16 +215,26 @@ impl Needs for wire::ListLogsRequest {
     }
 }
 
+/// A key condition tells whether the key has a row.
+impl Needs for wire::AppendPart {
+    fn needs<'a>(&'a self, needs: &mut Vec<Need<'a>>) {
+        needs.push((Action::Append, Some(self.log.as_str())));
+        if self.conditions.as_ref().is_some_and(|conditions| !conditions.keys.is_empty()) {
+            needs.push((Action::Read, Some(self.log.as_str())));
+        }
+    }
+}
+
 /// Without a log it is refused as malformed by its handler.
 impl Needs for wire::AppendRequest {
     fn needs<'a>(&'a self, needs: &mut Vec<Need<'a>>) {
-        needs.extend(self.part.iter().map(|part| (Action::Append, Some(part.log.as_str()))));
+        self.part.iter().for_each(|part| part.needs(needs));
     }
 }
 
 impl Needs for wire::AppendMultiRequest {
     fn needs<'a>(&'a self, needs: &mut Vec<Need<'a>>) {
-        needs.extend(self.parts.iter().map(|part| (Action::Append, Some(part.log.as_str()))));
+        self.parts.iter().for_each(|part| part.needs(needs));
         needs.extend(self.acknowledgements.iter().map(|ack| on_cursor(&ack.log, &ack.cursor)));
     }
 }

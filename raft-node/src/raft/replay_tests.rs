@@ -15,7 +15,7 @@ const SEGMENT_BYTES: u64 = 1 << 20;
 
 fn create(log: &str) -> Command {
     let name = LogName::new(log).unwrap();
-    CreateLog { name, if_absent: false, read_level: None, retention: None }.into()
+    CreateLog { name, if_absent: false, read_level: None, retention: None, table: None }.into()
 }
 
 fn append(log: &str) -> Command {
@@ -26,6 +26,7 @@ fn append(log: &str) -> Command {
         producer: None,
         incarnation: None,
         batch: Batch::validate(encode([RecordRef::default()]), None).unwrap(),
+        keys: None,
     }])
 }
 

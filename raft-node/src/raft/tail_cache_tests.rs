@@ -44,6 +44,7 @@ fn part(log: usize, values: &[Vec<u8>], sequence: Option<u64>) -> AppendPart {
         producer: sequence.map(|n| (ProducerId([7; 16]), Sequence(n))),
         incarnation: None,
         batch: Batch::validate(encode(records), None).unwrap(),
+        keys: None,
     }
 }
 
@@ -57,6 +58,7 @@ fn create(log: usize) -> Command {
         if_absent: true,
         read_level: None,
         retention: None,
+        table: None,
     })
 }
 

@@ -368,6 +368,7 @@ mod tests {
             trimmed_on_request: Offset(0),
             copying: None,
             mirroring: Default::default(),
+            table: None,
         };
         let cached = CachedLog { applied: at(3, 20), log, term: Some((LogIndex(10), Term(3))) };
         let after = |term, index, incarnation| {

@@ -172,6 +172,7 @@ impl Cluster {
             if_absent: true,
             read_level: None,
             retention: None,
+            table: None,
         }));
         let (answer, outcome) = oneshot::channel();
         let done = move |result| drop(answer.send(result));

@@ -36,6 +36,7 @@ impl Replica {
                 next_offset,
                 fingerprint: log.state.fingerprint,
                 start_offset: info.start_offset,
+                lacks_rows: Default::default(),
             }
         });
         let open = Open { patterns: vec![pattern.to_owned()], ..Open::default() };

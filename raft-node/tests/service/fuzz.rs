@@ -87,6 +87,8 @@ fn seeds() -> Vec<Bytes> {
             writer_epoch: Some(1),
             producer: Some(wire::Producer { id: vec![1; 16].into(), sequence: 1 }),
             incarnation: Some(1),
+            keys: Default::default(),
+            table: Default::default(),
         }),
         ..Default::default()
     };

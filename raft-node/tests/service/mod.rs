@@ -36,6 +36,7 @@ mod segments;
 mod small_frames;
 mod stopping;
 mod systemd;
+mod tables;
 mod tails;
 mod tls;
 mod truth;

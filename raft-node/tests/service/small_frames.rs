@@ -108,7 +108,8 @@ fn small_append(tag: u64) -> Vec<u8> {
 
 fn small_read(tag: u64) -> Vec<u8> {
     let read = Some(all("a", Level::Eventual));
-    ReadManyRequest { reads: vec![TaggedRead { tag, read, timeout_ms: 0 }] }.encode_to_vec()
+    ReadManyRequest { reads: vec![TaggedRead { tag, read, timeout_ms: 0, get: None }] }
+        .encode_to_vec()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -6,7 +6,9 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use prost::Message;
-use quorate_proto::copy::v1::{CursorState, CutEnd, ExportResponse, KnownLog, LogChange, LogState};
+use quorate_proto::copy::v1::{
+    CursorState, CutEnd, ExportResponse, KnownLog, LogChange, LogState, Rows,
+};
 use quorate_state_machine::{
     access::{AUDIT_LOG, Logs},
     change::Touched,
@@ -19,7 +21,7 @@ use quorate_state_machine::{
 
 use super::cursors;
 use crate::{
-    api::{errors::ApiError, logs, read},
+    api::{errors::ApiError, logs, read, tables},
     raft::touched::Journal,
 };
 
@@ -46,6 +48,8 @@ struct KnownState {
     start: Offset,
     next: Offset,
     fingerprint: u64,
+    /// It is a table whose rows have to be sent, as soon as this group has all of them.
+    lacks_rows: bool,
     /// The fingerprints of its cursors; `None` if this export has not sent them.
     cursors: Option<BTreeMap<String, u64>>,
 }
@@ -86,6 +90,7 @@ impl Known {
                 start: Offset(log.start_offset),
                 next,
                 fingerprint: log.fingerprint,
+                lacks_rows: log.lacks_rows,
                 cursors: None,
             };
             self.logs.insert(name, state);
@@ -120,19 +125,8 @@ impl Known {
             page.extend(view.log(&name)?.filter(|log| self.wants(log)));
             unseen.extend(self.logs.remove_entry(&name));
         }
-        let (after, queued, batches, end) = (None, VecDeque::new(), None, Some(end));
-        Ok(Cut {
-            known: self,
-            view,
-            with_batches,
-            unseen,
-            page,
-            after,
-            listed,
-            queued,
-            batches,
-            end,
-        })
+        let (after, queued, rest, end) = (None, VecDeque::new(), None, Some(end));
+        Ok(Cut { known: self, view, with_batches, unseen, page, after, listed, queued, rest, end })
     }
 
     fn wants(&self, log: &LogDescription) -> bool {
@@ -151,11 +145,22 @@ pub(super) struct Cut<'a> {
     page: VecDeque<LogDescription>,
     after: Option<LogName>,
     listed: bool,
-    /// Changes of the current log, and then its batches from this offset on.
+    /// Changes of the current log, and then the rest of it.
     queued: VecDeque<LogChange>,
-    batches: Option<(LogDescription, Offset)>,
+    rest: Option<Rest>,
     /// `None` once it is sent.
     end: Option<CutEnd>,
+}
+
+/// What is still to be sent of a log, in this order.
+struct Rest {
+    log: LogDescription,
+    /// The rows from this offset on that are below `batches`.
+    rows: Option<Offset>,
+    /// The batches from this offset on.
+    batches: Offset,
+    /// That its table is complete.
+    complete: bool,
 }
 
 fn change(name: &LogName, incarnation: Incarnation) -> LogChange {
@@ -185,9 +190,12 @@ impl Cut<'_> {
             if let Some(change) = self.queued.pop_front() {
                 return Ok(Some(change));
             }
-            if let Some((log, from)) = self.batches.take() {
-                return self.next_batches(log, from).map(Some);
+            if let Some(rest) = &mut self.rest
+                && let Some(change) = rest.next_change(self.view)?
+            {
+                return Ok(Some(change));
             }
+            self.rest = None;
             self.fill_page()?;
             if let Some((name, known)) = self.unseen.first_key_value()
                 && self.is_gone(name, known)?
@@ -253,12 +261,21 @@ impl Cut<'_> {
         all.extend(prints.values().flat_map(|print| print.to_le_bytes()));
         state.fingerprint = fingerprint(&all);
         let (incarnation, next, fingerprint) = (log.shown(), log.next_offset, state.fingerprint);
-        if known.as_ref().is_none_or(|known| (known.fingerprint, known.next) != (fingerprint, next))
+        let lacks_rows = log.table.is_some()
+            && (from < log.start_offset || known.as_ref().is_some_and(|known| known.lacks_rows));
+        let is_incomplete = log.table.as_ref().is_some_and(|table| table.incomplete);
+        let reset = self.with_batches && (lacks_rows || is_incomplete);
+        let sends_rows = reset && !is_incomplete;
+        if reset
+            || known
+                .as_ref()
+                .is_none_or(|known| (known.fingerprint, known.next) != (fingerprint, next))
         {
             let continues =
                 known.as_ref().map(|known| known.incarnation.0).filter(|old| *old != incarnation.0);
+            let rows = reset.then(|| Rows { reset, ..Rows::default() });
             let first =
-                LogChange { state: Some(state), continues, ..change(&log.name, incarnation) };
+                LogChange { state: Some(state), continues, rows, ..change(&log.name, incarnation) };
             self.queue(first, cursors, &prints, known.and_then(|known| known.cursors));
         }
         let state = KnownState {
@@ -266,11 +283,12 @@ impl Cut<'_> {
             start: log.start_offset,
             next,
             fingerprint,
+            lacks_rows: reset && !sends_rows,
             cursors: Some(prints),
         };
         self.known.logs.insert(log.name.clone(), state);
-        let from = from.max(log.start_offset);
-        self.batches = (self.with_batches && from < next).then_some((log, from));
+        let (rows, batches) = (sends_rows.then_some(Offset(0)), from.max(log.start_offset));
+        self.rest = self.with_batches.then_some(Rest { log, rows, batches, complete: sends_rows });
         Ok(())
     }
 
@@ -299,16 +317,30 @@ impl Cut<'_> {
         }
         self.queued.push_back(change);
     }
+}
 
-    fn next_batches(&mut self, log: LogDescription, from: Offset) -> Result<LogChange, ApiError> {
+impl Rest {
+    fn next_change(&mut self, view: &ReadView) -> Result<Option<LogChange>, ApiError> {
+        let (log, from) = (&self.log, self.batches);
+        let with = |rows| LogChange { rows: Some(rows), ..change(&log.name, log.shown()) };
+        if let Some(first) = self.rows {
+            let rows = view.rows_by_offset(log, (first, from), (usize::MAX, RESPONSE_BYTES))?;
+            self.rows = rows.last().map(|last| Offset(last.offset.0 + 1));
+            if !rows.is_empty() {
+                let rows = rows.into_iter().map(tables::wire_row).collect::<Result<_, _>>()?;
+                return Ok(Some(with(Rows { rows, ..Rows::default() })));
+            }
+        }
+        if from >= log.next_offset {
+            let complete = std::mem::take(&mut self.complete);
+            return Ok(complete.then(|| with(Rows { complete, ..Rows::default() })));
+        }
         let to = log.next_offset.min(Offset(from.0.saturating_add(CHANGE_RECORDS)));
-        let batches = self.view.batches(log.incarnation, from, to, RESPONSE_BYTES)?;
-        let next = batches.last().map(|batch| batch.next_offset()).ok_or_else(|| {
+        let batches = view.batches(log.incarnation, from, to, RESPONSE_BYTES)?;
+        self.batches = batches.last().map(|batch| batch.next_offset()).ok_or_else(|| {
             ApiError::corrupt(format!("log {:?} lacks its records from offset {from} on", log.name))
         })?;
         let batches = batches.into_iter().map(read::whole_batch).collect();
-        let change = LogChange { batches, ..change(&log.name, log.shown()) };
-        self.batches = (next < log.next_offset).then_some((log, next));
-        Ok(change)
+        Ok(Some(LogChange { batches, ..change(&log.name, log.shown()) }))
     }
 }

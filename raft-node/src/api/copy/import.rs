@@ -13,6 +13,7 @@ use quorate_state_machine::{
     command::{BeginCopy, Command, CopiedBatch, CopyLogs, FinishCopy, LogCopy},
     level::FormatLevel,
     limits::{MAX_COPY_BYTES, MAX_MULTI_BYTES},
+    table::Rows,
     types::{Batch, GroupId, Incarnation, LogName, Offset, Sequence, TimestampMs, WriterEpoch},
 };
 use tokio::sync::oneshot;
@@ -26,13 +27,15 @@ use crate::{
         context::{Context, Deadline, accept},
         cursors::at_most,
         errors::ApiError,
-        levels, read, retention,
+        levels, read, retention, tables,
     },
     write::proposer::Answer,
 };
 
 /// Requests of one stream that may be in flight. The node's admission bounds their bytes.
 const IN_FLIGHT: usize = 16;
+
+const TABLES: (FormatLevel, &str) = (FormatLevel::TABLES, "a copy of a table");
 
 /// Requests are submitted one after another, and answered in the same order. The first error ends the stream. Later
 /// requests may have been submitted by then, which is harmless: apply refuses those that depend on the failed one.
@@ -71,13 +74,14 @@ async fn submit(
             return Err(ApiError::invalid("a request has `logs` or `mirror`, not both"));
         }
         let (group, command) = mirror::command(context, wire)?;
-        return propose(context, group, caller.asks(command), (FormatLevel::MIRRORS, "a mirror"))
-            .await;
+        let level = if command.has_tables() { TABLES } else { (FormatLevel::MIRRORS, "a mirror") };
+        return propose(context, group, caller.asks(command), level).await;
     }
     let group = one_group(context, request.logs.iter().map(|log| log.name.as_str()))?;
     let logs = request.logs.into_iter().map(log_copy).collect::<Result<_, _>>()?;
-    propose(context, group, caller.asks(CopyLogs { logs }), (FormatLevel::COPIES, "a restore"))
-        .await
+    let command = CopyLogs { logs };
+    let level = if command.has_tables() { TABLES } else { (FormatLevel::COPIES, "a restore") };
+    propose(context, group, caller.asks(command), level).await
 }
 
 async fn propose<A>(
@@ -122,6 +126,7 @@ fn log_copy(wire: wire::LogCopy) -> Result<LogCopy, ApiError> {
         name: LogName::new(&wire.name)?,
         incarnation: Incarnation(wire.incarnation),
         begin: wire.begin.map(begin).transpose()?,
+        rows: rows(wire.rows)?,
         batches: wire.batches.into_iter().map(batch).collect::<Result<_, _>>()?,
         cursors: wire.cursors.into_iter().map(cursors::from_wire).collect::<Result<_, _>>()?,
         finish: wire.finish.map(finish).transpose()?,
@@ -137,6 +142,16 @@ fn begin(wire: wire::BeginCopy) -> Result<BeginCopy, ApiError> {
         created: TimestampMs(wire.created_ms),
         read_level: read::read_level(wire.read_level)?,
         owner: owner.map(PrincipalName::new).transpose()?,
+        table: wire.table.map(tables::limits_of).transpose()?,
+    })
+}
+
+pub(super) fn rows(wire: Option<wire::Rows>) -> Result<Rows, ApiError> {
+    let wire::Rows { reset, rows, complete } = wire.unwrap_or_default();
+    Ok(Rows {
+        reset,
+        rows: rows.into_iter().map(tables::copied_row).collect::<Result<_, _>>()?,
+        complete,
     })
 }
 

@@ -11,9 +11,11 @@ use quorate_state_machine::{
 
 use super::{
     cursors,
-    import::{batch, one_group},
+    import::{batch, one_group, rows},
 };
-use crate::api::{context::Context, cursors::at_most, errors::ApiError, links, read, retention};
+use crate::api::{
+    context::Context, cursors::at_most, errors::ApiError, links, read, retention, tables,
+};
 
 /// Apply refuses epochs and claim numbers that are out of range.
 pub(super) fn command(
@@ -40,6 +42,7 @@ fn update(wire: wire::LogUpdate) -> Result<LogUpdate, ApiError> {
         name: LogName::new(&wire.name)?,
         source: wire.state.map(source).transpose()?,
         continues: wire.continues.map(Incarnation),
+        rows: rows(wire.rows)?,
         batches: wire.batches.into_iter().map(batch).collect::<Result<_, _>>()?,
         reset_cursors: wire.reset_cursors,
         cursors: wire.cursors.into_iter().map(cursors::from_wire).collect::<Result<_, _>>()?,
@@ -50,6 +53,7 @@ fn update(wire: wire::LogUpdate) -> Result<LogUpdate, ApiError> {
 
 fn source(state: wire::LogState) -> Result<SourceLog, ApiError> {
     let info = state.info.ok_or_else(|| ApiError::invalid("a log's state has no `info`"))?;
+    let limits = info.table.map(|table| table.limits.unwrap_or_default());
     let is_empty = info.start_offset == info.next_offset;
     let owner = Some(state.owner.as_str()).filter(|owner| !owner.is_empty());
     Ok(SourceLog {
@@ -63,5 +67,6 @@ fn source(state: wire::LogState) -> Result<SourceLog, ApiError> {
         read_level: read::read_level(info.read_level)?,
         retention: retention::from_wire(info.retention)?,
         owner: owner.map(PrincipalName::new).transpose()?,
+        table: limits.map(tables::limits_of).transpose()?,
     })
 }

@@ -1,10 +1,12 @@
 //! Refusals that the state machine decided.
 
+use bytes::Bytes;
 use quorate_proto::v1::{ErrorKind, Stamp};
 use quorate_state_machine::{
     copy::INCARNATIONS,
+    limits::MAX_TABLE_KEY_BYTES,
     outcome::{Outcome, Refused},
-    types::GroupId,
+    types::{GroupId, Offset},
 };
 
 use super::ApiError;
@@ -21,6 +23,14 @@ pub fn stamp(group: GroupId, outcome: &Outcome) -> Stamp {
         log_index: outcome.at.index.0,
         next_offset: outcome.next_offset.0,
         writer_epoch: outcome.writer_epoch.map_or(0, |e| e.0),
+    }
+}
+
+impl ApiError {
+    /// Names the key whose condition failed, and the offset of its row.
+    pub(in crate::api) fn about_key(mut self, key: &Bytes, offset: Option<Offset>) -> Self {
+        (self.0.key, self.0.key_offset) = (Some(key.clone()), offset.map(|offset| offset.0));
+        self
     }
 }
 
@@ -45,6 +55,8 @@ pub fn refused(group: GroupId, outcome: &Outcome, refused: &Refused) -> ApiError
         | Refused::Overflow { .. }
         | Refused::Undecodable(_)
         | Refused::BadCopy { .. }
+        | Refused::NoTable(_)
+        | Refused::BadKey { .. }
         | Refused::TooManyArchives { .. }
         | Refused::TooManyLinks { .. }
         | Refused::LastAdministrator
@@ -58,6 +70,8 @@ pub fn refused(group: GroupId, outcome: &Outcome, refused: &Refused) -> ApiError
         }
         Refused::MirrorBehind { .. } => ErrorKind::MirrorBehind,
         Refused::LogFull { .. } => ErrorKind::LogFull,
+        Refused::KeyMismatch { .. } => ErrorKind::KeyMismatch,
+        Refused::TableFull { .. } => ErrorKind::TableFull,
         Refused::CursorNotFound { .. } => ErrorKind::CursorNotFound,
         Refused::ClaimLost { .. } => ErrorKind::ClaimLost,
         Refused::AckRepeated(_) => ErrorKind::AlreadyAcknowledged,
@@ -94,6 +108,11 @@ pub fn refused(group: GroupId, outcome: &Outcome, refused: &Refused) -> ApiError
             error = error.limited_by("max_loss_ms", *limit_ms);
             error.0.retry_after_ms = MIRROR_RETRY_MS;
         }
+        Refused::KeyMismatch { key, actual, .. } => error = error.about_key(key, *actual),
+        Refused::TableFull { limit, max, .. } => error = error.limited_by(limit, *max),
+        Refused::BadKey { key_bytes: Some(_), .. } => {
+            error = error.limited_by("table_key_bytes", MAX_TABLE_KEY_BYTES as u64);
+        }
         Refused::NoRoom { limit, .. } => error = error.limited_by("stored_bytes", *limit),
         Refused::EpochNotGranted { current, .. } => error.0.writer_epoch = current.map(|e| e.0),
         Refused::Fenced { current, .. } => error.0.writer_epoch = Some(current.0),
@@ -109,10 +128,7 @@ pub fn refused(group: GroupId, outcome: &Outcome, refused: &Refused) -> ApiError
 #[cfg(test)]
 mod tests {
     use quorate_proto::v1::Effect;
-    use quorate_state_machine::{
-        access::Action,
-        types::{LogPoint, Offset},
-    };
+    use quorate_state_machine::{access::Action, types::LogPoint};
 
     use super::*;
 

@@ -19,17 +19,18 @@ use std::{
 use futures::{Stream, StreamExt, stream::FuturesUnordered};
 use prost::Message;
 use quorate_proto::v1::{
-    ReadAnswer, ReadManyRequest, ReadManyResponse, ReadRequest, TaggedRead,
-    read_answer::Result as Answer,
+    CallRead, GetKeysRequest, ReadAnswer, ReadManyRequest, ReadManyResponse, ReadRequest,
+    TaggedRead, read_answer::Result as Answer,
 };
 use tonic::{Status, Streaming};
 
-use super::{MAX_ANSWER_BYTES, serve};
+use super::{MAX_ANSWER_BYTES, serve, table};
 use crate::{
     api::{
         access::Credentials,
         context::{Context, Deadline, LastCall},
         errors::ApiError,
+        forward,
         request_stream::RequestStream,
     },
     connections::Backlog,
@@ -136,28 +137,44 @@ impl Reads {
 }
 
 async fn answer(context: Arc<Context>, credentials: Credentials, read: TaggedRead) -> ReadAnswer {
-    let TaggedRead { tag, read, timeout_ms } = read;
+    let TaggedRead { tag, read, timeout_ms, get } = read;
     let deadline = match timeout_ms {
         0 => Deadline::default_for_streams(),
         ms => Deadline::within(Duration::from_millis(ms)),
     };
-    let result = match read_one(&context, &credentials, read, deadline).await {
-        Ok(result) => result,
-        Err(error) => Answer::Error(*error.0),
+    let result = match (read, get) {
+        (Some(read), None) => read_one(&context, &credentials, read, deadline).await,
+        (None, Some(get)) => get_one(&context, &credentials, get, deadline).await,
+        _ => Err(ApiError::invalid("a tagged read needs either `read` or `get`")),
     };
+    let result = result.unwrap_or_else(|error| Answer::Error(*error.0));
     ReadAnswer { tag, result: Some(result) }
 }
 
 async fn read_one(
     context: &Context,
     credentials: &Credentials,
-    read: Option<ReadRequest>,
+    request: ReadRequest,
     deadline: Deadline,
 ) -> Result<Answer, ApiError> {
-    let request = read.ok_or_else(|| ApiError::invalid("the tagged read has no `read`"))?;
     context.access.authorize(context, credentials, &request)?;
     Ok(match serve::read_at_once(context, &request, deadline).await? {
         Ok(whole) => Answer::Ok(whole),
         Err(instead) => Answer::CallRead(instead.into()),
     })
+}
+
+async fn get_one(
+    context: &Context,
+    credentials: &Credentials,
+    request: GetKeysRequest,
+    deadline: Deadline,
+) -> Result<Answer, ApiError> {
+    context.access.authorize(context, credentials, &request)?;
+    match table::get(context, &request, deadline).await {
+        Err(error) if forward::applies(request.consistency.as_ref(), &error) => {
+            Ok(Answer::CallRead(CallRead::Forward.into()))
+        }
+        answer => answer.map(Answer::Rows),
+    }
 }

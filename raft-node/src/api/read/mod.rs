@@ -5,15 +5,18 @@
 //! - `source`: where batches come from.
 //! - `cursor`: which batches go into the next message.
 //! - `serve`, `many`, `tail`: the RPCs.
+//! - `table`: the RPCs that read a table's rows; `filter`: a tail of some keys.
 //! - `archive`: records before the local start offset.
 //! - `verbatim`: how their batches are sent without a copy.
 mod archive;
 mod consistency;
 mod cursor;
 mod elsewhere;
+mod filter;
 mod many;
 mod serve;
 mod source;
+mod table;
 mod tail;
 mod verbatim;
 
@@ -39,6 +42,7 @@ pub(super) use self::{
     cursor::whole_batch,
     many::{Answers as ManyAnswers, many},
     serve::read,
+    table::{Scan, get, scan},
     tail::tail,
     verbatim::Bypass,
 };

@@ -17,9 +17,12 @@ use super::{
     archive::{self, Archived, Opened, start_in_archive},
     check_running,
     cursor::{Cursor, count_missed, start_of},
+    filter::Filter,
     header,
     source::{COMPLETE, Source},
-    stream_of, view_of_log,
+    stream_of,
+    table::check_is_table,
+    view_of_log,
 };
 use crate::{
     api::{
@@ -63,7 +66,11 @@ pub(in crate::api) async fn tail(
         consistency: request.consistency.clone(),
         incarnation: request.incarnation,
     };
+    let filter = request.filter.as_ref().map(Filter::of).transpose()?;
     let (view, log) = view_of_log(&context, query, deadline).await?;
+    if filter.is_some() {
+        check_is_table(&log)?;
+    }
     let replica = context.replicas.get(group)?;
     let source = Source::memory(&context, &replica, log.incarnation).with_state(&view.state, &log);
     let Opened { view, log, from, archived } = match start_in_archive(&log, request.from, source)? {
@@ -103,6 +110,7 @@ pub(in crate::api) async fn tail(
         consistency,
         interval,
         not_before_ms,
+        filter,
         sender,
     };
     runtime::spawn(async move {
@@ -130,6 +138,7 @@ struct Tail {
     interval: Duration,
     /// Earlier records are not sent. Timestamps never go back within a log.
     not_before_ms: u64,
+    filter: Option<Filter>,
     sender: mpsc::Sender<Result<ReadResponse, Status>>,
 }
 
@@ -231,7 +240,8 @@ impl Tail {
         drop(view);
         let batches = archived.step(&self.context, log, cursor);
         let batches = batches.map_err(|error| error.decided_by(header.clone()))?;
-        if !self.message(header_due.then_some(header), batches, applied, log.incarnation).await {
+        let header = header_due.then_some(header);
+        if !self.message(header, (batches, cursor.next), applied, log.incarnation).await? {
             return Ok(Then::End);
         }
         if cursor.next < log.start_offset {
@@ -264,7 +274,8 @@ impl Tail {
             let header =
                 header_due.then(|| header(&self.context, self.group, &view.provenance, Some(log)));
             header_due = false;
-            if !self.message(header, batches, view.provenance.applied, log.incarnation).await {
+            let at = view.provenance.applied;
+            if !self.message(header, (batches, cursor.next), at, log.incarnation).await? {
                 return Ok(Some(Then::End));
             }
             // A reader that is far from the end still gets its headers in time.
@@ -310,7 +321,8 @@ impl Tail {
                 };
                 // The position is the head's: a batch is here before the group's applied point
                 // moves.
-                if !self.message(None, batches, head.at, following.incarnation()).await {
+                let log = following.incarnation();
+                if !self.message(None, (batches, cursor.next), head.at, log).await? {
                     return Ok(Then::End);
                 }
             }
@@ -320,24 +332,43 @@ impl Tail {
         }
     }
 
-    /// Sends a message. All batches are applied at `at`. `false`: the caller is gone.
+    /// Sends a message with the batches before the offset `next`. All are applied at `at`. `false`: the caller is gone.
     async fn message(
         &self,
         header: Option<ReadHeader>,
-        mut batches: Vec<wire::StoredBatch>,
+        (mut batches, next): (Vec<wire::StoredBatch>, Offset),
         at: LogPoint,
         log: Incarnation,
-    ) -> bool {
+    ) -> Result<bool, ApiError> {
         batches.retain(|batch| batch.timestamp_ms >= self.not_before_ms);
         if header.is_none() && batches.is_empty() {
-            return !self.sender.is_closed();
+            return Ok(!self.sender.is_closed());
         }
         // A header has its own position.
-        let (position, applied_index) = match header {
-            Some(_) => Default::default(),
-            None => (self.context.position(self.group, at, log), at.index.0),
+        let message = |header: Option<ReadHeader>| {
+            let (position, applied_index) = match header {
+                Some(_) => Default::default(),
+                None => (self.context.position(self.group, at, log), at.index.0),
+            };
+            ReadResponse { header, position, applied_index, ..ReadResponse::default() }
         };
-        let message = ReadResponse { header, batches, position, applied_index };
-        self.sender.send(Ok(message)).await.is_ok()
+        let Some(filter) = &self.filter else {
+            return Ok(self
+                .sender
+                .send(Ok(ReadResponse { batches, ..message(header) }))
+                .await
+                .is_ok());
+        };
+        // Also without a match, so that the caller knows how far it has got.
+        let (mut header, mut messages) = (header, filter.rows(&batches)?.into_iter().peekable());
+        while let Some(rows) = messages.next() {
+            let later = messages.peek().and_then(|later| later.first());
+            let filtered_to = Some(later.map_or(next.0, |row| row.offset));
+            let message = ReadResponse { rows, filtered_to, ..message(header.take()) };
+            if self.sender.send(Ok(message)).await.is_err() {
+                return Ok(false);
+            }
+        }
+        Ok(true)
     }
 }

@@ -193,6 +193,7 @@ mod tests {
             trimmed_on_request: Offset(trimmed_on_request),
             copying: None,
             mirroring: Default::default(),
+            table: None,
         }
     }
 

@@ -1,0 +1,252 @@
+//! `GetKeys` and `ScanTable`: the rows of one view of a table.
+
+use std::{pin::Pin, sync::Arc, time::Duration};
+
+use futures::Stream;
+use prost::Message;
+use quorate_proto::v1::{
+    self as wire, ErrorKind, GetKeysRequest, GetKeysResponse, ReadHeader, ScanTableRequest,
+    ScanTableResponse,
+};
+use quorate_state_machine::{
+    limits,
+    outcome::{LogDescription, Refused},
+    planted,
+    store::ReadView,
+    types::Offset,
+};
+use tokio::sync::mpsc;
+use tonic::Status;
+
+use super::{
+    AHEAD, LogQuery, MAX_ANSWER_BYTES, check_running,
+    cursor::{MESSAGE_BYTES, or_unlimited},
+    header, view_of_log,
+};
+use crate::{
+    api::{
+        access::Credentials,
+        context::{Context, Deadline},
+        errors::ApiError,
+        forward,
+        tables::wire_row,
+    },
+    read::consistency::ConsistentView,
+    runtime,
+};
+
+/// A scan keeps the disk space of everything that its group deletes meanwhile.
+const SCAN_LIMIT: Duration = Duration::from_secs(5 * 60);
+
+/// Up to this many keys are looked up without moving the thread's other tasks, which costs more than they do.
+const FEW_KEYS: usize = 16;
+
+pub(in crate::api) type Scan =
+    Pin<Box<dyn Stream<Item = Result<ScanTableResponse, Status>> + Send>>;
+
+pub(super) fn check_is_table(log: &LogDescription) -> Result<(), ApiError> {
+    match log.table {
+        Some(_) => Ok(()),
+        None => Err(ApiError::invalid(Refused::NoTable(log.name.clone()).to_string())),
+    }
+}
+
+/// A view in which the log is a table with all its rows.
+async fn view_of_table(
+    context: &Context,
+    query: LogQuery,
+    deadline: Deadline,
+) -> Result<(ConsistentView, LogDescription), ApiError> {
+    let (view, log) = view_of_log(context, query, deadline).await?;
+    check_is_table(&log)?;
+    if log.table.as_ref().is_some_and(|table| table.incomplete) {
+        let why = format!(
+            "table {:?} is a copy that still lacks rows. Wait until its mirror or restore has caught up",
+            log.name
+        );
+        return Err(ApiError::of(ErrorKind::Unavailable, why));
+    }
+    Ok((view, log))
+}
+
+/// Answers from this replica.
+pub(in crate::api) async fn get(
+    context: &Context,
+    request: &GetKeysRequest,
+    deadline: Deadline,
+) -> Result<GetKeysResponse, ApiError> {
+    let (name, group) = context.locate(&request.log)?;
+    limits::check_keys(request.keys.iter().map(AsRef::as_ref))?;
+    let (consistency, incarnation) = (request.consistency.clone(), request.incarnation);
+    let query = LogQuery { group, name, consistency, incarnation };
+    let (view, log) = view_of_table(context, query, deadline).await?;
+    let look_up = || {
+        let (mut rows, mut bytes) = (Vec::new(), 0);
+        for key in &request.keys {
+            let Some(row) = view.state.row(&log, key)?.filter(|row| !row.deleted) else { continue };
+            let row = wire_row(row)?;
+            bytes += row.encoded_len() + 4;
+            if bytes > MAX_ANSWER_BYTES {
+                let why = format!(
+                    "the rows of these keys have more than {MAX_ANSWER_BYTES} bytes. Ask for fewer keys, or scan \
+                     the table"
+                );
+                return Err(
+                    ApiError::invalid(why).limited_by("answer_bytes", MAX_ANSWER_BYTES as u64)
+                );
+            }
+            rows.push(row);
+        }
+        Ok(rows)
+    };
+    let rows = if request.keys.len() <= FEW_KEYS { look_up() } else { runtime::in_place(look_up) }?;
+    Ok(GetKeysResponse { header: Some(header(context, group, &view.provenance, Some(&log))), rows })
+}
+
+/// Where a scan continues.
+enum Next {
+    Key { from: Vec<u8>, to: Option<Vec<u8>> },
+    Offset(Offset),
+    End,
+}
+
+struct Progress {
+    next: Next,
+    rows_left: u64,
+}
+
+/// The first key that sorts after all keys with this prefix, if there is one.
+fn after_prefix(prefix: &[u8]) -> Option<Vec<u8>> {
+    let last = prefix.iter().rposition(|byte| *byte < u8::MAX)?;
+    Some([&prefix[..last], &[prefix[last] + 1]].concat())
+}
+
+impl Progress {
+    fn of(request: &ScanTableRequest) -> Result<Self, ApiError> {
+        let ScanTableRequest { prefix, from_key, to_key, .. } = request;
+        limits::check_table_key(prefix)?;
+        // A bound may be one byte longer than a key: that is how a caller continues after the key.
+        for bound in [from_key].into_iter().chain(to_key) {
+            limits::check_table_key(bound.get(1..).unwrap_or_default())?;
+        }
+        let next = match request.from_offset {
+            Some(_) if !prefix.is_empty() || !from_key.is_empty() || to_key.is_some() => {
+                let why = "a scan by offset can't have `prefix`, `from_key` or `to_key`";
+                return Err(ApiError::invalid(why));
+            }
+            Some(offset) => Next::Offset(Offset(offset)),
+            None => {
+                let ends = after_prefix(prefix).into_iter().chain(to_key.as_deref().map(Vec::from));
+                Next::Key { from: prefix.max(from_key).to_vec(), to: ends.min() }
+            }
+        };
+        Ok(Self { next, rows_left: or_unlimited(request.max_rows) })
+    }
+
+    fn is_done(&self) -> bool {
+        matches!(self.next, Next::End) || self.rows_left == 0
+    }
+
+    /// The rows of the next message. There may be none before the end. Reads from the disk.
+    fn step(&mut self, state: &ReadView, log: &LogDescription) -> Result<Vec<wire::Row>, ApiError> {
+        // Deletions count as rows in a page, so a small limit must not make all pages tiny.
+        let most = (usize::try_from(self.rows_left.max(64)).unwrap_or(usize::MAX), MESSAGE_BYTES);
+        let (mut rows, next) = match std::mem::replace(&mut self.next, Next::End) {
+            Next::Key { from, to } => {
+                let mut page = state.rows(log, (&from, to.as_deref()), most)?;
+                page.rows.retain(|row| !row.deleted);
+                (page.rows, page.next.map(|from| Next::Key { from, to }))
+            }
+            Next::Offset(from) => {
+                let rows = state.rows_by_offset(log, (from, log.next_offset), most)?;
+                let next = rows.last().map(|last| Next::Offset(Offset(last.offset.0 + 1)));
+                (rows, next)
+            }
+            Next::End => (Vec::new(), None),
+        };
+        rows.truncate(usize::try_from(self.rows_left).unwrap_or(usize::MAX));
+        (self.next, self.rows_left) =
+            (next.unwrap_or(Next::End), self.rows_left - rows.len() as u64);
+        rows.into_iter().map(wire_row).collect()
+    }
+}
+
+/// Serves a scan. Fails before the stream starts if it can't be served as requested.
+pub(in crate::api) async fn scan(
+    context: Arc<Context>,
+    credentials: Credentials,
+    request: ScanTableRequest,
+    deadline: Deadline,
+) -> Result<(Scan, ReadHeader), ApiError> {
+    let (name, group) = context.locate(&request.log)?;
+    if forward::requested(request.consistency.as_ref()) {
+        let why = "a scan can't be forwarded; use ON_UNMET_WAIT or ON_UNMET_REDIRECT";
+        return Err(ApiError::unsupported(why));
+    }
+    let mut progress = Progress::of(&request)?;
+    let (consistency, incarnation) = (request.consistency.clone(), request.incarnation);
+    let query = LogQuery { group, name, consistency, incarnation };
+    let (view, log) = view_of_table(&context, query, deadline).await?;
+    let replica = context.replicas.get(group)?;
+    let rows = runtime::in_place(|| progress.step(&view.state, &log))?;
+    let mut header = header(&context, group, &view.provenance, Some(&log));
+    if planted::is("scan_offset_from_later_index") {
+        runtime::sleep(Duration::from_millis(20)).await;
+        let later = replica.group().view()?.log(&log.name)?;
+        header.next_offset = later.map_or(header.next_offset, |log| log.next_offset.0);
+    }
+    let first = ScanTableResponse { header: Some(header.clone()), rows };
+    let (sender, receiver) = mpsc::channel(AHEAD);
+    runtime::spawn(async move {
+        let rest = async {
+            let mut message = Some(first);
+            loop {
+                if let Some(message) = message.take()
+                    && sender.send(Ok(message)).await.is_err()
+                {
+                    return Ok(());
+                }
+                if progress.is_done() || sender.is_closed() {
+                    return Ok(());
+                }
+                check_running(&context, &replica, &credentials, &request)?;
+                let rows = runtime::in_place(|| progress.step(&view.state, &log))?;
+                message = (!rows.is_empty()).then_some(ScanTableResponse { header: None, rows });
+            }
+        };
+        let ended = tokio::select! {
+            biased;
+            ended = runtime::timeout(SCAN_LIMIT, rest) => ended.unwrap_or_else(|_| Err(too_slow())),
+            () = context.stop.cancelled() => Err(ApiError::shutting_down()),
+        };
+        drop(view);
+        if let Err(error) = ended {
+            // The caller may have gone.
+            let _ = sender.send(Err(error.into_status())).await;
+        }
+    });
+    Ok((Box::pin(tokio_stream::wrappers::ReceiverStream::new(receiver)), header))
+}
+
+fn too_slow() -> ApiError {
+    let why = "the scan was open for five minutes, which is the limit. Read faster, or scan smaller ranges";
+    ApiError::of(ErrorKind::Deadline, why).limited_by("scan_ms", SCAN_LIMIT.as_millis() as u64)
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::{collection::vec, prelude::*, sample::select};
+
+    use super::after_prefix;
+
+    proptest! {
+        #[test]
+        fn a_prefix_is_a_range(
+            prefix in vec(select(&[0_u8, 1, 254, 255][..]), 0..4),
+            key in vec(select(&[0_u8, 1, 2, 254, 255][..]), 0..5),
+        ) {
+            let in_range = key >= prefix && after_prefix(&prefix).is_none_or(|end| key < end);
+            prop_assert_eq!(in_range, key.starts_with(&prefix));
+        }
+    }
+}

@@ -1,0 +1,172 @@
+//! Tables through the services: large scans, filtered tails and limits.
+
+use quorate_proto::{
+    admin::v1::BatchDigestsRequest,
+    v1::{
+        AppendConditions, AppendPart, AppendRequest, CreateLogRequest, ErrorKind, GetKeysRequest,
+        KeyCondition, KeyFilter, ReadFrom, Record, Row, ScanTableRequest, TailRequest,
+        TrimLogRequest, read_from::From,
+    },
+};
+
+use super::{Logs, cluster::Cluster, create, refused};
+
+const LOG: &str = "t";
+
+async fn table(nodes: usize, settings: &str) -> (Cluster, Logs) {
+    let cluster = Cluster::start(nodes, settings).await;
+    let mut logs = cluster.logs(cluster.leader().await);
+    let request = CreateLogRequest {
+        name: LOG.into(),
+        table: Some(Default::default()),
+        ..Default::default()
+    };
+    logs.create_log(request).await.expect("a table");
+    (cluster, logs)
+}
+
+fn put(
+    records: impl IntoIterator<Item = (String, Vec<u8>)>,
+    keys: Vec<KeyCondition>,
+) -> AppendRequest {
+    let record = |(key, value): (String, Vec<u8>)| Record {
+        key: Some(key.into()),
+        value: value.into(),
+        ..Record::default()
+    };
+    let part = AppendPart {
+        log: LOG.into(),
+        records: records.into_iter().map(record).collect(),
+        conditions: Some(AppendConditions { keys, ..Default::default() }),
+        ..Default::default()
+    };
+    AppendRequest { part: Some(part), ..Default::default() }
+}
+
+/// Twelve rows of half a megabyte: more than a message holds.
+async fn put_large(logs: &mut Logs, version: u8) {
+    for n in 0..12 {
+        logs.append(put([(format!("{n:02}"), vec![version; 500_000])], vec![]))
+            .await
+            .expect("a put");
+    }
+}
+
+fn get(keys: impl IntoIterator<Item = String>) -> GetKeysRequest {
+    GetKeysRequest {
+        log: LOG.into(),
+        keys: keys.into_iter().map(Into::into).collect(),
+        ..Default::default()
+    }
+}
+
+fn everything() -> ScanTableRequest {
+    ScanTableRequest { log: LOG.into(), ..Default::default() }
+}
+
+async fn scan(logs: &mut Logs, request: ScanTableRequest) -> Vec<u64> {
+    let mut stream = logs.scan_table(request).await.expect("a scan").into_inner();
+    let mut offsets = Vec::new();
+    while let Some(message) = stream.message().await.expect("rows") {
+        offsets.extend(message.rows.iter().map(|row| row.offset));
+    }
+    offsets
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_scan_shows_one_state_however_long_it_takes() {
+    let (_cluster, mut logs) = table(1, "").await;
+    put_large(&mut logs, 1).await;
+    let mut stream = logs.scan_table(everything()).await.expect("a scan").into_inner();
+    put_large(&mut logs, 2).await;
+    let (mut headers, mut rows) = (Vec::new(), Vec::<Row>::new());
+    while let Some(message) = stream.message().await.expect("rows") {
+        headers.extend(message.header.map(|header| header.next_offset));
+        rows.extend(message.rows);
+    }
+    assert_eq!(headers, [12]);
+    assert!(rows.iter().map(|row| row.offset).eq(0..12));
+
+    let range = ScanTableRequest { prefix: "0".into(), from_key: "08".into(), ..everything() };
+    assert_eq!(scan(&mut logs, range).await, [20, 21]);
+    let few = ScanTableRequest { from_offset: Some(14), max_rows: 5, ..everything() };
+    assert_eq!(scan(&mut logs, few).await, [14, 15, 16, 17, 18]);
+    let backwards =
+        ScanTableRequest { from_key: "1".into(), to_key: Some("0".into()), ..everything() };
+    assert!(scan(&mut logs, backwards).await.is_empty());
+    let all = logs.get_keys(get((0..12).map(|n| format!("{n:02}")))).await;
+    assert_eq!(refused(all, ErrorKind::Invalid).limit, "answer_bytes");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_filtered_tail_divides_large_batches_and_reports_progress_without_a_match() {
+    const RECORDS: u64 = 40_000;
+    let (_cluster, mut logs) = table(1, "").await;
+    let records =
+        (0..RECORDS).map(|n| (if n % 2 == 0 { "even" } else { "odd" }.to_owned(), vec![]));
+    logs.append(put(records, vec![])).await.expect("a put");
+    let request = TailRequest {
+        log: LOG.into(),
+        from: Some(ReadFrom { from: Some(From::Offset(1)) }),
+        filter: Some(KeyFilter { prefixes: vec!["e".into()], keys: vec![] }),
+        ..Default::default()
+    };
+    let mut tail = logs.tail(request).await.expect("a tail").into_inner();
+    logs.append(put([("odd".to_owned(), vec![])], vec![])).await.expect("a put");
+    let (mut offsets, mut reached) = (Vec::new(), 1);
+    while reached <= RECORDS {
+        let message = tail.message().await.expect("rows").expect("it goes on");
+        let to = message.filtered_to.expect("every message has it");
+        assert!(message.batches.is_empty() && to >= reached);
+        assert!(message.rows.iter().all(|row| (reached..to).contains(&row.offset)));
+        offsets.extend(message.rows.iter().map(|row| row.offset));
+        reached = to;
+    }
+    assert!(offsets.into_iter().eq((2..RECORDS).step_by(2)));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn requests_past_a_limit_are_refused_by_name() {
+    let (_cluster, mut logs) = table(1, "").await;
+    let condition = |key: String| KeyCondition { key: key.into(), offset: Some(7) };
+    let one = || [("k".to_owned(), vec![])];
+    let limit = |detail: quorate_proto::v1::ErrorDetail| detail.limit;
+    let many = put(one(), (0..65).map(|n| condition(n.to_string())).collect());
+    assert_eq!(limit(refused(logs.append(many).await, ErrorKind::Invalid)), "key_conditions");
+    let long = put([("k".repeat(4097), vec![])], vec![]);
+    assert_eq!(limit(refused(logs.append(long).await, ErrorKind::Invalid)), "table_key_bytes");
+    for count in [0, 1001] {
+        let keys = get((0..count).map(|n| n.to_string()));
+        assert_eq!(limit(refused(logs.get_keys(keys).await, ErrorKind::Invalid)), "keys");
+    }
+    // The longest key, of bytes that are escaped in a message, must fit into the trailer.
+    let longest = "\u{1}".repeat(4096);
+    let mismatch = logs.append(put(one(), vec![condition(longest.clone())])).await;
+    let mismatch = refused(mismatch, ErrorKind::KeyMismatch);
+    assert_eq!((mismatch.key, mismatch.key_offset), (Some(longest.into()), None));
+
+    create(&mut logs, "plain").await;
+    let plain = GetKeysRequest { log: "plain".into(), ..get(["k".to_owned()]) };
+    assert!(
+        refused(logs.get_keys(plain).await, ErrorKind::Invalid).message.contains("not a table")
+    );
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn rows_outlive_their_records_and_a_restart() {
+    let (mut cluster, mut logs) = table(1, "").await;
+    put_large(&mut logs, 1).await;
+    let trim = TrimLogRequest { name: LOG.into(), before_offset: 12, incarnation: None };
+    logs.trim_log(trim).await.expect("a trim");
+    cluster.stop(0).await;
+    cluster.run(0);
+    let mut logs = cluster.logs(cluster.leader().await);
+    assert!(scan(&mut logs, everything()).await.into_iter().eq(0..12));
+    let found = logs.get_keys(get(["07".to_owned()])).await.expect("a row").into_inner();
+    assert_eq!(found.rows[0].record.as_ref().expect("a record").value, vec![1; 500_000]);
+
+    let incarnation = found.header.expect("a header").incarnation;
+    let request = BatchDigestsRequest { log: LOG.into(), incarnation, ..Default::default() };
+    let mut digests = cluster.admin(0).batch_digests(request).await.expect("a stream").into_inner();
+    assert_eq!(digests.message().await.expect("the rows have their digest"), None);
+}
