@@ -7,6 +7,7 @@ use quorate_raft_node::raft::group::Group;
 use super::Violation;
 use crate::{
     cluster,
+    schedule::MAX_DRIFT_PPM,
     workload::pipes::{self, LEASE_MS},
 };
 
@@ -17,6 +18,8 @@ pub const LOST: &str = "lost-claim-acknowledged";
 /// A worker was replaced before its lease was over.
 pub const CUT_SHORT: &str = "lease-cut-short";
 
+const MILLION: u64 = 1_000_000;
+
 /// Checks the logs that workers have written, and the answers that they got.
 pub fn look(groups: u32, found: &mut Vec<Violation>) {
     let granted = pipes::granted();
@@ -25,8 +28,9 @@ pub fn look(groups: u32, found: &mut Vec<Violation>) {
         claims.sort_by_key(|claim| claim.claim);
         for pair in claims.windows(2) {
             let (before, after) = (pair[0], pair[1]);
-            // The lease began when the claim took effect, or later. Clocks may run a little fast.
-            let end = before.at.0 + LEASE_MS - LEASE_MS / 50;
+            // The lease began when the claim took effect, or later. It runs on the leaders' clocks, which drift,
+            // and which are read in whole milliseconds.
+            let end = before.at.0 + LEASE_MS * MILLION / (MILLION + MAX_DRIFT_PPM as u64) - 1;
             if before.claim + 1 == after.claim && after.at.1 < end {
                 let what = format!("group {group}: {before:?}, then {after:?}");
                 found.push(Violation::new(CUT_SHORT, what));
