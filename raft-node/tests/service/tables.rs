@@ -99,7 +99,7 @@ async fn a_scan_shows_one_state_however_long_it_takes() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_filtered_tail_divides_large_batches_and_reports_progress_without_a_match() {
+async fn a_filtered_tail_starts_inside_a_batch_and_reports_progress_without_a_match() {
     const RECORDS: u64 = 40_000;
     let (_cluster, mut logs) = table(1, "").await;
     let records =

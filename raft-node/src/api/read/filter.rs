@@ -12,9 +12,6 @@ use quorate_state_machine::{
 
 use crate::api::{errors::ApiError, tables::wire_row};
 
-/// Rows in one message. With tiny records, the fields around them are larger than they are.
-const MESSAGE_ROWS: usize = 16_384;
-
 pub(super) struct Filter {
     keys: BTreeSet<Bytes>,
     /// Sorted, and none starts with another. So only the last one at or before a key can match it.
@@ -35,12 +32,9 @@ impl Filter {
         self.keys.contains(key) || before.last().is_some_and(|prefix| key.starts_with(prefix))
     }
 
-    /// The visible records that match, divided into messages. There is at least one.
-    pub(super) fn rows(
-        &self,
-        batches: &[wire::StoredBatch],
-    ) -> Result<Vec<Vec<wire::Row>>, ApiError> {
-        let (mut messages, mut rows, mut bytes) = (Vec::new(), Vec::new(), 0);
+    /// The visible records that match.
+    pub(super) fn rows(&self, batches: &[wire::StoredBatch]) -> Result<Vec<wire::Row>, ApiError> {
+        let mut rows = Vec::new();
         for stored in batches {
             let end = if stored.visible_to == 0 { u64::MAX } else { stored.visible_to };
             for (record, offset) in batch::records(&stored.batch).zip(stored.first_offset..end) {
@@ -50,11 +44,6 @@ impl Filter {
                 if offset < stored.visible_from {
                     continue;
                 }
-                if rows.len() == MESSAGE_ROWS || bytes >= super::cursor::MESSAGE_BYTES {
-                    messages.push(std::mem::take(&mut rows));
-                    bytes = 0;
-                }
-                bytes += record.bytes().len();
                 rows.push(wire_row(Row {
                     offset: Offset(offset),
                     timestamp: TimestampMs(stored.timestamp_ms),
@@ -64,8 +53,7 @@ impl Filter {
                 })?);
             }
         }
-        messages.push(rows);
-        Ok(messages)
+        Ok(rows)
     }
 }
 

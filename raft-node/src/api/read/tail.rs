@@ -345,30 +345,18 @@ impl Tail {
             return Ok(!self.sender.is_closed());
         }
         // A header has its own position.
-        let message = |header: Option<ReadHeader>| {
-            let (position, applied_index) = match header {
-                Some(_) => Default::default(),
-                None => (self.context.position(self.group, at, log), at.index.0),
-            };
-            ReadResponse { header, position, applied_index, ..ReadResponse::default() }
+        let (position, applied_index) = match header {
+            Some(_) => Default::default(),
+            None => (self.context.position(self.group, at, log), at.index.0),
         };
-        let Some(filter) = &self.filter else {
-            return Ok(self
-                .sender
-                .send(Ok(ReadResponse { batches, ..message(header) }))
-                .await
-                .is_ok());
-        };
-        // Also without a match, so that the caller knows how far it has got.
-        let (mut header, mut messages) = (header, filter.rows(&batches)?.into_iter().peekable());
-        while let Some(rows) = messages.next() {
-            let later = messages.peek().and_then(|later| later.first());
-            let filtered_to = Some(later.map_or(next.0, |row| row.offset));
-            let message = ReadResponse { rows, filtered_to, ..message(header.take()) };
-            if self.sender.send(Ok(message)).await.is_err() {
-                return Ok(false);
+        let mut message = ReadResponse { header, position, applied_index, ..Default::default() };
+        match &self.filter {
+            // Also sent without a match, so that the caller knows how far it has got.
+            Some(filter) => {
+                (message.rows, message.filtered_to) = (filter.rows(&batches)?, Some(next.0))
             }
+            None => message.batches = batches,
         }
-        Ok(true)
+        Ok(self.sender.send(Ok(message)).await.is_ok())
     }
 }
