@@ -8,7 +8,7 @@ use quorate_proto::v1 as wire;
 use crate::{
     batch::{Batch, Record},
     bookmark::Bookmark,
-    call::{Call, rpc},
+    call::Call,
     client::Client,
     errors::{Result, Stamp},
     logs::present,
@@ -99,6 +99,7 @@ impl AppendOptions {
                 .producer
                 .map(|(id, sequence)| wire::Producer { id: id.0.to_vec().into(), sequence }),
             incarnation: self.incarnation,
+            ..Default::default()
         }
     }
 }
@@ -271,22 +272,39 @@ impl Client {
         acknowledgements: Vec<wire::Acknowledgement>,
         receipt: bool,
     ) -> Result<(Vec<Appended>, Receipt)> {
+        let encode = |part: AppendPart| part.batch.into_part(&part.log, part.options.to_wire());
+        let parts = parts.into_iter().map(encode).collect();
+        self.append_parts(parts, acknowledgements, receipt, &AtomicU32::new(0)).await
+    }
+
+    /// [`Self::append_step`], counting the attempts.
+    pub(crate) async fn append_parts(
+        &self,
+        parts: Vec<wire::AppendPart>,
+        acknowledgements: Vec<wire::Acknowledgement>,
+        receipt: bool,
+        copies: &AtomicU32,
+    ) -> Result<(Vec<Appended>, Receipt)> {
         let Some(log) = parts.first().map(|part| part.log.clone()) else {
             return Err(crate::Error::invalid("an atomic append needs at least one part"));
         };
-        let repeatable = parts.iter().all(|part| part.options.producer.is_some());
+        let repeatable =
+            parts.iter().all(|part| part.conditions.as_ref().is_some_and(|c| c.producer.is_some()));
         let requested = parts.len();
         let request = wire::AppendMultiRequest {
-            parts: parts
-                .into_iter()
-                .map(|part| part.batch.into_part(&part.log, part.options.to_wire()))
-                .collect(),
+            parts,
             ack: self.acknowledgement().to_wire(),
             acknowledgements,
             receipt,
         };
         let call = append_call("AppendMulti", &log, repeatable);
-        let (answer, endpoint) = self.call(call, rpc!(append_multi, request)).await?;
+        let (answer, endpoint) = self
+            .call(call, |transport, to, timeout| {
+                copies.fetch_add(1, Ordering::Relaxed);
+                let request = request.clone();
+                async move { transport.append_multi(&to, request, timeout).await }
+            })
+            .await?;
         self.confirm(&log, &endpoint, answer.stamp.as_ref());
         present((answer.parts.len() == requested).then_some(()), "answer to every part")?;
         let (position, stamp) = (answer.position, answer.stamp);

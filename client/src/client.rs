@@ -2,7 +2,7 @@
 
 use std::{
     path::PathBuf,
-    sync::{Arc, Mutex},
+    sync::{Arc, Mutex, atomic::AtomicBool},
     time::Duration,
 };
 
@@ -17,6 +17,7 @@ use crate::{
     retry::RetryPolicy,
     routing::Routing,
     security::{self, TokenSource},
+    table,
     transport::{Endpoint, GrpcTransport, Transport},
     waiting::{Listener, Waiting},
 };
@@ -257,6 +258,9 @@ impl ClientBuilder {
                 hedging: self.hedging.map(|hedging| Mutex::new(Budget::new(hedging))),
                 on_waiting: self.on_waiting,
                 ending_producers: watch::Sender::new(0),
+                writers: table::Writers::default(),
+                table_lanes: table::Lanes::default(),
+                has_seen_table: AtomicBool::new(false),
             }),
             producers: Arc::default(),
             timeout: self.request_timeout,
@@ -275,6 +279,11 @@ pub(crate) struct Shared {
     pub(crate) on_waiting: Option<Listener>,
     /// Number of producers that are being ended ([`Client::end_producer`]).
     pub(crate) ending_producers: watch::Sender<usize>,
+    /// For writes to tables.
+    pub(crate) writers: table::Writers,
+    pub(crate) table_lanes: table::Lanes,
+    /// If the cluster has a table, all its nodes know about tables.
+    pub(crate) has_seen_table: AtomicBool,
 }
 
 /// A client of one cluster: appends, reads, and creates and deletes logs.

@@ -165,6 +165,14 @@ impl Consistency {
         !self.at_least.is_empty() || self.bookmark.is_some()
     }
 
+    pub(crate) fn positions(&self) -> &[Position] {
+        &self.at_least
+    }
+
+    pub(crate) fn required_bookmark(&self) -> Option<Bookmark> {
+        self.bookmark
+    }
+
     pub(crate) fn fails_when_unmet(&self) -> bool {
         self.on_unmet == OnUnmet::Fail
     }

@@ -10,6 +10,7 @@ mod kind;
 
 use std::{error::Error as StdError, fmt, time::Duration};
 
+use bytes::Bytes;
 use quorate_proto::{refusals::Refusal, v1 as wire};
 
 pub use kind::ErrorKind;
@@ -74,6 +75,8 @@ struct Inner {
     next_offset: Option<u64>,
     writer_epoch: Option<u64>,
     next_sequence: Option<u64>,
+    key: Option<Bytes>,
+    key_offset: Option<u64>,
     age: Option<Duration>,
     stamp: Option<Stamp>,
     header: Option<wire::ReadHeader>,
@@ -127,6 +130,8 @@ impl Error {
             next_offset: None,
             writer_epoch: None,
             next_sequence: None,
+            key: None,
+            key_offset: None,
             age: None,
             stamp: None,
             header: None,
@@ -246,6 +251,18 @@ impl Error {
     #[must_use]
     pub fn next_sequence(&self) -> Option<u64> {
         self.0.next_sequence
+    }
+
+    /// Returns the first key whose condition failed, with [`ErrorKind::KeyMismatch`].
+    #[must_use]
+    pub fn key(&self) -> Option<&Bytes> {
+        self.0.key.as_ref()
+    }
+
+    /// Returns the offset of the row of [`Self::key`], or `None` if the key has no row.
+    #[must_use]
+    pub fn key_offset(&self) -> Option<u64> {
+        self.0.key_offset
     }
 
     /// Returns the age that the replica could have offered, or the age of the state that led to the

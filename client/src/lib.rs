@@ -44,6 +44,11 @@
 //! any replica; [`Consistency`] says how fresh the answer must be. A [`Session`] always sees its own
 //! writes and never goes back in time. A [`Bookmark`] does the same for one log across sites.
 //!
+//! # Tables
+//!
+//! A [`table`] is a log that also keeps the latest record of each key. You can get, compare and set, scan, follow and
+//! cache its rows.
+//!
 //! # Working on records
 //!
 //! [`Client::consume`] tracks progress through a log in a named cursor, for one worker at a time or for many,
@@ -90,6 +95,7 @@
 //! | `stored`, `read_progress`, `feed` | what reads and tails share: batches, the next offset, the stream |
 //! | `reader`, `tailer` | reading to the end; following |
 //! | `cursors`, `consumer` | offsets that the cluster stores; working on records |
+//! | [`table`] | the latest record of each key |
 //! | [`copy`] | cuts of a group, and copies of logs |
 //! | [`merged`] | one key-value view of logs that are written at several sites |
 //! | `session` | positions that a user has seen, and their text form |
@@ -127,6 +133,7 @@ mod runtime;
 mod security;
 mod session;
 mod stored;
+pub mod table;
 mod tailer;
 mod transport;
 mod waiting;
@@ -180,4 +187,7 @@ const _: () = {
     can_be_shared::<Reader>();
     can_be_shared::<Tailer>();
     can_be_shared::<merged::View>();
+    can_be_shared::<table::Cache>();
+    can_be_shared::<table::Follower>();
+    can_be_shared::<table::Scanner>();
 };

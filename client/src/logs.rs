@@ -143,18 +143,32 @@ impl Client {
         options: &LogOptions,
         policy: Option<&RetentionPolicy>,
     ) -> Result<CreatedLog> {
+        self.create(name, options, policy, None).await
+    }
+
+    pub(crate) async fn create(
+        &self,
+        name: &str,
+        options: &LogOptions,
+        policy: Option<&RetentionPolicy>,
+        table: Option<wire::TableLimits>,
+    ) -> Result<CreatedLog> {
         let safety = if options.if_absent { Safety::Repeatable } else { Safety::Once };
         let request = wire::CreateLogRequest {
             name: name.to_owned(),
             if_absent: options.if_absent,
             read_level: options.read_level.to_log(),
             retention: policy.map(|policy| policy.to_wire()),
+            table,
         };
         let call = Call::write("CreateLog", name, safety);
         let (answer, endpoint) = self.call(call, rpc!(create_log, request)).await?;
         self.confirm(name, &endpoint, answer.stamp.as_ref());
         let log = present(answer.log, "log")?;
-        understood(policy.copied().filter(|_| answer.created), &log)?;
+        // A table that became a plain log is the greater problem, which the caller reports.
+        if table.is_none() {
+            understood(policy.copied().filter(|_| answer.created), &log)?;
+        }
         Ok(CreatedLog {
             log,
             created: answer.created,

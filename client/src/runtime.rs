@@ -28,6 +28,11 @@ pub async fn yield_now() {
     tokio::task::yield_now().await;
 }
 
+/// Like [`yield_now`], but only if this task has been running for a while.
+pub async fn cooperate() {
+    tokio::task::coop::consume_budget().await;
+}
+
 /// Waits for `future`, but not longer than `limit`. `None` if the limit came first.
 pub async fn timeout<F: Future>(limit: Duration, future: F) -> Option<F::Output> {
     tokio::time::timeout(limit, future).await.ok()

@@ -15,11 +15,12 @@ use crate::{
     runtime::Moment,
     session::{Reading, Session},
     stored::ReadBatch,
+    table::{KeyFilter, Row},
     transport::Endpoint,
 };
 
 /// Default of [`Tail::header_interval`].
-const HEADER_INTERVAL: Duration = Duration::from_secs(1);
+pub(crate) const HEADER_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A stream counts as broken when this many headers in a row are missing...
 const MISSED_HEADERS: u32 = 4;
@@ -28,7 +29,7 @@ const MISSED_HEADERS: u32 = 4;
 const MIN_IDLE: Duration = Duration::from_secs(3);
 
 /// Default of [`Tail::resume_timeout`].
-const RESUME_TIMEOUT: Duration = Duration::from_secs(60);
+pub(crate) const RESUME_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Describes how to follow a log; from [`Client::tail`]. Without further settings it starts at the
 /// end of the log. [`Self::open`] starts it.
@@ -45,6 +46,7 @@ pub struct Tail {
     resume_timeout: Option<Duration>,
     verify: bool,
     on_trimmed: OnTrimmed,
+    filter: Option<KeyFilter>,
 }
 
 impl Client {
@@ -75,6 +77,7 @@ impl Client {
             resume_timeout: Some(RESUME_TIMEOUT),
             verify: true,
             on_trimmed: OnTrimmed::Fail,
+            filter: None,
         }
     }
 }
@@ -137,6 +140,13 @@ impl Tail {
         self
     }
 
+    /// Follows only some keys of a table. The tail returns [`TailEvent::Rows`] instead of batches.
+    /// Its [next offset](Tailer::next_offset) also advances while nothing matches.
+    pub fn filter(mut self, filter: KeyFilter) -> Self {
+        self.filter = Some(filter);
+        self
+    }
+
     /// Reads from this node only. A broken stream is then an error.
     pub fn at(mut self, endpoint: &Endpoint) -> Self {
         self.client = self.client.pinned_to(endpoint);
@@ -180,6 +190,7 @@ impl Tail {
             incarnation: self.incarnation,
             // 0 would mean the node's default.
             header_interval_ms: interval_ms.max(1),
+            filter: self.filter.take().map(KeyFilter::into_wire),
         };
         let mut reading = Reading::new(self.session.as_ref(), &self.log, &self.consistency);
         let (feed, header, first) = loop {
@@ -204,10 +215,9 @@ impl Tail {
             }
         };
         reading.answered(&header);
-        let mut progress =
+        let progress =
             ReadProgress::new(self.start.resolve(&header, header.next_offset), self.verify);
-        progress.push(first.batches);
-        Ok(Tailer {
+        let mut tailer = Tailer {
             header_since: feed.came_after(),
             feed,
             progress,
@@ -220,7 +230,10 @@ impl Tail {
             unread_header: Some(header.clone()),
             header,
             failed: None,
-        })
+            unread_rows: None,
+        };
+        tailer.receive(first)?;
+        Ok(tailer)
     }
 }
 
@@ -255,6 +268,8 @@ pub enum TailEvent {
     /// The records with these offsets were trimmed before this tail got to them. Only with
     /// [`OnTrimmed::Skip`].
     Gap(std::ops::Range<u64>),
+    /// The next records that match [`Tail::filter`], deletions included: at least one.
+    Rows(Vec<Row>),
 }
 
 /// Follows a log; from [`Tail::open`].
@@ -278,6 +293,8 @@ pub struct Tailer {
     /// A gap that has not been reported yet.
     gap: Option<std::ops::Range<u64>>,
     failed: Option<Error>,
+    /// With a filter: rows that have not been returned yet, and the next offset after them.
+    unread_rows: Option<(Vec<Row>, u64)>,
 }
 
 impl Tailer {
@@ -348,6 +365,11 @@ impl Tailer {
             if let Some(gap) = self.gap.take() {
                 return Ok(TailEvent::Gap(gap));
             }
+            if let Some((rows, next_offset)) = self.unread_rows.take() {
+                self.progress.skip_to(next_offset);
+                self.feed.progressed();
+                return Ok(TailEvent::Rows(rows));
+            }
             match self.progress.pop() {
                 Ok(Some(batch)) => {
                     self.feed.progressed();
@@ -375,7 +397,7 @@ impl Tailer {
                 },
                 Ok(Some(message)) => {
                     self.note(&message);
-                    self.progress.push(message.batches);
+                    self.receive(message)?;
                 }
                 Ok(None) => {
                     let error = Error::broken(crate::Effect::None, "the node ended the tail");
@@ -383,6 +405,29 @@ impl Tailer {
                 }
             }
         }
+    }
+
+    /// Queues the records of a message.
+    fn receive(&mut self, message: ReadResponse) -> Result<()> {
+        if self.request.filter.is_none() {
+            self.progress.push(message.batches);
+            return Ok(());
+        }
+        let Some(filtered_to) = message.filtered_to else {
+            let message = "the node ignored the filter: tables need version 0.8.0 on all nodes";
+            let error = Error::of(crate::ErrorKind::Unsupported, message);
+            return Err(error.at(self.feed.endpoint().as_str()));
+        };
+        let next = self.progress.next_offset().unwrap_or(0);
+        let mut rows = Row::all_from_wire(message.rows)?;
+        rows.retain(|row| row.offset >= next);
+        if !rows.is_empty() {
+            self.unread_rows = Some((rows, filtered_to));
+        } else if self.progress.next_offset().is_some() {
+            // A tail from a time in the future resumes by that time, until it has had a record.
+            self.progress.skip_to(filtered_to.max(next));
+        }
+        Ok(())
     }
 
     /// Remembers the header or the position of a message before its records are returned: from then

@@ -147,6 +147,7 @@ impl Consumer {
                         TailEvent::Batch(batch) => *unread = Some(batch),
                         TailEvent::Gap(offsets) => self.missed.skipped(offsets),
                         TailEvent::Header(_) => {}
+                        TailEvent::Rows(_) => unreachable!("the tail has no filter"),
                     }
                     return Ok(None);
                 };

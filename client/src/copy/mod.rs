@@ -11,9 +11,10 @@ pub use quorate_proto::{
         ArchiveReport, BeginCopy, ChangeLinkResponse, Confirm, CopyRequest, CreateLink,
         CursorState, Cut, CutEnd, DeleteLink, DeliveredSpan, ExportResponse, FinishCopy, Fork,
         KnownLog, LinkKey, LinkLimits, ListLinksResponse, LogChange, LogCopy, LogState, LogUpdate,
-        MirrorLogs, Open, OpenLink, Opened, ProveRequest, ProveResponse, ProvenGroup, Salvaged,
-        StartRun, Unconfirmed, Voters, change_link_request::Change,
+        MirrorLogs, Open, OpenLink, Opened, ProveRequest, ProveResponse, ProvenGroup, Rows,
+        Salvaged, StartRun, Unconfirmed, Voters, change_link_request::Change,
     },
+    v1::{Row, TableLimits},
 };
 use quorate_proto::{
     copy::v1::{ReportArchiveRequest, SetArchiveReadsRequest},

@@ -29,6 +29,8 @@ impl Error {
             next_offset: detail.next_offset,
             writer_epoch: detail.writer_epoch,
             next_sequence: detail.next_sequence,
+            key: detail.key,
+            key_offset: detail.key_offset,
             age: detail.age_ms.map(Duration::from_millis),
             stamp: detail.stamp,
             header: detail.header,

@@ -92,6 +92,12 @@ pub enum ErrorKind {
     /// The log's mirror is further behind than its link's bound on loss allows. Appends resume when
     /// it has caught up.
     MirrorBehind,
+    /// The row of a key is not the expected one. [`Error::key`](super::Error::key) is the key, and
+    /// [`Error::key_offset`](super::Error::key_offset) the offset of its row.
+    KeyMismatch,
+    /// The table has reached its limit of keys or bytes. Writes that don't make it grow still
+    /// succeed.
+    TableFull,
 }
 
 /// Conversions to and from the protocol. They don't compile if a kind exists on one side only.
@@ -120,6 +126,7 @@ same_as_on_the_wire! {
     NotLeader Unavailable ResourceExhausted TooStale BadPosition Deadline ShuttingDown Corrupt
     Unsupported Internal NotAuthenticated NotAllowed Conflict LogFull
     CursorNotFound ClaimLost AlreadyAcknowledged QuotaExceeded StorageFull ReadOnly MirrorBehind
+    KeyMismatch TableFull
 }
 
 impl ErrorKind {

@@ -131,6 +131,7 @@ impl Follower {
                     (next_offset, fresh_at) = (batch.offsets().end, runtime::now());
                 }
                 TailEvent::Gap(_) => unreachable!("the tail fails instead of skipping records"),
+                TailEvent::Rows(_) => unreachable!("the tail has no filter"),
             }
             self.shared.send_modify(|shared| {
                 for read in &records {

@@ -144,11 +144,11 @@ impl ProducerBuilder {
             let message = format!("target_batch_bytes must be from 1 to {MAX_BATCH_BYTES}");
             return Err(Error::invalid(message));
         }
-        let (incarnation, found) = match self.incarnation {
-            Some(incarnation) => (incarnation, None),
+        let (incarnation, found, table) = match self.incarnation {
+            Some(incarnation) => (incarnation, None, false),
             None => {
                 let log = describe_unless_cut_off(&self.client, &self.log).await?;
-                (log.incarnation, Some(log.next_offset))
+                (log.incarnation, Some(log.next_offset), log.table.is_some())
             }
         };
         let id = self.id.unwrap_or_else(ProducerId::random);
@@ -158,6 +158,7 @@ impl ProducerBuilder {
             log: self.log.clone(),
             incarnation,
             found: if self.id.is_some() { found } else { Some(0) },
+            table,
             bytes: Arc::new(Semaphore::new(self.max_bytes)),
             max_bytes: self.max_bytes,
             acknowledged: Arc::new(AtomicU64::new(self.next_sequence)),

@@ -125,12 +125,13 @@ impl Client {
     }
 
     /// Delivers everything that was passed to [`Client::append`], and ends the producers that it
-    /// uses. This concerns all clones of the client, which can still be used afterwards.
+    /// and writes to tables use. This concerns all clones of the client, which can still be used afterwards.
     ///
     /// Call it at the end of your program. Otherwise each log remembers its producer for a day. (If
     /// you drop the client, the same happens in the background, as long as the Tokio runtime
-    /// exists.)
+    /// exists, but not for tables.)
     pub async fn close(&self) {
+        self.shared.writers.end(self);
         let closing = self.producers.take().into_iter().map(|producer| async move {
             // The callers of the appends get the errors.
             let _ = producer.close().await;

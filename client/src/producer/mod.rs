@@ -60,6 +60,8 @@ struct Shared {
     failed_attempts: Arc<Mutex<FailedAttempts>>,
     /// The log's next offset when the producer was opened. `None` if the producer did not look.
     found: Option<u64>,
+    /// The producer has looked at the log, and it is a table.
+    table: bool,
     commands: mpsc::UnboundedSender<Command>,
     /// Closed when everything is answered and no more appends are accepted.
     ended: watch::Receiver<()>,

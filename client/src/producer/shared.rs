@@ -10,9 +10,11 @@ use tokio::sync::OnceCell;
 use super::Producer;
 use crate::{
     append::{AckLevel, AppendOptions, Appended, IntoBatch},
+    batch::{Batch, Records},
     client::Client,
     errors::{Effect, Error, ErrorKind, Result},
     runtime::{self, Instant},
+    table::MAX_TABLE_KEY_BYTES,
 };
 
 /// Maximum number of producers that are kept. When there are more, those that are not in use are dropped.
@@ -55,6 +57,14 @@ impl SharedProducers {
             slots.remove(log);
         }
     }
+}
+
+/// Whether a table certainly accepts all keys of `batch`.
+fn has_valid_keys(batch: &Batch) -> bool {
+    Records::of(batch.bytes().clone()).all(|record| {
+        let key = record.ok().and_then(|record| record.key);
+        key.is_some_and(|key| (1..=MAX_TABLE_KEY_BYTES).contains(&key.len()))
+    })
 }
 
 impl Client {
@@ -100,6 +110,10 @@ impl Client {
                 // On the heap, so that it does not enlarge the future of every call.
                 None => Box::pin(self.open_shared(log, &slot, deadline)).await?,
             };
+            // A table refuses a whole batch because of one bad key.
+            if producer.shared.table && !has_valid_keys(&batch) {
+                return Box::pin(self.append_alone(log, batch, deadline)).await;
+            }
             let mut admitted = false;
             let appended = async {
                 let ticket = producer.submit(batch.clone(), false, began, None).await?;
@@ -121,6 +135,10 @@ impl Client {
             };
             // A failed producer can't be used again. The next call gets another one.
             self.producers.discard(log, &slot);
+            // The records of another caller may be the ones that don't fit.
+            if error.kind() == ErrorKind::TableFull && error.effect() == Effect::None {
+                return Box::pin(self.append_alone(log, batch, deadline)).await;
+            }
             // The cause is not this append: another append failed, the log was deleted and created
             // again, or the client was closed.
             let closed = error.kind() == ErrorKind::ShuttingDown && !error.is_from_node();
@@ -131,6 +149,11 @@ impl Client {
             }
             attempt += 1;
         }
+    }
+
+    async fn append_alone(&self, log: &str, batch: Batch, deadline: Instant) -> Result<Appended> {
+        let left = deadline.saturating_duration_since(runtime::now());
+        self.with_timeout(left).append_once(log, batch, &AppendOptions::default()).await
     }
 
     async fn open_shared<'a>(

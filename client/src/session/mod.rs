@@ -22,6 +22,7 @@ use crate::{
     logs::{LogInfo, ReadHeader},
     position::Position,
     reader::Read,
+    table::Table,
     tailer::Tail,
 };
 use frontier::{Frontier, Needs, Seen};
@@ -171,6 +172,13 @@ impl Session {
     /// that the session has seen.
     pub fn tail(&self, log: &str) -> Tail {
         self.client.tail(log).consistency(Consistency::eventual()).within(self)
+    }
+
+    /// Returns a handle to a table like [`Client::table`]. Its reads include everything that the
+    /// session has seen, and later reads of the session include its reads and writes.
+    #[must_use]
+    pub fn table(&self, name: &str) -> Table {
+        self.client.table(name).within(self)
     }
 
     /// Describes a log like [`Client::describe_log`]. The answer includes everything that the

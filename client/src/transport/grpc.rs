@@ -7,7 +7,7 @@ use futures::{StreamExt, TryStreamExt};
 use quorate_proto::{
     admin::v1::{self as admin, admin_service_client::AdminServiceClient},
     copy::v1::{self as copy, copy_service_client::CopyServiceClient},
-    v1::{self as wire, log_service_client::LogServiceClient},
+    v1::{self as wire, log_service_client::LogServiceClient, read_answer::Result as Answered},
 };
 use quorate_tls::connector::Coalescing;
 use tokio::sync::{Semaphore, mpsc::UnboundedReceiver};
@@ -16,7 +16,7 @@ use tonic::{Request, Status, transport::Channel};
 
 use super::{Answers, Endpoint, Requests, Transport, lane, receive};
 use crate::{
-    errors::{Effect, Error, Result},
+    errors::{Effect, Error, ErrorKind, Result},
     runtime,
     security::{AuthorizedChannel, Security, Shown},
 };
@@ -123,6 +123,33 @@ impl GrpcTransport {
         Ok((stub.max_decoding_message_size(MAX_MESSAGE_BYTES), shown))
     }
 
+    /// Sends a read or a get on the node's lane.
+    async fn on_lane(
+        &self,
+        to: &Endpoint,
+        read: impl FnOnce() -> wire::TaggedRead,
+        timeout: Duration,
+    ) -> Result<lane::Outcome> {
+        let Some(lanes) = &self.lanes else { return Ok(None) };
+        let shown = self.security.show(to)?;
+        let stub = || Ok(self.log_service(to)?.0);
+        let answer = lanes.read((to, &shown), stub, read(), timeout).await;
+        answer.map_err(|error| shown.check_refusal(error))
+    }
+
+    async fn get_alone(
+        &self,
+        to: &Endpoint,
+        request: wire::GetKeysRequest,
+        timeout: Duration,
+    ) -> Result<wire::GetKeysResponse> {
+        let (mut stub, shown) = self.log_service(to)?;
+        let mut request = Request::new(request);
+        request.set_timeout(timeout);
+        let answer = within(to, timeout, false, stub.get_keys(request)).await;
+        answer.map_err(|error| shown.check_refusal(error))
+    }
+
     async fn read_alone(
         &self,
         to: &Endpoint,
@@ -218,16 +245,46 @@ macro_rules! grpc_transport {
                 request: wire::ReadRequest,
                 timeout: Duration,
             ) -> Result<Answers<wire::ReadResponse>> {
-                if let Some(lanes) = self.lanes.as_ref().filter(|_| lane::is_small(&request)) {
-                    let shown = self.security.show(to)?;
-                    let stub = || Ok(self.log_service(to)?.0);
-                    let answer = lanes.read((to, &shown), stub, &request, timeout).await;
-                    if let Some(answer) = answer.map_err(|error| shown.check_refusal(error))? {
+                if lane::is_small(&request) {
+                    let read = || wire::TaggedRead { read: Some(request.clone()), ..Default::default() };
+                    if let Some(Answered::Ok(answer)) = self.on_lane(to, read, timeout).await? {
                         return Ok(Box::pin(futures::stream::iter([Ok(answer)])));
                     }
                 }
                 // On the heap, so that it does not enlarge the future of reads that use a lane.
                 Box::pin(self.read_alone(to, request, timeout)).await
+            }
+
+            async fn get_keys(
+                &self,
+                to: &Endpoint,
+                request: wire::GetKeysRequest,
+                timeout: Duration,
+            ) -> Result<wire::GetKeysResponse> {
+                if lane::is_small_get(&request) {
+                    let get = || wire::TaggedRead { get: Some(request.clone()), ..Default::default() };
+                    match self.on_lane(to, get, timeout).await {
+                        Ok(Some(Answered::Rows(answer))) => return Ok(answer),
+                        Err(error) if error.kind() != ErrorKind::Invalid => return Err(error),
+                        // To a node without tables, a get on a lane is an invalid read. A call gets
+                        // the true reason.
+                        Ok(_) | Err(_) => {}
+                    }
+                }
+                Box::pin(self.get_alone(to, request, timeout)).await
+            }
+
+            async fn scan_table(
+                &self,
+                to: &Endpoint,
+                request: wire::ScanTableRequest,
+                timeout: Duration,
+            ) -> Result<Answers<wire::ScanTableResponse>> {
+                let (mut stub, shown) = self.log_service(to)?;
+                let answers = within(to, timeout, false, stub.scan_table(request)).await;
+                let answers = answers.map_err(|error| shown.check_refusal(error))?;
+                let answers = named(to, false, answers).map_err(move |error| shown.check_refusal(error));
+                Ok(receive::queued(to, answers, Some(self.connection(to)?.held_back)))
             }
 
             async fn tail(

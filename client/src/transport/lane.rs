@@ -1,4 +1,4 @@
-//! Lanes: all small reads of a client to one node share a stream (`ReadMany`), because a call for
+//! Lanes: all small reads and gets of a client to one node share a stream (`ReadMany`), because a call for
 //! each would cost both sides several times as much as the read.
 //!
 //! Each lane has a task that combines waiting reads into one request. In every other respect the
@@ -55,10 +55,11 @@ const END: Duration = Duration::from_secs(1);
 const UNSUPPORTED: Duration = Duration::from_secs(60);
 
 /// The whole answer to a read. `None` if it needs a separate call.
-pub(super) type Outcome = Option<wire::ReadResponse>;
+pub(super) type Outcome = Option<Answered>;
 
 struct QueuedRead {
-    read: wire::ReadRequest,
+    /// Without its tag and its timeout.
+    read: wire::TaggedRead,
     until: Instant,
     reply: oneshot::Sender<Result<Outcome>>,
 }
@@ -88,17 +89,25 @@ impl std::fmt::Debug for Lanes {
 /// Whether a read is known to be small. Not if the node may have to forward it, for which it needs
 /// a call.
 pub(super) fn is_small(read: &wire::ReadRequest) -> bool {
-    let forward = read.consistency.as_ref().map(|c| c.on_unmet()) == Some(wire::OnUnmet::Forward);
     let range = match (read.from.as_ref().and_then(|f| f.from.as_ref()), read.to_offset) {
         (Some(From::Offset(from)), Some(to)) => to.saturating_sub(*from),
         (Some(From::Last(records)), _) => *records,
         _ => u64::MAX,
     };
     let limited = |limit: u64, small| limit != 0 && limit <= small;
-    !forward
+    !may_be_forwarded(read.consistency.as_ref())
         && (range <= SMALL_RECORDS
             || limited(read.max_records, SMALL_RECORDS)
             || limited(read.max_bytes, SMALL_BYTES))
+}
+
+/// The same for a get.
+pub(super) fn is_small_get(get: &wire::GetKeysRequest) -> bool {
+    !may_be_forwarded(get.consistency.as_ref()) && get.keys.len() as u64 <= SMALL_RECORDS
+}
+
+fn may_be_forwarded(consistency: Option<&wire::Consistency>) -> bool {
+    consistency.is_some_and(|consistency| consistency.on_unmet() == wire::OnUnmet::Forward)
 }
 
 impl Lanes {
@@ -107,11 +116,11 @@ impl Lanes {
         &self,
         (to, shown): (&Endpoint, &Shown),
         stub: impl FnOnce() -> Result<LogServiceClient<AuthorizedChannel>>,
-        read: &wire::ReadRequest,
+        read: wire::TaggedRead,
         timeout: Duration,
     ) -> Result<Outcome> {
         let (reply, answer) = oneshot::channel();
-        let queued = QueuedRead { read: read.clone(), until: runtime::now() + timeout, reply };
+        let queued = QueuedRead { read, until: runtime::now() + timeout, reply };
         if !self.put((to, shown), stub, queued)? {
             return Ok(None);
         }
@@ -341,7 +350,7 @@ impl Driver {
             // 0 would mean the node's default.
             let left = until.saturating_duration_since(now).as_millis().max(1);
             let timeout_ms = u64::try_from(left).unwrap_or(u64::MAX);
-            wire::TaggedRead { tag, read: Some(read), timeout_ms }
+            wire::TaggedRead { tag, timeout_ms, ..read }
         });
         wire::ReadManyRequest { reads: reads.collect() }
     }
@@ -355,7 +364,7 @@ impl Driver {
             };
             self.answered += 1;
             let outcome = match result {
-                Some(Answered::Ok(whole)) => Ok(Some(whole)),
+                Some(whole @ (Answered::Ok(_) | Answered::Rows(_))) => Ok(Some(whole)),
                 Some(Answered::Error(detail)) => {
                     Err(Error::from_detail(detail).at(self.to.as_str()))
                 }

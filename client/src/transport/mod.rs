@@ -228,6 +228,36 @@ pub trait Transport: Send + Sync + 'static {
         Err(unsupported(to, "tail"))
     }
 
+    /// `LogService.GetKeys`. A transport may send small gets together, with `ReadMany`.
+    async fn get_keys(
+        &self,
+        to: &Endpoint,
+        request: wire::GetKeysRequest,
+        timeout: Duration,
+    ) -> Result<wire::GetKeysResponse> {
+        Err(unsupported(to, "get_keys"))
+    }
+
+    /// `LogService.ScanTable`.
+    async fn scan_table(
+        &self,
+        to: &Endpoint,
+        request: wire::ScanTableRequest,
+        timeout: Duration,
+    ) -> Result<Answers<wire::ScanTableResponse>> {
+        Err(unsupported(to, "scan_table"))
+    }
+
+    /// `LogService.SetTableLimits`.
+    async fn set_table_limits(
+        &self,
+        to: &Endpoint,
+        request: wire::SetTableLimitsRequest,
+        timeout: Duration,
+    ) -> Result<wire::SetTableLimitsResponse> {
+        Err(unsupported(to, "set_table_limits"))
+    }
+
     /// `CopyService.Export`.
     async fn export(
         &self,
@@ -462,6 +492,7 @@ macro_rules! unary_rpcs {
             fence(log_service, wire::FenceRequest) -> wire::FenceResponse, write: true;
             set_read_level(log_service, wire::SetReadLevelRequest) -> wire::SetReadLevelResponse, write: true;
             set_retention(log_service, wire::SetRetentionRequest) -> wire::SetRetentionResponse, write: true;
+            set_table_limits(log_service, wire::SetTableLimitsRequest) -> wire::SetTableLimitsResponse, write: true;
             end_producer(log_service, wire::EndProducerRequest) -> wire::EndProducerResponse, write: true;
             append(log_service, wire::AppendRequest) -> wire::AppendResponse, write: true;
             append_multi(log_service, wire::AppendMultiRequest) -> wire::AppendMultiResponse, write: true;

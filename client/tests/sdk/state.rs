@@ -32,11 +32,21 @@ pub struct Log {
     pub start: u64,
     pub next: u64,
     pub epoch: Option<u64>,
+    pub table: bool,
     pub batches: Vec<Stored>,
     pub producers: HashMap<Bytes, ProducerState>,
 }
 
 impl Log {
+    /// The latest record of `key`, unless it is a deletion.
+    pub fn row(&self, key: &Bytes) -> Option<wire::Row> {
+        let records = self.batches.iter().flat_map(|b| {
+            (b.first..).zip(wire::RecordBatch::decode(b.bytes.clone()).unwrap().records)
+        });
+        let (offset, record) = records.filter(|(_, r)| r.key.as_ref() == Some(key)).last()?;
+        (!record.deleted).then(|| wire::Row { record: Some(record), offset, ..Default::default() })
+    }
+
     /// All values, in order.
     pub fn values(&self) -> Vec<String> {
         let records = self.batches.iter().flat_map(|b| {
@@ -148,6 +158,17 @@ impl State {
         }
         if conditions.expected_offset.is_some_and(|expected| expected != log.next) {
             return Err(refuse(ErrorKind::OffsetMismatch));
+        }
+        let keyless = batch.records.iter().any(|record| record.key.is_none());
+        if log.table && keyless {
+            return Err(refuse(ErrorKind::Invalid));
+        }
+        for wire::KeyCondition { key, offset } in &conditions.keys {
+            let key_offset = log.row(key).map(|row| row.offset);
+            if key_offset != *offset {
+                let key = Some(key.clone());
+                return Err(ErrorDetail { key, key_offset, ..refuse(ErrorKind::KeyMismatch) });
+            }
         }
         let first = log.next;
         if let Some(wire::Producer { id, sequence }) = &conditions.producer {

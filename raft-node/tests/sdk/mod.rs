@@ -10,6 +10,7 @@ mod retention;
 #[allow(dead_code, reason = "the client's tests use more of it")]
 #[allow(clippy::result_large_err, reason = "errors there are the wire's, passed on as they are")]
 mod scripted;
+mod tables;
 
 use std::time::{Duration, Instant};
 

@@ -10,6 +10,7 @@ fn driver() -> (Queue, Driver) {
 fn ask(queue: &Queue, read: wire::ReadRequest) -> oneshot::Receiver<Result<Outcome>> {
     let (reply, answer) = oneshot::channel();
     let until = runtime::now() + Duration::from_secs(3);
+    let read = wire::TaggedRead { read: Some(read), ..Default::default() };
     assert!(queue.send(QueuedRead { read, until, reply }).is_ok());
     answer
 }
@@ -36,7 +37,7 @@ async fn reads_that_come_while_a_lane_closes_are_answered() {
     drop(driver);
     assert!(answer.await.expect("an answer").expect("no error").is_some());
     let (reply, _gone) = oneshot::channel();
-    let late = QueuedRead { read: read(None, None), until: runtime::now(), reply };
+    let late = QueuedRead { read: wire::TaggedRead::default(), until: runtime::now(), reply };
     assert!(queue.send(late).is_err(), "the next one opens another lane");
 }
 

@@ -104,6 +104,7 @@ impl Transport for Replicas {
                             batches,
                             position,
                             applied_index,
+                            ..Default::default()
                         };
                     }
                     if now > beats {

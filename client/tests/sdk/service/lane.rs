@@ -60,12 +60,13 @@ impl Node {
                 let _ = sender.send(Err(status(why)));
                 return;
             }
-            for wire::TaggedRead { tag, read, timeout_ms } in request.reads {
+            for wire::TaggedRead { tag, read, timeout_ms, get } in request.reads {
                 assert!(timeout_ms > 0, "a client always has a deadline");
                 let result = match lane {
-                    Lane::Serves | Lane::Missing | Lane::CannotRead(_) => {
-                        self.whole(read.unwrap()).await
-                    }
+                    Lane::Serves | Lane::Missing | Lane::CannotRead(_) => match get {
+                        Some(get) => self.serve_get(&get).map(Answer::Rows).or_else(refusal),
+                        None => self.whole(read.unwrap()).await,
+                    },
                     Lane::SendsOff => Ok(Answer::CallRead(CallRead::Large.into())),
                     Lane::Mute => continue,
                     Lane::Ends => return,

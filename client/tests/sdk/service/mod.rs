@@ -3,6 +3,7 @@
 mod appends;
 pub mod lane;
 mod reads;
+mod tables;
 
 use std::{pin::Pin, sync::Arc};
 
@@ -58,6 +59,7 @@ impl Node {
             start_offset: log.start,
             next_offset: log.next,
             writer_epoch: log.epoch,
+            table: log.table.then(wire::TableInfo::default),
             ..Default::default()
         };
         Ok((info, header))
@@ -314,6 +316,29 @@ impl LogService for Node {
     ) -> Result<Response<Self::ReadManyStream>, Status> {
         let node = Self { at: self.at, shared: self.shared.clone() };
         node.serve_lane(request.into_inner())
+    }
+
+    async fn get_keys(
+        &self,
+        request: Request<wire::GetKeysRequest>,
+    ) -> Result<Response<wire::GetKeysResponse>, Status> {
+        self.serve_get(request.get_ref()).map(Response::new)
+    }
+
+    type ScanTableStream = Out<wire::ScanTableResponse>;
+
+    async fn scan_table(
+        &self,
+        _: Request<wire::ScanTableRequest>,
+    ) -> Result<Response<Self::ScanTableStream>, Status> {
+        Err(Status::unimplemented("scripted: an old node"))
+    }
+
+    async fn set_table_limits(
+        &self,
+        _: Request<wire::SetTableLimitsRequest>,
+    ) -> Result<Response<wire::SetTableLimitsResponse>, Status> {
+        Err(Status::unimplemented("scripted: an old node"))
     }
 
     type TailStream = Out<wire::ReadResponse>;

@@ -118,7 +118,13 @@ impl Node {
                 (state.position(), state.index)
             };
             let batches = vec![batch];
-            Ok(wire::ReadResponse { header: None, batches, position, applied_index })
+            Ok(wire::ReadResponse {
+                header: None,
+                batches,
+                position,
+                applied_index,
+                ..Default::default()
+            })
         };
         match self.shared.read_fault(self.at) {
             None => to.send(message(batch)).is_ok(),

@@ -1,0 +1,112 @@
+//! Creating tables, and changing their limits.
+
+use std::time::Duration;
+
+use quorate_proto::v1 as wire;
+
+use crate::{
+    call::{Call, rpc},
+    client::Client,
+    consistency::Level,
+    errors::{Effect, Error, ErrorKind, Result},
+    logs::{CreatedLog, LogInfo, LogOptions, present},
+    retention::RetentionPolicy,
+    retry::Safety,
+};
+
+/// Limits on a table's rows.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct TableLimits {
+    /// A write that would make the rows grow past this size is refused with
+    /// [`TableFull`](ErrorKind::TableFull). `None`: no limit.
+    pub max_bytes: Option<u64>,
+    /// How long deletions are remembered for [`Scan::from_offset`](super::Scan::from_offset).
+    /// `None`: one day.
+    pub keep_deletions: Option<Duration>,
+}
+
+impl TableLimits {
+    fn to_wire(self) -> wire::TableLimits {
+        let ms = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
+        let keep_deletions_ms = self.keep_deletions.map(ms);
+        wire::TableLimits { max_bytes: self.max_bytes, keep_deletions_ms }
+    }
+}
+
+impl From<&wire::TableLimits> for TableLimits {
+    fn from(limits: &wire::TableLimits) -> Self {
+        let keep_deletions = limits.keep_deletions_ms.map(Duration::from_millis);
+        Self { max_bytes: limits.max_bytes, keep_deletions }
+    }
+}
+
+/// Settings of a new table, for [`Client::create_table`].
+#[derive(Clone, Debug, PartialEq)]
+pub struct TableOptions {
+    /// If the table exists, return it instead of an error. The call can then be retried after a
+    /// lost answer.
+    pub if_absent: bool,
+    /// The table's own consistency level, for reads that don't name one. Default:
+    /// [`Level::OfLog`], which sets none.
+    pub read_level: Level,
+    /// Which records the log trims. Rows stay until their key is deleted. `None`: it keeps all.
+    pub retention: Option<RetentionPolicy>,
+    /// Limits on the rows.
+    pub limits: TableLimits,
+}
+
+impl Default for TableOptions {
+    fn default() -> Self {
+        let limits = TableLimits::default();
+        Self { if_absent: false, read_level: Level::OfLog, retention: None, limits }
+    }
+}
+
+impl Client {
+    /// Creates a table. A table that exists already keeps its own settings.
+    ///
+    /// # Errors
+    /// - [`LogExists`](ErrorKind::LogExists) if the name is taken; with `if_absent`, only if it is
+    ///   taken by a log that is not a table
+    /// - [`Invalid`](ErrorKind::Invalid) if the name or a limit is not valid
+    /// - [`Unsupported`](ErrorKind::Unsupported) while a node of the cluster runs an older release;
+    ///   with [`Effect::Applied`], that node has created a plain log instead
+    pub async fn create_table(&self, name: &str, options: &TableOptions) -> Result<CreatedLog> {
+        let TableOptions { if_absent, read_level, retention, limits } = *options;
+        let log = LogOptions { if_absent, read_level, retention: None };
+        let created = self.create(name, &log, retention.as_ref(), Some(limits.to_wire())).await?;
+        if created.log.table.is_some() {
+            self.saw_table();
+            return Ok(created);
+        }
+        let (effect, found) = match created.created {
+            true => (Effect::Applied, "was created as a plain log"),
+            false => (Effect::None, "exists as a plain log"),
+        };
+        let message = format!(
+            "{name:?} {found}, because tables need version 0.8.0 on all nodes; upgrade them, \
+             delete the log, and create the table again"
+        );
+        Err(Error::of(ErrorKind::Unsupported, message).with_effect(effect))
+    }
+
+    /// Replaces a table's limits. If `incarnation` is given, only that incarnation is changed.
+    ///
+    /// # Errors
+    /// - [`LogNotFound`](ErrorKind::LogNotFound)
+    /// - [`LogRecreated`](ErrorKind::LogRecreated) if the table has another incarnation
+    /// - [`Invalid`](ErrorKind::Invalid) if the log is not a table, or if a limit is not valid
+    pub async fn set_table_limits(
+        &self,
+        name: &str,
+        limits: &TableLimits,
+        incarnation: Option<u64>,
+    ) -> Result<LogInfo> {
+        let limits = Some(limits.to_wire());
+        let request = wire::SetTableLimitsRequest { name: name.to_owned(), limits, incarnation };
+        let call = Call::write("SetTableLimits", name, Safety::Repeatable);
+        let (answer, endpoint) = self.call(call, rpc!(set_table_limits, request)).await?;
+        self.confirm(name, &endpoint, answer.stamp.as_ref());
+        present(answer.log, "log")
+    }
+}

@@ -1,0 +1,240 @@
+//! Reading a range of rows from one state.
+
+use std::{fmt, sync::Arc, time::Duration};
+
+use bytes::Bytes;
+use futures::StreamExt;
+use quorate_proto::v1::{self as wire, ReadHeader};
+
+use super::{Row, Table};
+use crate::{
+    bookmark::{Bookmark, Required},
+    call::Call,
+    consistency::Consistency,
+    errors::{Effect, Error, Result},
+    logs::present,
+    position::Position,
+    runtime,
+    session::Reading,
+    transport::{Answers, Endpoint, Transport},
+};
+
+/// A stream that is silent for this long counts as broken. It is longer than for reads, because a
+/// scan can't be resumed.
+const IDLE: Duration = Duration::from_secs(30);
+
+/// Describes a scan; from [`Table::scan`]. Without further settings it covers all rows, sorted by
+/// the bytes of their keys. [`Self::open`] starts it.
+#[derive(Clone, Debug)]
+#[must_use = "nothing is read before `open`"]
+pub struct Scan {
+    table: Table,
+    request: wire::ScanTableRequest,
+    consistency: Consistency,
+}
+
+impl Table {
+    /// Reads many rows, all from one state of the table.
+    ///
+    /// ```no_run
+    /// # async fn list(users: quorate_client::table::Table) -> Result<(), quorate_client::Error> {
+    /// let mut scanner = users.scan().prefix("a").open().await?;
+    /// while let Some(row) = scanner.next().await? {
+    ///     println!("{:?} {:?}", row.key, row.value);
+    /// }
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub fn scan(&self) -> Scan {
+        let (log, incarnation) = (self.name().to_owned(), self.incarnation);
+        let request = wire::ScanTableRequest { log, incarnation, ..Default::default() };
+        Scan { table: self.clone(), request, consistency: self.default_consistency() }
+    }
+}
+
+impl Scan {
+    /// Reads only keys that start with `prefix`.
+    pub fn prefix(mut self, prefix: impl Into<Bytes>) -> Self {
+        self.request.prefix = prefix.into();
+        self
+    }
+
+    /// Starts at this key, or at the first one after it.
+    pub fn from_key(mut self, key: impl Into<Bytes>) -> Self {
+        self.request.from_key = key.into();
+        self
+    }
+
+    /// Stops before this key.
+    pub fn to_key(mut self, key: impl Into<Bytes>) -> Self {
+        self.request.to_key = Some(key.into());
+        self
+    }
+
+    /// Stops after this many rows. 0: no limit.
+    pub fn max_rows(mut self, rows: u64) -> Self {
+        self.request.max_rows = rows;
+        self
+    }
+
+    /// Reads the rows from this offset on, sorted by offset, with the deletions that the table
+    /// remembers. Can't be combined with a prefix or a range of keys.
+    pub fn from_offset(mut self, offset: u64) -> Self {
+        self.request.from_offset = Some(offset);
+        self
+    }
+
+    /// Sets how fresh the answer must be. Default: the table's own level, or linearizable if it has
+    /// none; in a session, eventual.
+    pub fn consistency(mut self, consistency: Consistency) -> Self {
+        self.consistency = consistency;
+        self
+    }
+
+    /// Starts the scan, and returns when the first part of the answer arrives.
+    ///
+    /// # Errors
+    /// The same as [`Table::get`].
+    pub async fn open(self) -> Result<Scanner> {
+        let (client, log) = (&self.table.client, self.table.name());
+        let mut reading = Reading::new(self.table.session.as_ref(), log, &self.consistency);
+        let ((answers, header, rows), endpoint) = loop {
+            let consistency = Some(reading.required().to_wire());
+            let request = wire::ScanTableRequest { consistency, ..self.request.clone() };
+            let call = Call::read("ScanTable", log, reading.required());
+            let attempt = |transport, to, timeout| begin(transport, to, request.clone(), timeout);
+            let began = client.call(call, attempt).await;
+            match began {
+                Ok(began) => break began,
+                Err(error) => reading.refused(error).await?,
+            }
+        };
+        client.learn(log, &endpoint, &header);
+        client.learn_level(log, reading.required(), &header);
+        reading.answered(&header);
+        let (answers, rows) = (Ok(Some(answers.into())), rows.into_iter());
+        Ok(Scanner { answers, rows, header, endpoint })
+    }
+}
+
+/// Opens the stream and waits for its first message.
+async fn begin(
+    transport: Arc<dyn Transport>,
+    to: Endpoint,
+    request: wire::ScanTableRequest,
+    timeout: Duration,
+) -> Result<(Answers<wire::ScanTableResponse>, ReadHeader, Vec<Row>)> {
+    let required = Required::by(request.consistency.as_ref());
+    let began = async {
+        let mut answers = transport.scan_table(&to, request, timeout).await?;
+        let ended = || Err(Error::broken(Effect::None, "the stream ended before its header"));
+        let mut first = answers.next().await.unwrap_or_else(ended)?;
+        required.check(first.header.as_mut())?;
+        Ok((answers, present(first.header, "header")?, Row::all_from_wire(first.rows)?))
+    };
+    let began = runtime::timeout(timeout, began).await.unwrap_or_else(|| Err(silent(timeout)));
+    began.map_err(|error| error.at(to.as_str()))
+}
+
+fn silent(time: Duration) -> Error {
+    Error::deadline(Effect::None, format!("no answer within {} ms", time.as_millis()))
+}
+
+/// A scan in progress; from [`Scan::open`].
+///
+/// A scan is never resumed, because the remaining rows would come from another state. Read it
+/// promptly: a node ends it after five minutes. If several scans of one client are not being read,
+/// some of them may fail.
+pub struct Scanner {
+    /// `None` at the end. The mutex is only for `Sync`: it is never locked.
+    answers: Result<Option<tokio::sync::Mutex<Answers<wire::ScanTableResponse>>>>,
+    /// Received, but not yet returned.
+    rows: std::vec::IntoIter<Row>,
+    header: ReadHeader,
+    endpoint: Endpoint,
+}
+
+impl Scanner {
+    /// Returns which state the rows are from. A tail continues at its `next_offset`.
+    #[must_use]
+    pub fn header(&self) -> &ReadHeader {
+        &self.header
+    }
+
+    /// Returns the position of that state, for [`Consistency::at_least`].
+    #[must_use]
+    pub fn position(&self) -> Position {
+        Position::from_bytes(self.header.position.clone())
+    }
+
+    /// Returns the bookmark of that state, for [`Consistency::bookmark`].
+    #[must_use]
+    pub fn bookmark(&self) -> Bookmark {
+        Bookmark::from(&self.header)
+    }
+
+    /// Returns the node that sends the rows.
+    #[must_use]
+    pub fn endpoint(&self) -> &Endpoint {
+        &self.endpoint
+    }
+
+    /// Returns the next row, or `None` at the end. This method is cancel safe.
+    ///
+    /// # Errors
+    /// The stream broke, so the scan is incomplete. Later calls return the same error.
+    pub async fn next(&mut self) -> Result<Option<Row>> {
+        self.receive().await?;
+        Ok(self.rows.next())
+    }
+
+    /// Returns at least one more row, or `None` at the end. This method is cancel safe.
+    ///
+    /// # Errors
+    /// The same as [`Self::next`].
+    pub async fn next_rows(&mut self) -> Result<Option<Vec<Row>>> {
+        self.receive().await?;
+        let rows: Vec<_> = std::mem::take(&mut self.rows).collect();
+        Ok((!rows.is_empty()).then_some(rows))
+    }
+
+    /// Returns all remaining rows at once. They have to fit into memory.
+    ///
+    /// # Errors
+    /// The same as [`Self::next`].
+    pub async fn collect(mut self) -> Result<Vec<Row>> {
+        let mut all = Vec::new();
+        while let Some(rows) = self.next_rows().await? {
+            all.extend(rows);
+        }
+        Ok(all)
+    }
+
+    /// Waits until there is a row to return, or the scan has ended.
+    async fn receive(&mut self) -> Result<()> {
+        while self.rows.as_slice().is_empty() {
+            let Some(answers) = self.answers.as_mut().map_err(|error| error.clone())? else {
+                break;
+            };
+            let message = runtime::timeout(IDLE, answers.get_mut().next()).await;
+            let Some(message) = message.unwrap_or_else(|| Some(Err(silent(IDLE)))) else {
+                self.answers = Ok(None);
+                break;
+            };
+            match message.and_then(|message| Row::all_from_wire(message.rows)) {
+                Ok(rows) => self.rows = rows.into_iter(),
+                Err(error) => {
+                    let why = format!("the scan is incomplete; scan again: {}", error.message());
+                    self.answers = Err(error.with_message(why).at(self.endpoint.as_str()));
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+impl fmt::Debug for Scanner {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Scanner").field("header", &self.header).finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,218 @@
+//! Changes to rows, and their conditions.
+
+use bytes::Bytes;
+use quorate_proto::v1 as wire;
+
+use super::Table;
+use crate::{
+    append::{AppendOptions, AppendPart, Appended},
+    batch::{Batch, BatchBuilder, Record},
+    errors::{Error, Result},
+    session::Session,
+};
+
+/// What the row of a key must be for a write to take effect.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Expect {
+    /// The row has this [offset](super::Row::offset), so it has not changed since it was read.
+    Offset(u64),
+    /// The key has no row.
+    Absent,
+}
+
+/// From the offset of a row that may not exist.
+impl From<Option<u64>> for Expect {
+    fn from(offset: Option<u64>) -> Self {
+        offset.map_or(Self::Absent, Self::Offset)
+    }
+}
+
+/// Changes to one table that take effect together or not at all; from [`Table::write`].
+///
+/// ```no_run
+/// # use quorate_client::table::{Row, Table};
+/// # async fn rename(users: Table, old: Row) -> Result<(), quorate_client::Error> {
+/// let write = users.write().if_offset(old.key.clone(), old.offset).if_absent("lovelace");
+/// write.delete(old.key).put("lovelace", old.value).commit().await?;
+/// # Ok(())
+/// # }
+/// ```
+#[derive(Debug)]
+#[must_use = "nothing is written before `commit`"]
+pub struct Write {
+    target: Target,
+    /// The records, or why one of them is invalid.
+    records: Result<BatchBuilder>,
+    /// Instead of `records`.
+    batch: Option<Batch>,
+    keys: Vec<wire::KeyCondition>,
+    options: AppendOptions,
+}
+
+#[derive(Debug)]
+enum Target {
+    Table(Table),
+    /// A log that need not be a table.
+    Log(String),
+}
+
+/// An append to any log, to take effect together with writes to tables: see
+/// [`Client::write_tables`](crate::Client::write_tables).
+impl From<AppendPart> for Write {
+    fn from(part: AppendPart) -> Self {
+        Self::to(Target::Log(part.log)).batch(part.batch).options(part.options)
+    }
+}
+
+impl Table {
+    /// Starts a write of several keys, or of a record with headers.
+    pub fn write(&self) -> Write {
+        Write::to(Target::Table(self.clone()))
+    }
+
+    /// Sets the value of a key. The row's offset is [`Appended::first_offset`].
+    ///
+    /// # Errors
+    /// The same as [`Write::commit`].
+    pub async fn put(&self, key: impl Into<Bytes>, value: impl Into<Bytes>) -> Result<Appended> {
+        self.write().put(key, value).commit().await
+    }
+
+    /// Sets the value of a key if its row is the expected one.
+    ///
+    /// # Errors
+    /// The same as [`Write::commit`].
+    pub async fn put_if(
+        &self,
+        key: impl Into<Bytes>,
+        value: impl Into<Bytes>,
+        expect: Expect,
+    ) -> Result<Appended> {
+        let key = key.into();
+        self.write().expect(key.clone(), expect).put(key, value).commit().await
+    }
+
+    /// Deletes the row of a key. It succeeds, and appends a record, even if there is no row.
+    ///
+    /// # Errors
+    /// The same as [`Write::commit`].
+    pub async fn delete(&self, key: impl Into<Bytes>) -> Result<Appended> {
+        self.write().delete(key).commit().await
+    }
+
+    /// Deletes the row of a key if it is the expected one.
+    ///
+    /// # Errors
+    /// The same as [`Write::commit`].
+    pub async fn delete_if(&self, key: impl Into<Bytes>, expect: Expect) -> Result<Appended> {
+        let key = key.into();
+        self.write().expect(key.clone(), expect).delete(key).commit().await
+    }
+}
+
+impl Write {
+    fn to(target: Target) -> Self {
+        let (records, options) = (Ok(BatchBuilder::new()), AppendOptions::default());
+        Self { target, records, batch: None, keys: Vec::new(), options }
+    }
+
+    /// Sets the value of a key.
+    pub fn put(self, key: impl Into<Bytes>, value: impl Into<Bytes>) -> Self {
+        self.put_record(Record::new(value).with_key(key))
+    }
+
+    /// Makes a record the row of its key.
+    pub fn put_record(self, record: Record) -> Self {
+        self.push(|records| records.push(record))
+    }
+
+    /// Deletes the row of a key.
+    pub fn delete(self, key: impl Into<Bytes>) -> Self {
+        self.delete_with_headers(key, Vec::new())
+    }
+
+    /// Deletes the row of a key, with a record that has these headers.
+    pub fn delete_with_headers(self, key: impl Into<Bytes>, headers: Vec<(String, Bytes)>) -> Self {
+        self.push(|records| records.push_deletion_with_headers(key, headers))
+    }
+
+    /// Writes a batch that is encoded already. The write can't have other records.
+    pub fn batch(mut self, batch: Batch) -> Self {
+        if self.batch.replace(batch).is_some() {
+            self.records = Err(Error::invalid("a write can have only one batch"));
+        }
+        self
+    }
+
+    fn push(mut self, push: impl FnOnce(&mut BatchBuilder) -> Result<()>) -> Self {
+        self.records = self.records.and_then(|mut records| push(&mut records).map(|()| records));
+        self
+    }
+
+    /// Requires that the row of `key` is the expected one before the write. The write need not
+    /// change this key. Conditions need the permission `read`.
+    pub fn expect(mut self, key: impl Into<Bytes>, expect: Expect) -> Self {
+        let offset = match expect {
+            Expect::Offset(offset) => Some(offset),
+            Expect::Absent => None,
+        };
+        self.keys.push(wire::KeyCondition { key: key.into(), offset });
+        self
+    }
+
+    /// Short for [`Self::expect`] with [`Expect::Offset`].
+    pub fn if_offset(self, key: impl Into<Bytes>, offset: u64) -> Self {
+        self.expect(key, Expect::Offset(offset))
+    }
+
+    /// Short for [`Self::expect`] with [`Expect::Absent`].
+    pub fn if_absent(self, key: impl Into<Bytes>) -> Self {
+        self.expect(key, Expect::Absent)
+    }
+
+    /// Sets conditions on the log as a whole, or a producer id of your own.
+    pub fn options(mut self, options: AppendOptions) -> Self {
+        self.options = options;
+        self
+    }
+
+    /// Makes the changes exactly once. If an answer is lost, the client asks again and gets the
+    /// original result. The records get consecutive offsets, in the order in which they were added.
+    ///
+    /// # Errors
+    /// - [`KeyMismatch`](crate::ErrorKind::KeyMismatch) if a row is not the expected one; see
+    ///   [`Error::key`] and [`Error::key_offset`]. Its effect is unknown if an earlier attempt got
+    ///   no answer, because that attempt may still arrive when the conditions hold.
+    /// - [`TableFull`](crate::ErrorKind::TableFull)
+    /// - [`Invalid`](crate::ErrorKind::Invalid) if the log is not a table, if there is no record, if a
+    ///   record has no key, or if a limit is exceeded
+    /// - the errors of [`Client::append_with`](crate::Client::append_with)
+    pub async fn commit(self) -> Result<Appended> {
+        let Target::Table(table) = &self.target else {
+            return Err(Error::invalid(
+                "this write has no client: pass it to Client::write_tables",
+            ));
+        };
+        let client = table.client.clone();
+        Ok(client.write_tables(vec![self]).await?.remove(0))
+    }
+
+    /// The part, and the session that has to see its result.
+    pub(super) fn into_part(self) -> Result<(Option<Session>, wire::AppendPart)> {
+        let Self { target, records, batch, keys, options } = self;
+        let batch = match (records?, batch) {
+            (records, None) => records.build()?,
+            (records, Some(batch)) if records.is_empty() => batch,
+            _ => return Err(Error::invalid("a write with a batch can't have other records")),
+        };
+        let mut conditions = wire::AppendConditions { keys, ..options.to_wire() };
+        Ok(match target {
+            Target::Log(log) => (None, batch.into_part(&log, conditions)),
+            Target::Table(table) => {
+                conditions.table = true;
+                conditions.incarnation = conditions.incarnation.or(table.incarnation);
+                (table.session, batch.into_part(&table.name, conditions))
+            }
+        })
+    }
+}
