@@ -32,7 +32,7 @@ const CREATE_RETAINED: u8 = 12;
 /// [`CREATE_RETAINED`], with retention that trims acknowledged records.
 const CREATE_QUEUE: u8 = 24;
 /// [`CREATE`], followed by optional retention and the limits of a table.
-const CREATE_TABLE: u8 = 32;
+const CREATE_TABLE: u8 = 37;
 
 /// Option bits of [`CreateLog`]. The other bits are unused.
 const IF_ABSENT: u8 = 1;

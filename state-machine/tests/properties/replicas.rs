@@ -81,6 +81,7 @@ fn changed(command: &Command, choice: usize) -> Command {
         Command::MirrorLogs(mirror) => mirror.run ^= 1,
         Command::ReportArchive(report) => report.report = None,
         Command::SetArchiveReads(set) => set.enabled = !set.enabled,
+        Command::SetTableLimits(set) => set.limits.keep_deletions_ms ^= 1,
         Command::DeleteLog(DeleteLog { name, incarnation }) => match choice % 2 {
             0 => *name = other(name),
             _ => *incarnation = Some(Incarnation(incarnation.map_or(0, |i| flip(i.0)))),
