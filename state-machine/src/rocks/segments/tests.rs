@@ -368,10 +368,16 @@ fn a_step() -> impl Strategy<Value = Step> {
 
 /// Whether the files in `dir`, as they are, hold a whole state from `history`. `None`: RocksDB changed them meanwhile.
 fn survives_a_crash(dir: &Path, history: &[Memory]) -> Option<bool> {
-    let names = || fs::read_dir(dir).unwrap().map(|f| f.unwrap().file_name()).collect::<Vec<_>>();
-    let (copy, before) = (tempfile::tempdir().unwrap(), names());
-    before.iter().try_for_each(|f| fs::copy(dir.join(f), copy.path().join(f)).ok().map(drop))?;
-    (names() == before).then(|| {
+    // With their lengths, because a compaction may finish a table and record it while the files are copied.
+    let files = || -> Option<Vec<_>> {
+        let files = fs::read_dir(dir).unwrap().map(Result::unwrap);
+        files.map(|file| Some((file.file_name(), file.metadata().ok()?.len()))).collect()
+    };
+    let (copy, before) = (tempfile::tempdir().unwrap(), files()?);
+    before
+        .iter()
+        .try_for_each(|(f, _)| fs::copy(dir.join(f), copy.path().join(f)).ok().map(drop))?;
+    (files()? == before).then(|| {
         let store = Store::open(copy.path(), &StoreOptions::default()).unwrap();
         let model = &history[store.applied().map_or(0, |at| at.index.0 as usize)];
         content(&store.view().unwrap()).unwrap() == content(&model.reader().unwrap()).unwrap()
