@@ -132,6 +132,38 @@ def records_are_paged_by_keyboard(browser: Browser, cluster: Cluster, _: Path) -
         tab.lists(range(40, 65))
 
 
+def rows_are_looked_up_and_listed_by_prefix(browser: Browser, cluster: Cluster, pictures: Path) -> None:
+    cluster.append("plain", ["record"])
+    # A new cluster takes a moment to reach the format level of tables.
+    until(lambda: cluster.run("log", "create", "eu/users", "--table").returncode == 0, "there are no tables")
+    keys = [f"user/{number:02}" for number in range(30)] + ["", " a+b%41&\\", MARKUP]
+    cluster.append("eu/users", [*({"key": key, "value": MARKUP} for key in keys), {"key_base64": "/wA=", "value": "v"}])
+    with console(browser, cluster.url, "#/logs/eu%2Fusers") as tab:
+        tab.shows("34 records")
+        tab.choose("Rows")
+        tab.shows("34 rows")
+        tab.lists([30, 31, 32, *range(22)])
+        tab.enter("prefix", "user/")
+        tab.lists(range(25))
+        tab.choose("Next")
+        tab.lists(range(25, 30))
+        tab.check_layout(pictures, "rows")
+        for key, offset in [("user/07", 7), (" a+b%41&\\\\", 31), (MARKUP, 32), ("\\xFF\\x00", 33)]:
+            tab.enter("key", key)
+            tab.lists([offset])
+        tab.enter("key", "user/0")
+        tab.shows("This key has no row.")
+        tab.go("#/logs/eu%2Fusers/rows?key=")
+        tab.lists([30])
+        tab.enter("prefix", "x")
+        tab.shows("No key begins like this.")
+        tab.go("#/logs/plain")
+        tab.lists([0])
+        assert tab.texts(".tabs a:not([hidden])") == ["Records", "Live", "Cursors"]
+        tab.go("#/logs/plain/rows")
+        tab.shows("This log is not a table.")
+
+
 def a_page_of_large_records_has_no_holes(browser: Browser, cluster: Cluster, _: Path) -> None:
     deep = "[" * 100_000 + "]" * 100_000
     for value in ["x" * 1_000_000] * 6 + [deep]:
@@ -279,6 +311,7 @@ def picture_for_the_manual(browser: Browser, cluster: Cluster, path: Path) -> No
 TESTS = [
     logs_are_searched_by_any_part_of_their_names,
     records_are_paged_by_keyboard,
+    rows_are_looked_up_and_listed_by_prefix,
     a_page_of_large_records_has_no_holes,
     any_record_is_shown_as_text,
     a_log_is_followed_through_restarts_and_gaps,

@@ -5,6 +5,7 @@
 //
 //   #/?q=TEXT                                     search the logs
 //   #/logs/NAME?from=N, ?before=N, ?since=TIME    a page of records; without a parameter, the newest
+//   #/logs/NAME/rows?key=KEY, ?prefix=TEXT&page=…  the row of one key of a table, or a page of its rows
 //   #/logs/NAME/live, #/logs/NAME/cursors
 
 const PAGE_RECORDS = 25;
@@ -70,7 +71,7 @@ function table(columns, items) {
     h('tbody', null, items.map(item => h('tr', { role: 'row' }, cells(item)))));
 }
 
-/** A form with one field. `submit` gets its text, and returns a message if that is invalid. */
+/** A form with one field. `submit` gets its text, trimmed and as typed, and returns a message if that is invalid. */
 function field(label, action, attributes, submit) {
   const input = h('input', {
     autocomplete: 'off', autocapitalize: 'off', spellcheck: 'false', 'data-focus': attributes.id, ...attributes,
@@ -78,7 +79,7 @@ function field(label, action, attributes, submit) {
   });
   const submitted = event => {
     event.preventDefault();
-    input.setCustomValidity(submit(input.value.trim()) ?? '');
+    input.setCustomValidity(submit(input.value.trim(), input.value) ?? '');
     input.reportValidity();
   };
   return h('form', { class: 'wide', submit: submitted }, h('label', { for: attributes.id }, label), input, h('button', null, action));
@@ -551,6 +552,53 @@ async function showRecords(log, content, signal, query) {
     records.length > 5 && pages());
 }
 
+// ---- Rows ----
+
+const KEY_ESCAPE = /\\(x[\da-fA-F]{2}|\\)/;
+
+/** The bytes of a typed key, in which `\xFF` is any byte and `\\` a backslash. */
+function keyBytes(text) {
+  const escapedByte = escape => (escape === '\\' ? 0x5c : parseInt(escape.slice(1), 16));
+  return text.split(KEY_ESCAPE).flatMap((part, i) => (i % 2 ? escapedByte(part) : [...new TextEncoder().encode(part)]));
+}
+
+/** A path with the parameter `prefix`. URLSearchParams can't write bytes that are not UTF-8. */
+function withPrefix(path, text, parameters) {
+  const encoded = keyBytes(text).map(byte => `%${byte.toString(16).padStart(2, '0')}`).join('');
+  const rest = withQuery('', parameters).slice(1);
+  return `${path}?prefix=${encoded}${rest && `&${rest}`}`;
+}
+
+function rowForms(name, query) {
+  const form = (label, action, id) => field(label, action, { id, value: query.get(id) }, (_, typed) =>
+    navigate(`${logLink(name, 'rows')}?${new URLSearchParams({ [id]: typed })}`));
+  return [
+    h('div', { class: 'row jump' }, form('Key', 'Look up', 'key'), form('Prefix', 'List', 'prefix')),
+    h('small', null, 'Write any byte as ', command('\\xFF'), ', and a backslash as ', command('\\\\'), '.'),
+  ];
+}
+
+async function showRows(log, content, signal, query) {
+  if (!log.table) {
+    fill(content, empty('This log is not a table. To create one: ', command('quorate log create users --table')));
+    return;
+  }
+  const [path, key, prefix, page] = [logPath(log.name, '/rows'), query.get('key'), query.get('prefix') ?? '', query.get('page')];
+  // A key sorts first among those that it is a prefix of. Unlike /row, a scan also returns the time and the headers.
+  const [target, nothing] = key == null
+    ? [withPrefix(path, prefix, { page, limit: PAGE_RECORDS, max_staleness: 0 }), prefix ? 'No key begins like this.' : 'This table has no rows.']
+    : [withPrefix(path, key, { limit: 1, max_staleness: 0 }), 'This key has no row.'];
+  const answer = await getJson(target, {}, signal);
+  const rows = answer.rows.filter(row => key == null || keyLength(row) === keyBytes(key).length);
+  const next = key == null && answer.next_page;
+  const link = (label, parameters) => h('a', { class: 'button', 'data-focus': label, href: logLink(log.name, 'rows', parameters) }, label);
+  fill(content,
+    rows.length ? h('ol', { class: 'records' }, rows.map(row => recordView(log.name, row))) : empty(page ? 'There are no more rows.' : nothing),
+    (page || next) && h('nav', { class: 'row', 'aria-label': 'Pages' }, page && link('First', { prefix }), next && link('Next', { prefix, page: next })));
+}
+
+const keyLength = row => (row.key == null ? atob(row.key_base64) : new TextEncoder().encode(row.key)).length;
+
 // ---- Following a log ----
 
 /** The newest events of a tail, newest first. Those that are displaced before the next paint are never parsed. */
@@ -693,11 +741,13 @@ async function showCursors(log, content, signal) {
 
 // ---- Routing ----
 
-const TABS = new Map([['', ['Records', showRecords]], ['live', ['Live', showLive]], ['cursors', ['Cursors', showCursors]]]);
+const TABS = new Map([['', ['Records', showRecords]], ['rows', ['Rows', showRows]], ['live', ['Live', showLive]], ['cursors', ['Cursors', showCursors]]]);
 
 const main = document.querySelector('main');
 const session = document.getElementById('session');
 let view = null;
+/** The last log that turned out to be a table. Its tab Rows stays visible while the next view loads. */
+let lastTable = null;
 
 /** Ends the requests of the previous view. Returns the signal that ends those of the new one. */
 function startView(title) {
@@ -714,15 +764,21 @@ async function showLog(name, tab, query, signal) {
   const content = h('div', { class: 'stack' }, h('p', { class: 'soft', role: 'status' }, 'Loading …'));
   const tabs = [...TABS].map(([key, [title]]) =>
     h('a', { href: logLink(name, key), 'aria-current': key === tab && 'page', 'data-focus': `tab ${title}` }, title));
+  const rowsTab = tabs[[...TABS.keys()].indexOf('rows')];
+  rowsTab.hidden = tab !== 'rows' && name !== lastTable;
   fill(main,
     h('div', null, h('a', { class: 'soft', href: '#/' }, 'All logs'), h('h1', { tabindex: -1 }, visible(name)), summary),
     h('nav', { class: 'tabs', 'aria-label': 'Views' }, tabs),
     tab === '' && jumpForms(name, query),
+    tab === 'rows' && rowForms(name, query),
     content);
   try {
     const log = await getJson(logPath(name), {}, signal);
+    lastTable = log.table && name;
+    rowsTab.hidden = tab !== 'rows' && !log.table;
     // The other views refresh automatically, and would contradict these figures.
     fill(summary, tab === '' ? `${plural(log.records, 'record')}, ${size(log.stored_bytes)}` : `Created ${localTime(log.created_ms).slice(0, 16)}`);
+    if (tab === 'rows' && log.table) fill(summary, `${plural(log.table.keys, 'row')}, ${size(log.table.bytes)}`);
     await TABS.get(tab)[1](log, content, signal, query);
   } catch (error) {
     report(error, content, signal);
@@ -740,7 +796,7 @@ function decoded(text) {
 
 async function route() {
   const [, path, search] = /^#?([^?]*)\??(.*)$/.exec(location.hash);
-  const [, encoded, tab = ''] = /^\/logs\/(.+?)(?:\/(live|cursors))?$/.exec(path) ?? [];
+  const [, encoded, tab = ''] = /^\/logs\/(.+?)(?:\/(rows|live|cursors))?$/.exec(path) ?? [];
   const query = new URLSearchParams(search);
   const name = encoded && decoded(encoded);
   const key = focusKey();
