@@ -3,7 +3,7 @@
 use std::str::FromStr as _;
 
 use axum::response::Response;
-use quorate_client::{AckLevel, AppendOptions, ProducerId};
+use quorate_client::{AckLevel, AppendOptions, Appended, ProducerId};
 use quorate_kit::input::document::KeyField;
 use serde_json::json;
 use sha2::{Digest as _, Sha256};
@@ -31,7 +31,7 @@ pub const OPERATIONS: &[Operation] =
         ])];
 
 /// A larger body is parsed on another thread; for a smaller one, the switch would cost more than it saves.
-const INLINE_BYTES: usize = 128 << 10;
+pub const INLINE_BYTES: usize = 128 << 10;
 
 /// Whether each JSON document is a record.
 fn format(text: &str) -> Result<bool, &'static str> {
@@ -99,11 +99,12 @@ async fn append(
     } else {
         client.append_once(&call.log, batch, &options).await
     };
-    let appended = appended.map_err(Problem::from);
-    let appended = appended.map_err(|problem| match repeatable {
-        true => problem,
-        false => problem.of_unrepeatable(),
-    })?;
+    let appended = appended.map_err(|error| Problem::of_append(error, repeatable))?;
+    Ok(answer(&appended, durable_on))
+}
+
+/// Reports where the records are.
+pub fn answer(appended: &Appended, durable_on: Option<Vec<u64>>) -> Response {
     let mut document = json!({
         "first_offset": appended.first_offset,
         "next_offset": appended.next_offset,
@@ -117,11 +118,14 @@ async fn append(
     let mut answer = answers::json(&document);
     answers::position(&mut answer, &appended.position, appended.incarnation);
     answers::bookmark(&mut answer, appended.bookmark());
-    Ok(answer)
+    answer
 }
 
 /// By what the log recognises a repetition.
-fn producer(call: &Call) -> Result<Option<(ProducerId, u64)>, Problem> {
+///
+/// # Errors
+/// The headers contradict each other.
+pub fn producer(call: &Call) -> Result<Option<(ProducerId, u64)>, Problem> {
     let key = call.header(IDEMPOTENCY_KEY, key)?;
     let id = call.header(PRODUCER, ProducerId::from_str)?;
     match (key, id, call.header(SEQUENCE, number)?) {

@@ -7,7 +7,9 @@ use axum::{
     http::{HeaderMap, HeaderValue, header},
     response::Response,
 };
-use quorate_client::{Acknowledgement, AppendOptions, AppendPart, ProducerId};
+use quorate_client::{
+    Acknowledgement, AppendOptions, AppendPart, Client, ProducerId, table::Write,
+};
 use serde::Deserialize;
 use serde_json::{Value, json, value::RawValue};
 
@@ -17,6 +19,7 @@ use super::{
     body::{self, Incarnation},
     content::Content,
     cursors::Ack,
+    json,
     names::{IDEMPOTENCY_KEY, POSITION},
     operations::{Input, Operation},
     problem::Problem,
@@ -48,6 +51,29 @@ struct Part<'a> {
     incarnation: Option<Incarnation>,
     producer: Option<String>,
     sequence: Option<u64>,
+    /// The log must be a table.
+    #[serde(default)]
+    table: bool,
+    #[serde(default)]
+    keys: Vec<KeyCondition>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct KeyCondition {
+    key: Option<String>,
+    key_base64: Option<String>,
+    /// Required, so that a forgotten offset does not mean `null`: the key must have no row.
+    #[serde(deserialize_with = "Option::deserialize")]
+    offset: Option<u64>,
+}
+
+/// The parts of a request, and what is needed of them after they are sent.
+struct Parsed {
+    writes: Vec<Write>,
+    logs: Vec<String>,
+    repeatable: bool,
+    acks: Vec<Acknowledgement>,
 }
 
 /// # Errors
@@ -59,20 +85,17 @@ async fn append(Input { client, call, upload, .. }: Input<'_>) -> Result<Respons
     let json = HeaderValue::from_static("application/json");
     let content = Content::of(&HeaderMap::from_iter([(header::CONTENT_TYPE, json)]))?;
     let body = upload.read(content.limit()).await?;
-    let (parts, acks) = upload::blocking(move || parse(&body, &content, key)).await?;
-    let logs: Vec<String> = parts.iter().map(|part| part.log.clone()).collect();
-    let repeatable = parts.iter().all(|part| part.options.producer.is_some());
+    let parser = client.clone();
+    let Parsed { writes, logs, repeatable, acks } =
+        upload::blocking(move || parse(&parser, &body, &content, key)).await?;
     let appended = match wants_receipt {
         true => client
-            .append_and_acknowledge_with_receipt(parts, &acks)
+            .write_and_acknowledge_with_receipt(writes, &acks)
             .await
             .map(|(a, r)| (a, Some(r))),
-        false => client.append_and_acknowledge(parts, &acks).await.map(|appended| (appended, None)),
+        false => client.write_and_acknowledge(writes, &acks).await.map(|appended| (appended, None)),
     };
-    let (appended, receipt) = appended.map_err(|error| match repeatable {
-        true => Problem::from(error),
-        false => Problem::from(error).of_unrepeatable(),
-    })?;
+    let (appended, receipt) = appended.map_err(|error| Problem::of_append(error, repeatable))?;
     let parts = logs.iter().zip(&appended).map(|(log, part)| {
         json!({
             "log": log,
@@ -95,24 +118,36 @@ async fn append(Input { client, call, upload, .. }: Input<'_>) -> Result<Respons
 }
 
 fn parse(
+    client: &Client,
     body: &Bytes,
     content: &Content,
     key: Option<ProducerId>,
-) -> Result<(Vec<AppendPart>, Vec<Acknowledgement>), Problem> {
-    let request: Request<'_> = body::parse(body, "an atomic append")?;
-    let parts = (1..).zip(request.parts).map(|(number, part)| {
-        let batch = content.batch(body.slice_ref(part.records.get().as_bytes()));
-        let at = |problem: Problem| problem.at(&format!("part {number}"));
+) -> Result<Parsed, Problem> {
+    let Request { parts, acknowledgements } = body::parse(body, "an atomic append")?;
+    let logs = parts.iter().map(|part| part.log.clone()).collect();
+    let repeatable = key.is_some() || parts.iter().all(|part| part.producer.is_some());
+    let write = |part: Part<'_>| -> Result<Write, Problem> {
         let options = AppendOptions {
             expected_offset: part.expected_offset,
             writer_epoch: part.writer_epoch,
             incarnation: part.incarnation.map(|incarnation| incarnation.0),
-            producer: producer(&part, key).map_err(|why| at(Problem::invalid(why)))?,
+            producer: producer(&part, key).map_err(Problem::invalid)?,
         };
-        Ok(AppendPart { log: part.log, batch: batch.map_err(at)?, options })
-    });
-    let acks = request.acknowledgements.into_iter().map(Ack::with_append);
-    Ok((parts.collect::<Result<_, Problem>>()?, acks.collect::<Result<_, _>>()?))
+        let batch = content.batch(body.slice_ref(part.records.get().as_bytes()))?;
+        if !part.table && part.keys.is_empty() {
+            return Ok(AppendPart { log: part.log, batch, options }.into());
+        }
+        let write = client.table(&part.log).write().batch(batch).options(options);
+        part.keys.into_iter().try_fold(write, |write, KeyCondition { key, key_base64, offset }| {
+            Ok(write.expect(json::key(key, key_base64)?, offset.into()))
+        })
+    };
+    let writes = (1..)
+        .zip(parts)
+        .map(|(number, part)| write(part).map_err(|problem| problem.at(&format!("part {number}"))));
+    let writes = writes.collect::<Result<_, _>>()?;
+    let acks = acknowledgements.into_iter().map(Ack::with_append).collect::<Result<_, _>>()?;
+    Ok(Parsed { writes, logs, repeatable, acks })
 }
 
 fn producer(part: &Part<'_>, key: Option<ProducerId>) -> Result<Option<(ProducerId, u64)>, String> {

@@ -4,9 +4,11 @@
 use std::{fmt::Display, str::FromStr, time::Duration};
 
 use axum::{
+    body::Bytes,
     extract::Query,
     http::{HeaderMap, Uri, header},
 };
+use percent_encoding::percent_decode_str;
 use quorate_client::{Bookmark, Consistency, ErrorKind, Position};
 use quorate_kit::output::units;
 
@@ -23,6 +25,8 @@ pub struct Call {
     /// The cursor's name, likewise.
     pub cursor: String,
     query: Vec<(String, String)>,
+    /// For parameters that need not be text.
+    uri: Uri,
     headers: HeaderMap,
 }
 
@@ -59,7 +63,7 @@ impl Call {
             let message = format!("unknown header {name}; this request may have: {names}");
             return Err(Problem::invalid(message));
         }
-        Ok(Self { log, cursor, query, headers })
+        Ok(Self { log, cursor, query, uri: uri.clone(), headers })
     }
 
     /// A parameter.
@@ -76,6 +80,26 @@ impl Call {
         };
         let wrong = |why: E| Problem::invalid(format!("the parameter {name}={text}: {why}"));
         parse(text).map(Some).map_err(wrong)
+    }
+
+    /// A parameter that can be any bytes.
+    ///
+    /// # Errors
+    /// It has a `%` that begins no escape.
+    pub fn bytes(&self, name: &str) -> Result<Option<Bytes>, Problem> {
+        let pairs = self.uri.query().unwrap_or_default().split('&');
+        let mut pairs = pairs.map(|pair| pair.split_once('=').unwrap_or((pair, "")));
+        let Some((_, text)) = pairs.find(|(known, _)| percent_decode_str(known).eq(name.bytes()))
+        else {
+            return Ok(None);
+        };
+        let is_escape =
+            |rest: &str| rest.bytes().take(2).filter(u8::is_ascii_hexdigit).count() == 2;
+        if !text.split('%').skip(1).all(is_escape) {
+            let message = format!("the parameter {name} has a % without two hexadecimal digits");
+            return Err(Problem::invalid(message).advise("write % as %25"));
+        }
+        Ok(Some(percent_decode_str(&text.replace('+', " ")).collect()))
     }
 
     /// A header. It counts as missing if it is empty.
@@ -97,6 +121,23 @@ impl Call {
             Ok("") => Ok(None),
             Ok(text) => parse(text).map(Some).map_err(|why| wrong(&why)),
             Err(_) => Err(wrong(&"only visible ASCII characters are allowed")),
+        }
+    }
+
+    /// A header that is refused if it is empty, as it is when a script's variable is not set.
+    ///
+    /// # Errors
+    /// That, and those of [`Self::header`].
+    pub fn filled_header<T, E: Display>(
+        &self,
+        name: &'static str,
+        parse: impl FnOnce(&str) -> Result<T, E>,
+    ) -> Result<Option<T>, Problem> {
+        match self.header(name, parse)? {
+            None if self.headers.contains_key(name) => {
+                Err(Problem::invalid(format!("the header {name}: it is empty")))
+            }
+            value => Ok(value),
         }
     }
 
@@ -227,6 +268,24 @@ mod tests {
         let call = call("GET", "/v1/logs/l?max_staleness=any", &position).unwrap();
         let want = Consistency::eventual().at_least("0aff".parse().unwrap());
         assert_eq!(call.consistency(Consistency::of_log()).unwrap(), want);
+    }
+
+    #[test]
+    fn a_key_is_any_bytes() {
+        let key = |query: &str| call("GET", &format!("/v1/logs/l/row?{query}"), &[])?.bytes("key");
+        for (query, want) in [
+            ("key=", &b""[..]),
+            ("key=..", b".."),
+            ("bookmark=1:2&key=a/b=c", b"a/b=c"),
+            ("k%65y=%ff%00%252F%26", b"\xff\0%2F&"),
+            ("key=a+b%2B", b"a b+"),
+        ] {
+            assert_eq!(key(query).unwrap().as_deref(), Some(want), "{query}");
+        }
+        assert_eq!(key("bookmark=1:2").unwrap(), None);
+        for wrong in ["key=100%", "key=%f", "key=%zz", "key=%%25"] {
+            assert!(key(wrong).is_err(), "{wrong}");
+        }
     }
 
     #[test]

@@ -20,6 +20,14 @@ use super::{problem::Problem, upload::Limit};
 /// The largest body in JSON, in which records take more space than in a batch.
 pub const MAX_BODY_BYTES: usize = 16 << 20;
 
+/// The limit for records or keys in JSON.
+pub const JSON_BODY: Limit =
+    Limit { max_bytes: MAX_BODY_BYTES, exceeded: ("MAX_BODY_BYTES", MAX_BODY_BYTES) };
+
+/// The limit for a body that is the value of one record.
+pub const ONE_RECORD: Limit =
+    Limit { max_bytes: MAX_RECORD_BYTES, exceeded: ("MAX_RECORD_BYTES", MAX_RECORD_BYTES) };
+
 const FORMS: &str = "text/plain (each line is a record), application/json or application/x-ndjson \
                      (records in JSON), or application/octet-stream (the body is one record)";
 
@@ -97,16 +105,16 @@ impl Content {
 
     /// The limit for a body of this kind.
     pub fn limit(&self) -> Limit {
-        let (max_bytes, exceeded) = match self.kind {
-            Kind::Raw => (MAX_RECORD_BYTES, ("MAX_RECORD_BYTES", MAX_RECORD_BYTES)),
+        match self.kind {
+            Kind::Raw => ONE_RECORD,
             // UTF-16 takes up to twice the space of UTF-8. A line end takes less than what a batch
             // adds to each record.
-            Kind::Text => (2 * MAX_BATCH_BYTES, ("MAX_BATCH_BYTES", MAX_BATCH_BYTES)),
-            Kind::Json { .. } | Kind::Documents { .. } => {
-                (MAX_BODY_BYTES, ("MAX_BODY_BYTES", MAX_BODY_BYTES))
-            }
-        };
-        Limit { max_bytes, exceeded }
+            Kind::Text => Limit {
+                max_bytes: 2 * MAX_BATCH_BYTES,
+                exceeded: ("MAX_BATCH_BYTES", MAX_BATCH_BYTES),
+            },
+            Kind::Json { .. } | Kind::Documents { .. } => JSON_BODY,
+        }
     }
 
     /// The records. The same body always gives the same bytes: the log compares them when an append is

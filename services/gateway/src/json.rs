@@ -3,12 +3,15 @@
 //! Bytes that are UTF-8 are strings, others are in base64, in a field of another name. That is decided for
 //! each value. `quorate read --format json` writes hexadecimal digits instead, which are accepted too.
 
+use axum::body::Bytes;
 use base64::{Engine as _, engine::general_purpose::STANDARD};
-use quorate_client::ReadBatch;
+use quorate_client::{ReadBatch, table::Row};
 use quorate_kit::output::json_text;
 use serde::Serialize;
 
 pub use quorate_kit::input::json::bytes;
+
+use super::problem::Problem;
 
 /// A record of an answer.
 #[derive(Serialize)]
@@ -67,23 +70,46 @@ pub fn each(
             }
             deletions.iter().flatten().any(|offset| *offset == read.offset)
         };
-        let (key, key_base64) = record.key.as_deref().map(shown).unwrap_or_default();
-        let (value, value_base64) = if deleted { (None, None) } else { shown(&record.value) };
-        let headers = record.headers.iter().map(|(name, value)| {
-            let (value, value_base64) = shown(value);
-            HeaderView { name, value, value_base64 }
-        });
-        let view = View {
-            offset: read.offset,
-            timestamp_ms: read.timestamp_ms,
-            key,
-            key_base64,
-            value,
-            value_base64,
-            deleted,
-            headers: headers.collect(),
-        };
-        write(read.offset, &json_text(&view, false));
+        let value = (!deleted).then_some(&record.value[..]);
+        let text =
+            text(read.offset, read.timestamp_ms, record.key.as_deref(), value, &record.headers);
+        write(read.offset, &text);
     }
     Ok(())
+}
+
+/// A row looks like the record that set it.
+pub fn row(row: &Row) -> String {
+    let value = (!row.deleted).then_some(&row.value[..]);
+    text(row.offset, row.timestamp_ms, Some(&row.key), value, &row.headers)
+}
+
+/// A record without a `value` deletes its key.
+fn text(
+    offset: u64,
+    timestamp_ms: u64,
+    key: Option<&[u8]>,
+    value: Option<&[u8]>,
+    headers: &[(String, Bytes)],
+) -> String {
+    let deleted = value.is_none();
+    let (key, key_base64) = key.map(shown).unwrap_or_default();
+    let (value, value_base64) = value.map(shown).unwrap_or_default();
+    let headers = headers.iter().map(|(name, value)| {
+        let (value, value_base64) = shown(value);
+        HeaderView { name, value, value_base64 }
+    });
+    let headers = headers.collect();
+    let view =
+        View { offset, timestamp_ms, key, key_base64, value, value_base64, deleted, headers };
+    json_text(&view, false)
+}
+
+/// The key that a request names in one of these fields.
+///
+/// # Errors
+/// It has both or neither, or the encoding is invalid.
+pub fn key(key: Option<String>, key_base64: Option<String>) -> Result<Bytes, Problem> {
+    let key = bytes("key", key, key_base64, None).map_err(Problem::invalid)?;
+    key.ok_or_else(|| Problem::invalid("key or key_base64 is missing"))
 }

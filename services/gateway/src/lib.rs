@@ -9,6 +9,7 @@
 //! | `json` | records as JSON, both ways |
 //! | `body` | the JSON bodies of other requests |
 //! | `append`, `atomic`, `read`, `tail`, `logs`, `cursors`, `claims` | the operations, each with its route |
+//! | `table` | the operations on the rows of tables |
 //! | `console/` | the page at `/` |
 //! | `answers`, `problem` | what answers and refusals have in common |
 //! | `callers` | as whom the gateway calls the cluster |
@@ -33,6 +34,7 @@ mod origins;
 mod problem;
 mod read;
 mod server;
+mod table;
 mod tail;
 mod upload;
 
@@ -73,6 +75,9 @@ const OPERATIONS: &[&[Operation]] = &[
     atomic::OPERATIONS,
     cursors::OPERATIONS,
     claims::OPERATIONS,
+    table::row::OPERATIONS,
+    table::rows::OPERATIONS,
+    table::changes::OPERATIONS,
 ];
 
 /// Shutdown may take this much longer than the request timeout.

@@ -5,6 +5,7 @@ use std::time::Duration;
 use axum::{http::StatusCode, response::Response};
 use quorate_client::{
     Client, Consistency, Level, LogInfo, LogOptions, OnFull, Retention, RetentionPolicy,
+    table::{TableLimits, TableOptions},
 };
 use quorate_kit::{
     consistency::parse_consistency,
@@ -131,6 +132,48 @@ struct Settings {
     read_level: Option<Option<String>>,
     #[serde(deserialize_with = "given")]
     retention: Option<Option<Limits>>,
+    /// Not `null`: a log is a table for its whole life.
+    #[serde(deserialize_with = "given")]
+    table: Option<TableSettings>,
+}
+
+/// The limits of a table.
+#[derive(Clone, Copy, Default, Deserialize)]
+#[serde(
+    deny_unknown_fields,
+    default,
+    expecting = "an object with the limits of a table, such as {}"
+)]
+struct TableSettings {
+    #[serde(deserialize_with = "given")]
+    max_bytes: Option<Option<u64>>,
+    #[serde(deserialize_with = "given")]
+    keep_deletions_ms: Option<Option<u64>>,
+}
+
+impl TableSettings {
+    /// These limits, and those of `base` for the fields that are left out.
+    fn over(self, base: TableLimits) -> TableLimits {
+        let time = |ms: Option<u64>| ms.map(Duration::from_millis);
+        TableLimits {
+            max_bytes: self.max_bytes.unwrap_or(base.max_bytes),
+            keep_deletions: self.keep_deletions_ms.map_or(base.keep_deletions, time),
+        }
+    }
+
+    /// Changes an existing table. `PUT` keeps its other limits too, so that a program can make sure that a
+    /// table exists without removing what an operator has set.
+    async fn apply(self, client: &Client, log: LogInfo) -> Result<LogInfo, Problem> {
+        let Some(table) = &log.table else {
+            let message = format!("log {:?} is not a table, and can't become one", log.name);
+            return Err(Problem::invalid(message));
+        };
+        if self.max_bytes.is_none() && self.keep_deletions_ms.is_none() {
+            return Ok(log);
+        }
+        let limits = self.over(table.limits.as_ref().map(TableLimits::from).unwrap_or_default());
+        Ok(client.set_table_limits(&log.name, &limits, Some(log.incarnation)).await?)
+    }
 }
 
 /// As in the description of a log.
@@ -184,8 +227,9 @@ impl Settings {
         let settings = body::read(upload, "the settings of a log").await;
         settings.map_err(|problem| match problem.is_retryable() {
             true => problem,
-            false => problem
-                .advise("a log has the settings read_level and retention; the body can be empty"),
+            false => problem.advise(
+                "a log has the settings read_level, retention and table; the body can be empty",
+            ),
         })
     }
 
@@ -206,7 +250,11 @@ impl Settings {
         base: RetentionPolicy,
     ) -> Result<Value, Problem> {
         let (old, incarnation) = (RetentionPolicy::of(&log), Some(log.incarnation));
-        if let Some(level) = self.level()? {
+        let level = self.level()?;
+        if let Some(table) = self.table {
+            log = table.apply(client, log).await?;
+        }
+        if let Some(level) = level {
             log = client.set_read_level(&log.name, level, incarnation).await?;
         }
         if let Some(limits) = self.retention {
@@ -228,9 +276,18 @@ impl Settings {
 async fn put(Input { client, call, upload, .. }: Input<'_>) -> Result<Response, Problem> {
     let (settings, none) = (Settings::read(upload).await?, RetentionPolicy::default());
     let read_level = settings.level()?.unwrap_or(Level::OfLog);
-    let options = LogOptions { if_absent: true, read_level, retention: None };
     let policy = settings.retention.flatten().map(|limits| limits.over(none));
-    let created = client.create_log_with_policy(&call.log, &options, policy.as_ref()).await?;
+    let created = match settings.table {
+        Some(table) => {
+            let limits = table.over(TableLimits::default());
+            let options = TableOptions { if_absent: true, read_level, retention: policy, limits };
+            client.create_table(&call.log, &options).await?
+        }
+        None => {
+            let options = LogOptions { if_absent: true, read_level, retention: None };
+            client.create_log_with_policy(&call.log, &options, policy.as_ref()).await?
+        }
+    };
     let incarnation = created.log.incarnation;
     let (status, view) = match created.created {
         true => (StatusCode::CREATED, view(&created.log)),

@@ -12,6 +12,10 @@ pub const PRODUCER: &str = "quorate-producer";
 pub const SEQUENCE: &str = "quorate-sequence";
 /// Makes an append repeatable (draft-ietf-httpapi-idempotency-key-header).
 pub const IDEMPOTENCY_KEY: &str = "idempotency-key";
+/// A condition: the row has this entity tag.
+pub const IF_MATCH: &str = "if-match";
+/// A condition: the row does not have this entity tag, or with `*`, there is no row.
+pub const IF_NONE_MATCH: &str = "if-none-match";
 /// A point in the history of the log's group. In a request, the answer must include it.
 pub const POSITION: &str = "quorate-position";
 /// Where a broken tail continues.
@@ -32,8 +36,17 @@ pub const NEXT_OFFSET: &str = "quorate-next-offset";
 pub const END_OFFSET: &str = "quorate-end-offset";
 
 /// What web pages of allowed origins may see of an answer.
-pub const OF_ANSWERS: [&str; 8] =
-    [POSITION, INCARNATION, BOOKMARK, AGE_MS, START_OFFSET, NEXT_OFFSET, END_OFFSET, "retry-after"];
+pub const OF_ANSWERS: [&str; 9] = [
+    POSITION,
+    INCARNATION,
+    BOOKMARK,
+    AGE_MS,
+    START_OFFSET,
+    NEXT_OFFSET,
+    END_OFFSET,
+    "retry-after",
+    "etag",
+];
 
 /// Headers that begin like this are refused where they mean nothing: a mistyped condition must not be
 /// ignored.

@@ -6,7 +6,7 @@ use axum::{
     response::Response,
 };
 use quorate_client::{Effect, Error, ErrorKind};
-use quorate_kit::{detail::Detail, output::json_text, sdk};
+use quorate_kit::{detail::Detail, exit::Exit, output::json_text, sdk};
 use quorate_proto::{refusals::Refusal, v1 as wire};
 use serde::Serialize;
 
@@ -19,6 +19,8 @@ pub struct Problem {
     allow: Option<HeaderValue>,
     /// Goes before the message: where in the request the problem is.
     at: String,
+    /// The cluster has no kind of error for a key without a row, so the gateway uses the command line's.
+    no_row: bool,
 }
 
 #[derive(Serialize)]
@@ -38,7 +40,14 @@ struct Document<'a> {
 impl From<Error> for Problem {
     fn from(error: Error) -> Self {
         let advice = advice(error.kind()).map(str::to_owned);
-        Self { status: status(error.kind()), advice, error, allow: None, at: String::new() }
+        Self {
+            status: status(error.kind()),
+            advice,
+            error,
+            allow: None,
+            at: String::new(),
+            no_row: false,
+        }
     }
 }
 
@@ -69,6 +78,12 @@ impl Problem {
                 "/openapi.json lists all paths; in the name of a log, write / as %2F: \
              /v1/logs/orders%2Feu/records",
             )
+    }
+
+    /// The key has no row.
+    pub fn no_row(table: &str) -> Self {
+        let problem = Self::invalid(format!("table {table:?} has no row with this key"));
+        Self { no_row: true, ..problem }.with_status(StatusCode::NOT_FOUND)
     }
 
     /// The path has other methods.
@@ -116,6 +131,12 @@ impl Problem {
         )
     }
 
+    /// For an append. `repeatable`: the caller has named a producer, by which the log recognises a repetition.
+    pub fn of_append(error: Error, repeatable: bool) -> Self {
+        let problem = Self::from(error);
+        if repeatable { problem } else { problem.of_unrepeatable() }
+    }
+
     /// Whether the same request may succeed later.
     pub fn is_retryable(&self) -> bool {
         self.error.is_retryable()
@@ -129,7 +150,10 @@ impl Problem {
             detail: format!("{}{}", self.at, sdk::plain(self.error.message())),
             advice: self.advice.as_deref(),
             attempts: self.error.attempts().len() + 1,
-            more: Detail::from(&self.error),
+            more: match self.no_row {
+                true => Detail::of(Exit::KeyNotFound),
+                false => Detail::with_base64(&self.error),
+            },
         };
         json_text(&document, false)
     }
@@ -169,7 +193,7 @@ fn status(kind: ErrorKind) -> StatusCode {
             StatusCode::CONFLICT
         }
         K::Trimmed => StatusCode::GONE,
-        K::LogRecreated | K::OffsetMismatch | K::Fenced | K::EpochNotGranted => {
+        K::LogRecreated | K::OffsetMismatch | K::KeyMismatch | K::Fenced | K::EpochNotGranted => {
             StatusCode::PRECONDITION_FAILED
         }
         K::OutOfRange => StatusCode::RANGE_NOT_SATISFIABLE,
@@ -181,7 +205,7 @@ fn status(kind: ErrorKind) -> StatusCode {
             StatusCode::SERVICE_UNAVAILABLE
         }
         K::Deadline => StatusCode::GATEWAY_TIMEOUT,
-        K::LogFull | K::TooManyProducers | K::QuotaExceeded | K::StorageFull => {
+        K::LogFull | K::TableFull | K::TooManyProducers | K::QuotaExceeded | K::StorageFull => {
             StatusCode::INSUFFICIENT_STORAGE
         }
         _ => StatusCode::INTERNAL_SERVER_ERROR,
@@ -201,6 +225,8 @@ fn advice(kind: ErrorKind) -> Option<&'static str> {
             "another writer has appended: read its records, decide again, and append with \
              Quorate-Expected-Offset: next_offset"
         }
+        K::KeyMismatch => "read the row again, and decide with its current value",
+        K::TableFull => "delete keys, or raise table.max_bytes with PATCH /v1/logs/NAME",
         K::Fenced => "stop: another writer has taken over",
         K::EpochNotGranted => "use the epoch that POST /v1/logs/NAME/fence returns",
         K::SequenceGap => {

@@ -11,7 +11,9 @@ use axum::{
     http::{HeaderValue, header},
     response::Response,
 };
-use quorate_client::{Client, Consistency, Position, Tail, TailEvent, Tailer};
+use quorate_client::{
+    Bookmark, Client, Consistency, Position, ReadHeader, Tail, TailEvent, Tailer,
+};
 use quorate_kit::output::json_text;
 use serde_json::json;
 use tokio::sync::watch;
@@ -31,13 +33,25 @@ pub const OPERATIONS: &[Operation] =
         .headers(&[LAST_EVENT_ID, POSITION, INCARNATION])];
 
 /// A quiet log sends a state this often. Proxies close connections that are silent for a minute.
-const STATE_EVERY: Duration = Duration::from_secs(5);
+pub const STATE_EVERY: Duration = Duration::from_secs(5);
 
 /// Where to continue.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct EventId {
-    next_offset: u64,
-    incarnation: u64,
+pub struct EventId {
+    pub next_offset: u64,
+    pub incarnation: u64,
+}
+
+impl From<Bookmark> for EventId {
+    fn from(Bookmark { incarnation, next_offset }: Bookmark) -> Self {
+        Self { next_offset, incarnation }
+    }
+}
+
+impl From<EventId> for Bookmark {
+    fn from(EventId { next_offset, incarnation }: EventId) -> Self {
+        Self { incarnation, next_offset }
+    }
 }
 
 impl std::fmt::Display for EventId {
@@ -65,14 +79,22 @@ async fn tail(Input { client, call, stopping, .. }: Input<'_>) -> Result<Respons
     let resumed = call.header(LAST_EVENT_ID, EventId::from_str)?;
     let tailer = match open(client, call, resumed).await {
         Ok(tailer) => tailer,
-        // A browser stops retrying after any status but 200. After the end of a stream, it tries again.
-        Err(problem) if resumed.is_some() && problem.is_retryable() => {
-            return Ok(events(Body::from(event("problem", None, &problem.text()))));
-        }
-        Err(problem) => return Err(problem),
+        Err(problem) => return refusal(problem, resumed.is_some()),
     };
     let stream = futures::stream::unfold(Some((tailer, stopping)), step);
     Ok(events(Body::from_stream(stream)))
+}
+
+/// The answer if a stream can't be opened.
+///
+/// # Errors
+/// `problem`, unless a browser should try again.
+pub fn refusal(problem: Problem, resumed: bool) -> Result<Response, Problem> {
+    // A browser stops retrying after any status but 200. After the end of a stream, it tries again.
+    match resumed && problem.is_retryable() {
+        true => Ok(events(Body::from(event("problem", None, &problem.text())))),
+        false => Err(problem),
+    }
 }
 
 async fn open(client: &Client, call: &Call, resumed: Option<EventId>) -> Result<Tailer, Problem> {
@@ -123,7 +145,8 @@ async fn open(client: &Client, call: &Call, resumed: Option<EventId>) -> Result<
     Ok(wanted(consistency.at_least(position)).open().await?)
 }
 
-fn events(body: Body) -> Response {
+/// An answer whose body is events.
+pub fn events(body: Body) -> Response {
     let mut answer = Response::new(body);
     let headers = answer.headers_mut();
     headers.insert(header::CONTENT_TYPE, HeaderValue::from_static("text/event-stream"));
@@ -133,11 +156,28 @@ fn events(body: Body) -> Response {
 }
 
 /// One event. `data` is one line.
-fn event(name: &str, id: Option<EventId>, data: &str) -> String {
+pub fn event(name: &str, id: Option<EventId>, data: &str) -> String {
     // Records have the default name, so that a browser's `onmessage` gets them.
     let name = if name.is_empty() { String::new() } else { format!("event: {name}\n") };
     let id = id.map(|id| format!("id: {id}\n")).unwrap_or_default();
     format!("{name}{id}data: {data}\n\n")
+}
+
+/// The event for a header.
+pub fn state(tailer: &Tailer, header: ReadHeader) -> String {
+    // Also before the first record, so that a browser that loses the connection by then starts
+    // again at the same offset. Records that the header counts may not have been sent yet.
+    let next_offset = tailer.next_offset().unwrap_or(header.next_offset);
+    let id = EventId { next_offset, incarnation: header.incarnation };
+    let age = tailer.age().and_then(|age| u64::try_from(age.as_millis()).ok());
+    let state = json!({
+        "next_offset": next_offset,
+        "end_offset": header.next_offset,
+        "age_ms": age,
+        "bookmark": tailer.bookmark().to_string(),
+        "position": Position::from_bytes(header.position).to_string(),
+    });
+    event("state", Some(id), &json_text(&state, false))
 }
 
 type Going = (Tailer, watch::Receiver<bool>);
@@ -162,21 +202,7 @@ async fn step(
             });
             written.map(|()| text)
         }
-        Ok(TailEvent::Header(header)) => {
-            // Also before the first record, so that a browser that loses the connection by then starts
-            // again at the same offset. Records that the header counts may not have been sent yet.
-            let next_offset = tailer.next_offset().unwrap_or(header.next_offset);
-            let id = EventId { next_offset, incarnation };
-            let age = tailer.age().and_then(|age| u64::try_from(age.as_millis()).ok());
-            let state = json!({
-                "next_offset": next_offset,
-                "end_offset": header.next_offset,
-                "age_ms": age,
-                "bookmark": tailer.bookmark().to_string(),
-                "position": Position::from_bytes(header.position).to_string(),
-            });
-            Ok(event("state", Some(id), &json_text(&state, false)))
-        }
+        Ok(TailEvent::Header(header)) => Ok(state(&tailer, header)),
         Ok(TailEvent::Gap(gap)) => {
             let id = EventId { next_offset: gap.end, incarnation };
             let gap = json!({ "from_offset": gap.start, "to_offset": gap.end });

@@ -217,12 +217,19 @@ pub struct Events {
 }
 
 impl Events {
+    /// The events until the timeout. States keep coming when nothing else does.
+    pub fn in_time(&mut self) -> impl Iterator<Item = Event> {
+        let end = Instant::now() + TIMEOUT;
+        self.by_ref().take_while(move |_| Instant::now() < end)
+    }
+
+    pub fn without_states(&mut self) -> impl Iterator<Item = Event> {
+        self.in_time().filter(|event| event.name != "state")
+    }
+
     /// The value of the next record, and the id of its event.
     pub fn record(&mut self) -> (String, String) {
-        let end = Instant::now() + TIMEOUT;
-        // States keep coming when there is no record.
-        let mut events = self.by_ref().take_while(|_| Instant::now() < end);
-        let event = events.find(|event| event.name.is_empty()).expect("a record");
+        let event = self.in_time().find(|event| event.name.is_empty()).expect("a record");
         (event.json()["value"].as_str().expect("text").to_owned(), event.id)
     }
 

@@ -36,8 +36,11 @@ impl Description {
             Some(responses) => self.follow(responses.get(&status).unwrap_or(&responses["default"])),
             None => problem,
         };
-        let described = response == problem;
-        assert_eq!(described, answer.status >= 400, "{method} {target}: {status} is not described");
+        let is_default = response == problem;
+        assert!(
+            !is_default || answer.status >= 400,
+            "{method} {target}: {status} is not described"
+        );
         let headers = response["headers"].as_object();
         for (name, value) in headers.into_iter().flatten() {
             let required = self.follow(value)["required"] == true;

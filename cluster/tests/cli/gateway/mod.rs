@@ -7,6 +7,8 @@ mod bookmarks;
 mod client;
 mod description;
 mod pages;
+mod table_reads;
+mod tables;
 mod tails;
 mod tokens;
 mod workers;

@@ -1,0 +1,128 @@
+//! Entity tags of rows, and the conditions `If-Match` and `If-None-Match` (RFC 9110, section 13.1).
+
+use std::{fmt, str::FromStr};
+
+use axum::http::HeaderValue;
+use quorate_client::table::Expect;
+
+use crate::{
+    call::{Call, number},
+    names::{IF_MATCH, IF_NONE_MATCH},
+    problem::Problem,
+};
+
+/// One version of a row. The offset alone would also match a row of a later table with the same name.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ETag {
+    pub incarnation: u64,
+    pub offset: u64,
+}
+
+impl fmt::Display for ETag {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "\"{}-{}\"", self.incarnation, self.offset)
+    }
+}
+
+impl From<ETag> for HeaderValue {
+    fn from(tag: ETag) -> Self {
+        Self::from_str(&tag.to_string()).expect("it is digits in quotes")
+    }
+}
+
+impl FromStr for ETag {
+    type Err = &'static str;
+
+    /// The quotes are optional, because shells remove them.
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        let parts = text.trim_matches('"').split_once('-');
+        let tag = parts.and_then(|(incarnation, offset)| {
+            Some(Self { incarnation: number(incarnation).ok()?, offset: number(offset).ok()? })
+        });
+        tag.ok_or("it must be one ETag of a row, such as \"65536-41\"")
+    }
+}
+
+/// The conditions of a read.
+pub struct Conditions {
+    if_match: Option<String>,
+    if_none_match: Option<String>,
+}
+
+impl Conditions {
+    /// # Errors
+    /// A header is empty, or is given twice.
+    pub fn of(call: &Call) -> Result<Self, Problem> {
+        Ok(Self {
+            if_match: call.filled_header(IF_MATCH, String::from_str)?,
+            if_none_match: call.filled_header(IF_NONE_MATCH, String::from_str)?,
+        })
+    }
+
+    /// Whether `If-Match` rules out this version.
+    pub fn refuse(&self, tag: ETag) -> bool {
+        self.if_match.as_deref().is_some_and(|list| !includes(list, tag))
+    }
+
+    /// Whether the caller has this version. Proxies that compress an answer mark its tag as weak.
+    pub fn know(&self, tag: ETag) -> bool {
+        self.if_none_match.as_deref().is_some_and(|list| includes(&list.replace("W/", ""), tag))
+    }
+}
+
+fn includes(list: &str, tag: ETag) -> bool {
+    list == "*" || list.split(',').any(|text| text.trim().parse() == Ok(tag))
+}
+
+/// What a write expects of the row, and the incarnation that the table must have.
+///
+/// # Errors
+/// The condition is not one that the cluster can check together with the write.
+pub fn expected(call: &Call) -> Result<(Option<Expect>, Option<u64>), Problem> {
+    let absent = |text: &str| match text {
+        "*" => Ok(Expect::Absent),
+        _ => Err("with PUT and DELETE, it must be *"),
+    };
+    let absent = call.filled_header(IF_NONE_MATCH, absent)?;
+    let incarnation = call.incarnation()?;
+    let Some(tag) = call.filled_header(IF_MATCH, ETag::from_str)? else {
+        return Ok((absent, incarnation));
+    };
+    if absent.is_some() {
+        return Err(Problem::invalid("If-Match can't be combined with If-None-Match"));
+    }
+    if incarnation.is_some_and(|incarnation| incarnation != tag.incarnation) {
+        return Err(Problem::invalid("If-Match and Quorate-Incarnation name different tables"));
+    }
+    Ok((Some(Expect::Offset(tag.offset)), Some(tag.incarnation)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const TAG: ETag = ETag { incarnation: 65_536, offset: 41 };
+
+    #[test]
+    fn tags_come_back() {
+        assert_eq!(TAG.to_string(), "\"65536-41\"");
+        assert_eq!("\"65536-41\"".parse(), Ok(TAG));
+        assert_eq!("65536-41".parse(), Ok(TAG));
+        for other in ["*", "41", "\"\"", "1-", "1-+2", "W/\"1-2\"", "\"1-2\", \"1-3\""] {
+            assert!(other.parse::<ETag>().is_err(), "{other}");
+        }
+    }
+
+    #[test]
+    fn only_if_none_match_accepts_a_weak_tag() {
+        for (list, refused, known) in [
+            ("*", false, true),
+            ("\"other\", \"65536-41\"", false, true),
+            ("W/\"65536-41\"", true, true),
+            ("\"65537-41\"", true, false),
+        ] {
+            let both = Conditions { if_match: Some(list.into()), if_none_match: Some(list.into()) };
+            assert_eq!((both.refuse(TAG), both.know(TAG)), (refused, known), "{list}");
+        }
+    }
+}

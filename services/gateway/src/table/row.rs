@@ -1,0 +1,158 @@
+//! `/v1/logs/NAME/row?key=KEY`. The body is the row's value, in both directions.
+
+use std::str::FromStr as _;
+
+use axum::{
+    body::{Body, Bytes},
+    http::{HeaderValue, StatusCode, header},
+    response::Response,
+};
+use quorate_client::{AppendOptions, BatchBuilder, Client, Consistency, Record};
+use quorate_proto::{refusals::Refusal, v1 as wire};
+
+use super::etag::{self, Conditions, ETag};
+use crate::{
+    answers, append,
+    call::{Call, number},
+    content::{ONE_RECORD, refused},
+    names::{
+        EXPECTED_OFFSET, IDEMPOTENCY_KEY, IF_MATCH, IF_NONE_MATCH, INCARNATION, POSITION, PRODUCER,
+        SEQUENCE, WRITER_EPOCH,
+    },
+    operations::{Input, Operation},
+    problem::Problem,
+};
+
+const ROW: &str = "/v1/logs/{name}/row";
+const WRITE_QUERY: &[&str] = &["key", "ack", "receipt"];
+const WRITE_HEADERS: &[&str] = &[
+    IF_MATCH,
+    IF_NONE_MATCH,
+    EXPECTED_OFFSET,
+    WRITER_EPOCH,
+    INCARNATION,
+    PRODUCER,
+    SEQUENCE,
+    IDEMPOTENCY_KEY,
+];
+
+pub const OPERATIONS: &[Operation] = &[
+    Operation::new("GET", ROW, |i| Box::pin(get(i)))
+        .query(&["key", "max_staleness", "bookmark"])
+        .headers(&[IF_MATCH, IF_NONE_MATCH, POSITION, INCARNATION]),
+    Operation::new("PUT", ROW, |i| Box::pin(put(i))).query(WRITE_QUERY).headers(WRITE_HEADERS),
+    Operation::new("DELETE", ROW, |i| Box::pin(delete(i)))
+        .query(WRITE_QUERY)
+        .headers(WRITE_HEADERS),
+];
+
+fn key(call: &Call) -> Result<Bytes, Problem> {
+    call.bytes("key")?.ok_or_else(|| {
+        Problem::invalid("the parameter key is missing")
+            .advise("add ?key=KEY, percent-encoded; ?key= is the empty key")
+    })
+}
+
+/// Sends the value of a key.
+///
+/// # Errors
+/// The request is malformed, or the cluster refuses it.
+async fn get(Input { client, call, .. }: Input<'_>) -> Result<Response, Problem> {
+    let (table, key, conditions) = (super::named(client, call)?, key(call)?, Conditions::of(call)?);
+    let (consistency, table, key) = (call.consistency(Consistency::of_log())?, &table, &key);
+    let get = |consistency| async move { table.get(key.clone(), &consistency).await };
+    let found = super::read(consistency, call.bookmark()?, get).await?;
+    let mut answer = match found.row {
+        None => Problem::no_row(&call.log).answer(),
+        Some(row) => {
+            let tag = ETag { incarnation: found.header.incarnation, offset: row.offset };
+            if conditions.refuse(tag) {
+                return Err(mismatch(row.key, tag));
+            }
+            value(row.value, tag, conditions.know(tag))
+        }
+    };
+    // That a key has no row is an answer too, with an age and a position.
+    answers::state(&mut answer, &found.header, found.header.age_ms);
+    Ok(answer)
+}
+
+fn value(value: Bytes, tag: ETag, known: bool) -> Response {
+    let mut answer = Response::new(if known { Body::empty() } else { Body::from(value) });
+    answer.headers_mut().insert(header::ETAG, tag.into());
+    if known {
+        *answer.status_mut() = StatusCode::NOT_MODIFIED;
+    } else {
+        // Any other type could make a browser show a user's value as a page of the gateway.
+        let bytes = HeaderValue::from_static("application/octet-stream");
+        answer.headers_mut().insert(header::CONTENT_TYPE, bytes);
+    }
+    answer
+}
+
+fn mismatch(key: Bytes, tag: ETag) -> Problem {
+    let message = format!("the row's ETag is {tag}, which If-Match does not name");
+    let detail = Refusal::of(wire::ErrorKind::KeyMismatch).detail(message);
+    let detail = wire::ErrorDetail { key: Some(key), key_offset: Some(tag.offset), ..detail };
+    quorate_client::Error::from_detail(detail).into()
+}
+
+/// Sets the value of a key.
+///
+/// # Errors
+/// The request is malformed, or the cluster refuses it.
+async fn put(Input { client, call, upload, .. }: Input<'_>) -> Result<Response, Problem> {
+    let key = key(call)?;
+    write(client, call, key, Some(upload.read(ONE_RECORD).await?)).await
+}
+
+/// Deletes a key, whether or not it has a row.
+///
+/// # Errors
+/// The request is malformed, or the cluster refuses it.
+async fn delete(Input { client, call, .. }: Input<'_>) -> Result<Response, Problem> {
+    write(client, call, key(call)?, None).await
+}
+
+async fn write(
+    client: &Client,
+    call: &Call,
+    key: Bytes,
+    value: Option<Bytes>,
+) -> Result<Response, Problem> {
+    let client = client.with_acknowledgement(call.query("ack", append::ack)?.unwrap_or_default());
+    let wants_receipt = call.query("receipt", bool::from_str)?.unwrap_or_default();
+    let (expected, incarnation) = etag::expected(call)?;
+    // An empty key would be ignored.
+    call.filled_header(IDEMPOTENCY_KEY, append::key)?;
+    let options = AppendOptions {
+        expected_offset: call.header(EXPECTED_OFFSET, number)?,
+        writer_epoch: call.header(WRITER_EPOCH, number)?,
+        incarnation,
+        producer: append::producer(call)?,
+    };
+    let (repeatable, has_row) = (options.producer.is_some(), value.is_some());
+    let mut batch = BatchBuilder::new();
+    let pushed = match value {
+        Some(value) => batch.push(Record::new(value).with_key(key.clone())),
+        None => batch.push_deletion(key.clone()),
+    };
+    let batch = pushed.and_then(|()| batch.build()).map_err(|error| refused(&error, ""))?;
+    let write = client.table(&call.log).write().batch(batch).options(options);
+    let write = match expected {
+        Some(expected) => write.expect(key, expected),
+        None => write,
+    };
+    let written = match wants_receipt {
+        true => (client.write_and_acknowledge_with_receipt(vec![write], &[]).await)
+            .map(|(mut parts, receipt)| (parts.remove(0), Some(receipt.durable_on))),
+        false => write.commit().await.map(|appended| (appended, None)),
+    };
+    let (appended, durable_on) = written.map_err(|error| Problem::of_append(error, repeatable))?;
+    let mut answer = append::answer(&appended, durable_on);
+    if has_row {
+        let tag = ETag { incarnation: appended.incarnation, offset: appended.first_offset };
+        answer.headers_mut().insert(header::ETAG, tag.into());
+    }
+    Ok(answer)
+}

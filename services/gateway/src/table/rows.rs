@@ -1,0 +1,175 @@
+//! Several rows in one answer: `POST /v1/logs/NAME/lookups`, and `GET /v1/logs/NAME/rows`.
+
+use std::{fmt, str::FromStr};
+
+use axum::{body::Bytes, response::Response};
+use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
+use quorate_client::{Bookmark, Consistency, ReadHeader, table::Scan};
+use serde::Deserialize;
+use serde_json::Value;
+
+use crate::{
+    answers, body,
+    call::positive,
+    content::JSON_BODY,
+    json,
+    names::{INCARNATION, POSITION},
+    operations::{Input, Operation},
+    problem::Problem,
+    read::{DEFAULT_LIMIT, MAX_BYTES},
+    upload::blocking,
+};
+
+pub const OPERATIONS: &[Operation] = &[
+    Operation::new("POST", "/v1/logs/{name}/lookups", |i| Box::pin(look_up(i)))
+        .query(&["max_staleness", "bookmark"])
+        .headers(&[POSITION, INCARNATION]),
+    Operation::new("GET", "/v1/logs/{name}/rows", |i| Box::pin(scan(i)))
+        .query(&["prefix", "from_key", "to_key", "limit", "page", "max_staleness", "bookmark"])
+        .headers(&[POSITION, INCARNATION]),
+];
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Lookup {
+    keys: Vec<Key>,
+}
+
+#[derive(Deserialize)]
+#[serde(
+    untagged,
+    deny_unknown_fields,
+    expecting = "expected a string, or an object with key or key_base64"
+)]
+enum Key {
+    Text(String),
+    Fields { key: Option<String>, key_base64: Option<String> },
+}
+
+fn keys(body: &[u8]) -> Result<Vec<Bytes>, Problem> {
+    let Lookup { keys } = body::parse(body, "a lookup")?;
+    let bytes = |(number, key): (usize, Key)| match key {
+        Key::Text(text) => Ok(text.into()),
+        Key::Fields { key, key_base64 } => {
+            json::key(key, key_base64).map_err(|problem| problem.at(&format!("key {number}")))
+        }
+    };
+    (1..).zip(keys).map(bytes).collect()
+}
+
+/// Sends the rows of the keys in the body, all from one state.
+///
+/// # Errors
+/// The request is malformed, or the cluster refuses it.
+async fn look_up(Input { client, call, upload, .. }: Input<'_>) -> Result<Response, Problem> {
+    let (table, consistency) =
+        (super::named(client, call)?, call.consistency(Consistency::of_log())?);
+    let body = upload.read(JSON_BODY).await?;
+    let keys = match body.len() <= crate::append::INLINE_BYTES {
+        true => keys(&body)?,
+        false => blocking(move || keys(&body)).await?,
+    };
+    let (table, keys) = (&table, &keys);
+    let get = |consistency| async move { table.get_many(keys.clone(), &consistency).await };
+    let found = super::read(consistency, call.bookmark()?, get).await?;
+    let rows: Vec<String> = found.rows.iter().map(json::row).collect();
+    Ok(answer(&rows, "", &found.header))
+}
+
+/// `more` is further fields, each after a comma.
+fn answer(rows: &[String], more: &str, header: &ReadHeader) -> Response {
+    let text = format!("{{\"rows\":[{}]{more}}}\n", rows.join(",\n"));
+    let mut answer = answers::json_bytes(text.into());
+    answers::state(&mut answer, header, header.age_ms);
+    answer
+}
+
+/// Where a scan continues. The bookmark keeps the next page from showing an older state, or another table.
+#[derive(Debug, PartialEq, Eq)]
+struct Page {
+    bookmark: Bookmark,
+    key: Bytes,
+}
+
+impl fmt::Display for Page {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}.{}", self.bookmark, URL_SAFE_NO_PAD.encode(&self.key))
+    }
+}
+
+impl FromStr for Page {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        let page = text.split_once('.').and_then(|(bookmark, key)| {
+            let key = URL_SAFE_NO_PAD.decode(key).ok()?.into();
+            Some(Self { bookmark: bookmark.parse().ok()?, key })
+        });
+        page.ok_or("it is not the next_page of a scan")
+    }
+}
+
+/// Sends a page of rows, by key.
+///
+/// # Errors
+/// The request is malformed, or the cluster refuses it.
+async fn scan(Input { client, call, .. }: Input<'_>) -> Result<Response, Problem> {
+    let limit = call.query("limit", positive)?.unwrap_or(DEFAULT_LIMIT);
+    let (prefix, to_key) = (call.bytes("prefix")?.unwrap_or_default(), call.bytes("to_key")?);
+    let (mut from_key, mut bookmark) =
+        (call.bytes("from_key")?.unwrap_or_default(), call.bookmark()?);
+    if let Some(page) = call.query("page", Page::from_str)? {
+        let own = bookmark.unwrap_or(page.bookmark);
+        if own.incarnation != page.bookmark.incarnation {
+            return Err(Problem::invalid("the page and the bookmark belong to different tables"));
+        }
+        let next_offset = own.next_offset.max(page.bookmark.next_offset);
+        (from_key, bookmark) = (from_key.max(page.key), Some(Bookmark { next_offset, ..own }));
+    }
+    let consistency = call.consistency(Consistency::of_log())?;
+    let consistency = bookmark.into_iter().fold(consistency, Consistency::bookmark);
+    let table = super::named(client, call)?;
+    let open = |consistency| {
+        let scan = table.scan().prefix(prefix.clone()).from_key(from_key.clone());
+        // One more row shows whether there is another page.
+        let scan = scan.max_rows(limit.saturating_add(1)).consistency(consistency);
+        to_key.clone().into_iter().fold(scan, Scan::to_key).open()
+    };
+    let mut scanner = super::read(consistency, bookmark, open).await?;
+    let (mut rows, mut bytes, mut next_page) = (Vec::new(), 0, None);
+    while let Some(row) = scanner.next().await? {
+        if rows.len() as u64 == limit || bytes >= MAX_BYTES {
+            next_page = Some(Page { bookmark: scanner.bookmark(), key: row.key }.to_string());
+            break;
+        }
+        let text = json::row(&row);
+        bytes += text.len() as u64;
+        rows.push(text);
+    }
+    Ok(answer(&rows, &format!(",\"next_page\":{}", Value::from(next_page)), scanner.header()))
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    proptest! {
+        #[test]
+        fn pages_come_back(incarnation: u64, next_offset: u64, key: Vec<u8>) {
+            let page = Page { bookmark: Bookmark { incarnation, next_offset }, key: key.into() };
+            prop_assert_eq!(page.to_string().parse::<Page>(), Ok(page));
+        }
+    }
+
+    #[test]
+    fn a_key_has_one_form() {
+        let all = keys(br#"{"keys": ["a", "", {"key": "b"}, {"key_base64": "/w=="}]}"#).unwrap();
+        assert_eq!(all, [&b"a"[..], b"", b"b", b"\xff"]);
+        for wrong in ["7", "{}", r#"{"key": "a", "key_base64": "YQ=="}"#, r#"{"key": "a", "x": 1}"#]
+        {
+            assert!(keys(format!(r#"{{"keys": [{wrong}]}}"#).as_bytes()).is_err(), "{wrong}");
+        }
+    }
+}
