@@ -12,12 +12,23 @@ import { checkFields } from "./checks.js";
 import { type Acknowledgement, encodeAcknowledgement } from "./claims.js";
 import { inDoubt, invalid, isKind, QuorateError } from "./errors.js";
 import { call, defined, type Request, type Transport, withJson } from "./http.js";
-import { type NewRecord, toWire } from "./records.js";
+import { type Content, field, type NewRecord, toWire } from "./records.js";
 
 /** The records of an atomic append for one log. */
 export interface Part extends Conditions {
   log: string;
   records: NewRecord | readonly NewRecord[];
+  /** The log is a table. */
+  table?: boolean;
+  /** At most 64 conditions on the rows of a table. If one does not hold, the append fails with `KEY_MISMATCH`. */
+  keys?: readonly KeyCondition[];
+}
+
+/** What the row of a key must be. The part need not have a record with this key. */
+export interface KeyCondition {
+  key: Content;
+  /** The offset of the key's row. With `null`, the key must have no row. */
+  offset: number | null;
 }
 
 /** Settings of an atomic append. */
@@ -134,13 +145,26 @@ function encodeParts(parts: readonly Part[]): { log: string }[] {
     throw invalid("an atomic append needs an array with at least one part, such as [{ log, records }]");
   }
   return parts.map((part) => {
-    checkFields("a part", part, ["log", "records", ...CONDITIONS]);
+    checkFields("a part", part, ["log", "records", "table", "keys", ...CONDITIONS]);
     return {
       log: part.log,
       records: toWire(part.records),
       expected_offset: part.expectedOffset,
       writer_epoch: part.writerEpoch,
       incarnation: part.incarnation,
+      table: part.table,
+      keys: part.keys === undefined ? undefined : encodeConditions(part.keys),
     };
+  });
+}
+
+function encodeConditions(keys: readonly KeyCondition[]): object[] {
+  const given: unknown = keys;
+  if (!Array.isArray(given)) {
+    throw invalid("the keys of a part must be an array, such as [{ key, offset }]");
+  }
+  return keys.map((condition) => {
+    checkFields("a key condition", condition, ["key", "offset"]);
+    return { ...field("key", condition.key), offset: condition.offset };
   });
 }

@@ -19,6 +19,7 @@ import type { Transport } from "./http.js";
 import * as logs from "./logs.js";
 import { type Freshness, type Page, read, type ReadOptions } from "./read.js";
 import { encodeAll, type NewRecord } from "./records.js";
+import { Table } from "./table.js";
 import { tail, type TailedRecord, type TailOptions } from "./tail.js";
 import { Worker } from "./worker.js";
 import type { WorkerOptions } from "./worker-options.js";
@@ -120,6 +121,11 @@ export class Quorate {
    */
   tail(log: string, options: TailOptions = {}): AsyncGenerator<TailedRecord, void, void> {
     return tail(this.#transport, log, options);
+  }
+
+  /** Returns a handle for the rows of a table. `putLog(name, { table: {} })` creates one. */
+  table(name: string): Table {
+    return new Table(this.#transport, this.#atomic, name);
   }
 
   /** Opens a worker on a cursor, which is created if it is missing. Each record is delivered until it is acknowledged. */

@@ -25,6 +25,11 @@ export interface Problem {
   writer_epoch?: number;
   next_sequence?: number;
   age_ms?: number;
+  /** With `KEY_MISMATCH`: the first key whose condition failed, in one of these two forms. */
+  key?: string;
+  key_base64?: string;
+  /** The offset of that key's row. Missing if it has none. */
+  key_offset?: number;
 }
 
 /** Why a call failed. The client has already retried everything that is safe to retry. */

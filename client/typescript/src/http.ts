@@ -20,6 +20,8 @@ export interface Request {
   body?: string;
   /** Whether sending it twice has the same effect as sending it once. */
   repeatable: boolean;
+  /** It changes nothing, whatever its method. */
+  readOnly?: boolean;
   /** It appends under a producer or an idempotency key. */
   deduplicated?: boolean;
   /** The gateway holds the answer back for this long on purpose. */
@@ -187,12 +189,12 @@ export function query(values: Values): string {
 }
 
 /** What an attempt that failed says about the request. */
-export function classify(thrown: unknown, transport: Transport, request: Pick<Request, "method">): QuorateError {
+export function classify(thrown: unknown, transport: Transport, request: Pick<Request, "method" | "readOnly">): QuorateError {
   if (thrown instanceof QuorateError) {
     return thrown;
   }
   // The request or its answer was lost on the way.
-  const effect = request.method === "GET" ? "NONE" : "UNKNOWN";
+  const effect = request.method === "GET" || request.readOnly === true ? "NONE" : "UNKNOWN";
   if (thrown instanceof DOMException && thrown.name === "TimeoutError") {
     return failure("DEADLINE", effect, "the gateway did not answer in time", thrown);
   }

@@ -3,7 +3,8 @@
  *
  * - `client.ts`: {@link Quorate}, with everything that can be called
  * - `append.ts`, `writer.ts`, `atomic.ts`: appends, exactly once: alone, batched in order, or to several logs
- * - `read.ts`, `tail.ts`: reading a page, and following a log across lost connections
+ * - `read.ts`, `tail.ts`, `events.ts`: reading a page, and following a log across lost connections
+ * - `table.ts`, `rows.ts`, `follow.ts`, `cache.ts`: a table: reading its rows, following them, keeping them in memory
  * - `logs.ts`, `cursors.ts`, `claims.ts`: the single calls for logs, cursors and claims
  * - `worker.ts`, `worker-options.ts`, `delivery.ts`: a worker, and the records that it hands to the program
  * - `lease.ts`, `claim-size.ts`, `missed.ts`, `outages.ts`: a worker's bookkeeping
@@ -11,7 +12,8 @@
  * - `records.ts`, `errors.ts`, `checks.ts`, `spelling.ts`: data as programs see it and on the wire
  */
 export type { AckLevel, Appended, AppendOptions, Conditions, Durability } from "./append.js";
-export type { AppendMultiOptions, Part } from "./atomic.js";
+export type { AppendMultiOptions, KeyCondition, Part } from "./atomic.js";
+export type { Cache, Cached, CacheOptions } from "./cache.js";
 export type {
   Acknowledgement,
   Claimed,
@@ -27,10 +29,13 @@ export type { Cursor, CursorMode, CursorSettings, Hold, Place } from "./cursors.
 export type { Delivery, Failed, Retry } from "./delivery.js";
 export { QuorateError } from "./errors.js";
 export type { Effect, Problem } from "./errors.js";
-export type { Fenced, FenceOptions, Log, LogSettings, Retention } from "./logs.js";
-export type { Freshness, Page, ReadOptions, Start } from "./read.js";
+export type { Change, FollowOptions } from "./follow.js";
+export type { Fenced, FenceOptions, Log, LogSettings, Retention, TableInfo, TableLimits } from "./logs.js";
+export type { Freshness, LogState, Page, ReadOptions, Start } from "./read.js";
 export { withKey } from "./records.js";
 export type { Content, Header, LogRecord, NewHeaders, NewRecord, Value } from "./records.js";
+export type { Found, FoundMany, GetOptions, Row, ScanOptions } from "./rows.js";
+export type { Table, WriteOptions } from "./table.js";
 export type { Span, State, TailedRecord, TailOptions } from "./tail.js";
 export type { Worker } from "./worker.js";
 export type { WorkerOptions } from "./worker-options.js";

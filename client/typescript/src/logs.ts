@@ -18,12 +18,32 @@ export type Retention = BothSpellings<WireRetention>;
 
 const LIMITS = ["maxAgeMs", "maxBytes", "maxRecords", "onFull", "deleteIdleMs", "trimAcknowledged"];
 
+/** The limits of a table. A missing one stays as it is; `null` removes it. */
+export type TableLimits = BothSpellings<{
+  /** The size of all rows. */
+  max_bytes?: number | null;
+  /** How long deletions are remembered. Default: one day. */
+  keep_deletions_ms?: number | null;
+}>;
+
+/** The size and the limits of a table. */
+export type TableInfo = BothSpellings<{
+  keys: number;
+  bytes: number;
+  max_bytes: number | null;
+  keep_deletions_ms: number;
+  /** The table is a copy that still lacks rows. Reads by key fail with `UNAVAILABLE`. */
+  incomplete: boolean;
+}>;
+
 /** Settings of a log. A missing one stays as it is; `null` removes it. */
 export type LogSettings = BothSpellings<{
   /** How fresh reads are by default: `linearizable`, `eventual`, or such as `bounded:500ms`. */
   read_level?: string | null;
   /** Replaces all limits. */
   retention?: Retention | null;
+  /** Makes a new log a table, for which `{}` is enough, or changes the limits of one. */
+  table?: TableLimits;
 }>;
 
 interface WireLog {
@@ -48,6 +68,8 @@ interface WireLog {
   mirror?: string | null;
   /** The copy is catching up. It may have only a part of an atomic append, and its cursors may lag its records. */
   partial?: boolean;
+  /** `null` if the log is not a table. Gateways before 0.8.0 omit it. */
+  table?: TableInfo | null;
   /** After `putLog`: the limits that the log had, and the new retention lacks. */
   removed_limits?: string[];
 }
@@ -89,7 +111,10 @@ export async function* listLogs(transport: Transport, prefix: string): AsyncGene
 }
 
 export async function putLog(transport: Transport, log: string, settings: LogSettings): Promise<Log> {
-  const body = toSnake("the settings of a log", settings, ["readLevel", "retention"]);
+  const body = toSnake("the settings of a log", settings, ["readLevel", "retention", "table"]);
+  if (settings.table !== undefined) {
+    body["table"] = toSnake("the limits of a table", settings.table, ["maxBytes", "keepDeletionsMs"]);
+  }
   if (settings.retention !== undefined && settings.retention !== null) {
     body["retention"] = toSnake("the retention", settings.retention, LIMITS);
   }
@@ -149,5 +174,5 @@ function toLog(log: WireLog): Log {
       });
     }
   }
-  return bothSpellings(log);
+  return { ...bothSpellings(log), ...(log.table ? { table: bothSpellings(log.table) } : {}) };
 }

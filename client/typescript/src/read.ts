@@ -39,10 +39,14 @@ export interface ReadOptions extends Start {
 export type Freshness = Pick<ReadOptions, "maxStalenessMs" | "bookmark">;
 
 /** Records, and the state of the log that they show. */
-export interface Page {
+export interface Page extends LogState {
   records: LogRecord[];
   /** Where the next read continues. */
   nextOffset: number;
+}
+
+/** The state of a log that an answer shows. */
+export interface LogState {
   /** The first offset that can be read. */
   startOffset: number;
   /** The offset that the log's next record will get. */
@@ -83,19 +87,22 @@ export async function read(transport: Transport, log: string, options: ReadOptio
     waitMs: options.waitMs ?? 0,
     signal: options.signal,
   };
-  return call(transport, request, async (response) => {
-    const { headers } = response;
-    const age = headers.get("Quorate-Age-Ms");
-    const [incarnation, endOffset] = [headers.get("Quorate-Incarnation") ?? "", Number(headers.get("Quorate-End-Offset"))];
-    return {
-      records: ((await response.json()) as WireRecord[]).map(decode),
-      nextOffset: Number(headers.get("Quorate-Next-Offset")),
-      startOffset: Number(headers.get("Quorate-Start-Offset")),
-      endOffset,
-      position: headers.get("Quorate-Position") ?? "",
-      incarnation,
-      bookmark: bookmarkAt(incarnation, endOffset),
-      ...(age === null ? {} : { ageMs: Number(age) }),
-    };
-  });
+  return call(transport, request, async (response) => ({
+    records: ((await response.json()) as WireRecord[]).map(decode),
+    nextOffset: Number(response.headers.get("Quorate-Next-Offset")),
+    ...logState(response.headers),
+  }));
+}
+
+export function logState(headers: Headers): LogState {
+  const age = headers.get("Quorate-Age-Ms");
+  const [incarnation, endOffset] = [headers.get("Quorate-Incarnation") ?? "", Number(headers.get("Quorate-End-Offset"))];
+  return {
+    startOffset: Number(headers.get("Quorate-Start-Offset")),
+    endOffset,
+    position: headers.get("Quorate-Position") ?? "",
+    incarnation,
+    bookmark: bookmarkAt(incarnation, endOffset),
+    ...(age === null ? {} : { ageMs: Number(age) }),
+  };
 }

@@ -11,6 +11,7 @@ import { unreliable } from "./network.js";
 import { programs } from "./programs.js";
 import { queue } from "./queue.js";
 import { RealGateway } from "./real.js";
+import { tables } from "./tables.js";
 import { workers } from "./workers.js";
 
 const binaries = process.env["QUORATE_BIN_DIR"] ?? "";
@@ -29,6 +30,7 @@ for (const kind of ["fake", "real"] as const) {
       copies(quorate, url);
       programs(real);
       calls(quorate, url);
+      tables(real);
       workers(real);
       queue(real);
     }

@@ -34,7 +34,7 @@ export class RealGateway {
     [1, 2, 3].forEach((node) => { this.startNode(node); });
     await this.startGateway();
     // A new cluster raises its format level once the nodes have heard from each other.
-    const newest = { retention: { trimAcknowledged: true } };
+    const newest = { table: {} };
     await until("the cluster has all features", () =>
       new Quorate(this.url).putLog("ready", newest).then(
         () => true,

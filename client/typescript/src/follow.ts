@@ -1,0 +1,81 @@
+import { serverEvents } from "./events.js";
+import { logPath, type Transport } from "./http.js";
+import { readParameters } from "./read.js";
+import type { Content, WireRecord } from "./records.js";
+import { decodeRow, encodeKey, type GetOptions, keyQuery, readHeaders, type Row } from "./rows.js";
+
+/** What happens in a table. */
+export type Change =
+  /** The key has this row. */
+  | { type: "put"; row: Row }
+  /** The key has no row any more. A deletion that another scan has found has no offset. */
+  | { type: "delete"; key: Content; offset?: number }
+  /** A scan is complete: the changes so far result in the table as of this bookmark. */
+  | { type: "synced"; bookmark: string };
+
+/** Which rows to follow. By default, the first scan meets the log's read level, and later changes may lag. */
+export interface FollowOptions extends GetOptions {
+  prefix?: Content;
+}
+
+/** A change, and the offset below which all changes are known after it. During a scan, there is none. */
+export interface Step {
+  change?: Change;
+  reached?: { incarnation: string; nextOffset: number };
+}
+
+/** Follows a table. It remembers the offset of each key, so that a later scan yields only the differences. */
+export async function* steps(
+  transport: Transport,
+  table: string,
+  options: FollowOptions,
+  stateIntervalMs?: number,
+): AsyncGenerator<Step, void, void> {
+  const interval = stateIntervalMs === undefined ? undefined : `${stateIntervalMs}ms`;
+  const parameters = keyQuery({ prefix: options.prefix }, { ...readParameters(options), state_interval: interval });
+  const stream = { path: `${logPath(table)}/changes${parameters}`, headers: readHeaders(options), signal: options.signal };
+  const known = new Map<string, { key: Content; offset: number }>();
+  /** During a scan: the keys that it has not sent yet. */
+  let unseen: typeof known | undefined;
+  for await (const { name, id, data } of serverEvents(transport, stream)) {
+    if (name === "reset") {
+      unseen = new Map(known);
+      yield {};
+    } else if (name === "synced") {
+      for (const [encoded, { key }] of unseen ?? []) {
+        known.delete(encoded);
+        yield { change: { type: "delete", key } };
+      }
+      unseen = undefined;
+      yield { change: { type: "synced", bookmark: (JSON.parse(data) as { bookmark: string }).bookmark }, ...place(id) };
+    } else if (name === "state") {
+      yield place(id);
+    } else if (name === "message") {
+      const row = decodeRow(JSON.parse(data) as WireRecord);
+      const { key, offset } = row;
+      const encoded = encodeKey(key);
+      unseen?.delete(encoded);
+      if (row.deleted) {
+        known.delete(encoded);
+        yield { change: { type: "delete", key, offset }, ...place(id) };
+      } else if (known.get(encoded)?.offset !== offset) {
+        known.set(encoded, { key, offset });
+        yield { change: { type: "put", row }, ...place(id) };
+      }
+    }
+  }
+}
+
+/** The place that the id of an event names. */
+function place(id: string | undefined): Step {
+  const [, nextOffset, incarnation] = /^(\d+)@(\d+)$/.exec(id ?? "") ?? [];
+  return incarnation === undefined ? {} : { reached: { incarnation, nextOffset: Number(nextOffset) } };
+}
+
+export async function* follow(transport: Transport, table: string, options: FollowOptions): AsyncGenerator<Change, void, void> {
+  for await (const { change } of steps(transport, table, options)) {
+    if (change !== undefined) {
+      yield change;
+    }
+  }
+}
