@@ -158,13 +158,18 @@ func (c *Client) appendWith(
 		receipt.DurableOn = answer.DurableOn
 	}
 	if own {
-		appended.Deduplicated = false
-		if copies == 1 {
-			// No other copy is on its way, which the log would append again.
-			c.endInBackground(log, options.Producer, appended.Incarnation)
-		}
+		c.release(log, options.Producer, &appended, copies)
 	}
 	return appended, nil
+}
+
+// Finishes with a producer that the client has chosen for one append, which it has sent this many times.
+func (c *Client) release(log string, id ProducerID, appended *Appended, copies int) {
+	appended.Deduplicated = false
+	if copies == 1 {
+		// No other copy is on its way, which the log would append again.
+		c.endInBackground(log, id, appended.Incarnation)
+	}
 }
 
 // AppendPart is what [Client.AppendMulti] appends to one of the logs.
@@ -173,6 +178,22 @@ type AppendPart struct {
 	Records []Record
 	// Options are the conditions of this part. The client does not choose producer ids here.
 	Options AppendOptions
+	// If are conditions on rows, at most 64. The log must then be a table, and the caller must be allowed to read it.
+	If []KeyCondition
+
+	// The log must be a table.
+	table bool
+	// The client has chosen the producer for this call.
+	ownProducer bool
+}
+
+func (p AppendPart) conditions() *pb.AppendConditions {
+	conditions := p.Options.toWire()
+	conditions.Table = p.table || len(p.If) > 0
+	for _, condition := range p.If {
+		conditions.Keys = append(conditions.Keys, &pb.KeyCondition{Key: []byte(condition.Key), Offset: condition.Offset})
+	}
+	return conditions
 }
 
 // AppendMulti appends to several logs in one atomic step: to all of them, or to none. It returns one result for each
@@ -229,15 +250,22 @@ func (c *Client) appendStep(
 		if err != nil {
 			return nil, err
 		}
-		request.Parts = append(request.Parts, batch.toPart(part.Log, part.Options.toWire()))
+		request.Parts = append(request.Parts, batch.toPart(part.Log, part.conditions()))
 		ack = max(ack, part.Options.Ack)
 		repeatable = repeatable && part.Options.Producer != ProducerID{}
 	}
+	ctx, cancel := c.limited(ctx)
+	defer cancel()
+	if err := c.requireTables(ctx, parts); err != nil {
+		return nil, err
+	}
 	request.Ack = ack.toWire()
+	copies := 0
 	call := writeCall(parts[0].Log, repeatable)
 	call.producer, call.ack = repeatable, ack
 	answer, at, err := perform(ctx, c, call, unary(c, true,
 		func(ctx context.Context, stub pb.LogServiceClient) (*pb.AppendMultiResponse, error) {
+			copies++
 			return stub.AppendMulti(ctx, request)
 		}))
 	if err != nil {
@@ -251,6 +279,9 @@ func (c *Client) appendStep(
 	for n, part := range answer.Parts {
 		if all[n], err = appendedFromWire(part, answer.Position, answer.Stamp, at); err != nil {
 			return nil, err
+		}
+		if parts[n].ownProducer {
+			c.release(parts[n].Log, parts[n].Options.Producer, &all[n], copies)
 		}
 	}
 	if receipt != nil {

@@ -118,6 +118,8 @@ type core struct {
 	ending map[chan struct{}]struct{}
 	// Number of open append streams.
 	appendStreams atomic.Int64
+	// The cluster has had a table, so its nodes check conditions on keys ([Client.requireTables]).
+	hasTables atomic.Bool
 	// All producers that are open.
 	producers map[*Producer]struct{}
 	// All consumers that are open.

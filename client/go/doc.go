@@ -15,6 +15,11 @@
 // [Client.Read] returns the records that a log has now, [Client.Tail] follows it. Both can ask any replica;
 // [Consistency] says how fresh the answer must be. A [Session] always sees its own writes and never goes back in time.
 //
+// # Tables
+//
+// A [Table] is a log that also keeps the latest record of each key. It has gets, scans and conditional writes.
+// [Table.Follow] yields its rows and then its changes, and [Table.Cached] keeps them in memory.
+//
 // # Working on records
 //
 // [Client.Consume] remembers under the name of a cursor which records are done, so that a program that stops, or
@@ -60,6 +65,8 @@
 //	shared, ending           the producers of Client.Append; producers that have finished
 //	feed, progress           what reads and tails share: the stream, and the next offset
 //	reader, tailer           reading to the end; following
+//	tables, table, write     creating tables; getting rows; changing them
+//	scanner, follower, cache a range of rows; the same with its changes; the same in memory
 //	cursors, claims          single calls about cursors, and about claims on their records
 //	consumer, work           a worker; how it claims and reads records
 //	claimsize, outage        how many records it claims; how it reports outages

@@ -106,6 +106,10 @@ type Error struct {
 	NextOffset   *uint64
 	WriterEpoch  *uint64
 	NextSequence *uint64
+	// Key and KeyOffset come with [ErrKeyMismatch]: the first key whose condition failed, and the offset of its row.
+	// KeyOffset is nil if the key has no row.
+	Key       string
+	KeyOffset *uint64
 	// Age is the age that a replica could have offered, or that of the state that led to the refusal. It is nil
 	// if it is unknown.
 	Age *time.Duration
@@ -231,6 +235,8 @@ func fromDetail(detail *pb.ErrorDetail) *Error {
 		NextOffset:   detail.NextOffset,
 		WriterEpoch:  detail.WriterEpoch,
 		NextSequence: detail.NextSequence,
+		Key:          string(detail.Key),
+		KeyOffset:    detail.KeyOffset,
 		Stamp:        stampFromWire(detail.Stamp),
 		header:       detail.Header,
 		fromNode:     true,

@@ -15,7 +15,7 @@ import (
 // How long to wait for the end of a stream after its last message. Nodes send both together.
 const endOfStream = 100 * time.Millisecond
 
-// Opens a stream of read responses: Read or Tail.
+// Opens a stream of read responses: Read, Tail or ScanTable.
 type streamRequest func(context.Context, pb.LogServiceClient) (grpc.ServerStreamingClient[pb.ReadResponse], error)
 
 func readRequest(request *pb.ReadRequest) streamRequest {

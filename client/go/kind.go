@@ -90,6 +90,11 @@ const (
 	// ErrMirrorBehind: the log's mirror is further behind than its link's bound on loss allows. Appends resume when it
 	// has caught up.
 	ErrMirrorBehind
+	// ErrKeyMismatch: the row of a key is not the expected one. [Error.Key] and [Error.KeyOffset] say which key, and
+	// what it has.
+	ErrKeyMismatch
+	// ErrTableFull: the table has reached its limit of keys or bytes. Writes that don't make it grow still succeed.
+	ErrTableFull
 )
 
 // The kinds that only this client has. Their numbers leave a gap for those that nodes may add.
@@ -145,6 +150,8 @@ var meanings = map[Kind]meaning{
 	ErrStorageFull:         {"STORAGE_FULL", false, EffectNone},
 	ErrReadOnly:            {"READ_ONLY", false, EffectNone},
 	ErrMirrorBehind:        {"MIRROR_BEHIND", true, EffectNone},
+	ErrKeyMismatch:         {"KEY_MISMATCH", false, EffectNone},
+	ErrTableFull:           {"TABLE_FULL", false, EffectNone},
 	ErrCanceled:            {"CANCELED", false, EffectNone},
 	ErrClosed:              {"CLOSED", false, EffectNone},
 }

@@ -42,6 +42,8 @@ type LogInfo struct {
 	Mirror string
 	// Partial: the copy is catching up. It may have only a part of an atomic append, and its cursors may lag.
 	Partial bool
+	// Table is nil unless the log is a table.
+	Table *TableInfo
 }
 
 func unixTime(ms uint64) time.Time {
@@ -69,6 +71,7 @@ func logFromWire(log *pb.LogInfo) LogInfo {
 		Copying:      log.Copying,
 		Mirror:       log.Mirror,
 		Partial:      log.Partial,
+		Table:        tableFromWire(log.Table),
 	}
 }
 
@@ -145,11 +148,19 @@ type CreatedLog struct {
 // CreateLog creates a log. It fails with [ErrLogExists] if the name is taken, and with [ErrInvalid] if it is not
 // valid.
 func (c *Client) CreateLog(ctx context.Context, name string, options CreateOptions) (CreatedLog, error) {
+	return c.create(ctx, name, options, nil)
+}
+
+// Creates a table unless that is nil.
+func (c *Client) create(
+	ctx context.Context, name string, options CreateOptions, table *pb.TableLimits,
+) (CreatedLog, error) {
 	request := &pb.CreateLogRequest{
 		Name:      name,
 		IfAbsent:  options.IfAbsent,
 		ReadLevel: options.ReadLevel.toWire(),
 		Retention: options.Retention.toWire(),
+		Table:     table,
 	}
 	answer, at, err := perform(ctx, c, writeCall(name, options.IfAbsent), unary(c, true,
 		func(ctx context.Context, stub pb.LogServiceClient) (*pb.CreateLogResponse, error) {

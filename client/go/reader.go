@@ -97,26 +97,24 @@ func (r *Reader) Header() ReadHeader { return headerFromWire(r.header) }
 
 // All returns the records. An error is the last element. When the loop ends, normally or by a break, the reader is
 // closed.
-func (r *Reader) All(ctx context.Context) iter.Seq2[ReadRecord, error] { return all(ctx, r) }
-
-type source interface {
-	// Like Next, but without copying the record, which is valid until the next call.
-	next(ctx context.Context) (*ReadRecord, error)
-	Close()
+func (r *Reader) All(ctx context.Context) iter.Seq2[ReadRecord, error] {
+	return all(ctx, r.next, r.Close)
 }
 
-func all(ctx context.Context, from source) iter.Seq2[ReadRecord, error] {
-	return func(yield func(ReadRecord, error) bool) {
-		defer from.Close()
+// next is like Next, but does not copy the element, which is valid until the next call.
+func all[T any](ctx context.Context, next func(context.Context) (*T, error), end func()) iter.Seq2[T, error] {
+	return func(yield func(T, error) bool) {
+		defer end()
 		for {
-			record, err := from.next(ctx)
+			element, err := next(ctx)
 			if err != nil {
 				if !errors.Is(err, io.EOF) {
-					yield(ReadRecord{}, err)
+					var none T
+					yield(none, err)
 				}
 				return
 			}
-			if !yield(*record, nil) {
+			if !yield(*element, nil) {
 				return
 			}
 		}

@@ -15,6 +15,8 @@ const (
 	missedHeaders = 4
 	// ...but not sooner than this, because a node may be busy for a while.
 	minIdleTail = 3 * time.Second
+
+	defaultResumeTimeout = time.Minute
 )
 
 // TailOptions say how to follow a log. The zero value starts at its end.
@@ -39,6 +41,8 @@ type TailOptions struct {
 	Patience time.Duration
 
 	session *Session
+	// For a [Follower]. The tail then has rows instead of batches.
+	filter *pb.KeyFilter
 }
 
 // Tailer follows a log. It returns every record once and in order, whatever happens to connections and nodes.
@@ -57,6 +61,8 @@ type Tailer struct {
 	reached Position
 	// Received and not yet returned.
 	ready []ReadRecord
+	// The same with a filter.
+	rows  []*pb.Row
 	ended *Error
 }
 
@@ -70,18 +76,27 @@ type Tailer struct {
 // It fails with [ErrTrimmed] if the first offset was trimmed, with [ErrOutOfRange] if it is beyond the end of the log,
 // and with [ErrDeadline] or [ErrTooStale] if the consistency could not be met.
 func (c *Client) Tail(ctx context.Context, log string, options TailOptions) (*Tailer, error) {
+	t, err := c.tail(ctx, log, options)
+	if err != nil {
+		return nil, err
+	}
+	return t, nil
+}
+
+func (c *Client) tail(ctx context.Context, log string, options TailOptions) (*Tailer, *Error) {
 	if options.HeaderInterval <= 0 {
 		options.HeaderInterval = time.Second
 	}
 	options.ResumeTimeout = cmp.Or(options.ResumeTimeout, options.Patience)
 	if options.ResumeTimeout <= 0 {
-		options.ResumeTimeout = time.Minute
+		options.ResumeTimeout = defaultResumeTimeout
 	}
 	ctx, cancel := c.limited(ctx)
 	defer cancel()
 	t := &Tailer{options: options, request: &pb.TailRequest{
 		Log:         log,
 		Incarnation: optional(options.Incarnation),
+		Filter:      options.filter,
 		// 0 would mean the node's default.
 		HeaderIntervalMs: max(uint64(options.HeaderInterval/time.Millisecond), 1),
 	}}
@@ -128,7 +143,9 @@ func (t *Tailer) Header() ReadHeader { return headerFromWire(t.header) }
 
 // All returns the records as they are appended. An error is the last element; that includes the end of the context.
 // When the loop ends, also by a break, the tailer is closed.
-func (t *Tailer) All(ctx context.Context) iter.Seq2[ReadRecord, error] { return all(ctx, t) }
+func (t *Tailer) All(ctx context.Context) iter.Seq2[ReadRecord, error] {
+	return all(ctx, t.next, t.Close)
+}
 
 // Next waits for the next record. If the context ends, no record is lost: the next call continues. All other errors are
 // final:
@@ -238,6 +255,9 @@ func (t *Tailer) note(response *pb.ReadResponse) {
 		}
 	}
 	t.progress.push(response.Batches)
+	if response.FilteredTo != nil {
+		t.rows, t.progress.next = append(t.rows, response.Rows...), response.FilteredTo
+	}
 }
 
 // The request that continues the tail.
@@ -253,5 +273,6 @@ func (t *Tailer) rest() streamRequest {
 		Consistency:      t.options.Consistency.atLeast(t.reached).toWire(),
 		Incarnation:      optional(t.header.Incarnation),
 		HeaderIntervalMs: t.request.HeaderIntervalMs,
+		Filter:           t.request.Filter,
 	})
 }

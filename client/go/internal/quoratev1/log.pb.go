@@ -635,6 +635,10 @@ const (
 	ErrorKind_ERROR_KIND_READ_ONLY ErrorKind = 35
 	// The log's mirror is further behind than its link's bound on loss allows. Appends resume when it has caught up.
 	ErrorKind_ERROR_KIND_MIRROR_BEHIND ErrorKind = 36
+	// The row of a key is not the expected one. `key` and `key_offset` say which key, and what it has.
+	ErrorKind_ERROR_KIND_KEY_MISMATCH ErrorKind = 37
+	// The table has reached its limit of keys or bytes. Appends that don't make it grow still succeed.
+	ErrorKind_ERROR_KIND_TABLE_FULL ErrorKind = 38
 )
 
 // Enum value maps for ErrorKind.
@@ -677,6 +681,8 @@ var (
 		34: "ERROR_KIND_STORAGE_FULL",
 		35: "ERROR_KIND_READ_ONLY",
 		36: "ERROR_KIND_MIRROR_BEHIND",
+		37: "ERROR_KIND_KEY_MISMATCH",
+		38: "ERROR_KIND_TABLE_FULL",
 	}
 	ErrorKind_value = map[string]int32{
 		"ERROR_KIND_UNSPECIFIED":          0,
@@ -716,6 +722,8 @@ var (
 		"ERROR_KIND_STORAGE_FULL":         34,
 		"ERROR_KIND_READ_ONLY":            35,
 		"ERROR_KIND_MIRROR_BEHIND":        36,
+		"ERROR_KIND_KEY_MISMATCH":         37,
+		"ERROR_KIND_TABLE_FULL":           38,
 	}
 )
 
@@ -986,7 +994,11 @@ type AppendConditions struct {
 	Producer *Producer `protobuf:"bytes,3,opt,name=producer,proto3,oneof" json:"producer,omitempty"`
 	// Must be the log's incarnation. Otherwise LOG_RECREATED. Guards against a log that was deleted and
 	// created again in the meantime.
-	Incarnation   *uint64 `protobuf:"varint,4,opt,name=incarnation,proto3,oneof" json:"incarnation,omitempty"`
+	Incarnation *uint64 `protobuf:"varint,4,opt,name=incarnation,proto3,oneof" json:"incarnation,omitempty"`
+	// The log must be a table. Otherwise INVALID. Releases before 0.8.0 ignore this and `keys`, and have no tables.
+	Table bool `protobuf:"varint,5,opt,name=table,proto3" json:"table,omitempty"`
+	// At most 64, each for another key. They imply `table`, and need the permission `read` too. Otherwise KEY_MISMATCH.
+	Keys          []*KeyCondition `protobuf:"bytes,6,rep,name=keys,proto3" json:"keys,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1049,6 +1061,74 @@ func (x *AppendConditions) GetIncarnation() uint64 {
 	return 0
 }
 
+func (x *AppendConditions) GetTable() bool {
+	if x != nil {
+		return x.Table
+	}
+	return false
+}
+
+func (x *AppendConditions) GetKeys() []*KeyCondition {
+	if x != nil {
+		return x.Keys
+	}
+	return nil
+}
+
+// What the row of a key must be. The batch need not have a record with this key.
+type KeyCondition struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Key   []byte                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
+	// The offset of the key's row. Absent: the key must have no row.
+	Offset        *uint64 `protobuf:"varint,2,opt,name=offset,proto3,oneof" json:"offset,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *KeyCondition) Reset() {
+	*x = KeyCondition{}
+	mi := &file_quorate_v1_log_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *KeyCondition) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*KeyCondition) ProtoMessage() {}
+
+func (x *KeyCondition) ProtoReflect() protoreflect.Message {
+	mi := &file_quorate_v1_log_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use KeyCondition.ProtoReflect.Descriptor instead.
+func (*KeyCondition) Descriptor() ([]byte, []int) {
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *KeyCondition) GetKey() []byte {
+	if x != nil {
+		return x.Key
+	}
+	return nil
+}
+
+func (x *KeyCondition) GetOffset() uint64 {
+	if x != nil && x.Offset != nil {
+		return *x.Offset
+	}
+	return 0
+}
+
 // What to append to one log. Set either `batch` with `batch_crc32c`, or `records`.
 type AppendPart struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1066,7 +1146,7 @@ type AppendPart struct {
 
 func (x *AppendPart) Reset() {
 	*x = AppendPart{}
-	mi := &file_quorate_v1_log_proto_msgTypes[5]
+	mi := &file_quorate_v1_log_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1078,7 +1158,7 @@ func (x *AppendPart) String() string {
 func (*AppendPart) ProtoMessage() {}
 
 func (x *AppendPart) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[5]
+	mi := &file_quorate_v1_log_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1091,7 +1171,7 @@ func (x *AppendPart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AppendPart.ProtoReflect.Descriptor instead.
 func (*AppendPart) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{5}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *AppendPart) GetLog() string {
@@ -1144,7 +1224,7 @@ type AppendRequest struct {
 
 func (x *AppendRequest) Reset() {
 	*x = AppendRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[6]
+	mi := &file_quorate_v1_log_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1156,7 +1236,7 @@ func (x *AppendRequest) String() string {
 func (*AppendRequest) ProtoMessage() {}
 
 func (x *AppendRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[6]
+	mi := &file_quorate_v1_log_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1169,7 +1249,7 @@ func (x *AppendRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AppendRequest.ProtoReflect.Descriptor instead.
 func (*AppendRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{6}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *AppendRequest) GetPart() *AppendPart {
@@ -1215,7 +1295,7 @@ type AppendResponse struct {
 
 func (x *AppendResponse) Reset() {
 	*x = AppendResponse{}
-	mi := &file_quorate_v1_log_proto_msgTypes[7]
+	mi := &file_quorate_v1_log_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1227,7 +1307,7 @@ func (x *AppendResponse) String() string {
 func (*AppendResponse) ProtoMessage() {}
 
 func (x *AppendResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[7]
+	mi := &file_quorate_v1_log_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1240,7 +1320,7 @@ func (x *AppendResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AppendResponse.ProtoReflect.Descriptor instead.
 func (*AppendResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{7}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *AppendResponse) GetPart() *AppendedPart {
@@ -1289,7 +1369,7 @@ type AppendedPart struct {
 
 func (x *AppendedPart) Reset() {
 	*x = AppendedPart{}
-	mi := &file_quorate_v1_log_proto_msgTypes[8]
+	mi := &file_quorate_v1_log_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1301,7 +1381,7 @@ func (x *AppendedPart) String() string {
 func (*AppendedPart) ProtoMessage() {}
 
 func (x *AppendedPart) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[8]
+	mi := &file_quorate_v1_log_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1314,7 +1394,7 @@ func (x *AppendedPart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AppendedPart.ProtoReflect.Descriptor instead.
 func (*AppendedPart) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{8}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *AppendedPart) GetFirstOffset() uint64 {
@@ -1363,7 +1443,7 @@ type AppendStreamRequest struct {
 
 func (x *AppendStreamRequest) Reset() {
 	*x = AppendStreamRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[9]
+	mi := &file_quorate_v1_log_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1375,7 +1455,7 @@ func (x *AppendStreamRequest) String() string {
 func (*AppendStreamRequest) ProtoMessage() {}
 
 func (x *AppendStreamRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[9]
+	mi := &file_quorate_v1_log_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1388,7 +1468,7 @@ func (x *AppendStreamRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AppendStreamRequest.ProtoReflect.Descriptor instead.
 func (*AppendStreamRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{9}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *AppendStreamRequest) GetTag() uint64 {
@@ -1420,7 +1500,7 @@ type AppendStreamResponse struct {
 
 func (x *AppendStreamResponse) Reset() {
 	*x = AppendStreamResponse{}
-	mi := &file_quorate_v1_log_proto_msgTypes[10]
+	mi := &file_quorate_v1_log_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1432,7 +1512,7 @@ func (x *AppendStreamResponse) String() string {
 func (*AppendStreamResponse) ProtoMessage() {}
 
 func (x *AppendStreamResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[10]
+	mi := &file_quorate_v1_log_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1445,7 +1525,7 @@ func (x *AppendStreamResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AppendStreamResponse.ProtoReflect.Descriptor instead.
 func (*AppendStreamResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{10}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *AppendStreamResponse) GetTag() uint64 {
@@ -1512,7 +1592,7 @@ type AppendMultiRequest struct {
 
 func (x *AppendMultiRequest) Reset() {
 	*x = AppendMultiRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[11]
+	mi := &file_quorate_v1_log_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1524,7 +1604,7 @@ func (x *AppendMultiRequest) String() string {
 func (*AppendMultiRequest) ProtoMessage() {}
 
 func (x *AppendMultiRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[11]
+	mi := &file_quorate_v1_log_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1537,7 +1617,7 @@ func (x *AppendMultiRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AppendMultiRequest.ProtoReflect.Descriptor instead.
 func (*AppendMultiRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{11}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *AppendMultiRequest) GetParts() []*AppendPart {
@@ -1583,7 +1663,7 @@ type AppendMultiResponse struct {
 
 func (x *AppendMultiResponse) Reset() {
 	*x = AppendMultiResponse{}
-	mi := &file_quorate_v1_log_proto_msgTypes[12]
+	mi := &file_quorate_v1_log_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1595,7 +1675,7 @@ func (x *AppendMultiResponse) String() string {
 func (*AppendMultiResponse) ProtoMessage() {}
 
 func (x *AppendMultiResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[12]
+	mi := &file_quorate_v1_log_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1608,7 +1688,7 @@ func (x *AppendMultiResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AppendMultiResponse.ProtoReflect.Descriptor instead.
 func (*AppendMultiResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{12}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *AppendMultiResponse) GetParts() []*AppendedPart {
@@ -1655,7 +1735,7 @@ type Stamp struct {
 
 func (x *Stamp) Reset() {
 	*x = Stamp{}
-	mi := &file_quorate_v1_log_proto_msgTypes[13]
+	mi := &file_quorate_v1_log_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1667,7 +1747,7 @@ func (x *Stamp) String() string {
 func (*Stamp) ProtoMessage() {}
 
 func (x *Stamp) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[13]
+	mi := &file_quorate_v1_log_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1680,7 +1760,7 @@ func (x *Stamp) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Stamp.ProtoReflect.Descriptor instead.
 func (*Stamp) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{13}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *Stamp) GetGroup() uint32 {
@@ -1753,13 +1833,15 @@ type LogInfo struct {
 	// The number under which this cluster stores the log, for the calls of admin.proto that compare replicas. 0: the
 	// same as `incarnation`.
 	LocalIncarnation uint64 `protobuf:"varint,17,opt,name=local_incarnation,json=localIncarnation,proto3" json:"local_incarnation,omitempty"`
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// Present if the log is a table.
+	Table         *TableInfo `protobuf:"bytes,18,opt,name=table,proto3" json:"table,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *LogInfo) Reset() {
 	*x = LogInfo{}
-	mi := &file_quorate_v1_log_proto_msgTypes[14]
+	mi := &file_quorate_v1_log_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1771,7 +1853,7 @@ func (x *LogInfo) String() string {
 func (*LogInfo) ProtoMessage() {}
 
 func (x *LogInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[14]
+	mi := &file_quorate_v1_log_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1784,7 +1866,7 @@ func (x *LogInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogInfo.ProtoReflect.Descriptor instead.
 func (*LogInfo) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{14}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *LogInfo) GetName() string {
@@ -1906,6 +1988,13 @@ func (x *LogInfo) GetLocalIncarnation() uint64 {
 	return 0
 }
 
+func (x *LogInfo) GetTable() *TableInfo {
+	if x != nil {
+		return x.Table
+	}
+	return nil
+}
+
 // Limits on what a log keeps. As soon as one is exceeded, whole batches are trimmed, oldest first. A limit that is
 // absent does not apply; none may be 0.
 type Retention struct {
@@ -1919,7 +2008,7 @@ type Retention struct {
 	MaxRecords *uint64 `protobuf:"varint,3,opt,name=max_records,json=maxRecords,proto3,oneof" json:"max_records,omitempty"`
 	// For max_bytes and max_records.
 	OnFull OnFull `protobuf:"varint,4,opt,name=on_full,json=onFull,proto3,enum=quorate.v1.OnFull" json:"on_full,omitempty"`
-	// An empty log is deleted after this long without an append.
+	// An empty log is deleted after this long without an append. A table is empty only if it has no rows either.
 	DeleteIdleMs *uint64 `protobuf:"varint,5,opt,name=delete_idle_ms,json=deleteIdleMs,proto3,oneof" json:"delete_idle_ms,omitempty"`
 	// Records are trimmed within seconds once every cursor of the log has acknowledged them and all earlier
 	// ones. A log without cursors loses nothing through this. Needs format level 8.
@@ -1930,7 +2019,7 @@ type Retention struct {
 
 func (x *Retention) Reset() {
 	*x = Retention{}
-	mi := &file_quorate_v1_log_proto_msgTypes[15]
+	mi := &file_quorate_v1_log_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1942,7 +2031,7 @@ func (x *Retention) String() string {
 func (*Retention) ProtoMessage() {}
 
 func (x *Retention) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[15]
+	mi := &file_quorate_v1_log_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1955,7 +2044,7 @@ func (x *Retention) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Retention.ProtoReflect.Descriptor instead.
 func (*Retention) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{15}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *Retention) GetMaxAgeMs() uint64 {
@@ -2012,7 +2101,7 @@ type ReadLevel struct {
 
 func (x *ReadLevel) Reset() {
 	*x = ReadLevel{}
-	mi := &file_quorate_v1_log_proto_msgTypes[16]
+	mi := &file_quorate_v1_log_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2024,7 +2113,7 @@ func (x *ReadLevel) String() string {
 func (*ReadLevel) ProtoMessage() {}
 
 func (x *ReadLevel) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[16]
+	mi := &file_quorate_v1_log_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2037,7 +2126,7 @@ func (x *ReadLevel) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadLevel.ProtoReflect.Descriptor instead.
 func (*ReadLevel) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{16}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *ReadLevel) GetLevel() Level {
@@ -2062,14 +2151,17 @@ type CreateLogRequest struct {
 	// Level for reads that don't name one. Ignored if the log exists.
 	ReadLevel *ReadLevel `protobuf:"bytes,3,opt,name=read_level,json=readLevel,proto3" json:"read_level,omitempty"`
 	// The log's retention limits. Ignored if the log exists. Requires format level 4.
-	Retention     *Retention `protobuf:"bytes,4,opt,name=retention,proto3" json:"retention,omitempty"`
+	Retention *Retention `protobuf:"bytes,4,opt,name=retention,proto3" json:"retention,omitempty"`
+	// Present: the log is a table, for its whole life. Every record needs a key of at most 4 KiB. With `if_absent`, an
+	// existing log that is no table is refused with LOG_EXISTS. Releases before 0.8.0 ignore this: check LogInfo.table.
+	Table         *TableLimits `protobuf:"bytes,5,opt,name=table,proto3" json:"table,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *CreateLogRequest) Reset() {
 	*x = CreateLogRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[17]
+	mi := &file_quorate_v1_log_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2081,7 +2173,7 @@ func (x *CreateLogRequest) String() string {
 func (*CreateLogRequest) ProtoMessage() {}
 
 func (x *CreateLogRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[17]
+	mi := &file_quorate_v1_log_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2094,7 +2186,7 @@ func (x *CreateLogRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateLogRequest.ProtoReflect.Descriptor instead.
 func (*CreateLogRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{17}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *CreateLogRequest) GetName() string {
@@ -2125,6 +2217,13 @@ func (x *CreateLogRequest) GetRetention() *Retention {
 	return nil
 }
 
+func (x *CreateLogRequest) GetTable() *TableLimits {
+	if x != nil {
+		return x.Table
+	}
+	return nil
+}
+
 type CreateLogResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Log   *LogInfo               `protobuf:"bytes,1,opt,name=log,proto3" json:"log,omitempty"`
@@ -2139,7 +2238,7 @@ type CreateLogResponse struct {
 
 func (x *CreateLogResponse) Reset() {
 	*x = CreateLogResponse{}
-	mi := &file_quorate_v1_log_proto_msgTypes[18]
+	mi := &file_quorate_v1_log_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2151,7 +2250,7 @@ func (x *CreateLogResponse) String() string {
 func (*CreateLogResponse) ProtoMessage() {}
 
 func (x *CreateLogResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[18]
+	mi := &file_quorate_v1_log_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2164,7 +2263,7 @@ func (x *CreateLogResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateLogResponse.ProtoReflect.Descriptor instead.
 func (*CreateLogResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{18}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *CreateLogResponse) GetLog() *LogInfo {
@@ -2205,7 +2304,7 @@ type DescribeLogRequest struct {
 
 func (x *DescribeLogRequest) Reset() {
 	*x = DescribeLogRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[19]
+	mi := &file_quorate_v1_log_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2217,7 +2316,7 @@ func (x *DescribeLogRequest) String() string {
 func (*DescribeLogRequest) ProtoMessage() {}
 
 func (x *DescribeLogRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[19]
+	mi := &file_quorate_v1_log_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2230,7 +2329,7 @@ func (x *DescribeLogRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeLogRequest.ProtoReflect.Descriptor instead.
 func (*DescribeLogRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{19}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *DescribeLogRequest) GetName() string {
@@ -2257,7 +2356,7 @@ type DescribeLogResponse struct {
 
 func (x *DescribeLogResponse) Reset() {
 	*x = DescribeLogResponse{}
-	mi := &file_quorate_v1_log_proto_msgTypes[20]
+	mi := &file_quorate_v1_log_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2269,7 +2368,7 @@ func (x *DescribeLogResponse) String() string {
 func (*DescribeLogResponse) ProtoMessage() {}
 
 func (x *DescribeLogResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[20]
+	mi := &file_quorate_v1_log_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2282,7 +2381,7 @@ func (x *DescribeLogResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeLogResponse.ProtoReflect.Descriptor instead.
 func (*DescribeLogResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{20}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *DescribeLogResponse) GetLog() *LogInfo {
@@ -2314,7 +2413,7 @@ type ListLogsRequest struct {
 
 func (x *ListLogsRequest) Reset() {
 	*x = ListLogsRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[21]
+	mi := &file_quorate_v1_log_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2326,7 +2425,7 @@ func (x *ListLogsRequest) String() string {
 func (*ListLogsRequest) ProtoMessage() {}
 
 func (x *ListLogsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[21]
+	mi := &file_quorate_v1_log_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2339,7 +2438,7 @@ func (x *ListLogsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListLogsRequest.ProtoReflect.Descriptor instead.
 func (*ListLogsRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{21}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *ListLogsRequest) GetPrefix() string {
@@ -2384,7 +2483,7 @@ type ListLogsResponse struct {
 
 func (x *ListLogsResponse) Reset() {
 	*x = ListLogsResponse{}
-	mi := &file_quorate_v1_log_proto_msgTypes[22]
+	mi := &file_quorate_v1_log_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2396,7 +2495,7 @@ func (x *ListLogsResponse) String() string {
 func (*ListLogsResponse) ProtoMessage() {}
 
 func (x *ListLogsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[22]
+	mi := &file_quorate_v1_log_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2409,7 +2508,7 @@ func (x *ListLogsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListLogsResponse.ProtoReflect.Descriptor instead.
 func (*ListLogsResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{22}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *ListLogsResponse) GetLogs() []*LogInfo {
@@ -2446,7 +2545,7 @@ type TrimLogRequest struct {
 
 func (x *TrimLogRequest) Reset() {
 	*x = TrimLogRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[23]
+	mi := &file_quorate_v1_log_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2458,7 +2557,7 @@ func (x *TrimLogRequest) String() string {
 func (*TrimLogRequest) ProtoMessage() {}
 
 func (x *TrimLogRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[23]
+	mi := &file_quorate_v1_log_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2471,7 +2570,7 @@ func (x *TrimLogRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TrimLogRequest.ProtoReflect.Descriptor instead.
 func (*TrimLogRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{23}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *TrimLogRequest) GetName() string {
@@ -2508,7 +2607,7 @@ type TrimLogResponse struct {
 
 func (x *TrimLogResponse) Reset() {
 	*x = TrimLogResponse{}
-	mi := &file_quorate_v1_log_proto_msgTypes[24]
+	mi := &file_quorate_v1_log_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2520,7 +2619,7 @@ func (x *TrimLogResponse) String() string {
 func (*TrimLogResponse) ProtoMessage() {}
 
 func (x *TrimLogResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[24]
+	mi := &file_quorate_v1_log_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2533,7 +2632,7 @@ func (x *TrimLogResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TrimLogResponse.ProtoReflect.Descriptor instead.
 func (*TrimLogResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{24}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *TrimLogResponse) GetStartOffset() uint64 {
@@ -2568,7 +2667,7 @@ type DeleteLogRequest struct {
 
 func (x *DeleteLogRequest) Reset() {
 	*x = DeleteLogRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[25]
+	mi := &file_quorate_v1_log_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2580,7 +2679,7 @@ func (x *DeleteLogRequest) String() string {
 func (*DeleteLogRequest) ProtoMessage() {}
 
 func (x *DeleteLogRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[25]
+	mi := &file_quorate_v1_log_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2593,7 +2692,7 @@ func (x *DeleteLogRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteLogRequest.ProtoReflect.Descriptor instead.
 func (*DeleteLogRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{25}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *DeleteLogRequest) GetName() string {
@@ -2621,7 +2720,7 @@ type DeleteLogResponse struct {
 
 func (x *DeleteLogResponse) Reset() {
 	*x = DeleteLogResponse{}
-	mi := &file_quorate_v1_log_proto_msgTypes[26]
+	mi := &file_quorate_v1_log_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2633,7 +2732,7 @@ func (x *DeleteLogResponse) String() string {
 func (*DeleteLogResponse) ProtoMessage() {}
 
 func (x *DeleteLogResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[26]
+	mi := &file_quorate_v1_log_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2646,7 +2745,7 @@ func (x *DeleteLogResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteLogResponse.ProtoReflect.Descriptor instead.
 func (*DeleteLogResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{26}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *DeleteLogResponse) GetPosition() []byte {
@@ -2677,7 +2776,7 @@ type FenceRequest struct {
 
 func (x *FenceRequest) Reset() {
 	*x = FenceRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[27]
+	mi := &file_quorate_v1_log_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2689,7 +2788,7 @@ func (x *FenceRequest) String() string {
 func (*FenceRequest) ProtoMessage() {}
 
 func (x *FenceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[27]
+	mi := &file_quorate_v1_log_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2702,7 +2801,7 @@ func (x *FenceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FenceRequest.ProtoReflect.Descriptor instead.
 func (*FenceRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{27}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *FenceRequest) GetLog() string {
@@ -2742,7 +2841,7 @@ type FenceResponse struct {
 
 func (x *FenceResponse) Reset() {
 	*x = FenceResponse{}
-	mi := &file_quorate_v1_log_proto_msgTypes[28]
+	mi := &file_quorate_v1_log_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2754,7 +2853,7 @@ func (x *FenceResponse) String() string {
 func (*FenceResponse) ProtoMessage() {}
 
 func (x *FenceResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[28]
+	mi := &file_quorate_v1_log_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2767,7 +2866,7 @@ func (x *FenceResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FenceResponse.ProtoReflect.Descriptor instead.
 func (*FenceResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{28}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *FenceResponse) GetWriterEpoch() uint64 {
@@ -2818,7 +2917,7 @@ type EndProducerRequest struct {
 
 func (x *EndProducerRequest) Reset() {
 	*x = EndProducerRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[29]
+	mi := &file_quorate_v1_log_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2830,7 +2929,7 @@ func (x *EndProducerRequest) String() string {
 func (*EndProducerRequest) ProtoMessage() {}
 
 func (x *EndProducerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[29]
+	mi := &file_quorate_v1_log_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2843,7 +2942,7 @@ func (x *EndProducerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndProducerRequest.ProtoReflect.Descriptor instead.
 func (*EndProducerRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{29}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *EndProducerRequest) GetLog() string {
@@ -2880,7 +2979,7 @@ type EndProducerResponse struct {
 
 func (x *EndProducerResponse) Reset() {
 	*x = EndProducerResponse{}
-	mi := &file_quorate_v1_log_proto_msgTypes[30]
+	mi := &file_quorate_v1_log_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2892,7 +2991,7 @@ func (x *EndProducerResponse) String() string {
 func (*EndProducerResponse) ProtoMessage() {}
 
 func (x *EndProducerResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[30]
+	mi := &file_quorate_v1_log_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2905,7 +3004,7 @@ func (x *EndProducerResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndProducerResponse.ProtoReflect.Descriptor instead.
 func (*EndProducerResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{30}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *EndProducerResponse) GetKnown() bool {
@@ -2943,7 +3042,7 @@ type SetReadLevelRequest struct {
 
 func (x *SetReadLevelRequest) Reset() {
 	*x = SetReadLevelRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[31]
+	mi := &file_quorate_v1_log_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2955,7 +3054,7 @@ func (x *SetReadLevelRequest) String() string {
 func (*SetReadLevelRequest) ProtoMessage() {}
 
 func (x *SetReadLevelRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[31]
+	mi := &file_quorate_v1_log_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2968,7 +3067,7 @@ func (x *SetReadLevelRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetReadLevelRequest.ProtoReflect.Descriptor instead.
 func (*SetReadLevelRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{31}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *SetReadLevelRequest) GetName() string {
@@ -3004,7 +3103,7 @@ type SetReadLevelResponse struct {
 
 func (x *SetReadLevelResponse) Reset() {
 	*x = SetReadLevelResponse{}
-	mi := &file_quorate_v1_log_proto_msgTypes[32]
+	mi := &file_quorate_v1_log_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3016,7 +3115,7 @@ func (x *SetReadLevelResponse) String() string {
 func (*SetReadLevelResponse) ProtoMessage() {}
 
 func (x *SetReadLevelResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[32]
+	mi := &file_quorate_v1_log_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3029,7 +3128,7 @@ func (x *SetReadLevelResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetReadLevelResponse.ProtoReflect.Descriptor instead.
 func (*SetReadLevelResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{32}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *SetReadLevelResponse) GetLog() *LogInfo {
@@ -3068,7 +3167,7 @@ type SetRetentionRequest struct {
 
 func (x *SetRetentionRequest) Reset() {
 	*x = SetRetentionRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[33]
+	mi := &file_quorate_v1_log_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3080,7 +3179,7 @@ func (x *SetRetentionRequest) String() string {
 func (*SetRetentionRequest) ProtoMessage() {}
 
 func (x *SetRetentionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[33]
+	mi := &file_quorate_v1_log_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3093,7 +3192,7 @@ func (x *SetRetentionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetRetentionRequest.ProtoReflect.Descriptor instead.
 func (*SetRetentionRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{33}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *SetRetentionRequest) GetName() string {
@@ -3139,7 +3238,7 @@ type SetRetentionResponse struct {
 
 func (x *SetRetentionResponse) Reset() {
 	*x = SetRetentionResponse{}
-	mi := &file_quorate_v1_log_proto_msgTypes[34]
+	mi := &file_quorate_v1_log_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3151,7 +3250,7 @@ func (x *SetRetentionResponse) String() string {
 func (*SetRetentionResponse) ProtoMessage() {}
 
 func (x *SetRetentionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[34]
+	mi := &file_quorate_v1_log_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3164,7 +3263,7 @@ func (x *SetRetentionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetRetentionResponse.ProtoReflect.Descriptor instead.
 func (*SetRetentionResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{34}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *SetRetentionResponse) GetLog() *LogInfo {
@@ -3210,7 +3309,7 @@ type CursorPlace struct {
 
 func (x *CursorPlace) Reset() {
 	*x = CursorPlace{}
-	mi := &file_quorate_v1_log_proto_msgTypes[35]
+	mi := &file_quorate_v1_log_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3222,7 +3321,7 @@ func (x *CursorPlace) String() string {
 func (*CursorPlace) ProtoMessage() {}
 
 func (x *CursorPlace) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[35]
+	mi := &file_quorate_v1_log_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3235,7 +3334,7 @@ func (x *CursorPlace) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CursorPlace.ProtoReflect.Descriptor instead.
 func (*CursorPlace) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{35}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *CursorPlace) GetPlace() isCursorPlace_Place {
@@ -3307,7 +3406,7 @@ type NewCursor struct {
 
 func (x *NewCursor) Reset() {
 	*x = NewCursor{}
-	mi := &file_quorate_v1_log_proto_msgTypes[36]
+	mi := &file_quorate_v1_log_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3319,7 +3418,7 @@ func (x *NewCursor) String() string {
 func (*NewCursor) ProtoMessage() {}
 
 func (x *NewCursor) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[36]
+	mi := &file_quorate_v1_log_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3332,7 +3431,7 @@ func (x *NewCursor) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NewCursor.ProtoReflect.Descriptor instead.
 func (*NewCursor) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{36}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *NewCursor) GetMode() CursorMode {
@@ -3376,7 +3475,7 @@ type ClaimRequest struct {
 
 func (x *ClaimRequest) Reset() {
 	*x = ClaimRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[37]
+	mi := &file_quorate_v1_log_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3388,7 +3487,7 @@ func (x *ClaimRequest) String() string {
 func (*ClaimRequest) ProtoMessage() {}
 
 func (x *ClaimRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[37]
+	mi := &file_quorate_v1_log_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3401,7 +3500,7 @@ func (x *ClaimRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClaimRequest.ProtoReflect.Descriptor instead.
 func (*ClaimRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{37}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *ClaimRequest) GetLog() string {
@@ -3495,7 +3594,7 @@ type ClaimResponse struct {
 
 func (x *ClaimResponse) Reset() {
 	*x = ClaimResponse{}
-	mi := &file_quorate_v1_log_proto_msgTypes[38]
+	mi := &file_quorate_v1_log_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3507,7 +3606,7 @@ func (x *ClaimResponse) String() string {
 func (*ClaimResponse) ProtoMessage() {}
 
 func (x *ClaimResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[38]
+	mi := &file_quorate_v1_log_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3520,7 +3619,7 @@ func (x *ClaimResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClaimResponse.ProtoReflect.Descriptor instead.
 func (*ClaimResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{38}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *ClaimResponse) GetClaim() uint64 {
@@ -3606,7 +3705,7 @@ type HandedSpan struct {
 
 func (x *HandedSpan) Reset() {
 	*x = HandedSpan{}
-	mi := &file_quorate_v1_log_proto_msgTypes[39]
+	mi := &file_quorate_v1_log_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3618,7 +3717,7 @@ func (x *HandedSpan) String() string {
 func (*HandedSpan) ProtoMessage() {}
 
 func (x *HandedSpan) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[39]
+	mi := &file_quorate_v1_log_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3631,7 +3730,7 @@ func (x *HandedSpan) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HandedSpan.ProtoReflect.Descriptor instead.
 func (*HandedSpan) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{39}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *HandedSpan) GetFromOffset() uint64 {
@@ -3667,7 +3766,7 @@ type MissedSpan struct {
 
 func (x *MissedSpan) Reset() {
 	*x = MissedSpan{}
-	mi := &file_quorate_v1_log_proto_msgTypes[40]
+	mi := &file_quorate_v1_log_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3679,7 +3778,7 @@ func (x *MissedSpan) String() string {
 func (*MissedSpan) ProtoMessage() {}
 
 func (x *MissedSpan) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[40]
+	mi := &file_quorate_v1_log_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3692,7 +3791,7 @@ func (x *MissedSpan) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MissedSpan.ProtoReflect.Descriptor instead.
 func (*MissedSpan) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{40}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *MissedSpan) GetFromOffset() uint64 {
@@ -3727,7 +3826,7 @@ type OffsetSpan struct {
 
 func (x *OffsetSpan) Reset() {
 	*x = OffsetSpan{}
-	mi := &file_quorate_v1_log_proto_msgTypes[41]
+	mi := &file_quorate_v1_log_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3739,7 +3838,7 @@ func (x *OffsetSpan) String() string {
 func (*OffsetSpan) ProtoMessage() {}
 
 func (x *OffsetSpan) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[41]
+	mi := &file_quorate_v1_log_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3752,7 +3851,7 @@ func (x *OffsetSpan) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OffsetSpan.ProtoReflect.Descriptor instead.
 func (*OffsetSpan) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{41}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *OffsetSpan) GetFromOffset() uint64 {
@@ -3802,7 +3901,7 @@ type Acknowledgement struct {
 
 func (x *Acknowledgement) Reset() {
 	*x = Acknowledgement{}
-	mi := &file_quorate_v1_log_proto_msgTypes[42]
+	mi := &file_quorate_v1_log_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3814,7 +3913,7 @@ func (x *Acknowledgement) String() string {
 func (*Acknowledgement) ProtoMessage() {}
 
 func (x *Acknowledgement) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[42]
+	mi := &file_quorate_v1_log_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3827,7 +3926,7 @@ func (x *Acknowledgement) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Acknowledgement.ProtoReflect.Descriptor instead.
 func (*Acknowledgement) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{42}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *Acknowledgement) GetLog() string {
@@ -3923,7 +4022,7 @@ type AcknowledgeRequest struct {
 
 func (x *AcknowledgeRequest) Reset() {
 	*x = AcknowledgeRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[43]
+	mi := &file_quorate_v1_log_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3935,7 +4034,7 @@ func (x *AcknowledgeRequest) String() string {
 func (*AcknowledgeRequest) ProtoMessage() {}
 
 func (x *AcknowledgeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[43]
+	mi := &file_quorate_v1_log_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3948,7 +4047,7 @@ func (x *AcknowledgeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcknowledgeRequest.ProtoReflect.Descriptor instead.
 func (*AcknowledgeRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{43}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *AcknowledgeRequest) GetAcknowledgement() *Acknowledgement {
@@ -3971,7 +4070,7 @@ type AcknowledgeResponse struct {
 
 func (x *AcknowledgeResponse) Reset() {
 	*x = AcknowledgeResponse{}
-	mi := &file_quorate_v1_log_proto_msgTypes[44]
+	mi := &file_quorate_v1_log_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3983,7 +4082,7 @@ func (x *AcknowledgeResponse) String() string {
 func (*AcknowledgeResponse) ProtoMessage() {}
 
 func (x *AcknowledgeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[44]
+	mi := &file_quorate_v1_log_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3996,7 +4095,7 @@ func (x *AcknowledgeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcknowledgeResponse.ProtoReflect.Descriptor instead.
 func (*AcknowledgeResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{44}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *AcknowledgeResponse) GetCursorOffset() uint64 {
@@ -4036,7 +4135,7 @@ type DescribeCursorsRequest struct {
 
 func (x *DescribeCursorsRequest) Reset() {
 	*x = DescribeCursorsRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[45]
+	mi := &file_quorate_v1_log_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4048,7 +4147,7 @@ func (x *DescribeCursorsRequest) String() string {
 func (*DescribeCursorsRequest) ProtoMessage() {}
 
 func (x *DescribeCursorsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[45]
+	mi := &file_quorate_v1_log_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4061,7 +4160,7 @@ func (x *DescribeCursorsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeCursorsRequest.ProtoReflect.Descriptor instead.
 func (*DescribeCursorsRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{45}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *DescribeCursorsRequest) GetLog() string {
@@ -4112,7 +4211,7 @@ type DescribeCursorsResponse struct {
 
 func (x *DescribeCursorsResponse) Reset() {
 	*x = DescribeCursorsResponse{}
-	mi := &file_quorate_v1_log_proto_msgTypes[46]
+	mi := &file_quorate_v1_log_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4124,7 +4223,7 @@ func (x *DescribeCursorsResponse) String() string {
 func (*DescribeCursorsResponse) ProtoMessage() {}
 
 func (x *DescribeCursorsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[46]
+	mi := &file_quorate_v1_log_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4137,7 +4236,7 @@ func (x *DescribeCursorsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeCursorsResponse.ProtoReflect.Descriptor instead.
 func (*DescribeCursorsResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{46}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *DescribeCursorsResponse) GetCursors() []*CursorInfo {
@@ -4189,7 +4288,7 @@ type CursorInfo struct {
 
 func (x *CursorInfo) Reset() {
 	*x = CursorInfo{}
-	mi := &file_quorate_v1_log_proto_msgTypes[47]
+	mi := &file_quorate_v1_log_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4201,7 +4300,7 @@ func (x *CursorInfo) String() string {
 func (*CursorInfo) ProtoMessage() {}
 
 func (x *CursorInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[47]
+	mi := &file_quorate_v1_log_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4214,7 +4313,7 @@ func (x *CursorInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CursorInfo.ProtoReflect.Descriptor instead.
 func (*CursorInfo) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{47}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *CursorInfo) GetName() string {
@@ -4313,7 +4412,7 @@ type CursorClaim struct {
 
 func (x *CursorClaim) Reset() {
 	*x = CursorClaim{}
-	mi := &file_quorate_v1_log_proto_msgTypes[48]
+	mi := &file_quorate_v1_log_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4325,7 +4424,7 @@ func (x *CursorClaim) String() string {
 func (*CursorClaim) ProtoMessage() {}
 
 func (x *CursorClaim) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[48]
+	mi := &file_quorate_v1_log_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4338,7 +4437,7 @@ func (x *CursorClaim) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CursorClaim.ProtoReflect.Descriptor instead.
 func (*CursorClaim) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{48}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *CursorClaim) GetClaim() uint64 {
@@ -4376,7 +4475,7 @@ type CursorHold struct {
 
 func (x *CursorHold) Reset() {
 	*x = CursorHold{}
-	mi := &file_quorate_v1_log_proto_msgTypes[49]
+	mi := &file_quorate_v1_log_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4388,7 +4487,7 @@ func (x *CursorHold) String() string {
 func (*CursorHold) ProtoMessage() {}
 
 func (x *CursorHold) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[49]
+	mi := &file_quorate_v1_log_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4401,7 +4500,7 @@ func (x *CursorHold) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CursorHold.ProtoReflect.Descriptor instead.
 func (*CursorHold) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{49}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *CursorHold) GetMaxBytes() uint64 {
@@ -4435,7 +4534,7 @@ type SetCursorRequest struct {
 
 func (x *SetCursorRequest) Reset() {
 	*x = SetCursorRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[50]
+	mi := &file_quorate_v1_log_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4447,7 +4546,7 @@ func (x *SetCursorRequest) String() string {
 func (*SetCursorRequest) ProtoMessage() {}
 
 func (x *SetCursorRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[50]
+	mi := &file_quorate_v1_log_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4460,7 +4559,7 @@ func (x *SetCursorRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetCursorRequest.ProtoReflect.Descriptor instead.
 func (*SetCursorRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{50}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *SetCursorRequest) GetLog() string {
@@ -4517,7 +4616,7 @@ type SetCursorResponse struct {
 
 func (x *SetCursorResponse) Reset() {
 	*x = SetCursorResponse{}
-	mi := &file_quorate_v1_log_proto_msgTypes[51]
+	mi := &file_quorate_v1_log_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4529,7 +4628,7 @@ func (x *SetCursorResponse) String() string {
 func (*SetCursorResponse) ProtoMessage() {}
 
 func (x *SetCursorResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[51]
+	mi := &file_quorate_v1_log_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4542,7 +4641,7 @@ func (x *SetCursorResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetCursorResponse.ProtoReflect.Descriptor instead.
 func (*SetCursorResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{51}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *SetCursorResponse) GetCursor() *CursorInfo {
@@ -4577,7 +4676,7 @@ type DeleteCursorRequest struct {
 
 func (x *DeleteCursorRequest) Reset() {
 	*x = DeleteCursorRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[52]
+	mi := &file_quorate_v1_log_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4589,7 +4688,7 @@ func (x *DeleteCursorRequest) String() string {
 func (*DeleteCursorRequest) ProtoMessage() {}
 
 func (x *DeleteCursorRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[52]
+	mi := &file_quorate_v1_log_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4602,7 +4701,7 @@ func (x *DeleteCursorRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteCursorRequest.ProtoReflect.Descriptor instead.
 func (*DeleteCursorRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{52}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *DeleteCursorRequest) GetLog() string {
@@ -4639,7 +4738,7 @@ type DeleteCursorResponse struct {
 
 func (x *DeleteCursorResponse) Reset() {
 	*x = DeleteCursorResponse{}
-	mi := &file_quorate_v1_log_proto_msgTypes[53]
+	mi := &file_quorate_v1_log_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4651,7 +4750,7 @@ func (x *DeleteCursorResponse) String() string {
 func (*DeleteCursorResponse) ProtoMessage() {}
 
 func (x *DeleteCursorResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[53]
+	mi := &file_quorate_v1_log_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4664,7 +4763,7 @@ func (x *DeleteCursorResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteCursorResponse.ProtoReflect.Descriptor instead.
 func (*DeleteCursorResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{53}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *DeleteCursorResponse) GetExisted() bool {
@@ -4708,7 +4807,7 @@ type Consistency struct {
 
 func (x *Consistency) Reset() {
 	*x = Consistency{}
-	mi := &file_quorate_v1_log_proto_msgTypes[54]
+	mi := &file_quorate_v1_log_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4720,7 +4819,7 @@ func (x *Consistency) String() string {
 func (*Consistency) ProtoMessage() {}
 
 func (x *Consistency) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[54]
+	mi := &file_quorate_v1_log_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4733,7 +4832,7 @@ func (x *Consistency) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Consistency.ProtoReflect.Descriptor instead.
 func (*Consistency) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{54}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *Consistency) GetLevel() Level {
@@ -4783,7 +4882,7 @@ type Bookmark struct {
 
 func (x *Bookmark) Reset() {
 	*x = Bookmark{}
-	mi := &file_quorate_v1_log_proto_msgTypes[55]
+	mi := &file_quorate_v1_log_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4795,7 +4894,7 @@ func (x *Bookmark) String() string {
 func (*Bookmark) ProtoMessage() {}
 
 func (x *Bookmark) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[55]
+	mi := &file_quorate_v1_log_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4808,7 +4907,7 @@ func (x *Bookmark) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Bookmark.ProtoReflect.Descriptor instead.
 func (*Bookmark) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{55}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *Bookmark) GetIncarnation() uint64 {
@@ -4840,7 +4939,7 @@ type LeaderHint struct {
 
 func (x *LeaderHint) Reset() {
 	*x = LeaderHint{}
-	mi := &file_quorate_v1_log_proto_msgTypes[56]
+	mi := &file_quorate_v1_log_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4852,7 +4951,7 @@ func (x *LeaderHint) String() string {
 func (*LeaderHint) ProtoMessage() {}
 
 func (x *LeaderHint) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[56]
+	mi := &file_quorate_v1_log_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4865,7 +4964,7 @@ func (x *LeaderHint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaderHint.ProtoReflect.Descriptor instead.
 func (*LeaderHint) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{56}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *LeaderHint) GetNodeId() uint64 {
@@ -4943,7 +5042,7 @@ type ReadHeader struct {
 
 func (x *ReadHeader) Reset() {
 	*x = ReadHeader{}
-	mi := &file_quorate_v1_log_proto_msgTypes[57]
+	mi := &file_quorate_v1_log_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4955,7 +5054,7 @@ func (x *ReadHeader) String() string {
 func (*ReadHeader) ProtoMessage() {}
 
 func (x *ReadHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[57]
+	mi := &file_quorate_v1_log_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4968,7 +5067,7 @@ func (x *ReadHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadHeader.ProtoReflect.Descriptor instead.
 func (*ReadHeader) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{57}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *ReadHeader) GetGroup() uint32 {
@@ -5119,7 +5218,7 @@ type ReadFrom struct {
 
 func (x *ReadFrom) Reset() {
 	*x = ReadFrom{}
-	mi := &file_quorate_v1_log_proto_msgTypes[58]
+	mi := &file_quorate_v1_log_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5131,7 +5230,7 @@ func (x *ReadFrom) String() string {
 func (*ReadFrom) ProtoMessage() {}
 
 func (x *ReadFrom) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[58]
+	mi := &file_quorate_v1_log_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5144,7 +5243,7 @@ func (x *ReadFrom) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadFrom.ProtoReflect.Descriptor instead.
 func (*ReadFrom) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{58}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *ReadFrom) GetFrom() isReadFrom_From {
@@ -5225,7 +5324,7 @@ type ReadRequest struct {
 
 func (x *ReadRequest) Reset() {
 	*x = ReadRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[59]
+	mi := &file_quorate_v1_log_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5237,7 +5336,7 @@ func (x *ReadRequest) String() string {
 func (*ReadRequest) ProtoMessage() {}
 
 func (x *ReadRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[59]
+	mi := &file_quorate_v1_log_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5250,7 +5349,7 @@ func (x *ReadRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadRequest.ProtoReflect.Descriptor instead.
 func (*ReadRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{59}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *ReadRequest) GetLog() string {
@@ -5311,7 +5410,7 @@ type ReadManyRequest struct {
 
 func (x *ReadManyRequest) Reset() {
 	*x = ReadManyRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[60]
+	mi := &file_quorate_v1_log_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5323,7 +5422,7 @@ func (x *ReadManyRequest) String() string {
 func (*ReadManyRequest) ProtoMessage() {}
 
 func (x *ReadManyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[60]
+	mi := &file_quorate_v1_log_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5336,7 +5435,7 @@ func (x *ReadManyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadManyRequest.ProtoReflect.Descriptor instead.
 func (*ReadManyRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{60}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *ReadManyRequest) GetReads() []*TaggedRead {
@@ -5352,14 +5451,16 @@ type TaggedRead struct {
 	Tag  uint64       `protobuf:"varint,1,opt,name=tag,proto3" json:"tag,omitempty"`
 	Read *ReadRequest `protobuf:"bytes,2,opt,name=read,proto3" json:"read,omitempty"`
 	// Time limit for this read, like the deadline of a call. 0: 30 s.
-	TimeoutMs     uint64 `protobuf:"varint,3,opt,name=timeout_ms,json=timeoutMs,proto3" json:"timeout_ms,omitempty"`
+	TimeoutMs uint64 `protobuf:"varint,3,opt,name=timeout_ms,json=timeoutMs,proto3" json:"timeout_ms,omitempty"`
+	// Instead of `read`.
+	Get           *GetKeysRequest `protobuf:"bytes,4,opt,name=get,proto3" json:"get,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *TaggedRead) Reset() {
 	*x = TaggedRead{}
-	mi := &file_quorate_v1_log_proto_msgTypes[61]
+	mi := &file_quorate_v1_log_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5371,7 +5472,7 @@ func (x *TaggedRead) String() string {
 func (*TaggedRead) ProtoMessage() {}
 
 func (x *TaggedRead) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[61]
+	mi := &file_quorate_v1_log_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5384,7 +5485,7 @@ func (x *TaggedRead) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaggedRead.ProtoReflect.Descriptor instead.
 func (*TaggedRead) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{61}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *TaggedRead) GetTag() uint64 {
@@ -5408,6 +5509,13 @@ func (x *TaggedRead) GetTimeoutMs() uint64 {
 	return 0
 }
 
+func (x *TaggedRead) GetGet() *GetKeysRequest {
+	if x != nil {
+		return x.Get
+	}
+	return nil
+}
+
 type ReadManyResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Answers       []*ReadAnswer          `protobuf:"bytes,1,rep,name=answers,proto3" json:"answers,omitempty"`
@@ -5417,7 +5525,7 @@ type ReadManyResponse struct {
 
 func (x *ReadManyResponse) Reset() {
 	*x = ReadManyResponse{}
-	mi := &file_quorate_v1_log_proto_msgTypes[62]
+	mi := &file_quorate_v1_log_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5429,7 +5537,7 @@ func (x *ReadManyResponse) String() string {
 func (*ReadManyResponse) ProtoMessage() {}
 
 func (x *ReadManyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[62]
+	mi := &file_quorate_v1_log_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5442,7 +5550,7 @@ func (x *ReadManyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadManyResponse.ProtoReflect.Descriptor instead.
 func (*ReadManyResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{62}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *ReadManyResponse) GetAnswers() []*ReadAnswer {
@@ -5461,6 +5569,7 @@ type ReadAnswer struct {
 	//	*ReadAnswer_Ok
 	//	*ReadAnswer_Error
 	//	*ReadAnswer_CallRead
+	//	*ReadAnswer_Rows
 	Result        isReadAnswer_Result `protobuf_oneof:"result"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -5468,7 +5577,7 @@ type ReadAnswer struct {
 
 func (x *ReadAnswer) Reset() {
 	*x = ReadAnswer{}
-	mi := &file_quorate_v1_log_proto_msgTypes[63]
+	mi := &file_quorate_v1_log_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5480,7 +5589,7 @@ func (x *ReadAnswer) String() string {
 func (*ReadAnswer) ProtoMessage() {}
 
 func (x *ReadAnswer) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[63]
+	mi := &file_quorate_v1_log_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5493,7 +5602,7 @@ func (x *ReadAnswer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadAnswer.ProtoReflect.Descriptor instead.
 func (*ReadAnswer) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{63}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *ReadAnswer) GetTag() uint64 {
@@ -5537,6 +5646,15 @@ func (x *ReadAnswer) GetCallRead() CallRead {
 	return CallRead_CALL_READ_UNSPECIFIED
 }
 
+func (x *ReadAnswer) GetRows() *GetKeysResponse {
+	if x != nil {
+		if x, ok := x.Result.(*ReadAnswer_Rows); ok {
+			return x.Rows
+		}
+	}
+	return nil
+}
+
 type isReadAnswer_Result interface {
 	isReadAnswer_Result()
 }
@@ -5551,8 +5669,13 @@ type ReadAnswer_Error struct {
 }
 
 type ReadAnswer_CallRead struct {
-	// The read can't be answered on this stream. Nothing is wrong with it: send it again with Read.
+	// The read can't be answered on this stream. Nothing is wrong with it: send it again with Read or GetKeys.
 	CallRead CallRead `protobuf:"varint,4,opt,name=call_read,json=callRead,proto3,enum=quorate.v1.CallRead,oneof"`
+}
+
+type ReadAnswer_Rows struct {
+	// The answer to TaggedRead.get.
+	Rows *GetKeysResponse `protobuf:"bytes,5,opt,name=rows,proto3,oneof"`
 }
 
 func (*ReadAnswer_Ok) isReadAnswer_Result() {}
@@ -5560,6 +5683,8 @@ func (*ReadAnswer_Ok) isReadAnswer_Result() {}
 func (*ReadAnswer_Error) isReadAnswer_Result() {}
 
 func (*ReadAnswer_CallRead) isReadAnswer_Result() {}
+
+func (*ReadAnswer_Rows) isReadAnswer_Result() {}
 
 type TailRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -5571,13 +5696,15 @@ type TailRequest struct {
 	Incarnation *uint64 `protobuf:"varint,4,opt,name=incarnation,proto3,oneof" json:"incarnation,omitempty"`
 	// The longest time between two headers, also while nothing is appended. 0: 1000.
 	HeaderIntervalMs uint64 `protobuf:"varint,5,opt,name=header_interval_ms,json=headerIntervalMs,proto3" json:"header_interval_ms,omitempty"`
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// Only for tables. Present: the responses have `rows` and `filtered_to` instead of `batches`.
+	Filter        *KeyFilter `protobuf:"bytes,6,opt,name=filter,proto3" json:"filter,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *TailRequest) Reset() {
 	*x = TailRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[64]
+	mi := &file_quorate_v1_log_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5589,7 +5716,7 @@ func (x *TailRequest) String() string {
 func (*TailRequest) ProtoMessage() {}
 
 func (x *TailRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[64]
+	mi := &file_quorate_v1_log_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5602,7 +5729,7 @@ func (x *TailRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TailRequest.ProtoReflect.Descriptor instead.
 func (*TailRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{64}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *TailRequest) GetLog() string {
@@ -5640,6 +5767,13 @@ func (x *TailRequest) GetHeaderIntervalMs() uint64 {
 	return 0
 }
 
+func (x *TailRequest) GetFilter() *KeyFilter {
+	if x != nil {
+		return x.Filter
+	}
+	return nil
+}
+
 type ReadResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Present in the first message, and in a Tail at least once in each header interval.
@@ -5647,15 +5781,22 @@ type ReadResponse struct {
 	Batches []*StoredBatch `protobuf:"bytes,2,rep,name=batches,proto3" json:"batches,omitempty"`
 	// In messages of a Tail that have batches but no header: position token and applied index of a state
 	// that includes these batches.
-	Position      []byte `protobuf:"bytes,3,opt,name=position,proto3" json:"position,omitempty"`
-	AppliedIndex  uint64 `protobuf:"varint,4,opt,name=applied_index,json=appliedIndex,proto3" json:"applied_index,omitempty"`
+	Position     []byte `protobuf:"bytes,3,opt,name=position,proto3" json:"position,omitempty"`
+	AppliedIndex uint64 `protobuf:"varint,4,opt,name=applied_index,json=appliedIndex,proto3" json:"applied_index,omitempty"`
+	// With TailRequest.filter: the records that match, deletions included, in the order of their offsets. Those of one
+	// batch are in one message, so a cache never shows half a write. For the largest batches, accept messages of 6 MiB.
+	Rows []*Row `protobuf:"bytes,5,rep,name=rows,proto3" json:"rows,omitempty"`
+	// With TailRequest.filter, in every message: all matching records below this offset have been sent. Continue from here
+	// after a failure. It also advances while nothing matches. Once it has reached the `next_offset` of a header, the
+	// caller has everything that the header's age refers to.
+	FilteredTo    *uint64 `protobuf:"varint,6,opt,name=filtered_to,json=filteredTo,proto3,oneof" json:"filtered_to,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ReadResponse) Reset() {
 	*x = ReadResponse{}
-	mi := &file_quorate_v1_log_proto_msgTypes[65]
+	mi := &file_quorate_v1_log_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5667,7 +5808,7 @@ func (x *ReadResponse) String() string {
 func (*ReadResponse) ProtoMessage() {}
 
 func (x *ReadResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[65]
+	mi := &file_quorate_v1_log_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5680,7 +5821,7 @@ func (x *ReadResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadResponse.ProtoReflect.Descriptor instead.
 func (*ReadResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{65}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *ReadResponse) GetHeader() *ReadHeader {
@@ -5711,6 +5852,20 @@ func (x *ReadResponse) GetAppliedIndex() uint64 {
 	return 0
 }
 
+func (x *ReadResponse) GetRows() []*Row {
+	if x != nil {
+		return x.Rows
+	}
+	return nil
+}
+
+func (x *ReadResponse) GetFilteredTo() uint64 {
+	if x != nil && x.FilteredTo != nil {
+		return *x.FilteredTo
+	}
+	return 0
+}
+
 type StoredBatch struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Offset of the first record in `batch`.
@@ -5737,7 +5892,7 @@ type StoredBatch struct {
 
 func (x *StoredBatch) Reset() {
 	*x = StoredBatch{}
-	mi := &file_quorate_v1_log_proto_msgTypes[66]
+	mi := &file_quorate_v1_log_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5749,7 +5904,7 @@ func (x *StoredBatch) String() string {
 func (*StoredBatch) ProtoMessage() {}
 
 func (x *StoredBatch) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[66]
+	mi := &file_quorate_v1_log_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5762,7 +5917,7 @@ func (x *StoredBatch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StoredBatch.ProtoReflect.Descriptor instead.
 func (*StoredBatch) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{66}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *StoredBatch) GetFirstOffset() uint64 {
@@ -5828,6 +5983,653 @@ func (x *StoredBatch) GetProducer() *Producer {
 	return nil
 }
 
+// A record with its offset. In a table, the latest record of its key. Rows outlive the trimming of their records.
+type Row struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Record        *Record                `protobuf:"bytes,1,opt,name=record,proto3" json:"record,omitempty"`
+	Offset        uint64                 `protobuf:"varint,2,opt,name=offset,proto3" json:"offset,omitempty"`
+	TimestampMs   uint64                 `protobuf:"varint,3,opt,name=timestamp_ms,json=timestampMs,proto3" json:"timestamp_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Row) Reset() {
+	*x = Row{}
+	mi := &file_quorate_v1_log_proto_msgTypes[68]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Row) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Row) ProtoMessage() {}
+
+func (x *Row) ProtoReflect() protoreflect.Message {
+	mi := &file_quorate_v1_log_proto_msgTypes[68]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Row.ProtoReflect.Descriptor instead.
+func (*Row) Descriptor() ([]byte, []int) {
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{68}
+}
+
+func (x *Row) GetRecord() *Record {
+	if x != nil {
+		return x.Record
+	}
+	return nil
+}
+
+func (x *Row) GetOffset() uint64 {
+	if x != nil {
+		return x.Offset
+	}
+	return 0
+}
+
+func (x *Row) GetTimestampMs() uint64 {
+	if x != nil {
+		return x.TimestampMs
+	}
+	return 0
+}
+
+type TableLimits struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// An append that would make TableInfo.bytes grow past this is refused with TABLE_FULL. Absent: no limit. Not 0.
+	MaxBytes *uint64 `protobuf:"varint,1,opt,name=max_bytes,json=maxBytes,proto3,oneof" json:"max_bytes,omitempty"`
+	// Deletions are remembered for at least this long, for ScanTableRequest.from_offset. Absent: one day.
+	KeepDeletionsMs *uint64 `protobuf:"varint,2,opt,name=keep_deletions_ms,json=keepDeletionsMs,proto3,oneof" json:"keep_deletions_ms,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
+}
+
+func (x *TableLimits) Reset() {
+	*x = TableLimits{}
+	mi := &file_quorate_v1_log_proto_msgTypes[69]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TableLimits) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TableLimits) ProtoMessage() {}
+
+func (x *TableLimits) ProtoReflect() protoreflect.Message {
+	mi := &file_quorate_v1_log_proto_msgTypes[69]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TableLimits.ProtoReflect.Descriptor instead.
+func (*TableLimits) Descriptor() ([]byte, []int) {
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{69}
+}
+
+func (x *TableLimits) GetMaxBytes() uint64 {
+	if x != nil && x.MaxBytes != nil {
+		return *x.MaxBytes
+	}
+	return 0
+}
+
+func (x *TableLimits) GetKeepDeletionsMs() uint64 {
+	if x != nil && x.KeepDeletionsMs != nil {
+		return *x.KeepDeletionsMs
+	}
+	return 0
+}
+
+type TableInfo struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Number of rows; at most 10 million.
+	Keys uint64 `protobuf:"varint,1,opt,name=keys,proto3" json:"keys,omitempty"`
+	// Size of their serialized records.
+	Bytes uint64 `protobuf:"varint,2,opt,name=bytes,proto3" json:"bytes,omitempty"`
+	// `keep_deletions_ms` is always present.
+	Limits *TableLimits `protobuf:"bytes,3,opt,name=limits,proto3" json:"limits,omitempty"`
+	// The table is a copy that still lacks rows. GetKeys and ScanTable fail with UNAVAILABLE.
+	Incomplete    bool `protobuf:"varint,4,opt,name=incomplete,proto3" json:"incomplete,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TableInfo) Reset() {
+	*x = TableInfo{}
+	mi := &file_quorate_v1_log_proto_msgTypes[70]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TableInfo) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TableInfo) ProtoMessage() {}
+
+func (x *TableInfo) ProtoReflect() protoreflect.Message {
+	mi := &file_quorate_v1_log_proto_msgTypes[70]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TableInfo.ProtoReflect.Descriptor instead.
+func (*TableInfo) Descriptor() ([]byte, []int) {
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{70}
+}
+
+func (x *TableInfo) GetKeys() uint64 {
+	if x != nil {
+		return x.Keys
+	}
+	return 0
+}
+
+func (x *TableInfo) GetBytes() uint64 {
+	if x != nil {
+		return x.Bytes
+	}
+	return 0
+}
+
+func (x *TableInfo) GetLimits() *TableLimits {
+	if x != nil {
+		return x.Limits
+	}
+	return nil
+}
+
+func (x *TableInfo) GetIncomplete() bool {
+	if x != nil {
+		return x.Incomplete
+	}
+	return false
+}
+
+// Matches a key that is one of `keys`, or starts with one of `prefixes`. The empty prefix matches all. Together at least
+// one, and at most 1000.
+type KeyFilter struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Keys          [][]byte               `protobuf:"bytes,1,rep,name=keys,proto3" json:"keys,omitempty"`
+	Prefixes      [][]byte               `protobuf:"bytes,2,rep,name=prefixes,proto3" json:"prefixes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *KeyFilter) Reset() {
+	*x = KeyFilter{}
+	mi := &file_quorate_v1_log_proto_msgTypes[71]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *KeyFilter) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*KeyFilter) ProtoMessage() {}
+
+func (x *KeyFilter) ProtoReflect() protoreflect.Message {
+	mi := &file_quorate_v1_log_proto_msgTypes[71]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use KeyFilter.ProtoReflect.Descriptor instead.
+func (*KeyFilter) Descriptor() ([]byte, []int) {
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{71}
+}
+
+func (x *KeyFilter) GetKeys() [][]byte {
+	if x != nil {
+		return x.Keys
+	}
+	return nil
+}
+
+func (x *KeyFilter) GetPrefixes() [][]byte {
+	if x != nil {
+		return x.Prefixes
+	}
+	return nil
+}
+
+type GetKeysRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Log   string                 `protobuf:"bytes,1,opt,name=log,proto3" json:"log,omitempty"`
+	// 1 to 1000. If their rows don't fit into one message of 4 MiB, the call fails with INVALID.
+	Keys        [][]byte     `protobuf:"bytes,2,rep,name=keys,proto3" json:"keys,omitempty"`
+	Consistency *Consistency `protobuf:"bytes,3,opt,name=consistency,proto3" json:"consistency,omitempty"`
+	// Read the table only if this is its incarnation. Otherwise LOG_RECREATED.
+	Incarnation   *uint64 `protobuf:"varint,4,opt,name=incarnation,proto3,oneof" json:"incarnation,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GetKeysRequest) Reset() {
+	*x = GetKeysRequest{}
+	mi := &file_quorate_v1_log_proto_msgTypes[72]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GetKeysRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GetKeysRequest) ProtoMessage() {}
+
+func (x *GetKeysRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_quorate_v1_log_proto_msgTypes[72]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GetKeysRequest.ProtoReflect.Descriptor instead.
+func (*GetKeysRequest) Descriptor() ([]byte, []int) {
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{72}
+}
+
+func (x *GetKeysRequest) GetLog() string {
+	if x != nil {
+		return x.Log
+	}
+	return ""
+}
+
+func (x *GetKeysRequest) GetKeys() [][]byte {
+	if x != nil {
+		return x.Keys
+	}
+	return nil
+}
+
+func (x *GetKeysRequest) GetConsistency() *Consistency {
+	if x != nil {
+		return x.Consistency
+	}
+	return nil
+}
+
+func (x *GetKeysRequest) GetIncarnation() uint64 {
+	if x != nil && x.Incarnation != nil {
+		return *x.Incarnation
+	}
+	return 0
+}
+
+type GetKeysResponse struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Header *ReadHeader            `protobuf:"bytes,1,opt,name=header,proto3" json:"header,omitempty"`
+	// In the order of the request. Keys without a row are left out.
+	Rows          []*Row `protobuf:"bytes,2,rep,name=rows,proto3" json:"rows,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GetKeysResponse) Reset() {
+	*x = GetKeysResponse{}
+	mi := &file_quorate_v1_log_proto_msgTypes[73]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GetKeysResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GetKeysResponse) ProtoMessage() {}
+
+func (x *GetKeysResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_quorate_v1_log_proto_msgTypes[73]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GetKeysResponse.ProtoReflect.Descriptor instead.
+func (*GetKeysResponse) Descriptor() ([]byte, []int) {
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{73}
+}
+
+func (x *GetKeysResponse) GetHeader() *ReadHeader {
+	if x != nil {
+		return x.Header
+	}
+	return nil
+}
+
+func (x *GetKeysResponse) GetRows() []*Row {
+	if x != nil {
+		return x.Rows
+	}
+	return nil
+}
+
+// Keys are sorted by their bytes. All conditions that are set apply.
+type ScanTableRequest struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Log    string                 `protobuf:"bytes,1,opt,name=log,proto3" json:"log,omitempty"`
+	Prefix []byte                 `protobuf:"bytes,2,opt,name=prefix,proto3" json:"prefix,omitempty"`
+	// The first key.
+	FromKey []byte `protobuf:"bytes,3,opt,name=from_key,json=fromKey,proto3" json:"from_key,omitempty"`
+	// Stop before this key.
+	ToKey []byte `protobuf:"bytes,4,opt,name=to_key,json=toKey,proto3,oneof" json:"to_key,omitempty"`
+	// Stop after this many rows. 0: no limit.
+	MaxRows uint64 `protobuf:"varint,5,opt,name=max_rows,json=maxRows,proto3" json:"max_rows,omitempty"`
+	// A scan can't be forwarded.
+	Consistency *Consistency `protobuf:"bytes,6,opt,name=consistency,proto3" json:"consistency,omitempty"`
+	// Read the table only if this is its incarnation. Otherwise LOG_RECREATED.
+	Incarnation *uint64 `protobuf:"varint,7,opt,name=incarnation,proto3,oneof" json:"incarnation,omitempty"`
+	// Present: the rows from this offset on, sorted by offset, with the deletions that the table remembers. Not together
+	// with `prefix`, `from_key` or `to_key`.
+	FromOffset    *uint64 `protobuf:"varint,8,opt,name=from_offset,json=fromOffset,proto3,oneof" json:"from_offset,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ScanTableRequest) Reset() {
+	*x = ScanTableRequest{}
+	mi := &file_quorate_v1_log_proto_msgTypes[74]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ScanTableRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ScanTableRequest) ProtoMessage() {}
+
+func (x *ScanTableRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_quorate_v1_log_proto_msgTypes[74]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ScanTableRequest.ProtoReflect.Descriptor instead.
+func (*ScanTableRequest) Descriptor() ([]byte, []int) {
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{74}
+}
+
+func (x *ScanTableRequest) GetLog() string {
+	if x != nil {
+		return x.Log
+	}
+	return ""
+}
+
+func (x *ScanTableRequest) GetPrefix() []byte {
+	if x != nil {
+		return x.Prefix
+	}
+	return nil
+}
+
+func (x *ScanTableRequest) GetFromKey() []byte {
+	if x != nil {
+		return x.FromKey
+	}
+	return nil
+}
+
+func (x *ScanTableRequest) GetToKey() []byte {
+	if x != nil {
+		return x.ToKey
+	}
+	return nil
+}
+
+func (x *ScanTableRequest) GetMaxRows() uint64 {
+	if x != nil {
+		return x.MaxRows
+	}
+	return 0
+}
+
+func (x *ScanTableRequest) GetConsistency() *Consistency {
+	if x != nil {
+		return x.Consistency
+	}
+	return nil
+}
+
+func (x *ScanTableRequest) GetIncarnation() uint64 {
+	if x != nil && x.Incarnation != nil {
+		return *x.Incarnation
+	}
+	return 0
+}
+
+func (x *ScanTableRequest) GetFromOffset() uint64 {
+	if x != nil && x.FromOffset != nil {
+		return *x.FromOffset
+	}
+	return 0
+}
+
+type ScanTableResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Only in the first message.
+	Header        *ReadHeader `protobuf:"bytes,1,opt,name=header,proto3" json:"header,omitempty"`
+	Rows          []*Row      `protobuf:"bytes,2,rep,name=rows,proto3" json:"rows,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ScanTableResponse) Reset() {
+	*x = ScanTableResponse{}
+	mi := &file_quorate_v1_log_proto_msgTypes[75]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ScanTableResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ScanTableResponse) ProtoMessage() {}
+
+func (x *ScanTableResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_quorate_v1_log_proto_msgTypes[75]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ScanTableResponse.ProtoReflect.Descriptor instead.
+func (*ScanTableResponse) Descriptor() ([]byte, []int) {
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{75}
+}
+
+func (x *ScanTableResponse) GetHeader() *ReadHeader {
+	if x != nil {
+		return x.Header
+	}
+	return nil
+}
+
+func (x *ScanTableResponse) GetRows() []*Row {
+	if x != nil {
+		return x.Rows
+	}
+	return nil
+}
+
+type SetTableLimitsRequest struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Name   string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Limits *TableLimits           `protobuf:"bytes,2,opt,name=limits,proto3" json:"limits,omitempty"`
+	// Change the table only if this is its incarnation. Otherwise LOG_RECREATED.
+	Incarnation   *uint64 `protobuf:"varint,3,opt,name=incarnation,proto3,oneof" json:"incarnation,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SetTableLimitsRequest) Reset() {
+	*x = SetTableLimitsRequest{}
+	mi := &file_quorate_v1_log_proto_msgTypes[76]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SetTableLimitsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SetTableLimitsRequest) ProtoMessage() {}
+
+func (x *SetTableLimitsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_quorate_v1_log_proto_msgTypes[76]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SetTableLimitsRequest.ProtoReflect.Descriptor instead.
+func (*SetTableLimitsRequest) Descriptor() ([]byte, []int) {
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{76}
+}
+
+func (x *SetTableLimitsRequest) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *SetTableLimitsRequest) GetLimits() *TableLimits {
+	if x != nil {
+		return x.Limits
+	}
+	return nil
+}
+
+func (x *SetTableLimitsRequest) GetIncarnation() uint64 {
+	if x != nil && x.Incarnation != nil {
+		return *x.Incarnation
+	}
+	return 0
+}
+
+type SetTableLimitsResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Log   *LogInfo               `protobuf:"bytes,1,opt,name=log,proto3" json:"log,omitempty"`
+	// Position token, as in AppendResponse.
+	Position      []byte `protobuf:"bytes,2,opt,name=position,proto3" json:"position,omitempty"`
+	Stamp         *Stamp `protobuf:"bytes,3,opt,name=stamp,proto3" json:"stamp,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SetTableLimitsResponse) Reset() {
+	*x = SetTableLimitsResponse{}
+	mi := &file_quorate_v1_log_proto_msgTypes[77]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SetTableLimitsResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SetTableLimitsResponse) ProtoMessage() {}
+
+func (x *SetTableLimitsResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_quorate_v1_log_proto_msgTypes[77]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SetTableLimitsResponse.ProtoReflect.Descriptor instead.
+func (*SetTableLimitsResponse) Descriptor() ([]byte, []int) {
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{77}
+}
+
+func (x *SetTableLimitsResponse) GetLog() *LogInfo {
+	if x != nil {
+		return x.Log
+	}
+	return nil
+}
+
+func (x *SetTableLimitsResponse) GetPosition() []byte {
+	if x != nil {
+		return x.Position
+	}
+	return nil
+}
+
+func (x *SetTableLimitsResponse) GetStamp() *Stamp {
+	if x != nil {
+		return x.Stamp
+	}
+	return nil
+}
+
 type ErrorDetail struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Kind  ErrorKind              `protobuf:"varint,1,opt,name=kind,proto3,enum=quorate.v1.ErrorKind" json:"kind,omitempty"`
@@ -5857,14 +6659,17 @@ type ErrorDetail struct {
 	Stamp *Stamp `protobuf:"bytes,14,opt,name=stamp,proto3" json:"stamp,omitempty"`
 	// Present if a read decided the refusal (LOG_NOT_FOUND, TRIMMED, OUT_OF_RANGE, LOG_RECREATED): the
 	// state that was read, and how old it may be.
-	Header        *ReadHeader `protobuf:"bytes,15,opt,name=header,proto3" json:"header,omitempty"`
+	Header *ReadHeader `protobuf:"bytes,15,opt,name=header,proto3" json:"header,omitempty"`
+	// With KEY_MISMATCH: the first key whose condition failed, and the offset of its row, if it has one.
+	Key           []byte  `protobuf:"bytes,16,opt,name=key,proto3,oneof" json:"key,omitempty"`
+	KeyOffset     *uint64 `protobuf:"varint,17,opt,name=key_offset,json=keyOffset,proto3,oneof" json:"key_offset,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ErrorDetail) Reset() {
 	*x = ErrorDetail{}
-	mi := &file_quorate_v1_log_proto_msgTypes[67]
+	mi := &file_quorate_v1_log_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5876,7 +6681,7 @@ func (x *ErrorDetail) String() string {
 func (*ErrorDetail) ProtoMessage() {}
 
 func (x *ErrorDetail) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[67]
+	mi := &file_quorate_v1_log_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5889,7 +6694,7 @@ func (x *ErrorDetail) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ErrorDetail.ProtoReflect.Descriptor instead.
 func (*ErrorDetail) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{67}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *ErrorDetail) GetKind() ErrorKind {
@@ -5997,6 +6802,20 @@ func (x *ErrorDetail) GetHeader() *ReadHeader {
 	return nil
 }
 
+func (x *ErrorDetail) GetKey() []byte {
+	if x != nil {
+		return x.Key
+	}
+	return nil
+}
+
+func (x *ErrorDetail) GetKeyOffset() uint64 {
+	if x != nil && x.KeyOffset != nil {
+		return *x.KeyOffset
+	}
+	return 0
+}
+
 var File_quorate_v1_log_proto protoreflect.FileDescriptor
 
 const file_quorate_v1_log_proto_rawDesc = "" +
@@ -6016,16 +6835,22 @@ const file_quorate_v1_log_proto_rawDesc = "" +
 	"\arecords\x18\x01 \x03(\v2\x12.quorate.v1.RecordR\arecords\"6\n" +
 	"\bProducer\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\fR\x02id\x12\x1a\n" +
-	"\bsequence\x18\x02 \x01(\x04R\bsequence\"\x88\x02\n" +
+	"\bsequence\x18\x02 \x01(\x04R\bsequence\"\xcc\x02\n" +
 	"\x10AppendConditions\x12,\n" +
 	"\x0fexpected_offset\x18\x01 \x01(\x04H\x00R\x0eexpectedOffset\x88\x01\x01\x12&\n" +
 	"\fwriter_epoch\x18\x02 \x01(\x04H\x01R\vwriterEpoch\x88\x01\x01\x125\n" +
 	"\bproducer\x18\x03 \x01(\v2\x14.quorate.v1.ProducerH\x02R\bproducer\x88\x01\x01\x12%\n" +
-	"\vincarnation\x18\x04 \x01(\x04H\x03R\vincarnation\x88\x01\x01B\x12\n" +
+	"\vincarnation\x18\x04 \x01(\x04H\x03R\vincarnation\x88\x01\x01\x12\x14\n" +
+	"\x05table\x18\x05 \x01(\bR\x05table\x12,\n" +
+	"\x04keys\x18\x06 \x03(\v2\x18.quorate.v1.KeyConditionR\x04keysB\x12\n" +
 	"\x10_expected_offsetB\x0f\n" +
 	"\r_writer_epochB\v\n" +
 	"\t_producerB\x0e\n" +
-	"\f_incarnation\"\xd9\x01\n" +
+	"\f_incarnation\"H\n" +
+	"\fKeyCondition\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\fR\x03key\x12\x1b\n" +
+	"\x06offset\x18\x02 \x01(\x04H\x00R\x06offset\x88\x01\x01B\t\n" +
+	"\a_offset\"\xd9\x01\n" +
 	"\n" +
 	"AppendPart\x12\x10\n" +
 	"\x03log\x18\x01 \x01(\tR\x03log\x12\x14\n" +
@@ -6080,7 +6905,7 @@ const file_quorate_v1_log_proto_rawDesc = "" +
 	"\tlog_index\x18\x03 \x01(\x04R\blogIndex\x12\x1f\n" +
 	"\vnext_offset\x18\x04 \x01(\x04R\n" +
 	"nextOffset\x12!\n" +
-	"\fwriter_epoch\x18\x05 \x01(\x04R\vwriterEpoch\"\xe7\x04\n" +
+	"\fwriter_epoch\x18\x05 \x01(\x04R\vwriterEpoch\"\x94\x05\n" +
 	"\aLogInfo\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05group\x18\x02 \x01(\rR\x05group\x12 \n" +
@@ -6102,7 +6927,8 @@ const file_quorate_v1_log_proto_rawDesc = "" +
 	"\acopying\x18\x0e \x01(\tR\acopying\x12\x16\n" +
 	"\x06mirror\x18\x0f \x01(\tR\x06mirror\x12\x18\n" +
 	"\apartial\x18\x10 \x01(\bR\apartial\x12+\n" +
-	"\x11local_incarnation\x18\x11 \x01(\x04R\x10localIncarnationB\x0f\n" +
+	"\x11local_incarnation\x18\x11 \x01(\x04R\x10localIncarnation\x12+\n" +
+	"\x05table\x18\x12 \x01(\v2\x15.quorate.v1.TableInfoR\x05tableB\x0f\n" +
 	"\r_writer_epoch\"\xbb\x02\n" +
 	"\tRetention\x12!\n" +
 	"\n" +
@@ -6121,13 +6947,14 @@ const file_quorate_v1_log_proto_rawDesc = "" +
 	"\tReadLevel\x12'\n" +
 	"\x05level\x18\x01 \x01(\x0e2\x11.quorate.v1.LevelR\x05level\x12-\n" +
 	"\x10max_staleness_ms\x18\x02 \x01(\x04H\x00R\x0emaxStalenessMs\x88\x01\x01B\x13\n" +
-	"\x11_max_staleness_ms\"\xae\x01\n" +
+	"\x11_max_staleness_ms\"\xdd\x01\n" +
 	"\x10CreateLogRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1b\n" +
 	"\tif_absent\x18\x02 \x01(\bR\bifAbsent\x124\n" +
 	"\n" +
 	"read_level\x18\x03 \x01(\v2\x15.quorate.v1.ReadLevelR\treadLevel\x123\n" +
-	"\tretention\x18\x04 \x01(\v2\x15.quorate.v1.RetentionR\tretention\"\x99\x01\n" +
+	"\tretention\x18\x04 \x01(\v2\x15.quorate.v1.RetentionR\tretention\x12-\n" +
+	"\x05table\x18\x05 \x01(\v2\x17.quorate.v1.TableLimitsR\x05table\"\x99\x01\n" +
 	"\x11CreateLogResponse\x12%\n" +
 	"\x03log\x18\x01 \x01(\v2\x13.quorate.v1.LogInfoR\x03log\x12\x18\n" +
 	"\acreated\x18\x02 \x01(\bR\acreated\x12\x1a\n" +
@@ -6410,34 +7237,41 @@ const file_quorate_v1_log_proto_rawDesc = "" +
 	"_to_offsetB\x0e\n" +
 	"\f_incarnation\"?\n" +
 	"\x0fReadManyRequest\x12,\n" +
-	"\x05reads\x18\x01 \x03(\v2\x16.quorate.v1.TaggedReadR\x05reads\"j\n" +
+	"\x05reads\x18\x01 \x03(\v2\x16.quorate.v1.TaggedReadR\x05reads\"\x98\x01\n" +
 	"\n" +
 	"TaggedRead\x12\x10\n" +
 	"\x03tag\x18\x01 \x01(\x04R\x03tag\x12+\n" +
 	"\x04read\x18\x02 \x01(\v2\x17.quorate.v1.ReadRequestR\x04read\x12\x1d\n" +
 	"\n" +
-	"timeout_ms\x18\x03 \x01(\x04R\ttimeoutMs\"D\n" +
+	"timeout_ms\x18\x03 \x01(\x04R\ttimeoutMs\x12,\n" +
+	"\x03get\x18\x04 \x01(\v2\x1a.quorate.v1.GetKeysRequestR\x03get\"D\n" +
 	"\x10ReadManyResponse\x120\n" +
-	"\aanswers\x18\x01 \x03(\v2\x16.quorate.v1.ReadAnswerR\aanswers\"\xba\x01\n" +
+	"\aanswers\x18\x01 \x03(\v2\x16.quorate.v1.ReadAnswerR\aanswers\"\xed\x01\n" +
 	"\n" +
 	"ReadAnswer\x12\x10\n" +
 	"\x03tag\x18\x01 \x01(\x04R\x03tag\x12*\n" +
 	"\x02ok\x18\x02 \x01(\v2\x18.quorate.v1.ReadResponseH\x00R\x02ok\x12/\n" +
 	"\x05error\x18\x03 \x01(\v2\x17.quorate.v1.ErrorDetailH\x00R\x05error\x123\n" +
-	"\tcall_read\x18\x04 \x01(\x0e2\x14.quorate.v1.CallReadH\x00R\bcallReadB\b\n" +
-	"\x06result\"\xe9\x01\n" +
+	"\tcall_read\x18\x04 \x01(\x0e2\x14.quorate.v1.CallReadH\x00R\bcallRead\x121\n" +
+	"\x04rows\x18\x05 \x01(\v2\x1b.quorate.v1.GetKeysResponseH\x00R\x04rowsB\b\n" +
+	"\x06result\"\x98\x02\n" +
 	"\vTailRequest\x12\x10\n" +
 	"\x03log\x18\x01 \x01(\tR\x03log\x12(\n" +
 	"\x04from\x18\x02 \x01(\v2\x14.quorate.v1.ReadFromR\x04from\x129\n" +
 	"\vconsistency\x18\x03 \x01(\v2\x17.quorate.v1.ConsistencyR\vconsistency\x12%\n" +
 	"\vincarnation\x18\x04 \x01(\x04H\x00R\vincarnation\x88\x01\x01\x12,\n" +
-	"\x12header_interval_ms\x18\x05 \x01(\x04R\x10headerIntervalMsB\x0e\n" +
-	"\f_incarnation\"\xb2\x01\n" +
+	"\x12header_interval_ms\x18\x05 \x01(\x04R\x10headerIntervalMs\x12-\n" +
+	"\x06filter\x18\x06 \x01(\v2\x15.quorate.v1.KeyFilterR\x06filterB\x0e\n" +
+	"\f_incarnation\"\x8d\x02\n" +
 	"\fReadResponse\x12.\n" +
 	"\x06header\x18\x01 \x01(\v2\x16.quorate.v1.ReadHeaderR\x06header\x121\n" +
 	"\abatches\x18\x02 \x03(\v2\x17.quorate.v1.StoredBatchR\abatches\x12\x1a\n" +
 	"\bposition\x18\x03 \x01(\fR\bposition\x12#\n" +
-	"\rapplied_index\x18\x04 \x01(\x04R\fappliedIndex\"\xe1\x02\n" +
+	"\rapplied_index\x18\x04 \x01(\x04R\fappliedIndex\x12#\n" +
+	"\x04rows\x18\x05 \x03(\v2\x0f.quorate.v1.RowR\x04rows\x12$\n" +
+	"\vfiltered_to\x18\x06 \x01(\x04H\x00R\n" +
+	"filteredTo\x88\x01\x01B\x0e\n" +
+	"\f_filtered_to\"\xe1\x02\n" +
 	"\vStoredBatch\x12!\n" +
 	"\ffirst_offset\x18\x01 \x01(\x04R\vfirstOffset\x12\x14\n" +
 	"\x05count\x18\x02 \x01(\rR\x05count\x12!\n" +
@@ -6450,7 +7284,61 @@ const file_quorate_v1_log_proto_rawDesc = "" +
 	"\fwriter_epoch\x18\b \x01(\x04H\x00R\vwriterEpoch\x88\x01\x01\x125\n" +
 	"\bproducer\x18\t \x01(\v2\x14.quorate.v1.ProducerH\x01R\bproducer\x88\x01\x01B\x0f\n" +
 	"\r_writer_epochB\v\n" +
-	"\t_producer\"\x8d\x05\n" +
+	"\t_producer\"l\n" +
+	"\x03Row\x12*\n" +
+	"\x06record\x18\x01 \x01(\v2\x12.quorate.v1.RecordR\x06record\x12\x16\n" +
+	"\x06offset\x18\x02 \x01(\x04R\x06offset\x12!\n" +
+	"\ftimestamp_ms\x18\x03 \x01(\x04R\vtimestampMs\"\x84\x01\n" +
+	"\vTableLimits\x12 \n" +
+	"\tmax_bytes\x18\x01 \x01(\x04H\x00R\bmaxBytes\x88\x01\x01\x12/\n" +
+	"\x11keep_deletions_ms\x18\x02 \x01(\x04H\x01R\x0fkeepDeletionsMs\x88\x01\x01B\f\n" +
+	"\n" +
+	"_max_bytesB\x14\n" +
+	"\x12_keep_deletions_ms\"\x86\x01\n" +
+	"\tTableInfo\x12\x12\n" +
+	"\x04keys\x18\x01 \x01(\x04R\x04keys\x12\x14\n" +
+	"\x05bytes\x18\x02 \x01(\x04R\x05bytes\x12/\n" +
+	"\x06limits\x18\x03 \x01(\v2\x17.quorate.v1.TableLimitsR\x06limits\x12\x1e\n" +
+	"\n" +
+	"incomplete\x18\x04 \x01(\bR\n" +
+	"incomplete\";\n" +
+	"\tKeyFilter\x12\x12\n" +
+	"\x04keys\x18\x01 \x03(\fR\x04keys\x12\x1a\n" +
+	"\bprefixes\x18\x02 \x03(\fR\bprefixes\"\xa8\x01\n" +
+	"\x0eGetKeysRequest\x12\x10\n" +
+	"\x03log\x18\x01 \x01(\tR\x03log\x12\x12\n" +
+	"\x04keys\x18\x02 \x03(\fR\x04keys\x129\n" +
+	"\vconsistency\x18\x03 \x01(\v2\x17.quorate.v1.ConsistencyR\vconsistency\x12%\n" +
+	"\vincarnation\x18\x04 \x01(\x04H\x00R\vincarnation\x88\x01\x01B\x0e\n" +
+	"\f_incarnation\"f\n" +
+	"\x0fGetKeysResponse\x12.\n" +
+	"\x06header\x18\x01 \x01(\v2\x16.quorate.v1.ReadHeaderR\x06header\x12#\n" +
+	"\x04rows\x18\x02 \x03(\v2\x0f.quorate.v1.RowR\x04rows\"\xc1\x02\n" +
+	"\x10ScanTableRequest\x12\x10\n" +
+	"\x03log\x18\x01 \x01(\tR\x03log\x12\x16\n" +
+	"\x06prefix\x18\x02 \x01(\fR\x06prefix\x12\x19\n" +
+	"\bfrom_key\x18\x03 \x01(\fR\afromKey\x12\x1a\n" +
+	"\x06to_key\x18\x04 \x01(\fH\x00R\x05toKey\x88\x01\x01\x12\x19\n" +
+	"\bmax_rows\x18\x05 \x01(\x04R\amaxRows\x129\n" +
+	"\vconsistency\x18\x06 \x01(\v2\x17.quorate.v1.ConsistencyR\vconsistency\x12%\n" +
+	"\vincarnation\x18\a \x01(\x04H\x01R\vincarnation\x88\x01\x01\x12$\n" +
+	"\vfrom_offset\x18\b \x01(\x04H\x02R\n" +
+	"fromOffset\x88\x01\x01B\t\n" +
+	"\a_to_keyB\x0e\n" +
+	"\f_incarnationB\x0e\n" +
+	"\f_from_offset\"h\n" +
+	"\x11ScanTableResponse\x12.\n" +
+	"\x06header\x18\x01 \x01(\v2\x16.quorate.v1.ReadHeaderR\x06header\x12#\n" +
+	"\x04rows\x18\x02 \x03(\v2\x0f.quorate.v1.RowR\x04rows\"\x93\x01\n" +
+	"\x15SetTableLimitsRequest\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12/\n" +
+	"\x06limits\x18\x02 \x01(\v2\x17.quorate.v1.TableLimitsR\x06limits\x12%\n" +
+	"\vincarnation\x18\x03 \x01(\x04H\x00R\vincarnation\x88\x01\x01B\x0e\n" +
+	"\f_incarnation\"\x84\x01\n" +
+	"\x16SetTableLimitsResponse\x12%\n" +
+	"\x03log\x18\x01 \x01(\v2\x13.quorate.v1.LogInfoR\x03log\x12\x1a\n" +
+	"\bposition\x18\x02 \x01(\fR\bposition\x12'\n" +
+	"\x05stamp\x18\x03 \x01(\v2\x11.quorate.v1.StampR\x05stamp\"\xdf\x05\n" +
 	"\vErrorDetail\x12)\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x15.quorate.v1.ErrorKindR\x04kind\x12\x1c\n" +
 	"\tretryable\x18\x02 \x01(\bR\tretryable\x12*\n" +
@@ -6469,12 +7357,17 @@ const file_quorate_v1_log_proto_rawDesc = "" +
 	"\rnext_sequence\x18\f \x01(\x04H\x03R\fnextSequence\x88\x01\x01\x12\x1a\n" +
 	"\x06age_ms\x18\r \x01(\x04H\x04R\x05ageMs\x88\x01\x01\x12'\n" +
 	"\x05stamp\x18\x0e \x01(\v2\x11.quorate.v1.StampR\x05stamp\x12.\n" +
-	"\x06header\x18\x0f \x01(\v2\x16.quorate.v1.ReadHeaderR\x06headerB\x0f\n" +
+	"\x06header\x18\x0f \x01(\v2\x16.quorate.v1.ReadHeaderR\x06header\x12\x15\n" +
+	"\x03key\x18\x10 \x01(\fH\x05R\x03key\x88\x01\x01\x12\"\n" +
+	"\n" +
+	"key_offset\x18\x11 \x01(\x04H\x06R\tkeyOffset\x88\x01\x01B\x0f\n" +
 	"\r_start_offsetB\x0e\n" +
 	"\f_next_offsetB\x0f\n" +
 	"\r_writer_epochB\x10\n" +
 	"\x0e_next_sequenceB\t\n" +
-	"\a_age_ms*L\n" +
+	"\a_age_msB\x06\n" +
+	"\x04_keyB\r\n" +
+	"\v_key_offset*L\n" +
 	"\x03Ack\x12\x13\n" +
 	"\x0fACK_UNSPECIFIED\x10\x00\x12\x0e\n" +
 	"\n" +
@@ -6522,7 +7415,7 @@ const file_quorate_v1_log_proto_rawDesc = "" +
 	"\x12EFFECT_UNSPECIFIED\x10\x00\x12\x0f\n" +
 	"\vEFFECT_NONE\x10\x01\x12\x12\n" +
 	"\x0eEFFECT_APPLIED\x10\x02\x12\x12\n" +
-	"\x0eEFFECT_UNKNOWN\x10\x03*\xba\b\n" +
+	"\x0eEFFECT_UNKNOWN\x10\x03*\xf2\b\n" +
 	"\tErrorKind\x12\x1a\n" +
 	"\x16ERROR_KIND_UNSPECIFIED\x10\x00\x12\x16\n" +
 	"\x12ERROR_KIND_INVALID\x10\x01\x12\x1c\n" +
@@ -6561,7 +7454,9 @@ const file_quorate_v1_log_proto_rawDesc = "" +
 	"\x19ERROR_KIND_QUOTA_EXCEEDED\x10!\x12\x1b\n" +
 	"\x17ERROR_KIND_STORAGE_FULL\x10\"\x12\x18\n" +
 	"\x14ERROR_KIND_READ_ONLY\x10#\x12\x1c\n" +
-	"\x18ERROR_KIND_MIRROR_BEHIND\x10$2\xe3\v\n" +
+	"\x18ERROR_KIND_MIRROR_BEHIND\x10$\x12\x1b\n" +
+	"\x17ERROR_KIND_KEY_MISMATCH\x10%\x12\x19\n" +
+	"\x15ERROR_KIND_TABLE_FULL\x10&2\xcc\r\n" +
 	"\n" +
 	"LogService\x12H\n" +
 	"\tCreateLog\x12\x1c.quorate.v1.CreateLogRequest\x1a\x1d.quorate.v1.CreateLogResponse\x12N\n" +
@@ -6583,7 +7478,10 @@ const file_quorate_v1_log_proto_rawDesc = "" +
 	"\fDeleteCursor\x12\x1f.quorate.v1.DeleteCursorRequest\x1a .quorate.v1.DeleteCursorResponse\x12;\n" +
 	"\x04Read\x12\x17.quorate.v1.ReadRequest\x1a\x18.quorate.v1.ReadResponse0\x01\x12I\n" +
 	"\bReadMany\x12\x1b.quorate.v1.ReadManyRequest\x1a\x1c.quorate.v1.ReadManyResponse(\x010\x01\x12;\n" +
-	"\x04Tail\x12\x17.quorate.v1.TailRequest\x1a\x18.quorate.v1.ReadResponse0\x01B\x16Z\x14quorate/v1;quoratev1b\x06proto3"
+	"\x04Tail\x12\x17.quorate.v1.TailRequest\x1a\x18.quorate.v1.ReadResponse0\x01\x12B\n" +
+	"\aGetKeys\x12\x1a.quorate.v1.GetKeysRequest\x1a\x1b.quorate.v1.GetKeysResponse\x12J\n" +
+	"\tScanTable\x12\x1c.quorate.v1.ScanTableRequest\x1a\x1d.quorate.v1.ScanTableResponse0\x01\x12W\n" +
+	"\x0eSetTableLimits\x12!.quorate.v1.SetTableLimitsRequest\x1a\".quorate.v1.SetTableLimitsResponseB\x16Z\x14quorate/v1;quoratev1b\x06proto3"
 
 var (
 	file_quorate_v1_log_proto_rawDescOnce sync.Once
@@ -6598,7 +7496,7 @@ func file_quorate_v1_log_proto_rawDescGZIP() []byte {
 }
 
 var file_quorate_v1_log_proto_enumTypes = make([]protoimpl.EnumInfo, 10)
-var file_quorate_v1_log_proto_msgTypes = make([]protoimpl.MessageInfo, 68)
+var file_quorate_v1_log_proto_msgTypes = make([]protoimpl.MessageInfo, 79)
 var file_quorate_v1_log_proto_goTypes = []any{
 	(Ack)(0),                        // 0: quorate.v1.Ack
 	(OnFull)(0),                     // 1: quorate.v1.OnFull
@@ -6615,204 +7513,239 @@ var file_quorate_v1_log_proto_goTypes = []any{
 	(*RecordBatch)(nil),             // 12: quorate.v1.RecordBatch
 	(*Producer)(nil),                // 13: quorate.v1.Producer
 	(*AppendConditions)(nil),        // 14: quorate.v1.AppendConditions
-	(*AppendPart)(nil),              // 15: quorate.v1.AppendPart
-	(*AppendRequest)(nil),           // 16: quorate.v1.AppendRequest
-	(*AppendResponse)(nil),          // 17: quorate.v1.AppendResponse
-	(*AppendedPart)(nil),            // 18: quorate.v1.AppendedPart
-	(*AppendStreamRequest)(nil),     // 19: quorate.v1.AppendStreamRequest
-	(*AppendStreamResponse)(nil),    // 20: quorate.v1.AppendStreamResponse
-	(*AppendMultiRequest)(nil),      // 21: quorate.v1.AppendMultiRequest
-	(*AppendMultiResponse)(nil),     // 22: quorate.v1.AppendMultiResponse
-	(*Stamp)(nil),                   // 23: quorate.v1.Stamp
-	(*LogInfo)(nil),                 // 24: quorate.v1.LogInfo
-	(*Retention)(nil),               // 25: quorate.v1.Retention
-	(*ReadLevel)(nil),               // 26: quorate.v1.ReadLevel
-	(*CreateLogRequest)(nil),        // 27: quorate.v1.CreateLogRequest
-	(*CreateLogResponse)(nil),       // 28: quorate.v1.CreateLogResponse
-	(*DescribeLogRequest)(nil),      // 29: quorate.v1.DescribeLogRequest
-	(*DescribeLogResponse)(nil),     // 30: quorate.v1.DescribeLogResponse
-	(*ListLogsRequest)(nil),         // 31: quorate.v1.ListLogsRequest
-	(*ListLogsResponse)(nil),        // 32: quorate.v1.ListLogsResponse
-	(*TrimLogRequest)(nil),          // 33: quorate.v1.TrimLogRequest
-	(*TrimLogResponse)(nil),         // 34: quorate.v1.TrimLogResponse
-	(*DeleteLogRequest)(nil),        // 35: quorate.v1.DeleteLogRequest
-	(*DeleteLogResponse)(nil),       // 36: quorate.v1.DeleteLogResponse
-	(*FenceRequest)(nil),            // 37: quorate.v1.FenceRequest
-	(*FenceResponse)(nil),           // 38: quorate.v1.FenceResponse
-	(*EndProducerRequest)(nil),      // 39: quorate.v1.EndProducerRequest
-	(*EndProducerResponse)(nil),     // 40: quorate.v1.EndProducerResponse
-	(*SetReadLevelRequest)(nil),     // 41: quorate.v1.SetReadLevelRequest
-	(*SetReadLevelResponse)(nil),    // 42: quorate.v1.SetReadLevelResponse
-	(*SetRetentionRequest)(nil),     // 43: quorate.v1.SetRetentionRequest
-	(*SetRetentionResponse)(nil),    // 44: quorate.v1.SetRetentionResponse
-	(*CursorPlace)(nil),             // 45: quorate.v1.CursorPlace
-	(*NewCursor)(nil),               // 46: quorate.v1.NewCursor
-	(*ClaimRequest)(nil),            // 47: quorate.v1.ClaimRequest
-	(*ClaimResponse)(nil),           // 48: quorate.v1.ClaimResponse
-	(*HandedSpan)(nil),              // 49: quorate.v1.HandedSpan
-	(*MissedSpan)(nil),              // 50: quorate.v1.MissedSpan
-	(*OffsetSpan)(nil),              // 51: quorate.v1.OffsetSpan
-	(*Acknowledgement)(nil),         // 52: quorate.v1.Acknowledgement
-	(*AcknowledgeRequest)(nil),      // 53: quorate.v1.AcknowledgeRequest
-	(*AcknowledgeResponse)(nil),     // 54: quorate.v1.AcknowledgeResponse
-	(*DescribeCursorsRequest)(nil),  // 55: quorate.v1.DescribeCursorsRequest
-	(*DescribeCursorsResponse)(nil), // 56: quorate.v1.DescribeCursorsResponse
-	(*CursorInfo)(nil),              // 57: quorate.v1.CursorInfo
-	(*CursorClaim)(nil),             // 58: quorate.v1.CursorClaim
-	(*CursorHold)(nil),              // 59: quorate.v1.CursorHold
-	(*SetCursorRequest)(nil),        // 60: quorate.v1.SetCursorRequest
-	(*SetCursorResponse)(nil),       // 61: quorate.v1.SetCursorResponse
-	(*DeleteCursorRequest)(nil),     // 62: quorate.v1.DeleteCursorRequest
-	(*DeleteCursorResponse)(nil),    // 63: quorate.v1.DeleteCursorResponse
-	(*Consistency)(nil),             // 64: quorate.v1.Consistency
-	(*Bookmark)(nil),                // 65: quorate.v1.Bookmark
-	(*LeaderHint)(nil),              // 66: quorate.v1.LeaderHint
-	(*ReadHeader)(nil),              // 67: quorate.v1.ReadHeader
-	(*ReadFrom)(nil),                // 68: quorate.v1.ReadFrom
-	(*ReadRequest)(nil),             // 69: quorate.v1.ReadRequest
-	(*ReadManyRequest)(nil),         // 70: quorate.v1.ReadManyRequest
-	(*TaggedRead)(nil),              // 71: quorate.v1.TaggedRead
-	(*ReadManyResponse)(nil),        // 72: quorate.v1.ReadManyResponse
-	(*ReadAnswer)(nil),              // 73: quorate.v1.ReadAnswer
-	(*TailRequest)(nil),             // 74: quorate.v1.TailRequest
-	(*ReadResponse)(nil),            // 75: quorate.v1.ReadResponse
-	(*StoredBatch)(nil),             // 76: quorate.v1.StoredBatch
-	(*ErrorDetail)(nil),             // 77: quorate.v1.ErrorDetail
+	(*KeyCondition)(nil),            // 15: quorate.v1.KeyCondition
+	(*AppendPart)(nil),              // 16: quorate.v1.AppendPart
+	(*AppendRequest)(nil),           // 17: quorate.v1.AppendRequest
+	(*AppendResponse)(nil),          // 18: quorate.v1.AppendResponse
+	(*AppendedPart)(nil),            // 19: quorate.v1.AppendedPart
+	(*AppendStreamRequest)(nil),     // 20: quorate.v1.AppendStreamRequest
+	(*AppendStreamResponse)(nil),    // 21: quorate.v1.AppendStreamResponse
+	(*AppendMultiRequest)(nil),      // 22: quorate.v1.AppendMultiRequest
+	(*AppendMultiResponse)(nil),     // 23: quorate.v1.AppendMultiResponse
+	(*Stamp)(nil),                   // 24: quorate.v1.Stamp
+	(*LogInfo)(nil),                 // 25: quorate.v1.LogInfo
+	(*Retention)(nil),               // 26: quorate.v1.Retention
+	(*ReadLevel)(nil),               // 27: quorate.v1.ReadLevel
+	(*CreateLogRequest)(nil),        // 28: quorate.v1.CreateLogRequest
+	(*CreateLogResponse)(nil),       // 29: quorate.v1.CreateLogResponse
+	(*DescribeLogRequest)(nil),      // 30: quorate.v1.DescribeLogRequest
+	(*DescribeLogResponse)(nil),     // 31: quorate.v1.DescribeLogResponse
+	(*ListLogsRequest)(nil),         // 32: quorate.v1.ListLogsRequest
+	(*ListLogsResponse)(nil),        // 33: quorate.v1.ListLogsResponse
+	(*TrimLogRequest)(nil),          // 34: quorate.v1.TrimLogRequest
+	(*TrimLogResponse)(nil),         // 35: quorate.v1.TrimLogResponse
+	(*DeleteLogRequest)(nil),        // 36: quorate.v1.DeleteLogRequest
+	(*DeleteLogResponse)(nil),       // 37: quorate.v1.DeleteLogResponse
+	(*FenceRequest)(nil),            // 38: quorate.v1.FenceRequest
+	(*FenceResponse)(nil),           // 39: quorate.v1.FenceResponse
+	(*EndProducerRequest)(nil),      // 40: quorate.v1.EndProducerRequest
+	(*EndProducerResponse)(nil),     // 41: quorate.v1.EndProducerResponse
+	(*SetReadLevelRequest)(nil),     // 42: quorate.v1.SetReadLevelRequest
+	(*SetReadLevelResponse)(nil),    // 43: quorate.v1.SetReadLevelResponse
+	(*SetRetentionRequest)(nil),     // 44: quorate.v1.SetRetentionRequest
+	(*SetRetentionResponse)(nil),    // 45: quorate.v1.SetRetentionResponse
+	(*CursorPlace)(nil),             // 46: quorate.v1.CursorPlace
+	(*NewCursor)(nil),               // 47: quorate.v1.NewCursor
+	(*ClaimRequest)(nil),            // 48: quorate.v1.ClaimRequest
+	(*ClaimResponse)(nil),           // 49: quorate.v1.ClaimResponse
+	(*HandedSpan)(nil),              // 50: quorate.v1.HandedSpan
+	(*MissedSpan)(nil),              // 51: quorate.v1.MissedSpan
+	(*OffsetSpan)(nil),              // 52: quorate.v1.OffsetSpan
+	(*Acknowledgement)(nil),         // 53: quorate.v1.Acknowledgement
+	(*AcknowledgeRequest)(nil),      // 54: quorate.v1.AcknowledgeRequest
+	(*AcknowledgeResponse)(nil),     // 55: quorate.v1.AcknowledgeResponse
+	(*DescribeCursorsRequest)(nil),  // 56: quorate.v1.DescribeCursorsRequest
+	(*DescribeCursorsResponse)(nil), // 57: quorate.v1.DescribeCursorsResponse
+	(*CursorInfo)(nil),              // 58: quorate.v1.CursorInfo
+	(*CursorClaim)(nil),             // 59: quorate.v1.CursorClaim
+	(*CursorHold)(nil),              // 60: quorate.v1.CursorHold
+	(*SetCursorRequest)(nil),        // 61: quorate.v1.SetCursorRequest
+	(*SetCursorResponse)(nil),       // 62: quorate.v1.SetCursorResponse
+	(*DeleteCursorRequest)(nil),     // 63: quorate.v1.DeleteCursorRequest
+	(*DeleteCursorResponse)(nil),    // 64: quorate.v1.DeleteCursorResponse
+	(*Consistency)(nil),             // 65: quorate.v1.Consistency
+	(*Bookmark)(nil),                // 66: quorate.v1.Bookmark
+	(*LeaderHint)(nil),              // 67: quorate.v1.LeaderHint
+	(*ReadHeader)(nil),              // 68: quorate.v1.ReadHeader
+	(*ReadFrom)(nil),                // 69: quorate.v1.ReadFrom
+	(*ReadRequest)(nil),             // 70: quorate.v1.ReadRequest
+	(*ReadManyRequest)(nil),         // 71: quorate.v1.ReadManyRequest
+	(*TaggedRead)(nil),              // 72: quorate.v1.TaggedRead
+	(*ReadManyResponse)(nil),        // 73: quorate.v1.ReadManyResponse
+	(*ReadAnswer)(nil),              // 74: quorate.v1.ReadAnswer
+	(*TailRequest)(nil),             // 75: quorate.v1.TailRequest
+	(*ReadResponse)(nil),            // 76: quorate.v1.ReadResponse
+	(*StoredBatch)(nil),             // 77: quorate.v1.StoredBatch
+	(*Row)(nil),                     // 78: quorate.v1.Row
+	(*TableLimits)(nil),             // 79: quorate.v1.TableLimits
+	(*TableInfo)(nil),               // 80: quorate.v1.TableInfo
+	(*KeyFilter)(nil),               // 81: quorate.v1.KeyFilter
+	(*GetKeysRequest)(nil),          // 82: quorate.v1.GetKeysRequest
+	(*GetKeysResponse)(nil),         // 83: quorate.v1.GetKeysResponse
+	(*ScanTableRequest)(nil),        // 84: quorate.v1.ScanTableRequest
+	(*ScanTableResponse)(nil),       // 85: quorate.v1.ScanTableResponse
+	(*SetTableLimitsRequest)(nil),   // 86: quorate.v1.SetTableLimitsRequest
+	(*SetTableLimitsResponse)(nil),  // 87: quorate.v1.SetTableLimitsResponse
+	(*ErrorDetail)(nil),             // 88: quorate.v1.ErrorDetail
 }
 var file_quorate_v1_log_proto_depIdxs = []int32{
 	11,  // 0: quorate.v1.Record.headers:type_name -> quorate.v1.Header
 	10,  // 1: quorate.v1.RecordBatch.records:type_name -> quorate.v1.Record
 	13,  // 2: quorate.v1.AppendConditions.producer:type_name -> quorate.v1.Producer
-	10,  // 3: quorate.v1.AppendPart.records:type_name -> quorate.v1.Record
-	14,  // 4: quorate.v1.AppendPart.conditions:type_name -> quorate.v1.AppendConditions
-	15,  // 5: quorate.v1.AppendRequest.part:type_name -> quorate.v1.AppendPart
-	0,   // 6: quorate.v1.AppendRequest.ack:type_name -> quorate.v1.Ack
-	18,  // 7: quorate.v1.AppendResponse.part:type_name -> quorate.v1.AppendedPart
-	23,  // 8: quorate.v1.AppendResponse.stamp:type_name -> quorate.v1.Stamp
-	16,  // 9: quorate.v1.AppendStreamRequest.append:type_name -> quorate.v1.AppendRequest
-	17,  // 10: quorate.v1.AppendStreamResponse.ok:type_name -> quorate.v1.AppendResponse
-	77,  // 11: quorate.v1.AppendStreamResponse.error:type_name -> quorate.v1.ErrorDetail
-	15,  // 12: quorate.v1.AppendMultiRequest.parts:type_name -> quorate.v1.AppendPart
-	0,   // 13: quorate.v1.AppendMultiRequest.ack:type_name -> quorate.v1.Ack
-	52,  // 14: quorate.v1.AppendMultiRequest.acknowledgements:type_name -> quorate.v1.Acknowledgement
-	18,  // 15: quorate.v1.AppendMultiResponse.parts:type_name -> quorate.v1.AppendedPart
-	23,  // 16: quorate.v1.AppendMultiResponse.stamp:type_name -> quorate.v1.Stamp
-	26,  // 17: quorate.v1.LogInfo.read_level:type_name -> quorate.v1.ReadLevel
-	25,  // 18: quorate.v1.LogInfo.retention:type_name -> quorate.v1.Retention
-	1,   // 19: quorate.v1.Retention.on_full:type_name -> quorate.v1.OnFull
-	3,   // 20: quorate.v1.ReadLevel.level:type_name -> quorate.v1.Level
-	26,  // 21: quorate.v1.CreateLogRequest.read_level:type_name -> quorate.v1.ReadLevel
-	25,  // 22: quorate.v1.CreateLogRequest.retention:type_name -> quorate.v1.Retention
-	24,  // 23: quorate.v1.CreateLogResponse.log:type_name -> quorate.v1.LogInfo
-	23,  // 24: quorate.v1.CreateLogResponse.stamp:type_name -> quorate.v1.Stamp
-	64,  // 25: quorate.v1.DescribeLogRequest.consistency:type_name -> quorate.v1.Consistency
-	24,  // 26: quorate.v1.DescribeLogResponse.log:type_name -> quorate.v1.LogInfo
-	67,  // 27: quorate.v1.DescribeLogResponse.header:type_name -> quorate.v1.ReadHeader
-	64,  // 28: quorate.v1.ListLogsRequest.consistency:type_name -> quorate.v1.Consistency
-	24,  // 29: quorate.v1.ListLogsResponse.logs:type_name -> quorate.v1.LogInfo
-	67,  // 30: quorate.v1.ListLogsResponse.headers:type_name -> quorate.v1.ReadHeader
-	23,  // 31: quorate.v1.TrimLogResponse.stamp:type_name -> quorate.v1.Stamp
-	23,  // 32: quorate.v1.DeleteLogResponse.stamp:type_name -> quorate.v1.Stamp
-	23,  // 33: quorate.v1.FenceResponse.stamp:type_name -> quorate.v1.Stamp
-	23,  // 34: quorate.v1.EndProducerResponse.stamp:type_name -> quorate.v1.Stamp
-	26,  // 35: quorate.v1.SetReadLevelRequest.read_level:type_name -> quorate.v1.ReadLevel
-	24,  // 36: quorate.v1.SetReadLevelResponse.log:type_name -> quorate.v1.LogInfo
-	23,  // 37: quorate.v1.SetReadLevelResponse.stamp:type_name -> quorate.v1.Stamp
-	25,  // 38: quorate.v1.SetRetentionRequest.retention:type_name -> quorate.v1.Retention
-	24,  // 39: quorate.v1.SetRetentionResponse.log:type_name -> quorate.v1.LogInfo
-	23,  // 40: quorate.v1.SetRetentionResponse.stamp:type_name -> quorate.v1.Stamp
-	2,   // 41: quorate.v1.NewCursor.mode:type_name -> quorate.v1.CursorMode
-	45,  // 42: quorate.v1.NewCursor.start:type_name -> quorate.v1.CursorPlace
-	46,  // 43: quorate.v1.ClaimRequest.create:type_name -> quorate.v1.NewCursor
-	49,  // 44: quorate.v1.ClaimResponse.handed:type_name -> quorate.v1.HandedSpan
-	50,  // 45: quorate.v1.ClaimResponse.missed:type_name -> quorate.v1.MissedSpan
-	23,  // 46: quorate.v1.ClaimResponse.stamp:type_name -> quorate.v1.Stamp
-	51,  // 47: quorate.v1.Acknowledgement.done:type_name -> quorate.v1.OffsetSpan
-	51,  // 48: quorate.v1.Acknowledgement.back:type_name -> quorate.v1.OffsetSpan
-	52,  // 49: quorate.v1.AcknowledgeRequest.acknowledgement:type_name -> quorate.v1.Acknowledgement
-	23,  // 50: quorate.v1.AcknowledgeResponse.stamp:type_name -> quorate.v1.Stamp
-	64,  // 51: quorate.v1.DescribeCursorsRequest.consistency:type_name -> quorate.v1.Consistency
-	57,  // 52: quorate.v1.DescribeCursorsResponse.cursors:type_name -> quorate.v1.CursorInfo
-	67,  // 53: quorate.v1.DescribeCursorsResponse.header:type_name -> quorate.v1.ReadHeader
-	2,   // 54: quorate.v1.CursorInfo.mode:type_name -> quorate.v1.CursorMode
-	58,  // 55: quorate.v1.CursorInfo.claims:type_name -> quorate.v1.CursorClaim
-	59,  // 56: quorate.v1.CursorInfo.hold:type_name -> quorate.v1.CursorHold
-	2,   // 57: quorate.v1.SetCursorRequest.mode:type_name -> quorate.v1.CursorMode
-	45,  // 58: quorate.v1.SetCursorRequest.to:type_name -> quorate.v1.CursorPlace
-	59,  // 59: quorate.v1.SetCursorRequest.hold:type_name -> quorate.v1.CursorHold
-	57,  // 60: quorate.v1.SetCursorResponse.cursor:type_name -> quorate.v1.CursorInfo
-	23,  // 61: quorate.v1.SetCursorResponse.stamp:type_name -> quorate.v1.Stamp
-	23,  // 62: quorate.v1.DeleteCursorResponse.stamp:type_name -> quorate.v1.Stamp
-	3,   // 63: quorate.v1.Consistency.level:type_name -> quorate.v1.Level
-	4,   // 64: quorate.v1.Consistency.on_unmet:type_name -> quorate.v1.OnUnmet
-	65,  // 65: quorate.v1.Consistency.bookmark:type_name -> quorate.v1.Bookmark
-	6,   // 66: quorate.v1.ReadHeader.method:type_name -> quorate.v1.ReadMethod
-	5,   // 67: quorate.v1.ReadHeader.role:type_name -> quorate.v1.Role
-	66,  // 68: quorate.v1.ReadHeader.leader:type_name -> quorate.v1.LeaderHint
-	26,  // 69: quorate.v1.ReadHeader.given:type_name -> quorate.v1.ReadLevel
-	68,  // 70: quorate.v1.ReadRequest.from:type_name -> quorate.v1.ReadFrom
-	64,  // 71: quorate.v1.ReadRequest.consistency:type_name -> quorate.v1.Consistency
-	71,  // 72: quorate.v1.ReadManyRequest.reads:type_name -> quorate.v1.TaggedRead
-	69,  // 73: quorate.v1.TaggedRead.read:type_name -> quorate.v1.ReadRequest
-	73,  // 74: quorate.v1.ReadManyResponse.answers:type_name -> quorate.v1.ReadAnswer
-	75,  // 75: quorate.v1.ReadAnswer.ok:type_name -> quorate.v1.ReadResponse
-	77,  // 76: quorate.v1.ReadAnswer.error:type_name -> quorate.v1.ErrorDetail
-	7,   // 77: quorate.v1.ReadAnswer.call_read:type_name -> quorate.v1.CallRead
-	68,  // 78: quorate.v1.TailRequest.from:type_name -> quorate.v1.ReadFrom
-	64,  // 79: quorate.v1.TailRequest.consistency:type_name -> quorate.v1.Consistency
-	67,  // 80: quorate.v1.ReadResponse.header:type_name -> quorate.v1.ReadHeader
-	76,  // 81: quorate.v1.ReadResponse.batches:type_name -> quorate.v1.StoredBatch
-	13,  // 82: quorate.v1.StoredBatch.producer:type_name -> quorate.v1.Producer
-	9,   // 83: quorate.v1.ErrorDetail.kind:type_name -> quorate.v1.ErrorKind
-	8,   // 84: quorate.v1.ErrorDetail.effect:type_name -> quorate.v1.Effect
-	66,  // 85: quorate.v1.ErrorDetail.leader:type_name -> quorate.v1.LeaderHint
-	23,  // 86: quorate.v1.ErrorDetail.stamp:type_name -> quorate.v1.Stamp
-	67,  // 87: quorate.v1.ErrorDetail.header:type_name -> quorate.v1.ReadHeader
-	27,  // 88: quorate.v1.LogService.CreateLog:input_type -> quorate.v1.CreateLogRequest
-	29,  // 89: quorate.v1.LogService.DescribeLog:input_type -> quorate.v1.DescribeLogRequest
-	31,  // 90: quorate.v1.LogService.ListLogs:input_type -> quorate.v1.ListLogsRequest
-	33,  // 91: quorate.v1.LogService.TrimLog:input_type -> quorate.v1.TrimLogRequest
-	35,  // 92: quorate.v1.LogService.DeleteLog:input_type -> quorate.v1.DeleteLogRequest
-	37,  // 93: quorate.v1.LogService.Fence:input_type -> quorate.v1.FenceRequest
-	41,  // 94: quorate.v1.LogService.SetReadLevel:input_type -> quorate.v1.SetReadLevelRequest
-	43,  // 95: quorate.v1.LogService.SetRetention:input_type -> quorate.v1.SetRetentionRequest
-	39,  // 96: quorate.v1.LogService.EndProducer:input_type -> quorate.v1.EndProducerRequest
-	16,  // 97: quorate.v1.LogService.Append:input_type -> quorate.v1.AppendRequest
-	19,  // 98: quorate.v1.LogService.AppendStream:input_type -> quorate.v1.AppendStreamRequest
-	21,  // 99: quorate.v1.LogService.AppendMulti:input_type -> quorate.v1.AppendMultiRequest
-	47,  // 100: quorate.v1.LogService.Claim:input_type -> quorate.v1.ClaimRequest
-	53,  // 101: quorate.v1.LogService.Acknowledge:input_type -> quorate.v1.AcknowledgeRequest
-	55,  // 102: quorate.v1.LogService.DescribeCursors:input_type -> quorate.v1.DescribeCursorsRequest
-	60,  // 103: quorate.v1.LogService.SetCursor:input_type -> quorate.v1.SetCursorRequest
-	62,  // 104: quorate.v1.LogService.DeleteCursor:input_type -> quorate.v1.DeleteCursorRequest
-	69,  // 105: quorate.v1.LogService.Read:input_type -> quorate.v1.ReadRequest
-	70,  // 106: quorate.v1.LogService.ReadMany:input_type -> quorate.v1.ReadManyRequest
-	74,  // 107: quorate.v1.LogService.Tail:input_type -> quorate.v1.TailRequest
-	28,  // 108: quorate.v1.LogService.CreateLog:output_type -> quorate.v1.CreateLogResponse
-	30,  // 109: quorate.v1.LogService.DescribeLog:output_type -> quorate.v1.DescribeLogResponse
-	32,  // 110: quorate.v1.LogService.ListLogs:output_type -> quorate.v1.ListLogsResponse
-	34,  // 111: quorate.v1.LogService.TrimLog:output_type -> quorate.v1.TrimLogResponse
-	36,  // 112: quorate.v1.LogService.DeleteLog:output_type -> quorate.v1.DeleteLogResponse
-	38,  // 113: quorate.v1.LogService.Fence:output_type -> quorate.v1.FenceResponse
-	42,  // 114: quorate.v1.LogService.SetReadLevel:output_type -> quorate.v1.SetReadLevelResponse
-	44,  // 115: quorate.v1.LogService.SetRetention:output_type -> quorate.v1.SetRetentionResponse
-	40,  // 116: quorate.v1.LogService.EndProducer:output_type -> quorate.v1.EndProducerResponse
-	17,  // 117: quorate.v1.LogService.Append:output_type -> quorate.v1.AppendResponse
-	20,  // 118: quorate.v1.LogService.AppendStream:output_type -> quorate.v1.AppendStreamResponse
-	22,  // 119: quorate.v1.LogService.AppendMulti:output_type -> quorate.v1.AppendMultiResponse
-	48,  // 120: quorate.v1.LogService.Claim:output_type -> quorate.v1.ClaimResponse
-	54,  // 121: quorate.v1.LogService.Acknowledge:output_type -> quorate.v1.AcknowledgeResponse
-	56,  // 122: quorate.v1.LogService.DescribeCursors:output_type -> quorate.v1.DescribeCursorsResponse
-	61,  // 123: quorate.v1.LogService.SetCursor:output_type -> quorate.v1.SetCursorResponse
-	63,  // 124: quorate.v1.LogService.DeleteCursor:output_type -> quorate.v1.DeleteCursorResponse
-	75,  // 125: quorate.v1.LogService.Read:output_type -> quorate.v1.ReadResponse
-	72,  // 126: quorate.v1.LogService.ReadMany:output_type -> quorate.v1.ReadManyResponse
-	75,  // 127: quorate.v1.LogService.Tail:output_type -> quorate.v1.ReadResponse
-	108, // [108:128] is the sub-list for method output_type
-	88,  // [88:108] is the sub-list for method input_type
-	88,  // [88:88] is the sub-list for extension type_name
-	88,  // [88:88] is the sub-list for extension extendee
-	0,   // [0:88] is the sub-list for field type_name
+	15,  // 3: quorate.v1.AppendConditions.keys:type_name -> quorate.v1.KeyCondition
+	10,  // 4: quorate.v1.AppendPart.records:type_name -> quorate.v1.Record
+	14,  // 5: quorate.v1.AppendPart.conditions:type_name -> quorate.v1.AppendConditions
+	16,  // 6: quorate.v1.AppendRequest.part:type_name -> quorate.v1.AppendPart
+	0,   // 7: quorate.v1.AppendRequest.ack:type_name -> quorate.v1.Ack
+	19,  // 8: quorate.v1.AppendResponse.part:type_name -> quorate.v1.AppendedPart
+	24,  // 9: quorate.v1.AppendResponse.stamp:type_name -> quorate.v1.Stamp
+	17,  // 10: quorate.v1.AppendStreamRequest.append:type_name -> quorate.v1.AppendRequest
+	18,  // 11: quorate.v1.AppendStreamResponse.ok:type_name -> quorate.v1.AppendResponse
+	88,  // 12: quorate.v1.AppendStreamResponse.error:type_name -> quorate.v1.ErrorDetail
+	16,  // 13: quorate.v1.AppendMultiRequest.parts:type_name -> quorate.v1.AppendPart
+	0,   // 14: quorate.v1.AppendMultiRequest.ack:type_name -> quorate.v1.Ack
+	53,  // 15: quorate.v1.AppendMultiRequest.acknowledgements:type_name -> quorate.v1.Acknowledgement
+	19,  // 16: quorate.v1.AppendMultiResponse.parts:type_name -> quorate.v1.AppendedPart
+	24,  // 17: quorate.v1.AppendMultiResponse.stamp:type_name -> quorate.v1.Stamp
+	27,  // 18: quorate.v1.LogInfo.read_level:type_name -> quorate.v1.ReadLevel
+	26,  // 19: quorate.v1.LogInfo.retention:type_name -> quorate.v1.Retention
+	80,  // 20: quorate.v1.LogInfo.table:type_name -> quorate.v1.TableInfo
+	1,   // 21: quorate.v1.Retention.on_full:type_name -> quorate.v1.OnFull
+	3,   // 22: quorate.v1.ReadLevel.level:type_name -> quorate.v1.Level
+	27,  // 23: quorate.v1.CreateLogRequest.read_level:type_name -> quorate.v1.ReadLevel
+	26,  // 24: quorate.v1.CreateLogRequest.retention:type_name -> quorate.v1.Retention
+	79,  // 25: quorate.v1.CreateLogRequest.table:type_name -> quorate.v1.TableLimits
+	25,  // 26: quorate.v1.CreateLogResponse.log:type_name -> quorate.v1.LogInfo
+	24,  // 27: quorate.v1.CreateLogResponse.stamp:type_name -> quorate.v1.Stamp
+	65,  // 28: quorate.v1.DescribeLogRequest.consistency:type_name -> quorate.v1.Consistency
+	25,  // 29: quorate.v1.DescribeLogResponse.log:type_name -> quorate.v1.LogInfo
+	68,  // 30: quorate.v1.DescribeLogResponse.header:type_name -> quorate.v1.ReadHeader
+	65,  // 31: quorate.v1.ListLogsRequest.consistency:type_name -> quorate.v1.Consistency
+	25,  // 32: quorate.v1.ListLogsResponse.logs:type_name -> quorate.v1.LogInfo
+	68,  // 33: quorate.v1.ListLogsResponse.headers:type_name -> quorate.v1.ReadHeader
+	24,  // 34: quorate.v1.TrimLogResponse.stamp:type_name -> quorate.v1.Stamp
+	24,  // 35: quorate.v1.DeleteLogResponse.stamp:type_name -> quorate.v1.Stamp
+	24,  // 36: quorate.v1.FenceResponse.stamp:type_name -> quorate.v1.Stamp
+	24,  // 37: quorate.v1.EndProducerResponse.stamp:type_name -> quorate.v1.Stamp
+	27,  // 38: quorate.v1.SetReadLevelRequest.read_level:type_name -> quorate.v1.ReadLevel
+	25,  // 39: quorate.v1.SetReadLevelResponse.log:type_name -> quorate.v1.LogInfo
+	24,  // 40: quorate.v1.SetReadLevelResponse.stamp:type_name -> quorate.v1.Stamp
+	26,  // 41: quorate.v1.SetRetentionRequest.retention:type_name -> quorate.v1.Retention
+	25,  // 42: quorate.v1.SetRetentionResponse.log:type_name -> quorate.v1.LogInfo
+	24,  // 43: quorate.v1.SetRetentionResponse.stamp:type_name -> quorate.v1.Stamp
+	2,   // 44: quorate.v1.NewCursor.mode:type_name -> quorate.v1.CursorMode
+	46,  // 45: quorate.v1.NewCursor.start:type_name -> quorate.v1.CursorPlace
+	47,  // 46: quorate.v1.ClaimRequest.create:type_name -> quorate.v1.NewCursor
+	50,  // 47: quorate.v1.ClaimResponse.handed:type_name -> quorate.v1.HandedSpan
+	51,  // 48: quorate.v1.ClaimResponse.missed:type_name -> quorate.v1.MissedSpan
+	24,  // 49: quorate.v1.ClaimResponse.stamp:type_name -> quorate.v1.Stamp
+	52,  // 50: quorate.v1.Acknowledgement.done:type_name -> quorate.v1.OffsetSpan
+	52,  // 51: quorate.v1.Acknowledgement.back:type_name -> quorate.v1.OffsetSpan
+	53,  // 52: quorate.v1.AcknowledgeRequest.acknowledgement:type_name -> quorate.v1.Acknowledgement
+	24,  // 53: quorate.v1.AcknowledgeResponse.stamp:type_name -> quorate.v1.Stamp
+	65,  // 54: quorate.v1.DescribeCursorsRequest.consistency:type_name -> quorate.v1.Consistency
+	58,  // 55: quorate.v1.DescribeCursorsResponse.cursors:type_name -> quorate.v1.CursorInfo
+	68,  // 56: quorate.v1.DescribeCursorsResponse.header:type_name -> quorate.v1.ReadHeader
+	2,   // 57: quorate.v1.CursorInfo.mode:type_name -> quorate.v1.CursorMode
+	59,  // 58: quorate.v1.CursorInfo.claims:type_name -> quorate.v1.CursorClaim
+	60,  // 59: quorate.v1.CursorInfo.hold:type_name -> quorate.v1.CursorHold
+	2,   // 60: quorate.v1.SetCursorRequest.mode:type_name -> quorate.v1.CursorMode
+	46,  // 61: quorate.v1.SetCursorRequest.to:type_name -> quorate.v1.CursorPlace
+	60,  // 62: quorate.v1.SetCursorRequest.hold:type_name -> quorate.v1.CursorHold
+	58,  // 63: quorate.v1.SetCursorResponse.cursor:type_name -> quorate.v1.CursorInfo
+	24,  // 64: quorate.v1.SetCursorResponse.stamp:type_name -> quorate.v1.Stamp
+	24,  // 65: quorate.v1.DeleteCursorResponse.stamp:type_name -> quorate.v1.Stamp
+	3,   // 66: quorate.v1.Consistency.level:type_name -> quorate.v1.Level
+	4,   // 67: quorate.v1.Consistency.on_unmet:type_name -> quorate.v1.OnUnmet
+	66,  // 68: quorate.v1.Consistency.bookmark:type_name -> quorate.v1.Bookmark
+	6,   // 69: quorate.v1.ReadHeader.method:type_name -> quorate.v1.ReadMethod
+	5,   // 70: quorate.v1.ReadHeader.role:type_name -> quorate.v1.Role
+	67,  // 71: quorate.v1.ReadHeader.leader:type_name -> quorate.v1.LeaderHint
+	27,  // 72: quorate.v1.ReadHeader.given:type_name -> quorate.v1.ReadLevel
+	69,  // 73: quorate.v1.ReadRequest.from:type_name -> quorate.v1.ReadFrom
+	65,  // 74: quorate.v1.ReadRequest.consistency:type_name -> quorate.v1.Consistency
+	72,  // 75: quorate.v1.ReadManyRequest.reads:type_name -> quorate.v1.TaggedRead
+	70,  // 76: quorate.v1.TaggedRead.read:type_name -> quorate.v1.ReadRequest
+	82,  // 77: quorate.v1.TaggedRead.get:type_name -> quorate.v1.GetKeysRequest
+	74,  // 78: quorate.v1.ReadManyResponse.answers:type_name -> quorate.v1.ReadAnswer
+	76,  // 79: quorate.v1.ReadAnswer.ok:type_name -> quorate.v1.ReadResponse
+	88,  // 80: quorate.v1.ReadAnswer.error:type_name -> quorate.v1.ErrorDetail
+	7,   // 81: quorate.v1.ReadAnswer.call_read:type_name -> quorate.v1.CallRead
+	83,  // 82: quorate.v1.ReadAnswer.rows:type_name -> quorate.v1.GetKeysResponse
+	69,  // 83: quorate.v1.TailRequest.from:type_name -> quorate.v1.ReadFrom
+	65,  // 84: quorate.v1.TailRequest.consistency:type_name -> quorate.v1.Consistency
+	81,  // 85: quorate.v1.TailRequest.filter:type_name -> quorate.v1.KeyFilter
+	68,  // 86: quorate.v1.ReadResponse.header:type_name -> quorate.v1.ReadHeader
+	77,  // 87: quorate.v1.ReadResponse.batches:type_name -> quorate.v1.StoredBatch
+	78,  // 88: quorate.v1.ReadResponse.rows:type_name -> quorate.v1.Row
+	13,  // 89: quorate.v1.StoredBatch.producer:type_name -> quorate.v1.Producer
+	10,  // 90: quorate.v1.Row.record:type_name -> quorate.v1.Record
+	79,  // 91: quorate.v1.TableInfo.limits:type_name -> quorate.v1.TableLimits
+	65,  // 92: quorate.v1.GetKeysRequest.consistency:type_name -> quorate.v1.Consistency
+	68,  // 93: quorate.v1.GetKeysResponse.header:type_name -> quorate.v1.ReadHeader
+	78,  // 94: quorate.v1.GetKeysResponse.rows:type_name -> quorate.v1.Row
+	65,  // 95: quorate.v1.ScanTableRequest.consistency:type_name -> quorate.v1.Consistency
+	68,  // 96: quorate.v1.ScanTableResponse.header:type_name -> quorate.v1.ReadHeader
+	78,  // 97: quorate.v1.ScanTableResponse.rows:type_name -> quorate.v1.Row
+	79,  // 98: quorate.v1.SetTableLimitsRequest.limits:type_name -> quorate.v1.TableLimits
+	25,  // 99: quorate.v1.SetTableLimitsResponse.log:type_name -> quorate.v1.LogInfo
+	24,  // 100: quorate.v1.SetTableLimitsResponse.stamp:type_name -> quorate.v1.Stamp
+	9,   // 101: quorate.v1.ErrorDetail.kind:type_name -> quorate.v1.ErrorKind
+	8,   // 102: quorate.v1.ErrorDetail.effect:type_name -> quorate.v1.Effect
+	67,  // 103: quorate.v1.ErrorDetail.leader:type_name -> quorate.v1.LeaderHint
+	24,  // 104: quorate.v1.ErrorDetail.stamp:type_name -> quorate.v1.Stamp
+	68,  // 105: quorate.v1.ErrorDetail.header:type_name -> quorate.v1.ReadHeader
+	28,  // 106: quorate.v1.LogService.CreateLog:input_type -> quorate.v1.CreateLogRequest
+	30,  // 107: quorate.v1.LogService.DescribeLog:input_type -> quorate.v1.DescribeLogRequest
+	32,  // 108: quorate.v1.LogService.ListLogs:input_type -> quorate.v1.ListLogsRequest
+	34,  // 109: quorate.v1.LogService.TrimLog:input_type -> quorate.v1.TrimLogRequest
+	36,  // 110: quorate.v1.LogService.DeleteLog:input_type -> quorate.v1.DeleteLogRequest
+	38,  // 111: quorate.v1.LogService.Fence:input_type -> quorate.v1.FenceRequest
+	42,  // 112: quorate.v1.LogService.SetReadLevel:input_type -> quorate.v1.SetReadLevelRequest
+	44,  // 113: quorate.v1.LogService.SetRetention:input_type -> quorate.v1.SetRetentionRequest
+	40,  // 114: quorate.v1.LogService.EndProducer:input_type -> quorate.v1.EndProducerRequest
+	17,  // 115: quorate.v1.LogService.Append:input_type -> quorate.v1.AppendRequest
+	20,  // 116: quorate.v1.LogService.AppendStream:input_type -> quorate.v1.AppendStreamRequest
+	22,  // 117: quorate.v1.LogService.AppendMulti:input_type -> quorate.v1.AppendMultiRequest
+	48,  // 118: quorate.v1.LogService.Claim:input_type -> quorate.v1.ClaimRequest
+	54,  // 119: quorate.v1.LogService.Acknowledge:input_type -> quorate.v1.AcknowledgeRequest
+	56,  // 120: quorate.v1.LogService.DescribeCursors:input_type -> quorate.v1.DescribeCursorsRequest
+	61,  // 121: quorate.v1.LogService.SetCursor:input_type -> quorate.v1.SetCursorRequest
+	63,  // 122: quorate.v1.LogService.DeleteCursor:input_type -> quorate.v1.DeleteCursorRequest
+	70,  // 123: quorate.v1.LogService.Read:input_type -> quorate.v1.ReadRequest
+	71,  // 124: quorate.v1.LogService.ReadMany:input_type -> quorate.v1.ReadManyRequest
+	75,  // 125: quorate.v1.LogService.Tail:input_type -> quorate.v1.TailRequest
+	82,  // 126: quorate.v1.LogService.GetKeys:input_type -> quorate.v1.GetKeysRequest
+	84,  // 127: quorate.v1.LogService.ScanTable:input_type -> quorate.v1.ScanTableRequest
+	86,  // 128: quorate.v1.LogService.SetTableLimits:input_type -> quorate.v1.SetTableLimitsRequest
+	29,  // 129: quorate.v1.LogService.CreateLog:output_type -> quorate.v1.CreateLogResponse
+	31,  // 130: quorate.v1.LogService.DescribeLog:output_type -> quorate.v1.DescribeLogResponse
+	33,  // 131: quorate.v1.LogService.ListLogs:output_type -> quorate.v1.ListLogsResponse
+	35,  // 132: quorate.v1.LogService.TrimLog:output_type -> quorate.v1.TrimLogResponse
+	37,  // 133: quorate.v1.LogService.DeleteLog:output_type -> quorate.v1.DeleteLogResponse
+	39,  // 134: quorate.v1.LogService.Fence:output_type -> quorate.v1.FenceResponse
+	43,  // 135: quorate.v1.LogService.SetReadLevel:output_type -> quorate.v1.SetReadLevelResponse
+	45,  // 136: quorate.v1.LogService.SetRetention:output_type -> quorate.v1.SetRetentionResponse
+	41,  // 137: quorate.v1.LogService.EndProducer:output_type -> quorate.v1.EndProducerResponse
+	18,  // 138: quorate.v1.LogService.Append:output_type -> quorate.v1.AppendResponse
+	21,  // 139: quorate.v1.LogService.AppendStream:output_type -> quorate.v1.AppendStreamResponse
+	23,  // 140: quorate.v1.LogService.AppendMulti:output_type -> quorate.v1.AppendMultiResponse
+	49,  // 141: quorate.v1.LogService.Claim:output_type -> quorate.v1.ClaimResponse
+	55,  // 142: quorate.v1.LogService.Acknowledge:output_type -> quorate.v1.AcknowledgeResponse
+	57,  // 143: quorate.v1.LogService.DescribeCursors:output_type -> quorate.v1.DescribeCursorsResponse
+	62,  // 144: quorate.v1.LogService.SetCursor:output_type -> quorate.v1.SetCursorResponse
+	64,  // 145: quorate.v1.LogService.DeleteCursor:output_type -> quorate.v1.DeleteCursorResponse
+	76,  // 146: quorate.v1.LogService.Read:output_type -> quorate.v1.ReadResponse
+	73,  // 147: quorate.v1.LogService.ReadMany:output_type -> quorate.v1.ReadManyResponse
+	76,  // 148: quorate.v1.LogService.Tail:output_type -> quorate.v1.ReadResponse
+	83,  // 149: quorate.v1.LogService.GetKeys:output_type -> quorate.v1.GetKeysResponse
+	85,  // 150: quorate.v1.LogService.ScanTable:output_type -> quorate.v1.ScanTableResponse
+	87,  // 151: quorate.v1.LogService.SetTableLimits:output_type -> quorate.v1.SetTableLimitsResponse
+	129, // [129:152] is the sub-list for method output_type
+	106, // [106:129] is the sub-list for method input_type
+	106, // [106:106] is the sub-list for extension type_name
+	106, // [106:106] is the sub-list for extension extendee
+	0,   // [0:106] is the sub-list for field type_name
 }
 
 func init() { file_quorate_v1_log_proto_init() }
@@ -6823,48 +7756,55 @@ func file_quorate_v1_log_proto_init() {
 	file_quorate_v1_log_proto_msgTypes[0].OneofWrappers = []any{}
 	file_quorate_v1_log_proto_msgTypes[4].OneofWrappers = []any{}
 	file_quorate_v1_log_proto_msgTypes[5].OneofWrappers = []any{}
-	file_quorate_v1_log_proto_msgTypes[10].OneofWrappers = []any{
+	file_quorate_v1_log_proto_msgTypes[6].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[11].OneofWrappers = []any{
 		(*AppendStreamResponse_Ok)(nil),
 		(*AppendStreamResponse_Error)(nil),
 	}
-	file_quorate_v1_log_proto_msgTypes[14].OneofWrappers = []any{}
 	file_quorate_v1_log_proto_msgTypes[15].OneofWrappers = []any{}
 	file_quorate_v1_log_proto_msgTypes[16].OneofWrappers = []any{}
-	file_quorate_v1_log_proto_msgTypes[23].OneofWrappers = []any{}
-	file_quorate_v1_log_proto_msgTypes[25].OneofWrappers = []any{}
-	file_quorate_v1_log_proto_msgTypes[27].OneofWrappers = []any{}
-	file_quorate_v1_log_proto_msgTypes[29].OneofWrappers = []any{}
-	file_quorate_v1_log_proto_msgTypes[31].OneofWrappers = []any{}
-	file_quorate_v1_log_proto_msgTypes[33].OneofWrappers = []any{}
-	file_quorate_v1_log_proto_msgTypes[35].OneofWrappers = []any{
+	file_quorate_v1_log_proto_msgTypes[17].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[24].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[26].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[28].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[30].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[32].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[34].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[36].OneofWrappers = []any{
 		(*CursorPlace_Offset)(nil),
 		(*CursorPlace_Oldest)(nil),
 		(*CursorPlace_End)(nil),
 	}
-	file_quorate_v1_log_proto_msgTypes[37].OneofWrappers = []any{}
 	file_quorate_v1_log_proto_msgTypes[38].OneofWrappers = []any{}
 	file_quorate_v1_log_proto_msgTypes[39].OneofWrappers = []any{}
-	file_quorate_v1_log_proto_msgTypes[42].OneofWrappers = []any{}
-	file_quorate_v1_log_proto_msgTypes[47].OneofWrappers = []any{}
-	file_quorate_v1_log_proto_msgTypes[49].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[40].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[43].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[48].OneofWrappers = []any{}
 	file_quorate_v1_log_proto_msgTypes[50].OneofWrappers = []any{}
-	file_quorate_v1_log_proto_msgTypes[52].OneofWrappers = []any{}
-	file_quorate_v1_log_proto_msgTypes[54].OneofWrappers = []any{}
-	file_quorate_v1_log_proto_msgTypes[57].OneofWrappers = []any{}
-	file_quorate_v1_log_proto_msgTypes[58].OneofWrappers = []any{
+	file_quorate_v1_log_proto_msgTypes[51].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[53].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[55].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[58].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[59].OneofWrappers = []any{
 		(*ReadFrom_Offset)(nil),
 		(*ReadFrom_TimestampMs)(nil),
 		(*ReadFrom_Last)(nil),
 	}
-	file_quorate_v1_log_proto_msgTypes[59].OneofWrappers = []any{}
-	file_quorate_v1_log_proto_msgTypes[63].OneofWrappers = []any{
+	file_quorate_v1_log_proto_msgTypes[60].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[64].OneofWrappers = []any{
 		(*ReadAnswer_Ok)(nil),
 		(*ReadAnswer_Error)(nil),
 		(*ReadAnswer_CallRead)(nil),
+		(*ReadAnswer_Rows)(nil),
 	}
-	file_quorate_v1_log_proto_msgTypes[64].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[65].OneofWrappers = []any{}
 	file_quorate_v1_log_proto_msgTypes[66].OneofWrappers = []any{}
 	file_quorate_v1_log_proto_msgTypes[67].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[69].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[72].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[74].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[76].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[78].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		TypeRegistry: new(protoregistry.Types),
@@ -6873,7 +7813,7 @@ func file_quorate_v1_log_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_quorate_v1_log_proto_rawDesc), len(file_quorate_v1_log_proto_rawDesc)),
 			NumEnums:      10,
-			NumMessages:   68,
+			NumMessages:   79,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

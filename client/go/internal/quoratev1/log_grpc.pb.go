@@ -60,6 +60,9 @@ const (
 	LogService_Read_FullMethodName            = "/quorate.v1.LogService/Read"
 	LogService_ReadMany_FullMethodName        = "/quorate.v1.LogService/ReadMany"
 	LogService_Tail_FullMethodName            = "/quorate.v1.LogService/Tail"
+	LogService_GetKeys_FullMethodName         = "/quorate.v1.LogService/GetKeys"
+	LogService_ScanTable_FullMethodName       = "/quorate.v1.LogService/ScanTable"
+	LogService_SetTableLimits_FullMethodName  = "/quorate.v1.LogService/SetTableLimits"
 )
 
 // LogServiceClient is the client API for LogService service.
@@ -128,6 +131,14 @@ type LogServiceClient interface {
 	ReadMany(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[ReadManyRequest, ReadManyResponse], error)
 	// Reads like Read, then sends new records as they are appended, until the caller ends the call.
 	Tail(ctx context.Context, in *TailRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[ReadResponse], error)
+	// Returns the rows of up to 1000 keys, all from one state. A table is a log that also keeps the latest record of each
+	// key, as a row. Tables require format level 11. Calls about tables fail with INVALID on other logs.
+	GetKeys(ctx context.Context, in *GetKeysRequest, opts ...grpc.CallOption) (*GetKeysResponse, error)
+	// Returns the rows of a range of keys, all from one state. The first message has a header, whose `next_offset` is
+	// where a Tail continues. A scan that is still open after five minutes ends with DEADLINE.
+	ScanTable(ctx context.Context, in *ScanTableRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[ScanTableResponse], error)
+	// Replaces a table's limits.
+	SetTableLimits(ctx context.Context, in *SetTableLimitsRequest, opts ...grpc.CallOption) (*SetTableLimitsResponse, error)
 }
 
 type logServiceClient struct {
@@ -362,6 +373,45 @@ func (c *logServiceClient) Tail(ctx context.Context, in *TailRequest, opts ...gr
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type LogService_TailClient = grpc.ServerStreamingClient[ReadResponse]
 
+func (c *logServiceClient) GetKeys(ctx context.Context, in *GetKeysRequest, opts ...grpc.CallOption) (*GetKeysResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(GetKeysResponse)
+	err := c.cc.Invoke(ctx, LogService_GetKeys_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *logServiceClient) ScanTable(ctx context.Context, in *ScanTableRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[ScanTableResponse], error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	stream, err := c.cc.NewStream(ctx, &LogService_ServiceDesc.Streams[4], LogService_ScanTable_FullMethodName, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	x := &grpc.GenericClientStream[ScanTableRequest, ScanTableResponse]{ClientStream: stream}
+	if err := x.ClientStream.SendMsg(in); err != nil {
+		return nil, err
+	}
+	if err := x.ClientStream.CloseSend(); err != nil {
+		return nil, err
+	}
+	return x, nil
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type LogService_ScanTableClient = grpc.ServerStreamingClient[ScanTableResponse]
+
+func (c *logServiceClient) SetTableLimits(ctx context.Context, in *SetTableLimitsRequest, opts ...grpc.CallOption) (*SetTableLimitsResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(SetTableLimitsResponse)
+	err := c.cc.Invoke(ctx, LogService_SetTableLimits_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // LogServiceServer is the server API for LogService service.
 // All implementations must embed UnimplementedLogServiceServer
 // for forward compatibility.
@@ -428,6 +478,14 @@ type LogServiceServer interface {
 	ReadMany(grpc.BidiStreamingServer[ReadManyRequest, ReadManyResponse]) error
 	// Reads like Read, then sends new records as they are appended, until the caller ends the call.
 	Tail(*TailRequest, grpc.ServerStreamingServer[ReadResponse]) error
+	// Returns the rows of up to 1000 keys, all from one state. A table is a log that also keeps the latest record of each
+	// key, as a row. Tables require format level 11. Calls about tables fail with INVALID on other logs.
+	GetKeys(context.Context, *GetKeysRequest) (*GetKeysResponse, error)
+	// Returns the rows of a range of keys, all from one state. The first message has a header, whose `next_offset` is
+	// where a Tail continues. A scan that is still open after five minutes ends with DEADLINE.
+	ScanTable(*ScanTableRequest, grpc.ServerStreamingServer[ScanTableResponse]) error
+	// Replaces a table's limits.
+	SetTableLimits(context.Context, *SetTableLimitsRequest) (*SetTableLimitsResponse, error)
 	mustEmbedUnimplementedLogServiceServer()
 }
 
@@ -497,6 +555,15 @@ func (UnimplementedLogServiceServer) ReadMany(grpc.BidiStreamingServer[ReadManyR
 }
 func (UnimplementedLogServiceServer) Tail(*TailRequest, grpc.ServerStreamingServer[ReadResponse]) error {
 	return status.Error(codes.Unimplemented, "method Tail not implemented")
+}
+func (UnimplementedLogServiceServer) GetKeys(context.Context, *GetKeysRequest) (*GetKeysResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method GetKeys not implemented")
+}
+func (UnimplementedLogServiceServer) ScanTable(*ScanTableRequest, grpc.ServerStreamingServer[ScanTableResponse]) error {
+	return status.Error(codes.Unimplemented, "method ScanTable not implemented")
+}
+func (UnimplementedLogServiceServer) SetTableLimits(context.Context, *SetTableLimitsRequest) (*SetTableLimitsResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method SetTableLimits not implemented")
 }
 func (UnimplementedLogServiceServer) mustEmbedUnimplementedLogServiceServer() {}
 func (UnimplementedLogServiceServer) testEmbeddedByValue()                    {}
@@ -843,6 +910,53 @@ func _LogService_Tail_Handler(srv interface{}, stream grpc.ServerStream) error {
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type LogService_TailServer = grpc.ServerStreamingServer[ReadResponse]
 
+func _LogService_GetKeys_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(GetKeysRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(LogServiceServer).GetKeys(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: LogService_GetKeys_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(LogServiceServer).GetKeys(ctx, req.(*GetKeysRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _LogService_ScanTable_Handler(srv interface{}, stream grpc.ServerStream) error {
+	m := new(ScanTableRequest)
+	if err := stream.RecvMsg(m); err != nil {
+		return err
+	}
+	return srv.(LogServiceServer).ScanTable(m, &grpc.GenericServerStream[ScanTableRequest, ScanTableResponse]{ServerStream: stream})
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type LogService_ScanTableServer = grpc.ServerStreamingServer[ScanTableResponse]
+
+func _LogService_SetTableLimits_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(SetTableLimitsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(LogServiceServer).SetTableLimits(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: LogService_SetTableLimits_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(LogServiceServer).SetTableLimits(ctx, req.(*SetTableLimitsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // LogService_ServiceDesc is the grpc.ServiceDesc for LogService service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -914,6 +1028,14 @@ var LogService_ServiceDesc = grpc.ServiceDesc{
 			MethodName: "DeleteCursor",
 			Handler:    _LogService_DeleteCursor_Handler,
 		},
+		{
+			MethodName: "GetKeys",
+			Handler:    _LogService_GetKeys_Handler,
+		},
+		{
+			MethodName: "SetTableLimits",
+			Handler:    _LogService_SetTableLimits_Handler,
+		},
 	},
 	Streams: []grpc.StreamDesc{
 		{
@@ -936,6 +1058,11 @@ var LogService_ServiceDesc = grpc.ServiceDesc{
 		{
 			StreamName:    "Tail",
 			Handler:       _LogService_Tail_Handler,
+			ServerStreams: true,
+		},
+		{
+			StreamName:    "ScanTable",
+			Handler:       _LogService_ScanTable_Handler,
 			ServerStreams: true,
 		},
 	},

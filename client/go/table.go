@@ -1,0 +1,126 @@
+package quorate
+
+import (
+	"context"
+	"time"
+
+	pb "quorate/internal/quoratev1"
+)
+
+// Table is a log that also keeps the latest record of each key, as a [Row]. Rows stay until their key is deleted, even
+// if their records are trimmed. A key is any string of at most 4 KiB; it need not be UTF-8.
+//
+// Calls fail with [ErrInvalid] if the log is not a table. All methods may be called from several goroutines.
+type Table struct {
+	client *Client
+	// nil outside of one.
+	session     *Session
+	name        string
+	incarnation uint64
+}
+
+// Table returns a handle of a table, without calling a node. [Client.CreateTable] creates one.
+func (c *Client) Table(name string) *Table { return &Table{client: c, name: name} }
+
+// Table is like [Client.Table]. Its reads include everything that the session has seen, its writes among them.
+func (s *Session) Table(name string) *Table { return &Table{client: s.client, session: s, name: name} }
+
+// WithIncarnation returns the same table, whose calls fail with [ErrLogRecreated] unless it has this incarnation.
+func (t *Table) WithIncarnation(incarnation uint64) *Table {
+	return &Table{t.client, t.session, t.name, incarnation}
+}
+
+// Row is the latest record of a key. Only a scan by offset returns deleted ones.
+type Row struct {
+	Record
+	// Offset is the record's number in the log. It serves as the row's version ([IfOffset]).
+	Offset uint64
+	// Time is the leader's time when the record was appended.
+	Time time.Time
+}
+
+func rowFromWire(row *pb.Row) Row {
+	wire := row.GetRecord()
+	record := Record{Value: nilIfEmpty(wire.GetValue()), Key: wire.GetKey(), Deleted: wire.GetDeleted()}
+	for _, header := range wire.GetHeaders() {
+		record.Headers = append(record.Headers, Header{header.Key, nilIfEmpty(header.Value)})
+	}
+	return Row{record, row.Offset, unixTime(row.TimestampMs)}
+}
+
+// Found is the answer about one key.
+type Found struct {
+	// Row is nil if the key has none.
+	Row    *Row
+	Header ReadHeader
+	// Local: a [Cache] answered from its memory.
+	Local bool
+}
+
+// FoundMany is the answer about several keys, all from one state.
+type FoundMany struct {
+	// Rows are in the order of the request. Keys without a row are left out.
+	Rows   []Row
+	Header ReadHeader
+	// Local: a [Cache] answered from its memory.
+	Local bool
+}
+
+func only(many FoundMany, err error) (Found, error) {
+	found := Found{Header: many.Header, Local: many.Local}
+	if len(many.Rows) > 0 {
+		found.Row = &many.Rows[0]
+	}
+	return found, err
+}
+
+// Get returns the row of a key. A key without a row is no error.
+func (t *Table) Get(ctx context.Context, key string, consistency Consistency) (Found, error) {
+	return only(t.GetMany(ctx, []string{key}, consistency))
+}
+
+// GetMany returns the rows of 1 to 1,000 keys. It fails with [ErrInvalid] if they are larger than 4 MiB together.
+func (t *Table) GetMany(ctx context.Context, keys []string, consistency Consistency) (FoundMany, error) {
+	ctx, cancel := t.client.limited(ctx)
+	defer cancel()
+	answer, err := withinSession(ctx, t.session, t.name, t.withDefaults(consistency),
+		func(required Consistency) (*pb.GetKeysResponse, *pb.ReadHeader, *Error) {
+			answer, err := t.getKeys(ctx, keys, required)
+			return answer, answer.GetHeader(), err
+		})
+	if err != nil {
+		return FoundMany{}, err
+	}
+	found := FoundMany{Header: headerFromWire(answer.Header)}
+	for _, row := range answer.Rows {
+		found.Rows = append(found.Rows, rowFromWire(row))
+	}
+	return found, nil
+}
+
+func (t *Table) getKeys(ctx context.Context, keys []string, required Consistency) (*pb.GetKeysResponse, *Error) {
+	request := &pb.GetKeysRequest{Log: t.name, Consistency: required.toWire(), Incarnation: optional(t.incarnation)}
+	for _, key := range keys {
+		request.Keys = append(request.Keys, []byte(key))
+	}
+	answer, at, err := perform(ctx, t.client, readCall(t.name, required), unary(t.client, false,
+		func(ctx context.Context, stub pb.LogServiceClient) (*pb.GetKeysResponse, error) {
+			return stub.GetKeys(ctx, request)
+		}))
+	if err != nil {
+		return nil, err
+	}
+	if answer.Header == nil {
+		return nil, incomplete("header", at).withEffect(EffectNone)
+	}
+	t.client.learn(t.name, at, required, answer.Header)
+	t.client.hasTables.Store(true)
+	return answer, nil
+}
+
+func (t *Table) withDefaults(consistency Consistency) Consistency {
+	if t.session != nil {
+		return consistency.inSession()
+	}
+	return consistency
+}

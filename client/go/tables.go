@@ -1,0 +1,104 @@
+package quorate
+
+import (
+	"context"
+	"time"
+
+	pb "quorate/internal/quoratev1"
+)
+
+// TableLimits limit the rows of a table. Its log has a [Retention] of its own.
+type TableLimits struct {
+	// MaxBytes: a write that would make [TableInfo.Bytes] grow past this fails with [ErrTableFull]. 0: no limit.
+	MaxBytes uint64
+	// KeepDeletions is how long deletions are remembered for [ScanOptions.FromOffset]. 0: one day.
+	KeepDeletions time.Duration
+}
+
+func (l TableLimits) toWire() *pb.TableLimits {
+	wire := &pb.TableLimits{MaxBytes: optional(l.MaxBytes)}
+	if l.KeepDeletions > 0 {
+		wire.KeepDeletionsMs = new(uint64(l.KeepDeletions / time.Millisecond))
+	}
+	return wire
+}
+
+// TableInfo describes the rows of a table.
+type TableInfo struct {
+	// Keys is the number of rows, and Bytes the size of their serialized records.
+	Keys   uint64
+	Bytes  uint64
+	Limits TableLimits
+	// Incomplete: the table is a copy that still lacks rows. Gets and scans fail with [ErrUnavailable].
+	Incomplete bool
+}
+
+func tableFromWire(table *pb.TableInfo) *TableInfo {
+	if table == nil {
+		return nil
+	}
+	limits := TableLimits{table.Limits.GetMaxBytes(), milliseconds(table.Limits.GetKeepDeletionsMs())}
+	return &TableInfo{table.Keys, table.Bytes, limits, table.Incomplete}
+}
+
+// CreateTable creates a log that is a [Table] for its whole life. A table that exists already keeps its limits.
+//
+// It fails with [ErrLogExists] if the name is taken by an ordinary log, even with [CreateOptions.IfAbsent], and with
+// [ErrUnsupported] while a node runs a release without tables. If that error has EffectApplied, the node has created an
+// ordinary log instead.
+func (c *Client) CreateTable(
+	ctx context.Context, name string, options CreateOptions, limits TableLimits,
+) (CreatedLog, error) {
+	created, err := c.create(ctx, name, options, limits.toWire())
+	if err != nil {
+		return CreatedLog{}, err
+	}
+	if created.Table == nil {
+		effect := EffectNone
+		if created.New {
+			effect = EffectApplied
+		}
+		const format = "the node's release has no tables, and %q is an ordinary log; delete it, and upgrade all nodes"
+		return CreatedLog{}, newError(ErrUnsupported, format, name).withEffect(effect)
+	}
+	c.hasTables.Store(true)
+	return created, nil
+}
+
+// SetTableLimits replaces all limits of a table. A table that exceeds the new limits keeps its rows.
+func (c *Client) SetTableLimits(
+	ctx context.Context, name string, limits TableLimits, options ChangeOptions,
+) (LogInfo, error) {
+	request := &pb.SetTableLimitsRequest{Name: name, Limits: limits.toWire(), Incarnation: optional(options.Incarnation)}
+	answer, at, err := perform(ctx, c, writeCall(name, true), unary(c, true,
+		func(ctx context.Context, stub pb.LogServiceClient) (*pb.SetTableLimitsResponse, error) {
+			return stub.SetTableLimits(ctx, request)
+		}))
+	if err != nil {
+		return LogInfo{}, err
+	}
+	if answer.Log == nil {
+		return LogInfo{}, incomplete("log", at)
+	}
+	c.routing.confirm(name, at, answer.Stamp)
+	return logFromWire(answer.Log), nil
+}
+
+// Refuses conditions on keys unless the nodes check them. Releases without tables would append regardless. A cluster
+// that has had a table never runs such a release again, so the client asks only until it has seen one.
+func (c *Client) requireTables(ctx context.Context, parts []AppendPart) *Error {
+	for _, part := range parts {
+		if len(part.If) == 0 || c.hasTables.Load() {
+			continue
+		}
+		log, _, err := c.describe(ctx, part.Log, Consistency{Level: Linearizable})
+		if err != nil {
+			return err.withEffect(EffectNone)
+		}
+		if log.Table == nil {
+			return newError(ErrInvalid, "log %q is not a table, so it has no rows to check", part.Log)
+		}
+		c.hasTables.Store(true)
+	}
+	return nil
+}

@@ -1,0 +1,83 @@
+package quorate
+
+import (
+	"cmp"
+	"context"
+	"slices"
+)
+
+// KeyCondition says what the row of a key must be at the moment a write takes effect. Otherwise nothing is written,
+// and the call fails with [ErrKeyMismatch]. The write need not change this key.
+type KeyCondition struct {
+	Key string
+	// Offset is the row's. nil: the key must have no row.
+	Offset *uint64
+}
+
+// IfOffset requires that the key's row has this offset: [Row.Offset], or [Appended.FirstOffset] of a put.
+func IfOffset(key string, offset uint64) KeyCondition { return KeyCondition{key, &offset} }
+
+// IfAbsent requires that the key has no row.
+func IfAbsent(key string) KeyCondition { return KeyCondition{Key: key} }
+
+// Put returns a record that sets the row of a key.
+func Put(key string, value []byte) Record { return Record{Key: []byte(key), Value: value} }
+
+// Delete returns a record that removes the row of a key.
+func Delete(key string) Record { return Record{Key: []byte(key), Deleted: true} }
+
+// Put sets the row of a key if the conditions hold, like [Table.Write]. The row's offset is [Appended.FirstOffset].
+func (t *Table) Put(ctx context.Context, key string, value []byte, conditions ...KeyCondition) (Appended, error) {
+	return t.Write(ctx, []Record{Put(key, value)}, AppendOptions{}, conditions...)
+}
+
+// Delete removes the row of a key if the conditions hold, like [Table.Write]. A key without a row is no error.
+func (t *Table) Delete(ctx context.Context, key string, conditions ...KeyCondition) (Appended, error) {
+	return t.Write(ctx, []Record{Delete(key)}, AppendOptions{}, conditions...)
+}
+
+// Write changes several rows in one atomic step if the conditions hold. Every record needs a key; see [Put] and
+// [Delete].
+//
+// It takes effect exactly once: if an answer is lost, the client's retry reports the original success, and not a
+// mismatch with its own row. It fails with [ErrKeyMismatch] if a condition does not hold, and with [ErrTableFull] if
+// the table would grow past its limits.
+func (t *Table) Write(
+	ctx context.Context, records []Record, options AppendOptions, conditions ...KeyCondition,
+) (Appended, error) {
+	options.Incarnation = cmp.Or(options.Incarnation, t.incarnation)
+	appended, err := t.client.WriteTables(ctx, AppendPart{Log: t.name, Records: records, Options: options, If: conditions})
+	if err != nil {
+		return Appended{}, err
+	}
+	if t.session != nil {
+		t.session.Observe(t.name, appended[0])
+	}
+	return appended[0], nil
+}
+
+// WriteTables is like [Table.Write] for several tables of one group: it changes all of them, or none. Unlike
+// [Client.AppendMulti], it chooses an id for each part that has no producer.
+func (c *Client) WriteTables(ctx context.Context, parts ...AppendPart) ([]Appended, error) {
+	parts = slices.Clone(parts)
+	for at := range parts {
+		part := &parts[at]
+		part.table = true
+		if part.Options.Producer == (ProducerID{}) {
+			if part.Options.Sequence != 0 {
+				return nil, newError(ErrInvalid, "a sequence needs a producer id")
+			}
+			part.Options.Producer, part.ownProducer = NewProducerID(), true
+		}
+	}
+	return c.AppendMulti(ctx, parts...)
+}
+
+// WriteTables changes tables like [Client.WriteTables]. Later reads of the session include the changes.
+func (s *Session) WriteTables(ctx context.Context, parts ...AppendPart) ([]Appended, error) {
+	all, err := s.client.WriteTables(ctx, parts...)
+	for at, appended := range all {
+		s.Observe(parts[at].Log, appended)
+	}
+	return all, err
+}
