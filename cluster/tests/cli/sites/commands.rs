@@ -161,7 +161,7 @@ fn a_mirror_of_the_old_source_keeps_its_own_cursors_after_a_promotion() {
     asia.wait("the new source's record", |site| {
         site.quorate(&["read", "a/1", "--consistency", "eventual"]).stdout == b"before\nafter\n"
     });
-    has(&asia.ok(&["cursor", "list", "a/1", "--consistency", "eventual"]), "local");
+    has(&asia.ok(&["cursor", "list", "a/1"]), "local");
 }
 
 #[test]
