@@ -10,7 +10,7 @@ use crate::{
     bookmark::Bookmark,
     call::Call,
     client::Client,
-    errors::{Result, Stamp},
+    errors::{Effect, Result, Stamp},
     logs::present,
     position::{Position, ProducerId},
     retry::Safety,
@@ -277,7 +277,7 @@ impl Client {
         self.append_parts(parts, acknowledgements, receipt, &AtomicU32::new(0)).await
     }
 
-    /// [`Self::append_step`], counting the attempts.
+    /// [`Self::append_step`], counting the attempts that may have reached the logs.
     pub(crate) async fn append_parts(
         &self,
         parts: Vec<wire::AppendPart>,
@@ -300,9 +300,8 @@ impl Client {
         let call = append_call("AppendMulti", &log, repeatable);
         let (answer, endpoint) = self
             .call(call, |transport, to, timeout| {
-                copies.fetch_add(1, Ordering::Relaxed);
                 let request = request.clone();
-                async move { transport.append_multi(&to, request, timeout).await }
+                async move { count_copy(copies, transport.append_multi(&to, request, timeout).await) }
             })
             .await?;
         self.confirm(&log, &endpoint, answer.stamp.as_ref());
@@ -319,6 +318,14 @@ impl Client {
         let appended = answer.parts.into_iter().map(each).collect::<Result<_>>()?;
         Ok((appended, Receipt { durable_on: answer.durable_on }))
     }
+}
+
+/// Counts the attempt that had this result, unless it certainly had no effect.
+pub(crate) fn count_copy<T>(copies: &AtomicU32, result: Result<T>) -> Result<T> {
+    if !result.as_ref().is_err_and(|error| error.effect() == Effect::None) {
+        copies.fetch_add(1, Ordering::Relaxed);
+    }
+    result
 }
 
 fn append_call<'a>(rpc: &'static str, log: &'a str, producer: bool) -> Call<'a> {

@@ -9,7 +9,7 @@ use quorate_proto::v1 as wire;
 
 use super::{Write, writers::Lease};
 use crate::{
-    append::{AckLevel, Appended, Receipt},
+    append::{AckLevel, Appended, Receipt, count_copy},
     call::Call,
     client::Client,
     consistency::Consistency,
@@ -57,18 +57,22 @@ impl Client {
                     }
                     return Ok(all);
                 }
-                // The sequences may be used up, or may still be: the leases are dropped.
-                Err(error) if error.effect() != Effect::None => return Err(error),
                 Err(error) => error,
             };
             // The table has forgotten a producer, was created again, or is a promoted copy.
-            let lost = matches!(error.kind(), ErrorKind::ProducerUnknown | ErrorKind::SequenceGap);
+            let lost = match error.kind() {
+                // The node can't tell whether an earlier copy was appended, but there was none.
+                ErrorKind::ProducerUnknown => copies.load(Ordering::Relaxed) == 1,
+                ErrorKind::SequenceGap => error.effect() == Effect::None,
+                _ => false,
+            };
             if lost && leases.iter().flatten().any(Lease::is_used) {
                 reuse = false;
                 continue;
             }
             for (part, lease) in parts.iter().zip(leases) {
-                if let Some(lease) = lease {
+                // With another effect, the sequence may be used up.
+                if let Some(lease) = lease.filter(|_| error.effect() == Effect::None) {
                     lease.release(&part.log);
                 }
             }
@@ -175,14 +179,13 @@ impl Client {
             let first = first.swap(false, Ordering::Relaxed);
             let request = request.clone();
             async move {
-                let result = match first && may_share && concurrent {
-                    true => lanes.append(&transport, &to, log, request, timeout).await,
-                    false => transport.append(&to, request, timeout).await,
-                };
-                if !result.as_ref().is_err_and(|error| error.effect() == Effect::None) {
-                    copies.fetch_add(1, Ordering::Relaxed);
-                }
-                result
+                count_copy(
+                    copies,
+                    match first && may_share && concurrent {
+                        true => lanes.append(&transport, &to, log, request, timeout).await,
+                        false => transport.append(&to, request, timeout).await,
+                    },
+                )
             }
         };
         let (answer, endpoint) = self.call(call, attempt).await?;

@@ -61,6 +61,19 @@ async fn a_write_continues_with_a_new_producer_if_the_table_has_forgotten_the_ol
     cluster.shared.state().logs.get_mut("l").unwrap().producers.clear();
     table.put("k", "b").await.unwrap();
     assert_eq!(cluster.values(), ["a", "b"]);
+
+    // If it forgets the producer after a lost answer, another attempt could append twice.
+    let shared = cluster.shared.clone();
+    let lost = cluster.appends() + 1;
+    cluster.on_append(move |_, n| {
+        if n > lost {
+            shared.state().logs.get_mut("l").unwrap().producers.clear();
+        }
+        (n == lost).then_some(Fault::CutAfter)
+    });
+    let error = table.put("k", "c").await.unwrap_err();
+    assert_eq!((error.kind(), error.effect()), (ErrorKind::ProducerUnknown, Effect::Unknown));
+    assert_eq!(cluster.values(), ["a", "b", "c"]);
 }
 
 #[tokio::test]
