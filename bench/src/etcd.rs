@@ -1,4 +1,7 @@
-//! `quorate bench etcd-put` and `etcd-range`: the same loads for etcd, through its v3 API.
+//! `quorate bench etcd-put` and `etcd-range`: the same loads for etcd, through its v3 API. Also etcd's
+//! side of `quorate bench table`.
+
+use std::ops::Range;
 
 use bytes::Bytes;
 use quorate_kit::{exit::Failure, output::Output};
@@ -6,8 +9,8 @@ use rand::{Rng, SeedableRng, rngs::SmallRng};
 use tonic::transport::Channel;
 
 use self::pb::{
-    PutRequest, RangeRequest, RangeResponse, StatusRequest, kv_client::KvClient,
-    maintenance_client::MaintenanceClient,
+    Compare, PutRequest, RangeRequest, RangeResponse, RequestOp, StatusRequest, TxnRequest,
+    kv_client::KvClient, maintenance_client::MaintenanceClient,
 };
 use super::{
     connect,
@@ -15,6 +18,7 @@ use super::{
     payload::Payload,
     plan::Plan,
     report::{Report, Settings},
+    table::Store,
 };
 use crate::args::{Keys, Load};
 
@@ -87,7 +91,7 @@ fn client(connections: &[Channel], id: usize) -> KvClient<Channel> {
 }
 
 /// Key number `n`. All keys have the same length.
-fn key(n: u64) -> Bytes {
+pub fn key(n: u64) -> Bytes {
     format!("bench/{n:010}").into()
 }
 
@@ -133,6 +137,44 @@ pub async fn put_one(channel: Channel, number: u64, value: Bytes) -> Result<(), 
     let request = PutRequest { key: key(number), value };
     let done = KvClient::new(channel).put(request).await;
     done.map(drop).map_err(|s| connect::status_failure(&s))
+}
+
+/// etcd as a [`Store`]. The version of a key is the revision of its last change.
+#[derive(Clone)]
+pub struct Connection(pub Channel);
+
+impl Connection {
+    /// Does the puts if the comparisons hold, and returns their revision.
+    async fn commit(&self, compare: Vec<Compare>, puts: Vec<PutRequest>) -> Result<u64, Failure> {
+        let success = puts.into_iter().map(|put| RequestOp { request_put: Some(put) }).collect();
+        let answer = KvClient::new(self.0.clone()).txn(TxnRequest { compare, success }).await;
+        let answer = answer.map_err(|s| connect::status_failure(&s))?.into_inner();
+        let revision = answer.header.filter(|_| answer.succeeded).map(|header| header.revision);
+        revision.ok_or_else(|| Failure::refused("etcd found another revision of the key"))
+    }
+}
+
+impl Store for Connection {
+    async fn fill(&self, keys: Range<u64>, payload: &Payload) -> Result<Vec<u64>, Failure> {
+        let puts = keys.clone().map(|n| PutRequest { key: key(n), value: payload.of(n) }).collect();
+        let revision = self.commit(Vec::new(), puts).await?;
+        Ok(keys.map(|_| revision).collect())
+    }
+
+    async fn get(&self, n: u64) -> Result<Option<Bytes>, Failure> {
+        let request = RangeRequest { key: key(n), ..Default::default() };
+        let answer = KvClient::new(self.0.clone()).range(request).await;
+        let mut answer = answer.map_err(|s| connect::status_failure(&s))?.into_inner();
+        Ok(answer.kvs.pop().map(|kv| kv.value))
+    }
+
+    async fn swap(&self, n: u64, version: u64, value: Bytes) -> Result<u64, Failure> {
+        const LAST_CHANGE: i32 = 2;
+        let key = key(n);
+        let compare =
+            Compare { target: LAST_CHANGE, key: key.clone(), mod_revision: Some(version) };
+        self.commit(vec![compare], vec![PutRequest { key, value }]).await
+    }
 }
 
 struct Putter {

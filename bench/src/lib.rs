@@ -6,7 +6,7 @@
 //!   [`etcd`], [`nats`], [`redis`]; and for no system at all: [`disk`].
 //! - Measurements that start three nodes on this machine ([`local_cluster`], [`systems`]), to look
 //!   into them or to kill them: [`overload`], [`failover`], [`fanout`], [`cost`], [`restart`],
-//!   [`soak`], [`levels`], [`copies`], [`workers`], [`archive`]; several clusters in [`turns`]: [`security`],
+//!   [`soak`], [`levels`], [`copies`], [`workers`], [`table`], [`archive`]; several clusters in [`turns`]: [`security`],
 //!   [`upkeep`]; two sites: [`mirror`], [`delay`]. Some run real commands ([`child`]).
 //! - [`compare`] starts several systems and runs the loads on each.
 
@@ -45,6 +45,7 @@ mod soak;
 mod spread;
 mod stream;
 mod systems;
+mod table;
 mod turns;
 mod upkeep;
 mod workers;
@@ -89,6 +90,7 @@ pub async fn run(args: &BenchArgs, global: &Global, output: Output) -> Result<()
         BenchCommand::Soak(args) => soak::run(args, output).await,
         BenchCommand::Levels(args) => levels::run(args, output).await,
         BenchCommand::Copies(args) => copies::run(args, output).await,
+        BenchCommand::Table(args) => table::run(args, output).await,
         BenchCommand::Security(args) => security::run(args, output).await,
         BenchCommand::Upkeep(args) => upkeep::run(args, output).await,
         BenchCommand::Workers(args) => workers::run(args, output).await,

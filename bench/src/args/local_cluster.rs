@@ -5,7 +5,7 @@ use std::{path::PathBuf, time::Duration};
 use clap::{Args, ValueEnum, value_parser};
 use quorate_kit::output::units;
 
-use super::AppendMode;
+use super::{AppendMode, Load};
 
 /// The nodes that a measurement starts and stops.
 #[derive(Clone, Debug, Args)]
@@ -205,6 +205,21 @@ pub struct CopiesArgs {
     /// Append and read this many times for each pair of levels
     #[arg(long, value_name = "N", default_value_t = 2000, value_parser = value_parser!(u32).range(1..=1_000_000))]
     pub pairs: u32,
+}
+
+/// `quorate bench table`.
+#[derive(Clone, Debug, Args)]
+pub struct TableArgs {
+    #[command(flatten)]
+    pub cluster: LocalClusterArgs,
+    #[command(flatten)]
+    pub load: Load,
+    /// Keys in the table
+    #[arg(long, value_name = "N", default_value_t = 1_000_000, value_parser = value_parser!(u64).range(1..=10_000_000))]
+    pub keys: u64,
+    /// The program etcd; without this option, etcd is left out
+    #[arg(long, value_name = "PATH")]
+    pub etcd: Option<PathBuf>,
 }
 
 /// `quorate bench security`.

@@ -12,8 +12,8 @@ use quorate_kit::{
 
 pub use self::local_cluster::{
     ArchiveArgs, CopiesArgs, CostArgs, DelayArgs, FailoverArgs, FanoutArgs, Killed, LevelsArgs,
-    LocalClusterArgs, MirrorArgs, OverloadArgs, RestartArgs, SecurityArgs, SoakArgs, TurnsArgs,
-    UpkeepArgs, WorkersArgs,
+    LocalClusterArgs, MirrorArgs, OverloadArgs, RestartArgs, SecurityArgs, SoakArgs, TableArgs,
+    TurnsArgs, UpkeepArgs, WorkersArgs,
 };
 
 /// Measure throughput and latency.
@@ -146,6 +146,13 @@ pub enum BenchCommand {
         don't promise that the read finds the record, the read carries the position of the \
         append.")]
     Copies(CopiesArgs),
+    /// Start three nodes, and measure a table's linearizable gets and compare-and-set, next to etcd's
+    #[command(after_help = "Examples:\n  \
+        quorate bench table --etcd /usr/bin/etcd\n  \
+        quorate bench table --keys 10000 --clients 256 --duration 3s --output json\n\n\
+        The keys are stored first. Gets choose among all of them. For compare-and-set, each client \
+        has keys of its own and knows their versions, so no condition fails.")]
+    Table(TableArgs),
     /// Start three clusters, and measure what principals and TLS cost an append
     #[command(after_help = "Examples:\n  \
         quorate bench security\n  \
