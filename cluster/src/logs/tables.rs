@@ -77,7 +77,10 @@ fn limits(log: &LogInfo) -> TableLimits {
 pub(super) fn limits_text(log: &LogInfo) -> String {
     let TableLimits { max_bytes, keep_deletions } = limits(log);
     let size = max_bytes.map(|max| format!("at most {}", units::bytes(max)));
-    let kept = keep_deletions.map(|t| format!("; remembers deletions for {}", units::duration(t)));
+    let kept = keep_deletions.map(|time| match time.is_zero() {
+        true => "; may forget deletions at once".to_owned(),
+        false => format!("; remembers deletions for {}", units::duration(time)),
+    });
     size.unwrap_or_else(|| "no limit on size".into()) + &kept.unwrap_or_default()
 }
 
