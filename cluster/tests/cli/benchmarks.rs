@@ -114,3 +114,11 @@ fn a_mirror_is_measured_through_the_delay() {
         assert_eq!(report["idle"][entries], 0, "{report}");
     }
 }
+
+#[test]
+fn gets_and_compare_and_sets_on_a_table_are_measured() {
+    let report = bench("table --keys 300 --clients 4 --count 50 --warm-up 0s");
+    for load in ["get", "compare_and_set"] {
+        assert!(report["quorate"][load]["requests_per_s"].as_f64() > Some(0.0), "{report}");
+    }
+}
