@@ -8,11 +8,11 @@ use pyo3::{
     types::PyString,
 };
 use quorate_client::{
-    AckLevel, AppendOptions, Consistency, CursorMode, CursorPlace, Level, NotHex, OnFull, OnUnmet,
-    ProducerId, Retention, RetentionPolicy, Route,
+    AckLevel, AppendOptions, AppendPart, Consistency, CursorMode, CursorPlace, Level, NotHex,
+    OnFull, OnUnmet, ProducerId, Retention, RetentionPolicy, Route,
 };
 
-use crate::{failure::Failure, results::Position};
+use crate::{failure::Failure, packing::pack, results::Position};
 
 pub fn invalid(message: impl Into<String>) -> PyErr {
     Failure::Invalid(message.into()).into()
@@ -158,6 +158,21 @@ pub fn conditions(
         incarnation: plain(incarnation),
         producer: producer.map(|(id, sequence)| (id.0, sequence.0)),
     }
+}
+
+/// The log, records and conditions of a `quorate.Part` or a `quorate.Write`.
+pub fn part(part: &Bound<'_, PyAny>) -> PyResult<AppendPart> {
+    let number = |name: &str| part.getattr(name)?.extract::<Option<Number>>();
+    Ok(AppendPart {
+        log: part.getattr("log")?.extract()?,
+        batch: pack(&part.getattr("records")?)?,
+        options: conditions(
+            number("expected_offset")?,
+            number("writer_epoch")?,
+            number("incarnation")?,
+            part.getattr("producer")?.extract()?,
+        ),
+    })
 }
 
 pub fn route(name: &str) -> PyResult<Route> {

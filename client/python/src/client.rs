@@ -11,14 +11,14 @@ use std::{
 
 use pyo3::prelude::*;
 use quorate_client::{
-    AckLevel, AppendOptions, AppendPart, Consistency, CursorHold, Error, Level, LogOptions,
-    OnTrimmed, Read, Tail,
+    AckLevel, AppendOptions, Consistency, CursorHold, Error, Level, LogOptions, OnTrimmed, Read,
+    Tail, table::TableOptions,
 };
 
 use crate::{
     arguments::{
         Id, Limits, Number, Place, ReadLevel, Seconds, ack, conditions, consistency, count, mode,
-        plain, route,
+        part, plain, route,
     },
     claims::{self, Claimed},
     consumer::Consumer,
@@ -29,6 +29,7 @@ use crate::{
     process::{Owned, Process},
     producer::Producer,
     session::Session,
+    table::{self, RowLimits, Table},
     work::{Append, Work, add},
 };
 
@@ -226,20 +227,7 @@ impl Client {
         acknowledgements: Vec<Bound<'_, PyAny>>,
         receipt: bool,
     ) -> PyResult<Pending> {
-        let each = |part: &Bound<'_, PyAny>| -> PyResult<AppendPart> {
-            let number = |name: &str| part.getattr(name)?.extract::<Option<Number>>();
-            Ok(AppendPart {
-                log: part.getattr("log")?.extract()?,
-                batch: pack(&part.getattr("records")?)?,
-                options: conditions(
-                    number("expected_offset")?,
-                    number("writer_epoch")?,
-                    number("incarnation")?,
-                    part.getattr("producer")?.extract()?,
-                ),
-            })
-        };
-        let parts = parts.iter().map(each).collect::<PyResult<Vec<_>>>()?;
+        let parts = parts.iter().map(part).collect::<PyResult<Vec<_>>>()?;
         let acknowledgements =
             acknowledgements.iter().map(claims::acknowledgement).collect::<PyResult<Vec<_>>>()?;
         let append = Append::begin(self.work.get()?);
@@ -498,6 +486,77 @@ impl Client {
         let policy = retention.map(|limits| limits.0);
         self.call(py, |client| async move {
             client.create_log_with_policy(&name, &options, policy.as_ref()).await
+        })
+    }
+
+    fn create_table(
+        &self,
+        py: Python<'_>,
+        name: String,
+        if_absent: bool,
+        level: Option<ReadLevel>,
+        retention: Option<Limits>,
+        limits: Option<RowLimits>,
+    ) -> PyResult<Pending> {
+        let options = TableOptions {
+            if_absent,
+            read_level: level.map_or(Level::OfLog, |level| level.0),
+            retention: retention.map(|limits| limits.0),
+            limits: limits.map(|limits| limits.0).unwrap_or_default(),
+        };
+        self.call(py, |client| async move { client.create_table(&name, &options).await })
+    }
+
+    fn set_table_limits(
+        &self,
+        py: Python<'_>,
+        name: String,
+        limits: RowLimits,
+        incarnation: Option<Number>,
+    ) -> PyResult<Pending> {
+        self.call(py, |client| async move {
+            client.set_table_limits(&name, &limits.0, plain(incarnation)).await
+        })
+    }
+
+    fn table(
+        slf: &Bound<'_, Self>,
+        name: &str,
+        session: Option<&Bound<'_, Session>>,
+        incarnation: Option<Number>,
+    ) -> PyResult<Table> {
+        let mut table = match session {
+            Some(session) => session.get().sdk()?.table(name),
+            None => slf.get().sdk()?.table(name),
+        };
+        if let Some(Number(incarnation)) = incarnation {
+            table = table.incarnation(incarnation);
+        }
+        Ok(Table::new(table, slf.clone().unbind(), default_level(session)))
+    }
+
+    /// `writes` are instances of `quorate.Write`.
+    fn write_tables(
+        &self,
+        py: Python<'_>,
+        writes: Vec<Bound<'_, PyAny>>,
+        session: Option<&Bound<'_, Session>>,
+    ) -> PyResult<Pending> {
+        let client = self.sdk()?;
+        let (mut logs, mut all) = (Vec::new(), Vec::new());
+        for write in &writes {
+            logs.push(write.getattr("log")?.extract::<String>()?);
+            all.push(table::write(client, write)?);
+        }
+        let session = session.map(|session| session.get().sdk().cloned()).transpose()?;
+        let append = Append::begin(self.work.get()?);
+        self.call(py, |client| async move {
+            let appended = client.write_tables(all).await;
+            drop(append);
+            if let (Some(session), Ok(appended)) = (session, &appended) {
+                logs.iter().zip(appended).for_each(|(log, one)| session.observe(log, one));
+            }
+            appended
         })
     }
 

@@ -1,6 +1,9 @@
 //! Errors, as `quorate.errors` knows them.
 
-use pyo3::{prelude::*, types::PyDict};
+use pyo3::{
+    prelude::*,
+    types::{PyBytes, PyDict},
+};
 use quorate_client::{Effect, Error, ErrorKind, OutboxError};
 
 /// Why a call failed.
@@ -136,6 +139,8 @@ fn of_sdk(py: Python<'_>, error: &Error) -> PyResult<PyErr> {
     fields.set_item("next_offset", error.next_offset())?;
     fields.set_item("writer_epoch", error.writer_epoch())?;
     fields.set_item("next_sequence", error.next_sequence())?;
+    fields.set_item("key", error.key().map(|key| PyBytes::new(py, key)))?;
+    fields.set_item("key_offset", error.key_offset())?;
     fields.set_item("age", error.age().map(|age| age.as_secs_f64()))?;
     from_sdk(py, &error.to_string(), error.kind(), &fields)
 }

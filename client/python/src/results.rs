@@ -214,6 +214,7 @@ impl ToPython for LogInfo {
                 copying: Some(self.copying.as_str()).filter(|label| !label.is_empty()),
                 mirror: Some(self.mirror.as_str()).filter(|link| !link.is_empty()),
                 partial: self.partial,
+                table: self.table.to_python(py)?,
             }
         )
     }

@@ -60,13 +60,14 @@ class Cluster:
         for process in running:
             process.wait()
 
-    def wait_for_cursors(self) -> None:
-        """Waits until each node of a new cluster knows that the others have cursors, too."""
+    def wait_for_features(self) -> None:
+        """Waits until each node of a new cluster knows that the others have cursors and tables, too."""
         with self.connect() as client:
             client.create_log("first")
             while True:
                 try:
                     client.move_cursor("first", "cursor", "end")
+                    client.create_table("first-table", if_absent=True)
                     break
                 except quorate.Error as error:
                     assert error.kind == "UNSUPPORTED"

@@ -19,7 +19,7 @@ def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
     """A cluster that stays up."""
     cluster = Cluster(tmp_path_factory.mktemp("nodes"), base_port=23041)
     cluster.start(1, 2, 3)
-    cluster.wait_for_cursors()
+    cluster.wait_for_features()
     yield cluster
     cluster.end(*cluster.nodes)
 

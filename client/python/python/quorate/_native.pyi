@@ -7,6 +7,7 @@ from typing import Any, Generic, TypeVar, final
 from typing_extensions import Self
 
 from .claims import Acknowledgement, Claimed
+from .errors import Error
 from .results import (
     Ack,
     CreatedLog,
@@ -25,12 +26,15 @@ from .results import (
     Retained,
     Retention,
     Sibling,
+    TableLimits,
     Trim,
 )
+from .tables import FoundMany, Key, Write
 
 __all__ = [
     "Appended",
     "Batch",
+    "Cache",
     "Client",
     "Consumer",
     "Delivery",
@@ -45,6 +49,8 @@ __all__ = [
     "Seen",
     "Session",
     "Staged",
+    "Stream",
+    "Table",
     "Ticket",
     "View",
     "end_log",
@@ -53,6 +59,7 @@ __all__ = [
 
 _T = TypeVar("_T")
 _Bytes = str | bytes | bytearray | memoryview
+_Freshness = tuple[Level | None, Position | Iterable[Position] | None, str | None, str]
 
 @final
 class Record:
@@ -285,6 +292,35 @@ class View:
     def close(self) -> None: ...
 
 @final
+class Stream:
+    def more(self) -> Pending[list[tuple[object, int | None]]]: ...
+    def close(self) -> None: ...
+
+@final
+class Cache:
+    def get(self, keys: list[Key], freshness: _Freshness) -> Pending[FoundMany]: ...
+    @property
+    def age(self) -> float | None: ...
+    @property
+    def failure(self) -> Error | None: ...
+    def close(self) -> None: ...
+
+@final
+class Table:
+    def get(self, keys: list[Key], freshness: _Freshness) -> Pending[FoundMany]: ...
+    def scan(
+        self,
+        prefix: Key,
+        from_key: Key,
+        to_key: Key | None,
+        from_offset: int | None,
+        max_rows: int | None,
+        freshness: _Freshness,
+    ) -> Stream: ...
+    def follow(self, prefix: Key, resume_timeout: float | None, freshness: _Freshness) -> Stream: ...
+    def cached(self, prefix: Key) -> Pending[Cache]: ...
+
+@final
 class Staged:
     def delivered(self) -> Pending[Appended | None]: ...
 
@@ -417,6 +453,12 @@ class Client:
     def create_log(
         self, name: str, if_absent: bool, level: Level | None, retention: Retention | None
     ) -> Pending[CreatedLog]: ...
+    def create_table(
+        self, name: str, if_absent: bool, level: Level | None, retention: Retention | None, limits: TableLimits | None
+    ) -> Pending[CreatedLog]: ...
+    def set_table_limits(self, name: str, limits: TableLimits, incarnation: int | None) -> Pending[LogInfo]: ...
+    def table(self, name: str, session: Session | None, incarnation: int | None) -> Table: ...
+    def write_tables(self, writes: list[Write], session: Session | None) -> Pending[list[Appended]]: ...
     def describe_log(
         self,
         name: str,

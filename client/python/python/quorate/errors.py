@@ -45,6 +45,8 @@ Kind = Literal[
     "STORAGE_FULL",
     "READ_ONLY",
     "MIRROR_BEHIND",
+    "KEY_MISMATCH",
+    "TABLE_FULL",
 ]
 """What went wrong. The manual's page about errors says for each kind what to do about it."""
 
@@ -79,6 +81,10 @@ class Error(Exception):
     """The log's current writer epoch, if it matters."""
     next_sequence: int | None = None
     """The sequence that the log expects next from the producer, if it matters."""
+    key: bytes | None = None
+    """With `KeyMismatch`: the first key whose condition failed."""
+    key_offset: int | None = None
+    """With `KeyMismatch`: the offset of that key's row. `None`: it has none."""
     age: float | None = None
     """The age, in seconds, that the replica could have offered."""
 
@@ -105,6 +111,14 @@ class LogExists(Error):
 
 class OffsetMismatch(Error):
     """The log does not end at the expected offset, but at `next_offset`."""
+
+
+class KeyMismatch(Error):
+    """The row of `key` is not the expected one, but the one at `key_offset`."""
+
+
+class TableFull(Error):
+    """The table has reached its limit of keys or bytes. Writes that don't make it grow still succeed."""
 
 
 class Fenced(Error):
@@ -199,6 +213,8 @@ _CLASSES: dict[str, type[Error]] = {
     "LOG_NOT_FOUND": LogNotFound,
     "LOG_EXISTS": LogExists,
     "OFFSET_MISMATCH": OffsetMismatch,
+    "KEY_MISMATCH": KeyMismatch,
+    "TABLE_FULL": TableFull,
     "FENCED": Fenced,
     "TRIMMED": Trimmed,
     "TOO_STALE": TooStale,

@@ -76,6 +76,28 @@ class Retention:
 
 
 @dataclass(frozen=True)
+class TableLimits:
+    """Limits on the rows of a table. Its log has a `Retention` of its own."""
+
+    max_bytes: int | None = None
+    """A write that would make the rows grow past this raises `TableFull`."""
+    keep_deletions: float | None = None
+    """For how many seconds deletions are remembered, for scans by offset. `None`: one day."""
+
+
+@dataclass(frozen=True)
+class TableInfo:
+    """The rows of a table."""
+
+    keys: int
+    size: int
+    """The size of their serialized records, in bytes."""
+    limits: TableLimits
+    incomplete: bool
+    """The table is a copy that still lacks rows. Gets and scans raise `Unavailable`."""
+
+
+@dataclass(frozen=True)
 class LogInfo:
     """A log."""
 
@@ -103,6 +125,8 @@ class LogInfo:
     """The link through which this log is a copy of a log at another site. Changes fail with `READ_ONLY`."""
     partial: bool = False
     """The copy is catching up. It may have only a part of an atomic append, and its cursors may lag its records."""
+    table: TableInfo | None = None
+    """`None` unless the log is a table."""
 
 
 @dataclass(frozen=True)

@@ -6,17 +6,23 @@ from ._merged import View
 from ._outbox import Outbox, Staged
 from ._producer import Producer, Ticket
 from ._reader import Reader
+from ._rows import Follower, Scanner
 from ._session import Session
+from ._table import Cache, Table
 
 __all__ = [
+    "Cache",
     "Client",
     "Consumer",
     "Delivery",
+    "Follower",
     "Outbox",
     "Producer",
     "Reader",
+    "Scanner",
     "Session",
     "Staged",
+    "Table",
     "Ticket",
     "View",
     "connect",

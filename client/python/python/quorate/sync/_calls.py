@@ -20,10 +20,13 @@ from ..results import (
     Records,
     Retained,
     Retention,
+    TableLimits,
     Trim,
 )
+from ..tables import Write
 from ._producer import Producer
 from ._reader import Reader
+from ._table import Table
 from ._wait import wait
 
 
@@ -255,6 +258,42 @@ class Calls:
         0
         """
         return wait(self._client.create_log(name, if_absent, level, retention))
+
+    def create_table(
+        self,
+        name: str,
+        *,
+        if_absent: bool = False,
+        level: Level | None = None,
+        retention: Retention | None = None,
+        limits: TableLimits | None = None,
+    ) -> CreatedLog:
+        """Creates a log that is a `Table` for its whole life. The other arguments are those of `create_log`.
+
+        It raises `LogExists` if an ordinary log has the name, even with `if_absent`, and an error of the kind
+        `"UNSUPPORTED"` while a node runs a release without tables.
+        """
+        return wait(self._client.create_table(name, if_absent, level, retention, limits))
+
+    def set_table_limits(self, name: str, limits: TableLimits, *, incarnation: int | None = None) -> LogInfo:
+        """Replaces all limits of a table. A table that exceeds the new limits keeps its rows."""
+        return wait(self._client.set_table_limits(name, limits, incarnation))
+
+    def table(self, name: str, *, incarnation: int | None = None) -> Table:
+        """Returns a table, without calling a node. With `incarnation`, its calls refuse another table of this name."""
+        return Table(self._client, self._session, name, incarnation)
+
+    def write_tables(self, writes: Iterable[Write]) -> list[Appended]:
+        """Like `Table.write` for several tables of one group: changes all of them, or none.
+
+        >>> for table in "{7}/users", "{7}/mails":
+        ...     created = client.create_table(table)
+        >>> user = quorate.Write("{7}/users", {"key": "ada", "value": "ada@example.org"})
+        >>> mail = quorate.Write("{7}/mails", {"key": "ada@example.org", "value": "ada"}, {"ada@example.org": None})
+        >>> client.write_tables([user, mail])
+        [Appended(first_offset=0, next_offset=1), Appended(first_offset=0, next_offset=1)]
+        """
+        return wait(self._client.write_tables(list(writes), self._session))
 
     def describe_log(
         self,

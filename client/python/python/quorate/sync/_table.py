@@ -1,0 +1,242 @@
+# Made by make_sync.py. Change the file of the same name in aio.
+"""Tables: the latest record of each key."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from typing import Any
+
+from .. import _native
+from .._native import Appended, Position, Record
+from ..errors import Error, Invalid
+from ..results import Level, OnUnmet, Records
+from ..tables import Expect, Found, FoundMany, Key, Write
+from ._rows import Follower, Scanner
+from ._wait import wait
+
+Headers = Mapping[str, str | bytes] | Iterable[tuple[str, str | bytes]]
+
+
+class Gets:
+    """The calls that a `Table` and a `Cache` have in common."""
+
+    __slots__ = ("_source",)
+
+    _source: _native.Table | _native.Cache
+
+    def get(
+        self,
+        key: Key,
+        *,
+        level: Level | None = None,
+        at_least: Position | Iterable[Position] | None = None,
+        bookmark: str | None = None,
+        on_unmet: OnUnmet = "wait",
+    ) -> Found:
+        """Returns the row of a key, or `None` in its place. The other arguments are those of `Client.read`."""
+        found = wait(self._source.get([key], (level, at_least, bookmark, on_unmet)))
+        return Found(found.rows[0] if found.rows else None, found.header, found.local)
+
+    def get_many(
+        self,
+        keys: Iterable[Key],
+        *,
+        level: Level | None = None,
+        at_least: Position | Iterable[Position] | None = None,
+        bookmark: str | None = None,
+        on_unmet: OnUnmet = "wait",
+    ) -> FoundMany:
+        """Returns the rows of 1 to 1000 keys, all from one state. Together, they may have at most 4 MiB."""
+        if isinstance(keys, (str, bytes)):
+            raise TypeError("get_many takes a list of keys; for one key, use get")
+        return wait(self._source.get(list(keys), (level, at_least, bookmark, on_unmet)))
+
+
+class Table(Gets):
+    """A log that also keeps the latest record of each key, as a row. From `Client.table`.
+
+    >>> created = client.create_table("users")
+    >>> users = client.table("users")
+    >>> done = users.put("ada", {"mail": "ada@example.org"})
+    >>> (users.get("ada")).row
+    Row(key=b'ada', value=b'{"mail":"ada@example.org"}', offset=0)
+
+    Rows stay until their key is deleted, even if their records are trimmed. Every write takes effect exactly once: if
+    an answer is lost, the client's retry reports the original success, and not a mismatch with its own row.
+    """
+
+    __slots__ = ("_client", "_incarnation", "_name", "_session")
+
+    _source: _native.Table
+
+    def __init__(
+        self, client: _native.Client, session: _native.Session | None, name: str, incarnation: int | None
+    ) -> None:
+        self._source = client.table(name, session, incarnation)
+        self._client = client
+        self._session = session
+        self._name = name
+        self._incarnation = incarnation
+
+    def put(
+        self,
+        key: Key,
+        value: Any,
+        *,
+        headers: Headers | None = None,
+        if_offset: int | None = None,
+        if_absent: bool = False,
+    ) -> Appended:
+        """Sets the row of a key to a value, as in `Record`. The row's offset is the result's `first_offset`.
+
+        With `if_offset`, the key's row must have this offset, and with `if_absent`, there must be none.
+
+        >>> created = client.create_table("locks")
+        >>> locks = client.table("locks")
+        >>> done = locks.put("printer", "ada", if_absent=True)
+        >>> try:
+        ...     locks.put("printer", "bob", if_absent=True)
+        ... except quorate.KeyMismatch as error:
+        ...     print(error.key, error.key_offset)
+        b'printer' 0
+        >>> done = locks.delete("printer", if_offset=done.first_offset)
+        """
+        return self.write(Record(value, key=key, headers=headers), expect=_expect(key, if_offset, if_absent))
+
+    def delete(
+        self, key: Key, *, headers: Headers | None = None, if_offset: int | None = None, if_absent: bool = False
+    ) -> Appended:
+        """Removes the row of a key. A key without a row is no error. The other arguments are those of `put`."""
+        record = Record(key=key, headers=headers, deleted=True)
+        return self.write(record, expect=_expect(key, if_offset, if_absent))
+
+    def write(
+        self,
+        records: Records,
+        *,
+        expect: Expect | None = None,
+        expected_offset: int | None = None,
+        writer_epoch: int | None = None,
+        producer: tuple[str, int] | None = None,
+    ) -> Appended:
+        """Changes several rows in one atomic step. Every record needs a key.
+
+        `expect` has the offset that the row of each key must have, or `None` if it must have no row. Otherwise the call
+        raises `KeyMismatch` and changes nothing. The other arguments are those of `Client.append`.
+
+        >>> created = client.create_table("users")
+        >>> users = client.table("users")
+        >>> done = users.put("ada", "tea")
+        >>> rename = [{"key": "ada", "deleted": True}, {"key": "lovelace", "value": "tea"}]
+        >>> users.write(rename, expect={"ada": done.first_offset, "lovelace": None})
+        Appended(first_offset=1, next_offset=3)
+        """
+        conditions: Expect = expect or dict[Key, int | None]()
+        write = Write(self._name, records, conditions, expected_offset, writer_epoch, self._incarnation, producer)
+        return (wait(self._client.write_tables([write], self._session)))[0]
+
+    def scan(
+        self,
+        prefix: Key = "",
+        *,
+        from_key: Key = "",
+        to_key: Key | None = None,
+        from_offset: int | None = None,
+        max_rows: int | None = None,
+        level: Level | None = None,
+        at_least: Position | Iterable[Position] | None = None,
+        bookmark: str | None = None,
+        on_unmet: OnUnmet = "wait",
+    ) -> Scanner:
+        """Starts a scan: the rows with a prefix, from `from_key` to before `to_key`, sorted by the bytes of their keys.
+
+        `from_offset` instead selects the rows from an offset on, sorted by offset, with the deletions that the table
+        remembers. The other arguments are those of `Client.read`.
+
+        >>> created = client.create_table("users")
+        >>> done = client.table("users").write({"key": key, "value": 1} for key in ["bob", "alan", "ada"])
+        >>> [row.key for row in client.table("users").scan("a")]
+        [b'ada', b'alan']
+        """
+        freshness = level, at_least, bookmark, on_unmet
+        return Scanner(self._source.scan(prefix, from_key, to_key, from_offset, max_rows, freshness))
+
+    def follow(
+        self,
+        prefix: Key = "",
+        *,
+        level: Level | None = None,
+        at_least: Position | Iterable[Position] | None = None,
+        bookmark: str | None = None,
+        on_unmet: OnUnmet = "wait",
+        resume_timeout: float | None = 60.0,
+    ) -> Follower:
+        """Starts to follow the keys with a prefix: yields each `Row`, then `Synced`, then each `Row` or `Deleted`.
+
+        If changes were trimmed before it got to them, it yields `Rescan`, the differences, and `Synced` again. The
+        other arguments are those of `Client.tail`.
+
+        >>> created = client.create_table("users")
+        >>> users = client.table("users")
+        >>> done = users.put("ada", "tea")
+        >>> with users.follow() as events:
+        ...     done = users.delete("ada")
+        ...     for _ in range(3):
+        ...         print(next(events))
+        Row(key=b'ada', value=b'tea', offset=0)
+        Synced()
+        Deleted(key=b'ada', offset=1)
+        """
+        return Follower(self._source.follow(prefix, resume_timeout, (level, at_least, bookmark, on_unmet)))
+
+    def cached(self, prefix: Key = "") -> Cache:
+        """Loads the rows with a prefix into memory, and keeps them current until the cache is closed."""
+        return Cache(wait(self._source.cached(prefix)))
+
+
+class Cache(Gets):
+    """The rows of a table in memory, from `Table.cached`.
+
+    It answers a get itself only if it can prove the requested level, position and bookmark. Otherwise it asks the
+    cluster, as it does for every read that is linearizable or has the table's own level.
+
+    >>> created = client.create_table("users")
+    >>> done = client.table("users").put("ada", "tea")
+    >>> with client.table("users").cached() as users:
+    ...     found = users.get("ada", level="eventual", bookmark=done.bookmark)
+    >>> found.row.value, found.local
+    (b'tea', True)
+    """
+
+    __slots__ = ()
+
+    _source: _native.Cache
+
+    def __init__(self, cache: _native.Cache) -> None:
+        self._source = cache
+
+    def __enter__(self) -> Cache:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
+    @property
+    def age(self) -> float | None:
+        """An upper bound on the age of the rows, in seconds. `None` if that is unknown."""
+        return self._source.age
+
+    @property
+    def failure(self) -> Error | None:
+        """Why the cache has stopped following, for example because the table was deleted."""
+        return self._source.failure
+
+    def close(self) -> None:
+        """Stops following the table, and frees the rows."""
+        self._source.close()
+
+
+def _expect(key: Key, offset: int | None, absent: bool) -> dict[Key, int | None]:
+    if absent and offset is not None:
+        raise Invalid("give only one of if_offset and if_absent")
+    return {key: offset} if absent or offset is not None else {}

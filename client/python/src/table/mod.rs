@@ -1,0 +1,143 @@
+//! Tables: gets and writes, and opening everything else.
+
+// The arguments are those of the Python functions.
+#![expect(clippy::too_many_arguments)]
+
+mod cache;
+mod results;
+mod stream;
+
+use bytes::Bytes;
+use pyo3::prelude::*;
+use quorate_client::{
+    Consistency, Level,
+    table::{self, TableLimits},
+};
+
+pub use self::{cache::Cache, stream::Stream};
+use crate::{
+    arguments::{Number, ReadLevel, Seconds, consistency, invalid, part, plain},
+    client::Client,
+    failure::Failure,
+    pending::Pending,
+    process::Owned,
+    record::bytes,
+};
+
+/// A `quorate.TableLimits`.
+pub struct RowLimits(pub TableLimits);
+
+impl<'a, 'py> FromPyObject<'a, 'py> for RowLimits {
+    type Error = PyErr;
+
+    fn extract(object: Borrowed<'a, 'py, PyAny>) -> PyResult<Self> {
+        let keep = object.getattr("keep_deletions")?.extract::<Option<Seconds>>()?;
+        let max_bytes = plain(object.getattr("max_bytes")?.extract()?);
+        Ok(Self(TableLimits { max_bytes, keep_deletions: keep.map(|keep| keep.0) }))
+    }
+}
+
+/// A key, as text or bytes.
+pub struct Key(Bytes);
+
+impl<'a, 'py> FromPyObject<'a, 'py> for Key {
+    type Error = PyErr;
+
+    fn extract(object: Borrowed<'a, 'py, PyAny>) -> PyResult<Self> {
+        bytes(&object).map(Self)
+    }
+}
+
+/// The arguments `level`, `at_least`, `bookmark` and `on_unmet` of a read.
+type Freshness<'py> = (Option<ReadLevel>, Option<Bound<'py, PyAny>>, Option<String>, String);
+
+fn required(freshness: Freshness<'_>, default: Level) -> PyResult<Consistency> {
+    let (level, at_least, bookmark, on_unmet) = freshness;
+    consistency(level, default, at_least.as_ref(), bookmark.as_deref(), &on_unmet)
+}
+
+/// The write that a `quorate.Write` describes.
+pub fn write(client: &quorate_client::Client, given: &Bound<'_, PyAny>) -> PyResult<table::Write> {
+    let part = part(given)?;
+    let mut write = client.table(&part.log).write().batch(part.batch).options(part.options);
+    for item in given.getattr("expect")?.call_method0("items")?.try_iter()? {
+        let (Key(key), offset) = item?.extract::<(Key, Option<Number>)>()?;
+        write = write.expect(key, plain(offset).into());
+    }
+    Ok(write)
+}
+
+/// The reads of a table. Its writes are calls of the client.
+#[pyclass(frozen, module = "quorate._native")]
+pub struct Table {
+    table: Owned<table::Table>,
+    client: Py<Client>,
+    /// For reads that name none.
+    level: Level,
+}
+
+impl Table {
+    pub fn new(table: table::Table, client: Py<Client>, level: Level) -> Self {
+        Self { table: Owned::new(table), client, level }
+    }
+
+    /// Fails if the client was closed.
+    fn sdk(&self) -> Result<&table::Table, Failure> {
+        self.client.get().sdk()?;
+        self.table.get()
+    }
+}
+
+#[pymethods]
+impl Table {
+    fn get(&self, py: Python<'_>, keys: Vec<Key>, freshness: Freshness<'_>) -> PyResult<Pending> {
+        let (table, required) = (self.sdk()?.clone(), required(freshness, self.level)?);
+        let keys: Vec<_> = keys.into_iter().map(|key| key.0).collect();
+        Ok(Pending::spawn(py, async move { table.get_many(keys, &required).await }))
+    }
+
+    fn scan(
+        &self,
+        py: Python<'_>,
+        prefix: Key,
+        from_key: Key,
+        to_key: Option<Key>,
+        from_offset: Option<Number>,
+        max_rows: Option<Number>,
+        freshness: Freshness<'_>,
+    ) -> PyResult<Stream> {
+        let scan = self.sdk()?.scan().prefix(prefix.0).from_key(from_key.0);
+        let mut scan = scan.consistency(required(freshness, self.level)?);
+        if let Some(Key(key)) = to_key {
+            scan = scan.to_key(key);
+        }
+        if let Some(Number(offset)) = from_offset {
+            scan = scan.from_offset(offset);
+        }
+        if let Some(Number(rows)) = max_rows {
+            if rows == 0 {
+                return Err(invalid("max_rows is at least 1"));
+            }
+            scan = scan.max_rows(rows);
+        }
+        Ok(Stream::scan(py, scan))
+    }
+
+    fn follow(
+        &self,
+        py: Python<'_>,
+        prefix: Key,
+        resume_timeout: Option<Seconds>,
+        freshness: Freshness<'_>,
+    ) -> PyResult<Stream> {
+        let follow = self.sdk()?.follow(prefix.0).consistency(required(freshness, self.level)?);
+        Ok(Stream::follow(py, follow.resume_timeout(resume_timeout.map(|timeout| timeout.0))))
+    }
+
+    fn cached(&self, py: Python<'_>, prefix: Key) -> PyResult<Pending> {
+        let (table, level) = (self.sdk()?.clone(), self.level);
+        Ok(Pending::spawn(py, async move {
+            table.cached_prefix(prefix.0).await.map(|cache| cache::Loaded { cache, level })
+        }))
+    }
+}
