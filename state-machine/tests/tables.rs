@@ -291,6 +291,13 @@ fn rows_count_against_the_quota_and_conditions_need_read() {
     assert!(matches!(group.run(more()), Err(Refused::NoRoom { stored_bytes: 45, .. })));
     group.ok(app(write(&[("a", None)], &[]).into()));
     group.ok(more());
+
+    // At the quota, a row that is smaller than its deletion.
+    group.ok(app(trim(3).into()));
+    group.ok(app(write(&[("c", Some(&"v".repeat(17))), ("e", Some(""))], &[]).into()));
+    group.ok(app(write(&[("e", None)], &[]).into()));
+    let again = group.run(app(write(&[("e", None)], &[]).into()));
+    assert!(matches!(again, Err(Refused::NoRoom { .. })), "{again:?}");
 }
 
 #[test]

@@ -60,7 +60,7 @@ within five minutes.
 
 With --follow, each later change is printed too, until Ctrl-C. A deletion has a fifth column, \
 deleted, or \"deleted\": true in JSON. If changes are trimmed before they can be read, the table is \
-scanned again and only the differences are printed; such deletions have no offset.";
+scanned again and only the differences are printed; a deletion among them may have no offset.";
 
 /// Set the value of a key in a table.
 #[derive(Debug, Args)]
@@ -94,6 +94,9 @@ pub struct ChangeArgs {
     /// Only if the key's row has this offset
     #[arg(long, value_name = "OFFSET", conflicts_with = "if_absent")]
     pub if_offset: Option<u64>,
+    /// Only if the table was not created again: the first number of a bookmark, which get --header prints
+    #[arg(long, value_name = "INCARNATION")]
+    pub if_incarnation: Option<u64>,
     /// Only if the key has no row
     #[arg(long)]
     pub if_absent: bool,

@@ -106,7 +106,9 @@ fn a_condition_that_fails_changes_nothing_and_names_the_offset() {
     assert_eq!(cluster.json(&words("delete-key t ada --if-offset 1"))["offset"], 2);
     let absent = error(&cluster, "put t ada 3 --if-offset 2");
     assert_eq!((&absent["key"], absent.get("key_offset")), (&json!("ada"), None));
-    ok(&cluster, "put t ada 3 --if-absent");
+    let incarnation = cluster.json(&words("put t ada 3 --if-absent"))["incarnation"].take();
+    ok(&cluster, &format!("put t ada 4 --if-incarnation {incarnation}"));
+    assert_eq!(error(&cluster, "put t ada 5 --if-incarnation 1")["kind"], "LOG_RECREATED");
 }
 
 #[test]

@@ -109,10 +109,12 @@ impl Changes {
     /// owner whose rows fill its quota could never get below it.
     pub(crate) fn charge(&self, log: &LogMeta, batch_bytes: u64) -> u64 {
         let Some(table) = &log.table else { return batch_bytes };
-        let after = self.totals(table).1;
-        match self.0.iter().all(|(_, new)| new.deleted) {
-            true => batch_bytes.saturating_sub(2 * table.bytes.saturating_sub(after)),
-            false => batch_bytes + after.saturating_sub(table.bytes),
+        let (keys, bytes) = self.totals(table);
+        // A deletion without headers is at most a few bytes longer than its row.
+        let free = table.bytes.saturating_sub(bytes) + 8 * table.keys.saturating_sub(keys);
+        match self.0.iter().all(|(_, new)| new.deleted) && batch_bytes <= free {
+            true => 0,
+            false => batch_bytes + bytes.saturating_sub(table.bytes),
         }
     }
 

@@ -67,7 +67,8 @@ async fn commit(
     output: Output,
 ) -> Result<(), Failure> {
     let client = sdk::client(global)?.with_acknowledgement(args.ack.into());
-    let options = AppendOptions { writer_epoch: args.writer_epoch, ..AppendOptions::default() };
+    let (writer_epoch, incarnation) = (args.writer_epoch, args.if_incarnation);
+    let options = AppendOptions { writer_epoch, incarnation, ..AppendOptions::default() };
     let mut write = client.table(&args.log).write().options(options);
     if let Some(offset) = args.if_offset {
         write = write.if_offset(key.clone(), offset);
