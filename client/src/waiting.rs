@@ -58,6 +58,11 @@ impl FailedAttempts {
     pub(crate) fn note(&mut self, error: &Error, nodes: usize) {
         self.nodes = nodes;
         self.began.get_or_insert_with(runtime::now);
+        // The client's own timeout says less than the node's earlier answer.
+        let explains = |old: &Error| old.endpoint() == error.endpoint() && is_stale(old);
+        if is_own_timeout(error) && self.failures.iter().any(explains) {
+            return;
+        }
         // A node that names a leader knows more than those that did not know one.
         let outdated = |old: &Error| error.leader().is_some() && says_no_leader(old);
         self.failures.retain(|old| old.endpoint() != error.endpoint() && !outdated(old));
@@ -81,10 +86,11 @@ impl FailedAttempts {
     /// Adds the earlier failures to `error`, which ends the call.
     pub(crate) fn explain(&self, error: Error) -> Error {
         let reason = self.failures.iter().rev().find(|failure| says_no_leader(failure));
+        let reason = reason.or(self.failures.iter().rfind(|failure| is_stale(failure)));
         let reason = reason.or(self.failures.last());
         let error = match reason {
             // The client's own message says only that the time is up.
-            Some(reason) if error.kind() == ErrorKind::Deadline && !error.is_from_node() => {
+            Some(reason) if is_own_timeout(&error) => {
                 let at = reason.endpoint().map(|at| format!(" (from {at})")).unwrap_or_default();
                 let message = format!("{}; before that: {}{at}", error.message(), reason.message());
                 error.with_message(message)
@@ -104,6 +110,14 @@ impl FailedAttempts {
     }
 }
 
+fn is_own_timeout(error: &Error) -> bool {
+    error.kind() == ErrorKind::Deadline && !error.is_from_node()
+}
+
+fn is_stale(error: &Error) -> bool {
+    error.kind() == ErrorKind::TooStale
+}
+
 /// Whether a node has reported that there is no leader or no quorum.
 pub(crate) fn says_no_leader(error: &Error) -> bool {
     error.is_from_node()
@@ -113,4 +127,22 @@ pub(crate) fn says_no_leader(error: &Error) -> bool {
             ErrorKind::Unavailable => !error.message().contains(" the archive, "),
             _ => false,
         }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::Effect;
+
+    #[test]
+    fn a_timeout_keeps_the_reason_that_a_node_gave_earlier() {
+        let timeout = |at| Error::deadline(Effect::None, "no answer").at(at);
+        let mut failed = FailedAttempts::default();
+        for error in
+            [Error::of(ErrorKind::TooStale, "the link is down").at("a"), timeout("a"), timeout("b")]
+        {
+            failed.note(&error, 2);
+        }
+        assert!(failed.explain(timeout("a")).message().contains("the link is down"));
+    }
 }

@@ -66,6 +66,12 @@ impl Mirror {
         if new.is_all(LinkRole::Source) && new.feeds(&old) {
             return Ok(Switched { term: new.term(), paused: None, resumed: false });
         }
+        if let Some(link) = old.neighbour(LinkRole::Copy, &old.rows[0].patterns) {
+            return Err(Error::State(format!(
+                "the other site is a mirror too, through link {link:?}. Nothing was changed; switch \
+                 that link there first"
+            )));
+        }
         let term = new.rows.iter().map(|row| row.term).min().unwrap_or_default();
         let opened = |row: &LinkStatus| !is_copy(row) && row.term == term + 1;
         let resumed = old.rows.iter().any(|row| is_sealed(row, term));

@@ -48,6 +48,7 @@ impl Mirror {
                 self.name
             )));
         }
+        check_bound(&source, patterns, limits.max_loss_ms)?;
         let mut created = false;
         // The copy is first, because it may refuse. A source with a bound on loss would then stop its writers.
         for (site, peer, role) in
@@ -82,6 +83,7 @@ impl Mirror {
         let (here, other) = self.sites(true).await?;
         // After a promotion the sites' limits differ, and the new source's count.
         let (copy, source) = if is_copy(&here.rows[0]) { (here, other) } else { (other, here) };
+        check_bound(&source, &source.rows[0].patterns, max_loss_ms.unwrap_or(0))?;
         let limits = changed(&source, max_loss_ms, max_age_ms);
         copy.change(Change::SetLimits(limits), |_| true).await?;
         source.change(Change::SetLimits(limits), |_| true).await?;
@@ -115,6 +117,18 @@ async fn refuse_existing_logs(copy: &Site, patterns: &[String]) -> Result<()> {
     }
 }
 
+/// The bound works by refusing appends at the link's source.
+fn check_bound(source: &Site, patterns: &[String], max_loss_ms: u64) -> Result<()> {
+    if max_loss_ms == 0 || !source.only_passes_on(patterns) {
+        return Ok(());
+    }
+    Err(Error::State(format!(
+        "--max-loss would have no effect on link {:?}: its source is a mirror too, and takes no \
+         appends. For a bound, link this copy directly to the site that writes",
+        source.name
+    )))
+}
+
 fn changed(site: &Site, max_loss_ms: Option<u64>, max_age_ms: Option<u64>) -> Limits {
     let row = &site.rows[0];
     Limits {
@@ -131,6 +145,7 @@ pub async fn set_limits(
     max_age_ms: Option<u64>,
 ) -> Result<Limits> {
     let site = Site::read(site, name, true).await?.complete()?;
+    check_bound(&site, &site.rows[0].patterns, max_loss_ms.unwrap_or(0))?;
     let limits = changed(&site, max_loss_ms, max_age_ms);
     site.change(Change::SetLimits(limits), |_| true).await?;
     Ok(limits)
@@ -157,6 +172,12 @@ async fn check_deletion(site: &Site, with_logs: bool) -> Result<()> {
     }
     if !site.is_all(LinkRole::Copy) {
         return Err(interrupted(&site.name));
+    }
+    if with_logs && let Some(next) = site.neighbour(LinkRole::Source, &site.rows[0].patterns) {
+        return Err(Error::State(format!(
+            "link {next:?} mirrors these copies to another site, which would lose its logs and \
+             cursors too; delete that link first"
+        )));
     }
     match if with_logs { 0 } else { copies(site).await?.len() } {
         0 => Ok(()),

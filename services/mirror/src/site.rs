@@ -23,6 +23,8 @@ pub(crate) struct Site {
     /// Sorted by group. Some are missing while the link is half created or half deleted.
     pub rows: Vec<LinkStatus>,
     pub nodes: Vec<String>,
+    /// The rows of the site's other links, as far as the caller may see them.
+    pub others: Vec<LinkStatus>,
 }
 
 /// A site's logs of a link, without their records.
@@ -45,14 +47,33 @@ pub(crate) fn is_sealed(row: &LinkStatus, term: u64) -> bool {
     is_copy(row) && row.term == term + 1
 }
 
+/// Whether `wider` matches every name that `pattern` does.
+fn covers(wider: &str, pattern: &str) -> bool {
+    wider.strip_suffix('*').map_or(wider == pattern, |prefix| pattern.starts_with(prefix))
+}
+
 impl Site {
     /// Unless `linearizable`, the rows may be outdated, but no group needs a quorum.
     pub async fn read(client: &Client, name: &str, linearizable: bool) -> Result<Self> {
         let ListLinksResponse { cluster_id, groups, links, nodes, .. } =
             client.list_links(linearizable).await?;
-        let rows = links.into_iter().filter(|row| row.name == name).collect();
+        let (rows, others) = links.into_iter().partition(|row| row.name == name);
         let nodes = nodes.into_iter().map(|node| node.address).collect();
-        Ok(Self { client: client.clone(), name: name.to_owned(), cluster_id, groups, rows, nodes })
+        let (client, name) = (client.clone(), name.to_owned());
+        Ok(Self { client, name, cluster_id, groups, rows, nodes, others })
+    }
+
+    /// Another link that has this role here, for some of the logs that match `patterns`.
+    pub fn neighbour(&self, role: LinkRole, patterns: &[String]) -> Option<&str> {
+        let overlap = |a: &String| patterns.iter().any(|b| covers(a, b) || covers(b, a));
+        let mut others = self.others.iter().filter(|row| row.role() == role);
+        others.find(|row| row.patterns.iter().any(overlap)).map(|row| row.name.as_str())
+    }
+
+    /// Whether all logs that match `patterns` are copies through other links, so that this site writes none of them.
+    pub fn only_passes_on(&self, patterns: &[String]) -> bool {
+        let copied = || self.others.iter().filter(|row| is_copy(row)).flat_map(|row| &row.patterns);
+        patterns.iter().all(|pattern| copied().any(|copied| covers(copied, pattern)))
     }
 
     /// Fails unless every group has the link.
@@ -169,7 +190,9 @@ impl Mirror {
         let why = if here.cluster_id == other.cluster_id {
             "both sites have the same cluster id; a link joins two different clusters".to_owned()
         } else if !joins(&here, &other) || !joins(&other, &here) {
-            format!("link {name:?} leads to another cluster; check the addresses of both sites")
+            format!(
+                "link {name:?} leads to another cluster. Check the addresses of both sites; in a chain, each link needs a name of its own"
+            )
         } else if ids.iter().any(|id| *id != ids[0]) {
             format!("there are two different links named {name:?}; delete one at its site alone")
         } else {

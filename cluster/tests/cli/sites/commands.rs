@@ -165,6 +165,21 @@ fn a_mirror_of_the_old_source_keeps_its_own_cursors_after_a_promotion() {
 }
 
 #[test]
+fn a_chain_refuses_what_would_not_work_at_its_end_or_would_destroy_it() {
+    let ((eu, us), asia) = (Site::pair(), Site::with_groups(3));
+    us.ok(&["mirror", "create", "up", "--from", &eu.profile, "--logs", "a/*"]);
+    let bounded = line("create", &us, &["--logs", "a/b/*", "--max-loss", "2s"]);
+    has(&asia.fails(&bounded, 1), "would have no effect");
+    asia.ok(&line("create", &us, &["--logs", "a/b/*"]));
+    has(&asia.fails(&line("set", &us, &["--max-loss", "2s"]), 1), "would have no effect");
+    has(&asia.fails(&line("switch", &us, &[]), 1), "switch that link there first");
+    let delete = ["mirror", "delete", "up", "--from", &eu.profile, "--delete-copies"];
+    has(&us.fails(&delete, 1), "delete that link first");
+    asia.ok(&line("delete", &us, &[]));
+    us.ok(&delete);
+}
+
+#[test]
 fn each_site_has_its_own_authority_and_credentials() {
     let secured = |id: char, credentials| {
         let id = format!("{id}c5d9f0e-6f3a-4e0e-9a51-1d2f0b3c7a10");

@@ -53,7 +53,8 @@ pub async fn promote(args: &PromoteArgs, global: &Global, output: Output) -> Res
         true => format!(
             "\nThis site is the source of {name}, in term {term}. Point the writers at it.\n{}\
              The other site may accept appends until a runner reaches it. When it is back, run:\n  \
-             quorate mirror rejoin {name} --from PROFILE --save-lost DIR\n",
+             quorate mirror rejoin {name} --from PROFILE --save-lost DIR\n\
+             If that site is a mirror too, stop the writers at its source, and delete this link instead.\n",
             bound.unwrap_or_default()
         ),
     })?;
