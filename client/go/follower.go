@@ -194,14 +194,16 @@ func (f *Follower) recover(ctx context.Context, err *Error) *Error {
 func (f *Follower) connect(ctx context.Context) *Error {
 	ctx, cancel := context.WithTimeout(ctx, f.table.client.timeout)
 	defer cancel()
-	consistency := f.options.Consistency.atLeast(f.reached)
+	// Not a position: if the table is deleted, nodes would refuse the position instead of reporting the deletion.
+	consistency := f.options.Consistency
+	consistency.Bookmark = Bookmark{f.table.incarnation, f.next}
 	if !f.synced {
 		scanner, err := f.table.scan(ctx, ScanOptions{Prefix: f.options.Prefix, Consistency: consistency})
 		if err != nil {
 			return err
 		}
 		if scanner.header.NextOffset < f.next {
-			// With OnUnmetServe, a replica answers without the position.
+			// With OnUnmetServe, a replica answers without the bookmark.
 			scanner.Close()
 			return newError(ErrOutOfRange, "node %d is behind the follower", scanner.header.ServedBy)
 		}

@@ -51,9 +51,16 @@ func checkFollower(t tableTest) {
 	t.expectEvents(follower, "-a1@10", "a6=tailed@11")
 	t.equal(follower.Bookmark(), last.Bookmark())
 
+	late, err := t.table.Follow(t.ctx, quorate.FollowOptions{Prefix: "z"})
+	check(t, err)
+	defer late.Close()
+	t.expectEvents(late, "synced")
 	check(t, t.client.DeleteLog(t.ctx, t.name, quorate.ChangeOptions{}))
-	_, err = follower.Next(t.ctx)
-	t.refused(err, quorate.ErrLogNotFound)
+	// One has an open tail, and the other has yet to open it.
+	for _, follower := range []*quorate.Follower{follower, late} {
+		_, err = follower.Next(t.ctx)
+		t.refused(err, quorate.ErrLogNotFound)
+	}
 }
 
 func checkFollowerReconnects(t tableTest) {

@@ -266,11 +266,17 @@ func (t *Tailer) rest() streamRequest {
 	if t.progress.next != nil {
 		from = FromOffset(*t.progress.next)
 	}
+	// Never go back to an earlier state.
+	consistency := t.options.Consistency
+	if t.request.Filter != nil {
+		consistency.Bookmark = t.Bookmark()
+	} else {
+		consistency = consistency.atLeast(t.reached)
+	}
 	return tailRequest(&pb.TailRequest{
-		Log:  t.request.Log,
-		From: from.toWire(),
-		// Never go back to an earlier state.
-		Consistency:      t.options.Consistency.atLeast(t.reached).toWire(),
+		Log:              t.request.Log,
+		From:             from.toWire(),
+		Consistency:      consistency.toWire(),
 		Incarnation:      optional(t.header.Incarnation),
 		HeaderIntervalMs: t.request.HeaderIntervalMs,
 		Filter:           t.request.Filter,
