@@ -50,7 +50,7 @@ enum Command {
         #[command(flatten)]
         long: Long,
     },
-    /// Run the five short CI tests, in two to three minutes.
+    /// Run the six short CI tests, in about three minutes.
     Ci(Ci),
     /// Run scenarios with fixed faults, one after the other, half a minute each.
     Scenarios {
@@ -336,6 +336,7 @@ async fn ci(ci: &Ci) -> Result<u8> {
         Scenario::named("aside")?.options(&common),
         run(Workload::Idempotent, crash, 16),
         run(Workload::Mixed, "kill,pause", 15),
+        run(Workload::Table, "kill,pause", 15),
     ];
     series(all, ci.seed.map_or_else(chosen_seed, Ok)?).await
 }

@@ -40,7 +40,7 @@ const TRIM_EVERY: Duration = Duration::from_millis(250);
 const POLL: Duration = Duration::from_millis(200);
 
 /// A follower is replaced after this many events on average, so that new ones also begin during faults.
-const FOLLOW_EVENTS: u64 = 1500;
+const FOLLOW_EVENTS: u64 = 300;
 
 impl Client {
     fn key(&mut self) -> String {
@@ -208,6 +208,8 @@ impl Client {
             let began = self.recorder.moment();
             let Ok(event) = timeout(POLL, follower.next()).await else { continue };
             match event? {
+                // The tail has not begun, so a trim in this time forces another scan.
+                FollowEvent::Synced(_) if self.seed.one_in(2) => sleep(2 * TRIM_EVERY).await,
                 FollowEvent::Put(row) => {
                     map.insert(row.key.clone(), row_of(&row.key, row.offset, &row.value));
                 }

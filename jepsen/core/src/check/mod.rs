@@ -172,7 +172,8 @@ impl Findings {
 pub fn check(history: &History) -> Report {
     let mut found = Findings::default();
     let mut missing = replicas::check(history, &mut found);
-    let logs = FinalLog::of(history);
+    let mut logs = FinalLog::of(history);
+    let mut untrimmed = Vec::new();
     let lives = Lives::of(history);
     let cursors = cursors::of(history);
     for op in &history.ops {
@@ -212,12 +213,14 @@ pub fn check(history: &History) -> Report {
             trims::check(log, &ops, &mut found);
         }
         limits::check(history, &cursors, (log, ops.as_slice()), &mut found);
+        untrimmed.extend(table);
     }
     missing.extend(cursors::check(&cursors, &logs, &mut found));
     lives.check(history, &logs, &mut found);
     stamps::check(history, &lives, &mut found);
     claims::check(history, &lives, &mut found);
     copies::check(history, &mut found);
+    logs.extend(untrimmed.into_iter().map(|table| (table.name.clone(), table)));
     Report { anomalies: found.0, missing, counts: counts(history, &logs) }
 }
 
