@@ -38,6 +38,8 @@ pub const FAULTS: &[(&str, &str)] = &[
     ("producers_not_copied", "a copy doesn't remember the producers of its batches"),
     ("promotion_keeps_incarnation", "logs keep their incarnations in a forced promotion"),
     ("drain_counts_no_voters", "a node is drained whoever else is missing"),
+    ("key_condition_outside_apply", "a key condition is checked before the append is ordered"),
+    ("scan_offset_from_later_index", "a scan reports the offset of a later state than its rows"),
 ];
 
 static FAULT: OnceLock<&'static str> = OnceLock::new();
