@@ -1,16 +1,23 @@
 //! Carries out a schedule of faults.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::{
+    collections::{BTreeMap, VecDeque},
+    rc::Rc,
+};
 
 use quorate_jepsen_core::seed::Seed;
-use quorate_state_machine::types::{GroupId, LogIndex};
+use quorate_state_machine::{
+    level::FormatLevel,
+    types::{GroupId, LogIndex},
+};
 
 use crate::{
     cluster::{self, Cluster},
     disk, host,
+    node::Node,
     operator::{self, Job},
     record,
-    schedule::{Fault, Planned, Who},
+    schedule::{Fault, Planned, Who, YEAR_MS},
     sites::{self, Order, programs},
     world::{self, CLIENTS, HostId},
 };
@@ -249,6 +256,14 @@ impl Nemesis {
             }
             Fault::WallClock { who, ms } => {
                 let id = Self::who(*who)?;
+                // Before a group has its own clock, it trusts the wall clock: see "Clocks" in the manual's edge cases.
+                let has_clocks = |node: Rc<Node>| {
+                    let mut groups = node.groups().into_iter();
+                    groups.all(|group| group.state().level() >= FormatLevel::PRODUCERS)
+                };
+                if ms.abs() >= YEAR_MS && !cluster::node(id).is_some_and(has_clocks) {
+                    return None;
+                }
                 host::set_wall_offset(id, *ms);
             }
             Fault::Transfer { group, to } => {

@@ -1,11 +1,10 @@
-//! No record expires before its time, whatever the wall clocks do once a group has its own clock. The logs of a run
-//! keep their records for much longer than it lasts, so nothing may expire at all.
+//! No record expires before its time, whatever the wall clocks do. The logs of a run keep their records for
+//! much longer than it lasts, so nothing may expire at all.
 
 use std::time::Duration;
 
 use quorate_proto::v1::Retention;
-use quorate_raft_node::{raft::group::Group, runtime};
-use quorate_state_machine::types::LogName;
+use quorate_raft_node::runtime;
 
 use super::Violation;
 use crate::{
@@ -21,10 +20,6 @@ pub const TOO_EARLY: &str = "gone-too-early";
 /// are never so many.
 const DAY_MS: u64 = 24 * 3_600_000;
 
-/// The same for a group whose clock may start from a wall clock that is years ahead. Records from before that moment
-/// look older by as much, as the manual says.
-const CENTURY_MS: u64 = 36_500 * DAY_MS;
-
 /// For one attempt, and between two.
 const ATTEMPT: Duration = Duration::from_millis(600);
 const PAUSE: Duration = Duration::from_millis(200);
@@ -35,25 +30,16 @@ pub fn limit(groups: u32) {
         let [log, ..] = workload::logs_of(group);
         let nodes = cluster::in_service();
         host::spawn(CLIENTS, async move {
+            let limits = Retention { max_age_ms: Some(DAY_MS), ..Retention::default() };
             for node in nodes.into_iter().cycle() {
-                let age_ms = age_of(&log, cluster::group(node, group));
-                let max_age_ms = age_ms.filter(|ms| *ms < DAY_MS).map_or(CENTURY_MS, |_| DAY_MS);
-                let limits = Retention { max_age_ms: Some(max_age_ms), ..Retention::default() };
                 let done = rpc::set_retention(node, log.clone(), limits, ATTEMPT).await;
-                if done.is_ok() && age_ms.is_some() || workload::stopped() {
+                if done.is_ok() || workload::stopped() {
                     return;
                 }
                 runtime::sleep(PAUSE).await;
             }
         });
     }
-}
-
-/// The age of a log by its group's clock. `None` until the replica has both.
-fn age_of(log: &str, replica: Option<Group>) -> Option<u64> {
-    let view = replica?.view().ok()?;
-    let created = view.log(&LogName::new(log).expect("a plain name")).ok()??.created;
-    Some(view.clock()?.0.saturating_sub(created.0))
 }
 
 /// Checks whether anything has expired.

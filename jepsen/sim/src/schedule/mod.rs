@@ -82,7 +82,7 @@ pub fn draw(seed: &Seed, shape: &Shape, theme: Option<Theme>, from: u64, to: u64
     }
 }
 
-const YEAR_MS: i64 = 365 * 24 * 3_600_000;
+pub(crate) const YEAR_MS: i64 = 365 * 24 * 3_600_000;
 
 fn draw_who(seed: &mut Seed, shape: &Shape) -> Who {
     let site = if shape.sites > 1 { seed.below(shape.sites) } else { 0 };
