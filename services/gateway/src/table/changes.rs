@@ -167,7 +167,7 @@ impl Wanted {
         let tail =
             self.client.tail(self.table.name()).filter(KeyFilter::prefix(self.prefix.clone()));
         // The caller decides how long to wait.
-        let tail = tail.header_interval(self.state_interval).patience(None);
+        let tail = tail.header_interval(self.state_interval).resume_timeout(None);
         let tail = tail.from_offset(from.next_offset).incarnation(from.incarnation);
         tail.consistency(self.tails.clone().bookmark(from)).open().await
     }
