@@ -5,10 +5,10 @@
 # machine can't run calls `skipped`. A download that fails is a failure.
 
 # The quickest failure first.
-SHORT=(format python-lints alerts lints build rust go python typescript conformance manual faults installed archive
-  sites simulation)
-LONG=(benchmarks cross sdk-faults browser packages ssh long-installed long-archive long-sites long-simulation
-  mutants upgrades dist install)
+SHORT=(format python-lints alerts lints build rust go python typescript conformance kafka manual faults installed
+  archive sites simulation)
+LONG=(benchmarks cross sdk-faults kafka-clients browser packages ssh long-installed long-archive long-sites
+  long-simulation mutants upgrades dist install)
 ON_REQUEST=(repeat)
 # If one of these fails, the run ends.
 BLOCKING=(format lints build)
@@ -73,6 +73,7 @@ stage_lints() {
   # Module documentation is for the module's developers, so it may link to private items.
   RUSTDOCFLAGS="${RUSTDOCFLAGS:-} -D warnings -A rustdoc::private_intra_doc_links" workspace doc --no-deps --quiet
   bench/kafka/check.sh
+  services/kafka/clients/check.sh --lint
 }
 
 stage_build() { build_tests; }
@@ -113,9 +114,11 @@ stage_conformance() {
   with_programs client/conformance/check.sh
 }
 
+stage_kafka() { with_programs services/kafka/clients/check.sh --against quorate kcat franz-go; }
+
 stage_manual() {
-  apt_install python3:python3 curl:curl openssl:openssl ||
-    { skipped manual "it needs python3, curl and openssl"; return; }
+  apt_install python3:python3 curl:curl openssl:openssl kcat:kcat ||
+    { skipped manual "it needs python3, curl, openssl and kcat"; return; }
   with_programs cluster/manual.py
 }
 
@@ -164,6 +167,8 @@ stage_sdk_faults() {
   build_sdks
   with_programs client/conformance/check.sh --faults
 }
+
+stage_kafka_clients() { with_programs services/kafka/clients/check.sh; }
 
 stage_browser() {
   with_programs cluster/observe/page/check.sh --install --optional

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Runs three Apache Kafka brokers on loopback, for versus.sh.
+# Runs Apache Kafka on loopback, for versus.sh and services/kafka/clients.
 set -euo pipefail
 HERE=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
 # shellcheck source=cluster/lib.sh
@@ -16,6 +16,7 @@ The brokers listen on PORT to PORT+2, and their KRaft controllers on PORT+10 to 
 and min.insync.replicas=2.
 
 Environment:
+  KAFKA_BROKERS 1 for a single broker, without replication [3]
   KAFKA_HEAP    the heap of each broker [1G, as in Kafka's start script]
   KAFKA_EXTRA   more lines for each broker's properties; they override the others
 TEXT
@@ -24,6 +25,8 @@ TEXT
 LIBS=$TARGET_DIR/peers/kafka/libs
 VERSION=$(sed -n 's:.*<kafka.version>\(.*\)</kafka.version>:\1:p' "$HERE/pom.xml")
 HEAP=${KAFKA_HEAP:-1G}
+BROKERS=${KAFKA_BROKERS:-3}
+MAJORITY=$((BROKERS / 2 + 1))
 
 common=(-cp "$LIBS/*" -Djava.awt.headless=true -Djava.net.preferIPv4Stack=true
   -Dlog4j2.configurationFile="$HERE/log4j2.properties")
@@ -49,24 +52,25 @@ listens() { (exec 3<>"/dev/tcp/127.0.0.1/$1") 2>/dev/null; }
 
 # properties DIR PORT N: the configuration of broker N.
 properties() {
-  local client=127.0.0.1:$(($2 + $3 - 1)) controller=127.0.0.1:$(($2 + $3 + 9))
+  local client=127.0.0.1:$(($2 + $3 - 1)) controller=127.0.0.1:$(($2 + $3 + 9)) n voters=''
+  for n in $(seq "$BROKERS"); do voters+=,$n@127.0.0.1:$(($2 + n + 9)); done
   cat <<END
 process.roles=broker,controller
 node.id=$3
-controller.quorum.voters=1@127.0.0.1:$(($2 + 10)),2@127.0.0.1:$(($2 + 11)),3@127.0.0.1:$(($2 + 12))
+controller.quorum.voters=${voters#,}
 listeners=PLAINTEXT://$client,CONTROLLER://$controller
 advertised.listeners=PLAINTEXT://$client
 listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT
 controller.listener.names=CONTROLLER
 inter.broker.listener.name=PLAINTEXT
 log.dirs=$1/data$3
-default.replication.factor=3
-min.insync.replicas=2
-offsets.topic.replication.factor=3
-transaction.state.log.replication.factor=3
-transaction.state.log.min.isr=2
-share.coordinator.state.topic.replication.factor=3
-share.coordinator.state.topic.min.isr=2
+default.replication.factor=$BROKERS
+min.insync.replicas=$MAJORITY
+offsets.topic.replication.factor=$BROKERS
+transaction.state.log.replication.factor=$BROKERS
+transaction.state.log.min.isr=$MAJORITY
+share.coordinator.state.topic.replication.factor=$BROKERS
+share.coordinator.state.topic.min.isr=$MAJORITY
 ${KAFKA_EXTRA:-}
 END
 }
@@ -77,7 +81,7 @@ ours() { grep -qaF "$2/broker" "/proc/$1/cmdline" 2>/dev/null || jobs -pr | grep
 # wait_until_started DIR
 wait_until_started() {
   local deadline=$((SECONDS + 400)) n pid
-  for n in 1 2 3; do
+  for n in $(seq "$BROKERS"); do
     until grep -q 'Kafka Server started' "$1/broker$n.log"; do
       for pid in $(<"$1/pids"); do
         if ! ours "$pid" "$1" || ((SECONDS > deadline)); then
@@ -94,7 +98,7 @@ up() {
   local dir=$1 port=$2 cluster n
   fetched || die "Kafka's jars are missing" "bench/kafka/kafka.sh fetch"
   [[ -z $(ls -A "$dir" 2>/dev/null) ]] || die "$dir is not empty"
-  for n in 0 1 2 10 11 12; do
+  for n in $(seq 0 $((BROKERS - 1))) $(seq 10 $((BROKERS + 9))); do
     ! listens $((port + n)) || die "port $((port + n)) is in use"
   done
   mkdir -p "$dir"
@@ -104,19 +108,19 @@ up() {
   trap "down $(printf %q "$dir")" EXIT
   # 16 bytes in base64.
   cluster=Q$(od -An -N10 -tx1 /dev/urandom | tr -d ' \n')A
-  for n in 1 2 3; do
+  for n in $(seq "$BROKERS"); do
     properties "$dir" "$port" "$n" >"$dir/broker$n.properties"
     "${tool[@]}" kafka.tools.StorageTool format -t "$cluster" -c "$dir/broker$n.properties" >"$dir/broker$n.log" 2>&1 &
   done
   # If formatting fails, the broker exits at its start, and its log shows both errors.
   wait
-  for n in 1 2 3; do
+  for n in $(seq "$BROKERS"); do
     "${broker[@]}" kafka.Kafka "$dir/broker$n.properties" </dev/null >>"$dir/broker$n.log" 2>&1 &
     echo $! >>"$dir/pids"
   done
   wait_until_started "$dir"
   trap - EXIT
-  echo "127.0.0.1:$port,127.0.0.1:$((port + 1)),127.0.0.1:$((port + 2))"
+  seq -s , -f 127.0.0.1:%g "$port" $((port + BROKERS - 1))
 }
 
 gone() { ! ours "$@"; }

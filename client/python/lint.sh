@@ -10,12 +10,15 @@ trap 'rm -rf "$cache"' EXIT
 types() { mypy --config-file "$settings" --cache-dir "$cache" "$@"; }
 
 cluster=(../../cluster/manual.py ../../cluster/observe/page ../../deploy/packages/check)
-ruff format --no-cache --config "$settings" --check . ../conformance ../bench "${cluster[@]}"
-ruff check --no-cache --config "$settings" --quiet . ../conformance ../bench "${cluster[@]}"
+kafka=../../services/kafka/clients
+ruff format --no-cache --config "$settings" --check . ../conformance ../bench "$kafka" "${cluster[@]}"
+ruff check --no-cache --config "$settings" --quiet . ../conformance ../bench "$kafka" "${cluster[@]}"
 python3 make_sync.py --check
 
 MYPYPATH=python:tests types python/quorate tests/*.py ./*.py
 types "${cluster[@]}"
+# The Kafka libraries are installed only for the long tier.
+types --ignore-missing-imports "$kafka"/{run.py,suite,python}
 cd ../conformance
 MYPYPATH=../python/python types run.py test_checker.py harness python/runner.py
 cd ../bench

@@ -1,0 +1,145 @@
+import com.fasterxml.jackson.databind.JsonNode;
+import com.fasterxml.jackson.databind.ObjectMapper;
+import java.io.BufferedReader;
+import java.io.InputStreamReader;
+import java.nio.charset.StandardCharsets;
+import java.time.Duration;
+import java.util.*;
+import java.util.concurrent.Future;
+import org.apache.kafka.clients.admin.*;
+import org.apache.kafka.clients.consumer.KafkaConsumer;
+import org.apache.kafka.clients.producer.*;
+import org.apache.kafka.common.TopicPartition;
+import org.apache.kafka.common.config.ConfigResource;
+import org.apache.kafka.common.protocol.Errors;
+import org.apache.kafka.common.serialization.*;
+
+/** The adapter for Kafka's Java client. */
+public class Adapter {
+    record Consumed(int partition, long offset, long timestamp, String key, String value, List<List<String>> headers) {}
+
+    public static void main(String[] arguments) throws Exception {
+        var json = new ObjectMapper();
+        var input = new BufferedReader(new InputStreamReader(System.in, StandardCharsets.UTF_8));
+        for (String line; (line = input.readLine()) != null; ) {
+            var answer = new HashMap<String, Object>();
+            try {
+                answer.put("result", perform(json.readTree(line)));
+            } catch (Exception error) {
+                error.printStackTrace();
+                answer.put("error", error.toString());
+                answer.put("code", Errors.forException(error).code());
+            }
+            System.out.write(json.writeValueAsBytes(answer));
+            System.out.println();
+        }
+    }
+
+    static Object perform(JsonNode request) throws Exception {
+        var settings = new HashMap<String, Object>();
+        settings.put("bootstrap.servers", request.get("address").asText());
+        var login = request.get("login");
+        if (login != null) {
+            settings.put("security.protocol", "SASL_SSL");
+            settings.put("ssl.truststore.type", "PEM");
+            settings.put("ssl.truststore.location", login.get("ca").asText());
+            settings.put("sasl.mechanism", "PLAIN");
+            settings.put("sasl.jaas.config", "org.apache.kafka.common.security.plain.PlainLoginModule required"
+                    + " username=" + login.get("user") + " password=" + login.get("password") + ";");
+        }
+        var topic = request.get("topic").asText();
+        return switch (request.get("do").asText()) {
+            case "produce" -> produce(settings, topic, request);
+            case "consume" -> consume(settings, topic, request);
+            case "transact" -> transact(settings, topic, request);
+            default -> administer(settings, topic, request);
+        };
+    }
+
+    static Object produce(Map<String, Object> settings, String topic, JsonNode request) throws Exception {
+        settings.put("compression.type", request.path("codec").asText("none"));
+        try (var producer = new KafkaProducer<>(settings, new StringSerializer(), new StringSerializer())) {
+            var sent = new ArrayList<Future<RecordMetadata>>();
+            for (var given : request.get("records")) {
+                var record = new ProducerRecord<>(topic, request.get("partition").asInt(), given.get("timestamp").asLong(),
+                        given.get("key").textValue(), given.get("value").textValue());
+                for (var header : given.get("headers")) {
+                    record.headers().add(header.get(0).asText(), header.get(1).asText().getBytes(StandardCharsets.UTF_8));
+                }
+                sent.add(producer.send(record));
+            }
+            var offsets = new ArrayList<Long>();
+            for (var future : sent) offsets.add(future.get().offset());
+            return offsets;
+        }
+    }
+
+    static Object consume(Map<String, Object> settings, String topic, JsonNode request) {
+        settings.put("group.id", request.get("group").asText());
+        settings.put("auto.offset.reset", "earliest");
+        try (var consumer = new KafkaConsumer<>(settings, new StringDeserializer(), new StringDeserializer())) {
+            consumer.subscribe(List.of(topic));
+            var records = new ArrayList<Consumed>();
+            while (records.size() < request.get("count").asInt()) {
+                for (var got : consumer.poll(Duration.ofSeconds(1))) {
+                    var headers = new ArrayList<List<String>>();
+                    got.headers().forEach(h -> headers.add(List.of(h.key(), new String(h.value(), StandardCharsets.UTF_8))));
+                    records.add(new Consumed(got.partition(), got.offset(), got.timestamp(), got.key(), got.value(), headers));
+                }
+            }
+            consumer.commitSync();
+            return records;
+        }
+    }
+
+    static Object transact(Map<String, Object> settings, String topic, JsonNode request) {
+        settings.put("transactional.id", request.get("group").asText());
+        try (var producer = new KafkaProducer<>(settings, new StringSerializer(), new StringSerializer())) {
+            producer.initTransactions();
+            producer.beginTransaction();
+            producer.send(new ProducerRecord<>(topic, "in a transaction"));
+            producer.commitTransaction();
+            return null;
+        }
+    }
+
+    static Object administer(Map<String, Object> settings, String topic, JsonNode request) throws Exception {
+        int partitions = request.path("partitions").asInt();
+        try (var admin = Admin.create(settings)) {
+            return switch (request.get("do").asText()) {
+                case "create" -> {
+                    var configs = new HashMap<String, String>();
+                    request.get("settings").properties().forEach(s -> configs.put(s.getKey(), s.getValue().asText()));
+                    var created = new NewTopic(topic, Optional.of(partitions), Optional.empty()).configs(configs);
+                    yield admin.createTopics(List.of(created)).all().get();
+                }
+                case "grow" -> admin.createPartitions(Map.of(topic, NewPartitions.increaseTo(partitions))).all().get();
+                case "delete" -> admin.deleteTopics(List.of(topic)).all().get();
+                case "topics" -> {
+                    var counts = new HashMap<String, Integer>();
+                    admin.describeTopics(admin.listTopics().names().get()).allTopicNames().get()
+                            .forEach((name, found) -> counts.put(name, found.partitions().size()));
+                    yield counts;
+                }
+                case "setting" -> {
+                    var resource = new ConfigResource(ConfigResource.Type.TOPIC, topic);
+                    var config = admin.describeConfigs(List.of(resource)).all().get().get(resource);
+                    yield config.get(request.get("name").asText()).value();
+                }
+                case "offset_at" -> {
+                    var first = new TopicPartition(topic, 0);
+                    var at = OffsetSpec.forTimestamp(request.get("timestamp").asLong());
+                    yield admin.listOffsets(Map.of(first, at)).partitionResult(first).get().offset();
+                }
+                case "groups" -> admin.listGroups().all().get().stream().map(GroupListing::groupId).toList();
+                case "committed" -> {
+                    var offsets = new HashMap<Integer, Long>();
+                    admin.listConsumerGroupOffsets(request.get("group").asText()).partitionsToOffsetAndMetadata().get()
+                            .forEach((at, committed) -> offsets.put(at.partition(), committed.offset()));
+                    yield offsets;
+                }
+                default -> throw new IllegalArgumentException("there is no step " + request.get("do"));
+            };
+        }
+    }
+}
