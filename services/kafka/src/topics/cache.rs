@@ -1,0 +1,262 @@
+//! What each caller last saw of a topic, so that producing and fetching need no lookup in the cluster.
+
+use std::{collections::HashMap, mem, sync::Arc, time::Duration};
+
+use kafka_protocol::ResponseError;
+use parking_lot::Mutex;
+use tokio::{sync::OnceCell, time::Instant};
+use uuid::Uuid;
+
+use super::{
+    each::before,
+    logs,
+    settings::{MAX_MESSAGE_BYTES, TIMESTAMP_TYPE},
+    topic::{Topic, check_index, check_name, log_name, partition_of},
+};
+use crate::{call::Call, refusal::Refusal};
+
+/// Settings that were changed through another gateway take effect here within this time.
+const MAX_AGE: Duration = Duration::from_secs(5);
+/// Long enough for most elections. Requests wait this long while the cluster has no quorum.
+const TIMEOUT: Duration = Duration::from_secs(3);
+/// Topics and partitions in each of the two generations. One takes a few hundred bytes.
+const GENERATION: usize = 30_000;
+
+/// A partition's log, and the settings that concern its records.
+#[derive(Clone, Debug)]
+pub(crate) struct Partition {
+    pub log: Arc<str>,
+    pub incarnation: u64,
+    pub table: bool,
+    /// Records need a key.
+    pub compacted: bool,
+    pub max_message_bytes: usize,
+    pub log_append_time: bool,
+}
+
+/// The part of a [`Topic`] that is cached.
+#[derive(Clone, Debug)]
+struct Summary {
+    id: Option<Uuid>,
+    partitions: i32,
+    first: Partition,
+}
+
+impl Summary {
+    fn of(topic: &Topic) -> Self {
+        let settings = &topic.settings;
+        let first = Partition {
+            log: topic.name().into(),
+            incarnation: topic.log.incarnation,
+            table: topic.is_table(),
+            compacted: settings.compacts(),
+            max_message_bytes: usize::try_from(settings.number(MAX_MESSAGE_BYTES)).unwrap_or(0),
+            log_append_time: settings.value(TIMESTAMP_TYPE) == "LogAppendTime",
+        };
+        Self { id: topic.id, partitions: topic.partitions, first }
+    }
+}
+
+/// Whether the cluster could not answer, which says nothing about the topic.
+pub(super) fn is_outage(refusal: &Refusal) -> bool {
+    refusal.error == ResponseError::RequestTimedOut
+}
+
+struct Lookup {
+    began: Instant,
+    ended: Instant,
+    result: Result<Summary, Refusal>,
+}
+
+/// The name and the incarnation of a partition's log, and whether it is a table.
+type Log = (Arc<str>, u64, bool);
+
+#[derive(Default)]
+struct State {
+    last: Option<Lookup>,
+    /// From the last lookup that the cluster answered.
+    known: Option<Summary>,
+    /// By the incarnation of the first log, and the index.
+    logs: HashMap<(u64, i32), Arc<OnceCell<Log>>>,
+}
+
+/// One topic, as one caller sees it.
+#[derive(Default)]
+struct View {
+    state: Mutex<State>,
+    /// Held during a lookup.
+    turn: tokio::sync::Mutex<()>,
+}
+
+impl View {
+    /// The topic, if it was looked up recently. During an outage, that is its last known state.
+    fn recent(&self) -> Option<Summary> {
+        let state = self.state.lock();
+        state.last.as_ref().filter(|last| last.ended.elapsed() < MAX_AGE).and(state.known.clone())
+    }
+
+    /// The topic as it is after this call began. Concurrent calls share a lookup.
+    async fn refresh(
+        &self,
+        find: impl Future<Output = Result<Topic, Refusal>>,
+    ) -> Result<Summary, Refusal> {
+        let asked = Instant::now();
+        let _turn = self.turn.lock().await;
+        if let Some(last) = &self.state.lock().last {
+            let failed_meanwhile = last.ended > asked && last.result.as_ref().is_err_and(is_outage);
+            if last.began > asked || failed_meanwhile {
+                return last.result.clone();
+            }
+        }
+        let began = Instant::now();
+        let result = before(began + TIMEOUT, find).await.map(|topic| Summary::of(&topic));
+        let mut state = self.state.lock();
+        if !result.as_ref().is_err_and(is_outage) {
+            let incarnation =
+                |known: &Option<Summary>| known.as_ref().map(|known| known.first.incarnation);
+            let earlier = mem::replace(&mut state.known, result.clone().ok());
+            if incarnation(&earlier) != incarnation(&state.known) {
+                state.logs = HashMap::new();
+            }
+        }
+        state.last = Some(Lookup { began, ended: Instant::now(), result: result.clone() });
+        result
+    }
+
+    /// Like [`Self::refresh`], but during an outage the last known state, if it has the partition `index`.
+    async fn refresh_or_recall(
+        &self,
+        index: i32,
+        find: impl Future<Output = Result<Topic, Refusal>>,
+    ) -> Result<Summary, Refusal> {
+        self.refresh(find).await.or_else(|refusal| {
+            let known = self.state.lock().known.clone();
+            known.filter(|known| is_outage(&refusal) && index < known.partitions).ok_or(refusal)
+        })
+    }
+}
+
+/// By topic and caller.
+type Views = HashMap<Box<str>, HashMap<u64, Arc<View>>>;
+
+/// When the young generation is full, it replaces the old one. A view that is used moves to the young one.
+#[derive(Default)]
+struct Generations {
+    young: Views,
+    old: Views,
+    /// At least the number of views and logs in `young`.
+    size: usize,
+}
+
+impl Generations {
+    fn view(&mut self, topic: &str, caller: u64) -> Arc<View> {
+        if self.size >= GENERATION {
+            (self.old, self.size) = (mem::take(&mut self.young), 0);
+        }
+        if let Some(view) = self.young.get(topic).and_then(|views| views.get(&caller)) {
+            return view.clone();
+        }
+        let view =
+            self.old.get_mut(topic).and_then(|views| views.remove(&caller)).unwrap_or_default();
+        self.size += 1 + view.state.lock().logs.len();
+        self.young.entry(topic.into()).or_default().insert(caller, view.clone());
+        view
+    }
+}
+
+/// The lookup of topics. Callers share nothing, because they may be allowed to see different topics.
+#[derive(Default)]
+pub(crate) struct Topics(Mutex<Generations>);
+
+impl Topics {
+    /// A partition's log. Only a linearizable read reports it as missing. A success is no authorization: the caller
+    /// may have had only one of `read` and `append`, and may have lost that.
+    pub async fn partition(
+        &self,
+        call: &Call,
+        topic: &str,
+        index: i32,
+    ) -> Result<Partition, Refusal> {
+        let view = self.view(call, topic)?;
+        let client = &call.caller.client;
+        let Summary { id, partitions, first } = match view.recent() {
+            Some(recent) if index < recent.partitions => recent,
+            // Boxed, so that a lookup that is answered from the cache is a small future.
+            _ => Box::pin(view.refresh_or_recall(index, logs::find(client, topic))).await?,
+        };
+        check_index(topic, partitions, index)?;
+        if index == 0 {
+            return Ok(first);
+        }
+        let cell = view.state.lock().logs.get(&(first.incarnation, index)).cloned();
+        let cell = cell.unwrap_or_else(|| {
+            self.0.lock().size += 1;
+            view.state.lock().logs.entry((first.incarnation, index)).or_default().clone()
+        });
+        let (log, incarnation, table) = match cell.get() {
+            Some(log) => log.clone(),
+            None => {
+                let find = || Box::pin(find_log(call, topic, id, index));
+                let log = async { cell.get_or_try_init(find).await.cloned() };
+                let log = before(Instant::now() + TIMEOUT, log).await;
+                if log
+                    .as_ref()
+                    .is_err_and(|why| why.error == ResponseError::UnknownTopicOrPartition)
+                {
+                    self.forget(topic);
+                }
+                log?
+            }
+        };
+        Ok(Partition { log, incarnation, table, ..first })
+    }
+
+    /// The number of partitions. It may lack those that were added in the last few seconds.
+    pub async fn count(&self, call: &Call, topic: &str) -> Result<i32, Refusal> {
+        match self.view(call, topic)?.recent() {
+            Some(recent) => Ok(recent.partitions),
+            None => Box::pin(self.current_count(call, topic)).await,
+        }
+    }
+
+    /// The number of partitions as it is now, or during an outage as it was last known.
+    pub(super) async fn current_count(&self, call: &Call, topic: &str) -> Result<i32, Refusal> {
+        let find = logs::find(&call.caller.client, topic);
+        Ok(self.view(call, topic)?.refresh_or_recall(0, find).await?.partitions)
+    }
+
+    /// Makes the next lookup of any caller ask the cluster.
+    pub fn forget(&self, topic: &str) {
+        let mut generations = self.0.lock();
+        generations.young.remove(topic);
+        generations.old.remove(topic);
+    }
+
+    fn view(&self, call: &Call, topic: &str) -> Result<Arc<View>, Refusal> {
+        check_name(topic)?;
+        Ok(self.0.lock().view(topic, call.caller.id))
+    }
+}
+
+async fn find_log(call: &Call, topic: &str, id: Option<Uuid>, index: i32) -> Result<Log, Refusal> {
+    let (client, name) = (&call.caller.client, log_name(topic, index));
+    let log = match logs::describe(client, &name).await? {
+        Some(log) if id.is_some() && partition_of(topic, &log) == id => log,
+        _ => {
+            logs::repair(client, topic, id, index).await.map_err(|refusal| match refusal.error {
+                ResponseError::UnknownTopicOrPartition | ResponseError::RequestTimedOut => refusal,
+                // Somebody else may still create the log, so the client has to retry.
+                _ => {
+                    let message = format!("the log {name:?} is not ready: {}", refusal.message);
+                    call.gateway.report(&message);
+                    Refusal::new(ResponseError::NotLeaderOrFollower, message)
+                }
+            })?
+        }
+    };
+    Ok((name.into(), log.incarnation, log.table.is_some()))
+}
+
+#[cfg(test)]
+#[path = "cache_tests.rs"]
+mod tests;

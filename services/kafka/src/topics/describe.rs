@@ -1,0 +1,147 @@
+//! DescribeConfigs, of topics and of brokers.
+
+use kafka_protocol::{
+    messages::{
+        DescribeConfigsRequest, DescribeConfigsResponse,
+        describe_configs_request::DescribeConfigsResource,
+        describe_configs_response::{
+            DescribeConfigsResourceResult as Entry, DescribeConfigsResult, DescribeConfigsSynonym,
+        },
+    },
+    protocol::StrBytes,
+};
+
+use super::{
+    each::{each, error_of, malformed},
+    limits, logs,
+    settings::{self, DEFINITIONS, Kind, Settings},
+};
+use crate::{call::Call, refusal::Refusal};
+
+/// Kafka's numbers for the types of resources.
+pub(super) const TOPIC: i8 = 2;
+pub(super) const BROKER: i8 = 4;
+
+/// Kafka's numbers for where a value comes from.
+const FROM_TOPIC: i8 = 1;
+const FROM_DEFAULT: i8 = 5;
+
+/// A broker's names for the defaults of topics.
+const BROKER_DEFAULTS: &[(&str, &str)] = &[
+    ("compression.type", "compression.type"),
+    ("log.cleaner.delete.retention.ms", settings::DELETE_RETENTION_MS),
+    ("log.cleaner.max.compaction.lag.ms", settings::MAX_COMPACTION_LAG_MS),
+    ("log.cleaner.min.compaction.lag.ms", settings::MIN_COMPACTION_LAG_MS),
+    ("log.cleanup.policy", settings::POLICY),
+    ("log.message.timestamp.type", settings::TIMESTAMP_TYPE),
+    ("log.retention.bytes", settings::RETENTION_BYTES),
+    ("log.retention.ms", settings::RETENTION_MS),
+    ("log.roll.ms", settings::SEGMENT_MS),
+    ("log.segment.bytes", settings::SEGMENT_BYTES),
+    ("message.max.bytes", settings::MAX_MESSAGE_BYTES),
+    ("min.insync.replicas", "min.insync.replicas"),
+];
+
+pub(crate) async fn describe_configs(
+    call: &Call,
+    request: DescribeConfigsRequest,
+) -> DescribeConfigsResponse {
+    let results = each(&request.resources, |resource| describe(call, resource)).await;
+    let results = request.resources.iter().zip(results).map(|(resource, result)| {
+        let (code, message) = error_of(&result);
+        let mut entries = result.unwrap_or_default();
+        if let Some(keys) = resource.configuration_keys.as_ref().filter(|keys| !keys.is_empty()) {
+            entries.retain(|entry| keys.contains(&entry.name));
+        }
+        if request.include_synonyms {
+            entries.iter_mut().for_each(add_synonyms);
+        }
+        DescribeConfigsResult::default()
+            .with_resource_type(resource.resource_type)
+            .with_resource_name(resource.resource_name.clone())
+            .with_error_code(code)
+            .with_error_message(message)
+            .with_configs(entries)
+    });
+    DescribeConfigsResponse::default().with_results(results.collect())
+}
+
+pub(super) fn unsupported(resource_type: i8) -> Refusal {
+    malformed(format!(
+        "only topics and brokers have settings, not resources of type {resource_type}"
+    ))
+}
+
+async fn describe(call: &Call, resource: &DescribeConfigsResource) -> Result<Vec<Entry>, Refusal> {
+    let name = resource.resource_name.as_str();
+    match resource.resource_type {
+        TOPIC => {
+            let topic = logs::find(&call.caller.client, name).await?;
+            Ok(entries(&limits::in_effect(&topic)).collect())
+        }
+        // The settings that were changed for all brokers.
+        BROKER if name.is_empty() => Ok(Vec::new()),
+        BROKER => name.parse().map(broker).map_err(|_| malformed("a broker's name is its id")),
+        other => Err(unsupported(other)),
+    }
+}
+
+fn entry(name: &'static str, kind: Kind, value: StrBytes, source: i8) -> Entry {
+    let config_type = match kind {
+        Kind::Boolean => 1,
+        Kind::OneOf(_) => 2,
+        Kind::Int(..) => 3,
+        Kind::Long(_) => 5,
+        Kind::Ratio => 6,
+        Kind::List(_) => 7,
+    };
+    Entry::default()
+        .with_name(name.into())
+        .with_value(Some(value))
+        .with_config_source(source)
+        .with_config_type(config_type)
+        .with_documentation(None)
+}
+
+/// Every setting of a topic.
+pub(super) fn entries(settings: &Settings) -> impl Iterator<Item = Entry> {
+    DEFINITIONS.iter().map(|&(name, kind, default)| match settings.given(name) {
+        Some(value) => entry(name, kind, value.to_owned().into(), FROM_TOPIC),
+        None => entry(name, kind, default.into(), FROM_DEFAULT),
+    })
+}
+
+/// Tools read these to learn what a new topic gets.
+fn broker(id: i32) -> Vec<Entry> {
+    let number = Kind::Int(0, i32::MAX.into());
+    let own = [
+        ("auto.create.topics.enable", Kind::Boolean, "true".into()),
+        ("broker.id", number, id.to_string().into()),
+        ("default.replication.factor", number, "1".into()),
+        ("delete.topic.enable", Kind::Boolean, "true".into()),
+        ("node.id", number, id.to_string().into()),
+        ("num.partitions", number, "1".into()),
+    ];
+    let defaults = DEFINITIONS.iter().filter_map(|&(setting, kind, default)| {
+        let (name, _) = BROKER_DEFAULTS.iter().find(|(_, of)| *of == setting)?;
+        Some((*name, kind, StrBytes::from(default)))
+    });
+    let fixed = |(name, kind, value)| entry(name, kind, value, FROM_DEFAULT).with_read_only(true);
+    own.into_iter().chain(defaults).map(fixed).collect()
+}
+
+/// The value itself, and the default that it overrides.
+fn add_synonyms(entry: &mut Entry) {
+    let synonym = |value, source| {
+        DescribeConfigsSynonym::default()
+            .with_name(entry.name.clone())
+            .with_value(value)
+            .with_source(source)
+    };
+    let mut synonyms = vec![synonym(entry.value.clone(), entry.config_source)];
+    if entry.config_source == FROM_TOPIC {
+        let default = Settings::default().value(&entry.name).to_owned();
+        synonyms.push(synonym(Some(default.into()), FROM_DEFAULT));
+    }
+    entry.synonyms = synonyms;
+}

@@ -1,0 +1,151 @@
+//! Metadata: the brokers, and which of them has each partition.
+
+use std::{collections::HashSet, time::Duration};
+
+use futures::{StreamExt, stream};
+use kafka_protocol::{
+    ResponseError,
+    messages::{
+        MetadataRequest, MetadataResponse, TopicName,
+        metadata_response::{
+            MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic,
+        },
+    },
+    protocol::StrBytes,
+};
+use tokio::time::Instant;
+
+use super::{
+    cache::is_outage,
+    each::before,
+    log_name, logs,
+    topic::{Topic, is_topic_name, unknown},
+};
+use crate::{
+    brokers::{self, Broker},
+    call::Call,
+    refusal::Refusal,
+};
+
+/// An answer with so many takes about 40 MB while it is being built.
+const MAX_ANSWERED_PARTITIONS: i64 = 200_000;
+const CONCURRENCY: usize = 64;
+/// Below the ten seconds after which several clients give up on the request.
+const TIMEOUT: Duration = Duration::from_secs(8);
+
+/// A topic and its number of partitions.
+type Counted = (TopicName, Result<i32, Refusal>);
+
+/// An error has to close the connection: the answer has no field for it, and clients take a topic that is left out
+/// for a deleted one.
+pub(crate) async fn metadata(
+    call: &Call,
+    request: MetadataRequest,
+) -> Result<MetadataResponse, Refusal> {
+    let deadline = Instant::now() + TIMEOUT;
+    // Version 0 has no null.
+    let topics = match request.topics.filter(|topics| call.version > 0 || !topics.is_empty()) {
+        None => before(deadline, all(call)).await?,
+        Some(topics) => {
+            let mut seen = HashSet::new();
+            let names = topics.into_iter().map(|topic| topic.name.unwrap_or_default());
+            let names: Vec<_> = names.filter(|name| seen.insert(name.clone())).collect();
+            let create = request.allow_auto_topic_creation;
+            let count = |name: TopicName| async move {
+                let count = before(deadline, count(call, &name, create)).await;
+                (name, count)
+            };
+            stream::iter(names).map(count).buffered(CONCURRENCY).collect().await
+        }
+    };
+    let partitions: i64 = topics.iter().flat_map(|(_, count)| count).map(|n| i64::from(*n)).sum();
+    if partitions > MAX_ANSWERED_PARTITIONS {
+        let message = format!(
+            "the topics have {partitions} partitions, but an answer lists at most \
+             {MAX_ANSWERED_PARTITIONS}; ask for fewer topics"
+        );
+        return Err(Refusal::new(ResponseError::PolicyViolation, message));
+    }
+    let gateway = &call.gateway;
+    let live = gateway.brokers.live();
+    let brokers = live.iter().map(|broker| {
+        MetadataResponseBroker::default()
+            .with_node_id(broker.id.into())
+            .with_host(StrBytes::from_string(broker.host.clone()))
+            .with_port(broker.port.into())
+    });
+    Ok(MetadataResponse::default()
+        .with_brokers(brokers.collect())
+        .with_cluster_id(Some(StrBytes::from_string(gateway.cluster_id.clone())))
+        .with_controller_id(gateway.brokers.controller().into())
+        .with_topics(topics.into_iter().map(|topic| answer(&live, topic)).collect()))
+}
+
+/// The topics that the caller may read.
+async fn all(call: &Call) -> Result<Vec<Counted>, Refusal> {
+    let mut topics = Vec::new();
+    logs::list(&call.caller.client, "", |log| {
+        if is_topic_name(&log.name) {
+            let name = TopicName(StrBytes::from_string(log.name.clone()));
+            match Topic::of(log) {
+                Ok(topic) if topic.deleting => {}
+                topic => topics.push((name, topic.map(|topic| topic.partitions))),
+            }
+        }
+    })
+    .await?;
+    Ok(topics)
+}
+
+async fn count(call: &Call, name: &str, create: bool) -> Result<i32, Refusal> {
+    let topics = &call.gateway.topics;
+    match topics.current_count(call, name).await {
+        Err(refusal) if create && refusal.error == ResponseError::UnknownTopicOrPartition => {
+            match create_missing(call, name).await {
+                Ok(()) => topics.current_count(call, name).await,
+                // Clients wait for an unknown topic, but give up on one that they may not use.
+                Err(refusal) if refusal.error == ResponseError::TopicAuthorizationFailed => {
+                    Err(unknown(name))
+                }
+                Err(refusal) if is_outage(&refusal) => Err(refusal),
+                Err(refusal) => {
+                    call.gateway
+                        .report(&format!("can't create the topic {name:?}: {}", refusal.message));
+                    Err(unknown(name))
+                }
+            }
+        }
+        counted => counted,
+    }
+}
+
+async fn create_missing(call: &Call, name: &str) -> Result<(), Refusal> {
+    let client = &call.caller.client;
+    let topic = Topic::of(client.create_log(name, true).await?.log)?;
+    if topic.deleting {
+        logs::remove(client, &topic).await?;
+        client.create_log(name, true).await?;
+    }
+    Ok(())
+}
+
+fn answer(live: &[Broker], (name, count): Counted) -> MetadataResponseTopic {
+    let partition = |index| {
+        let leader = brokers::owner(live, &log_name(&name, index)).id.into();
+        MetadataResponsePartition::default()
+            .with_partition_index(index)
+            .with_leader_id(leader)
+            .with_leader_epoch(0)
+            .with_replica_nodes(vec![leader])
+            .with_isr_nodes(vec![leader])
+    };
+    let topic = MetadataResponseTopic::default().with_name(Some(name.clone()));
+    match count {
+        Ok(count) => topic.with_partitions((0..count).map(partition).collect()),
+        // The one code on which every client asks again.
+        Err(refusal) if is_outage(&refusal) => {
+            topic.with_error_code(ResponseError::LeaderNotAvailable.code())
+        }
+        Err(refusal) => topic.with_error_code(refusal.code()),
+    }
+}
