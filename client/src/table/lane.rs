@@ -1,6 +1,6 @@
 //! Concurrent writes to a table share an `AppendStream`, because a call for each would cost more
 //! than the write. In every other respect they are independent: each has its own producer id, and
-//! is refused and retried separately.
+//! is refused and retried separately. [Pipes](crate::AppendPipe) use lanes too, one for each node.
 
 use std::{
     collections::{HashMap, VecDeque},
@@ -48,7 +48,7 @@ impl Lanes {
 
     /// Counts a write as in flight until the first value is dropped. The second one is whether
     /// there are others.
-    pub(super) fn enter(&self, table: &str) -> (Arc<()>, bool) {
+    pub(crate) fn enter(&self, table: &str) -> (Arc<()>, bool) {
         let mut lanes = self.by_table();
         if let Some(lane) = lanes.get(table) {
             let concurrent = Arc::strong_count(&lane.in_flight) > 1;
@@ -60,27 +60,31 @@ impl Lanes {
         (lanes.entry(table.to_owned()).or_default().in_flight.clone(), false)
     }
 
-    /// One attempt of a write that has [entered](Self::enter), like [`Transport::append`].
-    pub(super) async fn append(
+    /// One attempt of a write that has [entered](Self::enter), like [`Transport::append`]. The write takes its place
+    /// on the stream before the future is polled.
+    pub(crate) fn append(
         &self,
         transport: &Arc<dyn Transport>,
         to: &Endpoint,
         table: &str,
         request: wire::AppendRequest,
         timeout: Duration,
-    ) -> Result<wire::AppendResponse> {
+    ) -> impl Future<Output = Result<wire::AppendResponse>> + use<> {
         let (reply, answer) = oneshot::channel();
         self.send(transport, to, table, (request, reply));
-        let error = match runtime::timeout(timeout, answer).await {
-            Some(Ok(Ok(appended))) => return Ok(appended),
-            Some(Ok(Err(error))) => error,
-            Some(Err(_)) => broken("the stream ended before the answer to this write"),
-            None => {
-                let message = format!("no answer within {} ms", timeout.as_millis());
-                Error::deadline(Effect::Unknown, message)
-            }
-        };
-        Err(error.at(to.as_str()))
+        let (to, deadline) = (to.clone(), runtime::now() + timeout);
+        async move {
+            let error = match runtime::timeout_at(deadline, answer).await {
+                Some(Ok(Ok(appended))) => return Ok(appended),
+                Some(Ok(Err(error))) => error,
+                Some(Err(_)) => broken("the stream ended before the answer to this write"),
+                None => {
+                    let message = format!("no answer within {} ms", timeout.as_millis());
+                    Error::deadline(Effect::Unknown, message)
+                }
+            };
+            Err(error.at(to.as_str()))
+        }
     }
 
     fn send(&self, transport: &Arc<dyn Transport>, to: &Endpoint, table: &str, mut write: Queued) {

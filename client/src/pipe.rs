@@ -1,0 +1,100 @@
+//! Attempts to append, in order and without waiting for answers, for programs that relay the batches of other
+//! producers.
+
+use std::{
+    pin::Pin,
+    task::{Context, Poll},
+    time::Duration,
+};
+
+use futures::future::BoxFuture;
+
+use crate::{
+    CountingOptions,
+    append::Appended,
+    batch::Batch,
+    client::Client,
+    errors::{Error, Result},
+    retry::{self, Hints},
+    transport::Endpoint,
+};
+
+/// As long as a node waits for a quorum. A stream on which the node is silent breaks much earlier.
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// The way to the leader of a log; from [`Client::append_pipe`].
+///
+/// A pipe has no task, stream or buffer: all pipes of a client share one stream to each node. It never retries. Use
+/// a [`Producer`](crate::Producer) unless the sequences come from somewhere else.
+#[derive(Debug)]
+pub struct AppendPipe {
+    client: Client,
+    log: String,
+    endpoint: Endpoint,
+    /// Failures since the last success.
+    failures: u32,
+    hints: Hints,
+}
+
+/// The answer to [`AppendPipe::send`]. Dropping it does not take the batch back.
+pub struct AppendAttempt(BoxFuture<'static, Result<Appended>>);
+
+impl Future for AppendAttempt {
+    type Output = Result<Appended>;
+
+    fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
+        self.0.as_mut().poll(context)
+    }
+}
+
+impl Client {
+    /// Returns a pipe to the node that this client takes for the leader of `log`.
+    #[must_use]
+    pub fn append_pipe(&self, log: &str) -> AppendPipe {
+        AppendPipe {
+            client: self.clone(),
+            log: log.to_owned(),
+            endpoint: self.writer(log),
+            failures: 0,
+            hints: Hints::default(),
+        }
+    }
+}
+
+impl AppendPipe {
+    /// Sends a batch at once. The caller has to limit how many bytes are unanswered.
+    ///
+    /// Batches normally reach the log in the order of these calls, but only their sequences guarantee it: after a
+    /// failure, the following ones are refused too.
+    pub fn send(&self, batch: Batch, options: &CountingOptions) -> AppendAttempt {
+        let request = self.client.counting_request(&self.log, batch, options);
+        let (shared, to) = (&self.client.shared, &self.endpoint);
+        let (in_flight, _) = shared.table_lanes.enter(to.as_str());
+        let answer =
+            shared.table_lanes.append(&shared.transport, to, to.as_str(), request, ANSWER_TIMEOUT);
+        AppendAttempt(Box::pin(async move {
+            let _in_flight = in_flight;
+            Appended::from_wire(answer.await?)
+        }))
+    }
+
+    /// Tells the client that the pipe's node leads the log. Call it with each successful answer.
+    pub fn confirm(&mut self, appended: &Appended) {
+        self.failures = 0;
+        self.client.confirm(&self.log, &self.endpoint, appended.stamp.as_ref());
+    }
+
+    /// Turns to the node at which a retry after `error` has the best chance, and returns how long to pause first.
+    /// Call it when all attempts are answered.
+    #[must_use]
+    pub fn redirect(&mut self, error: &Error) -> Duration {
+        let pause = self.client.pause(self.failures, self.hints.is_new_leader(error), error);
+        self.failures = self.failures.saturating_add(1);
+        // After any other error, such as a gap in the sequence, the node is the right one.
+        if error.is_retryable() && self.client.pinned().is_none() {
+            let target = retry::target(error);
+            self.endpoint = self.client.next(&self.log, &self.endpoint, error, target);
+        }
+        pause
+    }
+}

@@ -1,0 +1,310 @@
+use std::io::Write;
+
+use bytes::{BufMut, Bytes, BytesMut};
+use kafka_protocol::{ResponseError, records::RecordBatchDecoder};
+use lz4_flex::frame::{BlockMode, FrameEncoder, FrameInfo};
+use proptest::{
+    collection::vec,
+    option,
+    prelude::*,
+    sample::Index,
+    test_runner::{Config, RngSeed},
+};
+use prost::Message;
+use quorate_client::{Batch, MAX_BATCH_BYTES, MAX_BATCH_RECORDS, MAX_HEADERS, MAX_RECORD_BYTES};
+use quorate_proto::v1 as wire;
+
+use super::{decompress::SNAPPY_FRAMED, header::*, stored::StoredRecord, *};
+use crate::refusal::Refusal;
+
+type Nullable = Option<Vec<u8>>;
+
+#[derive(Clone, Debug, Default, PartialEq)]
+struct Record {
+    key: Nullable,
+    value: Nullable,
+    headers: Vec<(String, Nullable)>,
+    timestamp_ms: i64,
+}
+
+fn value(bytes: Vec<u8>) -> Record {
+    Record { value: Some(bytes), ..Record::default() }
+}
+
+fn push(writer: &mut BatchWriter<'_>, offset: i64, record: &Record) {
+    let headers = record.headers.iter().map(|(name, value)| (name.as_bytes(), value.as_deref()));
+    let (key, value) = (record.key.as_deref(), record.value.as_deref());
+    writer.push(offset, record.timestamp_ms, key, value, headers);
+}
+
+fn plain(records: &[Record]) -> Vec<u8> {
+    let mut out = BytesMut::new();
+    let mut writer = BatchWriter::new(&mut out, 0, false);
+    records.iter().zip(0..).for_each(|(record, offset)| push(&mut writer, offset, record));
+    writer.finish();
+    out.into()
+}
+
+/// Corrects the length and the checksum.
+fn seal(mut batch: Vec<u8>) -> Vec<u8> {
+    let length = (batch.len() - LENGTH_FROM) as i32;
+    batch[LENGTH_FROM - 4..LENGTH_FROM].copy_from_slice(&length.to_be_bytes());
+    let checksum = crc32c::crc32c(&batch[CHECKSUM_FROM..]);
+    batch[CHECKSUM_AT..CHECKSUM_FROM].copy_from_slice(&checksum.to_be_bytes());
+    batch
+}
+
+fn with_attributes(mut batch: Vec<u8>, attributes: u16) -> Vec<u8> {
+    batch[CHECKSUM_FROM..][..2].copy_from_slice(&attributes.to_be_bytes());
+    seal(batch)
+}
+
+const FORMS: usize = 7;
+
+fn compressed(batch: &[u8], form: usize) -> Vec<u8> {
+    let (header, records) = batch.split_at(HEADER_BYTES);
+    let snappy = |bytes| snap::raw::Encoder::new().compress_vec(bytes).unwrap();
+    let lz4 = |frame: FrameInfo| {
+        let mut encoder = FrameEncoder::with_frame_info(frame, Vec::new());
+        records.chunks(50_000).for_each(|chunk| encoder.write_all(chunk).unwrap());
+        encoder.finish().unwrap()
+    };
+    let (codec, body) = match form {
+        0 => (0, records.to_vec()),
+        1 => {
+            let mut encoder =
+                flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::fast());
+            encoder.write_all(records).unwrap();
+            (1, encoder.finish().unwrap())
+        }
+        2 => (2, snappy(records)),
+        3 => {
+            let mut body = [SNAPPY_FRAMED, &[0, 0, 0, 1, 0, 0, 0, 1]].concat();
+            for block in records.chunks(records.len() / 3 + 1).map(snappy) {
+                body.put_u32(block.len() as u32);
+                body.extend(block);
+            }
+            (2, body)
+        }
+        4 => (3, lz4(FrameInfo::new())),
+        5 => {
+            let frame = FrameInfo::new().block_mode(BlockMode::Linked).block_checksums(true);
+            (3, lz4(frame.content_checksum(true).content_size(Some(records.len() as u64))))
+        }
+        _ => {
+            let mut body = vec![0; zstd_safe::compress_bound(records.len())];
+            let length = zstd_safe::compress(&mut body[..], records, 1).unwrap();
+            (4, body[..length].to_vec())
+        }
+    };
+    with_attributes([header, &body].concat(), codec)
+}
+
+fn decoded(batch: &[u8], rules: Rules) -> Result<Batch, Refusal> {
+    decode(batch, rules, &mut vec![0; MAX_BATCH_BYTES])
+}
+
+fn stored(batch: &[u8]) -> Vec<Record> {
+    let owned = |bytes: Option<&[u8]>| bytes.map(<[u8]>::to_vec);
+    let header = |(name, value): (&[u8], Option<&[u8]>)| {
+        (String::from_utf8(name.to_vec()).unwrap(), owned(value))
+    };
+    let record = |record: StoredRecord<'_>| Record {
+        key: owned(record.key),
+        value: owned(record.value),
+        headers: record.headers().map(header).collect(),
+        timestamp_ms: record.timestamp_ms.unwrap(),
+    };
+    stored_records(batch).map(Result::unwrap).map(record).collect()
+}
+
+fn records() -> impl Strategy<Value = Vec<Record>> {
+    let bytes = || option::of(prop_oneof![Just(Vec::new()), vec(0..4_u8, 0..200)]);
+    let record = (bytes(), bytes(), vec(("[aé]{0,2}", bytes()), 0..4), -1..1_i64 << 50);
+    let record = record.prop_map(|(key, value, headers, timestamp_ms)| Record {
+        key,
+        value,
+        headers,
+        timestamp_ms,
+    });
+    vec(record, 1..6)
+}
+
+proptest! {
+    #![proptest_config(Config { rng_seed: RngSeed::Fixed(1), ..Config::default() })]
+
+    #[test]
+    fn nulls_times_and_duplicate_headers_survive_every_codec(records in records(), form in 0..FORMS) {
+        let sent = plain(&records);
+        let batch = decoded(&compressed(&sent, form), Rules::default()).unwrap();
+        prop_assert_eq!(&stored(batch.bytes()), &records);
+        let parsed = wire::RecordBatch::decode(batch.bytes().clone()).unwrap().records;
+        for (parsed, record) in parsed.iter().zip(&records) {
+            let null = record.value.is_none();
+            prop_assert_eq!(parsed.deleted, null && record.key.is_some());
+            prop_assert_eq!(parsed.null_value, null && record.key.is_none());
+            prop_assert_eq!(parsed.timestamp_ms, Some(record.timestamp_ms));
+        }
+        let mut fetched = BytesMut::new();
+        let mut writer = BatchWriter::new(&mut fetched, 0, false);
+        for (record, offset) in stored_records(batch.bytes()).map(Result::unwrap).zip(0..) {
+            writer.push_stored(offset, record.timestamp_ms.unwrap(), &record);
+        }
+        writer.finish();
+        prop_assert_eq!(fetched, sent);
+    }
+
+    #[test]
+    fn another_decoder_reads_what_the_writer_wrote(records in records()) {
+        let read = RecordBatchDecoder::decode(&mut Bytes::from(plain(&records))).unwrap().records;
+        prop_assert_eq!(read.len(), records.len());
+        for ((read, record), offset) in read.iter().zip(&records).zip(0..) {
+            prop_assert_eq!((read.offset, read.timestamp, read.producer_id), (offset, record.timestamp_ms, -1));
+            prop_assert_eq!(read.key.as_deref(), record.key.as_deref());
+            prop_assert_eq!(read.value.as_deref(), record.value.as_deref());
+            // That decoder keeps only the last header of each name.
+            for (name, value) in &read.headers {
+                let last = record.headers.iter().rfind(|header| header.0 == name.as_str()).unwrap();
+                prop_assert_eq!(value.as_deref(), last.1.as_deref());
+            }
+            prop_assert_eq!(read.headers.is_empty(), record.headers.is_empty());
+        }
+    }
+
+    #[test]
+    fn a_damaged_batch_is_refused_or_stays_well_formed(
+        records in records(), form in 0..FORMS, changes in vec((any::<Index>(), 1..=255_u8), 24),
+    ) {
+        let valid = compressed(&plain(&records), form);
+        let mut scratch = vec![0; 16 << 10];
+        let mut decode = |batch: &[u8]| decode(batch, Rules::default(), &mut scratch);
+        for (at, change) in changes {
+            let at = at.index(valid.len());
+            prop_assert!(decode(&valid[..at]).is_err());
+            let mut changed = valid.clone();
+            changed[at] ^= change;
+            prop_assert!(at < CHECKSUM_AT || decode(&changed).is_err());
+            for batch in [seal(changed), seal(valid[..at.max(HEADER_BYTES)].to_vec())] {
+                if let Ok(batch) = decode(&batch) {
+                    prop_assert_eq!(stored(batch.bytes()).len(), batch.record_count() as usize);
+                }
+            }
+        }
+    }
+
+    #[test]
+    fn damaged_stored_records_end_with_one_error(records in records(), at: Index, change in 1..=255_u8) {
+        let mut bytes = decoded(&plain(&records), Rules::default()).unwrap().bytes().to_vec();
+        *at.get_mut(&mut bytes) ^= change;
+        let read: Vec<_> = stored_records(&bytes).map(|record| record.map(|r| r.headers().count())).collect();
+        prop_assert!(read[..read.len() - 1].iter().all(Result::is_ok));
+    }
+}
+
+#[test]
+fn no_codec_writes_past_the_limit() {
+    let records = [value((0..300_000_u32).map(|n| (n % 251) as u8).collect())];
+    let batch = plain(&records);
+    let needed = batch.len() - HEADER_BYTES;
+    for form in 0..FORMS {
+        let batch = compressed(&batch, form);
+        let with = |limit| decode(&batch, Rules::default(), &mut vec![0; limit]);
+        assert_eq!(stored(with(needed).unwrap().bytes()), records, "form {form}");
+        for limit in [0, 1000, needed - 1] {
+            let error = with(limit).unwrap_err().error;
+            assert_eq!(error, ResponseError::MessageTooLarge, "form {form}, limit {limit}");
+        }
+    }
+}
+
+#[test]
+fn refusals_have_kafkas_codes_and_name_the_limit() {
+    use ResponseError::*;
+    let one = |record: Record| plain(&[record]);
+    let key = |length| one(Record { key: Some(vec![0; length]), ..Record::default() });
+    let headers = vec![(String::new(), None); 10 * MAX_HEADERS];
+    let valid = one(value(b"a".to_vec()));
+    let changed = |at: usize, byte: u8| {
+        let mut batch = valid.clone();
+        batch[at] = byte;
+        batch
+    };
+    let any = Rules::default();
+    let (compacted, table) = (Rules { compacted: true, ..any }, Rules { table: true, ..any });
+    let cases = [
+        (Vec::new(), any, InvalidRecord, "no record batch"),
+        (changed(16, 1), any, UnsupportedForMessageFormat, "format 1"),
+        (changed(HEADER_BYTES + 1, 9), any, CorruptMessage, "checksum"),
+        (valid.repeat(2), any, InvalidRecord, "exactly one batch"),
+        (with_attributes(valid.clone(), CONTROL), any, InvalidRecord, "control"),
+        (
+            with_attributes(valid.clone(), TRANSACTIONAL),
+            any,
+            TransactionalIdAuthorizationFailed,
+            "not supported",
+        ),
+        (with_attributes(valid.clone(), 5), any, UnsupportedCompressionType, "unknown"),
+        (with_attributes(valid.clone(), 3), any, InvalidRecord, "lz4"),
+        (seal(changed(43, 0)), any, InvalidRecord, "needs an epoch"),
+        (seal(changed(60, 0)), any, InvalidRecord, "at least one"),
+        (
+            seal([&valid[..], &valid[HEADER_BYTES..]].concat()),
+            any,
+            InvalidRecord,
+            "more than the 1",
+        ),
+        (one(value(vec![0; MAX_RECORD_BYTES + 1])), any, MessageTooLarge, "MAX_RECORD_BYTES"),
+        (
+            plain(&vec![Record::default(); MAX_BATCH_RECORDS + 1]),
+            any,
+            MessageTooLarge,
+            "MAX_BATCH_RECORDS",
+        ),
+        (key(65_537), any, InvalidRecord, "MAX_KEY_BYTES"),
+        (one(Record { headers, ..Record::default() }), any, InvalidRecord, "MAX_HEADERS"),
+        (valid.clone(), compacted, InvalidRecord, "with a key"),
+        (key(0), table, InvalidRecord, "MAX_TABLE_KEY_BYTES"),
+        (key(4097), table, InvalidRecord, "MAX_TABLE_KEY_BYTES"),
+    ];
+    for (batch, rules, code, words) in cases {
+        let refusal = decoded(&batch, rules).unwrap_err();
+        assert!(refusal.error == code && refusal.message.contains(words), "{words}: {refusal:?}");
+    }
+}
+
+#[test]
+fn the_writer_starts_another_batch_where_the_format_requires_it() {
+    const FAR: i64 = 1 << 40;
+    // Whether times are those of the append, offsets and times, the end => base offset, last offset and records.
+    let cases: [(bool, &[(i64, i64)], Option<i64>, &[(i64, i64, i32)]); 8] = [
+        (false, &[], None, &[]),
+        (false, &[], Some(9), &[(5, 9, 0)]),
+        (false, &[(6, 2), (8, 1)], Some(9), &[(5, 9, 2)]),
+        (true, &[(5, 1), (6, 1), (7, 2)], None, &[(5, 6, 2), (7, 7, 1)]),
+        (false, &[(5, i64::MIN), (6, i64::MAX)], None, &[(5, 5, 1), (6, 6, 1)]),
+        (false, &[(FAR, 1)], None, &[(FAR, FAR, 1)]),
+        (false, &[(5, 1), (FAR, 1)], None, &[(5, 5, 1), (FAR, FAR, 1)]),
+        (false, &[(5, 1)], Some(FAR), &[(5, 5, 1), (FAR, FAR, 0)]),
+    ];
+    for (log_append_time, records, end, expected) in cases {
+        let mut out = BytesMut::new();
+        let mut writer = BatchWriter::new(&mut out, 5, log_append_time);
+        for &(offset, timestamp_ms) in records {
+            push(&mut writer, offset, &Record { timestamp_ms, ..Record::default() });
+        }
+        match end {
+            Some(last_offset) => writer.finish_at(last_offset),
+            None => writer.finish(),
+        }
+        let mut batches = Vec::new();
+        while !out.is_empty() {
+            let header = Header::of(&out).unwrap();
+            let batch = out.split_to(LENGTH_FROM + header.length as usize);
+            assert_eq!(header.checksum, crc32c::crc32c(&batch[CHECKSUM_FROM..]));
+            assert_eq!(header.attributes & LOG_APPEND_TIME != 0, log_append_time);
+            let base = i64::from_be_bytes(batch[..8].try_into().unwrap());
+            batches.push((base, base + i64::from(header.last_offset_delta), header.records));
+        }
+        assert_eq!(batches, expected, "{records:?}");
+    }
+}

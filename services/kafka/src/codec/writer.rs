@@ -1,0 +1,170 @@
+//! Writing records as uncompressed batches without a producer.
+
+use bytes::{BufMut, BytesMut};
+use prost::encoding::{encode_varint, encoded_len_varint};
+
+use super::{
+    header::{CHECKSUM_AT, CHECKSUM_FROM, FORMAT, HEADER_BYTES, LENGTH_FROM, LOG_APPEND_TIME},
+    stored::StoredRecord,
+};
+
+/// Writes one batch, or several where Kafka's format requires it. The output is complete only after `finish` or
+/// `finish_at`.
+pub(crate) struct BatchWriter<'a> {
+    out: &'a mut BytesMut,
+    log_append_time: bool,
+    /// Where the current batch starts in `out`. Its header is reserved with the first record.
+    start: usize,
+    base_offset: i64,
+    last_offset: i64,
+    base_timestamp_ms: i64,
+    max_timestamp_ms: i64,
+    records: i32,
+}
+
+impl<'a> BatchWriter<'a> {
+    pub fn new(out: &'a mut BytesMut, base_offset: i64, log_append_time: bool) -> Self {
+        Self {
+            start: out.len(),
+            out,
+            log_append_time,
+            base_offset,
+            last_offset: base_offset,
+            base_timestamp_ms: -1,
+            max_timestamp_ms: -1,
+            records: 0,
+        }
+    }
+
+    /// The length of the output, including what it held before.
+    pub fn len(&self) -> usize {
+        self.out.len()
+    }
+
+    pub fn push_stored(&mut self, offset: i64, timestamp_ms: i64, record: &StoredRecord<'_>) {
+        self.push(offset, timestamp_ms, record.key, record.value, record.headers());
+    }
+
+    /// Adds a record. Offsets must ascend from the base offset, and may have gaps.
+    pub fn push<'h>(
+        &mut self,
+        offset: i64,
+        timestamp_ms: i64,
+        key: Option<&[u8]>,
+        value: Option<&[u8]>,
+        headers: impl Iterator<Item = (&'h [u8], Option<&'h [u8]>)> + Clone,
+    ) {
+        // With the time of the append, clients give all records of a batch the same time.
+        let time_fits = match timestamp_ms.checked_sub(self.base_timestamp_ms) {
+            Some(delta) => delta == 0 || !self.log_append_time,
+            None => false,
+        };
+        if !self.reaches(offset) || (self.records > 0 && !time_fits) {
+            self.continue_at(offset);
+        }
+        if self.records == 0 {
+            self.out.put_bytes(0, HEADER_BYTES);
+            (self.base_timestamp_ms, self.max_timestamp_ms) = (timestamp_ms, timestamp_ms);
+        }
+        self.max_timestamp_ms = self.max_timestamp_ms.max(timestamp_ms);
+        self.last_offset = offset;
+        self.records += 1;
+
+        let deltas = [timestamp_ms - self.base_timestamp_ms, offset - self.base_offset];
+        let (count, header_bytes) =
+            headers.clone().fold((0, 0), |(count, bytes), (name, value)| {
+                (count + 1, bytes + nullable_len(Some(name)) + nullable_len(value))
+            });
+        let length = 1
+            + (signed_len(deltas[0]) + signed_len(deltas[1]))
+            + (nullable_len(key) + nullable_len(value))
+            + (signed_len(count) + header_bytes);
+        let out = &mut *self.out;
+        put_signed(out, length as i64);
+        out.put_u8(0);
+        deltas.into_iter().for_each(|delta| put_signed(out, delta));
+        put_nullable(out, key);
+        put_nullable(out, value);
+        put_signed(out, count);
+        for (name, value) in headers {
+            put_nullable(out, Some(name));
+            put_nullable(out, value);
+        }
+    }
+
+    /// Writes nothing if there is no record.
+    pub fn finish(mut self) {
+        if self.records > 0 {
+            self.write_header();
+        }
+    }
+
+    /// Ends the batch at `last_offset`, even without a record there or without any. Consumers continue after it.
+    pub fn finish_at(mut self, last_offset: i64) {
+        if !self.reaches(last_offset) {
+            self.continue_at(last_offset);
+        }
+        if self.records == 0 {
+            self.out.put_bytes(0, HEADER_BYTES);
+        }
+        self.last_offset = self.last_offset.max(last_offset);
+        self.write_header();
+    }
+
+    /// Offsets in a batch are relative, and have 32 bits.
+    fn reaches(&self, offset: i64) -> bool {
+        offset - self.base_offset <= i64::from(i32::MAX)
+    }
+
+    fn continue_at(&mut self, offset: i64) {
+        if self.records > 0 {
+            self.write_header();
+        }
+        (self.start, self.records) = (self.out.len(), 0);
+        (self.base_offset, self.last_offset) = (offset, offset);
+    }
+
+    fn write_header(&mut self) {
+        let batch = &mut self.out[self.start..];
+        let length = batch.len() - LENGTH_FROM;
+        let mut header = &mut batch[..HEADER_BYTES];
+        header.put_i64(self.base_offset);
+        header.put_i32(length as i32);
+        let (leader_epoch, checksum) = (0, 0);
+        header.put_i32(leader_epoch);
+        header.put_u8(FORMAT);
+        header.put_u32(checksum);
+        header.put_u16(if self.log_append_time { LOG_APPEND_TIME } else { 0 });
+        header.put_i32((self.last_offset - self.base_offset) as i32);
+        header.put_i64(self.base_timestamp_ms);
+        header.put_i64(self.max_timestamp_ms);
+        let (producer_id, producer_epoch, base_sequence) = (-1, -1, -1);
+        header.put_i64(producer_id);
+        header.put_i16(producer_epoch);
+        header.put_i32(base_sequence);
+        header.put_i32(self.records);
+        let checksum = crc32c::crc32c(&batch[CHECKSUM_FROM..]);
+        batch[CHECKSUM_AT..CHECKSUM_FROM].copy_from_slice(&checksum.to_be_bytes());
+    }
+}
+
+fn zigzag(value: i64) -> u64 {
+    ((value << 1) ^ (value >> 63)) as u64
+}
+
+fn signed_len(value: i64) -> usize {
+    encoded_len_varint(zigzag(value))
+}
+
+fn put_signed(out: &mut BytesMut, value: i64) {
+    encode_varint(zigzag(value), out);
+}
+
+fn nullable_len(bytes: Option<&[u8]>) -> usize {
+    bytes.map_or(1, |bytes| signed_len(bytes.len() as i64) + bytes.len())
+}
+
+fn put_nullable(out: &mut BytesMut, bytes: Option<&[u8]>) {
+    put_signed(out, bytes.map_or(-1, |bytes| bytes.len() as i64));
+    out.extend_from_slice(bytes.unwrap_or_default());
+}

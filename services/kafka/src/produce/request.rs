@@ -1,0 +1,230 @@
+//! From a Produce request to the jobs of lanes, and from their outcomes to the answer.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::{FutureExt, StreamExt, future::BoxFuture, stream};
+use kafka_protocol::{
+    ResponseError,
+    messages::{
+        ProduceRequest, ProduceResponse, TopicName,
+        produce_response::{PartitionProduceResponse, TopicProduceResponse},
+    },
+    protocol::StrBytes,
+};
+use quorate_client::{Appended, Batch};
+use tokio::{
+    sync::{OwnedSemaphorePermit, oneshot},
+    time::{Instant, timeout_at},
+};
+
+use super::{
+    budget::INLINE_BYTES,
+    ids::Sequence,
+    lane::{Key, Lanes},
+    refuse_transaction,
+    window::{Failed, GAP_TIMEOUT, Job},
+};
+use crate::{
+    call::Call,
+    codec::{Header, Rules},
+    refusal::Refusal,
+    topics::{self, Partition},
+};
+
+/// Bounds on a request's timeout. Kafka ignores it unless `acks=all`, so some clients send 0.
+const MIN_TIMEOUT: Duration = GAP_TIMEOUT.saturating_mul(2);
+const MAX_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// Partitions of a request that are looked up at once. Only the first lookup of each asks the cluster.
+const LOOKUPS: usize = 32;
+
+/// Failed partitions of a request that get a message. Messages are much larger than what they answer.
+const MAX_MESSAGES: usize = 256;
+
+/// The Produce requests of one connection.
+#[derive(Default)]
+pub(crate) struct Pipeline {
+    lanes: Lanes,
+    /// Bytes decoded since other tasks had their turn.
+    decoded: usize,
+}
+
+/// A partition of a request.
+enum Pending {
+    Refused(Refusal),
+    Queued { outcome: oneshot::Receiver<Result<Appended, Failed>>, log_append_time: bool },
+}
+
+impl Pipeline {
+    /// Queues the request's batches after those of earlier requests, and returns the answer to come.
+    pub async fn submit(
+        &mut self,
+        call: Call,
+        request: ProduceRequest,
+    ) -> BoxFuture<'static, ProduceResponse> {
+        let timeout = Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0));
+        let deadline = Instant::now() + timeout.clamp(MIN_TIMEOUT, MAX_TIMEOUT);
+        let mut found = look_up(&call, &request, deadline).await.into_iter();
+        let mut topics = Vec::with_capacity(request.topic_data.len());
+        for topic in request.topic_data {
+            let mut partitions = Vec::with_capacity(topic.partition_data.len());
+            for (data, found) in topic.partition_data.into_iter().zip(&mut found) {
+                let place = (topic.name.as_str(), data.index);
+                let batch = data.records.unwrap_or_default();
+                let pending = self.queue(&call, place, found, batch, deadline).await;
+                partitions.push((data.index, pending.unwrap_or_else(Pending::Refused)));
+            }
+            // A copy, so that the frame is freed.
+            topics.push((TopicName(StrBytes::from_string(topic.name.to_string())), partitions));
+        }
+        answer(call, topics, deadline).boxed()
+    }
+
+    async fn queue(
+        &mut self,
+        call: &Call,
+        (topic, index): (&str, i32),
+        found: Result<Partition, Refusal>,
+        batch: Bytes,
+        deadline: Instant,
+    ) -> Result<Pending, Refusal> {
+        let header = match (Header::of(&batch), &found) {
+            (Ok(header), _) => header,
+            (Err(_), Err(refusal)) => return Err(refusal.clone()),
+            (Err(refusal), Ok(_)) => return Err(refusal),
+        };
+        let producer_id = Some(header.producer_id).filter(|id| *id >= 0);
+        let admitted = match &found {
+            Ok(partition) => self.admit(call, partition, batch).await,
+            Err(refusal) => Err(refusal.clone()),
+        };
+        let (content, share) = match admitted {
+            Ok((content, share)) => (Ok(content), share),
+            // Its successors must not get a sequence error, if the client is going to send it again.
+            Err(refusal)
+                if producer_id.is_some() && (found.is_ok() || refusal.error.is_retriable()) =>
+            {
+                (Err(refusal), call.gateway.producers.budget.share(0).await)
+            }
+            Err(refusal) => return Err(refusal),
+        };
+        let (log, log_append_time) = match found {
+            Ok(partition) => (partition.log, partition.log_append_time),
+            Err(_) => (topics::log_name(topic, index).into(), false),
+        };
+        let sequence =
+            Sequence { epoch: header.producer_epoch as u32, first: header.base_sequence as u32 };
+        let (reply, outcome) = oneshot::channel();
+        let job = Job {
+            content,
+            sequence: producer_id.map(|_| sequence),
+            records: header.records as u32,
+            deadline,
+            reply,
+            _share: share,
+        };
+        self.lanes.submit(call, Key { log, producer_id, caller: call.caller.id }, job);
+        Ok(Pending::Queued { outcome, log_append_time })
+    }
+
+    async fn admit(
+        &mut self,
+        call: &Call,
+        partition: &Partition,
+        batch: Bytes,
+    ) -> Result<((Batch, u64), OwnedSemaphorePermit), Refusal> {
+        let Partition { table, compacted, log_append_time, max_message_bytes, .. } = *partition;
+        if batch.len() > max_message_bytes {
+            let message = format!(
+                "the batch has {} bytes, over the topic's max.message.bytes = {max_message_bytes}; send smaller \
+                 batches, or raise the setting",
+                batch.len()
+            );
+            return Err(Refusal::new(ResponseError::MessageTooLarge, message));
+        }
+        if self.decoded >= INLINE_BYTES {
+            self.decoded = 0;
+            tokio::task::yield_now().await;
+        }
+        let rules = Rules { compacted, table, log_append_time };
+        let admitted = call.gateway.producers.budget.admit(batch, rules).await;
+        self.decoded += admitted.as_ref().map_or(INLINE_BYTES, |(batch, _)| batch.bytes().len());
+        admitted.map(|(batch, share)| ((batch, partition.incarnation), share))
+    }
+}
+
+/// Returns one result for each partition of the request, in order.
+async fn look_up(
+    call: &Call,
+    request: &ProduceRequest,
+    deadline: Instant,
+) -> Vec<Result<Partition, Refusal>> {
+    let valid = refuse_transaction(request.transactional_id.as_ref()).and_then(|()| {
+        let invalid =
+            || Refusal::new(ResponseError::InvalidRequiredAcks, "acks must be 0, 1 or -1");
+        (-1..=1).contains(&request.acks).then_some(()).ok_or_else(invalid)
+    });
+    let mut places = Vec::new();
+    for (at, topic) in request.topic_data.iter().enumerate() {
+        places.extend(topic.partition_data.iter().map(|data| (at, data.index)));
+    }
+    let valid = &valid;
+    let one = |(at, index): (usize, i32)| async move {
+        valid.clone()?;
+        let found = call.gateway.topics.partition(call, &request.topic_data[at].name, index);
+        timeout_at(deadline, found).await.unwrap_or_else(|_| Err(timed_out()))
+    };
+    stream::iter(places).map(one).buffered(LOOKUPS).collect().await
+}
+
+fn timed_out() -> Refusal {
+    let message = "the cluster did not answer in time; the batch may have been appended";
+    Refusal::new(ResponseError::RequestTimedOut, message)
+}
+
+async fn answer(
+    call: Call,
+    topics: Vec<(TopicName, Vec<(i32, Pending)>)>,
+    deadline: Instant,
+) -> ProduceResponse {
+    let mut responses = Vec::with_capacity(topics.len());
+    let mut messages = 0..MAX_MESSAGES;
+    for (name, partitions) in topics {
+        let mut answers = Vec::with_capacity(partitions.len());
+        for (index, pending) in partitions {
+            let answer = PartitionProduceResponse::default().with_index(index);
+            let failed = match pending {
+                Pending::Refused(refusal) => Failed { refusal, forgotten: false },
+                Pending::Queued { outcome, log_append_time } => {
+                    match timeout_at(deadline, outcome).await {
+                        Ok(Ok(Ok(appended))) => {
+                            let time_ms =
+                                if log_append_time { appended.timestamp_ms as i64 } else { -1 };
+                            let answer = answer.with_base_offset(appended.first_offset as i64);
+                            answers.push(answer.with_log_append_time_ms(time_ms));
+                            continue;
+                        }
+                        Ok(Ok(Err(failed))) => {
+                            if failed.refusal.error == ResponseError::UnknownTopicOrPartition {
+                                call.gateway.topics.forget(&name);
+                            }
+                            failed
+                        }
+                        Ok(Err(_)) | Err(_) => Failed { refusal: timed_out(), forgotten: false },
+                    }
+                }
+            };
+            // After UNKNOWN_PRODUCER_ID, Java's client sends the batch again if the log's start is -1, once the batches
+            // before it are answered. Otherwise it starts a new epoch, which would duplicate those that are only late.
+            let answer = answer.with_log_start_offset(if failed.forgotten { 0 } else { -1 });
+            let message = messages.next().and_then(|_| failed.refusal.text());
+            let answer = answer.with_error_code(failed.refusal.code()).with_error_message(message);
+            answers.push(answer.with_base_offset(-1));
+        }
+        responses.push(
+            TopicProduceResponse::default().with_name(name).with_partition_responses(answers),
+        );
+    }
+    ProduceResponse::default().with_responses(responses)
+}
