@@ -37,6 +37,20 @@ func TestRecordsAreEncodedAsTheProtocolSays(t *testing.T) {
 	}
 }
 
+func TestTimestampsAndNullValuesOfRecordsAreSkipped(t *testing.T) {
+	stored, err := proto.Marshal(&pb.RecordBatch{Records: []*pb.Record{
+		{NullValue: true, TimestampMs: proto.Int64(-1), Headers: []*pb.Header{{Key: "h", NullValue: true}}},
+		{Value: []byte("v"), TimestampMs: proto.Int64(1 << 41)},
+	}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	read, err := decodeBatch(nil, stored, ReadRecord{})
+	if err != nil || len(read) != 2 || read[0].Value != nil || read[0].Headers[0].Name != "h" || string(read[1].Value) != "v" {
+		t.Errorf("%v: %+v", err, read)
+	}
+}
+
 func seenAt(group uint32, logIndex uint64) seen {
 	return seen{group, logIndex, 3, Position{"cluster" + strconv.Itoa(int(group)) + "/" + strconv.Itoa(int(logIndex))}}
 }

@@ -95,6 +95,9 @@ const (
 	ErrKeyMismatch
 	// ErrTableFull: the table has reached its limit of keys or bytes. Writes that don't make it grow still succeed.
 	ErrTableFull
+	// ErrProducerFenced: a producer that counts records has appended with a higher epoch. This package has no such
+	// producers.
+	ErrProducerFenced
 )
 
 // The kinds that only this client has. Their numbers leave a gap for those that nodes may add.
@@ -152,6 +155,7 @@ var meanings = map[Kind]meaning{
 	ErrMirrorBehind:        {"MIRROR_BEHIND", true, EffectNone},
 	ErrKeyMismatch:         {"KEY_MISMATCH", false, EffectNone},
 	ErrTableFull:           {"TABLE_FULL", false, EffectNone},
+	ErrProducerFenced:      {"PRODUCER_FENCED", false, EffectUnknown},
 	ErrCanceled:            {"CANCELED", false, EffectNone},
 	ErrClosed:              {"CLOSED", false, EffectNone},
 }

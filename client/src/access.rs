@@ -8,11 +8,14 @@ use sha2::{Digest, Sha256};
 
 pub use quorate_proto::admin::v1::{
     ChangeAccessRequest, ChangeAccessResponse, ExplainAccessResponse, GetAccessResponse, Principal,
-    Rule as AccessRule, Token as TokenHash,
+    Rule as AccessRule, Token as TokenHash, WhoAmIResponse,
 };
 
 use crate::{
     admin::Admin,
+    call::Call,
+    client::Client,
+    consistency::Consistency,
     errors::{Error, Result},
 };
 
@@ -72,6 +75,22 @@ impl FromStr for AccessToken {
             .map(Self::of)
             .filter(|token| token.0 == text)
             .ok_or_else(|| Error::invalid("this is no token: a character is wrong or missing"))
+    }
+}
+
+impl Client {
+    /// Returns the principal that the cluster takes this client for. Needs no permission.
+    ///
+    /// # Errors
+    /// - [`NotAuthenticated`](crate::ErrorKind::NotAuthenticated) if its credentials are missing or invalid
+    /// - [`NotAllowed`](crate::ErrorKind::NotAllowed) if its certificate names no existing principal
+    /// - [`Unsupported`](crate::ErrorKind::Unsupported) if the node runs a release before 0.8.0
+    pub async fn who_am_i(&self) -> Result<WhoAmIResponse> {
+        let any_node = Consistency::eventual();
+        let asked = self.call(Call::read("WhoAmI", "", &any_node), |transport, to, timeout| {
+            async move { transport.who_am_i(&to, wire::WhoAmIRequest {}, timeout).await }
+        });
+        Ok(asked.await?.0)
     }
 }
 

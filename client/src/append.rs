@@ -95,9 +95,11 @@ impl AppendOptions {
         wire::AppendConditions {
             expected_offset: self.expected_offset,
             writer_epoch: self.writer_epoch,
-            producer: self
-                .producer
-                .map(|(id, sequence)| wire::Producer { id: id.0.to_vec().into(), sequence }),
+            producer: self.producer.map(|(id, sequence)| wire::Producer {
+                id: id.0.to_vec().into(),
+                sequence,
+                counts_records: None,
+            }),
             incarnation: self.incarnation,
             ..Default::default()
         }

@@ -12,7 +12,10 @@ use prost::{
 };
 use quorate_proto::v1 as wire;
 
-use crate::errors::{Error, Result};
+use crate::{
+    borrowed::Borrowed,
+    errors::{Error, Result},
+};
 
 /// Largest size of a record in bytes: value, key and headers together.
 pub const MAX_RECORD_BYTES: usize = 1024 * 1024;
@@ -71,27 +74,56 @@ impl Record {
 
     fn check(&self) -> Result<()> {
         let key = self.key.as_ref().map_or(0, Bytes::len);
-        let headers: usize = self.headers.iter().map(|(k, v)| k.len() + v.len()).sum();
-        within("a record key of", key, "MAX_KEY_BYTES", MAX_KEY_BYTES)?;
-        within("the number of headers", self.headers.len(), "MAX_HEADERS", MAX_HEADERS)?;
-        within("record headers of", headers, "MAX_HEADER_BYTES", MAX_HEADER_BYTES)?;
-        let all = self.value.len() + key + headers;
-        within("a record of", all, "MAX_RECORD_BYTES", MAX_RECORD_BYTES)
+        let header_bytes = self.headers.iter().map(|(k, v)| k.len() + v.len()).sum();
+        check_sizes(self.value.len(), key, self.headers.len(), header_bytes)
     }
 
     fn into_wire(self) -> wire::Record {
-        let header = |(key, value)| wire::Header { key, value };
+        let header = |(key, value)| wire::Header { key, value, null_value: false };
         wire::Record {
             value: self.value,
             key: self.key,
             headers: self.headers.into_iter().map(header).collect(),
-            deleted: false,
+            ..wire::Record::default()
         }
     }
 
-    fn from_wire(record: wire::Record) -> Self {
+    pub(crate) fn from_wire(record: wire::Record) -> Self {
         let headers = record.headers.into_iter().map(|h| (h.key, h.value)).collect();
         Self { value: record.value, key: record.key, headers }
+    }
+}
+
+/// What a stored record has in addition to a [`Record`]; from
+/// [`ReadBatch::detailed_records`](crate::ReadBatch::detailed_records).
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct RecordDetails {
+    /// It marks its key as deleted, and has no value.
+    pub deleted: bool,
+    /// It has no key, and its value is null rather than empty.
+    pub null_value: bool,
+    /// The writer's time for it, in milliseconds since the Unix epoch.
+    pub timestamp_ms: Option<i64>,
+    /// The positions of the headers whose value is null rather than empty.
+    pub null_headers: Vec<usize>,
+}
+
+impl RecordDetails {
+    pub(crate) fn of(record: &wire::Record) -> Self {
+        let wire::Record { deleted, null_value, timestamp_ms, ref headers, .. } = *record;
+        let null_headers = (0..headers.len()).filter(|at| headers[*at].null_value).collect();
+        Self { deleted, null_value, timestamp_ms, null_headers }
+    }
+
+    /// Removes the headers with these names from `record`, whose details these are.
+    pub fn remove_headers(&mut self, record: &mut Record, names: &[&str]) {
+        let nulls = std::mem::take(&mut self.null_headers);
+        let headers = std::mem::take(&mut record.headers).into_iter().enumerate();
+        for (at, header) in headers.filter(|(_, (name, _))| !names.contains(&name.as_str())) {
+            self.null_headers.extend(nulls.contains(&at).then_some(record.headers.len()));
+            record.headers.push(header);
+        }
     }
 }
 
@@ -123,6 +155,13 @@ impl From<&'static [u8]> for Record {
     fn from(value: &'static [u8]) -> Self {
         Self::new(value)
     }
+}
+
+fn check_sizes(value: usize, key: usize, headers: usize, header_bytes: usize) -> Result<()> {
+    within("a record key of", key, "MAX_KEY_BYTES", MAX_KEY_BYTES)?;
+    within("the number of headers", headers, "MAX_HEADERS", MAX_HEADERS)?;
+    within("record headers of", header_bytes, "MAX_HEADER_BYTES", MAX_HEADER_BYTES)?;
+    within("a record of", value + key + header_bytes, "MAX_RECORD_BYTES", MAX_RECORD_BYTES)
 }
 
 fn within(what: &str, actual: usize, limit: &str, max: usize) -> Result<()> {
@@ -219,6 +258,12 @@ impl BatchBuilder {
         Self::default()
     }
 
+    /// Creates an empty builder that has memory for a batch of this many bytes.
+    #[must_use]
+    pub fn with_capacity(bytes: usize) -> Self {
+        Self { bytes: BytesMut::with_capacity(bytes.min(MAX_BATCH_BYTES)), records: 0 }
+    }
+
     /// Adds a record. If that fails, the builder stays as it was.
     ///
     /// # Errors
@@ -256,8 +301,52 @@ impl BatchBuilder {
         self.push_wire(&wire::Record { deleted: true, ..record.into_wire() })
     }
 
+    /// Adds a record as [`ReadBatch::detailed_records`](crate::ReadBatch::detailed_records) returns it.
+    ///
+    /// # Errors
+    /// The same as [`Self::push`]. If the details contradict the record, the append fails.
+    pub fn push_detailed(&mut self, record: Record, details: &RecordDetails) -> Result<()> {
+        record.check()?;
+        let RecordDetails { deleted, null_value, timestamp_ms, ref null_headers } = *details;
+        let mut record = wire::Record { deleted, null_value, timestamp_ms, ..record.into_wire() };
+        for (at, header) in record.headers.iter_mut().enumerate() {
+            header.null_value = null_headers.contains(&at);
+        }
+        self.push_wire(&record)
+    }
+
+    /// Adds a record from borrowed parts, whose values may be null and which may have a timestamp
+    /// of its own. A key with a null value is a [deletion](Self::push_deletion).
+    ///
+    /// With a timestamp or any other null value, the append fails with
+    /// [`Unsupported`](crate::ErrorKind::Unsupported) until all nodes run release 0.8.0 or later.
+    ///
+    /// # Errors
+    /// The same as [`Self::push`].
+    pub fn push_nullable(
+        &mut self,
+        key: Option<&[u8]>,
+        value: Option<&[u8]>,
+        headers: &[(&str, Option<&[u8]>)],
+        timestamp_ms: Option<i64>,
+    ) -> Result<()> {
+        let len = |bytes: Option<&[u8]>| bytes.map_or(0, <[u8]>::len);
+        let header_bytes = headers.iter().map(|(name, value)| name.len() + len(*value)).sum();
+        check_sizes(len(value), len(key), headers.len(), header_bytes)?;
+        let record = Borrowed { key, value, headers, timestamp_ms };
+        self.begin(record.encoded_len())?;
+        record.encode(&mut self.bytes);
+        Ok(())
+    }
+
     fn push_wire(&mut self, record: &wire::Record) -> Result<()> {
-        let length = record.encoded_len();
+        self.begin(record.encoded_len())?;
+        record.encode_raw(&mut self.bytes);
+        Ok(())
+    }
+
+    /// Begins a record of `length` bytes, which the caller then writes.
+    fn begin(&mut self, length: usize) -> Result<()> {
         let more = 1 + encoded_len_varint(length as u64) + length;
         within("a batch of", self.bytes.len() + more, "MAX_BATCH_BYTES", MAX_BATCH_BYTES)?;
         let records = self.records as usize + 1;
@@ -265,7 +354,6 @@ impl BatchBuilder {
         self.bytes.reserve(more);
         self.bytes.put_u8(RECORD_TAG);
         encode_varint(length as u64, &mut self.bytes);
-        record.encode_raw(&mut self.bytes);
         self.records += 1;
         Ok(())
     }
@@ -318,6 +406,16 @@ impl Records {
         self.content().map(|content| content.map(drop))
     }
 
+    /// The next record with all of its fields.
+    pub(crate) fn next_wire(&mut self) -> Option<Result<wire::Record>> {
+        Some(self.content()?.and_then(|content| {
+            wire::Record::decode(content).map_err(|error| {
+                self.rest.clear();
+                Error::corrupt(format!("a record of a stored batch is damaged: {error}"))
+            })
+        }))
+    }
+
     fn content(&mut self) -> Option<Result<Bytes>> {
         if self.rest.is_empty() {
             return None;
@@ -342,13 +440,7 @@ impl Iterator for Records {
     type Item = Result<Record>;
 
     fn next(&mut self) -> Option<Self::Item> {
-        Some(self.content()?.and_then(|content| match wire::Record::decode(content) {
-            Ok(record) => Ok(Record::from_wire(record)),
-            Err(error) => {
-                self.rest.clear();
-                Err(Error::corrupt(format!("a record of a stored batch is damaged: {error}")))
-            }
-        }))
+        Some(self.next_wire()?.map(Record::from_wire))
     }
 }
 

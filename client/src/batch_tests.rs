@@ -25,6 +25,33 @@ proptest! {
         prop_assert_eq!(back.unwrap(), records);
     }
 
+    /// Borrowed parts give the bytes of the generated code, and are read back with their details.
+    #[test]
+    fn nullable_records(record in record(), timestamp_ms: Option<i64>, is_null: bool, nulls: [bool; 4]) {
+        let value = (!is_null).then_some(&record.value[..]);
+        let headers = record.headers.iter().zip(nulls);
+        let headers: Vec<_> = headers.map(|((name, value), null)| (&**name, (!null).then_some(&value[..]))).collect();
+        let mut builder = BatchBuilder::new();
+        builder.push_nullable(record.key.as_deref(), value, &headers, timestamp_ms).unwrap();
+        let batch = builder.build().unwrap();
+
+        let read = Records::of(batch.bytes().clone()).next_wire().unwrap().unwrap();
+        let (mut details, mut read) = (RecordDetails::of(&read), Record::from_wire(read));
+        let (deleted, null_value) = (is_null && record.key.is_some(), is_null && record.key.is_none());
+        let null_headers = (0..headers.len()).filter(|at| nulls[*at]).collect();
+        prop_assert_eq!(&details, &RecordDetails { deleted, null_value, timestamp_ms, null_headers });
+        prop_assert_eq!((&read.key, &read.value[..]), (&record.key, value.unwrap_or_default()));
+        let mut again = BatchBuilder::new();
+        again.push_detailed(read.clone(), &details).unwrap();
+        prop_assert_eq!(again.build().unwrap(), batch);
+
+        let removed = headers.first().map_or("", |(name, _)| name);
+        details.remove_headers(&mut read, &[removed]);
+        let left = read.headers.iter().enumerate();
+        let left = left.map(|(at, (name, value))| (&**name, (!details.null_headers.contains(&at)).then_some(&value[..])));
+        prop_assert!(left.eq(headers.iter().copied().filter(|(name, _)| *name != removed)));
+    }
+
     /// Two batches joined together are the batch of all their records.
     #[test]
     fn concatenation(a in prop::collection::vec(record(), 1..5), b in prop::collection::vec(record(), 1..5)) {

@@ -212,6 +212,14 @@ impl ClientBuilder {
         self
     }
 
+    /// Uses logs with the permissions of another principal, which this program has authenticated. Its own principal
+    /// needs the action `delegate`. Releases before 0.8.0 ignore this: check with [`Client::who_am_i`].
+    #[must_use]
+    pub fn acting_for(mut self, principal: impl Into<String>) -> Self {
+        self.security.acting_for = Some(principal.into());
+        self
+    }
+
     /// Replaces gRPC by another transport, for tests and simulations.
     #[must_use]
     pub fn transport(mut self, transport: Arc<dyn Transport>) -> Self {

@@ -6,7 +6,7 @@ use sha2::{Digest as _, Sha256};
 
 use crate::{
     append::{AppendOptions, AppendPart},
-    batch::{Batch, BatchBuilder, Record},
+    batch::{Batch, BatchBuilder, Record, RecordDetails},
     client::Client,
     consistency::Consistency,
     cursors::Acknowledgement,
@@ -53,8 +53,13 @@ impl DeadLetter {
 
     /// The record with its headers. One that is close to a limit loses the error, or else all five: it must be moved
     /// in any case.
-    fn batch(&self, from: &Acknowledgement, mut record: Record, deleted: bool) -> Result<Batch> {
-        record.headers.retain(|(name, _)| !Self::HEADERS.contains(&name.as_str()));
+    fn batch(
+        &self,
+        from: &Acknowledgement,
+        mut record: Record,
+        mut details: RecordDetails,
+    ) -> Result<Batch> {
+        details.remove_headers(&mut record, &Self::HEADERS);
         let fits = |(at, c): &(usize, char)| at + c.len_utf8() <= MAX_ERROR_BYTES;
         let values = [
             from.log.clone(),
@@ -70,10 +75,7 @@ impl DeadLetter {
                 .headers
                 .extend(added.map(|(name, value)| ((*name).to_owned(), value.clone().into())));
             let mut batch = BatchBuilder::new();
-            match record.key.clone().filter(|_| deleted) {
-                Some(key) => batch.push_deletion_with_headers(key, record.headers)?,
-                None => batch.push(record)?,
-            }
+            batch.push_detailed(record, &details)?;
             batch.build()
         };
         with(values.len()).or_else(|_| with(values.len() - 1)).or_else(|_| with(0))
@@ -152,10 +154,10 @@ impl Client {
         let DeadLetter { offset, log, .. } = letter;
         let mut batch = batch.clone();
         batch.hide_before(*offset);
-        let read = batch.records().next().transpose()?.filter(|read| read.offset == *offset);
         let read =
+            batch.detailed_records().next().transpose()?.filter(|(read, _)| read.offset == *offset);
+        let (read, details) =
             read.ok_or_else(|| Error::invalid(format!("the batch has no offset {offset}")))?;
-        let deleted = read.record.value.is_empty() && batch.deletions()?.contains(offset);
         let step = format!(
             "{} {:?} {} {} {offset}",
             claim.log, claim.incarnation, claim.cursor, claim.claim
@@ -164,7 +166,7 @@ impl Client {
         let producer = ProducerId(*hash.first_chunk().expect("a hash has 32 bytes"));
         let part = AppendPart {
             log: log.clone(),
-            batch: letter.batch(claim, read.record, deleted)?,
+            batch: letter.batch(claim, read.record, details)?,
             options: AppendOptions { producer: Some((producer, 0)), ..AppendOptions::default() },
         };
         let ack = wire::Acknowledgement {
@@ -192,7 +194,7 @@ mod tests {
         let letter =
             DeadLetter { offset: 7, log: "d".into(), attempts: 2, error: "€".repeat(999) };
         let headers = |record| {
-            let batch = letter.batch(&from, record, false).unwrap();
+            let batch = letter.batch(&from, record, RecordDetails::default()).unwrap();
             Records::of(batch.bytes().clone()).next().unwrap().unwrap().headers
         };
         let again = headers(Record::new("x").with_header("dead-letter-log", "earlier"));

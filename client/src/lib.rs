@@ -91,6 +91,7 @@
 //! | `batch` | encoding records and decoding them without copies |
 //! | `logs`, `retention`, `append`, `admin`, `access` | single calls |
 //! | `producer` | appending in order and exactly once, with many batches in flight |
+//! | `pipe` | single attempts in order, for programs that relay the batches of other producers |
 //! | `outbox` | staging on the local disk, and delivering later |
 //! | `stored`, `read_progress`, `feed` | what reads and tails share: batches, the next offset, the stream |
 //! | `reader`, `tailer` | reading to the end; following |
@@ -106,13 +107,17 @@ mod access;
 mod admin;
 mod append;
 mod arrival;
+mod attributes;
 mod batch;
 mod bookmark;
+mod borrowed;
 mod call;
 mod client;
+mod commit;
 mod consistency;
 mod consumer;
 pub mod copy;
+mod counting;
 mod cursors;
 mod dead_letter;
 mod errors;
@@ -121,6 +126,7 @@ mod hedge;
 mod logs;
 pub mod merged;
 mod outbox;
+mod pipe;
 mod position;
 mod producer;
 mod read_progress;
@@ -140,21 +146,24 @@ mod waiting;
 
 pub use access::{
     AccessRule, AccessToken, ChangeAccessRequest, ChangeAccessResponse, ExplainAccessResponse,
-    GetAccessResponse, Principal, TokenHash,
+    GetAccessResponse, Principal, TokenHash, WhoAmIResponse,
 };
 pub use admin::{
     Admin, BatchDigest, DigestAtResponse, DiskStatus, GroupStatus, LogDigest, MarkDigestResponse,
     Member, Members, ReplicaProgress, StatusResponse,
 };
 pub use append::{AckLevel, AppendOptions, AppendPart, Appended, IntoBatch, Receipt};
+pub use attributes::{Attributes, attributes_of};
 pub use batch::{
     Batch, BatchBuilder, MAX_BATCH_BYTES, MAX_BATCH_RECORDS, MAX_HEADER_BYTES, MAX_HEADERS,
-    MAX_KEY_BYTES, MAX_RECORD_BYTES, Record,
+    MAX_KEY_BYTES, MAX_RECORD_BYTES, Record, RecordDetails,
 };
 pub use bookmark::{BadBookmark, Bookmark};
 pub use client::{Client, ClientBuilder};
+pub use commit::{Commit, KAFKA_CURSOR_PREFIX};
 pub use consistency::{Consistency, Level, OnUnmet};
 pub use consumer::{Consume, Consumer, Delivery};
+pub use counting::CountingOptions;
 pub use cursors::{
     Acknowledgement, ClaimOptions, Claimed, CursorClaim, CursorHold, CursorInfo, CursorMode,
     CursorPlace, Handed, Missed,
@@ -166,6 +175,7 @@ pub use logs::{CreatedLog, Fenced, LogInfo, LogOptions, LogsPage, ReadHeader, Tr
 #[cfg(feature = "planted")]
 pub use outbox::plant;
 pub use outbox::{Outbox, OutboxBuilder, OutboxError, OutboxStatus, Staged};
+pub use pipe::{AppendAttempt, AppendPipe};
 pub use position::{NotHex, Position, ProducerId};
 pub use producer::{AppendTicket, MAX_BATCHES_IN_FLIGHT, Producer, ProducerBuilder, ReceiptTicket};
 pub use reader::{Read, Reader};

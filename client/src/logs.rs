@@ -7,6 +7,7 @@ use quorate_proto::v1 as wire;
 pub use quorate_proto::v1::{LogInfo, ReadHeader};
 
 use crate::{
+    attributes::{self, Attributes},
     call::{Call, read_rpc, rpc},
     client::Client,
     consistency::{Consistency, Level},
@@ -143,7 +144,7 @@ impl Client {
         options: &LogOptions,
         policy: Option<&RetentionPolicy>,
     ) -> Result<CreatedLog> {
-        self.create(name, options, policy, None).await
+        self.create(name, options, policy, None, &Attributes::new()).await
     }
 
     pub(crate) async fn create(
@@ -152,6 +153,7 @@ impl Client {
         options: &LogOptions,
         policy: Option<&RetentionPolicy>,
         table: Option<wire::TableLimits>,
+        attributes: &Attributes,
     ) -> Result<CreatedLog> {
         let safety = if options.if_absent { Safety::Repeatable } else { Safety::Once };
         let request = wire::CreateLogRequest {
@@ -160,14 +162,16 @@ impl Client {
             read_level: options.read_level.to_log(),
             retention: policy.map(|policy| policy.to_wire()),
             table,
+            attributes: attributes::to_wire(attributes),
         };
         let call = Call::write("CreateLog", name, safety);
         let (answer, endpoint) = self.call(call, rpc!(create_log, request)).await?;
         self.confirm(name, &endpoint, answer.stamp.as_ref());
         let log = present(answer.log, "log")?;
         // A table that became a plain log is the greater problem, which the caller reports.
-        if table.is_none() {
-            understood(policy.copied().filter(|_| answer.created), &log)?;
+        if answer.created && table.is_some() == log.table.is_some() {
+            understood(policy.copied(), &log)?;
+            attributes::understood(attributes, &log)?;
         }
         Ok(CreatedLog {
             log,
@@ -222,7 +226,7 @@ impl Client {
     }
 
     /// Lists the logs whose names start with `prefix`, one page at a time. A `page_size` of 0 means
-    /// 1000, which is also the maximum.
+    /// 1000, which is also the maximum. A page of logs with large attributes may be shorter.
     ///
     /// ```no_run
     /// # use quorate_client::{Client, Consistency};

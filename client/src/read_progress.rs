@@ -18,6 +18,7 @@ pub(crate) enum Start {
     Default,
     Offset(u64),
     TimestampMs(u64),
+    RecordTimestampMs(i64),
     Last(u64),
 }
 
@@ -27,6 +28,7 @@ impl Start {
             Self::Default => return None,
             Self::Offset(offset) => From::Offset(offset),
             Self::TimestampMs(at) => From::TimestampMs(at),
+            Self::RecordTimestampMs(at) => From::RecordTimestampMs(at),
             Self::Last(n) => From::Last(n),
         };
         Some(wire::ReadFrom { from: Some(from) })
@@ -39,7 +41,7 @@ impl Start {
             Self::Default => Some(default),
             Self::Offset(offset) => Some(offset),
             Self::Last(n) => Some(header.next_offset.saturating_sub(n).max(header.start_offset)),
-            Self::TimestampMs(_) => None,
+            Self::TimestampMs(_) | Self::RecordTimestampMs(_) => None,
         }
     }
 }

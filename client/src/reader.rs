@@ -83,6 +83,15 @@ impl Read {
         self
     }
 
+    /// Starts at the first record whose [own timestamp](crate::RecordDetails::timestamp_ms) is this
+    /// or a later one. A record without one has that of its batch. An archive is not searched.
+    ///
+    /// Nodes before release 0.8.0 start at the beginning of the log.
+    pub fn from_record_timestamp_ms(mut self, timestamp_ms: i64) -> Self {
+        self.start = Start::RecordTimestampMs(timestamp_ms);
+        self
+    }
+
     /// Reads only the last `n` records.
     pub fn last(mut self, n: u64) -> Self {
         self.start = Start::Last(n);

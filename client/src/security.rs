@@ -46,6 +46,7 @@ pub(crate) struct Settings {
     /// The client's certificate and its key.
     pub(crate) own: Option<(PathBuf, PathBuf)>,
     pub(crate) token: Option<TokenSource>,
+    pub(crate) acting_for: Option<String>,
 }
 
 #[derive(Clone)]
@@ -59,6 +60,7 @@ pub(crate) enum TokenSource {
 pub(crate) struct Security {
     tls: Option<TlsSettings>,
     token: Option<Token>,
+    acting_for: Option<HeaderValue>,
 }
 
 impl fmt::Debug for Security {
@@ -90,7 +92,11 @@ impl Settings {
             }
             (None, None) => None,
         };
-        Ok(Security { tls, token })
+        let acting_for = self.acting_for.as_deref().map(|name| {
+            HeaderValue::from_str(name)
+                .map_err(|_| Error::invalid(format!("{name:?} is not the name of a principal")))
+        });
+        Ok(Security { tls, token, acting_for: acting_for.transpose()? })
     }
 }
 
@@ -140,9 +146,10 @@ impl Security {
     /// [`Invalid`](ErrorKind::Invalid) if others could read it on the way, or if its file was
     /// damaged since the client was created.
     pub(crate) fn show(&self, to: &Endpoint) -> Result<Shown> {
-        let Some(token) = &self.token else { return Ok(Shown::default()) };
+        let shown = Shown { acting_for: self.acting_for.clone(), ..Shown::default() };
+        let Some(token) = &self.token else { return Ok(shown) };
         may_carry_a_token(to)?;
-        Ok(Shown { header: Some(token.current(LOOK_EVERY)?), token: Some(token.clone()) })
+        Ok(Shown { header: Some(token.current(LOOK_EVERY)?), token: Some(token.clone()), ..shown })
     }
 }
 
@@ -168,6 +175,7 @@ fn is_loopback(to: &Endpoint) -> bool {
 pub(crate) struct Shown {
     pub(crate) header: Option<HeaderValue>,
     token: Option<Token>,
+    acting_for: Option<HeaderValue>,
 }
 
 impl Shown {
@@ -211,11 +219,12 @@ impl Shown {
 pub(crate) struct AuthorizedChannel {
     channel: Channel,
     header: Option<HeaderValue>,
+    acting_for: Option<HeaderValue>,
 }
 
 impl AuthorizedChannel {
     pub(crate) fn new(channel: Channel, shown: &Shown) -> Self {
-        Self { channel, header: shown.header.clone() }
+        Self { channel, header: shown.header.clone(), acting_for: shown.acting_for.clone() }
     }
 }
 
@@ -231,6 +240,9 @@ impl Service<Request<Body>> for AuthorizedChannel {
     fn call(&mut self, mut request: Request<Body>) -> Self::Future {
         if let Some(header) = &self.header {
             request.headers_mut().insert(AUTHORIZATION, header.clone());
+        }
+        if let Some(name) = &self.acting_for {
+            request.headers_mut().insert(quorate_proto::ACTING_FOR, name.clone());
         }
         self.channel.call(request)
     }

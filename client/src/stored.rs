@@ -3,11 +3,10 @@
 use std::ops::Range;
 
 use bytes::Bytes;
-use prost::Message as _;
 use quorate_proto::v1 as wire;
 
 use crate::{
-    batch::{Record, Records},
+    batch::{Record, RecordDetails, Records},
     errors::{Error, Result},
     position::ProducerId,
 };
@@ -131,13 +130,17 @@ impl ReadBatch {
     /// # Errors
     /// [`Corrupt`](crate::ErrorKind::Corrupt) if the batch can't be decoded.
     pub fn deletions(&self) -> Result<Vec<u64>> {
-        let records = wire::RecordBatch::decode(self.bytes.clone());
-        let records = records.map_err(|error| {
-            Error::corrupt(format!("the batch at offset {} is damaged: {error}", self.first_offset))
-        })?;
-        let offsets = self.first_offset..;
-        let deleted = offsets.zip(&records.records).filter(|(_, record)| record.deleted);
-        Ok(deleted.map(|(offset, _)| offset).filter(|at| self.visible.contains(at)).collect())
+        let deleted =
+            |(read, details): (ReadRecord, RecordDetails)| details.deleted.then_some(read.offset);
+        self.detailed_records().filter_map(|record| record.map(deleted).transpose()).collect()
+    }
+
+    /// Like [`Self::records`], with everything else that is stored in each record.
+    pub fn detailed_records(
+        &self,
+    ) -> impl Iterator<Item = Result<(ReadRecord, RecordDetails)>> + use<> {
+        let mut records = self.records();
+        std::iter::from_fn(move || records.next_with(RecordDetails::of))
     }
 
     /// Returns the requested records. They are decoded one by one, as you take them.
@@ -165,16 +168,16 @@ pub struct ReadRecords {
 }
 
 impl ReadRecords {
-    fn fail(&mut self, error: Error) -> Option<Result<ReadRecord>> {
+    fn fail<T>(&mut self, error: Error) -> Option<Result<T>> {
         self.visible.end = 0;
         Some(Err(error))
     }
-}
 
-impl Iterator for ReadRecords {
-    type Item = Result<ReadRecord>;
-
-    fn next(&mut self) -> Option<Self::Item> {
+    /// The next record, and what `inspect` finds in its stored form.
+    fn next_with<T>(
+        &mut self,
+        inspect: impl FnOnce(&wire::Record) -> T,
+    ) -> Option<Result<(ReadRecord, T)>> {
         while self.next < self.visible.start.min(self.visible.end) {
             match self.records.skip_one() {
                 Some(Ok(())) => self.next += 1,
@@ -185,11 +188,12 @@ impl Iterator for ReadRecords {
         if self.next >= self.visible.end {
             return None;
         }
-        match self.records.next() {
+        match self.records.next_wire() {
             Some(Ok(record)) => {
                 let offset = self.next;
                 self.next += 1;
-                Some(Ok(ReadRecord { offset, timestamp_ms: self.timestamp_ms, record }))
+                let (found, record) = (inspect(&record), Record::from_wire(record));
+                Some(Ok((ReadRecord { offset, timestamp_ms: self.timestamp_ms, record }, found)))
             }
             Some(Err(error)) => self.fail(error),
             None => {
@@ -198,6 +202,14 @@ impl Iterator for ReadRecords {
                 self.fail(Error::corrupt(message))
             }
         }
+    }
+}
+
+impl Iterator for ReadRecords {
+    type Item = Result<ReadRecord>;
+
+    fn next(&mut self) -> Option<Self::Item> {
+        Some(self.next_with(|_| ())?.map(|(read, ())| read))
     }
 }
 

@@ -47,6 +47,7 @@ pub struct Tail {
     verify: bool,
     on_trimmed: OnTrimmed,
     filter: Option<KeyFilter>,
+    offsets_only: bool,
 }
 
 impl Client {
@@ -78,6 +79,7 @@ impl Client {
             verify: true,
             on_trimmed: OnTrimmed::Fail,
             filter: None,
+            offsets_only: false,
         }
     }
 }
@@ -147,6 +149,13 @@ impl Tail {
         self
     }
 
+    /// Receives no records. The tail returns [`TailEvent::Advanced`] instead of batches, so it costs
+    /// little to wait for many logs, and to read only what is needed.
+    pub fn offsets_only(mut self) -> Self {
+        self.offsets_only = true;
+        self.on_trimmed(OnTrimmed::Skip)
+    }
+
     /// Reads from this node only. A broken stream is then an error.
     pub fn at(mut self, endpoint: &Endpoint) -> Self {
         self.client = self.client.pinned_to(endpoint);
@@ -191,6 +200,7 @@ impl Tail {
             // 0 would mean the node's default.
             header_interval_ms: interval_ms.max(1),
             filter: self.filter.take().map(KeyFilter::into_wire),
+            offsets_only: self.offsets_only,
         };
         let mut reading = Reading::new(self.session.as_ref(), &self.log, &self.consistency);
         let (feed, header, first) = loop {
@@ -231,6 +241,7 @@ impl Tail {
             header,
             failed: None,
             unread_rows: None,
+            unread_end: None,
         };
         tailer.receive(first)?;
         Ok(tailer)
@@ -270,6 +281,8 @@ pub enum TailEvent {
     Gap(std::ops::Range<u64>),
     /// The next records that match [`Tail::filter`], deletions included: at least one.
     Rows(Vec<Row>),
+    /// The log has grown, and this is its next offset. Only with [`Tail::offsets_only`].
+    Advanced(u64),
 }
 
 /// Follows a log; from [`Tail::open`].
@@ -295,6 +308,8 @@ pub struct Tailer {
     failed: Option<Error>,
     /// With a filter: rows that have not been returned yet, and the next offset after them.
     unread_rows: Option<(Vec<Row>, u64)>,
+    /// Without records: an end of the log that has not been reported yet.
+    unread_end: Option<u64>,
 }
 
 impl Tailer {
@@ -370,6 +385,11 @@ impl Tailer {
                 self.feed.progressed();
                 return Ok(TailEvent::Rows(rows));
             }
+            if let Some(end) = self.unread_end.take() {
+                self.progress.skip_to(end);
+                self.feed.progressed();
+                return Ok(TailEvent::Advanced(end));
+            }
             match self.progress.pop() {
                 Ok(Some(batch)) => {
                     self.feed.progressed();
@@ -409,16 +429,23 @@ impl Tailer {
 
     /// Queues the records of a message.
     fn receive(&mut self, message: ReadResponse) -> Result<()> {
-        if self.request.filter.is_none() {
+        if self.request.filter.is_none() && !self.request.offsets_only {
             self.progress.push(message.batches);
             return Ok(());
         }
         let Some(filtered_to) = message.filtered_to else {
-            let message = "the node ignored the filter: tables need version 0.8.0 on all nodes";
+            let message = match self.request.offsets_only {
+                true => "the node sends records: `offsets_only` needs version 0.8.0 on all nodes",
+                false => "the node ignored the filter: tables need version 0.8.0 on all nodes",
+            };
             let error = Error::of(crate::ErrorKind::Unsupported, message);
             return Err(error.at(self.feed.endpoint().as_str()));
         };
         let next = self.progress.next_offset().unwrap_or(0);
+        if self.request.offsets_only {
+            self.unread_end = (filtered_to > next).then_some(filtered_to);
+            return Ok(());
+        }
         let mut rows = Row::all_from_wire(message.rows)?;
         rows.retain(|row| row.offset >= next);
         if !rows.is_empty() {

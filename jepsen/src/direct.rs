@@ -299,8 +299,11 @@ fn part_of(
     let conditions = AppendConditions {
         expected_offset: append.expected_offset.map(|offset| offset.0),
         writer_epoch: append.writer_epoch.map(|epoch| epoch.0),
-        producer: producer
-            .map(|(id, sequence)| Producer { id: id.as_bytes().to_vec().into(), sequence }),
+        producer: producer.map(|(id, sequence)| Producer {
+            id: id.as_bytes().to_vec().into(),
+            sequence,
+            counts_records: None,
+        }),
         incarnation: only.map(|only| only.0),
         keys: keys.unwrap_or_default(),
         ..AppendConditions::default()

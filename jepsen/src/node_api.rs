@@ -5,7 +5,7 @@ use std::{net::IpAddr, time::Duration};
 use anyhow::{Context as _, Result, ensure};
 use quorate_jepsen_core::{
     ids::{Epoch, Incarnation, Node, Offset, Stamp, hex},
-    op::{Batch, ReplicaLog},
+    op::{Batch, EPOCH_MARK, ReplicaLog},
 };
 use quorate_proto::{
     admin::v1::{
@@ -277,6 +277,10 @@ pub fn batch_of(stored: StoredBatch) -> Result<Batch> {
         timestamp_ms: stored.timestamp_ms,
         crc32c,
         writer_epoch: stored.writer_epoch.map(Epoch),
-        producer: stored.producer.map(|producer| (hex(&producer.id), producer.sequence)),
+        producer: stored.producer.map(|producer| {
+            let epoch =
+                producer.counts_records.map(|counts| format!("{EPOCH_MARK}{}", counts.epoch));
+            (hex(&producer.id) + &epoch.unwrap_or_default(), producer.sequence)
+        }),
     })
 }

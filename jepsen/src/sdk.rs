@@ -14,7 +14,10 @@ use tokio::{
     process::{Child, ChildStdin, ChildStdout, Command},
 };
 
-use crate::cluster::{TIMEOUT, Unhealthy};
+use crate::{
+    cluster::{TIMEOUT, Unhealthy},
+    gateways::Gateways,
+};
 
 /// Says how to start the program of an SDK.
 const SCRIPT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../client/conformance/runner.sh");
@@ -33,9 +36,19 @@ pub enum Sdk {
     Typescript,
     /// The Rust SDK, but an append whose answer is lost is sent again as a new one, so the run is invalid.
     Careless,
+    /// franz-go, through three Kafka gateways that are killed and paused, with a consumer group.
+    Kafka,
+    /// The same without idempotence, and with wrong commits, so the run is invalid.
+    CarelessKafka,
 }
 
 impl Sdk {
+    /// Whether it speaks Kafka's protocol.
+    #[must_use]
+    pub fn is_kafka(self) -> bool {
+        matches!(self, Self::Kafka | Self::CarelessKafka)
+    }
+
     /// Its name on the command line.
     #[must_use]
     pub fn name(self) -> String {
@@ -65,14 +78,19 @@ impl Runner {
         let output = script.output().context(SCRIPT)?;
         let why = String::from_utf8_lossy(&output.stderr);
         ensure!(output.status.success(), "--sdk {} is not possible: {}", sdk.name(), why.trim());
-        if sdk == Sdk::Typescript {
+        if sdk == Sdk::Typescript || sdk.is_kafka() {
             gateway_command()?;
         }
         Ok(Self { sdk, command: String::from_utf8(output.stdout)?, _folder: folder })
     }
 
-    /// Starts clients of these nodes, and the gateway that they need, if any. What they report goes into files in
-    /// `dir`.
+    /// The SDK whose program this is.
+    #[must_use]
+    pub fn sdk(&self) -> Sdk {
+        self.sdk
+    }
+
+    /// Starts clients of these nodes, and the gateways that they need. What they report goes into files in `dir`.
     ///
     /// # Errors
     /// One can't be started.
@@ -81,12 +99,16 @@ impl Runner {
         count: usize,
         nodes: &str,
         dir: &Path,
-    ) -> Result<(Vec<Client>, Option<Process>)> {
+    ) -> Result<(Vec<Client>, Through)> {
         let (gateway, (name, value)) = if self.sdk == Sdk::Typescript {
             let (gateway, url) = gateway(nodes, dir).await?;
-            (Some(gateway), ("QUORATE_URL", url))
+            (Through::Http(gateway), ("QUORATE_URL", url))
+        } else if self.sdk.is_kafka() {
+            let gateways = Gateways::start(nodes, dir).await?;
+            let addresses = gateways.addresses();
+            (Through::Kafka(gateways), ("KAFKA_BROKERS", addresses))
         } else {
-            (None, ("QUORATE_ENDPOINTS", nodes.to_owned()))
+            (Through::Nothing, ("QUORATE_ENDPOINTS", nodes.to_owned()))
         };
         let log = File::create(dir.join("clients.log"))?;
         let client = |_| {
@@ -99,10 +121,19 @@ impl Runner {
     }
 }
 
-fn gateway_command() -> io::Result<std::process::Command> {
+/// What is between the clients and the nodes.
+#[derive(Debug, Default)]
+pub enum Through {
+    #[default]
+    Nothing,
+    Http(Process),
+    Kafka(Gateways),
+}
+
+pub(crate) fn gateway_command() -> io::Result<std::process::Command> {
     let program = program::sibling("quorate", "cargo build --release -p quorate-cluster")?;
     let mut command = program::command(program);
-    command.args(["gateway", "--listen", "127.0.0.1:0", "--profile", "/dev/null"]);
+    command.args(["gateway", "--profile", "/dev/null"]);
     Ok(command)
 }
 
@@ -110,7 +141,7 @@ fn gateway_command() -> io::Result<std::process::Command> {
 async fn gateway(nodes: &str, dir: &Path) -> Result<(Process, String)> {
     let mut gateway = [Process::new(dir.join("gateway.log"))];
     let mut command = gateway_command()?;
-    command.args(["--endpoints", nodes]);
+    command.args(["--listen", "127.0.0.1:0", "--endpoints", nodes]);
     gateway[0].start(command)?;
     let url = quorate_local::ready(&gateway, TIMEOUT, async || {
         let output = gateway[0].output()?;
@@ -132,6 +163,8 @@ pub enum Said {
     Records(Vec<String>),
     /// The results of several appends.
     Results(Vec<Said>),
+    /// What the members of a consumer group have received.
+    Polled(Vec<Polled>),
     /// It failed.
     Error {
         /// The kind of error, in the protocol's words.
@@ -139,6 +172,19 @@ pub enum Said {
         /// What the call has done, in the protocol's words.
         effect: String,
     },
+}
+
+/// Consecutive records that a member of a consumer group has received.
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
+pub struct Polled {
+    pub member: u32,
+    pub partition: usize,
+    /// Where they should begin: after the member's previous records, or at the committed offset.
+    pub expected: u64,
+    /// Where they begin.
+    pub offset: u64,
+    /// Their values.
+    pub records: Vec<String>,
 }
 
 /// A running client, which is killed when this is dropped.

@@ -53,3 +53,6 @@ pub const BUILD_PROFILE: &str = env!("QUORATE_BUILT_WITH");
 /// The release and the profile, as the programs print them for `--version`.
 pub const BUILD_VERSION: &str =
     concat!(env!("CARGO_PKG_VERSION"), " (profile ", env!("QUORATE_BUILT_WITH"), ")");
+
+/// The header in which a principal with the action `delegate` names the principal that it acts for.
+pub const ACTING_FOR: &str = "quorate-acting-for";

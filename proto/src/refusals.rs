@@ -19,7 +19,7 @@ pub struct Refusal {
 }
 
 /// One for each kind of error, in the order of their numbers.
-pub const REFUSALS: [Refusal; 38] = {
+pub const REFUSALS: [Refusal; 39] = {
     use Code::{
         Aborted, AlreadyExists, DataLoss, DeadlineExceeded, FailedPrecondition, InvalidArgument,
         NotFound, PermissionDenied, ResourceExhausted, Unauthenticated, Unavailable, Unimplemented,
@@ -67,6 +67,8 @@ pub const REFUSALS: [Refusal; 38] = {
         refusal(Kind::MirrorBehind, ResourceExhausted, true, None),
         refusal(Kind::KeyMismatch, FailedPrecondition, false, None),
         refusal(Kind::TableFull, ResourceExhausted, false, None),
+        // The log has forgotten the appends of the lower epoch, so the same holds as for an unknown producer.
+        refusal(Kind::ProducerFenced, FailedPrecondition, false, Unknown),
     ]
 };
 

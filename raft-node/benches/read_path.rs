@@ -42,6 +42,7 @@ fn fill(store: &Store, recent: &TailCache) {
         read_level: None,
         retention: None,
         table: None,
+        attributes: None,
     });
     let bytes = encode([RecordRef { value: &[7; 128], ..RecordRef::default() }]);
     let batch = Batch::validate(bytes, None).expect("a valid batch");
@@ -53,6 +54,7 @@ fn fill(store: &Store, recent: &TailCache) {
         incarnation: None,
         batch,
         keys: None,
+        counting: None,
     };
     let appends: Vec<_> = (0..APPENDS).map(|_| Command::Append(vec![part.clone()])).collect();
     let mut items = vec![item(1, &[create])];

@@ -117,6 +117,7 @@ fn advice(kind: ErrorKind) -> &'static str {
         ErrorKind::ProducerUnknown => {
             "check in the log what was appended, and continue with a new producer id"
         }
+        ErrorKind::ProducerFenced => "stop: another instance of the producer has taken over",
         ErrorKind::TooManyProducers => {
             "share a producer between writers, or wait until idle ones expire"
         }

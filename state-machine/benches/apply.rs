@@ -46,6 +46,7 @@ fn appends(bytes: &Bytes, first: Option<u64>) -> Vec<Command> {
                 incarnation: None,
                 batch: batch.clone(),
                 keys: None,
+                counting: None,
             }])
         })
         .collect()
@@ -111,6 +112,7 @@ fn apply(c: &mut Criterion) {
                 read_level: None,
                 retention: None,
                 table: None,
+                attributes: None,
             });
             memory.apply(&[item(1, pack(&[create]))]).expect("sound");
             // Some history, so that there are rows to read.

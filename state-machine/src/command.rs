@@ -8,9 +8,10 @@
 use bytes::Bytes;
 
 pub use crate::{
-    access::commands::*, append::commands::*, archive::commands::*, copy::commands::*,
-    cursor::commands::*, group::commands::*, logs::commands::*, mirror::commands::*,
-    producers::commands::*, retention::commands::*, table::commands::*,
+    access::commands::*, append::commands::*, archive::commands::*, attributes::commands::*,
+    copy::commands::*, cursor::commands::*, cursor::commit::CommitCursor, group::commands::*,
+    logs::commands::*, mirror::commands::*, producers::commands::*, retention::commands::*,
+    table::commands::*,
 };
 use crate::{
     access::{self, Permission, PrincipalName},
@@ -235,8 +236,8 @@ commands! {
     CreateLog, DeleteLog, TrimLog, Fence, SetReadLevel,
     EndProducer,
     SetRetention, Retain,
-    SetTableLimits,
-    ClaimRecords, Acknowledge, Release, SetCursor, DeleteCursor,
+    SetTableLimits, SetAttributes,
+    ClaimRecords, Acknowledge, Release, SetCursor, CommitCursor, DeleteCursor,
     CopyLogs, ReportArchive, SetArchiveReads,
     ChangeLink, MirrorLogs,
     MarkDigest, Seal, RaiseLevel,

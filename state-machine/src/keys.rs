@@ -8,6 +8,7 @@
 //! | group    | `G`                                                             | [`crate::values::GroupMeta`] |
 //! | log      | `L` name                                                        | [`crate::values::LogMeta`]   |
 //! | name     | `N` incarnation                                                 | the log's name               |
+//! | attrs    | `E` incarnation                                                 | [`crate::attributes::Attributes`] |
 //! | batch    | `B` incarnation, last offset, timestamp, bytes before           | part ([`crate::entry`])      |
 //! | producer | `P` incarnation, producer id                                    | [`crate::producers`] head       |
 //! | chunk    | `Q` incarnation, producer id, slot u8                           | [`crate::producers`] chunk      |
@@ -27,6 +28,7 @@
 //! | own      | `O` incarnation, name of a cursor that was created on a copy    | empty                        |
 //! | row      | `Y` incarnation, key                                            | [`crate::table::Row`]        |
 //! | row      | `Z` incarnation, offset                                         | the key of that row          |
+//! | stretch  | `S` incarnation, the offset at which it ends                    | its latest record time, i64  |
 //! | access   | `A`                                                             | [`crate::access::AccessMeta`]|
 //! | access   | `A` name of a principal                                         | [`crate::access::Principal`] |
 //!
@@ -56,6 +58,8 @@ pub const GROUP: u8 = b'G';
 pub const LOG: u8 = b'L';
 /// Table of names by incarnation.
 pub const NAME: u8 = b'N';
+/// Table of logs' attributes.
+pub const ATTRIBUTES: u8 = b'E';
 /// Table of batches.
 pub const BATCH: u8 = b'B';
 /// Table of producers.
@@ -94,6 +98,8 @@ pub const OWN_CURSOR: u8 = b'O';
 pub const ROW: u8 = b'Y';
 /// The same rows by offset.
 pub const ROW_BY_OFFSET: u8 = b'Z';
+/// Table of the stretches in the index of record times.
+pub const STRETCH: u8 = b'S';
 
 fn key<const N: usize>(table: u8, numbers: [u64; N]) -> Key {
     let mut key = Key::new();
@@ -283,6 +289,22 @@ pub fn parse_row_by_offset(key: &[u8]) -> Result<Offset, Malformed> {
     let mut input = fields(key, ROW_BY_OFFSET, "not the key of a listed row")?;
     let (_incarnation, offset) = (input.u64_be()?, input.u64_be()?);
     input.end().map(|()| Offset(offset))
+}
+
+/// Key of the stretch of a log that ends before the offset `end`.
+#[must_use]
+pub fn stretch(incarnation: Incarnation, end: Offset) -> Key {
+    key(STRETCH, [incarnation.0, end.0])
+}
+
+/// The offset in such a key.
+///
+/// # Errors
+/// [`Malformed`] if it is none.
+pub fn parse_stretch(key: &[u8]) -> Result<Offset, Malformed> {
+    let mut input = fields(key, STRETCH, "not the key of a stretch")?;
+    let (_incarnation, end) = (input.u64_be()?, input.u64_be()?);
+    input.end().map(|()| Offset(end))
 }
 
 /// The key of a batch, with what apply decided about it.

@@ -47,8 +47,11 @@ impl FormatLevel {
     pub const MIRRORS: Self = Self(10);
     /// Tables.
     pub const TABLES: Self = Self(11);
+    /// What Kafka's protocol needs: records' own timestamps and null values, producers that count records, attributes
+    /// of logs, and committed cursors.
+    pub const KAFKA: Self = Self(12);
     /// The highest that this build can apply.
-    pub const HIGHEST: Self = Self::TABLES;
+    pub const HIGHEST: Self = Self::KAFKA;
 
     /// The first version that can apply it; `None` if this build does not know the level.
     #[must_use]
@@ -61,7 +64,9 @@ impl FormatLevel {
             Self::CURSORS => Some("0.5.0"),
             Self::DELIVERIES => Some("0.6.0"),
             Self::LOSSES => Some("0.7.0"),
-            Self::SEALS | Self::COPIES | Self::MIRRORS | Self::TABLES => Some("0.8.0"),
+            Self::SEALS | Self::COPIES | Self::MIRRORS | Self::TABLES | Self::KAFKA => {
+                Some("0.8.0")
+            }
             _ => None,
         }
     }
@@ -90,6 +95,8 @@ pub enum Form {
     Group,
     /// The row of a log.
     Log,
+    /// The row of a log's attributes.
+    Attributes,
     /// The row of a producer.
     Producer,
     /// A producer's older appends.
@@ -133,21 +140,30 @@ pub const SINCE: &[(Form, u8, FormatLevel)] = &[
     (Form::Log, 7, FormatLevel::COPIES),    // what concerns copies and archives, then another form
     (Form::Log, 8, FormatLevel::MIRRORS),   // what concerns other sites, then another form
     (Form::Log, 9, FormatLevel::TABLES),    // a table's totals, then another form
+    (Form::Log, 11, FormatLevel::KAFKA),    // the version of its attributes, then another form
+    (Form::Attributes, 1, FormatLevel::KAFKA),
+    (Form::Log, 10, FormatLevel::KAFKA), // the index of record times, then another form
     (Form::Producer, 1, FormatLevel::FIRST),
+    (Form::Producer, 2, FormatLevel::KAFKA), // counts records
     (Form::Chunk, 1, FormatLevel::FIRST),
     (Form::Mark, 1, FormatLevel::FIRST),
     (Form::Part, 1, FormatLevel::FIRST),
-    (Form::Record, 1, FormatLevel::FIRST),     // value
-    (Form::Record, 2, FormatLevel::FIRST),     // key
-    (Form::Record, 3, FormatLevel::FIRST),     // headers
+    (Form::Part, 2, FormatLevel::KAFKA), // counts records, or has their fields 5 or 6
+    (Form::Record, 1, FormatLevel::FIRST), // value
+    (Form::Record, 2, FormatLevel::FIRST), // key
+    (Form::Record, 3, FormatLevel::FIRST), // headers
     (Form::Record, 4, FormatLevel::PRODUCERS), // deletes its key
+    (Form::Record, 5, FormatLevel::KAFKA), // timestamp
+    (Form::Record, 6, FormatLevel::KAFKA), // null value, also in headers
     (Form::Principal, 1, FormatLevel::ACCESS),
     (Form::Principal, 2, FormatLevel::CURSORS), // with a limit on what it stores
     (Form::Principal, 3, FormatLevel::MIRRORS), // with the action `replicate`
+    (Form::Principal, 4, FormatLevel::KAFKA),   // with the action `delegate`
     (Form::Access, 1, FormatLevel::ACCESS),
     (Form::Cursor, 1, FormatLevel::CURSORS),
     (Form::Cursor, 2, FormatLevel::SEALS), // with states that were stored without records
     (Form::Cursor, 3, FormatLevel::SEALS), // with dead letters
+    (Form::Cursor, 4, FormatLevel::KAFKA), // with a commit
     (Form::Cursors, 1, FormatLevel::CURSORS),
     (Form::Archives, 1, FormatLevel::COPIES),
     (Form::Links, 1, FormatLevel::MIRRORS),
@@ -234,6 +250,9 @@ mod tests {
             }
             Form::Group => values::GroupMeta::decode(&bytes).err().map(|why| why.to_string()),
             Form::Log => values::LogMeta::decode(&bytes).err().map(|why| why.to_string()),
+            Form::Attributes => {
+                crate::attributes::Attributes::decode(&bytes).err().map(|why| why.to_string())
+            }
             Form::Producer => producers::Head::decode(&bytes).err().map(|why| why.to_string()),
             Form::Chunk => producers::decode_chunk(&bytes).err().map(|why| why.to_string()),
             Form::Mark => values::DigestMark::decode(&bytes).err().map(|why| why.to_string()),
@@ -270,12 +289,12 @@ mod tests {
     #[test]
     fn the_table_lists_what_this_build_reads() {
         use Form::{
-            Access, Archives, Chunk, Command, Cursor, Cursors, Entry, Group, Links, Log, Mark,
-            Part, Principal, Producer, Record, Row,
+            Access, Archives, Attributes, Chunk, Command, Cursor, Cursors, Entry, Group, Links,
+            Log, Mark, Part, Principal, Producer, Record, Row,
         };
         for form in [
             Entry, Command, Group, Log, Producer, Chunk, Mark, Part, Record, Principal, Access,
-            Cursor, Cursors, Archives, Links, Row,
+            Cursor, Cursors, Archives, Links, Row, Attributes,
         ] {
             for number in 0..=u8::MAX {
                 let listed = matches!(find(form, number), Found::Since(_));
@@ -295,9 +314,9 @@ mod tests {
         assert!(kinds.iter().zip(1..).all(|((kind, _), expected)| *kind == expected), "{kinds:?}");
         let levels: Vec<_> = kinds.iter().map(|(_, level)| level.0).collect();
         assert!(levels.is_sorted() && levels.last() <= Some(&FormatLevel::HIGHEST.0), "{kinds:?}");
-        let counts = [1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11]
+        let counts = [1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12]
             .map(|level| levels.iter().filter(|of| **of == level).count());
-        assert_eq!(counts, [7, 2, 2, 3, 6, 2, 0, 4, 3, 3, 5]);
+        assert_eq!(counts, [7, 2, 2, 3, 6, 2, 0, 4, 3, 3, 5, 6]);
     }
 
     #[test]

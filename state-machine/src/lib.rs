@@ -20,8 +20,10 @@
 //! | feature | what it covers |
 //! |---|---|
 //! | `logs` | creating, deleting, trimming and fencing logs |
+//! | `attributes` | names and values that programs keep with a log |
 //! | `append` | appends and their conditions |
 //! | `producers` | deduplication of retried appends |
+//! | `record_times` | the index that finds records by their own timestamps |
 //! | `retention` | when records expire |
 //! | `cursor` | named positions in a log, and the workers' claims |
 //! | `table` | the latest record of each key, and conditions on it |
@@ -35,6 +37,7 @@ pub mod access;
 mod append;
 pub mod apply;
 pub mod archive;
+pub mod attributes;
 pub mod batch;
 pub mod change;
 pub mod clock;
@@ -56,6 +59,7 @@ pub mod outcome;
 pub mod planted;
 pub mod producers;
 pub mod read;
+pub mod record_times;
 pub mod retention;
 #[cfg(feature = "rocksdb")]
 pub mod rocks;

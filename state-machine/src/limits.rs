@@ -4,6 +4,8 @@
 //! *Replicated* limits decide outcomes in apply. Replicas with different values would get different
 //! states, so changing one needs a new format level ([`crate::level`]).
 
+use std::collections::BTreeMap;
+
 /// A limit that was exceeded.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{what}")]
@@ -124,6 +126,17 @@ limits! {
     /// learn the offsets of all of them by retrying.
     Replicated PRODUCER_WINDOW: u64 = 64;
 
+    /// Appends remembered of a producer whose sequences count records. Kafka's clients have at most
+    /// five in flight.
+    Replicated COUNTED_WINDOW: usize = 16;
+
+    /// Bytes of batches after which the index of record times begins another stretch. A read from a
+    /// record time searches at most two stretches.
+    Replicated STRETCH_BYTES: u64 = 4 * 1024 * 1024;
+
+    /// Records after which that index begins another stretch, because small batches are slow to search.
+    Replicated STRETCH_RECORDS: u64 = 65_536;
+
     /// Time without an append after which a producer is forgotten, milliseconds. It is measured on
     /// the group's clock, and rounded up to whole hours. A day is longer than any retry loop and
     /// most outages of a client.
@@ -143,6 +156,12 @@ limits! {
     /// Highest epoch that a `Fence` may ask for. It allows 2^62 more fences, so no single
     /// call can use up a log's epochs.
     Replicated MAX_MIN_EPOCH: u64 = 1 << 62;
+
+    /// Names and values of all attributes of one log, bytes. Every description of the log has them.
+    Replicated MAX_ATTRIBUTE_BYTES as "attribute_bytes": usize = 8 * 1024;
+
+    /// Most attributes of one log.
+    Replicated MAX_ATTRIBUTES as "attributes": usize = 256;
 
     /// Longest name of a cursor, bytes.
     Replicated MAX_CURSOR_NAME_BYTES as "cursor_name": usize = 64;
@@ -212,6 +231,10 @@ limits! {
     /// Logs whose digests one mark lists, because a mark is a single value. The group's digest
     /// covers all logs, however many there are.
     Replicated MAX_MARKED_LOGS: usize = 10_000;
+
+    /// Size of its logs' attributes at which a page of a listing ends early, bytes. It keeps the answer within the
+    /// 4 MiB that gRPC clients accept by default.
+    Edge PAGE_ATTRIBUTE_BYTES: usize = 1024 * 1024;
 
     /// Logs on one page of a listing: the default and the maximum.
     Edge MAX_PAGE as "page": usize = 1000;
@@ -305,6 +328,20 @@ pub fn check_cursor_name(name: &str) -> Result<(), LimitExceeded> {
          A-Z a-z 0-9 . _ - / : @ {{ }}"
     );
     Err(LimitExceeded { what, limit: "cursor_name", value: MAX_CURSOR_NAME_BYTES as u64 })
+}
+
+/// Checks the attributes of a log.
+///
+/// # Errors
+/// [`LimitExceeded`] naming [`MAX_ATTRIBUTES`] or [`MAX_ATTRIBUTE_BYTES`], or the rule for names.
+pub fn check_attributes(entries: &BTreeMap<String, String>) -> Result<(), LimitExceeded> {
+    if entries.contains_key("") {
+        let what = "an attribute has an empty name; give it one".to_owned();
+        return Err(LimitExceeded { what, limit: "attributes", value: MAX_ATTRIBUTES as u64 });
+    }
+    let bytes = entries.iter().map(|(name, value)| name.len() + value.len()).sum();
+    check("a set", "attributes", entries.len(), "attributes", MAX_ATTRIBUTES)?;
+    check("a set of attributes", "bytes", bytes, "attribute_bytes", MAX_ATTRIBUTE_BYTES)
 }
 
 /// Checks the size of a serialized batch.

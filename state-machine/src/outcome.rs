@@ -5,6 +5,7 @@ use bytes::Bytes;
 
 use crate::{
     access::Action,
+    attributes::Attributes,
     cursor::{Claimed, Cursor, CursorName},
     level::FormatLevel,
     mirror::{Link, LinkName, Mirroring},
@@ -60,6 +61,8 @@ pub enum Accepted {
     RetentionSet(LogDescription),
     /// The log after the change.
     TableLimitsSet(LogDescription),
+    /// The log after the change.
+    AttributesSet(LogDescription),
     /// The log index at which digests were recorded.
     Marked(LogIndex),
     /// A seal, which changes nothing.
@@ -77,6 +80,8 @@ pub enum Accepted {
     Acknowledged(Incarnation, Offset),
     /// The cursor after the change.
     CursorSet(Incarnation, Box<Cursor>),
+    /// The cursor's log.
+    CursorCommitted(Incarnation),
     /// Whether there was such a cursor.
     CursorDeleted(Incarnation, bool),
     /// The batches that were new, in order.
@@ -151,6 +156,11 @@ pub struct LogDescription {
     pub mirroring: Mirroring,
     /// `None` for an ordinary log.
     pub table: Option<Box<Table>>,
+    /// 0: it never had attributes.
+    pub attributes_version: u64,
+    /// They are in another row. Answers to commands have them; for reads, see
+    /// [`crate::read::Reader::with_attributes`].
+    pub attributes: Option<Attributes>,
 }
 
 impl LogDescription {
@@ -218,6 +228,9 @@ pub enum Refused {
         "log {log:?} does not know this producer (never seen, or expired), so sequence {got} can't be checked"
     )]
     ProducerUnknown { log: LogName, got: Sequence },
+    /// The producer has appended with a higher epoch of its own.
+    #[error("this producer has appended to log {log:?} with the higher epoch {current}")]
+    ProducerFenced { log: LogName, current: u32 },
     /// The log remembers as many producers as it may. Only in groups of the first level: later ones
     /// forget the producers that have been idle longest.
     #[error("log {log:?} remembers {limit} live producers, which is the limit")]
@@ -370,6 +383,19 @@ pub enum Refused {
         "this cluster has {limit} links, which is the limit: remove one with `quorate mirror delete`"
     )]
     TooManyLinks { limit: u64 },
+    /// The log's attributes were changed concurrently.
+    #[error(
+        "the attributes of log {log:?} have version {actual}, not {expected}: read them again, and repeat the \
+         change"
+    )]
+    AttributesChanged { log: LogName, expected: u64, actual: u64 },
+    /// A later coordinator has committed the cursor.
+    #[error(
+        "cursor {:?} was committed in epoch {current}, so a commit in epoch {epoch} is refused: another \
+         coordinator has taken over",
+        .cursor.as_str()
+    )]
+    CommitFenced { cursor: CursorName, epoch: u64, current: u64 },
     /// The command is for a table.
     #[error(
         "log {0:?} is not a table. A log must be created as one: quorate log create NAME --table"
@@ -483,6 +509,9 @@ impl Refused {
             Self::BadKey { .. } => 38,
             Self::KeyMismatch { .. } => 39,
             Self::TableFull { .. } => 40,
+            Self::ProducerFenced { .. } => 41,
+            Self::AttributesChanged { .. } => 43,
+            Self::CommitFenced { .. } => 44,
         }
     }
 }

@@ -5,6 +5,7 @@ mod batches;
 mod export;
 mod lag;
 mod links;
+mod record_times;
 mod rows;
 
 use std::ops::ControlFlow;
@@ -17,6 +18,7 @@ pub use self::{
 };
 use crate::{
     access::{AccessMeta, Principal, PrincipalName},
+    attributes::{self, Attributes},
     cursor::{Cursor, CursorName, PROGRESS_PREFIX},
     keys::{self, BATCH, BatchKey, CURSOR},
     level::FormatLevel,
@@ -102,12 +104,21 @@ impl<V: View> Reader<V> {
         self.group.log_time
     }
 
-    /// The log with this name.
+    /// The log with this name, without its attributes.
     pub fn log(&self, name: &LogName) -> Result<Option<LogDescription>, ViewError> {
         let Some(row) = self.view.get(&keys::log(name.as_str()))? else { return Ok(None) };
         let meta = LogMeta::decode(&row)
             .map_err(ViewError::damaged(&format!("the row of log {:?}", name.as_str())))?;
         Ok(Some(meta.describe(name.clone())))
+    }
+
+    /// Adds the attributes to a description from this view.
+    pub fn with_attributes(&self, mut log: LogDescription) -> Result<LogDescription, ViewError> {
+        if log.attributes_version > 0 {
+            let row = self.view.get(&attributes::key(log.incarnation))?;
+            log.attributes = Some(Attributes::of_row(row)?);
+        }
+        Ok(log)
     }
 
     /// All principals, and the row about them.
@@ -223,9 +234,13 @@ impl<V: View> Reader<V> {
         &self,
         log: &LogDescription,
         name: CursorName,
-        cursor: Cursor,
+        mut cursor: Cursor,
     ) -> Result<CursorDescription, ViewError> {
         let now = self.group.led_ms;
+        // The log may have grown since a commit past its end.
+        if let Some((committed, _)) = cursor.committed() {
+            cursor.position = committed.min(log.next_offset);
+        }
         if name.as_str().starts_with(PROGRESS_PREFIX) {
             let (records, bytes, missed, oldest) = (0, 0, 0, None);
             return Ok(CursorDescription { name, cursor, records, bytes, missed, oldest, now });

@@ -49,7 +49,7 @@ number! {
     AccessRevision(u64)
 }
 number! {
-    /// A producer's batch number, from 0.
+    /// The number of batches, or of records, that a producer has appended before a batch.
     Sequence(u64)
 }
 number! {
@@ -149,6 +149,7 @@ pub struct Batch {
     pub count: u32,
     /// CRC32C of `bytes`.
     pub crc32c: u32,
+    pub fields: crate::batch::Fields,
 }
 
 /// The term and index of an entry in the Raft log of its group.

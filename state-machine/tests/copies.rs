@@ -38,6 +38,12 @@ impl Group {
         this
     }
 
+    pub(super) fn at(level: FormatLevel) -> Self {
+        let mut this = Self::new();
+        this.ok(RaiseLevel { level, version: "0.8.0".to_owned() });
+        this
+    }
+
     pub(super) fn run(&mut self, command: impl Into<Command>) -> Result<Accepted, Refused> {
         self.run_at(command, NOW)
     }
@@ -81,7 +87,7 @@ impl Group {
         self.log().start_offset.0
     }
 
-    fn set_cursor(&mut self, cursor: &str, to: u64, hold_bytes: Option<u64>) {
+    pub(super) fn set_cursor(&mut self, cursor: &str, to: u64, hold_bytes: Option<u64>) {
         let (to, hold) = (Some(Start::At(Offset(to))), Hold { bytes: hold_bytes, age_ms: None });
         self.ok(SetCursor { id: id(cursor), mode: Mode::Ordered, to, hold: Some(hold) });
     }
@@ -130,6 +136,7 @@ pub(super) fn append(epoch: Option<u64>, sequence: Option<u64>) -> Append {
         incarnation: None,
         batch: pair(),
         keys: None,
+        counting: None,
     })
 }
 
@@ -146,15 +153,23 @@ fn step() -> LogCopy {
     }
 }
 
-fn one(log: LogCopy) -> CopyLogs {
+pub(super) fn one(log: LogCopy) -> CopyLogs {
     CopyLogs { logs: vec![log] }
 }
 
-fn begin(start: u64) -> LogCopy {
+pub(super) fn begin(start: u64) -> LogCopy {
     let (label, start, created) = ("restore".into(), Offset(start), TimestampMs(5));
     let owner = PrincipalName::new("someone").ok();
     LogCopy {
-        begin: Some(BeginCopy { label, start, created, read_level: None, owner, table: None }),
+        begin: Some(BeginCopy {
+            label,
+            start,
+            created,
+            read_level: None,
+            owner,
+            table: None,
+            attributes: None,
+        }),
         ..step()
     }
 }
@@ -162,14 +177,14 @@ fn begin(start: u64) -> LogCopy {
 pub(super) fn batch(first: u64, sequence: Option<u64>) -> CopiedBatch {
     let producer = sequence.map(|sequence| (PRODUCER, Sequence(sequence)));
     let time = TimestampMs(NOW - 10_000 + first);
-    CopiedBatch::new(Offset(first), time, Some(WriterEpoch(3)), producer, &pair())
+    CopiedBatch::new(Offset(first), time, Some(WriterEpoch(3)), producer, None, &pair())
 }
 
 fn batches(firsts: &[u64]) -> LogCopy {
     LogCopy { batches: firsts.iter().map(|first| batch(*first, None)).collect(), ..step() }
 }
 
-fn finish(next: u64, fenced: bool) -> LogCopy {
+pub(super) fn finish(next: u64, fenced: bool) -> LogCopy {
     let (next, epoch_floor) = (Offset(next), WriterEpoch(3));
     let finish = FinishCopy { next, epoch_floor, fenced, next_claim: 9, retention: None };
     LogCopy { finish: Some(finish), ..step() }
@@ -188,6 +203,7 @@ pub(super) fn queue() -> LogCopy {
         next_claim: 4,
         missed_records: 0,
         dead_letters: None,
+        committed: None,
     });
     LogCopy { cursors: vec![(id("queue").name, cursor.unwrap())], ..step() }
 }
@@ -332,6 +348,7 @@ fn queue_of(on_full: OnFull) -> Group {
         read_level: None,
         retention,
         table: None,
+        attributes: None,
     });
     (0..5).for_each(|_| drop(group.ok(append(None, None))));
     group

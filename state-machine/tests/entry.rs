@@ -15,6 +15,7 @@ use quorate_state_machine::{
     },
     level::FormatLevel,
     limits::{MAX_ENTRY_COMMANDS, MAX_LOG_NAME_BYTES},
+    producers::{Counting, SEQUENCES},
     retention::{OnFull, Retention},
     types::{
         Batch, Incarnation, LogName, Offset, ProducerId, ReadLevel, Sequence, Term, TimestampMs,
@@ -43,6 +44,7 @@ fn part() -> impl Strategy<Value = AppendPart> {
             incarnation: incarnation.map(Incarnation),
             batch: batch(&values),
             keys: None,
+            counting: None,
         })
 }
 
@@ -85,7 +87,7 @@ fn command() -> impl Strategy<Value = Command> {
                 name,
                 if_absent,
                 read_level,
-                retention, table: None })
+                retention, table: None, attributes: None })
         ),
         1 => (name(), retention(), incarnation()).prop_map(|(name, retention, incarnation)| {
             Command::SetRetention(SetRetention { name, retention, incarnation })
@@ -205,10 +207,12 @@ fn the_largest_overheads_are_as_stated() {
         log: LogName::new(&"n".repeat(MAX_LOG_NAME_BYTES)).expect("the longest name"),
         expected_offset: Some(Offset(u64::MAX)),
         writer_epoch: Some(WriterEpoch(u64::MAX)),
-        producer: Some((ProducerId([0xff; 16]), Sequence(u64::MAX))),
+        producer: Some((ProducerId([0xff; 16]), Sequence(SEQUENCES - 1))),
         incarnation: Some(Incarnation(u64::MAX)),
-        batch: batch(&[b"x".to_vec()]),
+        // One record with only a timestamp.
+        batch: Batch::validate(Bytes::from_static(&[0x0a, 2, 0x28, 1]), None).expect("it is valid"),
         keys: None,
+        counting: Some(Counting { epoch: u32::MAX, may_resume: true }),
     };
     let bytes = part.batch.bytes.len();
     for parts in [1, 2, 64] {

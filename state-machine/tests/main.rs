@@ -2,13 +2,17 @@
 //!
 //! They are one program, because linking takes longer than most of them do.
 
+mod attributes;
+mod commits;
 mod copies;
+mod counting;
 mod entry;
 mod golden;
 mod mirrors;
 mod producers;
 mod properties;
 mod prost_agreement;
+mod record_times;
 mod rocks;
 mod rocks_model;
 mod script;

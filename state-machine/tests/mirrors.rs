@@ -34,8 +34,15 @@ pub(super) fn create(role: Role, max_loss_ms: u64) -> LinkChange {
     LinkChange::Create { peer: [1; 16], role, limits: LinkLimits { max_loss_ms, max_age_ms: 0 } }
 }
 
-fn create_log() -> CreateLog {
-    CreateLog { name: name(), if_absent: false, read_level: None, retention: None, table: None }
+pub(super) fn create_log() -> CreateLog {
+    CreateLog {
+        name: name(),
+        if_absent: false,
+        read_level: None,
+        retention: None,
+        table: None,
+        attributes: None,
+    }
 }
 
 pub(super) fn source() -> SourceLog {
@@ -51,6 +58,7 @@ pub(super) fn source() -> SourceLog {
         retention: None,
         owner: None,
         table: None,
+        attributes: None,
     }
 }
 

@@ -37,6 +37,7 @@ fn append(producer: u64, sequence: u64) -> Command {
         incarnation: None,
         batch: Batch::validate(encode([record]), None).expect("a valid batch"),
         keys: None,
+        counting: None,
     }])
 }
 
@@ -49,6 +50,7 @@ impl Group {
             read_level: None,
             retention: None,
             table: None,
+            attributes: None,
         })]);
         this
     }

@@ -5,7 +5,7 @@ use bytes::Bytes;
 use proptest::{collection::vec, option, prelude::*, sample::Index};
 use prost::Message;
 use quorate_state_machine::{
-    batch::{self, BatchError, RecordRef, RecordView},
+    batch::{self, BatchError, Fields, RecordRef, RecordView},
     limits::{MAX_BATCH_BYTES, MAX_BATCH_RECORDS, MAX_HEADERS, MAX_KEY_BYTES, MAX_RECORD_BYTES},
     types::Batch,
 };
@@ -13,29 +13,35 @@ use quorate_state_machine::{
 // Copied from proto/quorate/v1, because this crate does not depend on the wire protocol.
 
 #[derive(Clone, PartialEq, Message)]
-struct RecordBatch {
+pub(super) struct RecordBatch {
     #[prost(message, repeated, tag = "1")]
-    records: Vec<Record>,
+    pub(super) records: Vec<Record>,
 }
 
 #[derive(Clone, PartialEq, Message)]
-struct Record {
+pub(super) struct Record {
     #[prost(bytes = "vec", tag = "1")]
-    value: Vec<u8>,
+    pub(super) value: Vec<u8>,
     #[prost(bytes = "vec", optional, tag = "2")]
-    key: Option<Vec<u8>>,
+    pub(super) key: Option<Vec<u8>>,
     #[prost(message, repeated, tag = "3")]
-    headers: Vec<Header>,
+    pub(super) headers: Vec<Header>,
     #[prost(bool, tag = "4")]
-    deleted: bool,
+    pub(super) deleted: bool,
+    #[prost(sint64, optional, tag = "5")]
+    pub(super) timestamp_ms: Option<i64>,
+    #[prost(bool, tag = "6")]
+    pub(super) null_value: bool,
 }
 
 #[derive(Clone, PartialEq, Message)]
-struct Header {
+pub(super) struct Header {
     #[prost(string, tag = "1")]
     key: String,
     #[prost(bytes = "vec", tag = "2")]
     value: Vec<u8>,
+    #[prost(bool, tag = "3")]
+    null_value: bool,
 }
 
 /// Mostly short, but sometimes close to a length at which the length prefix gets longer.
@@ -49,13 +55,42 @@ fn content() -> impl Strategy<Value = Vec<u8>> {
 
 fn record() -> impl Strategy<Value = Record> {
     let key = prop_oneof![4 => ".{0,6}", 1 => "[a-z]{125,130}"];
-    let header = (key, content()).prop_map(|(key, value)| Header { key, value });
+    let header = (key, content()).prop_map(|(key, value)| Header { key, value, null_value: false });
     let parts = (content(), option::of(content()), vec(header, 0..4), any::<bool>());
     parts.prop_map(|(value, key, headers, deletes)| {
         // Only a record with a key deletes it, and then it has no value.
         let deleted = deletes && key.is_some();
-        Record { value: if deleted { vec![] } else { value }, key, headers, deleted }
+        Record {
+            value: if deleted { vec![] } else { value },
+            key,
+            headers,
+            deleted,
+            ..Record::default()
+        }
     })
+}
+
+/// With timestamps and null values, which `batch::encode` doesn't write.
+fn stamped_batch() -> impl Strategy<Value = RecordBatch> {
+    let time = prop_oneof![any::<i64>(), -70..70_i64, Just(i64::MIN), Just(i64::MAX)];
+    let stamped =
+        (record(), option::of(time), any::<bool>()).prop_map(|(mut record, time, nulls)| {
+            record.timestamp_ms = time;
+            record.null_value = nulls && record.key.is_none() && record.value.is_empty();
+            record.headers.iter_mut().for_each(|h| h.null_value = nulls && h.value.is_empty());
+            record
+        });
+    vec(stamped, 1..6).prop_map(|records| RecordBatch { records })
+}
+
+fn has_nulls(record: &Record) -> bool {
+    record.null_value || record.headers.iter().any(|header| header.null_value)
+}
+
+/// A view doesn't say which values are null.
+fn without_nulls(mut record: Record) -> Record {
+    record.headers.iter_mut().for_each(|header| header.null_value = false);
+    Record { null_value: false, ..record }
 }
 
 fn record_batch() -> impl Strategy<Value = RecordBatch> {
@@ -77,9 +112,15 @@ fn owned(view: RecordView<'_>) -> Record {
         key: view.key.map(<[u8]>::to_vec),
         headers: view
             .headers()
-            .map(|(key, value)| Header { key: key.to_owned(), value: value.to_vec() })
+            .map(|(key, value)| Header {
+                key: key.to_owned(),
+                value: value.to_vec(),
+                null_value: false,
+            })
             .collect(),
         deleted: view.deleted,
+        timestamp_ms: view.timestamp_ms,
+        null_value: false,
     }
 }
 
@@ -102,10 +143,17 @@ proptest! {
         prop_assert_eq!(records(&ours), Ok(message.records));
     }
 
+    #[test]
+    fn timestamps_and_null_values_are_accepted(message in stamped_batch()) {
+        let bytes = message.encode_to_vec();
+        prop_assert!(Batch::validate(bytes.clone().into(), None).is_ok());
+        agree(&bytes)?;
+    }
+
     /// The reverse is not true, on purpose: protobuf libraries skip unknown fields.
     #[test]
     fn what_is_accepted_means_the_same_to_prost(
-        message in record_batch(),
+        message in prop_oneof![record_batch(), stamped_batch()],
         hits in vec((any::<Index>(), any::<u8>(), 0..3), 0..4),
     ) {
         let mut bytes = message.encode_to_vec();
@@ -124,7 +172,7 @@ proptest! {
     /// Consists of the bytes with a meaning, so that many inputs are almost valid.
     #[test]
     fn small_messages_mean_the_same_to_prost(
-        bytes in vec(proptest::sample::select(&[0_u8, 1, 2, 3, 4, 0x0a, 0x12, 0x1a, 0x20, 0x22, 0x80][..]), 0..14)
+        bytes in vec(proptest::sample::select(&[0_u8, 1, 2, 3, 4, 0x0a, 0x12, 0x18, 0x1a, 0x20, 0x22, 0x28, 0x30, 0x80][..]), 0..14)
     ) {
         agree(&bytes)?;
     }
@@ -136,7 +184,14 @@ fn agree(bytes: &[u8]) -> Result<(), TestCaseError> {
         prop_assert!(theirs.is_ok(), "{theirs:?}");
         let theirs = theirs.expect("asserted").records;
         prop_assert_eq!(batch.count as usize, theirs.len());
-        prop_assert_eq!(records(bytes), Ok(theirs));
+        let times = || theirs.iter().map(|record| record.timestamp_ms);
+        let fields = Fields {
+            latest_ms: times().max().flatten(),
+            all_stamped: times().all(|time| time.is_some()),
+            has_nulls: theirs.iter().any(has_nulls),
+        };
+        prop_assert_eq!(batch.fields, fields);
+        prop_assert_eq!(records(bytes), Ok(theirs.into_iter().map(without_nulls).collect()));
     }
     Ok(())
 }
@@ -153,14 +208,18 @@ fn what_protobuf_skips_or_merges_is_refused() {
         (&b""[..], "an empty batch"),
         (b"\x12\x00", "an unknown field of RecordBatch at byte 0"),
         (b"\x0a\x00\x10\x01", "an unknown field at byte 2"),
-        (b"\x0a\x02\x2a\x00", "an unknown field of Record at byte 2"),
+        (b"\x0a\x02\x3a\x00", "an unknown field of Record at byte 2"),
+        (b"\x0a\x04\x28\x01\x28\x01", "a duplicate field of Record at byte 4"),
+        (b"\x0a\x04\x12\x00\x30\x01", "a null value, and a key or a value at byte 2"),
+        (b"\x0a\x05\x0a\x01v\x30\x01", "a null value, and a key or a value at byte 2"),
+        (b"\x0a\x07\x1a\x05\x12\x01v\x18\x01", "a null value and a value at byte 4"),
         (b"\x0a\x02\x20\x00", "an unknown field at byte 2"),
         (b"\x0a\x02\x20\x01", "a record that deletes no key at byte 2"),
         (b"\x0a\x07\x0a\x01v\x12\x00\x20\x01", "deletes its key and has a value at byte 2"),
         (b"\x0a\x06\x12\x00\x20\x01\x20\x01", "a duplicate field of Record at byte 6"),
         (b"\x0a\x04\x0a\x00\x0a\x00", "a duplicate field of Record at byte 4"),
         (b"\x0a\x04\x12\x00\x12\x00", "a duplicate field of Record at byte 4"),
-        (b"\x0a\x04\x1a\x02\x1a\x00", "an unknown field of Header at byte 4"),
+        (b"\x0a\x04\x1a\x02\x22\x00", "an unknown field of Header at byte 4"),
         (b"\x0a\x06\x1a\x04\x0a\x00\x0a\x00", "a duplicate field of Header at byte 6"),
         (b"\x0a\x80\x80\x80\x80\x80\x00", "an unfinished or oversized length at byte 1"),
         (b"\x0a\x06\x1a\x04\x12\x00\x12\x00", "a duplicate field of Header at byte 6"),
@@ -174,6 +233,7 @@ fn what_protobuf_skips_or_merges_is_refused() {
 fn what_is_no_protobuf_is_refused() {
     for (bytes, why) in [
         (&b"\x0a"[..], "an unfinished or oversized length at byte 1"),
+        (b"\x0a\x02\x28\x80", "an unfinished or oversized timestamp at byte 2"),
         (b"\x0a\x01", "a length beyond the end at byte 0"),
         (b"\x0a\xff\xff\xff\xff\x7f", "a length beyond the end at byte 0"),
         (b"\x0a\x02\x0a\x01", "a length beyond the end at byte 2"),
@@ -223,7 +283,7 @@ fn limits_are_checked_at_their_boundary() {
         limit([vec![value(quarter); 3], vec![value(quarter + 1)]].concat()),
         Some("batch_bytes")
     );
-    let header = |n: usize| Header { key: "k".into(), value: vec![1; n - 1] };
+    let header = |n: usize| Header { key: "k".into(), value: vec![1; n - 1], null_value: false };
     let record = |n| Record { headers: vec![header(1000), header(n)], ..Record::default() };
     assert_eq!(limit(vec![record(64 * 1024 - 1000)]), None);
     assert_eq!(limit(vec![record(64 * 1024 - 999)]), Some("header_bytes"));

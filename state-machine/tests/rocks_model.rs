@@ -23,6 +23,7 @@ use quorate_state_machine::{
     level::FormatLevel,
     memory::Memory,
     outcome::Outcome,
+    producers::Counting,
     rocks::{Compression, Store, StoreOptions},
     types::{Offset, ProducerId, ReadLevel, Sequence, WriterEpoch},
 };
@@ -78,7 +79,10 @@ fn an_append() -> impl Strategy<Value = AppendPart> {
                 };
                 let value = vec![fill; bytes % 4000];
                 let batch = batch(&vec![&value[..]; records]);
-                AppendPart { expected_offset, writer_epoch, producer, ..part(log, batch) }
+                // One of the producers counts records.
+                let counts = producer.is_some_and(|(id, _)| id == ProducerId([2; 16]));
+                let counting = counts.then_some(Counting { epoch: other.into(), may_resume: true });
+                AppendPart { expected_offset, writer_epoch, producer, counting, ..part(log, batch) }
             },
         )
 }
@@ -89,7 +93,7 @@ fn a_command() -> impl Strategy<Value = Command> {
         14 => an_append().prop_map(|part| Command::Append(vec![part])),
         3 => prop::collection::vec(an_append(), 2..4).prop_map(Command::Append),
         4 => log().prop_map(create),
-        1 => log().prop_map(|log| Command::CreateLog(CreateLog { name: name(log), if_absent: false, read_level: None, retention: None, table: None })),
+        1 => log().prop_map(|log| Command::CreateLog(CreateLog { name: name(log), if_absent: false, read_level: None, retention: None, table: None, attributes: None })),
         1 => log().prop_map(delete),
         4 => (log(), 0..25_u64).prop_map(|(log, before)| trim(log, before)),
         2 => (log(), prop::option::of(0..4_u64)).prop_map(|(log, min)| fence(log, min)),

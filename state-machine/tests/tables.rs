@@ -49,13 +49,21 @@ fn write(changes: &[Change<'_>], conditions: &[(&str, Option<u64>)]) -> Append {
         writer_epoch: None,
         producer: None,
         incarnation: None,
+        counting: None,
         keys: Some(keys.collect()),
         batch: batch(changes),
     })
 }
 
 fn create(table: Option<Limits>) -> CreateLog {
-    CreateLog { name: name(), if_absent: true, read_level: None, retention: None, table }
+    CreateLog {
+        name: name(),
+        if_absent: true,
+        read_level: None,
+        retention: None,
+        table,
+        attributes: None,
+    }
 }
 
 fn group() -> Group {
@@ -358,7 +366,7 @@ fn row(offset: u64, change: Change<'_>) -> Row {
 }
 
 fn copied(first: u64, changes: &[Change<'_>]) -> CopiedBatch {
-    CopiedBatch::new(Offset(first), TimestampMs(NOW), None, None, &batch(changes))
+    CopiedBatch::new(Offset(first), TimestampMs(NOW), None, None, None, &batch(changes))
 }
 
 /// A whole restore of a log that begins at 5, in the middle of a batch.
@@ -375,7 +383,15 @@ fn restore(name: LogName, complete: bool) -> CopyLogs {
     let log = LogCopy {
         name,
         incarnation: Incarnation(INCARNATIONS.start),
-        begin: Some(BeginCopy { label, start, created, read_level: None, owner: None, table }),
+        begin: Some(BeginCopy {
+            label,
+            start,
+            created,
+            read_level: None,
+            owner: None,
+            table,
+            attributes: None,
+        }),
         rows: Rows { reset: false, rows, complete },
         batches: vec![copied(4, &[("c", Some("1")), ("b", Some("2"))])],
         cursors: Vec::new(),

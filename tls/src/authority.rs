@@ -55,7 +55,7 @@ pub struct Issued {
 pub struct Wanted {
     /// The node or the client.
     pub identity: Identity,
-    /// DNS names and IP addresses that a node is called by.
+    /// DNS names and IP addresses that a node or a gateway is called by.
     pub addresses: Vec<String>,
     /// How long it is valid.
     pub days: u32,
@@ -171,11 +171,11 @@ fn params(wanted: &Wanted) -> Result<CertificateParams, AuthorityError> {
     params.use_authority_key_identifier_extension = true;
     params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
     params.extended_key_usages = match &wanted.identity {
-        // A node is called, and calls its peers.
-        Identity::Node { .. } => {
-            vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth]
+        Identity::Client { .. } if wanted.addresses.is_empty() => {
+            vec![ExtendedKeyUsagePurpose::ClientAuth]
         }
-        Identity::Client { .. } => vec![ExtendedKeyUsagePurpose::ClientAuth],
+        // A node or a gateway is called, and calls nodes.
+        _ => vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth],
     };
     let uri = Ia5String::try_from(wanted.identity.to_string())?;
     params.subject_alt_names.push(SanType::URI(uri));

@@ -82,10 +82,10 @@ func (LinkRole) EnumDescriptor() ([]byte, []int) {
 // Allows some actions on some logs. There are no deny rules: anything that no rule allows is refused.
 type Rule struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// read, append, fence, trim, create, delete, configure, replicate, observe, operate, access, admin.
+	// read, append, fence, trim, create, delete, configure, replicate, observe, operate, access, delegate, admin.
 	Actions []string `protobuf:"bytes,1,rep,name=actions,proto3" json:"actions,omitempty"`
 	// An exact name, a prefix that ends with '/', ':' or '.' and a '*' ("orders/*"), or "*". The actions
-	// observe, operate, access and admin concern the cluster and need "*".
+	// observe, operate, access, delegate and admin concern the cluster and need "*".
 	Logs          string `protobuf:"bytes,2,opt,name=logs,proto3" json:"logs,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -657,6 +657,104 @@ func (x *ExplainAccessResponse) GetRule() *Rule {
 	return nil
 }
 
+type WhoAmIRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *WhoAmIRequest) Reset() {
+	*x = WhoAmIRequest{}
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[9]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *WhoAmIRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*WhoAmIRequest) ProtoMessage() {}
+
+func (x *WhoAmIRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[9]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use WhoAmIRequest.ProtoReflect.Descriptor instead.
+func (*WhoAmIRequest) Descriptor() ([]byte, []int) {
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{9}
+}
+
+type WhoAmIResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Empty: the caller is anonymous.
+	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	// The caller may do everything, which includes an anonymous caller while permissions are not enforced.
+	Administrator bool   `protobuf:"varint,2,opt,name=administrator,proto3" json:"administrator,omitempty"`
+	ClusterId     []byte `protobuf:"bytes,3,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *WhoAmIResponse) Reset() {
+	*x = WhoAmIResponse{}
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[10]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *WhoAmIResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*WhoAmIResponse) ProtoMessage() {}
+
+func (x *WhoAmIResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[10]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use WhoAmIResponse.ProtoReflect.Descriptor instead.
+func (*WhoAmIResponse) Descriptor() ([]byte, []int) {
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{10}
+}
+
+func (x *WhoAmIResponse) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *WhoAmIResponse) GetAdministrator() bool {
+	if x != nil {
+		return x.Administrator
+	}
+	return false
+}
+
+func (x *WhoAmIResponse) GetClusterId() []byte {
+	if x != nil {
+		return x.ClusterId
+	}
+	return nil
+}
+
 type StatusRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -665,7 +763,7 @@ type StatusRequest struct {
 
 func (x *StatusRequest) Reset() {
 	*x = StatusRequest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[9]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -677,7 +775,7 @@ func (x *StatusRequest) String() string {
 func (*StatusRequest) ProtoMessage() {}
 
 func (x *StatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[9]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -690,7 +788,7 @@ func (x *StatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusRequest.ProtoReflect.Descriptor instead.
 func (*StatusRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{9}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{11}
 }
 
 type StatusResponse struct {
@@ -732,7 +830,7 @@ type StatusResponse struct {
 
 func (x *StatusResponse) Reset() {
 	*x = StatusResponse{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[10]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -744,7 +842,7 @@ func (x *StatusResponse) String() string {
 func (*StatusResponse) ProtoMessage() {}
 
 func (x *StatusResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[10]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -757,7 +855,7 @@ func (x *StatusResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusResponse.ProtoReflect.Descriptor instead.
 func (*StatusResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{10}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *StatusResponse) GetClusterId() []byte {
@@ -934,7 +1032,7 @@ type LinkStatus struct {
 
 func (x *LinkStatus) Reset() {
 	*x = LinkStatus{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[11]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -946,7 +1044,7 @@ func (x *LinkStatus) String() string {
 func (*LinkStatus) ProtoMessage() {}
 
 func (x *LinkStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[11]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -959,7 +1057,7 @@ func (x *LinkStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LinkStatus.ProtoReflect.Descriptor instead.
 func (*LinkStatus) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{11}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *LinkStatus) GetName() string {
@@ -1084,7 +1182,7 @@ type RunnerStatus struct {
 
 func (x *RunnerStatus) Reset() {
 	*x = RunnerStatus{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[12]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1096,7 +1194,7 @@ func (x *RunnerStatus) String() string {
 func (*RunnerStatus) ProtoMessage() {}
 
 func (x *RunnerStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[12]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1109,7 +1207,7 @@ func (x *RunnerStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RunnerStatus.ProtoReflect.Descriptor instead.
 func (*RunnerStatus) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{12}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *RunnerStatus) GetName() string {
@@ -1162,7 +1260,7 @@ type Alarm struct {
 
 func (x *Alarm) Reset() {
 	*x = Alarm{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[13]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1174,7 +1272,7 @@ func (x *Alarm) String() string {
 func (*Alarm) ProtoMessage() {}
 
 func (x *Alarm) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[13]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1187,7 +1285,7 @@ func (x *Alarm) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Alarm.ProtoReflect.Descriptor instead.
 func (*Alarm) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{13}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *Alarm) GetName() string {
@@ -1247,7 +1345,7 @@ type RecentRequest struct {
 
 func (x *RecentRequest) Reset() {
 	*x = RecentRequest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[14]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1259,7 +1357,7 @@ func (x *RecentRequest) String() string {
 func (*RecentRequest) ProtoMessage() {}
 
 func (x *RecentRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[14]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1272,7 +1370,7 @@ func (x *RecentRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecentRequest.ProtoReflect.Descriptor instead.
 func (*RecentRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{14}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{16}
 }
 
 type RecentResponse struct {
@@ -1292,7 +1390,7 @@ type RecentResponse struct {
 
 func (x *RecentResponse) Reset() {
 	*x = RecentResponse{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[15]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1304,7 +1402,7 @@ func (x *RecentResponse) String() string {
 func (*RecentResponse) ProtoMessage() {}
 
 func (x *RecentResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[15]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1317,7 +1415,7 @@ func (x *RecentResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecentResponse.ProtoReflect.Descriptor instead.
 func (*RecentResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{15}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *RecentResponse) GetUntilMs() uint64 {
@@ -1370,7 +1468,7 @@ type GroupCursors struct {
 
 func (x *GroupCursors) Reset() {
 	*x = GroupCursors{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[16]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1382,7 +1480,7 @@ func (x *GroupCursors) String() string {
 func (*GroupCursors) ProtoMessage() {}
 
 func (x *GroupCursors) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[16]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1395,7 +1493,7 @@ func (x *GroupCursors) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupCursors.ProtoReflect.Descriptor instead.
 func (*GroupCursors) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{16}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *GroupCursors) GetGroup() uint32 {
@@ -1442,7 +1540,7 @@ type LaggingCursor struct {
 
 func (x *LaggingCursor) Reset() {
 	*x = LaggingCursor{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[17]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1454,7 +1552,7 @@ func (x *LaggingCursor) String() string {
 func (*LaggingCursor) ProtoMessage() {}
 
 func (x *LaggingCursor) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[17]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1467,7 +1565,7 @@ func (x *LaggingCursor) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LaggingCursor.ProtoReflect.Descriptor instead.
 func (*LaggingCursor) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{17}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *LaggingCursor) GetLog() string {
@@ -1525,7 +1623,7 @@ type Series struct {
 
 func (x *Series) Reset() {
 	*x = Series{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[18]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1537,7 +1635,7 @@ func (x *Series) String() string {
 func (*Series) ProtoMessage() {}
 
 func (x *Series) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[18]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1550,7 +1648,7 @@ func (x *Series) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Series.ProtoReflect.Descriptor instead.
 func (*Series) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{18}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *Series) GetName() string {
@@ -1587,7 +1685,7 @@ type LeaderChange struct {
 
 func (x *LeaderChange) Reset() {
 	*x = LeaderChange{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[19]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1599,7 +1697,7 @@ func (x *LeaderChange) String() string {
 func (*LeaderChange) ProtoMessage() {}
 
 func (x *LeaderChange) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[19]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1612,7 +1710,7 @@ func (x *LeaderChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaderChange.ProtoReflect.Descriptor instead.
 func (*LeaderChange) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{19}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *LeaderChange) GetAtMs() uint64 {
@@ -1666,7 +1764,8 @@ func (x *LeaderChange) GetTerm() uint64 {
 
 type LogActivity struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	Log   *quoratev1.LogInfo     `protobuf:"bytes,1,opt,name=log,proto3" json:"log,omitempty"`
+	// Without `attributes`.
+	Log *quoratev1.LogInfo `protobuf:"bytes,1,opt,name=log,proto3" json:"log,omitempty"`
 	// Number of its cursors, at most 100.
 	Cursors       uint32 `protobuf:"varint,2,opt,name=cursors,proto3" json:"cursors,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -1675,7 +1774,7 @@ type LogActivity struct {
 
 func (x *LogActivity) Reset() {
 	*x = LogActivity{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[20]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1687,7 +1786,7 @@ func (x *LogActivity) String() string {
 func (*LogActivity) ProtoMessage() {}
 
 func (x *LogActivity) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[20]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1700,7 +1799,7 @@ func (x *LogActivity) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogActivity.ProtoReflect.Descriptor instead.
 func (*LogActivity) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{20}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *LogActivity) GetLog() *quoratev1.LogInfo {
@@ -1731,7 +1830,7 @@ type OpenPort struct {
 
 func (x *OpenPort) Reset() {
 	*x = OpenPort{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[21]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1743,7 +1842,7 @@ func (x *OpenPort) String() string {
 func (*OpenPort) ProtoMessage() {}
 
 func (x *OpenPort) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[21]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1756,7 +1855,7 @@ func (x *OpenPort) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenPort.ProtoReflect.Descriptor instead.
 func (*OpenPort) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{21}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *OpenPort) GetPort() string {
@@ -1795,7 +1894,7 @@ type ForwardStatus struct {
 
 func (x *ForwardStatus) Reset() {
 	*x = ForwardStatus{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[22]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1807,7 +1906,7 @@ func (x *ForwardStatus) String() string {
 func (*ForwardStatus) ProtoMessage() {}
 
 func (x *ForwardStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[22]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1820,7 +1919,7 @@ func (x *ForwardStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForwardStatus.ProtoReflect.Descriptor instead.
 func (*ForwardStatus) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{22}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *ForwardStatus) GetInFlight() uint64 {
@@ -1857,7 +1956,7 @@ type ReadCount struct {
 
 func (x *ReadCount) Reset() {
 	*x = ReadCount{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[23]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1869,7 +1968,7 @@ func (x *ReadCount) String() string {
 func (*ReadCount) ProtoMessage() {}
 
 func (x *ReadCount) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[23]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1882,7 +1981,7 @@ func (x *ReadCount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadCount.ProtoReflect.Descriptor instead.
 func (*ReadCount) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{23}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *ReadCount) GetLevel() string {
@@ -1955,7 +2054,7 @@ type GroupStatus struct {
 
 func (x *GroupStatus) Reset() {
 	*x = GroupStatus{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[24]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1967,7 +2066,7 @@ func (x *GroupStatus) String() string {
 func (*GroupStatus) ProtoMessage() {}
 
 func (x *GroupStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[24]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1980,7 +2079,7 @@ func (x *GroupStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupStatus.ProtoReflect.Descriptor instead.
 func (*GroupStatus) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{24}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *GroupStatus) GetGroup() uint32 {
@@ -2152,7 +2251,7 @@ type HeldBackBy struct {
 
 func (x *HeldBackBy) Reset() {
 	*x = HeldBackBy{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[25]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2164,7 +2263,7 @@ func (x *HeldBackBy) String() string {
 func (*HeldBackBy) ProtoMessage() {}
 
 func (x *HeldBackBy) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[25]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2177,7 +2276,7 @@ func (x *HeldBackBy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HeldBackBy.ProtoReflect.Descriptor instead.
 func (*HeldBackBy) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{25}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *HeldBackBy) GetNodeId() uint64 {
@@ -2225,7 +2324,7 @@ type Members struct {
 
 func (x *Members) Reset() {
 	*x = Members{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[26]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2237,7 +2336,7 @@ func (x *Members) String() string {
 func (*Members) ProtoMessage() {}
 
 func (x *Members) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[26]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2250,7 +2349,7 @@ func (x *Members) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Members.ProtoReflect.Descriptor instead.
 func (*Members) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{26}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *Members) GetLogIndex() uint64 {
@@ -2299,7 +2398,7 @@ type Member struct {
 
 func (x *Member) Reset() {
 	*x = Member{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[27]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2311,7 +2410,7 @@ func (x *Member) String() string {
 func (*Member) ProtoMessage() {}
 
 func (x *Member) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[27]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2324,7 +2423,7 @@ func (x *Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Member.ProtoReflect.Descriptor instead.
 func (*Member) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{27}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *Member) GetNodeId() uint64 {
@@ -2384,7 +2483,7 @@ type JoinRequest struct {
 
 func (x *JoinRequest) Reset() {
 	*x = JoinRequest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[28]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2396,7 +2495,7 @@ func (x *JoinRequest) String() string {
 func (*JoinRequest) ProtoMessage() {}
 
 func (x *JoinRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[28]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2409,7 +2508,7 @@ func (x *JoinRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinRequest.ProtoReflect.Descriptor instead.
 func (*JoinRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{28}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *JoinRequest) GetSecret() []byte {
@@ -2462,7 +2561,7 @@ type JoinResponse struct {
 
 func (x *JoinResponse) Reset() {
 	*x = JoinResponse{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[29]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2474,7 +2573,7 @@ func (x *JoinResponse) String() string {
 func (*JoinResponse) ProtoMessage() {}
 
 func (x *JoinResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[29]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2487,7 +2586,7 @@ func (x *JoinResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinResponse.ProtoReflect.Descriptor instead.
 func (*JoinResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{29}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *JoinResponse) GetClusterId() []byte {
@@ -2576,7 +2675,7 @@ type JoinByNameRequest struct {
 
 func (x *JoinByNameRequest) Reset() {
 	*x = JoinByNameRequest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[30]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2588,7 +2687,7 @@ func (x *JoinByNameRequest) String() string {
 func (*JoinByNameRequest) ProtoMessage() {}
 
 func (x *JoinByNameRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[30]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2601,7 +2700,7 @@ func (x *JoinByNameRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinByNameRequest.ProtoReflect.Descriptor instead.
 func (*JoinByNameRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{30}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *JoinByNameRequest) GetName() string {
@@ -2680,7 +2779,7 @@ type JoinByNameResponse struct {
 
 func (x *JoinByNameResponse) Reset() {
 	*x = JoinByNameResponse{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[31]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2692,7 +2791,7 @@ func (x *JoinByNameResponse) String() string {
 func (*JoinByNameResponse) ProtoMessage() {}
 
 func (x *JoinByNameResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[31]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2705,7 +2804,7 @@ func (x *JoinByNameResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinByNameResponse.ProtoReflect.Descriptor instead.
 func (*JoinByNameResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{31}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *JoinByNameResponse) GetAnswer() isJoinByNameResponse_Answer {
@@ -2763,7 +2862,7 @@ type WaitingNode struct {
 
 func (x *WaitingNode) Reset() {
 	*x = WaitingNode{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[32]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2775,7 +2874,7 @@ func (x *WaitingNode) String() string {
 func (*WaitingNode) ProtoMessage() {}
 
 func (x *WaitingNode) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[32]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2788,7 +2887,7 @@ func (x *WaitingNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WaitingNode.ProtoReflect.Descriptor instead.
 func (*WaitingNode) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{32}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *WaitingNode) GetName() string {
@@ -2838,7 +2937,7 @@ type NodePlace struct {
 
 func (x *NodePlace) Reset() {
 	*x = NodePlace{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[33]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2850,7 +2949,7 @@ func (x *NodePlace) String() string {
 func (*NodePlace) ProtoMessage() {}
 
 func (x *NodePlace) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[33]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2863,7 +2962,7 @@ func (x *NodePlace) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodePlace.ProtoReflect.Descriptor instead.
 func (*NodePlace) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{33}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *NodePlace) GetClusterId() []byte {
@@ -2929,7 +3028,7 @@ type DrainRequest struct {
 
 func (x *DrainRequest) Reset() {
 	*x = DrainRequest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[34]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2941,7 +3040,7 @@ func (x *DrainRequest) String() string {
 func (*DrainRequest) ProtoMessage() {}
 
 func (x *DrainRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[34]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2954,7 +3053,7 @@ func (x *DrainRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainRequest.ProtoReflect.Descriptor instead.
 func (*DrainRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{34}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *DrainRequest) GetForMs() uint64 {
@@ -2988,7 +3087,7 @@ type DrainResponse struct {
 
 func (x *DrainResponse) Reset() {
 	*x = DrainResponse{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[35]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3000,7 +3099,7 @@ func (x *DrainResponse) String() string {
 func (*DrainResponse) ProtoMessage() {}
 
 func (x *DrainResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[35]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3013,7 +3112,7 @@ func (x *DrainResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainResponse.ProtoReflect.Descriptor instead.
 func (*DrainResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{35}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *DrainResponse) GetUntilMs() uint64 {
@@ -3038,7 +3137,7 @@ type RecordDrainRequest struct {
 
 func (x *RecordDrainRequest) Reset() {
 	*x = RecordDrainRequest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[36]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3050,7 +3149,7 @@ func (x *RecordDrainRequest) String() string {
 func (*RecordDrainRequest) ProtoMessage() {}
 
 func (x *RecordDrainRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[36]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3063,7 +3162,7 @@ func (x *RecordDrainRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordDrainRequest.ProtoReflect.Descriptor instead.
 func (*RecordDrainRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{36}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *RecordDrainRequest) GetNodeId() uint64 {
@@ -3104,7 +3203,7 @@ type ReserveNodeIdRequest struct {
 
 func (x *ReserveNodeIdRequest) Reset() {
 	*x = ReserveNodeIdRequest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[37]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3116,7 +3215,7 @@ func (x *ReserveNodeIdRequest) String() string {
 func (*ReserveNodeIdRequest) ProtoMessage() {}
 
 func (x *ReserveNodeIdRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[37]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3129,7 +3228,7 @@ func (x *ReserveNodeIdRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReserveNodeIdRequest.ProtoReflect.Descriptor instead.
 func (*ReserveNodeIdRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{37}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *ReserveNodeIdRequest) GetAtLeast() uint64 {
@@ -3148,7 +3247,7 @@ type ReserveNodeIdResponse struct {
 
 func (x *ReserveNodeIdResponse) Reset() {
 	*x = ReserveNodeIdResponse{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[38]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3160,7 +3259,7 @@ func (x *ReserveNodeIdResponse) String() string {
 func (*ReserveNodeIdResponse) ProtoMessage() {}
 
 func (x *ReserveNodeIdResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[38]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3173,7 +3272,7 @@ func (x *ReserveNodeIdResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReserveNodeIdResponse.ProtoReflect.Descriptor instead.
 func (*ReserveNodeIdResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{38}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *ReserveNodeIdResponse) GetNodeId() uint64 {
@@ -3193,7 +3292,7 @@ type PreferLeadersRequest struct {
 
 func (x *PreferLeadersRequest) Reset() {
 	*x = PreferLeadersRequest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[39]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3205,7 +3304,7 @@ func (x *PreferLeadersRequest) String() string {
 func (*PreferLeadersRequest) ProtoMessage() {}
 
 func (x *PreferLeadersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[39]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3218,7 +3317,7 @@ func (x *PreferLeadersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PreferLeadersRequest.ProtoReflect.Descriptor instead.
 func (*PreferLeadersRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{39}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *PreferLeadersRequest) GetZones() []string {
@@ -3243,7 +3342,7 @@ type AddLearnerRequest struct {
 
 func (x *AddLearnerRequest) Reset() {
 	*x = AddLearnerRequest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[40]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3255,7 +3354,7 @@ func (x *AddLearnerRequest) String() string {
 func (*AddLearnerRequest) ProtoMessage() {}
 
 func (x *AddLearnerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[40]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3268,7 +3367,7 @@ func (x *AddLearnerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddLearnerRequest.ProtoReflect.Descriptor instead.
 func (*AddLearnerRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{40}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *AddLearnerRequest) GetGroup() uint32 {
@@ -3314,7 +3413,7 @@ type ChangeMembersRequest struct {
 
 func (x *ChangeMembersRequest) Reset() {
 	*x = ChangeMembersRequest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[41]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3326,7 +3425,7 @@ func (x *ChangeMembersRequest) String() string {
 func (*ChangeMembersRequest) ProtoMessage() {}
 
 func (x *ChangeMembersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[41]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3339,7 +3438,7 @@ func (x *ChangeMembersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeMembersRequest.ProtoReflect.Descriptor instead.
 func (*ChangeMembersRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{41}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *ChangeMembersRequest) GetGroup() uint32 {
@@ -3380,7 +3479,7 @@ type MembersResponse struct {
 
 func (x *MembersResponse) Reset() {
 	*x = MembersResponse{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[42]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3392,7 +3491,7 @@ func (x *MembersResponse) String() string {
 func (*MembersResponse) ProtoMessage() {}
 
 func (x *MembersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[42]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3405,7 +3504,7 @@ func (x *MembersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MembersResponse.ProtoReflect.Descriptor instead.
 func (*MembersResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{42}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *MembersResponse) GetMembers() *Members {
@@ -3424,7 +3523,7 @@ type RaiseLevelRequest struct {
 
 func (x *RaiseLevelRequest) Reset() {
 	*x = RaiseLevelRequest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[43]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3436,7 +3535,7 @@ func (x *RaiseLevelRequest) String() string {
 func (*RaiseLevelRequest) ProtoMessage() {}
 
 func (x *RaiseLevelRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[43]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3449,7 +3548,7 @@ func (x *RaiseLevelRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaiseLevelRequest.ProtoReflect.Descriptor instead.
 func (*RaiseLevelRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{43}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *RaiseLevelRequest) GetGroup() uint32 {
@@ -3469,7 +3568,7 @@ type RaiseLevelResponse struct {
 
 func (x *RaiseLevelResponse) Reset() {
 	*x = RaiseLevelResponse{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[44]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3481,7 +3580,7 @@ func (x *RaiseLevelResponse) String() string {
 func (*RaiseLevelResponse) ProtoMessage() {}
 
 func (x *RaiseLevelResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[44]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3494,7 +3593,7 @@ func (x *RaiseLevelResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaiseLevelResponse.ProtoReflect.Descriptor instead.
 func (*RaiseLevelResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{44}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *RaiseLevelResponse) GetLevel() uint32 {
@@ -3515,7 +3614,7 @@ type ReplicaProgress struct {
 
 func (x *ReplicaProgress) Reset() {
 	*x = ReplicaProgress{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[45]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3527,7 +3626,7 @@ func (x *ReplicaProgress) String() string {
 func (*ReplicaProgress) ProtoMessage() {}
 
 func (x *ReplicaProgress) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[45]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3540,7 +3639,7 @@ func (x *ReplicaProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaProgress.ProtoReflect.Descriptor instead.
 func (*ReplicaProgress) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{45}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *ReplicaProgress) GetNodeId() uint64 {
@@ -3575,7 +3674,7 @@ type DiskStatus struct {
 
 func (x *DiskStatus) Reset() {
 	*x = DiskStatus{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[46]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3587,7 +3686,7 @@ func (x *DiskStatus) String() string {
 func (*DiskStatus) ProtoMessage() {}
 
 func (x *DiskStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[46]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3600,7 +3699,7 @@ func (x *DiskStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiskStatus.ProtoReflect.Descriptor instead.
 func (*DiskStatus) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{46}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *DiskStatus) GetDataDir() string {
@@ -3656,7 +3755,7 @@ type TransferLeaderRequest struct {
 
 func (x *TransferLeaderRequest) Reset() {
 	*x = TransferLeaderRequest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[47]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3668,7 +3767,7 @@ func (x *TransferLeaderRequest) String() string {
 func (*TransferLeaderRequest) ProtoMessage() {}
 
 func (x *TransferLeaderRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[47]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3681,7 +3780,7 @@ func (x *TransferLeaderRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeaderRequest.ProtoReflect.Descriptor instead.
 func (*TransferLeaderRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{47}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *TransferLeaderRequest) GetGroup() uint32 {
@@ -3708,7 +3807,7 @@ type TransferLeaderResponse struct {
 
 func (x *TransferLeaderResponse) Reset() {
 	*x = TransferLeaderResponse{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[48]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3720,7 +3819,7 @@ func (x *TransferLeaderResponse) String() string {
 func (*TransferLeaderResponse) ProtoMessage() {}
 
 func (x *TransferLeaderResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[48]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3733,7 +3832,7 @@ func (x *TransferLeaderResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeaderResponse.ProtoReflect.Descriptor instead.
 func (*TransferLeaderResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{48}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *TransferLeaderResponse) GetLeader() *quoratev1.LeaderHint {
@@ -3752,7 +3851,7 @@ type TriggerSnapshotRequest struct {
 
 func (x *TriggerSnapshotRequest) Reset() {
 	*x = TriggerSnapshotRequest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[49]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3764,7 +3863,7 @@ func (x *TriggerSnapshotRequest) String() string {
 func (*TriggerSnapshotRequest) ProtoMessage() {}
 
 func (x *TriggerSnapshotRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[49]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3777,7 +3876,7 @@ func (x *TriggerSnapshotRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TriggerSnapshotRequest.ProtoReflect.Descriptor instead.
 func (*TriggerSnapshotRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{49}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *TriggerSnapshotRequest) GetGroup() uint32 {
@@ -3797,7 +3896,7 @@ type TriggerSnapshotResponse struct {
 
 func (x *TriggerSnapshotResponse) Reset() {
 	*x = TriggerSnapshotResponse{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[50]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3809,7 +3908,7 @@ func (x *TriggerSnapshotResponse) String() string {
 func (*TriggerSnapshotResponse) ProtoMessage() {}
 
 func (x *TriggerSnapshotResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[50]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3822,7 +3921,7 @@ func (x *TriggerSnapshotResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TriggerSnapshotResponse.ProtoReflect.Descriptor instead.
 func (*TriggerSnapshotResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{50}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *TriggerSnapshotResponse) GetSnapshotIndex() uint64 {
@@ -3841,7 +3940,7 @@ type MarkDigestRequest struct {
 
 func (x *MarkDigestRequest) Reset() {
 	*x = MarkDigestRequest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[51]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3853,7 +3952,7 @@ func (x *MarkDigestRequest) String() string {
 func (*MarkDigestRequest) ProtoMessage() {}
 
 func (x *MarkDigestRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[51]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3866,7 +3965,7 @@ func (x *MarkDigestRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MarkDigestRequest.ProtoReflect.Descriptor instead.
 func (*MarkDigestRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{51}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *MarkDigestRequest) GetGroup() uint32 {
@@ -3887,7 +3986,7 @@ type MarkDigestResponse struct {
 
 func (x *MarkDigestResponse) Reset() {
 	*x = MarkDigestResponse{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[52]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3899,7 +3998,7 @@ func (x *MarkDigestResponse) String() string {
 func (*MarkDigestResponse) ProtoMessage() {}
 
 func (x *MarkDigestResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[52]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3912,7 +4011,7 @@ func (x *MarkDigestResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MarkDigestResponse.ProtoReflect.Descriptor instead.
 func (*MarkDigestResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{52}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *MarkDigestResponse) GetLogIndex() uint64 {
@@ -3940,7 +4039,7 @@ type DigestAtRequest struct {
 
 func (x *DigestAtRequest) Reset() {
 	*x = DigestAtRequest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[53]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3952,7 +4051,7 @@ func (x *DigestAtRequest) String() string {
 func (*DigestAtRequest) ProtoMessage() {}
 
 func (x *DigestAtRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[53]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3965,7 +4064,7 @@ func (x *DigestAtRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DigestAtRequest.ProtoReflect.Descriptor instead.
 func (*DigestAtRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{53}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *DigestAtRequest) GetGroup() uint32 {
@@ -3998,7 +4097,7 @@ type DigestAtResponse struct {
 
 func (x *DigestAtResponse) Reset() {
 	*x = DigestAtResponse{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[54]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4010,7 +4109,7 @@ func (x *DigestAtResponse) String() string {
 func (*DigestAtResponse) ProtoMessage() {}
 
 func (x *DigestAtResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[54]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4023,7 +4122,7 @@ func (x *DigestAtResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DigestAtResponse.ProtoReflect.Descriptor instead.
 func (*DigestAtResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{54}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *DigestAtResponse) GetNodeId() uint64 {
@@ -4067,7 +4166,7 @@ type LogDigest struct {
 
 func (x *LogDigest) Reset() {
 	*x = LogDigest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[55]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4079,7 +4178,7 @@ func (x *LogDigest) String() string {
 func (*LogDigest) ProtoMessage() {}
 
 func (x *LogDigest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[55]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4092,7 +4191,7 @@ func (x *LogDigest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogDigest.ProtoReflect.Descriptor instead.
 func (*LogDigest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{55}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *LogDigest) GetName() string {
@@ -4144,7 +4243,7 @@ type BatchDigestsRequest struct {
 
 func (x *BatchDigestsRequest) Reset() {
 	*x = BatchDigestsRequest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[56]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4156,7 +4255,7 @@ func (x *BatchDigestsRequest) String() string {
 func (*BatchDigestsRequest) ProtoMessage() {}
 
 func (x *BatchDigestsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[56]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4169,7 +4268,7 @@ func (x *BatchDigestsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchDigestsRequest.ProtoReflect.Descriptor instead.
 func (*BatchDigestsRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{56}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *BatchDigestsRequest) GetGroup() uint32 {
@@ -4216,7 +4315,7 @@ type BatchDigestsResponse struct {
 
 func (x *BatchDigestsResponse) Reset() {
 	*x = BatchDigestsResponse{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[57]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4228,7 +4327,7 @@ func (x *BatchDigestsResponse) String() string {
 func (*BatchDigestsResponse) ProtoMessage() {}
 
 func (x *BatchDigestsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[57]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4241,7 +4340,7 @@ func (x *BatchDigestsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchDigestsResponse.ProtoReflect.Descriptor instead.
 func (*BatchDigestsResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{57}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *BatchDigestsResponse) GetBatches() []*BatchDigest {
@@ -4267,7 +4366,7 @@ type BatchDigest struct {
 
 func (x *BatchDigest) Reset() {
 	*x = BatchDigest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[58]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4279,7 +4378,7 @@ func (x *BatchDigest) String() string {
 func (*BatchDigest) ProtoMessage() {}
 
 func (x *BatchDigest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[58]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4292,7 +4391,7 @@ func (x *BatchDigest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchDigest.ProtoReflect.Descriptor instead.
 func (*BatchDigest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{58}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *BatchDigest) GetFirstOffset() uint64 {
@@ -4380,6 +4479,12 @@ const file_quorate_admin_v1_admin_proto_rawDesc = "" +
 	"\x15ExplainAccessResponse\x12\x18\n" +
 	"\aallowed\x18\x01 \x01(\bR\aallowed\x12*\n" +
 	"\x04rule\x18\x02 \x01(\v2\x16.quorate.admin.v1.RuleR\x04rule\"\x0f\n" +
+	"\rWhoAmIRequest\"i\n" +
+	"\x0eWhoAmIResponse\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12$\n" +
+	"\radministrator\x18\x02 \x01(\bR\radministrator\x12\x1d\n" +
+	"\n" +
+	"cluster_id\x18\x03 \x01(\fR\tclusterId\"\x0f\n" +
 	"\rStatusRequest\"\xe6\x06\n" +
 	"\x0eStatusResponse\x12\x1d\n" +
 	"\n" +
@@ -4684,7 +4789,7 @@ const file_quorate_admin_v1_admin_proto_rawDesc = "" +
 	"\bLinkRole\x12\x19\n" +
 	"\x15LINK_ROLE_UNSPECIFIED\x10\x00\x12\x14\n" +
 	"\x10LINK_ROLE_SOURCE\x10\x01\x12\x12\n" +
-	"\x0eLINK_ROLE_COPY\x10\x022\xcb\f\n" +
+	"\x0eLINK_ROLE_COPY\x10\x022\x98\r\n" +
 	"\fAdminService\x12K\n" +
 	"\x06Status\x12\x1f.quorate.admin.v1.StatusRequest\x1a .quorate.admin.v1.StatusResponse\x12K\n" +
 	"\x06Recent\x12\x1f.quorate.admin.v1.RecentRequest\x1a .quorate.admin.v1.RecentResponse\x12c\n" +
@@ -4704,7 +4809,8 @@ const file_quorate_admin_v1_admin_proto_rawDesc = "" +
 	"\bDigestAt\x12!.quorate.admin.v1.DigestAtRequest\x1a\".quorate.admin.v1.DigestAtResponse\x12T\n" +
 	"\tGetAccess\x12\".quorate.admin.v1.GetAccessRequest\x1a#.quorate.admin.v1.GetAccessResponse\x12]\n" +
 	"\fChangeAccess\x12%.quorate.admin.v1.ChangeAccessRequest\x1a&.quorate.admin.v1.ChangeAccessResponse\x12`\n" +
-	"\rExplainAccess\x12&.quorate.admin.v1.ExplainAccessRequest\x1a'.quorate.admin.v1.ExplainAccessResponse\x12E\n" +
+	"\rExplainAccess\x12&.quorate.admin.v1.ExplainAccessRequest\x1a'.quorate.admin.v1.ExplainAccessResponse\x12K\n" +
+	"\x06WhoAmI\x12\x1f.quorate.admin.v1.WhoAmIRequest\x1a .quorate.admin.v1.WhoAmIResponse\x12E\n" +
 	"\x04Join\x12\x1d.quorate.admin.v1.JoinRequest\x1a\x1e.quorate.admin.v1.JoinResponse\x12_\n" +
 	"\fBatchDigests\x12%.quorate.admin.v1.BatchDigestsRequest\x1a&.quorate.admin.v1.BatchDigestsResponse0\x012f\n" +
 	"\vJoinService\x12W\n" +
@@ -4724,7 +4830,7 @@ func file_quorate_admin_v1_admin_proto_rawDescGZIP() []byte {
 }
 
 var file_quorate_admin_v1_admin_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_quorate_admin_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 59)
+var file_quorate_admin_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 61)
 var file_quorate_admin_v1_admin_proto_goTypes = []any{
 	(LinkRole)(0),                   // 0: quorate.admin.v1.LinkRole
 	(*Rule)(nil),                    // 1: quorate.admin.v1.Rule
@@ -4736,59 +4842,61 @@ var file_quorate_admin_v1_admin_proto_goTypes = []any{
 	(*ChangeAccessResponse)(nil),    // 7: quorate.admin.v1.ChangeAccessResponse
 	(*ExplainAccessRequest)(nil),    // 8: quorate.admin.v1.ExplainAccessRequest
 	(*ExplainAccessResponse)(nil),   // 9: quorate.admin.v1.ExplainAccessResponse
-	(*StatusRequest)(nil),           // 10: quorate.admin.v1.StatusRequest
-	(*StatusResponse)(nil),          // 11: quorate.admin.v1.StatusResponse
-	(*LinkStatus)(nil),              // 12: quorate.admin.v1.LinkStatus
-	(*RunnerStatus)(nil),            // 13: quorate.admin.v1.RunnerStatus
-	(*Alarm)(nil),                   // 14: quorate.admin.v1.Alarm
-	(*RecentRequest)(nil),           // 15: quorate.admin.v1.RecentRequest
-	(*RecentResponse)(nil),          // 16: quorate.admin.v1.RecentResponse
-	(*GroupCursors)(nil),            // 17: quorate.admin.v1.GroupCursors
-	(*LaggingCursor)(nil),           // 18: quorate.admin.v1.LaggingCursor
-	(*Series)(nil),                  // 19: quorate.admin.v1.Series
-	(*LeaderChange)(nil),            // 20: quorate.admin.v1.LeaderChange
-	(*LogActivity)(nil),             // 21: quorate.admin.v1.LogActivity
-	(*OpenPort)(nil),                // 22: quorate.admin.v1.OpenPort
-	(*ForwardStatus)(nil),           // 23: quorate.admin.v1.ForwardStatus
-	(*ReadCount)(nil),               // 24: quorate.admin.v1.ReadCount
-	(*GroupStatus)(nil),             // 25: quorate.admin.v1.GroupStatus
-	(*HeldBackBy)(nil),              // 26: quorate.admin.v1.HeldBackBy
-	(*Members)(nil),                 // 27: quorate.admin.v1.Members
-	(*Member)(nil),                  // 28: quorate.admin.v1.Member
-	(*JoinRequest)(nil),             // 29: quorate.admin.v1.JoinRequest
-	(*JoinResponse)(nil),            // 30: quorate.admin.v1.JoinResponse
-	(*JoinByNameRequest)(nil),       // 31: quorate.admin.v1.JoinByNameRequest
-	(*JoinByNameResponse)(nil),      // 32: quorate.admin.v1.JoinByNameResponse
-	(*WaitingNode)(nil),             // 33: quorate.admin.v1.WaitingNode
-	(*NodePlace)(nil),               // 34: quorate.admin.v1.NodePlace
-	(*DrainRequest)(nil),            // 35: quorate.admin.v1.DrainRequest
-	(*DrainResponse)(nil),           // 36: quorate.admin.v1.DrainResponse
-	(*RecordDrainRequest)(nil),      // 37: quorate.admin.v1.RecordDrainRequest
-	(*ReserveNodeIdRequest)(nil),    // 38: quorate.admin.v1.ReserveNodeIdRequest
-	(*ReserveNodeIdResponse)(nil),   // 39: quorate.admin.v1.ReserveNodeIdResponse
-	(*PreferLeadersRequest)(nil),    // 40: quorate.admin.v1.PreferLeadersRequest
-	(*AddLearnerRequest)(nil),       // 41: quorate.admin.v1.AddLearnerRequest
-	(*ChangeMembersRequest)(nil),    // 42: quorate.admin.v1.ChangeMembersRequest
-	(*MembersResponse)(nil),         // 43: quorate.admin.v1.MembersResponse
-	(*RaiseLevelRequest)(nil),       // 44: quorate.admin.v1.RaiseLevelRequest
-	(*RaiseLevelResponse)(nil),      // 45: quorate.admin.v1.RaiseLevelResponse
-	(*ReplicaProgress)(nil),         // 46: quorate.admin.v1.ReplicaProgress
-	(*DiskStatus)(nil),              // 47: quorate.admin.v1.DiskStatus
-	(*TransferLeaderRequest)(nil),   // 48: quorate.admin.v1.TransferLeaderRequest
-	(*TransferLeaderResponse)(nil),  // 49: quorate.admin.v1.TransferLeaderResponse
-	(*TriggerSnapshotRequest)(nil),  // 50: quorate.admin.v1.TriggerSnapshotRequest
-	(*TriggerSnapshotResponse)(nil), // 51: quorate.admin.v1.TriggerSnapshotResponse
-	(*MarkDigestRequest)(nil),       // 52: quorate.admin.v1.MarkDigestRequest
-	(*MarkDigestResponse)(nil),      // 53: quorate.admin.v1.MarkDigestResponse
-	(*DigestAtRequest)(nil),         // 54: quorate.admin.v1.DigestAtRequest
-	(*DigestAtResponse)(nil),        // 55: quorate.admin.v1.DigestAtResponse
-	(*LogDigest)(nil),               // 56: quorate.admin.v1.LogDigest
-	(*BatchDigestsRequest)(nil),     // 57: quorate.admin.v1.BatchDigestsRequest
-	(*BatchDigestsResponse)(nil),    // 58: quorate.admin.v1.BatchDigestsResponse
-	(*BatchDigest)(nil),             // 59: quorate.admin.v1.BatchDigest
-	(*quoratev1.LogInfo)(nil),       // 60: quorate.v1.LogInfo
-	(quoratev1.Role)(0),             // 61: quorate.v1.Role
-	(*quoratev1.LeaderHint)(nil),    // 62: quorate.v1.LeaderHint
+	(*WhoAmIRequest)(nil),           // 10: quorate.admin.v1.WhoAmIRequest
+	(*WhoAmIResponse)(nil),          // 11: quorate.admin.v1.WhoAmIResponse
+	(*StatusRequest)(nil),           // 12: quorate.admin.v1.StatusRequest
+	(*StatusResponse)(nil),          // 13: quorate.admin.v1.StatusResponse
+	(*LinkStatus)(nil),              // 14: quorate.admin.v1.LinkStatus
+	(*RunnerStatus)(nil),            // 15: quorate.admin.v1.RunnerStatus
+	(*Alarm)(nil),                   // 16: quorate.admin.v1.Alarm
+	(*RecentRequest)(nil),           // 17: quorate.admin.v1.RecentRequest
+	(*RecentResponse)(nil),          // 18: quorate.admin.v1.RecentResponse
+	(*GroupCursors)(nil),            // 19: quorate.admin.v1.GroupCursors
+	(*LaggingCursor)(nil),           // 20: quorate.admin.v1.LaggingCursor
+	(*Series)(nil),                  // 21: quorate.admin.v1.Series
+	(*LeaderChange)(nil),            // 22: quorate.admin.v1.LeaderChange
+	(*LogActivity)(nil),             // 23: quorate.admin.v1.LogActivity
+	(*OpenPort)(nil),                // 24: quorate.admin.v1.OpenPort
+	(*ForwardStatus)(nil),           // 25: quorate.admin.v1.ForwardStatus
+	(*ReadCount)(nil),               // 26: quorate.admin.v1.ReadCount
+	(*GroupStatus)(nil),             // 27: quorate.admin.v1.GroupStatus
+	(*HeldBackBy)(nil),              // 28: quorate.admin.v1.HeldBackBy
+	(*Members)(nil),                 // 29: quorate.admin.v1.Members
+	(*Member)(nil),                  // 30: quorate.admin.v1.Member
+	(*JoinRequest)(nil),             // 31: quorate.admin.v1.JoinRequest
+	(*JoinResponse)(nil),            // 32: quorate.admin.v1.JoinResponse
+	(*JoinByNameRequest)(nil),       // 33: quorate.admin.v1.JoinByNameRequest
+	(*JoinByNameResponse)(nil),      // 34: quorate.admin.v1.JoinByNameResponse
+	(*WaitingNode)(nil),             // 35: quorate.admin.v1.WaitingNode
+	(*NodePlace)(nil),               // 36: quorate.admin.v1.NodePlace
+	(*DrainRequest)(nil),            // 37: quorate.admin.v1.DrainRequest
+	(*DrainResponse)(nil),           // 38: quorate.admin.v1.DrainResponse
+	(*RecordDrainRequest)(nil),      // 39: quorate.admin.v1.RecordDrainRequest
+	(*ReserveNodeIdRequest)(nil),    // 40: quorate.admin.v1.ReserveNodeIdRequest
+	(*ReserveNodeIdResponse)(nil),   // 41: quorate.admin.v1.ReserveNodeIdResponse
+	(*PreferLeadersRequest)(nil),    // 42: quorate.admin.v1.PreferLeadersRequest
+	(*AddLearnerRequest)(nil),       // 43: quorate.admin.v1.AddLearnerRequest
+	(*ChangeMembersRequest)(nil),    // 44: quorate.admin.v1.ChangeMembersRequest
+	(*MembersResponse)(nil),         // 45: quorate.admin.v1.MembersResponse
+	(*RaiseLevelRequest)(nil),       // 46: quorate.admin.v1.RaiseLevelRequest
+	(*RaiseLevelResponse)(nil),      // 47: quorate.admin.v1.RaiseLevelResponse
+	(*ReplicaProgress)(nil),         // 48: quorate.admin.v1.ReplicaProgress
+	(*DiskStatus)(nil),              // 49: quorate.admin.v1.DiskStatus
+	(*TransferLeaderRequest)(nil),   // 50: quorate.admin.v1.TransferLeaderRequest
+	(*TransferLeaderResponse)(nil),  // 51: quorate.admin.v1.TransferLeaderResponse
+	(*TriggerSnapshotRequest)(nil),  // 52: quorate.admin.v1.TriggerSnapshotRequest
+	(*TriggerSnapshotResponse)(nil), // 53: quorate.admin.v1.TriggerSnapshotResponse
+	(*MarkDigestRequest)(nil),       // 54: quorate.admin.v1.MarkDigestRequest
+	(*MarkDigestResponse)(nil),      // 55: quorate.admin.v1.MarkDigestResponse
+	(*DigestAtRequest)(nil),         // 56: quorate.admin.v1.DigestAtRequest
+	(*DigestAtResponse)(nil),        // 57: quorate.admin.v1.DigestAtResponse
+	(*LogDigest)(nil),               // 58: quorate.admin.v1.LogDigest
+	(*BatchDigestsRequest)(nil),     // 59: quorate.admin.v1.BatchDigestsRequest
+	(*BatchDigestsResponse)(nil),    // 60: quorate.admin.v1.BatchDigestsResponse
+	(*BatchDigest)(nil),             // 61: quorate.admin.v1.BatchDigest
+	(*quoratev1.LogInfo)(nil),       // 62: quorate.v1.LogInfo
+	(quoratev1.Role)(0),             // 63: quorate.v1.Role
+	(*quoratev1.LeaderHint)(nil),    // 64: quorate.v1.LeaderHint
 }
 var file_quorate_admin_v1_admin_proto_depIdxs = []int32{
 	1,  // 0: quorate.admin.v1.Principal.rules:type_name -> quorate.admin.v1.Rule
@@ -4796,75 +4904,77 @@ var file_quorate_admin_v1_admin_proto_depIdxs = []int32{
 	3,  // 2: quorate.admin.v1.GetAccessResponse.principals:type_name -> quorate.admin.v1.Principal
 	3,  // 3: quorate.admin.v1.ChangeAccessRequest.set:type_name -> quorate.admin.v1.Principal
 	1,  // 4: quorate.admin.v1.ExplainAccessResponse.rule:type_name -> quorate.admin.v1.Rule
-	25, // 5: quorate.admin.v1.StatusResponse.groups:type_name -> quorate.admin.v1.GroupStatus
-	47, // 6: quorate.admin.v1.StatusResponse.disk:type_name -> quorate.admin.v1.DiskStatus
-	23, // 7: quorate.admin.v1.StatusResponse.forward:type_name -> quorate.admin.v1.ForwardStatus
-	24, // 8: quorate.admin.v1.StatusResponse.reads:type_name -> quorate.admin.v1.ReadCount
-	22, // 9: quorate.admin.v1.StatusResponse.open_ports:type_name -> quorate.admin.v1.OpenPort
-	14, // 10: quorate.admin.v1.StatusResponse.alarms:type_name -> quorate.admin.v1.Alarm
-	12, // 11: quorate.admin.v1.StatusResponse.links:type_name -> quorate.admin.v1.LinkStatus
+	27, // 5: quorate.admin.v1.StatusResponse.groups:type_name -> quorate.admin.v1.GroupStatus
+	49, // 6: quorate.admin.v1.StatusResponse.disk:type_name -> quorate.admin.v1.DiskStatus
+	25, // 7: quorate.admin.v1.StatusResponse.forward:type_name -> quorate.admin.v1.ForwardStatus
+	26, // 8: quorate.admin.v1.StatusResponse.reads:type_name -> quorate.admin.v1.ReadCount
+	24, // 9: quorate.admin.v1.StatusResponse.open_ports:type_name -> quorate.admin.v1.OpenPort
+	16, // 10: quorate.admin.v1.StatusResponse.alarms:type_name -> quorate.admin.v1.Alarm
+	14, // 11: quorate.admin.v1.StatusResponse.links:type_name -> quorate.admin.v1.LinkStatus
 	0,  // 12: quorate.admin.v1.LinkStatus.role:type_name -> quorate.admin.v1.LinkRole
-	13, // 13: quorate.admin.v1.LinkStatus.runner:type_name -> quorate.admin.v1.RunnerStatus
-	19, // 14: quorate.admin.v1.RecentResponse.series:type_name -> quorate.admin.v1.Series
-	20, // 15: quorate.admin.v1.RecentResponse.leader_changes:type_name -> quorate.admin.v1.LeaderChange
-	21, // 16: quorate.admin.v1.RecentResponse.logs:type_name -> quorate.admin.v1.LogActivity
-	17, // 17: quorate.admin.v1.RecentResponse.cursors:type_name -> quorate.admin.v1.GroupCursors
-	18, // 18: quorate.admin.v1.GroupCursors.lagging:type_name -> quorate.admin.v1.LaggingCursor
-	60, // 19: quorate.admin.v1.LogActivity.log:type_name -> quorate.v1.LogInfo
-	61, // 20: quorate.admin.v1.GroupStatus.role:type_name -> quorate.v1.Role
-	62, // 21: quorate.admin.v1.GroupStatus.leader:type_name -> quorate.v1.LeaderHint
-	46, // 22: quorate.admin.v1.GroupStatus.progress:type_name -> quorate.admin.v1.ReplicaProgress
-	27, // 23: quorate.admin.v1.GroupStatus.members:type_name -> quorate.admin.v1.Members
-	26, // 24: quorate.admin.v1.GroupStatus.held_back_by:type_name -> quorate.admin.v1.HeldBackBy
-	28, // 25: quorate.admin.v1.Members.nodes:type_name -> quorate.admin.v1.Member
-	28, // 26: quorate.admin.v1.JoinResponse.nodes:type_name -> quorate.admin.v1.Member
-	33, // 27: quorate.admin.v1.JoinByNameResponse.waiting:type_name -> quorate.admin.v1.WaitingNode
-	34, // 28: quorate.admin.v1.JoinByNameResponse.place:type_name -> quorate.admin.v1.NodePlace
-	28, // 29: quorate.admin.v1.NodePlace.nodes:type_name -> quorate.admin.v1.Member
-	27, // 30: quorate.admin.v1.MembersResponse.members:type_name -> quorate.admin.v1.Members
-	62, // 31: quorate.admin.v1.TransferLeaderResponse.leader:type_name -> quorate.v1.LeaderHint
-	56, // 32: quorate.admin.v1.DigestAtResponse.logs:type_name -> quorate.admin.v1.LogDigest
-	59, // 33: quorate.admin.v1.BatchDigestsResponse.batches:type_name -> quorate.admin.v1.BatchDigest
-	10, // 34: quorate.admin.v1.AdminService.Status:input_type -> quorate.admin.v1.StatusRequest
-	15, // 35: quorate.admin.v1.AdminService.Recent:input_type -> quorate.admin.v1.RecentRequest
-	48, // 36: quorate.admin.v1.AdminService.TransferLeader:input_type -> quorate.admin.v1.TransferLeaderRequest
-	35, // 37: quorate.admin.v1.AdminService.Drain:input_type -> quorate.admin.v1.DrainRequest
-	37, // 38: quorate.admin.v1.AdminService.RecordDrain:input_type -> quorate.admin.v1.RecordDrainRequest
-	38, // 39: quorate.admin.v1.AdminService.ReserveNodeId:input_type -> quorate.admin.v1.ReserveNodeIdRequest
-	40, // 40: quorate.admin.v1.AdminService.PreferLeaders:input_type -> quorate.admin.v1.PreferLeadersRequest
-	41, // 41: quorate.admin.v1.AdminService.AddLearner:input_type -> quorate.admin.v1.AddLearnerRequest
-	42, // 42: quorate.admin.v1.AdminService.ChangeMembers:input_type -> quorate.admin.v1.ChangeMembersRequest
-	44, // 43: quorate.admin.v1.AdminService.RaiseLevel:input_type -> quorate.admin.v1.RaiseLevelRequest
-	50, // 44: quorate.admin.v1.AdminService.TriggerSnapshot:input_type -> quorate.admin.v1.TriggerSnapshotRequest
-	52, // 45: quorate.admin.v1.AdminService.MarkDigest:input_type -> quorate.admin.v1.MarkDigestRequest
-	54, // 46: quorate.admin.v1.AdminService.DigestAt:input_type -> quorate.admin.v1.DigestAtRequest
+	15, // 13: quorate.admin.v1.LinkStatus.runner:type_name -> quorate.admin.v1.RunnerStatus
+	21, // 14: quorate.admin.v1.RecentResponse.series:type_name -> quorate.admin.v1.Series
+	22, // 15: quorate.admin.v1.RecentResponse.leader_changes:type_name -> quorate.admin.v1.LeaderChange
+	23, // 16: quorate.admin.v1.RecentResponse.logs:type_name -> quorate.admin.v1.LogActivity
+	19, // 17: quorate.admin.v1.RecentResponse.cursors:type_name -> quorate.admin.v1.GroupCursors
+	20, // 18: quorate.admin.v1.GroupCursors.lagging:type_name -> quorate.admin.v1.LaggingCursor
+	62, // 19: quorate.admin.v1.LogActivity.log:type_name -> quorate.v1.LogInfo
+	63, // 20: quorate.admin.v1.GroupStatus.role:type_name -> quorate.v1.Role
+	64, // 21: quorate.admin.v1.GroupStatus.leader:type_name -> quorate.v1.LeaderHint
+	48, // 22: quorate.admin.v1.GroupStatus.progress:type_name -> quorate.admin.v1.ReplicaProgress
+	29, // 23: quorate.admin.v1.GroupStatus.members:type_name -> quorate.admin.v1.Members
+	28, // 24: quorate.admin.v1.GroupStatus.held_back_by:type_name -> quorate.admin.v1.HeldBackBy
+	30, // 25: quorate.admin.v1.Members.nodes:type_name -> quorate.admin.v1.Member
+	30, // 26: quorate.admin.v1.JoinResponse.nodes:type_name -> quorate.admin.v1.Member
+	35, // 27: quorate.admin.v1.JoinByNameResponse.waiting:type_name -> quorate.admin.v1.WaitingNode
+	36, // 28: quorate.admin.v1.JoinByNameResponse.place:type_name -> quorate.admin.v1.NodePlace
+	30, // 29: quorate.admin.v1.NodePlace.nodes:type_name -> quorate.admin.v1.Member
+	29, // 30: quorate.admin.v1.MembersResponse.members:type_name -> quorate.admin.v1.Members
+	64, // 31: quorate.admin.v1.TransferLeaderResponse.leader:type_name -> quorate.v1.LeaderHint
+	58, // 32: quorate.admin.v1.DigestAtResponse.logs:type_name -> quorate.admin.v1.LogDigest
+	61, // 33: quorate.admin.v1.BatchDigestsResponse.batches:type_name -> quorate.admin.v1.BatchDigest
+	12, // 34: quorate.admin.v1.AdminService.Status:input_type -> quorate.admin.v1.StatusRequest
+	17, // 35: quorate.admin.v1.AdminService.Recent:input_type -> quorate.admin.v1.RecentRequest
+	50, // 36: quorate.admin.v1.AdminService.TransferLeader:input_type -> quorate.admin.v1.TransferLeaderRequest
+	37, // 37: quorate.admin.v1.AdminService.Drain:input_type -> quorate.admin.v1.DrainRequest
+	39, // 38: quorate.admin.v1.AdminService.RecordDrain:input_type -> quorate.admin.v1.RecordDrainRequest
+	40, // 39: quorate.admin.v1.AdminService.ReserveNodeId:input_type -> quorate.admin.v1.ReserveNodeIdRequest
+	42, // 40: quorate.admin.v1.AdminService.PreferLeaders:input_type -> quorate.admin.v1.PreferLeadersRequest
+	43, // 41: quorate.admin.v1.AdminService.AddLearner:input_type -> quorate.admin.v1.AddLearnerRequest
+	44, // 42: quorate.admin.v1.AdminService.ChangeMembers:input_type -> quorate.admin.v1.ChangeMembersRequest
+	46, // 43: quorate.admin.v1.AdminService.RaiseLevel:input_type -> quorate.admin.v1.RaiseLevelRequest
+	52, // 44: quorate.admin.v1.AdminService.TriggerSnapshot:input_type -> quorate.admin.v1.TriggerSnapshotRequest
+	54, // 45: quorate.admin.v1.AdminService.MarkDigest:input_type -> quorate.admin.v1.MarkDigestRequest
+	56, // 46: quorate.admin.v1.AdminService.DigestAt:input_type -> quorate.admin.v1.DigestAtRequest
 	4,  // 47: quorate.admin.v1.AdminService.GetAccess:input_type -> quorate.admin.v1.GetAccessRequest
 	6,  // 48: quorate.admin.v1.AdminService.ChangeAccess:input_type -> quorate.admin.v1.ChangeAccessRequest
 	8,  // 49: quorate.admin.v1.AdminService.ExplainAccess:input_type -> quorate.admin.v1.ExplainAccessRequest
-	29, // 50: quorate.admin.v1.AdminService.Join:input_type -> quorate.admin.v1.JoinRequest
-	57, // 51: quorate.admin.v1.AdminService.BatchDigests:input_type -> quorate.admin.v1.BatchDigestsRequest
-	31, // 52: quorate.admin.v1.JoinService.JoinByName:input_type -> quorate.admin.v1.JoinByNameRequest
-	11, // 53: quorate.admin.v1.AdminService.Status:output_type -> quorate.admin.v1.StatusResponse
-	16, // 54: quorate.admin.v1.AdminService.Recent:output_type -> quorate.admin.v1.RecentResponse
-	49, // 55: quorate.admin.v1.AdminService.TransferLeader:output_type -> quorate.admin.v1.TransferLeaderResponse
-	36, // 56: quorate.admin.v1.AdminService.Drain:output_type -> quorate.admin.v1.DrainResponse
-	43, // 57: quorate.admin.v1.AdminService.RecordDrain:output_type -> quorate.admin.v1.MembersResponse
-	39, // 58: quorate.admin.v1.AdminService.ReserveNodeId:output_type -> quorate.admin.v1.ReserveNodeIdResponse
-	43, // 59: quorate.admin.v1.AdminService.PreferLeaders:output_type -> quorate.admin.v1.MembersResponse
-	43, // 60: quorate.admin.v1.AdminService.AddLearner:output_type -> quorate.admin.v1.MembersResponse
-	43, // 61: quorate.admin.v1.AdminService.ChangeMembers:output_type -> quorate.admin.v1.MembersResponse
-	45, // 62: quorate.admin.v1.AdminService.RaiseLevel:output_type -> quorate.admin.v1.RaiseLevelResponse
-	51, // 63: quorate.admin.v1.AdminService.TriggerSnapshot:output_type -> quorate.admin.v1.TriggerSnapshotResponse
-	53, // 64: quorate.admin.v1.AdminService.MarkDigest:output_type -> quorate.admin.v1.MarkDigestResponse
-	55, // 65: quorate.admin.v1.AdminService.DigestAt:output_type -> quorate.admin.v1.DigestAtResponse
-	5,  // 66: quorate.admin.v1.AdminService.GetAccess:output_type -> quorate.admin.v1.GetAccessResponse
-	7,  // 67: quorate.admin.v1.AdminService.ChangeAccess:output_type -> quorate.admin.v1.ChangeAccessResponse
-	9,  // 68: quorate.admin.v1.AdminService.ExplainAccess:output_type -> quorate.admin.v1.ExplainAccessResponse
-	30, // 69: quorate.admin.v1.AdminService.Join:output_type -> quorate.admin.v1.JoinResponse
-	58, // 70: quorate.admin.v1.AdminService.BatchDigests:output_type -> quorate.admin.v1.BatchDigestsResponse
-	32, // 71: quorate.admin.v1.JoinService.JoinByName:output_type -> quorate.admin.v1.JoinByNameResponse
-	53, // [53:72] is the sub-list for method output_type
-	34, // [34:53] is the sub-list for method input_type
+	10, // 50: quorate.admin.v1.AdminService.WhoAmI:input_type -> quorate.admin.v1.WhoAmIRequest
+	31, // 51: quorate.admin.v1.AdminService.Join:input_type -> quorate.admin.v1.JoinRequest
+	59, // 52: quorate.admin.v1.AdminService.BatchDigests:input_type -> quorate.admin.v1.BatchDigestsRequest
+	33, // 53: quorate.admin.v1.JoinService.JoinByName:input_type -> quorate.admin.v1.JoinByNameRequest
+	13, // 54: quorate.admin.v1.AdminService.Status:output_type -> quorate.admin.v1.StatusResponse
+	18, // 55: quorate.admin.v1.AdminService.Recent:output_type -> quorate.admin.v1.RecentResponse
+	51, // 56: quorate.admin.v1.AdminService.TransferLeader:output_type -> quorate.admin.v1.TransferLeaderResponse
+	38, // 57: quorate.admin.v1.AdminService.Drain:output_type -> quorate.admin.v1.DrainResponse
+	45, // 58: quorate.admin.v1.AdminService.RecordDrain:output_type -> quorate.admin.v1.MembersResponse
+	41, // 59: quorate.admin.v1.AdminService.ReserveNodeId:output_type -> quorate.admin.v1.ReserveNodeIdResponse
+	45, // 60: quorate.admin.v1.AdminService.PreferLeaders:output_type -> quorate.admin.v1.MembersResponse
+	45, // 61: quorate.admin.v1.AdminService.AddLearner:output_type -> quorate.admin.v1.MembersResponse
+	45, // 62: quorate.admin.v1.AdminService.ChangeMembers:output_type -> quorate.admin.v1.MembersResponse
+	47, // 63: quorate.admin.v1.AdminService.RaiseLevel:output_type -> quorate.admin.v1.RaiseLevelResponse
+	53, // 64: quorate.admin.v1.AdminService.TriggerSnapshot:output_type -> quorate.admin.v1.TriggerSnapshotResponse
+	55, // 65: quorate.admin.v1.AdminService.MarkDigest:output_type -> quorate.admin.v1.MarkDigestResponse
+	57, // 66: quorate.admin.v1.AdminService.DigestAt:output_type -> quorate.admin.v1.DigestAtResponse
+	5,  // 67: quorate.admin.v1.AdminService.GetAccess:output_type -> quorate.admin.v1.GetAccessResponse
+	7,  // 68: quorate.admin.v1.AdminService.ChangeAccess:output_type -> quorate.admin.v1.ChangeAccessResponse
+	9,  // 69: quorate.admin.v1.AdminService.ExplainAccess:output_type -> quorate.admin.v1.ExplainAccessResponse
+	11, // 70: quorate.admin.v1.AdminService.WhoAmI:output_type -> quorate.admin.v1.WhoAmIResponse
+	32, // 71: quorate.admin.v1.AdminService.Join:output_type -> quorate.admin.v1.JoinResponse
+	60, // 72: quorate.admin.v1.AdminService.BatchDigests:output_type -> quorate.admin.v1.BatchDigestsResponse
+	34, // 73: quorate.admin.v1.JoinService.JoinByName:output_type -> quorate.admin.v1.JoinByNameResponse
+	54, // [54:74] is the sub-list for method output_type
+	34, // [34:54] is the sub-list for method input_type
 	34, // [34:34] is the sub-list for extension type_name
 	34, // [34:34] is the sub-list for extension extendee
 	0,  // [0:34] is the sub-list for field type_name
@@ -4877,19 +4987,19 @@ func file_quorate_admin_v1_admin_proto_init() {
 	}
 	file_quorate_admin_v1_admin_proto_msgTypes[2].OneofWrappers = []any{}
 	file_quorate_admin_v1_admin_proto_msgTypes[5].OneofWrappers = []any{}
-	file_quorate_admin_v1_admin_proto_msgTypes[10].OneofWrappers = []any{}
-	file_quorate_admin_v1_admin_proto_msgTypes[11].OneofWrappers = []any{}
 	file_quorate_admin_v1_admin_proto_msgTypes[12].OneofWrappers = []any{}
 	file_quorate_admin_v1_admin_proto_msgTypes[13].OneofWrappers = []any{}
-	file_quorate_admin_v1_admin_proto_msgTypes[17].OneofWrappers = []any{}
+	file_quorate_admin_v1_admin_proto_msgTypes[14].OneofWrappers = []any{}
+	file_quorate_admin_v1_admin_proto_msgTypes[15].OneofWrappers = []any{}
 	file_quorate_admin_v1_admin_proto_msgTypes[19].OneofWrappers = []any{}
-	file_quorate_admin_v1_admin_proto_msgTypes[24].OneofWrappers = []any{}
-	file_quorate_admin_v1_admin_proto_msgTypes[31].OneofWrappers = []any{
+	file_quorate_admin_v1_admin_proto_msgTypes[21].OneofWrappers = []any{}
+	file_quorate_admin_v1_admin_proto_msgTypes[26].OneofWrappers = []any{}
+	file_quorate_admin_v1_admin_proto_msgTypes[33].OneofWrappers = []any{
 		(*JoinByNameResponse_Waiting)(nil),
 		(*JoinByNameResponse_Place)(nil),
 	}
-	file_quorate_admin_v1_admin_proto_msgTypes[36].OneofWrappers = []any{}
-	file_quorate_admin_v1_admin_proto_msgTypes[41].OneofWrappers = []any{}
+	file_quorate_admin_v1_admin_proto_msgTypes[38].OneofWrappers = []any{}
+	file_quorate_admin_v1_admin_proto_msgTypes[43].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		TypeRegistry: new(protoregistry.Types),
@@ -4898,7 +5008,7 @@ func file_quorate_admin_v1_admin_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_quorate_admin_v1_admin_proto_rawDesc), len(file_quorate_admin_v1_admin_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   59,
+			NumMessages:   61,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

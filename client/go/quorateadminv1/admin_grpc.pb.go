@@ -40,6 +40,7 @@ const (
 	AdminService_GetAccess_FullMethodName       = "/quorate.admin.v1.AdminService/GetAccess"
 	AdminService_ChangeAccess_FullMethodName    = "/quorate.admin.v1.AdminService/ChangeAccess"
 	AdminService_ExplainAccess_FullMethodName   = "/quorate.admin.v1.AdminService/ExplainAccess"
+	AdminService_WhoAmI_FullMethodName          = "/quorate.admin.v1.AdminService/WhoAmI"
 	AdminService_Join_FullMethodName            = "/quorate.admin.v1.AdminService/Join"
 	AdminService_BatchDigests_FullMethodName    = "/quorate.admin.v1.AdminService/BatchDigests"
 )
@@ -101,6 +102,9 @@ type AdminServiceClient interface {
 	ChangeAccess(ctx context.Context, in *ChangeAccessRequest, opts ...grpc.CallOption) (*ChangeAccessResponse, error)
 	// Reports whether a principal is allowed an action, and by which rule.
 	ExplainAccess(ctx context.Context, in *ExplainAccessRequest, opts ...grpc.CallOption) (*ExplainAccessResponse, error)
+	// Returns the caller's own principal. It needs no permission. A principal with the action `delegate` can name another
+	// one in the header `quorate-acting-for` of this call, and of calls about logs, which are then that principal's.
+	WhoAmI(ctx context.Context, in *WhoAmIRequest, opts ...grpc.CallOption) (*WhoAmIResponse, error)
 	// Gives a new node an id and a certificate, and tells it what its configuration needs. The new node is then added to
 	// all groups, and becomes a voter once it has caught up.
 	//
@@ -279,6 +283,16 @@ func (c *adminServiceClient) ExplainAccess(ctx context.Context, in *ExplainAcces
 	return out, nil
 }
 
+func (c *adminServiceClient) WhoAmI(ctx context.Context, in *WhoAmIRequest, opts ...grpc.CallOption) (*WhoAmIResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(WhoAmIResponse)
+	err := c.cc.Invoke(ctx, AdminService_WhoAmI_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *adminServiceClient) Join(ctx context.Context, in *JoinRequest, opts ...grpc.CallOption) (*JoinResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(JoinResponse)
@@ -365,6 +379,9 @@ type AdminServiceServer interface {
 	ChangeAccess(context.Context, *ChangeAccessRequest) (*ChangeAccessResponse, error)
 	// Reports whether a principal is allowed an action, and by which rule.
 	ExplainAccess(context.Context, *ExplainAccessRequest) (*ExplainAccessResponse, error)
+	// Returns the caller's own principal. It needs no permission. A principal with the action `delegate` can name another
+	// one in the header `quorate-acting-for` of this call, and of calls about logs, which are then that principal's.
+	WhoAmI(context.Context, *WhoAmIRequest) (*WhoAmIResponse, error)
 	// Gives a new node an id and a certificate, and tells it what its configuration needs. The new node is then added to
 	// all groups, and becomes a voter once it has caught up.
 	//
@@ -430,6 +447,9 @@ func (UnimplementedAdminServiceServer) ChangeAccess(context.Context, *ChangeAcce
 }
 func (UnimplementedAdminServiceServer) ExplainAccess(context.Context, *ExplainAccessRequest) (*ExplainAccessResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ExplainAccess not implemented")
+}
+func (UnimplementedAdminServiceServer) WhoAmI(context.Context, *WhoAmIRequest) (*WhoAmIResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method WhoAmI not implemented")
 }
 func (UnimplementedAdminServiceServer) Join(context.Context, *JoinRequest) (*JoinResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Join not implemented")
@@ -746,6 +766,24 @@ func _AdminService_ExplainAccess_Handler(srv interface{}, ctx context.Context, d
 	return interceptor(ctx, in, info, handler)
 }
 
+func _AdminService_WhoAmI_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(WhoAmIRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServiceServer).WhoAmI(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: AdminService_WhoAmI_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServiceServer).WhoAmI(ctx, req.(*WhoAmIRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _AdminService_Join_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(JoinRequest)
 	if err := dec(in); err != nil {
@@ -845,6 +883,10 @@ var AdminService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "ExplainAccess",
 			Handler:    _AdminService_ExplainAccess_Handler,
+		},
+		{
+			MethodName: "WhoAmI",
+			Handler:    _AdminService_WhoAmI_Handler,
 		},
 		{
 			MethodName: "Join",

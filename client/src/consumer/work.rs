@@ -147,7 +147,9 @@ impl Consumer {
                         TailEvent::Batch(batch) => *unread = Some(batch),
                         TailEvent::Gap(offsets) => self.missed.skipped(offsets),
                         TailEvent::Header(_) => {}
-                        TailEvent::Rows(_) => unreachable!("the tail has no filter"),
+                        TailEvent::Rows(_) | TailEvent::Advanced(_) => {
+                            unreachable!("the tail is for all records")
+                        }
                     }
                     return Ok(None);
                 };

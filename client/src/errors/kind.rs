@@ -98,6 +98,8 @@ pub enum ErrorKind {
     /// The table has reached its limit of keys or bytes. Writes that don't make it grow still
     /// succeed.
     TableFull,
+    /// The producer has appended with a higher [epoch](crate::CountingOptions::epoch) of its own.
+    ProducerFenced,
 }
 
 /// Conversions to and from the protocol. They don't compile if a kind exists on one side only.
@@ -126,7 +128,7 @@ same_as_on_the_wire! {
     NotLeader Unavailable ResourceExhausted TooStale BadPosition Deadline ShuttingDown Corrupt
     Unsupported Internal NotAuthenticated NotAllowed Conflict LogFull
     CursorNotFound ClaimLost AlreadyAcknowledged QuotaExceeded StorageFull ReadOnly MirrorBehind
-    KeyMismatch TableFull
+    KeyMismatch TableFull ProducerFenced
 }
 
 impl ErrorKind {

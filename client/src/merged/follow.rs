@@ -131,7 +131,9 @@ impl Follower {
                     (next_offset, fresh_at) = (batch.offsets().end, runtime::now());
                 }
                 TailEvent::Gap(_) => unreachable!("the tail fails instead of skipping records"),
-                TailEvent::Rows(_) => unreachable!("the tail has no filter"),
+                TailEvent::Rows(_) | TailEvent::Advanced(_) => {
+                    unreachable!("the tail is for all records")
+                }
             }
             self.shared.send_modify(|shared| {
                 for read in &records {

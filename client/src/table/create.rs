@@ -5,6 +5,7 @@ use std::time::Duration;
 use quorate_proto::v1 as wire;
 
 use crate::{
+    attributes::Attributes,
     call::{Call, rpc},
     client::Client,
     consistency::Level,
@@ -72,9 +73,23 @@ impl Client {
     /// - [`Unsupported`](ErrorKind::Unsupported) while a node of the cluster runs an older release;
     ///   with [`Effect::Applied`], that node has created a plain log instead
     pub async fn create_table(&self, name: &str, options: &TableOptions) -> Result<CreatedLog> {
+        self.create_table_with_attributes(name, options, &Attributes::new()).await
+    }
+
+    /// Like [`Self::create_table`], and gives the table its attributes in the same step.
+    ///
+    /// # Errors
+    /// The same as [`Self::create_table`].
+    pub async fn create_table_with_attributes(
+        &self,
+        name: &str,
+        options: &TableOptions,
+        attributes: &Attributes,
+    ) -> Result<CreatedLog> {
         let TableOptions { if_absent, read_level, retention, limits } = *options;
         let log = LogOptions { if_absent, read_level, retention: None };
-        let created = self.create(name, &log, retention.as_ref(), Some(limits.to_wire())).await?;
+        let limits = Some(limits.to_wire());
+        let created = self.create(name, &log, retention.as_ref(), limits, attributes).await?;
         if created.log.table.is_some() {
             self.saw_table();
             return Ok(created);

@@ -306,7 +306,7 @@ impl Follower {
                         self.proofs.push_back(Proof { header: header.clone(), age, at });
                         self.events.push_back((FollowEvent::Header(header), end));
                     }
-                    TailEvent::Batch(_) | TailEvent::Gap(_) => {
+                    TailEvent::Batch(_) | TailEvent::Gap(_) | TailEvent::Advanced(_) => {
                         unreachable!("the tail has a filter, and fails instead of skipping records")
                     }
                 }

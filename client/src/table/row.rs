@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use quorate_proto::v1 as wire;
 
-use crate::{errors::Result, logs::present};
+use crate::{batch::RecordDetails, errors::Result, logs::present};
 
 /// The latest record of a key.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -21,15 +21,31 @@ pub struct Row {
     pub timestamp_ms: u64,
     /// The record deletes the key. Only in a filtered tail, and in a scan by offset.
     pub deleted: bool,
+    /// The writer's time for the record, in milliseconds since the Unix epoch.
+    pub record_timestamp_ms: Option<i64>,
+    /// The positions in `headers` of those whose value is null rather than empty.
+    pub null_headers: Vec<usize>,
 }
 
 impl Row {
+    /// Returns the details of its record.
+    #[must_use]
+    pub fn details(&self) -> RecordDetails {
+        RecordDetails {
+            deleted: self.deleted,
+            null_value: false,
+            timestamp_ms: self.record_timestamp_ms,
+            null_headers: self.null_headers.clone(),
+        }
+    }
+
     pub(crate) fn all_from_wire(rows: Vec<wire::Row>) -> Result<Vec<Self>> {
         rows.into_iter().map(Self::from_wire).collect()
     }
 
     fn from_wire(row: wire::Row) -> Result<Self> {
         let record = present(row.record, "record in a row")?;
+        let details = RecordDetails::of(&record);
         Ok(Self {
             key: present(record.key, "key in a row")?,
             value: record.value,
@@ -37,6 +53,8 @@ impl Row {
             offset: row.offset,
             timestamp_ms: row.timestamp_ms,
             deleted: record.deleted,
+            record_timestamp_ms: details.timestamp_ms,
+            null_headers: details.null_headers,
         })
     }
 

@@ -77,6 +77,12 @@ impl Scan {
         self
     }
 
+    /// Stops after the row with which this many bytes are reached. 0: no limit.
+    pub fn max_bytes(mut self, bytes: u64) -> Self {
+        self.request.max_bytes = bytes;
+        self
+    }
+
     /// Reads the rows from this offset on, sorted by offset, with the deletions that the table
     /// remembers. Can't be combined with a prefix or a range of keys.
     pub fn from_offset(mut self, offset: u64) -> Self {

@@ -64,7 +64,8 @@ impl Writers {
             appended_at: now,
         });
         let id = Bytes::copy_from_slice(&writer.id.0);
-        conditions.producer = Some(wire::Producer { id, sequence: writer.sequence });
+        conditions.producer =
+            Some(wire::Producer { id, sequence: writer.sequence, counts_records: None });
         Some(Lease { writers: self, writer })
     }
 

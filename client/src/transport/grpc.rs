@@ -35,9 +35,22 @@ pub(super) const CONNECTION_WINDOW_BYTES: u32 = 16 * 1024 * 1024;
 /// enough for 160 MB/s at a round trip of 100 ms.
 const EXPORT_WINDOWS: u32 = 4;
 
+/// Tails without records are made to be many, and nodes limit the streams of a connection. So they are spread over
+/// this many connections of their own, where they can't hold up other calls.
+const WATCH_CONNECTIONS: u32 = 4;
+
 /// A connection counts as broken if the node does not answer for this long: interval + timeout.
 const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(5);
 const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// What a connection is used for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+enum Purpose {
+    Calls,
+    Exports,
+    /// With a number below [`WATCH_CONNECTIONS`].
+    Watches(u32),
+}
 
 #[derive(Clone, Debug)]
 struct Connection {
@@ -52,8 +65,8 @@ struct Connection {
 pub struct GrpcTransport {
     connect_timeout: Duration,
     security: Security,
-    /// By node and size of the windows. Only grows, up to two for each node.
-    connections: Mutex<HashMap<(Endpoint, u32), Connection>>,
+    /// Only grows, up to a few for each node.
+    connections: Mutex<HashMap<(Endpoint, Purpose), Connection>>,
     /// `None`: each read is a separate call.
     lanes: Option<lane::Lanes>,
 }
@@ -81,11 +94,12 @@ impl GrpcTransport {
     }
 
     fn connection(&self, to: &Endpoint) -> Result<Connection> {
-        self.connection_with(to, 1)
+        self.connection_for(to, Purpose::Calls)
     }
 
-    fn connection_with(&self, to: &Endpoint, windows: u32) -> Result<Connection> {
-        let key = (to.clone(), windows);
+    fn connection_for(&self, to: &Endpoint, purpose: Purpose) -> Result<Connection> {
+        let key = (to.clone(), purpose);
+        let windows = if purpose == Purpose::Exports { EXPORT_WINDOWS } else { 1 };
         let mut connections = self.connections.lock().expect("nothing panics while holding it");
         if let Some(connection) = connections.get(&key) {
             return Ok(connection.clone());
@@ -293,7 +307,14 @@ macro_rules! grpc_transport {
                 request: wire::TailRequest,
                 timeout: Duration,
             ) -> Result<Answers<wire::ReadResponse>> {
-                let (mut stub, shown) = self.log_service(to)?;
+                let purpose = match request.offsets_only {
+                    true => Purpose::Watches(crc32c::crc32c(request.log.as_bytes()) % WATCH_CONNECTIONS),
+                    false => Purpose::Calls,
+                };
+                let shown = self.security.show(to)?;
+                let channel = self.connection_for(to, purpose)?.channel;
+                let mut stub = LogServiceClient::new(AuthorizedChannel::new(channel, &shown))
+                    .max_decoding_message_size(MAX_MESSAGE_BYTES);
                 let answers = within(to, timeout, false, stub.tail(request)).await;
                 let answers = answers.map_err(|error| shown.check_refusal(error))?;
                 let answers = named(to, false, answers).map_err(move |error| shown.check_refusal(error));
@@ -307,7 +328,7 @@ macro_rules! grpc_transport {
                 timeout: Duration,
             ) -> Result<Answers<copy::ExportResponse>> {
                 let shown = self.security.show(to)?;
-                let channel = self.connection_with(to, EXPORT_WINDOWS)?.channel;
+                let channel = self.connection_for(to, Purpose::Exports)?.channel;
                 let mut stub = CopyServiceClient::new(AuthorizedChannel::new(channel, &shown))
                     .max_decoding_message_size(MAX_MESSAGE_BYTES);
                 let call = stub.export(UnboundedReceiverStream::new(requests));

@@ -258,6 +258,26 @@ pub trait Transport: Send + Sync + 'static {
         Err(unsupported(to, "set_table_limits"))
     }
 
+    /// `LogService.SetAttributes`.
+    async fn set_attributes(
+        &self,
+        to: &Endpoint,
+        request: wire::SetAttributesRequest,
+        timeout: Duration,
+    ) -> Result<wire::SetAttributesResponse> {
+        Err(unsupported(to, "set_attributes"))
+    }
+
+    /// `LogService.CommitCursor`.
+    async fn commit_cursor(
+        &self,
+        to: &Endpoint,
+        request: wire::CommitCursorRequest,
+        timeout: Duration,
+    ) -> Result<wire::CommitCursorResponse> {
+        Err(unsupported(to, "commit_cursor"))
+    }
+
     /// `CopyService.Export`.
     async fn export(
         &self,
@@ -468,6 +488,16 @@ pub trait Transport: Send + Sync + 'static {
         Err(unsupported(to, "explain_access"))
     }
 
+    /// `AdminService.WhoAmI`.
+    async fn who_am_i(
+        &self,
+        to: &Endpoint,
+        request: admin::WhoAmIRequest,
+        timeout: Duration,
+    ) -> Result<admin::WhoAmIResponse> {
+        Err(unsupported(to, "who_am_i"))
+    }
+
     /// `AdminService.BatchDigests`.
     async fn batch_digests(
         &self,
@@ -493,6 +523,7 @@ macro_rules! unary_rpcs {
             set_read_level(log_service, wire::SetReadLevelRequest) -> wire::SetReadLevelResponse, write: true;
             set_retention(log_service, wire::SetRetentionRequest) -> wire::SetRetentionResponse, write: true;
             set_table_limits(log_service, wire::SetTableLimitsRequest) -> wire::SetTableLimitsResponse, write: true;
+            set_attributes(log_service, wire::SetAttributesRequest) -> wire::SetAttributesResponse, write: true;
             end_producer(log_service, wire::EndProducerRequest) -> wire::EndProducerResponse, write: true;
             append(log_service, wire::AppendRequest) -> wire::AppendResponse, write: true;
             append_multi(log_service, wire::AppendMultiRequest) -> wire::AppendMultiResponse, write: true;
@@ -500,6 +531,7 @@ macro_rules! unary_rpcs {
             acknowledge(log_service, wire::AcknowledgeRequest) -> wire::AcknowledgeResponse, write: true;
             describe_cursors(log_service, wire::DescribeCursorsRequest) -> wire::DescribeCursorsResponse, write: false;
             set_cursor(log_service, wire::SetCursorRequest) -> wire::SetCursorResponse, write: true;
+            commit_cursor(log_service, wire::CommitCursorRequest) -> wire::CommitCursorResponse, write: true;
             delete_cursor(log_service, wire::DeleteCursorRequest) -> wire::DeleteCursorResponse, write: true;
             report_archive(copy_service, copy::ReportArchiveRequest) -> copy::ReportArchiveResponse, write: true;
             set_archive_reads(copy_service, copy::SetArchiveReadsRequest) -> copy::SetArchiveReadsResponse, write: true;
@@ -520,6 +552,7 @@ macro_rules! unary_rpcs {
             get_access(admin_service, admin::GetAccessRequest) -> admin::GetAccessResponse, write: false;
             change_access(admin_service, admin::ChangeAccessRequest) -> admin::ChangeAccessResponse, write: true;
             explain_access(admin_service, admin::ExplainAccessRequest) -> admin::ExplainAccessResponse, write: false;
+            who_am_i(admin_service, admin::WhoAmIRequest) -> admin::WhoAmIResponse, write: false;
         }
     };
 }

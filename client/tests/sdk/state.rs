@@ -171,7 +171,7 @@ impl State {
             }
         }
         let first = log.next;
-        if let Some(wire::Producer { id, sequence }) = &conditions.producer {
+        if let Some(wire::Producer { id, sequence, .. }) = &conditions.producer {
             match known {
                 None if *sequence > 0 => return Err(refuse(ErrorKind::ProducerUnknown)),
                 Some(known) if *sequence > known.next => {

@@ -115,7 +115,11 @@ pub(super) fn add_keys(records: &mut [Record], keyed: &Keyed) -> Vec<KeyConditio
         record.key = Some(change.key.clone().into());
         if change.deleted {
             let id = id_of(record).expect("the record has its payload");
-            let header = Header { key: "id".to_owned(), value: payload::encode(id, 0).into() };
+            let header = Header {
+                key: "id".to_owned(),
+                value: payload::encode(id, 0).into(),
+                null_value: false,
+            };
             (record.deleted, record.value, record.headers) = (true, Bytes::new(), vec![header]);
         }
     }

@@ -225,6 +225,14 @@ impl AdminService for Admin {
         Ok(Response::new(self.explain_access(&request)?))
     }
 
+    async fn who_am_i(
+        &self,
+        request: Request<wire::WhoAmIRequest>,
+    ) -> Result<Response<wire::WhoAmIResponse>, Status> {
+        let (caller, ..) = open(&self.context, request)?;
+        Ok(Response::new(self.identify(&caller)?))
+    }
+
     /// The only request that no principal sends: its secret is checked instead.
     async fn join(
         &self,
@@ -264,4 +272,8 @@ needs! {
     wire::GetAccessRequest => Access;
     wire::ChangeAccessRequest => Access, is_audited;
     wire::ExplainAccessRequest => Access;
+}
+
+impl Needs for wire::WhoAmIRequest {
+    fn needs<'a>(&'a self, _: &mut Vec<Need<'a>>) {}
 }

@@ -1,17 +1,18 @@
 //! `Append` and `AppendMulti`: validation and answers.
 
 use bytes::Bytes;
+use prost::Message;
 use quorate_proto::v1::{
     Ack, AppendMultiRequest, AppendMultiResponse, AppendPart as WirePart, AppendRequest,
-    AppendResponse, AppendedPart, Effect,
+    AppendResponse, AppendedPart, Effect, Producer, Record, RecordBatch,
 };
 use quorate_state_machine::{
-    batch::{self, RecordRef},
     command::{Append, AppendPart},
     level::FormatLevel,
     limits,
     outcome::{Appended, Outcome},
     planted,
+    producers::{Counting, SEQUENCES},
     types::{Batch, GroupId, Incarnation, LogName, Offset, ProducerId, Sequence, WriterEpoch},
 };
 
@@ -31,14 +32,17 @@ pub(super) async fn part(
 ) -> Result<(GroupId, AppendPart), ApiError> {
     let (log, group) = context.locate(&wire.log)?;
     let conditions = wire.conditions.unwrap_or_default();
-    let producer = match conditions.producer {
-        None => None,
-        Some(p) => Some((producer_id(&p.id)?, Sequence(p.sequence))),
+    let (producer, counting) = conditions.producer.map(producer).transpose()?.unzip();
+    let counting = counting.flatten();
+    let (batch, level) = batch_of(wire.batch, wire.batch_crc32c, wire.records)?;
+    let (level, what) = match level {
+        _ if counting.is_some() => (FormatLevel::KAFKA, "a producer that counts records"),
+        FormatLevel::KAFKA => (level, "a record with a timestamp or a null value"),
+        _ => (level, "a record that deletes its key"),
     };
-    let (batch, level) = batch_of(wire.batch, wire.batch_crc32c, &wire.records)?;
     if level > FormatLevel::FIRST {
-        // Rare steps are boxed: the future of each append would be as large as theirs.
-        Box::pin(levels::needs(context, group, level, "a record that deletes its key")).await?;
+        // Boxed, or the future of each append would be as large as this one.
+        Box::pin(levels::needs(context, group, level, what)).await?;
     }
     let keys = tables::conditions(conditions.table, conditions.keys)?;
     if keys.is_some() {
@@ -49,6 +53,7 @@ pub(super) async fn part(
         expected_offset: conditions.expected_offset.map(Offset),
         writer_epoch: conditions.writer_epoch.map(WriterEpoch),
         producer,
+        counting,
         incarnation: conditions.incarnation.map(Incarnation),
         keys,
         batch,
@@ -57,6 +62,18 @@ pub(super) async fn part(
         tables::conditions_by_leader(context, group, &part)?;
     }
     Ok((group, part))
+}
+
+/// The id and the sequence, and whether that counts records.
+pub(super) fn producer(
+    wire: Producer,
+) -> Result<((ProducerId, Sequence), Option<Counting>), ApiError> {
+    let counting =
+        wire.counts_records.map(|c| Counting { epoch: c.epoch, may_resume: c.may_resume });
+    if counting.is_some() {
+        cursors::at_most("a sequence that counts records", wire.sequence, SEQUENCES - 1)?;
+    }
+    Ok(((producer_id(&wire.id)?, Sequence(wire.sequence)), counting))
 }
 
 pub(super) fn producer_id(bytes: &[u8]) -> Result<ProducerId, ApiError> {
@@ -69,19 +86,11 @@ pub(super) fn producer_id(bytes: &[u8]) -> Result<ProducerId, ApiError> {
 fn batch_of(
     encoded: Bytes,
     crc32c: Option<u32>,
-    records: &[quorate_proto::v1::Record],
+    records: Vec<Record>,
 ) -> Result<(Batch, FormatLevel), ApiError> {
     match (encoded.is_empty(), records.is_empty()) {
         (false, true) => Ok(Batch::check(encoded, crc32c)?),
-        (true, false) => {
-            let encoded = batch::encode(records.iter().map(|r| RecordRef {
-                value: &r.value,
-                key: r.key.as_deref(),
-                headers: r.headers.iter().map(|h| (h.key.as_str(), h.value.as_ref())).collect(),
-                deleted: r.deleted,
-            }));
-            Ok(Batch::check(encoded, None)?)
-        }
+        (true, false) => Ok(Batch::check(RecordBatch { records }.encode_to_vec().into(), None)?),
         (true, true) => Err(ApiError::invalid("the append has no record; it needs at least one")),
         (false, false) => Err(ApiError::invalid(
             "the append has both `batch` and `records`; set only one of them",

@@ -3,13 +3,17 @@
 use bytes::Bytes;
 use quorate_proto::v1::{
     AcknowledgeRequest, AcknowledgeResponse, Acknowledgement, ClaimRequest, ClaimResponse,
-    CursorClaim, CursorHold, CursorInfo, CursorMode, CursorPlace, DeleteCursorRequest,
-    DeleteCursorResponse, DescribeCursorsRequest, DescribeCursorsResponse, ErrorKind, HandedSpan,
-    MissedSpan, OffsetSpan, SetCursorRequest, SetCursorResponse, cursor_place::Place,
+    CommitCursorRequest, CommitCursorResponse, CursorClaim, CursorCommit, CursorHold, CursorInfo,
+    CursorMode, CursorPlace, DeleteCursorRequest, DeleteCursorResponse, DescribeCursorsRequest,
+    DescribeCursorsResponse, ErrorKind, HandedSpan, MissedSpan, OffsetSpan, SetCursorRequest,
+    SetCursorResponse, cursor_place::Place,
 };
 use quorate_state_machine::{
-    command::{Acknowledge, AppendPart, ClaimRecords, CursorId, DeleteCursor, Release, SetCursor},
-    cursor::{Ack, Ask, Claimed, CursorName, Hold, Mode, Span, Start},
+    command::{
+        Acknowledge, AppendPart, ClaimRecords, CommitCursor, CursorId, DeleteCursor, Release,
+        SetCursor,
+    },
+    cursor::{Ack, Ask, Claimed, Cursor, CursorName, Hold, KAFKA_PREFIX, Mode, Span, Start},
     level::FormatLevel,
     limits::{MAX_ACKS, MAX_CURSOR_STATE_BYTES, MAX_WORKER_BYTES, check_page_size},
     read::CursorDescription,
@@ -248,6 +252,10 @@ pub(super) async fn acknowledge(
     Ok(AcknowledgeResponse { cursor_offset: cursor.0, position, stamp })
 }
 
+fn committed(cursor: &Cursor) -> Option<CursorCommit> {
+    cursor.committed().map(|(offset, epoch)| CursorCommit { offset: offset.0, epoch })
+}
+
 fn info(found: CursorDescription) -> CursorInfo {
     let CursorDescription { name, cursor, records, bytes, missed, oldest, now } = found;
     let claims = cursor.claims.iter().map(|claim| CursorClaim {
@@ -272,6 +280,7 @@ fn info(found: CursorDescription) -> CursorInfo {
             .is_some()
             .then_some(CursorHold { max_bytes: cursor.hold.bytes, max_age_ms: cursor.hold.age_ms }),
         missed_records: missed,
+        commit: committed(&cursor),
         dead_letters: cursor.dead_letters.as_ref().map_or(0, |(count, _)| *count),
         dead_letter_log: cursor.dead_letters.map(|(_, log)| log.to_string()).unwrap_or_default(),
         state: cursor.state,
@@ -340,8 +349,33 @@ pub(super) async fn set(
     };
     let (position, stamp) = context.receipt(group, &outcome, incarnation);
     let mut info = described.map(info).unwrap_or_default();
-    info.offset = cursor.position.0;
+    (info.offset, info.commit) = (cursor.position.0, committed(&cursor));
     Ok(SetCursorResponse { cursor: Some(info), position, stamp })
+}
+
+pub(super) async fn commit(
+    context: &Context,
+    caller: Caller,
+    request: CommitCursorRequest,
+    deadline: Deadline,
+) -> Result<CommitCursorResponse, ApiError> {
+    let (group, id) = id(context, &request.log, &request.cursor, request.incarnation)?;
+    if !request.cursor.starts_with(KAFKA_PREFIX) {
+        return Err(ApiError::invalid(format!(
+            "cursor {:?} can't be committed, because its name does not begin with {KAFKA_PREFIX:?}; \
+             move it with SetCursor",
+            request.cursor
+        )));
+    }
+    let CursorCommit { offset, epoch } =
+        request.commit.ok_or_else(|| ApiError::invalid("there is no commit in the request"))?;
+    let state = request.state;
+    at_most("the number of bytes in `state`", state.len() as u64, MAX_CURSOR_STATE_BYTES as u64)?;
+    levels::needs(context, group, FormatLevel::KAFKA, "committing a cursor").await?;
+    let command = CommitCursor { id, offset: Offset(offset), epoch, state };
+    let (outcome, incarnation) = context.execute(group, caller.asks(command), deadline).await?;
+    let (position, stamp) = context.receipt(group, &outcome, incarnation);
+    Ok(CommitCursorResponse { position, stamp })
 }
 
 pub(super) async fn delete(

@@ -1,6 +1,9 @@
 //! Logs as a whole: create, describe, list, trim, delete, fence, end a producer, set the read
 //! level.
 
+use std::collections::BTreeMap;
+
+use prost::Message;
 use quorate_proto::v1::{
     CreateLogRequest, CreateLogResponse, DeleteLogRequest, DeleteLogResponse, DescribeLogRequest,
     DescribeLogResponse, EndProducerRequest, EndProducerResponse, FenceRequest, FenceResponse,
@@ -19,7 +22,7 @@ use tonic::Status;
 
 use super::{
     access::Caller,
-    append,
+    append, attributes,
     context::{Context, Deadline},
     errors::ApiError,
     forward, levels, read, retention, tables,
@@ -49,6 +52,7 @@ pub fn info(group: GroupId, log: &LogDescription) -> LogInfo {
         partial: copy.is_some_and(|copy| copy.partial),
         local_incarnation: log.mirroring.shown.map_or(0, |_| log.incarnation.0),
         table: log.table.as_deref().map(tables::info),
+        attributes: attributes::to_wire(log),
     }
 }
 
@@ -68,7 +72,13 @@ pub(super) async fn create(
     if table.is_some() {
         tables::needs_level(context, group).await?;
     }
-    let command = CreateLog { name, if_absent: request.if_absent, read_level, retention, table };
+    let attributes = request.attributes.filter(|attributes| !attributes.entries.is_empty());
+    let attributes = attributes.map(attributes::from_wire).transpose()?;
+    if attributes.is_some() {
+        attributes::needs_level(context, group).await?;
+    }
+    let if_absent = request.if_absent;
+    let command = CreateLog { name, if_absent, read_level, retention, table, attributes };
     let (outcome, (log, created)) = context.execute(group, caller.asks(command), deadline).await?;
     let (position, stamp) = context.receipt(group, &outcome, log.incarnation);
     Ok(CreateLogResponse { log: Some(info(group, &log)), created, position, stamp })
@@ -176,10 +186,16 @@ pub(super) async fn describe(
         header: Some(read::header(context, group, shown, Some(log))),
         log: Some(info(group, log)),
     };
-    let found = read::find(context, query, deadline, |shown, log| Some(answer(shown, log))).await;
-    match found {
+    // Attributes are not kept in memory.
+    let quick = |shown: &Provenance, log: &LogDescription| {
+        (log.attributes_version == 0).then(|| answer(shown, log))
+    };
+    match read::find(context, query, deadline, quick).await {
         Ok(read::Found::Answer(answered)) => Ok(answered),
-        Ok(read::Found::View(view, log)) => Ok(answer(&view.provenance, &log)),
+        Ok(read::Found::View(view, log)) => {
+            let log = view.state.with_attributes(log).map_err(ApiError::from)?;
+            Ok(answer(&view.provenance, &log))
+        }
         Err(error) if forward::applies(request.consistency.as_ref(), &error) => {
             forward::describe(context, group, request, deadline, error).await
         }
@@ -210,6 +226,7 @@ pub(super) async fn list(
         ));
     }
     let mut found: Vec<(GroupId, LogDescription)> = Vec::new();
+    let mut states = BTreeMap::new();
     let mut headers = Vec::with_capacity(context.replicas.group_count() as usize);
     for group in context.replicas.ids() {
         let view = read::view(context, group, request.consistency.clone(), deadline).await?;
@@ -232,18 +249,21 @@ pub(super) async fn list(
             }
         }
         headers.push(read::header(context, group, &view.provenance, None));
+        states.insert(group, view.state);
     }
     found.sort_by(|(_, a), (_, b)| a.name.cmp(&b.name));
-    // If a full page is the last one, the next page is empty.
-    let more = found.len() >= page;
-    found.truncate(page);
-    let next_page = match found.last() {
-        Some((_, last)) if more => last.name.as_str().to_owned(),
-        _ => String::new(),
-    };
-    Ok(ListLogsResponse {
-        logs: found.iter().map(|(group, log)| info(*group, log)).collect(),
-        next_page,
-        headers,
-    })
+    let (mut logs, mut attribute_bytes, mut next_page) = (Vec::new(), 0, String::new());
+    for (group, log) in found {
+        let log = info(group, &states[&group].with_attributes(log)?);
+        attribute_bytes += log.attributes.as_ref().map_or(0, Message::encoded_len);
+        // If a full page is the last one, the next page is empty.
+        if logs.len() + 1 == page || attribute_bytes >= limits::PAGE_ATTRIBUTE_BYTES {
+            next_page.clone_from(&log.name);
+        }
+        logs.push(log);
+        if !next_page.is_empty() {
+            break;
+        }
+    }
+    Ok(ListLogsResponse { logs, next_page, headers })
 }

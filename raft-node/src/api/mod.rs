@@ -3,9 +3,8 @@
 //!
 //! - `service`, `admin`, `health`: the gRPC services; each method calls a function of this folder.
 //! - `append_limit`, `context`, `route`: what every call passes through.
-//! - `append`, `append_stream`, `logs`, `retention`, `cursors`, `read`: the calls of clients; `copies` waits for
-//!   more than a quorum; `forward` sends reads to a
-//!   leader.
+//! - `append`, `append_stream`, `logs`, `attributes`, `retention`, `cursors`, `read`: the calls of clients; `copies`
+//!   waits for more than a quorum; `forward` sends reads to a leader.
 //! - `status`, `recent`, `digests`, `members`, `levels`, `drain`: the operators' calls; `join`: that of a new node.
 //! - `copy`: the service for archivers, restores and mirrors; `links`: its calls about links.
 //! - `salvage`: what a salvaged node refuses.
@@ -17,6 +16,7 @@ pub mod admin;
 pub mod append;
 pub mod append_limit;
 pub mod append_stream;
+mod attributes;
 pub mod context;
 mod copies;
 pub mod copy;

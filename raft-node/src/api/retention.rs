@@ -108,7 +108,7 @@ pub(super) async fn set(
             return Err(ApiError::log_recreated(name.as_str(), asked.0, log.shown().0));
         }
         let first_kept_offset = first_kept.unwrap_or(log.start_offset).0;
-        let log = Some(logs::info(group, &log));
+        let log = Some(logs::info(group, &before.state.with_attributes(log)?));
         return Ok(SetRetentionResponse { log, first_kept_offset, ..Default::default() });
     }
     drop(before);

@@ -8,7 +8,7 @@ use tonic::{Request, Response, Status, Streaming, metadata::MetadataMap};
 
 use super::{
     access::{Credentials, Need, Needs, needs},
-    append, append_stream,
+    append, append_stream, attributes,
     context::{Context, Deadline, open, open_stream, unary},
     cursors, forward, logs, metadata, read, retention, tables,
 };
@@ -43,12 +43,14 @@ impl LogService for Logs {
         set_read_level(SetReadLevelRequest) -> SetReadLevelResponse = logs::set_read_level;
         set_retention(SetRetentionRequest) -> SetRetentionResponse = retention::set;
         set_table_limits(SetTableLimitsRequest) -> SetTableLimitsResponse = tables::set_limits;
+        set_attributes(SetAttributesRequest) -> SetAttributesResponse = attributes::set;
         end_producer(EndProducerRequest) -> EndProducerResponse = logs::end_producer;
         append(AppendRequest) -> AppendResponse = append::append;
         append_multi(AppendMultiRequest) -> AppendMultiResponse = append::append_multi;
         claim(ClaimRequest) -> ClaimResponse = cursors::claim;
         acknowledge(AcknowledgeRequest) -> AcknowledgeResponse = cursors::acknowledge;
         set_cursor(SetCursorRequest) -> SetCursorResponse = cursors::set;
+        commit_cursor(CommitCursorRequest) -> CommitCursorResponse = cursors::commit;
         delete_cursor(DeleteCursorRequest) -> DeleteCursorResponse = cursors::delete;
     }
 
@@ -168,6 +170,7 @@ needs! {
     wire::FenceRequest => Fence on log;
     wire::SetReadLevelRequest => Configure on name;
     wire::SetRetentionRequest => Configure on name;
+    wire::SetAttributesRequest => Configure on name;
     wire::EndProducerRequest => Append on log;
     wire::ReadRequest => Read on log, only_reads;
     wire::TailRequest => Read on log;
@@ -176,7 +179,18 @@ needs! {
     wire::SetTableLimitsRequest => Configure on name;
     wire::DescribeCursorsRequest => Read on log, only_reads;
     wire::SetCursorRequest => Configure on log;
-    wire::DeleteCursorRequest => Configure on log;
+    wire::CommitCursorRequest => Read on log;
+}
+
+/// Readers commit the offsets of their Kafka groups, and may delete them.
+impl Needs for wire::DeleteCursorRequest {
+    fn needs<'a>(&'a self, needs: &mut Vec<Need<'a>>) {
+        needs.push((Action::Configure, Some(self.log.as_str())));
+    }
+
+    fn instead(&self) -> Option<Action> {
+        self.cursor.starts_with(quorate_state_machine::cursor::KAFKA_PREFIX).then_some(Action::Read)
+    }
 }
 
 /// A cursor that keeps a writer's progress belongs to those who may append.

@@ -43,8 +43,13 @@ pub(super) async fn append(
     let (outcome, mut parts) =
         context.execute(group, caller.asks(Append::one(first)), deadline).await?;
     if !parts[0].deduplicated {
-        let second =
-            AppendPart { batch: second, producer: None, expected_offset: None, ..part.clone() };
+        let second = AppendPart {
+            batch: second,
+            producer: None,
+            counting: None,
+            expected_offset: None,
+            ..part.clone()
+        };
         let (_, rest) = context.execute(group, caller.asks(Append::one(second)), deadline).await?;
         parts[0].next_offset = rest[0].next_offset;
     }

@@ -15,7 +15,15 @@ const SEGMENT_BYTES: u64 = 1 << 20;
 
 fn create(log: &str) -> Command {
     let name = LogName::new(log).unwrap();
-    CreateLog { name, if_absent: false, read_level: None, retention: None, table: None }.into()
+    CreateLog {
+        name,
+        if_absent: false,
+        read_level: None,
+        retention: None,
+        table: None,
+        attributes: None,
+    }
+    .into()
 }
 
 fn append(log: &str) -> Command {
@@ -27,6 +35,7 @@ fn append(log: &str) -> Command {
         incarnation: None,
         batch: Batch::validate(encode([RecordRef::default()]), None).unwrap(),
         keys: None,
+        counting: None,
     }])
 }
 

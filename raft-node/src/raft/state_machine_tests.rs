@@ -143,6 +143,7 @@ fn entries_that_may_read_from_the_disk_are_applied_on_another_thread() {
         incarnation: None,
         batch,
         keys: None,
+        counting: None,
     }]);
     let trim = Command::TrimLog(TrimLog { name: log(), before: Offset(1), incarnation: None });
     let item = |commands: &[&Command]| {

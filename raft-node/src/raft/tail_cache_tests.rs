@@ -45,6 +45,7 @@ fn part(log: usize, values: &[Vec<u8>], sequence: Option<u64>) -> AppendPart {
         incarnation: None,
         batch: Batch::validate(encode(records), None).unwrap(),
         keys: None,
+        counting: None,
     }
 }
 
@@ -59,6 +60,7 @@ fn create(log: usize) -> Command {
         read_level: None,
         retention: None,
         table: None,
+        attributes: None,
     })
 }
 

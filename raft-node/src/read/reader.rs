@@ -369,6 +369,8 @@ mod tests {
             copying: None,
             mirroring: Default::default(),
             table: None,
+            attributes_version: 0,
+            attributes: None,
         };
         let cached = CachedLog { applied: at(3, 20), log, term: Some((LogIndex(10), Term(3))) };
         let after = |term, index, incarnation| {

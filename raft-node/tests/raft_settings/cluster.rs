@@ -173,6 +173,7 @@ impl Cluster {
             read_level: None,
             retention: None,
             table: None,
+            attributes: None,
         }));
         let (answer, outcome) = oneshot::channel();
         let done = move |result| drop(answer.send(result));

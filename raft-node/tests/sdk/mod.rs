@@ -2,6 +2,7 @@
 //! record once and in order while leaders die.
 
 mod copies;
+mod counting;
 mod largest;
 mod merged;
 mod refusals;

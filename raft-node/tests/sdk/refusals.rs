@@ -31,7 +31,7 @@ fn append(value: &str, change: impl FnOnce(&mut AppendConditions)) -> Step {
 
 fn by(id: u8, sequence: u64) -> impl FnOnce(&mut AppendConditions) {
     let id = Bytes::copy_from_slice(&[id; 16]);
-    move |conditions| conditions.producer = Some(Producer { id, sequence })
+    move |conditions| conditions.producer = Some(Producer { id, sequence, counts_records: None })
 }
 
 fn script() -> Vec<Step> {

@@ -61,11 +61,12 @@ async fn rows_are_written_read_and_scanned() {
     assert_eq!(texts(&found.rows), ["b=1", "a=4"]);
     assert!(found.age().is_some());
 
-    let scans: [(_, &[&str]); 5] = [
+    let scans: [(_, &[&str]); 6] = [
         (table.scan(), &["a=4", "ab=2", "b=1"]),
         (table.scan().prefix("a"), &["a=4", "ab=2"]),
         (table.scan().from_key("aa").to_key("b"), &["ab=2"]),
         (table.scan().max_rows(1), &["a=4"]),
+        (table.scan().from_offset(1).max_bytes(8), &["ab=2", "a=4"]),
         (table.scan().from_offset(1), &["ab=2", "a=4", "-gone"]),
     ];
     for (scan, expected) in scans {
@@ -181,6 +182,12 @@ async fn tails_followers_and_caches_see_the_changes_of_their_keys() {
         }
     }
     assert_eq!(texts(&rows), ["a2=2"]);
+
+    let mut ends = client.tail("t").from_offset(1).offsets_only().open().await.expect("a tail");
+    assert!(matches!(ends.next().await, Ok(TailEvent::Header(_))));
+    assert!(matches!(ends.next().await, Ok(TailEvent::Advanced(4))));
+    let both = client.tail("t").offsets_only().filter(KeyFilter::key("a2")).open().await;
+    assert_eq!(both.err().map(|error| error.kind()), Some(ErrorKind::Invalid));
 
     let mut follower = table.follow("a").open().await.expect("a follower");
     expect(&mut follower, &["a1=1", "a2=2", "a3=3", "synced"]).await;

@@ -339,7 +339,7 @@ async fn a_revocation_ends_what_runs_and_holds_on_every_node() {
 async fn a_refusal_tells_nothing_about_the_log() {
     let (cluster, leader) = closed("").await;
     let mut logs = cluster.logs(leader);
-    let producer = Some(Producer { id: vec![7; 16].into(), sequence: 0 });
+    let producer = Some(Producer { id: vec![7; 16].into(), sequence: 0, counts_records: None });
     let known = AppendConditions { producer, ..AppendConditions::default() };
     let request = |log: &str, conditions: &AppendConditions| AppendRequest {
         part: Some(part(log, &["v"], conditions.clone())),

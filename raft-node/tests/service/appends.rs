@@ -37,7 +37,7 @@ async fn appends_and_their_conditions() {
 
     // A repeated sequence gets the original offsets, but not for other content.
     let with = |sequence| AppendConditions {
-        producer: Some(Producer { id: vec![7; 16].into(), sequence }),
+        producer: Some(Producer { id: vec![7; 16].into(), sequence, counts_records: None }),
         ..Default::default()
     };
     let once = append_if(logs, "a", &["3"], with(0)).await.unwrap().part.unwrap();

@@ -45,6 +45,7 @@ pub(super) fn requests() -> BTreeMap<&'static str, Bytes> {
         row("Fence", wire::FenceRequest { log: name(), ..Default::default() }),
         row("SetReadLevel", wire::SetReadLevelRequest { name: name(), ..Default::default() }),
         row("SetRetention", wire::SetRetentionRequest { name: name(), ..Default::default() }),
+        row("SetAttributes", wire::SetAttributesRequest { name: name(), ..Default::default() }),
         row("EndProducer", wire::EndProducerRequest { log: name(), ..Default::default() }),
         row("Append", append()),
         row("AppendStream", wire::AppendStreamRequest { tag: 1, append: Some(append()) }),
@@ -53,6 +54,7 @@ pub(super) fn requests() -> BTreeMap<&'static str, Bytes> {
         row("Acknowledge", wire::AcknowledgeRequest { acknowledgement: Some(ack()) }),
         row("DescribeCursors", wire::DescribeCursorsRequest { log: name(), ..Default::default() }),
         row("SetCursor", wire::SetCursorRequest { log: name(), ..Default::default() }),
+        row("CommitCursor", wire::CommitCursorRequest { log: name(), ..Default::default() }),
         row("DeleteCursor", wire::DeleteCursorRequest { log: name(), ..Default::default() }),
         row("Read", read()),
         row("ReadMany", wire::ReadManyRequest { reads }),
@@ -84,6 +86,7 @@ pub(super) fn requests() -> BTreeMap<&'static str, Bytes> {
         row("GetAccess", admin::GetAccessRequest::default()),
         row("ChangeAccess", admin::ChangeAccessRequest::default()),
         row("ExplainAccess", admin::ExplainAccessRequest::default()),
+        row("WhoAmI", admin::WhoAmIRequest {}),
         row("Join", admin::JoinRequest::default()),
         row("JoinByName", admin::JoinByNameRequest::default()),
         row("BatchDigests", admin::BatchDigestsRequest { log: name(), ..Default::default() }),
@@ -135,6 +138,45 @@ pub(super) async fn refusal(
     None
 }
 
+fn acting_for<T>(name: &str, mut request: Request<T>) -> Request<T> {
+    request.metadata_mut().insert(quorate_proto::ACTING_FOR, name.parse().expect("a header"));
+    request
+}
+
+#[tokio::test]
+async fn a_delegate_has_the_other_principals_logs_and_no_power_over_the_cluster() {
+    let (cluster, leader) = closed("").await;
+    let gate = principal("gate", &[("delegate", "*"), ("create", "own")]);
+    let till = principal("till", &[("create", "prices")]);
+    change(&cluster, leader, "root", vec![gate, till], &[]).await.expect("the administrator");
+    let call = async |other: &str, path: &str, message: Vec<u8>| {
+        let request = acting_for(other, by("gate", Bytes::from(message)));
+        refusal(cluster.channel_for(leader, path), path, request).await.map(|why| why.kind())
+    };
+    let create = async |other: &str, log: &str| {
+        let request = wire::CreateLogRequest { name: log.to_owned(), ..Default::default() };
+        call(other, "/quorate.v1.LogService/CreateLog", request.encode_to_vec()).await
+    };
+    let refused = Some(ErrorKind::NotAllowed);
+    assert_eq!(create("till", "prices").await, None);
+    assert_eq!(create("till", "own").await, refused);
+    assert_eq!(create("nobody", "other").await, refused);
+    assert_eq!(create("no name!", "own").await, Some(ErrorKind::NotAuthenticated));
+    for rpc in ["ChangeAccess", "GetAccess", "RaiseLevel"] {
+        let path = format!("/quorate.admin.v1.AdminService/{rpc}");
+        assert_eq!(call("root", &path, Vec::new()).await, refused, "{rpc}");
+    }
+
+    let who = async |other: &str| {
+        let request = acting_for(other, by("gate", admin::WhoAmIRequest {}));
+        let answer = cluster.admin(leader).who_am_i(request).await;
+        answer.map(|answer| (answer.get_ref().name.clone(), answer.get_ref().administrator)).ok()
+    };
+    assert_eq!(who("till").await, Some(("till".to_owned(), false)));
+    assert_eq!(who("root").await, Some(("root".to_owned(), true)));
+    assert_eq!(who("nobody").await, None);
+}
+
 #[tokio::test]
 async fn every_rpc_refuses_callers_without_permission() {
     let (cluster, leader) = closed("").await;
@@ -161,6 +203,7 @@ async fn every_rpc_refuses_callers_without_permission() {
         ("an expired token", by("late", ()), stranger),
         ("a revoked token", by("gone", ()), stranger),
         ("without the permission", by("idle", ()), idle),
+        ("no delegate", acting_for("root", by("idle", ())), idle),
     ];
     let mut requests = requests();
     for (path, name) in rpcs() {
@@ -173,7 +216,8 @@ async fn every_rpc_refuses_callers_without_permission() {
                 // Nodes recognise each other by what everybody gets.
                 ("Status", ErrorKind::NotAuthenticated) => None,
                 // It is shorter for callers that may read less.
-                ("ListLogs" | "ListLinks", ErrorKind::NotAllowed) => None,
+                ("ListLogs" | "ListLinks", ErrorKind::NotAllowed) if *caller != "no delegate" => None,
+                ("WhoAmI", ErrorKind::NotAllowed) if *caller != "no delegate" => None,
                 // Neither is for principals: a join token decides, or the certificate of the new node.
                 ("Join", _) => Some(ErrorKind::NotAuthenticated),
                 ("JoinByName", _) => Some(ErrorKind::Invalid),

@@ -15,7 +15,7 @@ const SEQUENCES: u64 = 100;
 const REPEATED: u64 = 50;
 
 fn from_producer(sequence: u64) -> AppendConditions {
-    let producer = Producer { id: vec![9; 16].into(), sequence };
+    let producer = Producer { id: vec![9; 16].into(), sequence, counts_records: None };
     AppendConditions { producer: Some(producer), ..AppendConditions::default() }
 }
 

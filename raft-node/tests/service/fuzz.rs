@@ -85,7 +85,11 @@ fn seeds() -> Vec<Bytes> {
         conditions: Some(wire::AppendConditions {
             expected_offset: Some(1),
             writer_epoch: Some(1),
-            producer: Some(wire::Producer { id: vec![1; 16].into(), sequence: 1 }),
+            producer: Some(wire::Producer {
+                id: vec![1; 16].into(),
+                sequence: 1,
+                counts_records: None,
+            }),
             incarnation: Some(1),
             keys: Default::default(),
             table: Default::default(),

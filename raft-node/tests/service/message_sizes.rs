@@ -19,7 +19,7 @@ async fn a_log_of_small_batches_is_read_with_default_options() {
     let logs = &mut LogServiceClient::new(cluster.channel_for(0, ""));
     create(logs, "a").await;
     let requests = (0..BATCHES).map(|sequence| {
-        let producer = Some(Producer { id: vec![7; 16].into(), sequence });
+        let producer = Some(Producer { id: vec![7; 16].into(), sequence, counts_records: None });
         let conditions = AppendConditions { producer, ..AppendConditions::default() };
         let part = Some(part("a", &["0123456789"], conditions));
         AppendStreamRequest {

@@ -25,7 +25,7 @@ async fn end(cluster: &Cluster, n: usize) -> Result<EndProducerResponse, Status>
 }
 
 async fn produce(cluster: &Cluster, n: usize) -> bool {
-    let producer = Some(Producer { id: ID.to_vec().into(), sequence: 0 });
+    let producer = Some(Producer { id: ID.to_vec().into(), sequence: 0, counts_records: None });
     let conditions = AppendConditions { producer, ..AppendConditions::default() };
     let done = append_if(&mut cluster.logs(n), "a", &["x"], conditions).await;
     done.expect("an append").part.expect("its part").deduplicated
@@ -35,6 +35,14 @@ async fn produce(cluster: &Cluster, n: usize) -> bool {
 async fn delete(cluster: &Cluster, n: usize, value: &'static str) -> Result<(), Status> {
     let (key, value) = (Some("k".into()), value.into());
     let records = vec![Record { key, value, deleted: true, ..Record::default() }];
+    let part = AppendPart { log: "a".to_owned(), records, ..AppendPart::default() };
+    let request = AppendRequest { part: Some(part), ..AppendRequest::default() };
+    cluster.logs(n).append(request).await.map(drop)
+}
+
+/// Appends a record with a timestamp of its own.
+async fn stamp(cluster: &Cluster, n: usize) -> Result<(), Status> {
+    let records = vec![Record { timestamp_ms: Some(5), ..Record::default() }];
     let part = AppendPart { log: "a".to_owned(), records, ..AppendPart::default() };
     let request = AppendRequest { part: Some(part), ..AppendRequest::default() };
     cluster.logs(n).append(request).await.map(drop)
@@ -66,6 +74,8 @@ async fn a_level_is_held_until_it_is_raised_by_hand() {
     assert!(detail.message.contains("upgrade.hold"), "{}", detail.message);
     assert!(produce(&cluster, leader).await, "it had no effect");
     refused(delete(&cluster, leader, "").await, ErrorKind::Unsupported);
+    let detail = refused(stamp(&cluster, leader).await, ErrorKind::Unsupported);
+    assert!(detail.message.contains("a timestamp or a null value needs level 12"), "{detail:?}");
     refused(end(&cluster, (leader + 1) % 3).await, ErrorKind::NotLeader);
 
     let by_hand = cluster.admin(leader).raise_level(RaiseLevelRequest { group: 0 }).await;
@@ -77,6 +87,7 @@ async fn a_level_is_held_until_it_is_raised_by_hand() {
     assert!(!end(&cluster, leader).await.expect("once more does no harm").known);
     assert!(!produce(&cluster, leader).await, "the log has forgotten the producer");
     delete(&cluster, leader, "").await.expect("it is supported");
+    stamp(&cluster, leader).await.expect("it is supported");
     let detail = refused(delete(&cluster, leader, "a value").await, ErrorKind::Invalid);
     assert!(detail.message.contains("deletes its key and has a value"), "{}", detail.message);
 }

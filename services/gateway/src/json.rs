@@ -5,7 +5,7 @@
 
 use axum::body::Bytes;
 use base64::{Engine as _, engine::general_purpose::STANDARD};
-use quorate_client::{ReadBatch, table::Row};
+use quorate_client::{ReadBatch, ReadRecord, Record, RecordDetails, table::Row};
 use quorate_kit::output::json_text;
 use serde::Serialize;
 
@@ -19,6 +19,8 @@ struct View<'a> {
     offset: u64,
     timestamp_ms: u64,
     #[serde(skip_serializing_if = "Option::is_none")]
+    record_timestamp_ms: Option<i64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
     key: Option<&'a str>,
     #[serde(skip_serializing_if = "Option::is_none")]
     key_base64: Option<String>,
@@ -28,6 +30,8 @@ struct View<'a> {
     value_base64: Option<String>,
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     deleted: bool,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    null_value: bool,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     headers: Vec<HeaderView<'a>>,
 }
@@ -39,6 +43,8 @@ struct HeaderView<'a> {
     value: Option<&'a str>,
     #[serde(skip_serializing_if = "Option::is_none")]
     value_base64: Option<String>,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    null_value: bool,
 }
 
 /// The text, or else the bytes in base64.
@@ -59,49 +65,44 @@ pub fn each(
     mut write: impl FnMut(u64, &str),
 ) -> Result<(), quorate_client::Error> {
     let limit = usize::try_from(limit).unwrap_or(usize::MAX);
-    // Found by decoding the batch once more, so only when it is needed.
-    let mut deletions = None;
-    for read in batch.records().take(limit) {
-        let read = read?;
-        let record = &read.record;
-        let deleted = record.key.is_some() && record.value.is_empty() && {
-            if deletions.is_none() {
-                deletions = Some(batch.deletions()?);
-            }
-            deletions.iter().flatten().any(|offset| *offset == read.offset)
-        };
-        let value = (!deleted).then_some(&record.value[..]);
-        let text =
-            text(read.offset, read.timestamp_ms, record.key.as_deref(), value, &record.headers);
-        write(read.offset, &text);
+    for read in batch.detailed_records().take(limit) {
+        let (ReadRecord { offset, timestamp_ms, record }, details) = read?;
+        let Record { key, value, headers } = &record;
+        write(offset, &text((offset, timestamp_ms), key.as_deref(), value, headers, &details));
     }
     Ok(())
 }
 
 /// A row looks like the record that set it.
 pub fn row(row: &Row) -> String {
-    let value = (!row.deleted).then_some(&row.value[..]);
-    text(row.offset, row.timestamp_ms, Some(&row.key), value, &row.headers)
+    text((row.offset, row.timestamp_ms), Some(&row.key), &row.value, &row.headers, &row.details())
 }
 
-/// A record without a `value` deletes its key.
 fn text(
-    offset: u64,
-    timestamp_ms: u64,
+    (offset, timestamp_ms): (u64, u64),
     key: Option<&[u8]>,
-    value: Option<&[u8]>,
+    value: &[u8],
     headers: &[(String, Bytes)],
+    details: &RecordDetails,
 ) -> String {
-    let deleted = value.is_none();
     let (key, key_base64) = key.map(shown).unwrap_or_default();
-    let (value, value_base64) = value.map(shown).unwrap_or_default();
-    let headers = headers.iter().map(|(name, value)| {
+    let (value, value_base64) = if details.deleted { (None, None) } else { shown(value) };
+    let headers = headers.iter().enumerate().map(|(at, (name, value))| {
         let (value, value_base64) = shown(value);
-        HeaderView { name, value, value_base64 }
+        HeaderView { name, value, value_base64, null_value: details.null_headers.contains(&at) }
     });
-    let headers = headers.collect();
-    let view =
-        View { offset, timestamp_ms, key, key_base64, value, value_base64, deleted, headers };
+    let view = View {
+        offset,
+        timestamp_ms,
+        record_timestamp_ms: details.timestamp_ms,
+        key,
+        key_base64,
+        value,
+        value_base64,
+        deleted: details.deleted,
+        null_value: details.null_value,
+        headers: headers.collect(),
+    };
     json_text(&view, false)
 }
 

@@ -97,15 +97,16 @@ struct App {
 /// # Errors
 /// An option is invalid, or the address can't be listened on.
 pub async fn run(args: &GatewayArgs, global: &Global, output: Output) -> Result<(), Failure> {
-    check_exposure(args, global)?;
+    let address = args.address();
+    check_exposure(address, args, global)?;
     let app = Arc::new(App {
         callers: Callers::new(global, args.require_token)?,
         origins: Origins(args.allowed_origins.clone()),
         budget: Budget::default(),
         stopping: watch::Sender::new(false),
     });
-    let cannot_listen = |why| Failure::refused(format!("can't listen on {}: {why}", args.listen));
-    let listener = TcpListener::bind(args.listen).await.map_err(cannot_listen)?;
+    let cannot_listen = |why| Failure::refused(format!("can't listen on {address}: {why}"));
+    let listener = TcpListener::bind(address).await.map_err(cannot_listen)?;
     announce(listener.local_addr().map_err(cannot_listen)?, args, global, output)?;
     tokio::select! {
         never = server::accept(&listener, &app) => match never {},
@@ -135,12 +136,18 @@ fn credentials(global: &Global) -> Option<String> {
 
 /// Anyone who can reach the gateway could use its credentials. On this machine that is usually the user
 /// who started it.
-fn check_exposure(args: &GatewayArgs, global: &Global) -> Result<(), Failure> {
+///
+/// # Errors
+/// Other machines could use them at `address`, and no option says that this is intended.
+pub fn check_exposure(
+    address: SocketAddr,
+    args: &GatewayArgs,
+    global: &Global,
+) -> Result<(), Failure> {
     let deliberate = args.require_token || args.share_credentials;
     match credentials(global) {
-        Some(own) if !args.listen.ip().is_loopback() && !deliberate => Err(Failure::usage(format!(
-            "anyone who can reach {} could use {own}",
-            args.listen
+        Some(own) if !address.ip().is_loopback() && !deliberate => Err(Failure::usage(format!(
+            "anyone who can reach {address} could use {own}"
         ))
         .advise(
             "add --require-token, so that callers need tokens of their own, or --share-credentials to allow it",
@@ -256,7 +263,7 @@ mod tests {
         ] {
             let line = format!("gateway {options}");
             let cli = Cli::try_parse_from(line.split_whitespace()).expect("a valid line");
-            let checked = check_exposure(&cli.args, &cli.global);
+            let checked = check_exposure(cli.args.address(), &cli.args, &cli.global);
             assert_eq!(checked.is_ok(), starts, "{line}: {checked:?}");
         }
     }

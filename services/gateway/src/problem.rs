@@ -188,7 +188,9 @@ fn status(kind: ErrorKind) -> StatusCode {
         K::NotAuthenticated => StatusCode::UNAUTHORIZED,
         K::NotAllowed => StatusCode::FORBIDDEN,
         K::LogNotFound | K::CursorNotFound => StatusCode::NOT_FOUND,
-        K::ClaimLost | K::AlreadyAcknowledged | K::ReadOnly => StatusCode::CONFLICT,
+        K::ClaimLost | K::AlreadyAcknowledged | K::ReadOnly | K::ProducerFenced => {
+            StatusCode::CONFLICT
+        }
         K::LogExists | K::Conflict | K::SequenceGap | K::SequenceStale | K::ProducerUnknown => {
             StatusCode::CONFLICT
         }

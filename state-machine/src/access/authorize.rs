@@ -21,6 +21,8 @@ pub(crate) struct Permission<'a> {
     needs: Vec<Need<'a>>,
     /// The logs whose cursors for a writer's progress it uses.
     progress: Vec<&'a str>,
+    /// An action that is also sufficient on the same logs, from a level on.
+    instead: Option<(Action, FormatLevel)>,
     /// Nodes propose the command themselves, without a principal.
     by_nodes: bool,
     /// The level from which the command may name the audit log. Reading may from [`FormatLevel::SEALS`] on.
@@ -30,7 +32,7 @@ pub(crate) struct Permission<'a> {
 impl<'a> Permission<'a> {
     pub(crate) fn all(needs: impl IntoIterator<Item = Need<'a>>) -> Self {
         let (needs, progress) = (needs.into_iter().collect(), Vec::new());
-        Self { needs, progress, by_nodes: false, audit_log_since: None }
+        Self { needs, progress, instead: None, by_nodes: false, audit_log_since: None }
     }
 
     /// Adds what working with these cursors needs: `read`, or for a writer's progress `append`.
@@ -52,6 +54,10 @@ impl<'a> Permission<'a> {
         Self::all([(action, None)])
     }
 
+    pub(crate) fn or_since(self, action: Action, level: FormatLevel) -> Self {
+        Self { instead: Some((action, level)), ..self }
+    }
+
     pub(crate) fn or_a_node(self) -> Self {
         Self { by_nodes: true, ..self }
     }
@@ -70,7 +76,9 @@ pub(crate) fn authorize<V: View>(
         return Ok(None);
     }
     let principal = command.principal();
-    let Permission { mut needs, progress, by_nodes, audit_log_since } = command.permission();
+    let Permission { mut needs, progress, instead, by_nodes, audit_log_since } =
+        command.permission();
+    let instead = instead.filter(|(_, level)| session.has(*level)).map(|(action, _)| action);
     let action = if session.has(FormatLevel::MIRRORS) { Action::Append } else { Action::Read };
     needs.extend(progress.into_iter().map(|log| (action, Some(log))));
     assert!(!needs.is_empty(), "every command needs a permission");
@@ -85,8 +93,10 @@ pub(crate) fn authorize<V: View>(
         None => needs.first(),
         Some(name) => {
             let principal = session.principal(name)?;
-            let may = |(action, log): &&Need<'_>| principal.is_some_and(|p| p.may(*action, *log));
-            needs.iter().find(|need| !may(need))
+            let may = |action, log| principal.is_some_and(|p| p.may(action, log));
+            needs.iter().find(|(action, log)| {
+                !may(*action, *log) && !instead.is_some_and(|action| may(action, *log))
+            })
         }
     };
     if let Some(need) = forbidden {

@@ -21,6 +21,8 @@ const SET_ACCESS: u8 = 11;
 const SET_ACCESS_STORED: u8 = 15;
 /// [`SET_ACCESS_STORED`], with the action `replicate`.
 const SET_ACCESS_REPLICATE: u8 = 32;
+/// [`SET_ACCESS_REPLICATE`], with the action `delegate`.
+const SET_ACCESS_DELEGATE: u8 = 42;
 
 /// A change of the table of principals.
 ///
@@ -55,11 +57,14 @@ impl AccessChange {
         (SET_ACCESS, FormatLevel::ACCESS),
         (SET_ACCESS_STORED, FormatLevel::CURSORS),
         (SET_ACCESS_REPLICATE, FormatLevel::MIRRORS),
+        (SET_ACCESS_DELEGATE, FormatLevel::KAFKA),
     ];
 
     fn kind(&self) -> u8 {
         let mut principals = self.changes.iter().filter_map(|(_, new)| new.as_ref());
-        if principals.clone().any(Principal::replicates) {
+        if principals.clone().any(|new| new.names(Action::Delegate)) {
+            SET_ACCESS_DELEGATE
+        } else if principals.clone().any(|new| new.names(Action::Replicate)) {
             SET_ACCESS_REPLICATE
         } else if principals.any(|new| new.quotas.stored_bytes.is_some()) {
             SET_ACCESS_STORED
@@ -93,6 +98,7 @@ impl AccessChange {
                 incarnation: None,
                 batch: batch.clone(),
                 keys: None,
+                counting: None,
             };
             part.encode(out);
         }
@@ -249,6 +255,7 @@ fn record<V: View>(
         read_level: None,
         retention: None,
         table: None,
+        attributes: None,
     };
     create.apply(session, Context { principal: None, ..context })?.result.map_err(damaged)?;
     append::apply(session, context, std::slice::from_ref(part), &[])?.result.map_err(damaged)

@@ -72,6 +72,9 @@ const FORM_STORED: u8 = 2;
 /// A principal with the action `replicate`, and an optional limit on what it stores.
 const FORM_REPLICATE: u8 = 3;
 
+/// Like [`FORM_REPLICATE`], with the action `delegate`.
+const FORM_DELEGATE: u8 = 4;
+
 /// The row about the table as a whole.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct AccessMeta {
@@ -181,10 +184,16 @@ impl Principal {
         self.may(Action::Admin, None)
     }
 
-    /// Whether a rule names [`Action::Replicate`], which earlier levels don't know.
+    /// Whether a rule names this action. Earlier format levels don't know all actions.
     #[must_use]
-    pub fn replicates(&self) -> bool {
-        self.rules.iter().any(|rule| rule.actions.iter().any(|action| action == Action::Replicate))
+    pub fn names(&self, action: Action) -> bool {
+        self.rules.iter().any(|rule| rule.actions.iter().any(|named| named == action))
+    }
+
+    /// The form that its actions require, if the first two don't suffice.
+    fn form_of_actions(&self) -> Option<u8> {
+        let forms = [(Action::Delegate, FORM_DELEGATE), (Action::Replicate, FORM_REPLICATE)];
+        forms.into_iter().find(|(action, _)| self.names(*action)).map(|(_, form)| form)
     }
 
     pub(crate) fn encoded_len(&self) -> usize {
@@ -197,16 +206,13 @@ impl Principal {
             + 40 * self.tokens.len()
             + quotas.into_iter().map(crate::codec::option_len).sum::<usize>()
             + if self.quotas.stored_bytes.is_some() { 8 } else { 0 }
-            + usize::from(self.replicates())
+            + usize::from(self.form_of_actions().is_some())
     }
 
     pub(crate) fn encode_to(&self, out: &mut Vec<u8>) {
         let count = |n: usize| u8::try_from(n).expect("limits keep such lists below 256");
-        let form = match self.quotas.stored_bytes {
-            _ if self.replicates() => FORM_REPLICATE,
-            Some(_) => FORM_STORED,
-            None => FORM,
-        };
+        let plain = if self.quotas.stored_bytes.is_some() { FORM_STORED } else { FORM };
+        let form = self.form_of_actions().unwrap_or(plain);
         out.extend_from_slice(&[form, count(self.rules.len())]);
         for rule in &self.rules {
             out.extend_from_slice(&rule.actions.0.to_le_bytes());
@@ -225,7 +231,7 @@ impl Principal {
         }
         crate::codec::put_option(out, self.quotas.appends_per_s);
         crate::codec::put_option(out, self.quotas.bytes_per_s);
-        if form == FORM_REPLICATE {
+        if form >= FORM_REPLICATE {
             out.push(u8::from(self.quotas.stored_bytes.is_some()));
         }
         if let Some(bytes) = self.quotas.stored_bytes {
@@ -236,7 +242,7 @@ impl Principal {
     /// Reads a principal and leaves `input` after it.
     pub(crate) fn read(input: &mut Input<'_>) -> Result<Self, Malformed> {
         let form = match input.u8()? {
-            known @ (FORM | FORM_STORED | FORM_REPLICATE) => known,
+            known @ (FORM | FORM_STORED | FORM_REPLICATE | FORM_DELEGATE) => known,
             _ => return Err(Malformed("a format version this build does not know")),
         };
         let mut this = Self::default();
@@ -264,10 +270,10 @@ impl Principal {
         }
         this.quotas.appends_per_s = input.option()?;
         this.quotas.bytes_per_s = input.option()?;
-        if this.replicates() != (form == FORM_REPLICATE) {
+        if this.form_of_actions() != (form >= FORM_REPLICATE).then_some(form) {
             return Err(Malformed("an action this build does not know"));
         }
-        if form == FORM_STORED || form == FORM_REPLICATE && input.flag()? {
+        if form == FORM_STORED || form >= FORM_REPLICATE && input.flag()? {
             this.quotas.stored_bytes = Some(input.u64()?);
         }
         if this.rules.len() > MAX_RULES || this.tokens.len() > MAX_TOKENS {

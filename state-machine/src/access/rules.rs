@@ -56,6 +56,8 @@ actions! {
     Operate = 8, "operate", false;
     /// Grant permissions that the principal holds itself.
     Access = 9, "access", false;
+    /// Use logs as any other principal.
+    Delegate = 12, "delegate", false;
     /// Everything.
     Admin = 10, "admin", false;
 }

@@ -1,7 +1,7 @@
 //! Append: checks every part first, and then appends all of them or none.
 //!
 //! The checks of a part, in order: the log exists; it is the expected incarnation; the (producer,
-//! sequence) is not a repetition; the log is no mirror's copy; the writer epoch; the expected offset; the sequence;
+//! sequence) is not a repetition, nor of a fenced epoch; the log is no mirror's copy; the writer epoch; the expected offset; the sequence;
 //! a table's conditions and limits.
 //!
 //! Repetitions come before the conditions on purpose. A retry asks what happened to the first
@@ -16,10 +16,12 @@ use bytes::Bytes;
 use crate::{
     access::PrincipalName,
     apply::{Applied, Context, Done, Session, or_refuse},
+    batch::Fields,
     codec::owned,
     command::{Append, CursorId, PartView},
     cursor::{self, Ack, apply::Acknowledged},
     digest,
+    entry::PartHeader,
     keys::BatchKey,
     level::FormatLevel,
     limits::MAX_PRODUCERS_PER_LOG,
@@ -27,12 +29,12 @@ use crate::{
     outcome::{Appended, Refused},
     planted,
     producers::{
-        Head, Remembered,
+        Head, Order, Remembered,
         apply::{First, Writer, lookup, remember},
     },
-    retention,
+    record_times, retention,
     table::{self, append::Changes},
-    types::{Offset, Sequence, TimestampMs},
+    types::{Incarnation, Offset, Sequence, TimestampMs},
     values::LogMeta,
     view::{View, ViewError},
 };
@@ -189,22 +191,17 @@ fn check<V: View>(session: &mut Session<'_, V>, part: &PartView<'_>) -> Result<V
         Some((id, _)) => lookup(session, &log, id)?,
         None => (Head::default(), First::Unknown),
     };
-    if let Some((id, got)) = h.producer
-        && got.0 < head.0.next
-        && !planted::is("no_dedupe")
-    {
-        return Ok(match session.remembered(incarnation, id, &head.0, got)? {
-            Some(original) if original.crc32c == h.crc32c && original.count == h.count => {
-                Verdict::Repetition { log, original }
-            }
-            Some(_) => Verdict::Refused(Some(log), Refused::SequenceReused { log: name(), got }),
-            None => Verdict::Refused(
-                Some(log),
-                Refused::SequenceStale { log: name(), got, expected: Sequence(head.0.next) },
-            ),
-        });
-    }
-    let refused = conditions(session, part, &log, &head)?;
+    let order = order(session, incarnation, h, &head)?;
+    let got = h.producer.map(|(_, got)| got).unwrap_or_default();
+    let refused = match order {
+        Order::Repetition(original) => return Ok(Verdict::Repetition { log, original }),
+        Order::Reused => Some(Refused::SequenceReused { log: name(), got }),
+        Order::Stale => {
+            Some(Refused::SequenceStale { log: name(), got, expected: Sequence(head.0.next) })
+        }
+        Order::Fenced { current } => Some(Refused::ProducerFenced { log: name(), current }),
+        Order::Next | Order::Gap { .. } => conditions(session, part, &log, order, head.1)?,
+    };
     if let Some(refused) = refused {
         return Ok(Verdict::Refused(Some(log), refused));
     }
@@ -212,8 +209,39 @@ fn check<V: View>(session: &mut Session<'_, V>, part: &PartView<'_>) -> Result<V
         Ok(rows) => rows,
         Err(refused) => return Ok(Verdict::Refused(Some(log), refused)),
     };
-    let producer = h.producer.map(|(id, _)| Writer { id, head: head.0, first: head.1 });
+    let counted = h.counting.map(|counting| (counting.epoch, got));
+    let producer = h.producer.map(|(id, _)| Writer { id, head: head.0, first: head.1, counted });
     Ok(Verdict::New { log, producer, rows })
+}
+
+/// How a part relates to the earlier appends of its producer.
+fn order<V: View>(
+    session: &Session<'_, V>,
+    incarnation: Incarnation,
+    h: &PartHeader,
+    (head, first): &(Head, First),
+) -> Result<Order, ViewError> {
+    let Some((id, got)) = h.producer else { return Ok(Order::Next) };
+    let order = match h.counting {
+        Some(counting) if *first == First::No => head.order_of(counting.epoch, got, h.count),
+        Some(counting) if counting.may_resume => Order::Next,
+        None if head.counted.is_some() => Order::Reused,
+        _ if got.0 == head.next => Order::Next,
+        _ if got.0 > head.next => Order::Gap { expected: Sequence(head.next) },
+        _ => match session.remembered(incarnation, id, head, got)? {
+            Some(original) if original.crc32c == h.crc32c && original.count == h.count => {
+                Order::Repetition(original)
+            }
+            Some(_) => Order::Reused,
+            None => Order::Stale,
+        },
+    };
+    Ok(match order {
+        Order::Repetition(_) | Order::Reused | Order::Stale if planted::is("no_dedupe") => {
+            Order::Next
+        }
+        order => order,
+    })
 }
 
 /// The checks of an append that is not a repetition.
@@ -221,7 +249,8 @@ fn conditions<V: View>(
     session: &Session<'_, V>,
     part: &PartView<'_>,
     log: &LogMeta,
-    (head, first): &(Head, First),
+    order: Order,
+    first: First,
 ) -> Result<Option<Refused>, ViewError> {
     let h = &part.header;
     let name = || owned(part.log);
@@ -248,14 +277,13 @@ fn conditions<V: View>(
         return Ok(Some(Refused::OffsetMismatch { log: name(), expected, actual }));
     }
     if let Some((_, got)) = h.producer {
-        if *first != First::No && got.0 > 0 {
-            return Ok(Some(Refused::ProducerUnknown { log: name(), got }));
+        if let Order::Gap { expected } = order {
+            return Ok(Some(match first {
+                First::No => Refused::SequenceGap { log: name(), got, expected },
+                First::Unknown | First::Expired(_) => Refused::ProducerUnknown { log: name(), got },
+            }));
         }
-        if got.0 > head.next {
-            let expected = Sequence(head.next);
-            return Ok(Some(Refused::SequenceGap { log: name(), got, expected }));
-        }
-        if *first == First::Unknown
+        if first == First::Unknown
             && !session.has(FormatLevel::PRODUCERS)
             && log.producers >= MAX_PRODUCERS_PER_LOG
             && session.expired(log.incarnation, 1)?.is_empty()
@@ -295,7 +323,8 @@ fn write_part<V: View>(
     let next_offset = Offset(first_offset.0 + u64::from(count));
     let timestamp = log.last_timestamp.max(context.timestamp);
     let bytes = part.batch_len() as u64;
-    let key = store_batch(session, &mut log, next_offset, timestamp, &part.stored, bytes);
+    let batch = (&part.stored, part.header.fields);
+    let key = store_batch(session, &mut log, next_offset, timestamp, batch, bytes);
     rows.write(session, &mut log, timestamp)?;
     retention::apply::appended(session, &mut log, first_offset, &key);
     if let Some(writer) = producer {
@@ -320,10 +349,11 @@ pub(crate) fn store_batch<V: View>(
     log: &mut LogMeta,
     next_offset: Offset,
     timestamp: TimestampMs,
-    stored: &Bytes,
+    (stored, fields): (&Bytes, Fields),
     bytes: u64,
 ) -> BatchKey {
     assert!(next_offset > log.next_offset, "a batch extends its log");
+    record_times::add(session, log, fields, timestamp);
     let key = BatchKey {
         incarnation: log.incarnation,
         last_offset: Offset(next_offset.0 - 1),

@@ -10,6 +10,7 @@ use crate::{
     cursor::{self, Ack},
     level::FormatLevel,
     outcome::Appended,
+    producers::Counting,
     table::KeyCondition,
     types::{Batch, Incarnation, LogName, Offset, ProducerId, Sequence, WriterEpoch},
 };
@@ -129,6 +130,8 @@ pub struct AppendPart {
     pub writer_epoch: Option<WriterEpoch>,
     /// Identifies a retry, for deduplication.
     pub producer: Option<(ProducerId, Sequence)>,
+    /// `Some`: the producer's sequence counts records.
+    pub counting: Option<Counting>,
     /// Must equal the log's incarnation.
     pub incarnation: Option<Incarnation>,
     /// `Some`: the log must be a table, with these rows.
@@ -142,9 +145,11 @@ impl AppendPart {
             expected_offset: self.expected_offset,
             writer_epoch: self.writer_epoch,
             producer: self.producer,
+            counting: self.counting,
             incarnation: self.incarnation,
             count: self.batch.count,
             crc32c: self.batch.crc32c,
+            fields: self.batch.fields,
         };
         let length = header.encoded_len() + self.batch.bytes.len();
         let length = u32::try_from(length).expect("edge limits keep parts below 4 GiB");
@@ -207,9 +212,15 @@ impl<'a> PartView<'a> {
             expected_offset: h.expected_offset,
             writer_epoch: h.writer_epoch,
             producer: h.producer,
+            counting: h.counting,
             incarnation: h.incarnation,
             keys: self.keys.clone(),
-            batch: Batch { bytes: self.batch(), count: h.count, crc32c: h.crc32c },
+            batch: Batch {
+                bytes: self.batch(),
+                count: h.count,
+                crc32c: h.crc32c,
+                fields: h.fields,
+            },
         }
     }
 }

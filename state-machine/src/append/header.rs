@@ -4,15 +4,22 @@
 //! ```text
 //! format u8 | flags u8 | count u32 | crc32c of the batch u32
 //!   [expected offset u64] [writer epoch u64] [producer 16 bytes, sequence u64] [incarnation u64]
+//!   more flags u8 [producer's epoch u32] [latest record time i64]             (format 2)
 //!   crc32c of the header so far u32
 //! ```
+//!
+//! A header has format 2 if, and only if, one of the further flags is set.
 
 use crate::{
+    batch::Fields,
     codec::{Input, Malformed},
+    level::FormatLevel,
+    producers::{Counting, SEQUENCES},
     types::{Incarnation, Offset, ProducerId, Sequence, WriterEpoch},
 };
 
 const FORMAT: u8 = 1;
+const FORMAT_MORE: u8 = 2;
 
 const EXPECTED_OFFSET: u8 = 1;
 const WRITER_EPOCH: u8 = 2;
@@ -20,8 +27,21 @@ const PRODUCER: u8 = 4;
 const INCARNATION: u8 = 8;
 const ALL: u8 = EXPECTED_OFFSET | WRITER_EPOCH | PRODUCER | INCARNATION;
 
+/// The further flags of [`FORMAT_MORE`].
+mod more {
+    pub const COUNTING: u8 = 1;
+    pub const MAY_RESUME: u8 = 2;
+    pub const STAMPED: u8 = 4;
+    pub const ALL_STAMPED: u8 = 8;
+    pub const NULLS: u8 = 16;
+}
+
 /// Longest header, bytes.
-pub const MAX_PART_HEADER_BYTES: usize = 10 + 8 + 8 + 24 + 8 + 4;
+pub const MAX_PART_HEADER_BYTES: usize = 10 + 8 + 8 + 24 + 8 + 13 + 4;
+
+fn flag(present: bool, bit: u8) -> u8 {
+    if present { bit } else { 0 }
+}
 
 /// All of an append's part but the log's name and the records.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -32,15 +52,34 @@ pub struct PartHeader {
     pub writer_epoch: Option<WriterEpoch>,
     /// Identifies a retry, for deduplication.
     pub producer: Option<(ProducerId, Sequence)>,
+    /// `Some`: the producer's sequence counts records.
+    pub counting: Option<Counting>,
     /// Must equal the log's incarnation.
     pub incarnation: Option<Incarnation>,
     /// Records in the batch, at least 1.
     pub count: u32,
     /// CRC32C of the batch.
     pub crc32c: u32,
+    /// Of the batch, so that apply doesn't have to read the records.
+    pub fields: Fields,
 }
 
 impl PartHeader {
+    fn more_flags(&self) -> u8 {
+        let Fields { latest_ms, all_stamped, has_nulls } = self.fields;
+        flag(self.counting.is_some(), more::COUNTING)
+            | flag(self.counting.is_some_and(|counting| counting.may_resume), more::MAY_RESUME)
+            | flag(latest_ms.is_some(), more::STAMPED)
+            | flag(all_stamped, more::ALL_STAMPED)
+            | flag(has_nulls, more::NULLS)
+    }
+
+    /// The lowest level of a group that may hold the header.
+    #[must_use]
+    pub fn level(&self) -> FormatLevel {
+        if self.more_flags() == 0 { FormatLevel::FIRST } else { FormatLevel::KAFKA }
+    }
+
     /// Bytes of the encoded header.
     #[must_use]
     pub fn encoded_len(&self) -> usize {
@@ -48,12 +87,15 @@ impl PartHeader {
             + 8 * usize::from(self.writer_epoch.is_some())
             + 24 * usize::from(self.producer.is_some())
             + 8 * usize::from(self.incarnation.is_some())
+            + usize::from(self.more_flags() != 0)
+            + 4 * usize::from(self.counting.is_some())
+            + 8 * usize::from(self.fields.latest_ms.is_some())
     }
 
     pub(crate) fn put(&self, out: &mut Vec<u8>) {
         let start = out.len();
-        let flag = |present: bool, bit: u8| if present { bit } else { 0 };
-        out.push(FORMAT);
+        let more = self.more_flags();
+        out.push(if more == 0 { FORMAT } else { FORMAT_MORE });
         out.push(
             flag(self.expected_offset.is_some(), EXPECTED_OFFSET)
                 | flag(self.writer_epoch.is_some(), WRITER_EPOCH)
@@ -75,6 +117,11 @@ impl PartHeader {
         if let Some(Incarnation(n)) = self.incarnation {
             out.extend_from_slice(&n.to_le_bytes());
         }
+        if more != 0 {
+            out.push(more);
+            out.extend(self.counting.iter().flat_map(|counting| counting.epoch.to_le_bytes()));
+            out.extend(self.fields.latest_ms.iter().flat_map(|time| time.to_le_bytes()));
+        }
         let checksum = crc32c::crc32c(&out[start..]);
         out.extend_from_slice(&checksum.to_le_bytes());
         debug_assert_eq!(out.len() - start, self.encoded_len(), "encoded_len is exact");
@@ -87,7 +134,8 @@ impl PartHeader {
     /// [`Malformed`] if the header is damaged or of an unknown format.
     pub fn parse(part: &[u8]) -> Result<(Self, usize), Malformed> {
         let mut input = Input(part);
-        input.version(FORMAT)?;
+        let has_more = part.first() == Some(&FORMAT_MORE);
+        input.version(if has_more { FORMAT_MORE } else { FORMAT })?;
         let flags = input.u8()?;
         if flags & !ALL != 0 {
             return Err(Malformed("an append condition this build does not know"));
@@ -106,6 +154,9 @@ impl PartHeader {
         if has(INCARNATION) {
             header.incarnation = Some(Incarnation(input.u64()?));
         }
+        if has_more {
+            header.read_more(&mut input)?;
+        }
         let checked = part.len() - input.0.len();
         if input.u32()? != crc32c::crc32c(&part[..checked]) {
             return Err(Malformed("the header of a batch does not have its checksum"));
@@ -114,5 +165,26 @@ impl PartHeader {
             return Err(Malformed("a batch of no records"));
         }
         Ok((header, part.len() - input.0.len()))
+    }
+
+    fn read_more(&mut self, input: &mut Input<'_>) -> Result<(), Malformed> {
+        let flags = input.u8()?;
+        let has = |bit: u8| flags & bit != 0;
+        if has(more::COUNTING) {
+            if self.producer.is_none_or(|(_, sequence)| sequence.0 >= SEQUENCES) {
+                return Err(Malformed("a sequence that counts records is missing or above 2^31"));
+            }
+            self.counting =
+                Some(Counting { epoch: input.u32()?, may_resume: has(more::MAY_RESUME) });
+        }
+        if has(more::STAMPED) {
+            self.fields.latest_ms = Some(i64::from_le_bytes(input.array()?));
+            self.fields.all_stamped = has(more::ALL_STAMPED);
+        }
+        self.fields.has_nulls = has(more::NULLS);
+        if flags == 0 || flags != self.more_flags() {
+            return Err(Malformed("flags of a batch that no build writes"));
+        }
+        Ok(())
     }
 }

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use super::session::Session;
 use crate::{
     keys::{self, BATCH, BatchKey},
+    record_times,
     types::Offset,
     values::LogMeta,
     view::{View, ViewError},
@@ -151,6 +152,7 @@ impl<V: View> Session<'_, V> {
                 format!("the batch of offset {start} counts more bytes than the log"),
             ));
         }
+        record_times::trim(self, log, *start)?;
         let key = |offset| keys::batches_from(log.incarnation, offset);
         match gone {
             Some(gone) => gone.iter().for_each(|batch| self.writes.delete(batch.key())),

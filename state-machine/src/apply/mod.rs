@@ -82,6 +82,10 @@ fn entry<V: View>(
                         Ok(()) => entry.decode(content).map_err(|why| why.to_string()),
                         Err(why) => Err(why),
                     };
+                    let command = match &command {
+                        Ok(decoded) => may_hold_parts(session, decoded)?.and(command),
+                        Err(_) => command,
+                    };
                     fold_command(session, content, command.as_ref().ok());
                     let context = Context {
                         at: item.at,
@@ -148,6 +152,21 @@ fn may_hold<V>(
             Ok(Err(format!("it is of format level {level}, which the group has not reached")))
         }
         Found::Since(_) | Found::Never => Ok(Ok(())),
+    }
+}
+
+/// [`may_hold`] for the parts of an append.
+fn may_hold_parts<V>(
+    session: &Session<'_, V>,
+    command: &CommandView<'_>,
+) -> Result<Result<(), String>, ViewError> {
+    match command {
+        CommandView::Append(parts) | CommandView::Step { parts, .. } => {
+            let beyond = parts.iter().find(|part| !session.has(part.header.level()));
+            beyond.map_or(Ok(Ok(())), |part| may_hold(session, Form::Part, &part.stored))
+        }
+        CommandView::As { command, .. } => may_hold_parts(session, command),
+        _ => Ok(Ok(())),
     }
 }
 

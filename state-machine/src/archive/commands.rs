@@ -4,6 +4,7 @@ use super::{Report, row};
 use crate::{
     access::{Action, Permission},
     apply::{Applied, Context, Done, Session, or_refuse},
+    attributes,
     codec::{Input, Malformed, Output, put_option, put_text},
     command::{Kinds, Replicated, answer},
     cursor::CursorName,
@@ -103,6 +104,6 @@ impl Replicated for SetArchiveReads {
         let mut log = or_refuse!(logs::find(session, name, self.incarnation)?);
         log.archive_reads = self.enabled;
         session.set_log(name, Some(log.clone()));
-        Ok(Done::accepted(Some(&log), log.describe(self.name.clone())))
+        Ok(Done::accepted(Some(&log), attributes::describe(session, &self.name, &log)?))
     }
 }

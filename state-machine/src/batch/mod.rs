@@ -47,6 +47,31 @@ pub enum BatchError {
     },
 }
 
+/// What a batch has of the fields that [`FormatLevel::KAFKA`] adds to records. The default: none.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Fields {
+    /// The latest of its records' own timestamps.
+    pub latest_ms: Option<i64>,
+    /// Every record has a timestamp.
+    pub all_stamped: bool,
+    /// See [`RecordView::has_nulls`].
+    pub has_nulls: bool,
+}
+
+impl RecordView<'_> {
+    /// The lowest level of a group that may hold the record.
+    #[must_use]
+    pub fn level(&self) -> FormatLevel {
+        if self.timestamp_ms.is_some() || self.has_nulls {
+            FormatLevel::KAFKA
+        } else if self.deleted {
+            FormatLevel::PRODUCERS
+        } else {
+            FormatLevel::FIRST
+        }
+    }
+}
+
 impl Batch {
     /// Like [`Self::check`], for a caller that accepts batches of any level.
     ///
@@ -71,18 +96,20 @@ impl Batch {
             return Err(BatchError::Checksum { expected, actual });
         }
         let (mut count, mut level) = (0, FormatLevel::FIRST);
+        let mut fields = Fields { all_stamped: true, ..Fields::default() };
         for record in records(&bytes) {
             let record = record?;
             record.check_limits()?;
-            if record.deleted {
-                level = FormatLevel::PRODUCERS;
-            }
+            level = level.max(record.level());
+            fields.latest_ms = fields.latest_ms.max(record.timestamp_ms);
+            fields.all_stamped &= record.timestamp_ms.is_some();
+            fields.has_nulls |= record.has_nulls;
             count += 1;
             check_batch_records(count)?;
         }
         match u32::try_from(count) {
             Ok(0) => Err(BatchError::Empty),
-            Ok(count) => Ok((Self { bytes, count, crc32c: actual }, level)),
+            Ok(count) => Ok((Self { bytes, count, crc32c: actual, fields }, level)),
             Err(_) => unreachable!("MAX_BATCH_RECORDS fits 32 bits"),
         }
     }

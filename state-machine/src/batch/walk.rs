@@ -3,13 +3,20 @@
 use super::BatchError;
 use crate::limits::{LimitExceeded, check_record};
 
-/// Tag bytes: field number and wire type LEN. All fields of the three messages but one have these.
+/// Tag bytes: field number and wire type LEN. All fields with bytes have these.
 pub(super) const FIELD_1: u8 = 0x0a;
 pub(super) const FIELD_2: u8 = 0x12;
 pub(super) const FIELD_3: u8 = 0x1a;
 
 /// Field 4 of a record, a bool. Only `true` is ever written.
 pub(super) const DELETED: [u8; 2] = [0x20, 1];
+
+/// The tag of field 5 of a record, a sint64.
+const TIMESTAMP: u8 = 0x28;
+
+/// Field 6 of a record and field 3 of a header, bools like [`DELETED`].
+const NULL_VALUE: [u8; 2] = [0x30, 1];
+const NULL_HEADER_VALUE: [u8; 2] = [0x18, 1];
 
 /// Longest length prefix, bytes. No length in a batch needs more than 32 bits.
 const MAX_LENGTH_BYTES: usize = 5;
@@ -51,13 +58,28 @@ impl<'a> Cursor<'a> {
         self.malformed("an unfinished or oversized length")
     }
 
-    /// Skips [`DELETED`] if it is next, and returns whether it was.
-    fn deleted(&mut self) -> bool {
-        let rest = self.rest.strip_prefix(&DELETED);
+    /// Skips `flag` if it is next, and returns whether it was.
+    fn flag(&mut self, flag: [u8; 2]) -> bool {
+        let rest = self.rest.strip_prefix(&flag);
         if let Some(rest) = rest {
-            *self = Cursor { rest, at: self.at + DELETED.len() };
+            *self = Cursor { rest, at: self.at + flag.len() };
         }
         rest.is_some()
+    }
+
+    /// Reads a record's timestamp if it is next.
+    fn timestamp(&mut self) -> Result<Option<i64>, BatchError> {
+        let Some((&TIMESTAMP, rest)) = self.rest.split_first() else { return Ok(None) };
+        let mut zigzag = 0_u64;
+        for (i, byte) in rest.iter().take(10).enumerate() {
+            zigzag |= u64::from(byte & 0x7f) << (7 * i);
+            // The tenth byte holds one bit.
+            if *byte < if i == 9 { 2 } else { 0x80 } {
+                *self = Cursor { rest: &rest[i + 1..], at: self.at + i + 2 };
+                return Ok(Some((zigzag >> 1).cast_signed() ^ -(zigzag & 1).cast_signed()));
+            }
+        }
+        self.malformed("an unfinished or oversized timestamp")
     }
 
     /// The next field: its tag byte and content. `None` at the end.
@@ -118,6 +140,10 @@ pub struct RecordView<'a> {
     pub key: Option<&'a [u8]>,
     /// Whether it deletes its key. Then it has a key, and no value.
     pub deleted: bool,
+    /// The writer's time for it.
+    pub timestamp_ms: Option<i64>,
+    /// Whether it has no key and a null value, or a header with a null value.
+    pub has_nulls: bool,
     /// Number of headers.
     header_count: usize,
     /// Keys and values of all headers.
@@ -139,22 +165,30 @@ impl<'a> RecordView<'a> {
 
     fn parse(content: Cursor<'a>) -> Result<Self, BatchError> {
         let (mut value, mut key, mut deleted) = (None, None, false);
+        let (mut timestamp_ms, mut null_value, mut null_header) = (None, false, false);
         let (mut header_count, mut header_bytes) = (0, 0);
         let mut left = content;
         loop {
             let start = left;
-            if left.deleted() {
-                if std::mem::replace(&mut deleted, true) {
-                    return start.malformed("a duplicate field of Record");
-                }
-                continue;
+            let repeated = if left.flag(DELETED) {
+                Some(std::mem::replace(&mut deleted, true))
+            } else if left.flag(NULL_VALUE) {
+                Some(std::mem::replace(&mut null_value, true))
+            } else {
+                left.timestamp()?.map(|time| timestamp_ms.replace(time).is_some())
+            };
+            match repeated {
+                Some(true) => return start.malformed("a duplicate field of Record"),
+                Some(false) => continue,
+                None => {}
             }
             let Some((tag, field)) = left.field()? else { break };
             let slot = match tag {
                 FIELD_1 => &mut value,
                 FIELD_2 => &mut key,
                 FIELD_3 => {
-                    let (key, value) = header(field)?;
+                    let ((key, value), is_null) = header(field)?;
+                    null_header |= is_null;
                     header_count += 1;
                     header_bytes += key.len() + value.len();
                     continue;
@@ -172,7 +206,20 @@ impl<'a> RecordView<'a> {
         if deleted && !value.is_empty() {
             return content.malformed("a record that deletes its key and has a value");
         }
-        Ok(Self { value, key, deleted, header_count, header_bytes, content })
+        if null_value && (key.is_some() || !value.is_empty()) {
+            return content.malformed("a record that has a null value, and a key or a value");
+        }
+        let has_nulls = null_value || null_header;
+        Ok(Self {
+            value,
+            key,
+            deleted,
+            timestamp_ms,
+            has_nulls,
+            header_count,
+            header_bytes,
+            content,
+        })
     }
 
     /// The headers, in order.
@@ -188,11 +235,21 @@ impl<'a> RecordView<'a> {
     }
 }
 
-fn header(content: Cursor<'_>) -> Result<(&str, &[u8]), BatchError> {
-    let (mut key, mut value) = (None, None);
+/// The key and the value of a header.
+type Header<'a> = (&'a str, &'a [u8]);
+
+/// A header, and whether its value is null.
+fn header(content: Cursor<'_>) -> Result<(Header<'_>, bool), BatchError> {
+    let (mut key, mut value, mut is_null) = (None, None, false);
     let mut left = content;
     loop {
         let start = left;
+        if left.flag(NULL_HEADER_VALUE) {
+            if std::mem::replace(&mut is_null, true) {
+                return start.malformed("a duplicate field of Header");
+            }
+            continue;
+        }
         let Some((tag, field)) = left.field()? else { break };
         let slot = match tag {
             FIELD_1 => &mut key,
@@ -203,13 +260,17 @@ fn header(content: Cursor<'_>) -> Result<(&str, &[u8]), BatchError> {
             return start.malformed("a duplicate field of Header");
         }
     }
+    let value = value.unwrap_or_default();
+    if is_null && !value.is_empty() {
+        return content.malformed("a header that has a null value and a value");
+    }
     match std::str::from_utf8(key.unwrap_or_default()) {
-        Ok(key) => Ok((key, value.unwrap_or_default())),
+        Ok(key) => Ok(((key, value), is_null)),
         Err(_) => content.malformed("a header key that is not UTF-8"),
     }
 }
 
-/// Iterates the headers of a record: key and value.
+/// Iterates the headers of a record: key and value. A null value is empty.
 #[derive(Clone, Debug)]
 pub struct Headers<'a> {
     left: Cursor<'a>,
@@ -221,12 +282,13 @@ impl<'a> Iterator for Headers<'a> {
     fn next(&mut self) -> Option<Self::Item> {
         const CHECKED: &str = "the record has been checked";
         loop {
-            if self.left.deleted() {
+            let is_flag = self.left.flag(DELETED) || self.left.flag(NULL_VALUE);
+            if is_flag || self.left.timestamp().expect(CHECKED).is_some() {
                 continue;
             }
             let (tag, field) = self.left.field().expect(CHECKED)?;
             if tag == FIELD_3 {
-                return Some(header(field).expect(CHECKED));
+                return Some(header(field).expect(CHECKED).0);
             }
         }
     }

@@ -9,6 +9,7 @@ use crate::{
     access::PrincipalName,
     append,
     apply::{Applied, Context, Done, Session, or_refuse},
+    attributes,
     command::{CopiedBatch, CopyLogs, FinishCopy, LogCopy},
     cursor, keys,
     limits::MAX_LOGS_PER_GROUP,
@@ -199,7 +200,8 @@ pub(crate) fn write_batches<V: View>(
         let (first_offset, next_offset) = (batch.first_offset, batch.next_offset());
         let (timestamp, header) = (batch.timestamp, batch.header);
         let before = log.next_offset;
-        append::store_batch(session, log, next_offset, timestamp, &batch.stored, batch.bytes());
+        let stored = (&batch.stored, header.fields);
+        append::store_batch(session, log, next_offset, timestamp, stored, batch.bytes());
         if log.table.is_some() {
             let rows = last_records(&batch.batch(), (first_offset, header.count)).ok();
             // The first batch may begin with trimmed records, whose rows are copied separately.
@@ -210,7 +212,7 @@ pub(crate) fn write_batches<V: View>(
         if let Some(producer) = header.producer {
             let (count, crc32c) = (header.count, header.crc32c);
             let append = Remembered { first_offset, count, timestamp, crc32c };
-            producers::apply::remember_copied(session, log, producer, append)?;
+            producers::apply::remember_copied(session, log, producer, header.counting, append)?;
         }
         let (deduplicated, incarnation, shown) = (false, log.incarnation, log.mirroring.shown);
         appended.push(Appended {
@@ -235,6 +237,8 @@ fn write<V: View>(
     if is_new {
         session.set_row(keys::name(incarnation), Some(Bytes::copy_from_slice(name.as_bytes())));
         session.set_row(keys::copied(incarnation), Some(Bytes::new()));
+        let attributes = copy.begin.as_ref().and_then(|begin| begin.attributes.as_ref());
+        attributes::store(session, &mut log, attributes)?;
     }
     copy.rows.write(session, &mut log, is_new && copy.rows.reset)?;
     write_batches(session, &mut log, batches, appended)?;

@@ -6,6 +6,7 @@ use super::INCARNATIONS;
 use crate::{
     access::{Action, Permission, PrincipalName},
     apply::{Applied, Context, Session},
+    attributes::Versioned,
     codec::{
         Input, Malformed, Output, list, put_read_level, put_sized, put_text, put_varint, sized,
     },
@@ -14,6 +15,7 @@ use crate::{
     entry::PartHeader,
     level::FormatLevel,
     outcome::Appended,
+    producers::Counting,
     retention::Retention,
     table::{Limits, Rows},
     types::{
@@ -26,6 +28,11 @@ use crate::{
 const COPY: u8 = 27;
 /// [`COPY`], with what concerns its table after each log.
 const COPY_TABLES: u8 = 35;
+/// [`COPY_TABLES`], with its attributes after each log. It may have the other forms of [`FormatLevel::KAFKA`].
+const COPY_KAFKA: u8 = 41;
+
+/// Builds that know only the command's kind can't decode such a form, so no build may.
+pub(crate) const LATER_FORM: Malformed = Malformed("a form of a later level than its command");
 
 /// Takes steps for several logs: all of them, or none.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -62,6 +69,7 @@ pub struct BeginCopy {
     pub owner: Option<PrincipalName>,
     /// `None` for an ordinary log.
     pub table: Option<Limits>,
+    pub attributes: Option<Versioned>,
 }
 
 /// Makes the copy an ordinary log.
@@ -88,20 +96,34 @@ pub struct CopiedBatch {
 }
 
 impl CopiedBatch {
+    /// `producer_epoch` is present if the producer counts records.
     #[must_use]
     pub fn new(
         first_offset: Offset,
         timestamp: TimestampMs,
         writer_epoch: Option<WriterEpoch>,
         producer: Option<(ProducerId, Sequence)>,
+        producer_epoch: Option<u32>,
         batch: &Batch,
     ) -> Self {
-        let (count, crc32c) = (batch.count, batch.crc32c);
-        let header = PartHeader { writer_epoch, producer, count, crc32c, ..PartHeader::default() };
+        let header = PartHeader {
+            writer_epoch,
+            producer,
+            counting: producer_epoch.map(|epoch| Counting { epoch, may_resume: false }),
+            count: batch.count,
+            crc32c: batch.crc32c,
+            fields: batch.fields,
+            ..PartHeader::default()
+        };
         let mut stored = Vec::with_capacity(header.encoded_len() + batch.bytes.len());
         header.put(&mut stored);
         stored.extend_from_slice(&batch.bytes);
         Self { first_offset, timestamp, header, stored: stored.into() }
+    }
+
+    /// The lowest level of a group that may hold it.
+    pub(crate) fn level(&self) -> FormatLevel {
+        self.header.level()
     }
 
     /// Bytes of the serialized batch.
@@ -147,6 +169,10 @@ pub(crate) fn put_cursors(out: &mut impl Output, cursors: &[(CursorName, Cursor)
     }
 }
 
+pub(crate) fn has_commit(cursors: &[(CursorName, Cursor)]) -> bool {
+    cursors.iter().any(|(_, cursor)| cursor.committed().is_some())
+}
+
 pub(crate) fn read_cursor(input: &mut Input<'_>) -> Result<(CursorName, Cursor), Malformed> {
     let name =
         CursorName::new(input.text()?).map_err(|_| Malformed("no valid name of a cursor"))?;
@@ -185,7 +211,7 @@ impl BeginCopy {
         let read_level = input.read_level()?;
         let owner = Some(input.text()?).filter(|name| !name.is_empty()).map(PrincipalName::new);
         let owner = owner.transpose().map_err(|_| Malformed("no valid name of a principal"))?;
-        Ok(Self { label, start, created, read_level, owner, table: None })
+        Ok(Self { label, start, created, read_level, owner, table: None, attributes: None })
     }
 }
 
@@ -209,7 +235,23 @@ impl LogCopy {
         self.begin.as_ref()?.table
     }
 
-    fn encode(&self, tables: bool, out: &mut impl Output) {
+    fn attributes(&self) -> Option<&Versioned> {
+        self.begin.as_ref()?.attributes.as_ref()
+    }
+
+    /// The lowest level that has all of its forms.
+    fn level(&self) -> FormatLevel {
+        let own = if self.attributes().is_some() || has_commit(&self.cursors) {
+            FormatLevel::KAFKA
+        } else if self.table().is_some() {
+            FormatLevel::TABLES
+        } else {
+            FormatLevel::COPIES
+        };
+        self.batches.iter().map(CopiedBatch::level).fold(own.max(self.rows.level()), Ord::max)
+    }
+
+    fn encode(&self, level: FormatLevel, out: &mut impl Output) {
         put_text(out, self.name.as_str());
         put_varint(out, self.incarnation.0);
         out.push(u8::from(self.begin.is_some()));
@@ -218,12 +260,15 @@ impl LogCopy {
         put_cursors(out, &self.cursors);
         out.push(u8::from(self.finish.is_some()));
         self.finish.iter().for_each(|finish| finish.encode(out));
-        if tables {
+        if level >= FormatLevel::TABLES {
             self.rows.encode(self.table(), out);
+        }
+        if level >= FormatLevel::KAFKA {
+            Versioned::encode(self.attributes(), out);
         }
     }
 
-    fn decode(entry: &Bytes, tables: bool, input: &mut Input<'_>) -> Result<Self, Malformed> {
+    fn decode(entry: &Bytes, kind: u8, input: &mut Input<'_>) -> Result<Self, Malformed> {
         let (name, incarnation) = (input.log_name()?, Incarnation(input.varint()?));
         if !INCARNATIONS.contains(&incarnation.0) {
             return Err(Malformed("the incarnation of a copy is not between 2^52 and 2^53"));
@@ -232,22 +277,38 @@ impl LogCopy {
         let batches = list(input, |input| CopiedBatch::decode(entry, input))?;
         let cursors = list(input, read_cursor)?;
         let finish = input.flag()?.then(|| FinishCopy::decode(input)).transpose()?;
-        let (table, rows) = if tables { Rows::read(entry, input)? } else { Default::default() };
-        begin.iter_mut().for_each(|begin| begin.table = table);
-        Ok(Self { name, incarnation, begin, rows, batches, cursors, finish })
+        let (table, rows) =
+            if kind == COPY { Default::default() } else { Rows::read(entry, input)? };
+        let attributes = if kind == COPY_KAFKA { Versioned::read(input)? } else { None };
+        if let Some(begin) = &mut begin {
+            (begin.table, begin.attributes) = (table, attributes);
+        }
+        let this = Self { name, incarnation, begin, rows, batches, cursors, finish };
+        if kind != COPY_KAFKA && this.level() >= FormatLevel::KAFKA {
+            return Err(LATER_FORM);
+        }
+        Ok(this)
     }
 }
 
 answer!(CopyLogs => Copied(batches: Vec<Appended>));
 
 impl Replicated for CopyLogs {
-    const KINDS: Kinds = &[(COPY, FormatLevel::COPIES), (COPY_TABLES, FormatLevel::TABLES)];
+    const KINDS: Kinds = &[
+        (COPY, FormatLevel::COPIES),
+        (COPY_TABLES, FormatLevel::TABLES),
+        (COPY_KAFKA, FormatLevel::KAFKA),
+    ];
 
     fn encode(&self, out: &mut impl Output) {
-        let tables = self.has_tables();
-        out.push(if tables { COPY_TABLES } else { COPY });
+        let level = self.level();
+        out.push(match level {
+            FormatLevel::KAFKA => COPY_KAFKA,
+            FormatLevel::TABLES => COPY_TABLES,
+            _ => COPY,
+        });
         put_varint(out, self.logs.len() as u64);
-        self.logs.iter().for_each(|log| log.encode(tables, out));
+        self.logs.iter().for_each(|log| log.encode(level, out));
     }
 
     fn decode(kind: u8, input: &mut Input<'_>) -> Result<Self, Malformed> {
@@ -258,7 +319,7 @@ impl Replicated for CopyLogs {
     }
 
     fn decode_in(entry: &Bytes, kind: u8, input: &mut Input<'_>) -> Result<Self, Malformed> {
-        let logs = list(input, |input| LogCopy::decode(entry, kind == COPY_TABLES, input))?;
+        let logs = list(input, |input| LogCopy::decode(entry, kind, input))?;
         if logs.is_empty() { Err(Malformed("a copy of no logs")) } else { Ok(Self { logs }) }
     }
 
@@ -277,9 +338,9 @@ impl CopyLogs {
     pub const ACTIONS: [Action; 4] =
         [Action::Create, Action::Append, Action::Fence, Action::Configure];
 
-    /// Whether it needs [`FormatLevel::TABLES`].
+    /// The format level that it needs.
     #[must_use]
-    pub fn has_tables(&self) -> bool {
-        self.logs.iter().any(|log| log.table().is_some() || log.rows != Rows::default())
+    pub fn level(&self) -> FormatLevel {
+        self.logs.iter().map(LogCopy::level).fold(FormatLevel::COPIES, Ord::max)
     }
 }

@@ -81,6 +81,18 @@ pub(super) fn count<V: View>(
     Ok(Ok(()))
 }
 
+/// Whether a new consumer at `position` would be the only one of a log that trims acknowledged records, and so make
+/// it trim records that nobody has read.
+pub(super) fn would_trim_unread<V: View>(
+    session: &Session<'_, V>,
+    log: &LogMeta,
+    position: Offset,
+) -> Result<bool, ViewError> {
+    Ok(log.trims_acknowledged()
+        && position > log.start_offset
+        && !super::holds::has_consumer(session, log.incarnation)?)
+}
+
 pub(super) fn offset_of(log: &LogMeta, start: Start) -> Offset {
     match start {
         Start::Oldest => log.start_offset,

@@ -3,10 +3,10 @@
 use bytes::Bytes;
 
 use super::{
-    Ack, Ask, Claimed, Cursor, CursorName, Hold, Mode, Start,
+    Ack, Ask, Claimed, Cursor, CursorName, Hold, KAFKA_PREFIX, Mode, Start,
     apply::{
         acknowledge, beyond, count, load, offset_of, scene, settle, store, store_acknowledged,
-        summary, wrong_mode,
+        summary, would_trim_unread, wrong_mode,
     },
     codec::{ack, id, mode, put_ack, put_id, put_start, start},
     mirror,
@@ -121,9 +121,7 @@ impl Replicated for ClaimRecords {
         // Creating a cursor by a claim needs only the permission to read.
         if !exists
             && !super::holds::is_progress(session, name)
-            && log.trims_acknowledged()
-            && cursor.position > log.start_offset
-            && !super::holds::has_consumer(session, of)?
+            && would_trim_unread(session, &log, cursor.position)?
         {
             let why = "as the only cursor of a log that trims acknowledged records, it must start at the oldest \
                            record, or the earlier ones would be trimmed unread";
@@ -323,7 +321,12 @@ impl Replicated for DeleteCursor {
     }
 
     fn permission(&self) -> Permission<'_> {
-        Permission::on_log(Action::Configure, &self.id.log).on_audit_log_since(FormatLevel::SEALS)
+        let permission = Permission::on_log(Action::Configure, &self.id.log)
+            .on_audit_log_since(FormatLevel::SEALS);
+        match self.id.name.as_str().starts_with(KAFKA_PREFIX) {
+            true => permission.or_since(Action::Read, FormatLevel::KAFKA),
+            false => permission,
+        }
     }
 
     fn apply<V: View>(&self, session: &mut Session<'_, V>, _: Context<'_>) -> Applied<Self> {

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 
-use super::{Cursor, Hold, Mode, Piece, Span, Status, Summary, apply};
+use super::{Commit, Cursor, Hold, Mode, Piece, Span, Status, Summary, apply};
 use crate::{
     apply::Session,
     codec::Malformed,
@@ -31,6 +31,8 @@ pub struct CursorCopy {
     pub next_claim: u64,
     pub missed_records: u64,
     pub dead_letters: Option<(u64, LogName)>,
+    /// The committed offset, without its epoch: the coordinators of a copy count their own.
+    pub committed: Option<Offset>,
 }
 
 /// Records that were handed out, from the end of the previous ones on.
@@ -60,6 +62,7 @@ impl Cursor {
             next_claim: self.next_claim,
             missed_records: self.missed_records,
             dead_letters: self.dead_letters.clone(),
+            committed: self.committed().map(|(offset, _)| offset),
         }
     }
 
@@ -71,7 +74,12 @@ impl Cursor {
         if copy.state.len() > MAX_CURSOR_STATE_BYTES {
             return Err(Malformed("a cursor whose state is too large"));
         }
+        if copy.committed.is_some_and(|at| at < copy.position || copy.mode != Mode::Ordered) {
+            return Err(Malformed("a commit that is below its cursor, or of a shared one"));
+        }
+        let past_end = copy.committed.filter(|offset| *offset > copy.position);
         let mut this = Self {
+            commit: copy.committed.map(|_| Commit { epoch: 0, past_end }),
             deliveries: copy.deliveries,
             state: copy.state,
             hold: copy.hold,

@@ -9,6 +9,7 @@
 //! ([`crate::values::GroupMeta::led_ms`]), so an election ends none.
 //!
 //! - `commands`, `codec`, `apply`: the commands, and the fields and steps that they share.
+//! - `commit`: the committed offsets of Kafka's consumer groups.
 //! - `copy`: cursors in copies of logs.
 //! - `holds`: how cursors affect retention.
 //! - `deliveries`: which claims don't count as deliveries.
@@ -21,6 +22,7 @@
 pub(crate) mod apply;
 pub(crate) mod codec;
 pub(crate) mod commands;
+pub(crate) mod commit;
 pub(crate) mod copy;
 mod deliveries;
 pub(crate) mod holds;
@@ -38,8 +40,11 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use self::pieces::{Again, Piece, Status};
 pub(crate) use self::row::Summary;
+use self::{
+    commit::Commit,
+    pieces::{Again, Piece, Status},
+};
 pub use self::{
     copy::{CursorCopy, Delivered},
     messages::{Ack, AckRefused, Ask, Claimed, Start},
@@ -54,6 +59,9 @@ use crate::{
 
 /// Cursors whose names begin with this keep a writer's progress in their state. They are no consumers.
 pub const PROGRESS_PREFIX: &str = "_progress.";
+
+/// Only cursors whose names begin with this can be committed. Readers may also delete them.
+pub const KAFKA_PREFIX: &str = "kafka:";
 
 /// A checked name of a cursor.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -155,6 +163,8 @@ pub struct Cursor {
     lost: Vec<u64>,
     /// Digests of the last states that were stored without records, each with its claim.
     stored_alone: Vec<u64>,
+    /// Ordered: the last commit.
+    commit: Option<Commit>,
 }
 
 /// Lost claims that are remembered. Older ones are lost as well; only a worker that repeats an
@@ -198,6 +208,7 @@ impl Cursor {
             pieces: Vec::new(),
             lost: Vec::new(),
             stored_alone: Vec::new(),
+            commit: None,
         }
     }
 
@@ -227,6 +238,7 @@ impl Cursor {
         self.pieces.clear();
         (self.position, self.deliveries, self.rests_until_ms) = (position, 0, 0);
         self.missed = None;
+        self.forget_past_end();
     }
 
     fn forget_lost(&mut self) {
@@ -241,6 +253,7 @@ impl Cursor {
         if let Some(known) = self.claims.iter_mut().find(|claim| claim.attempt == ask.attempt) {
             known.expires_ms = expires_ms;
         }
+        self.forget_past_end();
         self.skip_gone(scene);
         let number = match self.claims.iter().find(|claim| claim.attempt == ask.attempt) {
             Some(known) => Some(known.number),

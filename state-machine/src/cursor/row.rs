@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use super::{Claim, Cursor, Hold, Missed, Mode, Offset, Piece, Span, pieces::Status};
+use super::{Claim, Commit, Cursor, Hold, Missed, Mode, Offset, Piece, Span, pieces::Status};
 use crate::{
     codec::{Input, Malformed, put_option, put_text, put_varint},
     types::LogName,
@@ -16,6 +16,9 @@ const FORM_STATES: u8 = 2;
 
 /// The same, perhaps with no states, and dead letters after them.
 const FORM_DEAD_LETTERS: u8 = 3;
+
+/// The same, perhaps with no dead letters, and a commit after them.
+const FORM_COMMIT: u8 = 4;
 
 /// The row about all cursors of a log.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -74,6 +77,7 @@ impl Cursor {
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
         let form = match (&self.dead_letters, self.stored_alone.is_empty()) {
+            _ if self.commit.is_some() => FORM_COMMIT,
             (Some(_), _) => FORM_DEAD_LETTERS,
             (None, false) => FORM_STATES,
             (None, true) => FORM,
@@ -116,9 +120,16 @@ impl Cursor {
             put_varint(&mut out, self.stored_alone.len() as u64);
             out.extend(self.stored_alone.iter().flat_map(|digest| digest.to_le_bytes()));
         }
+        if form == FORM_COMMIT {
+            out.push(u8::from(self.dead_letters.is_some()));
+        }
         if let Some((count, log)) = &self.dead_letters {
             put_varint(&mut out, *count);
             put_text(&mut out, log.as_str());
+        }
+        if let Some(Commit { epoch, past_end }) = self.commit {
+            put_varint(&mut out, epoch);
+            put_option(&mut out, past_end.map(|offset| offset.0));
         }
         out
     }
@@ -130,7 +141,7 @@ impl Cursor {
     pub fn decode(row: &[u8]) -> Result<Self, Malformed> {
         const RANGE: Malformed = Malformed("a number of a cursor beyond its range");
         let mut input = Input(row);
-        let form = row.first().map_or(FORM, |form| (*form).clamp(FORM, FORM_DEAD_LETTERS));
+        let form = row.first().map_or(FORM, |form| (*form).clamp(FORM, FORM_COMMIT));
         input.version(form)?;
         let mode = match input.u8()? {
             0 => Mode::Ordered,
@@ -173,10 +184,17 @@ impl Cursor {
             }
             this.stored_alone = (0..count).map(|_| input.u64()).collect::<Result<_, _>>()?;
         }
-        if form == FORM_DEAD_LETTERS {
+        if form == FORM_DEAD_LETTERS || form == FORM_COMMIT && input.flag()? {
             let (count, log) = (input.varint()?, LogName::new(input.text()?));
             this.dead_letters =
                 Some((count, log.map_err(|_| Malformed("no valid name of a log"))?));
+        }
+        if form == FORM_COMMIT {
+            let (epoch, past_end) = (input.varint()?, input.option()?.map(Offset));
+            if mode != Mode::Ordered || past_end.is_some_and(|offset| offset <= this.position) {
+                return Err(RANGE);
+            }
+            this.commit = Some(Commit { epoch, past_end });
         }
         input.end()?;
         Ok(this)

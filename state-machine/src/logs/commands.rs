@@ -6,6 +6,7 @@ use super::{find, find_any, remove};
 use crate::{
     access::{self, Action, Permission, PrincipalName},
     apply::{Applied, Context, Done, Session, or_refuse},
+    attributes::{self, Attributes, Versioned},
     codec::{Input, Malformed, Output, put_option, put_read_level, put_text},
     command::{Kinds, Replicated, answer},
     copy::commands::{put_retention, read_retention},
@@ -33,6 +34,8 @@ const CREATE_RETAINED: u8 = 12;
 const CREATE_QUEUE: u8 = 24;
 /// [`CREATE`], followed by optional retention and the limits of a table.
 const CREATE_TABLE: u8 = 37;
+/// [`CREATE`], followed by optional retention, optional limits of a table, and attributes.
+const CREATE_WITH_ATTRIBUTES: u8 = 38;
 
 /// Option bits of [`CreateLog`]. The other bits are unused.
 const IF_ABSENT: u8 = 1;
@@ -55,6 +58,8 @@ pub struct CreateLog {
     pub retention: Option<Retention>,
     /// `None` for an ordinary log.
     pub table: Option<Limits>,
+    /// An existing log keeps its own.
+    pub attributes: Option<Attributes>,
 }
 
 answer!(CreateLog => Created(log: LogDescription, created: bool));
@@ -65,10 +70,12 @@ impl Replicated for CreateLog {
         (CREATE_RETAINED, FormatLevel::RETENTION),
         (CREATE_QUEUE, FormatLevel::SEALS),
         (CREATE_TABLE, FormatLevel::TABLES),
+        (CREATE_WITH_ATTRIBUTES, FormatLevel::KAFKA),
     ];
 
     fn encode(&self, out: &mut impl Output) {
         out.push(match self.retention {
+            _ if self.attributes.is_some() => CREATE_WITH_ATTRIBUTES,
             _ if self.table.is_some() => CREATE_TABLE,
             Some(retention) if retention.trim_acknowledged => CREATE_QUEUE,
             Some(_) => CREATE_RETAINED,
@@ -80,7 +87,12 @@ impl Replicated for CreateLog {
         if self.read_level.is_some() {
             put_read_level(out, self.read_level);
         }
-        if let Some(limits) = self.table {
+        if let Some(attributes) = &self.attributes {
+            put_retention(out, self.retention);
+            out.push(u8::from(self.table.is_some()));
+            self.table.iter().for_each(|limits| limits.encode(out));
+            attributes.encode(out);
+        } else if let Some(limits) = self.table {
             put_retention(out, self.retention);
             limits.encode(out);
         } else if let Some(retention) = self.retention {
@@ -102,11 +114,14 @@ impl Replicated for CreateLog {
         let if_absent = options & IF_ABSENT != 0;
         let retention = match kind {
             CREATE => None,
-            CREATE_TABLE => read_retention(input)?,
+            CREATE_TABLE | CREATE_WITH_ATTRIBUTES => read_retention(input)?,
             _ => Some(Retention::read(input, kind == CREATE_QUEUE)?),
         };
-        let table = (kind == CREATE_TABLE).then(|| Limits::read(input)).transpose()?;
-        Ok(Self { name, if_absent, read_level, retention, table })
+        let has_attributes = kind == CREATE_WITH_ATTRIBUTES;
+        let is_table = if has_attributes { input.flag()? } else { kind == CREATE_TABLE };
+        let table = is_table.then(|| Limits::read(input)).transpose()?;
+        let attributes = has_attributes.then(|| Attributes::read(input)).transpose()?;
+        Ok(Self { name, if_absent, read_level, retention, table, attributes })
     }
 
     fn permission(&self) -> Permission<'_> {
@@ -116,7 +131,7 @@ impl Replicated for CreateLog {
     fn apply<V: View>(&self, session: &mut Session<'_, V>, context: Context<'_>) -> Applied<Self> {
         let name = self.name.as_str();
         if let Some(log) = session.log(name)?.cloned() {
-            let description = log.describe(self.name.clone());
+            let description = attributes::describe(session, &self.name, &log)?;
             return Ok(if self.if_absent && (self.table.is_none() || log.table.is_some()) {
                 Done::accepted(Some(&log), (description, false))
             } else {
@@ -150,11 +165,13 @@ impl Replicated for CreateLog {
         if self.retention.is_some() {
             retention::apply::apply_to(session, name, &mut log, self.retention)?;
         }
+        let first = self.attributes.clone().map(|attributes| Versioned { version: 1, attributes });
+        attributes::store(session, &mut log, first.as_ref())?;
         session.group.logs += 1;
         assert!(session.group.logs <= MAX_LOGS_PER_GROUP, "a group stays within its limit of logs");
         session.set_row(keys::name(incarnation), Some(Bytes::copy_from_slice(name.as_bytes())));
         session.set_log(name, Some(log.clone()));
-        Ok(Done::accepted(Some(&log), (log.describe(self.name.clone()), true)))
+        Ok(Done::accepted(Some(&log), (attributes::describe(session, &self.name, &log)?, true)))
     }
 }
 
@@ -360,7 +377,7 @@ impl Replicated for SetReadLevel {
             log.read_level = self.read_level;
             session.set_log(name, Some(log.clone()));
         }
-        let accepted = log.describe(self.name.clone());
+        let accepted = attributes::describe(session, &self.name, &log)?;
         Ok(Done::accepted(Some(&log), accepted))
     }
 }

@@ -4,6 +4,7 @@ pub(crate) mod commands;
 
 use crate::{
     apply::{Done, Session},
+    attributes,
     codec::owned,
     keys, mirror,
     outcome::Refused,
@@ -60,8 +61,14 @@ pub(crate) fn remove<V: View>(
     })?;
     retention::apply::unschedule(session, log);
     session.delete_incarnation(log.incarnation);
+    if log.record_times.is_some() {
+        session.delete_rows_of(log.incarnation, &[keys::STRETCH]);
+    }
     if log.table.is_some() {
         table::store::clear(session, log.incarnation);
+    }
+    if log.attributes_version > 0 {
+        session.set_row(attributes::key(log.incarnation), None);
     }
     session.set_row(keys::name(log.incarnation), None);
     session.set_log(name, None);

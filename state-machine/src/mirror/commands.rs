@@ -6,9 +6,13 @@ use super::{Link, LinkKey, LinkLimits, LinkName, Moment, Role, link};
 use crate::{
     access::{Action, Permission, PrincipalName},
     apply::{Applied, Context, Session},
+    attributes::Versioned,
     codec::{Input, Malformed, Output, list, put_option, put_read_level, put_text, put_varint},
     command::{CopiedBatch, Kinds, Replicated, answer},
-    copy::commands::{put_batches, put_cursors, put_retention, read_cursor, read_retention},
+    copy::commands::{
+        LATER_FORM, has_commit, put_batches, put_cursors, put_retention, read_cursor,
+        read_retention,
+    },
     cursor::{Cursor, CursorName},
     level::FormatLevel,
     limits::{MAX_COPIED_NUMBER, MAX_LANES, MAX_MIRRORED_LOGS},
@@ -23,6 +27,8 @@ const CHANGE_LINK: u8 = 30;
 const MIRROR: u8 = 31;
 /// [`MIRROR`], with what concerns its table after each log.
 const MIRROR_TABLES: u8 = 36;
+/// [`MIRROR_TABLES`], with its attributes after each log. It may have the other forms of [`FormatLevel::KAFKA`].
+const MIRROR_KAFKA: u8 = 43;
 
 /// Changes the group's part of a link. Each change may be repeated.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -189,6 +195,7 @@ pub struct SourceLog {
     pub owner: Option<PrincipalName>,
     /// `None` for an ordinary log.
     pub table: Option<Limits>,
+    pub attributes: Option<Versioned>,
 }
 
 impl SourceLog {
@@ -221,6 +228,7 @@ impl SourceLog {
                 name => Some(PrincipalName::new(name).map_err(|_| Malformed("no valid owner"))?),
             },
             table: None,
+            attributes: None,
         })
     }
 }
@@ -230,7 +238,23 @@ impl LogUpdate {
         self.source.as_ref()?.table
     }
 
-    fn encode(&self, tables: bool, out: &mut impl Output) {
+    fn attributes(&self) -> Option<&Versioned> {
+        self.source.as_ref()?.attributes.as_ref()
+    }
+
+    /// The lowest level that has all of its forms.
+    fn level(&self) -> FormatLevel {
+        let own = if self.attributes().is_some() || has_commit(&self.cursors) {
+            FormatLevel::KAFKA
+        } else if self.table().is_some() {
+            FormatLevel::TABLES
+        } else {
+            FormatLevel::MIRRORS
+        };
+        self.batches.iter().map(CopiedBatch::level).fold(own.max(self.rows.level()), Ord::max)
+    }
+
+    fn encode(&self, level: FormatLevel, out: &mut impl Output) {
         put_text(out, self.name.as_str());
         out.push(u8::from(self.source.is_some()));
         self.source.iter().for_each(|source| source.encode(out));
@@ -241,12 +265,15 @@ impl LogUpdate {
         put_varint(out, self.deleted_cursors.len() as u64);
         self.deleted_cursors.iter().for_each(|name| put_text(out, name.as_str()));
         out.push(u8::from(self.partial));
-        if tables {
+        if level >= FormatLevel::TABLES {
             self.rows.encode(self.table(), out);
+        }
+        if level >= FormatLevel::KAFKA {
+            Versioned::encode(self.attributes(), out);
         }
     }
 
-    fn decode(entry: &Bytes, tables: bool, input: &mut Input<'_>) -> Result<Self, Malformed> {
+    fn decode(entry: &Bytes, kind: u8, input: &mut Input<'_>) -> Result<Self, Malformed> {
         let mut this = Self {
             name: input.log_name()?,
             source: input.flag()?.then(|| SourceLog::decode(input)).transpose()?,
@@ -261,10 +288,18 @@ impl LogUpdate {
             partial: input.flag()?,
             rows: Rows::default(),
         };
-        if tables {
+        if kind != MIRROR {
             let table;
             (table, this.rows) = Rows::read(entry, input)?;
             this.source.iter_mut().for_each(|source| source.table = table);
+        }
+        if kind == MIRROR_KAFKA {
+            let attributes = Versioned::read(input)?;
+            if let Some(source) = &mut this.source {
+                source.attributes = attributes;
+            }
+        } else if this.level() >= FormatLevel::KAFKA {
+            return Err(LATER_FORM);
         }
         Ok(this)
     }
@@ -273,25 +308,33 @@ impl LogUpdate {
 answer!(MirrorLogs => Mirrored(done: Mirrored));
 
 impl MirrorLogs {
-    /// Whether it needs [`FormatLevel::TABLES`].
+    /// The format level that it needs.
     #[must_use]
-    pub fn has_tables(&self) -> bool {
-        self.logs.iter().any(|log| log.table().is_some() || log.rows != Rows::default())
+    pub fn level(&self) -> FormatLevel {
+        self.logs.iter().map(LogUpdate::level).fold(FormatLevel::MIRRORS, Ord::max)
     }
 }
 
 impl Replicated for MirrorLogs {
-    const KINDS: Kinds = &[(MIRROR, FormatLevel::MIRRORS), (MIRROR_TABLES, FormatLevel::TABLES)];
+    const KINDS: Kinds = &[
+        (MIRROR, FormatLevel::MIRRORS),
+        (MIRROR_TABLES, FormatLevel::TABLES),
+        (MIRROR_KAFKA, FormatLevel::KAFKA),
+    ];
 
     fn encode(&self, out: &mut impl Output) {
-        let tables = self.has_tables();
-        out.push(if tables { MIRROR_TABLES } else { MIRROR });
+        let level = self.level();
+        out.push(match level {
+            FormatLevel::KAFKA => MIRROR_KAFKA,
+            FormatLevel::TABLES => MIRROR_TABLES,
+            _ => MIRROR,
+        });
         put_text(out, self.link.as_str());
         let count = self.logs.len() as u64;
         for number in [self.run, self.lane.into(), self.sequence, self.epoch_floor.0, count] {
             put_varint(out, number);
         }
-        self.logs.iter().for_each(|log| log.encode(tables, out));
+        self.logs.iter().for_each(|log| log.encode(level, out));
     }
 
     fn decode(kind: u8, input: &mut Input<'_>) -> Result<Self, Malformed> {
@@ -307,7 +350,7 @@ impl Replicated for MirrorLogs {
         let lane = lane.ok_or(Malformed("a lane above 1023"))?;
         let (sequence, epoch_floor) =
             (input.varint()?, WriterEpoch(copied_number(input.varint()?)?));
-        let logs = list(input, |input| LogUpdate::decode(entry, kind == MIRROR_TABLES, input))?;
+        let logs = list(input, |input| LogUpdate::decode(entry, kind, input))?;
         if sequence == 0 || !(1..=MAX_MIRRORED_LOGS).contains(&logs.len()) {
             return Err(Malformed(
                 "a mirror's command has a sequence from 1 on, and 1 to 4096 logs",

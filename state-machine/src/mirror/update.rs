@@ -11,6 +11,7 @@ use super::{
 use crate::{
     access::Action,
     apply::{Applied, Context, Done, Session},
+    attributes,
     command::{CopiedBatch, LogUpdate, MirrorLogs, SourceLog},
     copy::{self, INCARNATIONS},
     cursor, keys,
@@ -197,6 +198,7 @@ fn write<V: View>(
     assert!(log.retained.is_none_or(|r| r.due.is_none()), "a copy's retention is never due");
     log.retained =
         source.retention.map(|retention| Retained { retention, since: source.created, due: None });
+    attributes::store(session, &mut log, source.attributes.as_ref())?;
     cursor::mirror::update(session, log.incarnation, update, source.next_claim)?;
     session.set_log(name, Some(log));
     Ok(())

@@ -7,7 +7,8 @@ use std::{
 };
 
 use super::{
-    CHUNK, Head, Location, Remembered, SLOTS, bucket, decode_chunk, encode_chunk, first_live_bucket,
+    CHUNK, Counting, Head, Location, Remembered, SLOTS, bucket, decode_chunk, encode_chunk,
+    first_live_bucket,
 };
 use crate::{
     apply::Session,
@@ -27,6 +28,8 @@ pub(crate) struct Writer {
     pub(crate) head: Head,
     /// Whether this is the first append that counts: nothing is stored, or only an expired head.
     pub(crate) first: First,
+    /// The epoch and the sequence of the append, if that counts records.
+    pub(crate) counted: Option<(u32, Sequence)>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -71,7 +74,7 @@ pub(crate) fn remember<V: View>(
     append: Remembered,
 ) -> Result<(), ViewError> {
     let incarnation = log.incarnation;
-    let Writer { id, mut head, first } = writer;
+    let Writer { id, mut head, first, counted } = writer;
     assert!(
         first == First::No
             || head.next == 0
@@ -98,7 +101,9 @@ pub(crate) fn remember<V: View>(
         session.set_row(keys::expiry(incarnation, bucket, id), Some(bytes::Bytes::new()));
         head.bucket = bucket;
     }
-    if let Some((slot, chunk)) = head.push(append) {
+    if let Some((epoch, sequence)) = counted {
+        head.push_counted(epoch, sequence, append);
+    } else if let Some((slot, chunk)) = head.push(append) {
         session.set_row(keys::chunk(incarnation, id, slot), Some(chunk.into()));
     }
     session.set_producer(incarnation, id, Some(head));
@@ -111,6 +116,7 @@ pub(crate) fn remember_copied<V: View>(
     session: &mut Session<'_, V>,
     log: &mut LogMeta,
     (id, sequence): (ProducerId, Sequence),
+    counting: Option<Counting>,
     append: Remembered,
 ) -> Result<(), ViewError> {
     if bucket(append.timestamp) < first_live_bucket(session.idle_time())
@@ -124,7 +130,9 @@ pub(crate) fn remember_copied<V: View>(
         .recent
         .last()
         .is_some_and(|last| last.count > 0 && last.first_offset >= append.first_offset);
-    if head.next != sequence.0 || overlaps {
+    let counted = counting.map(|counting| (counting.epoch, sequence));
+    if counted.is_none() && (head.next != sequence.0 || overlaps || head.counted.is_some()) {
+        head.counted = None;
         let unknown = [Remembered::UNKNOWN; CHUNK as usize];
         head.next = sequence.0;
         head.recent = unknown[..(sequence.0 % CHUNK) as usize].to_vec();
@@ -133,7 +141,7 @@ pub(crate) fn remember_copied<V: View>(
             session.set_row(key, Some(encode_chunk(&unknown).into()));
         }
     }
-    remember(session, log, Writer { id, head, first }, append)
+    remember(session, log, Writer { id, head, first, counted }, append)
 }
 
 /// Deletes what is stored of a few expired producers.
@@ -232,6 +240,9 @@ impl<V: View> Session<'_, V> {
             return Err(damage);
         }
         let uses = heads.into_iter().map(|(id, head)| {
+            if let (Some(_), Some(last)) = (head.counted, head.recent.last()) {
+                return Ok((last.first_offset, head.bucket, id));
+            }
             let newest = head.next.checked_sub(1).map(Sequence);
             let last = newest.map(|newest| self.remembered(incarnation, id, &head, newest));
             let last = last.transpose()?.flatten().ok_or_else(|| {

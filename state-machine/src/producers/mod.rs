@@ -11,10 +11,13 @@
 
 pub(crate) mod apply;
 pub(crate) mod commands;
+mod counted;
 
+pub(crate) use self::counted::Order;
+pub use self::counted::{Counted, Counting, SEQUENCES};
 use crate::{
     codec::{Input, Malformed, put_varint},
-    limits::{PRODUCER_BUCKET_MS, PRODUCER_TTL_MS, PRODUCER_WINDOW},
+    limits::{COUNTED_WINDOW, PRODUCER_BUCKET_MS, PRODUCER_TTL_MS, PRODUCER_WINDOW},
     types::{Offset, Sequence, TimestampMs},
 };
 
@@ -27,6 +30,9 @@ pub const SLOTS: u64 = PRODUCER_WINDOW / CHUNK;
 const _: () = assert!(SLOTS <= 1 << u8::BITS, "a slot's number is one byte of its key");
 
 const FORMAT: u8 = 1;
+
+/// The head of a producer that counts records.
+const FORMAT_COUNTED: u8 = 2;
 
 /// One remembered append.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -67,6 +73,8 @@ pub struct Head {
     pub bucket: u64,
     /// The appends since the last full chunk, oldest first: `next % CHUNK` of them.
     pub recent: Vec<Remembered>,
+    /// `Some`: it counts records, and `recent` has all of its remembered appends.
+    pub counted: Option<Counted>,
 }
 
 /// Where a remembered append is.
@@ -122,9 +130,14 @@ impl Head {
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
         let mut out = Vec::with_capacity(16 + self.recent.len() * 16);
-        out.push(FORMAT);
+        out.push(if self.counted.is_some() { FORMAT_COUNTED } else { FORMAT });
         put_varint(&mut out, self.next);
         put_varint(&mut out, self.bucket);
+        if let Some(Counted { epoch, records }) = self.counted {
+            out.extend_from_slice(&epoch.to_le_bytes());
+            put_varint(&mut out, records);
+            put_varint(&mut out, self.recent.len() as u64);
+        }
         put_all(&mut out, &self.recent);
         out
     }
@@ -135,11 +148,20 @@ impl Head {
     /// [`Malformed`] if it is damaged or of another version.
     pub fn decode(bytes: &[u8]) -> Result<Self, Malformed> {
         let mut input = Input(bytes);
-        input.version(FORMAT)?;
+        let counts_records = bytes.first() == Some(&FORMAT_COUNTED);
+        input.version(if counts_records { FORMAT_COUNTED } else { FORMAT })?;
         let (next, bucket) = (input.varint()?, input.varint()?);
-        let recent = all(&mut input, (next % CHUNK) as usize)?;
+        let (mut counted, mut appends) = (None, next % CHUNK);
+        if counts_records {
+            let (epoch, records) = (input.u32()?, input.varint()?);
+            (counted, appends) = (Some(Counted { epoch, records }), input.varint()?);
+            if next.max(records) >= SEQUENCES || !(1..=COUNTED_WINDOW as u64).contains(&appends) {
+                return Err(Malformed("a producer that counts records beyond its range"));
+            }
+        }
+        let recent = all(&mut input, appends as usize)?;
         input.end()?;
-        Ok(Self { next, bucket, recent })
+        Ok(Self { next, bucket, recent, counted })
     }
 }
 

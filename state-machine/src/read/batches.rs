@@ -30,6 +30,8 @@ pub struct StoredBatch {
     pub writer_epoch: Option<WriterEpoch>,
     /// The producer and sequence it was appended with.
     pub producer: Option<(ProducerId, Sequence)>,
+    /// The producer's epoch, if its sequence counts records.
+    pub producer_epoch: Option<u32>,
 }
 
 impl StoredBatch {
@@ -55,6 +57,7 @@ impl StoredBatch {
             crc32c: header.crc32c,
             writer_epoch: header.writer_epoch,
             producer: header.producer,
+            producer_epoch: header.counting.map(|counting| counting.epoch),
         };
         Some((key.incarnation, batch))
     }
@@ -170,6 +173,7 @@ impl<V: View> Reader<V> {
                 crc32c: header.crc32c,
                 writer_epoch: header.writer_epoch,
                 producer: header.producer,
+                producer_epoch: header.counting.map(|counting| counting.epoch),
             });
             ControlFlow::Continue(())
         })?;

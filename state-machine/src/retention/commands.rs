@@ -7,6 +7,7 @@ use super::{
 use crate::{
     access::{Action, Permission},
     apply::{Applied, Context, Done, Session, or_refuse},
+    attributes,
     codec::{Input, Malformed, Output, put_option, put_text},
     command::{DeleteLog, Kinds, Replicated, Request, answer},
     level::FormatLevel,
@@ -75,7 +76,7 @@ impl Replicated for SetRetention {
             apply_to(session, name, &mut log, self.retention)?;
             session.set_log(name, Some(log.clone()));
         }
-        Ok(Done::accepted(Some(&log), log.describe(self.name.clone())))
+        Ok(Done::accepted(Some(&log), attributes::describe(session, &self.name, &log)?))
     }
 }
 

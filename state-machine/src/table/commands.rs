@@ -4,6 +4,7 @@ use super::Limits;
 use crate::{
     access::{Action, Permission},
     apply::{Applied, Context, Done, Session, or_refuse},
+    attributes,
     codec::{Input, Malformed, Output, put_option, put_text},
     command::{Kinds, Replicated, answer},
     level::FormatLevel,
@@ -53,6 +54,6 @@ impl Replicated for SetTableLimits {
         };
         table.limits = self.limits;
         session.set_log(name, Some(log.clone()));
-        Ok(Done::accepted(Some(&log), log.describe(self.name.clone())))
+        Ok(Done::accepted(Some(&log), attributes::describe(session, &self.name, &log)?))
     }
 }

@@ -5,7 +5,9 @@ use bytes::Bytes;
 use super::{Limits, Row, Table, store};
 use crate::{
     apply::Session,
+    batch::RecordView,
     codec::{Input, Malformed, Output, list, put_sized, put_varint, sized},
+    level::FormatLevel,
     types::{Offset, TimestampMs},
     values::LogMeta,
     view::{View, ViewError},
@@ -47,6 +49,13 @@ impl Rows {
             Row::new(offset, timestamp, entry.slice_ref(sized(input)?))
         })?;
         Ok((table, Self { reset, rows, complete }))
+    }
+
+    /// The lowest level of a group that may take these steps.
+    pub(crate) fn level(&self) -> FormatLevel {
+        let least = if *self == Self::default() { FormatLevel::FIRST } else { FormatLevel::TABLES };
+        let records = self.rows.iter().map(|row| RecordView::of(&row.record));
+        records.map(|record| record.expect("a row is a record").level()).fold(least, Ord::max)
     }
 
     pub(crate) fn bytes(&self) -> u64 {

@@ -6,6 +6,7 @@ use crate::{
     codec::{Input, Malformed, put_option, put_read_level, put_text, put_varint},
     mirror::Mirroring,
     outcome::LogDescription,
+    record_times::RecordTimes,
     retention::{Retained, Retention},
     table::Table,
     types::{Digest, Incarnation, LogName, Offset, ReadLevel, TimestampMs, WriterEpoch},
@@ -32,6 +33,12 @@ const FORMAT_MIRRORED: u8 = 8;
 
 /// The totals of a table, followed by a row of one of the other formats.
 const FORMAT_TABLE: u8 = 9;
+
+/// The index of record times, followed by a row of one of the other formats.
+const FORMAT_RECORD_TIMES: u8 = 10;
+
+/// The version of its attributes, followed by a row of one of the other formats.
+const FORMAT_ATTRIBUTES: u8 = 11;
 
 /// Additions of a log.
 mod addition {
@@ -79,6 +86,10 @@ pub struct LogMeta {
     pub mirroring: Mirroring,
     /// `None` for an ordinary log.
     pub table: Option<Box<Table>>,
+    /// `None` if no record has its own timestamp.
+    pub record_times: Option<RecordTimes>,
+    /// 0: it never had [attributes](crate::attributes), and has no row for them.
+    pub attributes_version: u64,
 }
 
 impl LogMeta {
@@ -102,6 +113,8 @@ impl LogMeta {
             copying: None,
             mirroring: Mirroring::default(),
             table: None,
+            record_times: None,
+            attributes_version: 0,
         }
     }
 
@@ -135,6 +148,14 @@ impl LogMeta {
 
     /// Appends the stored form to `out`.
     pub(crate) fn encode_to(&self, out: &mut Vec<u8>) {
+        if self.attributes_version > 0 {
+            out.push(FORMAT_ATTRIBUTES);
+            put_varint(out, self.attributes_version);
+        }
+        if let Some(record_times) = &self.record_times {
+            out.push(FORMAT_RECORD_TIMES);
+            record_times.encode_to(out);
+        }
         if let Some(table) = &self.table {
             out.push(FORMAT_TABLE);
             table.encode_to(out);
@@ -203,8 +224,21 @@ impl LogMeta {
     /// [`Malformed`] if it is damaged or of another version.
     pub fn decode(bytes: &[u8]) -> Result<Self, Malformed> {
         let mut input = Input(bytes);
+        let mut attributes_version = 0;
+        if input.0.first() == Some(&FORMAT_ATTRIBUTES) {
+            input.version(FORMAT_ATTRIBUTES)?;
+            attributes_version = input.varint()?;
+            if attributes_version == 0 {
+                return Err(Malformed("attributes without a version"));
+            }
+        }
         let (mut archive_reads, mut trimmed_on_request, mut copying) = (false, Offset(0), None);
         let (mut mirroring, mut table) = (Mirroring::default(), None);
+        let mut record_times = None;
+        if input.0.first() == Some(&FORMAT_RECORD_TIMES) {
+            input.version(FORMAT_RECORD_TIMES)?;
+            record_times = Some(RecordTimes::read(&mut input)?);
+        }
         if input.0.first() == Some(&FORMAT_TABLE) {
             input.version(FORMAT_TABLE)?;
             table = Some(Box::new(Table::read(&mut input)?));
@@ -246,6 +280,8 @@ impl LogMeta {
             copying,
             mirroring,
             table,
+            record_times,
+            attributes_version,
         };
         let additions = match format {
             FORMAT => 0,
@@ -277,10 +313,16 @@ impl LogMeta {
         if this.start_offset > this.next_offset || this.trimmed_bytes > this.total_bytes {
             return Err(Malformed("a log that starts after its end"));
         }
+        let is_late = |index: RecordTimes| {
+            index.last_from > this.next_offset || index.bytes_before > this.total_bytes
+        };
+        if this.record_times.is_some_and(is_late) {
+            return Err(Malformed("a stretch that begins after the end of its log"));
+        }
         Ok(this)
     }
 
-    /// The log as readers see it.
+    /// The log as readers see it, without its attributes.
     #[must_use]
     pub fn describe(&self, name: LogName) -> LogDescription {
         LogDescription {
@@ -300,6 +342,8 @@ impl LogMeta {
             copying: self.copying.clone(),
             mirroring: self.mirroring.clone(),
             table: self.table.clone(),
+            attributes_version: self.attributes_version,
+            attributes: None,
         }
     }
 }

@@ -166,6 +166,7 @@ fn command(plain: &Plain, ask: &Ask) -> Command {
                 incarnation: None,
                 batch: batch.clone(),
                 keys: None,
+                counting: None,
             };
             Command::Append(logs.iter().map(part).collect())
         }
@@ -175,6 +176,7 @@ fn command(plain: &Plain, ask: &Ask) -> Command {
             read_level: None,
             retention: None,
             table: None,
+            attributes: None,
         }),
         Action::Delete => Command::DeleteLog(DeleteLog { name: log, incarnation }),
         Action::Trim => Command::TrimLog(TrimLog { name: log, before: Offset(1), incarnation }),
@@ -188,8 +190,8 @@ fn command(plain: &Plain, ask: &Ask) -> Command {
 
 fn rules() -> impl Strategy<Value = Rules> {
     // These histories stay at the level that introduced principals.
-    let all: Vec<Action> =
-        Action::ALL.iter().copied().filter(|a| *a != Action::Replicate).collect();
+    let later = [Action::Replicate, Action::Delegate];
+    let all: Vec<Action> = Action::ALL.iter().copied().filter(|a| !later.contains(a)).collect();
     let rule = (subsequence(all, 1..4), select(&PATTERNS[..])).prop_map(|(actions, logs)| {
         // Actions that concern the cluster are allowed for all logs at once.
         let whole = actions.iter().any(|action| !action.concerns_logs());

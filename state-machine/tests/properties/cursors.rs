@@ -53,6 +53,7 @@ fn part(log: &str, records: u64) -> AppendPart {
         incarnation: None,
         batch: Batch::validate(encode(records), None).expect("a valid batch"),
         keys: None,
+        counting: None,
     }
 }
 
@@ -129,6 +130,7 @@ fn beginning() -> Vec<Command> {
             read_level: None,
             retention,
             table: None,
+            attributes: None,
         })),
     };
     vec![raise, access, create(LOG, Some(retention)), create(OUT, None)]

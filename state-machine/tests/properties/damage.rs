@@ -15,7 +15,7 @@ use quorate_state_machine::{
     level::FormatLevel,
     memory::Memory,
     outcome::{Outcome, Refused},
-    producers::{Head, Remembered, decode_chunk},
+    producers::{Counted, Head, Remembered, decode_chunk},
     retention::{OnFull, Retained, Retention},
     types::{
         Batch, Digest, Incarnation, LogIndex, LogName, LogPoint, Offset, ReadLevel, Term,
@@ -229,11 +229,18 @@ fn stored() -> Vec<Vec<u8>> {
         archive_reads: true,
         trimmed_on_request: Offset(2),
         copying: Some("label".into()),
+        record_times: Some(quorate_state_machine::record_times::RecordTimes {
+            indexed_from: Offset(1),
+            last_from: Offset(200),
+            bytes_before: 4000,
+            latest_ms: -5,
+        }),
         mirroring: quorate_state_machine::mirror::Mirroring {
             shown: Some(Incarnation(9)),
             copy: None,
         },
         table: None,
+        attributes_version: 300,
     };
     let mut rows = vec![
         group.encode(),
@@ -241,6 +248,7 @@ fn stored() -> Vec<Vec<u8>> {
         log.encode(),
         DigestMark { digest: Digest([4; 16]), logs: vec![mark.clone(), mark] }.encode(),
         head.encode(),
+        Head { counted: Some(Counted { epoch: 3, records: 27 }), ..head }.encode(),
         chunk,
         keys::expiry(Incarnation(1), 2, quorate_state_machine::types::ProducerId([7; 16])).to_vec(),
         keys::log("some/log").to_vec(),
@@ -435,7 +443,9 @@ fn of_the_first_level(command: &CommandView<'_>) -> bool {
         | CommandView::SetReadLevel(_)
         | CommandView::MarkDigest(_)
         | CommandView::RaiseLevel(_) => true,
-        CommandView::CreateLog(create) => create.retention.is_none() && create.table.is_none(),
+        CommandView::CreateLog(create) => {
+            create.retention.is_none() && create.table.is_none() && create.attributes.is_none()
+        }
         CommandView::SetRetention(_)
         | CommandView::Seal(_)
         | CommandView::Retain(_)
@@ -453,6 +463,8 @@ fn of_the_first_level(command: &CommandView<'_>) -> bool {
         | CommandView::ChangeLink(_)
         | CommandView::MirrorLogs(_)
         | CommandView::SetTableLimits(_)
+        | CommandView::SetAttributes(_)
+        | CommandView::CommitCursor(_)
         | CommandView::Step { .. } => false,
     }
 }

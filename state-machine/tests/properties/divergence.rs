@@ -35,6 +35,7 @@ fn append(value: &str, sequence: u64) -> Command {
         incarnation: None,
         batch: Batch::validate(encode([record]), None).expect("a valid batch"),
         keys: None,
+        counting: None,
     }])
 }
 
@@ -57,6 +58,7 @@ fn sound() -> Memory {
             read_level: None,
             retention: None,
             table: None,
+            attributes: None,
         })],
     );
     let fence = Command::Fence(Fence { name: name(), min_epoch: None, incarnation: None });
@@ -126,6 +128,7 @@ fn a_log_that_is_missing_or_too_many() {
             read_level: None,
             retention: None,
             table: None,
+            attributes: None,
         }),
         Command::DeleteLog(DeleteLog { name: name(), incarnation: None }),
         Command::TrimLog(TrimLog { name: name(), before: Offset(0), incarnation: None }),

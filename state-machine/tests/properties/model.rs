@@ -91,6 +91,8 @@ impl Log {
             copying: None,
             mirroring: Default::default(),
             table: None,
+            attributes_version: 0,
+            attributes: None,
         }
     }
 }
@@ -162,6 +164,8 @@ impl Model {
             | Command::ChangeLink(_)
             | Command::MirrorLogs(_)
             | Command::SetTableLimits(_)
+            | Command::SetAttributes(_)
+            | Command::CommitCursor(_)
             | Command::Step { .. }
             | Command::Retain(_) => {
                 unreachable!("the streams are those of the first level")

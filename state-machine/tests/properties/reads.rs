@@ -94,6 +94,7 @@ fn naive_read(log: &Log, from: u64, to: u64, max_bytes: usize) -> Vec<StoredBatc
             crc32c: stored.batch.crc32c,
             writer_epoch: stored.epoch,
             producer: stored.producer,
+            producer_epoch: None,
         });
     }
     batches

@@ -64,6 +64,7 @@ fn changed(command: &Command, choice: usize) -> Command {
                 read_level: None,
                 retention: None,
                 table: None,
+                attributes: None,
             })
         }
         Command::CreateLog(CreateLog { name, if_absent, read_level, .. }) => match choice % 3 {
@@ -82,6 +83,8 @@ fn changed(command: &Command, choice: usize) -> Command {
         Command::ReportArchive(report) => report.report = None,
         Command::SetArchiveReads(set) => set.enabled = !set.enabled,
         Command::SetTableLimits(set) => set.limits.keep_deletions_ms ^= 1,
+        Command::SetAttributes(set) => set.name = other(&set.name),
+        Command::CommitCursor(commit) => commit.epoch ^= 1,
         Command::DeleteLog(DeleteLog { name, incarnation }) => match choice % 2 {
             0 => *name = other(name),
             _ => *incarnation = Some(Incarnation(incarnation.map_or(0, |i| flip(i.0)))),

@@ -151,7 +151,7 @@ proptest! {
             name: name(),
             if_absent: false,
             read_level: None,
-            retention: None, table: None });
+            retention: None, table: None, attributes: None });
         let mut items = vec![first, entry(2, START, &[create()])];
         let mut incarnation = Incarnation(2 << 16);
         let mut plain = Plain { created: START, ..Plain::default() };
@@ -182,6 +182,7 @@ proptest! {
                         writer_epoch: None,
                         producer: None,
                         incarnation: None,
+                        counting: None,
                         batch, keys: None }])
                 }
                 Step::Keep(retention) => {

@@ -280,6 +280,7 @@ impl Resolver {
                     read_level,
                     retention: None,
                     table: None,
+                    attributes: None,
                 })
             }
             Intent::SetReadLevel { log, level, incarnation } => {
@@ -340,6 +341,7 @@ impl Resolver {
             incarnation: None,
             batch: self.batch(1),
             keys: None,
+            counting: None,
         }])
     }
 
@@ -371,6 +373,7 @@ impl Resolver {
             incarnation: self.incarnation(part.log, part.incarnation),
             batch,
             keys: None,
+            counting: None,
         }
     }
 

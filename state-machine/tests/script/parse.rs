@@ -147,6 +147,7 @@ fn command(text: &str) -> Command {
             read_level: option("level").and_then(read_level),
             retention: retention(&words),
             table: None,
+            attributes: None,
         }),
         "keep" => Command::SetRetention(SetRetention {
             name: name(),
@@ -260,6 +261,7 @@ fn part(words: &[&str]) -> AppendPart {
         incarnation: option("inc").map(incarnation),
         batch,
         keys: None,
+        counting: None,
     }
 }
 

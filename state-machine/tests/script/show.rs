@@ -46,6 +46,8 @@ pub fn outcome(outcome: &Outcome) -> String {
         Ok(Accepted::ArchiveReported(_)) => "ArchiveReported".to_owned(),
         Ok(Accepted::ArchiveReadsSet(log)) => format!("ArchiveReadsSet {}", description(log)),
         Ok(Accepted::TableLimitsSet(log)) => format!("TableLimitsSet {}", description(log)),
+        Ok(Accepted::AttributesSet(log)) => format!("AttributesSet {}", description(log)),
+        Ok(Accepted::CursorCommitted(i)) => format!("CursorCommitted {}", incarnation(*i)),
         Ok(Accepted::LinkChanged(..)) => "LinkChanged".to_owned(),
         Ok(Accepted::Mirrored(done)) => format!("Mirrored {} batches", done.batches.len()),
         Ok(Accepted::Sealed) => "Sealed".to_owned(),

@@ -35,6 +35,7 @@ pub fn part(log: &str, batch: Batch) -> AppendPart {
         incarnation: None,
         batch,
         keys: None,
+        counting: None,
     }
 }
 
@@ -54,6 +55,7 @@ pub fn create(log: &str) -> Command {
         read_level: None,
         retention: None,
         table: None,
+        attributes: None,
     })
 }
 

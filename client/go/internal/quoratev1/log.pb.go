@@ -639,6 +639,8 @@ const (
 	ErrorKind_ERROR_KIND_KEY_MISMATCH ErrorKind = 37
 	// The table has reached its limit of keys or bytes. Appends that don't make it grow still succeed.
 	ErrorKind_ERROR_KIND_TABLE_FULL ErrorKind = 38
+	// The producer has appended with a higher epoch of its own (RecordSequence.epoch).
+	ErrorKind_ERROR_KIND_PRODUCER_FENCED ErrorKind = 39
 )
 
 // Enum value maps for ErrorKind.
@@ -683,6 +685,7 @@ var (
 		36: "ERROR_KIND_MIRROR_BEHIND",
 		37: "ERROR_KIND_KEY_MISMATCH",
 		38: "ERROR_KIND_TABLE_FULL",
+		39: "ERROR_KIND_PRODUCER_FENCED",
 	}
 	ErrorKind_value = map[string]int32{
 		"ERROR_KIND_UNSPECIFIED":          0,
@@ -724,6 +727,7 @@ var (
 		"ERROR_KIND_MIRROR_BEHIND":        36,
 		"ERROR_KIND_KEY_MISMATCH":         37,
 		"ERROR_KIND_TABLE_FULL":           38,
+		"ERROR_KIND_PRODUCER_FENCED":      39,
 	}
 )
 
@@ -763,7 +767,13 @@ type Record struct {
 	Headers []*Header `protobuf:"bytes,3,rep,name=headers,proto3" json:"headers,omitempty"`
 	// Marks the key as deleted, for readers that keep only the newest record of each key. Such a record
 	// has a key and no value. The log itself keeps all records of a key. Requires format level 2.
-	Deleted       bool `protobuf:"varint,4,opt,name=deleted,proto3" json:"deleted,omitempty"`
+	Deleted bool `protobuf:"varint,4,opt,name=deleted,proto3" json:"deleted,omitempty"`
+	// The writer's time for the record, for example when the event happened. Retention ignores it. Requires format level
+	// 12.
+	TimestampMs *int64 `protobuf:"zigzag64,5,opt,name=timestamp_ms,json=timestampMs,proto3,oneof" json:"timestamp_ms,omitempty"`
+	// The value is null rather than empty, for protocols that tell the two apart. Only without a key and a value: a key
+	// with a null value is `deleted`. Requires format level 12.
+	NullValue     bool `protobuf:"varint,6,opt,name=null_value,json=nullValue,proto3" json:"null_value,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -826,11 +836,27 @@ func (x *Record) GetDeleted() bool {
 	return false
 }
 
+func (x *Record) GetTimestampMs() int64 {
+	if x != nil && x.TimestampMs != nil {
+		return *x.TimestampMs
+	}
+	return 0
+}
+
+func (x *Record) GetNullValue() bool {
+	if x != nil {
+		return x.NullValue
+	}
+	return false
+}
+
 // Additional information about a record, for example for routing or tracing.
 type Header struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Key           string                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
-	Value         []byte                 `protobuf:"bytes,2,opt,name=value,proto3" json:"value,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Key   string                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
+	Value []byte                 `protobuf:"bytes,2,opt,name=value,proto3" json:"value,omitempty"`
+	// The value is null rather than empty. Only without a value. Requires format level 12.
+	NullValue     bool `protobuf:"varint,3,opt,name=null_value,json=nullValue,proto3" json:"null_value,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -877,6 +903,13 @@ func (x *Header) GetValue() []byte {
 		return x.Value
 	}
 	return nil
+}
+
+func (x *Header) GetNullValue() bool {
+	if x != nil {
+		return x.NullValue
+	}
+	return false
 }
 
 // The unit of storage. The client serializes a RecordBatch once. These bytes are replicated, stored and
@@ -931,7 +964,9 @@ type Producer struct {
 	// 16 bytes, chosen by the client (for example a random UUID). Each writer of each log needs its own.
 	Id []byte `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
 	// 0 for the producer's first batch in the log, and one more for each further batch.
-	Sequence      uint64 `protobuf:"varint,2,opt,name=sequence,proto3" json:"sequence,omitempty"`
+	Sequence uint64 `protobuf:"varint,2,opt,name=sequence,proto3" json:"sequence,omitempty"`
+	// Present: `sequence` counts records, as in Kafka. Releases before 0.8.0 ignore this. Requires format level 12.
+	CountsRecords *RecordSequence `protobuf:"bytes,3,opt,name=counts_records,json=countsRecords,proto3" json:"counts_records,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -980,6 +1015,71 @@ func (x *Producer) GetSequence() uint64 {
 	return 0
 }
 
+func (x *Producer) GetCountsRecords() *RecordSequence {
+	if x != nil {
+		return x.CountsRecords
+	}
+	return nil
+}
+
+// The sequence after a batch is (sequence + number of records) mod 2^31. A batch is a retry if it has the sequence and
+// the number of records of one of the last 16, even if its bytes differ. A producer counts either batches or records
+// (otherwise SEQUENCE_REUSED).
+type RecordSequence struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// A higher epoch than the producer's last one begins at sequence 0 (otherwise SEQUENCE_GAP). A lower one is refused
+	// with PRODUCER_FENCED.
+	Epoch uint32 `protobuf:"varint,1,opt,name=epoch,proto3" json:"epoch,omitempty"`
+	// If the log does not know the producer, accept any sequence instead of refusing it with PRODUCER_UNKNOWN.
+	MayResume     bool `protobuf:"varint,2,opt,name=may_resume,json=mayResume,proto3" json:"may_resume,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RecordSequence) Reset() {
+	*x = RecordSequence{}
+	mi := &file_quorate_v1_log_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RecordSequence) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RecordSequence) ProtoMessage() {}
+
+func (x *RecordSequence) ProtoReflect() protoreflect.Message {
+	mi := &file_quorate_v1_log_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RecordSequence.ProtoReflect.Descriptor instead.
+func (*RecordSequence) Descriptor() ([]byte, []int) {
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *RecordSequence) GetEpoch() uint32 {
+	if x != nil {
+		return x.Epoch
+	}
+	return 0
+}
+
+func (x *RecordSequence) GetMayResume() bool {
+	if x != nil {
+		return x.MayResume
+	}
+	return false
+}
+
 // Conditions are checked at the moment the append takes effect. If one of them does not hold, nothing
 // is appended.
 type AppendConditions struct {
@@ -1005,7 +1105,7 @@ type AppendConditions struct {
 
 func (x *AppendConditions) Reset() {
 	*x = AppendConditions{}
-	mi := &file_quorate_v1_log_proto_msgTypes[4]
+	mi := &file_quorate_v1_log_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1017,7 +1117,7 @@ func (x *AppendConditions) String() string {
 func (*AppendConditions) ProtoMessage() {}
 
 func (x *AppendConditions) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[4]
+	mi := &file_quorate_v1_log_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1030,7 +1130,7 @@ func (x *AppendConditions) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AppendConditions.ProtoReflect.Descriptor instead.
 func (*AppendConditions) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{4}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *AppendConditions) GetExpectedOffset() uint64 {
@@ -1087,7 +1187,7 @@ type KeyCondition struct {
 
 func (x *KeyCondition) Reset() {
 	*x = KeyCondition{}
-	mi := &file_quorate_v1_log_proto_msgTypes[5]
+	mi := &file_quorate_v1_log_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1099,7 +1199,7 @@ func (x *KeyCondition) String() string {
 func (*KeyCondition) ProtoMessage() {}
 
 func (x *KeyCondition) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[5]
+	mi := &file_quorate_v1_log_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1112,7 +1212,7 @@ func (x *KeyCondition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeyCondition.ProtoReflect.Descriptor instead.
 func (*KeyCondition) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{5}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *KeyCondition) GetKey() []byte {
@@ -1146,7 +1246,7 @@ type AppendPart struct {
 
 func (x *AppendPart) Reset() {
 	*x = AppendPart{}
-	mi := &file_quorate_v1_log_proto_msgTypes[6]
+	mi := &file_quorate_v1_log_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1158,7 +1258,7 @@ func (x *AppendPart) String() string {
 func (*AppendPart) ProtoMessage() {}
 
 func (x *AppendPart) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[6]
+	mi := &file_quorate_v1_log_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1171,7 +1271,7 @@ func (x *AppendPart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AppendPart.ProtoReflect.Descriptor instead.
 func (*AppendPart) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{6}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *AppendPart) GetLog() string {
@@ -1224,7 +1324,7 @@ type AppendRequest struct {
 
 func (x *AppendRequest) Reset() {
 	*x = AppendRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[7]
+	mi := &file_quorate_v1_log_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1236,7 +1336,7 @@ func (x *AppendRequest) String() string {
 func (*AppendRequest) ProtoMessage() {}
 
 func (x *AppendRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[7]
+	mi := &file_quorate_v1_log_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1249,7 +1349,7 @@ func (x *AppendRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AppendRequest.ProtoReflect.Descriptor instead.
 func (*AppendRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{7}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *AppendRequest) GetPart() *AppendPart {
@@ -1295,7 +1395,7 @@ type AppendResponse struct {
 
 func (x *AppendResponse) Reset() {
 	*x = AppendResponse{}
-	mi := &file_quorate_v1_log_proto_msgTypes[8]
+	mi := &file_quorate_v1_log_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1307,7 +1407,7 @@ func (x *AppendResponse) String() string {
 func (*AppendResponse) ProtoMessage() {}
 
 func (x *AppendResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[8]
+	mi := &file_quorate_v1_log_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1320,7 +1420,7 @@ func (x *AppendResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AppendResponse.ProtoReflect.Descriptor instead.
 func (*AppendResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{8}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *AppendResponse) GetPart() *AppendedPart {
@@ -1369,7 +1469,7 @@ type AppendedPart struct {
 
 func (x *AppendedPart) Reset() {
 	*x = AppendedPart{}
-	mi := &file_quorate_v1_log_proto_msgTypes[9]
+	mi := &file_quorate_v1_log_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1381,7 +1481,7 @@ func (x *AppendedPart) String() string {
 func (*AppendedPart) ProtoMessage() {}
 
 func (x *AppendedPart) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[9]
+	mi := &file_quorate_v1_log_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1394,7 +1494,7 @@ func (x *AppendedPart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AppendedPart.ProtoReflect.Descriptor instead.
 func (*AppendedPart) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{9}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *AppendedPart) GetFirstOffset() uint64 {
@@ -1443,7 +1543,7 @@ type AppendStreamRequest struct {
 
 func (x *AppendStreamRequest) Reset() {
 	*x = AppendStreamRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[10]
+	mi := &file_quorate_v1_log_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1455,7 +1555,7 @@ func (x *AppendStreamRequest) String() string {
 func (*AppendStreamRequest) ProtoMessage() {}
 
 func (x *AppendStreamRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[10]
+	mi := &file_quorate_v1_log_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1468,7 +1568,7 @@ func (x *AppendStreamRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AppendStreamRequest.ProtoReflect.Descriptor instead.
 func (*AppendStreamRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{10}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *AppendStreamRequest) GetTag() uint64 {
@@ -1500,7 +1600,7 @@ type AppendStreamResponse struct {
 
 func (x *AppendStreamResponse) Reset() {
 	*x = AppendStreamResponse{}
-	mi := &file_quorate_v1_log_proto_msgTypes[11]
+	mi := &file_quorate_v1_log_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1512,7 +1612,7 @@ func (x *AppendStreamResponse) String() string {
 func (*AppendStreamResponse) ProtoMessage() {}
 
 func (x *AppendStreamResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[11]
+	mi := &file_quorate_v1_log_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1525,7 +1625,7 @@ func (x *AppendStreamResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AppendStreamResponse.ProtoReflect.Descriptor instead.
 func (*AppendStreamResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{11}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *AppendStreamResponse) GetTag() uint64 {
@@ -1592,7 +1692,7 @@ type AppendMultiRequest struct {
 
 func (x *AppendMultiRequest) Reset() {
 	*x = AppendMultiRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[12]
+	mi := &file_quorate_v1_log_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1604,7 +1704,7 @@ func (x *AppendMultiRequest) String() string {
 func (*AppendMultiRequest) ProtoMessage() {}
 
 func (x *AppendMultiRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[12]
+	mi := &file_quorate_v1_log_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1617,7 +1717,7 @@ func (x *AppendMultiRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AppendMultiRequest.ProtoReflect.Descriptor instead.
 func (*AppendMultiRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{12}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *AppendMultiRequest) GetParts() []*AppendPart {
@@ -1663,7 +1763,7 @@ type AppendMultiResponse struct {
 
 func (x *AppendMultiResponse) Reset() {
 	*x = AppendMultiResponse{}
-	mi := &file_quorate_v1_log_proto_msgTypes[13]
+	mi := &file_quorate_v1_log_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1675,7 +1775,7 @@ func (x *AppendMultiResponse) String() string {
 func (*AppendMultiResponse) ProtoMessage() {}
 
 func (x *AppendMultiResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[13]
+	mi := &file_quorate_v1_log_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1688,7 +1788,7 @@ func (x *AppendMultiResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AppendMultiResponse.ProtoReflect.Descriptor instead.
 func (*AppendMultiResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{13}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *AppendMultiResponse) GetParts() []*AppendedPart {
@@ -1735,7 +1835,7 @@ type Stamp struct {
 
 func (x *Stamp) Reset() {
 	*x = Stamp{}
-	mi := &file_quorate_v1_log_proto_msgTypes[14]
+	mi := &file_quorate_v1_log_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1747,7 +1847,7 @@ func (x *Stamp) String() string {
 func (*Stamp) ProtoMessage() {}
 
 func (x *Stamp) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[14]
+	mi := &file_quorate_v1_log_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1760,7 +1860,7 @@ func (x *Stamp) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Stamp.ProtoReflect.Descriptor instead.
 func (*Stamp) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{14}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *Stamp) GetGroup() uint32 {
@@ -1834,14 +1934,16 @@ type LogInfo struct {
 	// same as `incarnation`.
 	LocalIncarnation uint64 `protobuf:"varint,17,opt,name=local_incarnation,json=localIncarnation,proto3" json:"local_incarnation,omitempty"`
 	// Present if the log is a table.
-	Table         *TableInfo `protobuf:"bytes,18,opt,name=table,proto3" json:"table,omitempty"`
+	Table *TableInfo `protobuf:"bytes,18,opt,name=table,proto3" json:"table,omitempty"`
+	// Absent: the log never had any.
+	Attributes    *Attributes `protobuf:"bytes,19,opt,name=attributes,proto3" json:"attributes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *LogInfo) Reset() {
 	*x = LogInfo{}
-	mi := &file_quorate_v1_log_proto_msgTypes[15]
+	mi := &file_quorate_v1_log_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1853,7 +1955,7 @@ func (x *LogInfo) String() string {
 func (*LogInfo) ProtoMessage() {}
 
 func (x *LogInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[15]
+	mi := &file_quorate_v1_log_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1866,7 +1968,7 @@ func (x *LogInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogInfo.ProtoReflect.Descriptor instead.
 func (*LogInfo) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{15}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *LogInfo) GetName() string {
@@ -1995,6 +2097,121 @@ func (x *LogInfo) GetTable() *TableInfo {
 	return nil
 }
 
+func (x *LogInfo) GetAttributes() *Attributes {
+	if x != nil {
+		return x.Attributes
+	}
+	return nil
+}
+
+// Names and values that programs keep with a log. The cluster doesn't interpret them. Copies of the log have them too.
+type Attributes struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// At most 256, sorted by name in answers. Names are unique and not empty. Names and values together take at most
+	// 8 KiB.
+	Entries []*Attribute `protobuf:"bytes,1,rep,name=entries,proto3" json:"entries,omitempty"`
+	// 1 if they were set when the log was created, and one more after each change. Ignored in requests.
+	Version       uint64 `protobuf:"varint,2,opt,name=version,proto3" json:"version,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Attributes) Reset() {
+	*x = Attributes{}
+	mi := &file_quorate_v1_log_proto_msgTypes[17]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Attributes) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Attributes) ProtoMessage() {}
+
+func (x *Attributes) ProtoReflect() protoreflect.Message {
+	mi := &file_quorate_v1_log_proto_msgTypes[17]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Attributes.ProtoReflect.Descriptor instead.
+func (*Attributes) Descriptor() ([]byte, []int) {
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{17}
+}
+
+func (x *Attributes) GetEntries() []*Attribute {
+	if x != nil {
+		return x.Entries
+	}
+	return nil
+}
+
+func (x *Attributes) GetVersion() uint64 {
+	if x != nil {
+		return x.Version
+	}
+	return 0
+}
+
+type Attribute struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Value         string                 `protobuf:"bytes,2,opt,name=value,proto3" json:"value,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Attribute) Reset() {
+	*x = Attribute{}
+	mi := &file_quorate_v1_log_proto_msgTypes[18]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Attribute) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Attribute) ProtoMessage() {}
+
+func (x *Attribute) ProtoReflect() protoreflect.Message {
+	mi := &file_quorate_v1_log_proto_msgTypes[18]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Attribute.ProtoReflect.Descriptor instead.
+func (*Attribute) Descriptor() ([]byte, []int) {
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{18}
+}
+
+func (x *Attribute) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *Attribute) GetValue() string {
+	if x != nil {
+		return x.Value
+	}
+	return ""
+}
+
 // Limits on what a log keeps. As soon as one is exceeded, whole batches are trimmed, oldest first. A limit that is
 // absent does not apply; none may be 0.
 type Retention struct {
@@ -2019,7 +2236,7 @@ type Retention struct {
 
 func (x *Retention) Reset() {
 	*x = Retention{}
-	mi := &file_quorate_v1_log_proto_msgTypes[16]
+	mi := &file_quorate_v1_log_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2031,7 +2248,7 @@ func (x *Retention) String() string {
 func (*Retention) ProtoMessage() {}
 
 func (x *Retention) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[16]
+	mi := &file_quorate_v1_log_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2044,7 +2261,7 @@ func (x *Retention) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Retention.ProtoReflect.Descriptor instead.
 func (*Retention) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{16}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *Retention) GetMaxAgeMs() uint64 {
@@ -2101,7 +2318,7 @@ type ReadLevel struct {
 
 func (x *ReadLevel) Reset() {
 	*x = ReadLevel{}
-	mi := &file_quorate_v1_log_proto_msgTypes[17]
+	mi := &file_quorate_v1_log_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2113,7 +2330,7 @@ func (x *ReadLevel) String() string {
 func (*ReadLevel) ProtoMessage() {}
 
 func (x *ReadLevel) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[17]
+	mi := &file_quorate_v1_log_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2126,7 +2343,7 @@ func (x *ReadLevel) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadLevel.ProtoReflect.Descriptor instead.
 func (*ReadLevel) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{17}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *ReadLevel) GetLevel() Level {
@@ -2154,14 +2371,16 @@ type CreateLogRequest struct {
 	Retention *Retention `protobuf:"bytes,4,opt,name=retention,proto3" json:"retention,omitempty"`
 	// Present: the log is a table, for its whole life. Every record needs a key of at most 4 KiB. With `if_absent`, an
 	// existing log that is no table is refused with LOG_EXISTS. Releases before 0.8.0 ignore this: check LogInfo.table.
-	Table         *TableLimits `protobuf:"bytes,5,opt,name=table,proto3" json:"table,omitempty"`
+	Table *TableLimits `protobuf:"bytes,5,opt,name=table,proto3" json:"table,omitempty"`
+	// Ignored if the log exists. Releases before 0.8.0 ignore this: check LogInfo.attributes. Requires format level 12.
+	Attributes    *Attributes `protobuf:"bytes,6,opt,name=attributes,proto3" json:"attributes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *CreateLogRequest) Reset() {
 	*x = CreateLogRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[18]
+	mi := &file_quorate_v1_log_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2173,7 +2392,7 @@ func (x *CreateLogRequest) String() string {
 func (*CreateLogRequest) ProtoMessage() {}
 
 func (x *CreateLogRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[18]
+	mi := &file_quorate_v1_log_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2186,7 +2405,7 @@ func (x *CreateLogRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateLogRequest.ProtoReflect.Descriptor instead.
 func (*CreateLogRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{18}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *CreateLogRequest) GetName() string {
@@ -2224,6 +2443,13 @@ func (x *CreateLogRequest) GetTable() *TableLimits {
 	return nil
 }
 
+func (x *CreateLogRequest) GetAttributes() *Attributes {
+	if x != nil {
+		return x.Attributes
+	}
+	return nil
+}
+
 type CreateLogResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Log   *LogInfo               `protobuf:"bytes,1,opt,name=log,proto3" json:"log,omitempty"`
@@ -2238,7 +2464,7 @@ type CreateLogResponse struct {
 
 func (x *CreateLogResponse) Reset() {
 	*x = CreateLogResponse{}
-	mi := &file_quorate_v1_log_proto_msgTypes[19]
+	mi := &file_quorate_v1_log_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2250,7 +2476,7 @@ func (x *CreateLogResponse) String() string {
 func (*CreateLogResponse) ProtoMessage() {}
 
 func (x *CreateLogResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[19]
+	mi := &file_quorate_v1_log_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2263,7 +2489,7 @@ func (x *CreateLogResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateLogResponse.ProtoReflect.Descriptor instead.
 func (*CreateLogResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{19}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *CreateLogResponse) GetLog() *LogInfo {
@@ -2304,7 +2530,7 @@ type DescribeLogRequest struct {
 
 func (x *DescribeLogRequest) Reset() {
 	*x = DescribeLogRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[20]
+	mi := &file_quorate_v1_log_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2316,7 +2542,7 @@ func (x *DescribeLogRequest) String() string {
 func (*DescribeLogRequest) ProtoMessage() {}
 
 func (x *DescribeLogRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[20]
+	mi := &file_quorate_v1_log_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2329,7 +2555,7 @@ func (x *DescribeLogRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeLogRequest.ProtoReflect.Descriptor instead.
 func (*DescribeLogRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{20}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *DescribeLogRequest) GetName() string {
@@ -2356,7 +2582,7 @@ type DescribeLogResponse struct {
 
 func (x *DescribeLogResponse) Reset() {
 	*x = DescribeLogResponse{}
-	mi := &file_quorate_v1_log_proto_msgTypes[21]
+	mi := &file_quorate_v1_log_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2368,7 +2594,7 @@ func (x *DescribeLogResponse) String() string {
 func (*DescribeLogResponse) ProtoMessage() {}
 
 func (x *DescribeLogResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[21]
+	mi := &file_quorate_v1_log_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2381,7 +2607,7 @@ func (x *DescribeLogResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeLogResponse.ProtoReflect.Descriptor instead.
 func (*DescribeLogResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{21}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *DescribeLogResponse) GetLog() *LogInfo {
@@ -2413,7 +2639,7 @@ type ListLogsRequest struct {
 
 func (x *ListLogsRequest) Reset() {
 	*x = ListLogsRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[22]
+	mi := &file_quorate_v1_log_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2425,7 +2651,7 @@ func (x *ListLogsRequest) String() string {
 func (*ListLogsRequest) ProtoMessage() {}
 
 func (x *ListLogsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[22]
+	mi := &file_quorate_v1_log_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2438,7 +2664,7 @@ func (x *ListLogsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListLogsRequest.ProtoReflect.Descriptor instead.
 func (*ListLogsRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{22}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *ListLogsRequest) GetPrefix() string {
@@ -2471,7 +2697,7 @@ func (x *ListLogsRequest) GetConsistency() *Consistency {
 
 type ListLogsResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Sorted by name.
+	// Sorted by name. The page ends early once their attributes reach 1 MiB.
 	Logs []*LogInfo `protobuf:"bytes,1,rep,name=logs,proto3" json:"logs,omitempty"`
 	// Pass it in `page_token` to get the next page. Empty on the last page.
 	NextPage string `protobuf:"bytes,2,opt,name=next_page,json=nextPage,proto3" json:"next_page,omitempty"`
@@ -2483,7 +2709,7 @@ type ListLogsResponse struct {
 
 func (x *ListLogsResponse) Reset() {
 	*x = ListLogsResponse{}
-	mi := &file_quorate_v1_log_proto_msgTypes[23]
+	mi := &file_quorate_v1_log_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2495,7 +2721,7 @@ func (x *ListLogsResponse) String() string {
 func (*ListLogsResponse) ProtoMessage() {}
 
 func (x *ListLogsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[23]
+	mi := &file_quorate_v1_log_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2508,7 +2734,7 @@ func (x *ListLogsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListLogsResponse.ProtoReflect.Descriptor instead.
 func (*ListLogsResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{23}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *ListLogsResponse) GetLogs() []*LogInfo {
@@ -2545,7 +2771,7 @@ type TrimLogRequest struct {
 
 func (x *TrimLogRequest) Reset() {
 	*x = TrimLogRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[24]
+	mi := &file_quorate_v1_log_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2557,7 +2783,7 @@ func (x *TrimLogRequest) String() string {
 func (*TrimLogRequest) ProtoMessage() {}
 
 func (x *TrimLogRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[24]
+	mi := &file_quorate_v1_log_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2570,7 +2796,7 @@ func (x *TrimLogRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TrimLogRequest.ProtoReflect.Descriptor instead.
 func (*TrimLogRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{24}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *TrimLogRequest) GetName() string {
@@ -2607,7 +2833,7 @@ type TrimLogResponse struct {
 
 func (x *TrimLogResponse) Reset() {
 	*x = TrimLogResponse{}
-	mi := &file_quorate_v1_log_proto_msgTypes[25]
+	mi := &file_quorate_v1_log_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2619,7 +2845,7 @@ func (x *TrimLogResponse) String() string {
 func (*TrimLogResponse) ProtoMessage() {}
 
 func (x *TrimLogResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[25]
+	mi := &file_quorate_v1_log_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2632,7 +2858,7 @@ func (x *TrimLogResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TrimLogResponse.ProtoReflect.Descriptor instead.
 func (*TrimLogResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{25}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *TrimLogResponse) GetStartOffset() uint64 {
@@ -2667,7 +2893,7 @@ type DeleteLogRequest struct {
 
 func (x *DeleteLogRequest) Reset() {
 	*x = DeleteLogRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[26]
+	mi := &file_quorate_v1_log_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2679,7 +2905,7 @@ func (x *DeleteLogRequest) String() string {
 func (*DeleteLogRequest) ProtoMessage() {}
 
 func (x *DeleteLogRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[26]
+	mi := &file_quorate_v1_log_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2692,7 +2918,7 @@ func (x *DeleteLogRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteLogRequest.ProtoReflect.Descriptor instead.
 func (*DeleteLogRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{26}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *DeleteLogRequest) GetName() string {
@@ -2720,7 +2946,7 @@ type DeleteLogResponse struct {
 
 func (x *DeleteLogResponse) Reset() {
 	*x = DeleteLogResponse{}
-	mi := &file_quorate_v1_log_proto_msgTypes[27]
+	mi := &file_quorate_v1_log_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2732,7 +2958,7 @@ func (x *DeleteLogResponse) String() string {
 func (*DeleteLogResponse) ProtoMessage() {}
 
 func (x *DeleteLogResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[27]
+	mi := &file_quorate_v1_log_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2745,7 +2971,7 @@ func (x *DeleteLogResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteLogResponse.ProtoReflect.Descriptor instead.
 func (*DeleteLogResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{27}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *DeleteLogResponse) GetPosition() []byte {
@@ -2776,7 +3002,7 @@ type FenceRequest struct {
 
 func (x *FenceRequest) Reset() {
 	*x = FenceRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[28]
+	mi := &file_quorate_v1_log_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2788,7 +3014,7 @@ func (x *FenceRequest) String() string {
 func (*FenceRequest) ProtoMessage() {}
 
 func (x *FenceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[28]
+	mi := &file_quorate_v1_log_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2801,7 +3027,7 @@ func (x *FenceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FenceRequest.ProtoReflect.Descriptor instead.
 func (*FenceRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{28}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *FenceRequest) GetLog() string {
@@ -2841,7 +3067,7 @@ type FenceResponse struct {
 
 func (x *FenceResponse) Reset() {
 	*x = FenceResponse{}
-	mi := &file_quorate_v1_log_proto_msgTypes[29]
+	mi := &file_quorate_v1_log_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2853,7 +3079,7 @@ func (x *FenceResponse) String() string {
 func (*FenceResponse) ProtoMessage() {}
 
 func (x *FenceResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[29]
+	mi := &file_quorate_v1_log_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2866,7 +3092,7 @@ func (x *FenceResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FenceResponse.ProtoReflect.Descriptor instead.
 func (*FenceResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{29}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *FenceResponse) GetWriterEpoch() uint64 {
@@ -2917,7 +3143,7 @@ type EndProducerRequest struct {
 
 func (x *EndProducerRequest) Reset() {
 	*x = EndProducerRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[30]
+	mi := &file_quorate_v1_log_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2929,7 +3155,7 @@ func (x *EndProducerRequest) String() string {
 func (*EndProducerRequest) ProtoMessage() {}
 
 func (x *EndProducerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[30]
+	mi := &file_quorate_v1_log_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2942,7 +3168,7 @@ func (x *EndProducerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndProducerRequest.ProtoReflect.Descriptor instead.
 func (*EndProducerRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{30}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *EndProducerRequest) GetLog() string {
@@ -2979,7 +3205,7 @@ type EndProducerResponse struct {
 
 func (x *EndProducerResponse) Reset() {
 	*x = EndProducerResponse{}
-	mi := &file_quorate_v1_log_proto_msgTypes[31]
+	mi := &file_quorate_v1_log_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2991,7 +3217,7 @@ func (x *EndProducerResponse) String() string {
 func (*EndProducerResponse) ProtoMessage() {}
 
 func (x *EndProducerResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[31]
+	mi := &file_quorate_v1_log_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3004,7 +3230,7 @@ func (x *EndProducerResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndProducerResponse.ProtoReflect.Descriptor instead.
 func (*EndProducerResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{31}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *EndProducerResponse) GetKnown() bool {
@@ -3042,7 +3268,7 @@ type SetReadLevelRequest struct {
 
 func (x *SetReadLevelRequest) Reset() {
 	*x = SetReadLevelRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[32]
+	mi := &file_quorate_v1_log_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3054,7 +3280,7 @@ func (x *SetReadLevelRequest) String() string {
 func (*SetReadLevelRequest) ProtoMessage() {}
 
 func (x *SetReadLevelRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[32]
+	mi := &file_quorate_v1_log_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3067,7 +3293,7 @@ func (x *SetReadLevelRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetReadLevelRequest.ProtoReflect.Descriptor instead.
 func (*SetReadLevelRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{32}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *SetReadLevelRequest) GetName() string {
@@ -3103,7 +3329,7 @@ type SetReadLevelResponse struct {
 
 func (x *SetReadLevelResponse) Reset() {
 	*x = SetReadLevelResponse{}
-	mi := &file_quorate_v1_log_proto_msgTypes[33]
+	mi := &file_quorate_v1_log_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3115,7 +3341,7 @@ func (x *SetReadLevelResponse) String() string {
 func (*SetReadLevelResponse) ProtoMessage() {}
 
 func (x *SetReadLevelResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[33]
+	mi := &file_quorate_v1_log_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3128,7 +3354,7 @@ func (x *SetReadLevelResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetReadLevelResponse.ProtoReflect.Descriptor instead.
 func (*SetReadLevelResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{33}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *SetReadLevelResponse) GetLog() *LogInfo {
@@ -3152,6 +3378,139 @@ func (x *SetReadLevelResponse) GetStamp() *Stamp {
 	return nil
 }
 
+type SetAttributesRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	// They replace all of the log's attributes.
+	Attributes *Attributes `protobuf:"bytes,2,opt,name=attributes,proto3" json:"attributes,omitempty"`
+	// Change the log only if this is its incarnation. Otherwise LOG_RECREATED.
+	Incarnation *uint64 `protobuf:"varint,3,opt,name=incarnation,proto3,oneof" json:"incarnation,omitempty"`
+	// Change them only if they have this version, where 0 means that the log never had any. Otherwise CONFLICT, unless they
+	// are the requested ones already, so the call may be repeated.
+	ExpectedVersion *uint64 `protobuf:"varint,4,opt,name=expected_version,json=expectedVersion,proto3,oneof" json:"expected_version,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
+}
+
+func (x *SetAttributesRequest) Reset() {
+	*x = SetAttributesRequest{}
+	mi := &file_quorate_v1_log_proto_msgTypes[37]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SetAttributesRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SetAttributesRequest) ProtoMessage() {}
+
+func (x *SetAttributesRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_quorate_v1_log_proto_msgTypes[37]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SetAttributesRequest.ProtoReflect.Descriptor instead.
+func (*SetAttributesRequest) Descriptor() ([]byte, []int) {
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{37}
+}
+
+func (x *SetAttributesRequest) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *SetAttributesRequest) GetAttributes() *Attributes {
+	if x != nil {
+		return x.Attributes
+	}
+	return nil
+}
+
+func (x *SetAttributesRequest) GetIncarnation() uint64 {
+	if x != nil && x.Incarnation != nil {
+		return *x.Incarnation
+	}
+	return 0
+}
+
+func (x *SetAttributesRequest) GetExpectedVersion() uint64 {
+	if x != nil && x.ExpectedVersion != nil {
+		return *x.ExpectedVersion
+	}
+	return 0
+}
+
+type SetAttributesResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Log   *LogInfo               `protobuf:"bytes,1,opt,name=log,proto3" json:"log,omitempty"`
+	// Position token, as in AppendResponse.
+	Position      []byte `protobuf:"bytes,2,opt,name=position,proto3" json:"position,omitempty"`
+	Stamp         *Stamp `protobuf:"bytes,3,opt,name=stamp,proto3" json:"stamp,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SetAttributesResponse) Reset() {
+	*x = SetAttributesResponse{}
+	mi := &file_quorate_v1_log_proto_msgTypes[38]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SetAttributesResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SetAttributesResponse) ProtoMessage() {}
+
+func (x *SetAttributesResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_quorate_v1_log_proto_msgTypes[38]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SetAttributesResponse.ProtoReflect.Descriptor instead.
+func (*SetAttributesResponse) Descriptor() ([]byte, []int) {
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{38}
+}
+
+func (x *SetAttributesResponse) GetLog() *LogInfo {
+	if x != nil {
+		return x.Log
+	}
+	return nil
+}
+
+func (x *SetAttributesResponse) GetPosition() []byte {
+	if x != nil {
+		return x.Position
+	}
+	return nil
+}
+
+func (x *SetAttributesResponse) GetStamp() *Stamp {
+	if x != nil {
+		return x.Stamp
+	}
+	return nil
+}
+
 type SetRetentionRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -3167,7 +3526,7 @@ type SetRetentionRequest struct {
 
 func (x *SetRetentionRequest) Reset() {
 	*x = SetRetentionRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[34]
+	mi := &file_quorate_v1_log_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3179,7 +3538,7 @@ func (x *SetRetentionRequest) String() string {
 func (*SetRetentionRequest) ProtoMessage() {}
 
 func (x *SetRetentionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[34]
+	mi := &file_quorate_v1_log_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3192,7 +3551,7 @@ func (x *SetRetentionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetRetentionRequest.ProtoReflect.Descriptor instead.
 func (*SetRetentionRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{34}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *SetRetentionRequest) GetName() string {
@@ -3238,7 +3597,7 @@ type SetRetentionResponse struct {
 
 func (x *SetRetentionResponse) Reset() {
 	*x = SetRetentionResponse{}
-	mi := &file_quorate_v1_log_proto_msgTypes[35]
+	mi := &file_quorate_v1_log_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3250,7 +3609,7 @@ func (x *SetRetentionResponse) String() string {
 func (*SetRetentionResponse) ProtoMessage() {}
 
 func (x *SetRetentionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[35]
+	mi := &file_quorate_v1_log_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3263,7 +3622,7 @@ func (x *SetRetentionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetRetentionResponse.ProtoReflect.Descriptor instead.
 func (*SetRetentionResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{35}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *SetRetentionResponse) GetLog() *LogInfo {
@@ -3309,7 +3668,7 @@ type CursorPlace struct {
 
 func (x *CursorPlace) Reset() {
 	*x = CursorPlace{}
-	mi := &file_quorate_v1_log_proto_msgTypes[36]
+	mi := &file_quorate_v1_log_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3321,7 +3680,7 @@ func (x *CursorPlace) String() string {
 func (*CursorPlace) ProtoMessage() {}
 
 func (x *CursorPlace) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[36]
+	mi := &file_quorate_v1_log_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3334,7 +3693,7 @@ func (x *CursorPlace) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CursorPlace.ProtoReflect.Descriptor instead.
 func (*CursorPlace) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{36}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *CursorPlace) GetPlace() isCursorPlace_Place {
@@ -3406,7 +3765,7 @@ type NewCursor struct {
 
 func (x *NewCursor) Reset() {
 	*x = NewCursor{}
-	mi := &file_quorate_v1_log_proto_msgTypes[37]
+	mi := &file_quorate_v1_log_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3418,7 +3777,7 @@ func (x *NewCursor) String() string {
 func (*NewCursor) ProtoMessage() {}
 
 func (x *NewCursor) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[37]
+	mi := &file_quorate_v1_log_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3431,7 +3790,7 @@ func (x *NewCursor) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NewCursor.ProtoReflect.Descriptor instead.
 func (*NewCursor) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{37}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *NewCursor) GetMode() CursorMode {
@@ -3475,7 +3834,7 @@ type ClaimRequest struct {
 
 func (x *ClaimRequest) Reset() {
 	*x = ClaimRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[38]
+	mi := &file_quorate_v1_log_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3487,7 +3846,7 @@ func (x *ClaimRequest) String() string {
 func (*ClaimRequest) ProtoMessage() {}
 
 func (x *ClaimRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[38]
+	mi := &file_quorate_v1_log_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3500,7 +3859,7 @@ func (x *ClaimRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClaimRequest.ProtoReflect.Descriptor instead.
 func (*ClaimRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{38}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *ClaimRequest) GetLog() string {
@@ -3594,7 +3953,7 @@ type ClaimResponse struct {
 
 func (x *ClaimResponse) Reset() {
 	*x = ClaimResponse{}
-	mi := &file_quorate_v1_log_proto_msgTypes[39]
+	mi := &file_quorate_v1_log_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3606,7 +3965,7 @@ func (x *ClaimResponse) String() string {
 func (*ClaimResponse) ProtoMessage() {}
 
 func (x *ClaimResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[39]
+	mi := &file_quorate_v1_log_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3619,7 +3978,7 @@ func (x *ClaimResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClaimResponse.ProtoReflect.Descriptor instead.
 func (*ClaimResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{39}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *ClaimResponse) GetClaim() uint64 {
@@ -3705,7 +4064,7 @@ type HandedSpan struct {
 
 func (x *HandedSpan) Reset() {
 	*x = HandedSpan{}
-	mi := &file_quorate_v1_log_proto_msgTypes[40]
+	mi := &file_quorate_v1_log_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3717,7 +4076,7 @@ func (x *HandedSpan) String() string {
 func (*HandedSpan) ProtoMessage() {}
 
 func (x *HandedSpan) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[40]
+	mi := &file_quorate_v1_log_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3730,7 +4089,7 @@ func (x *HandedSpan) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HandedSpan.ProtoReflect.Descriptor instead.
 func (*HandedSpan) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{40}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *HandedSpan) GetFromOffset() uint64 {
@@ -3766,7 +4125,7 @@ type MissedSpan struct {
 
 func (x *MissedSpan) Reset() {
 	*x = MissedSpan{}
-	mi := &file_quorate_v1_log_proto_msgTypes[41]
+	mi := &file_quorate_v1_log_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3778,7 +4137,7 @@ func (x *MissedSpan) String() string {
 func (*MissedSpan) ProtoMessage() {}
 
 func (x *MissedSpan) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[41]
+	mi := &file_quorate_v1_log_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3791,7 +4150,7 @@ func (x *MissedSpan) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MissedSpan.ProtoReflect.Descriptor instead.
 func (*MissedSpan) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{41}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *MissedSpan) GetFromOffset() uint64 {
@@ -3826,7 +4185,7 @@ type OffsetSpan struct {
 
 func (x *OffsetSpan) Reset() {
 	*x = OffsetSpan{}
-	mi := &file_quorate_v1_log_proto_msgTypes[42]
+	mi := &file_quorate_v1_log_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3838,7 +4197,7 @@ func (x *OffsetSpan) String() string {
 func (*OffsetSpan) ProtoMessage() {}
 
 func (x *OffsetSpan) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[42]
+	mi := &file_quorate_v1_log_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3851,7 +4210,7 @@ func (x *OffsetSpan) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OffsetSpan.ProtoReflect.Descriptor instead.
 func (*OffsetSpan) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{42}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *OffsetSpan) GetFromOffset() uint64 {
@@ -3901,7 +4260,7 @@ type Acknowledgement struct {
 
 func (x *Acknowledgement) Reset() {
 	*x = Acknowledgement{}
-	mi := &file_quorate_v1_log_proto_msgTypes[43]
+	mi := &file_quorate_v1_log_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3913,7 +4272,7 @@ func (x *Acknowledgement) String() string {
 func (*Acknowledgement) ProtoMessage() {}
 
 func (x *Acknowledgement) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[43]
+	mi := &file_quorate_v1_log_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3926,7 +4285,7 @@ func (x *Acknowledgement) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Acknowledgement.ProtoReflect.Descriptor instead.
 func (*Acknowledgement) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{43}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *Acknowledgement) GetLog() string {
@@ -4022,7 +4381,7 @@ type AcknowledgeRequest struct {
 
 func (x *AcknowledgeRequest) Reset() {
 	*x = AcknowledgeRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[44]
+	mi := &file_quorate_v1_log_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4034,7 +4393,7 @@ func (x *AcknowledgeRequest) String() string {
 func (*AcknowledgeRequest) ProtoMessage() {}
 
 func (x *AcknowledgeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[44]
+	mi := &file_quorate_v1_log_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4047,7 +4406,7 @@ func (x *AcknowledgeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcknowledgeRequest.ProtoReflect.Descriptor instead.
 func (*AcknowledgeRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{44}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *AcknowledgeRequest) GetAcknowledgement() *Acknowledgement {
@@ -4070,7 +4429,7 @@ type AcknowledgeResponse struct {
 
 func (x *AcknowledgeResponse) Reset() {
 	*x = AcknowledgeResponse{}
-	mi := &file_quorate_v1_log_proto_msgTypes[45]
+	mi := &file_quorate_v1_log_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4082,7 +4441,7 @@ func (x *AcknowledgeResponse) String() string {
 func (*AcknowledgeResponse) ProtoMessage() {}
 
 func (x *AcknowledgeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[45]
+	mi := &file_quorate_v1_log_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4095,7 +4454,7 @@ func (x *AcknowledgeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcknowledgeResponse.ProtoReflect.Descriptor instead.
 func (*AcknowledgeResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{45}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *AcknowledgeResponse) GetCursorOffset() uint64 {
@@ -4135,7 +4494,7 @@ type DescribeCursorsRequest struct {
 
 func (x *DescribeCursorsRequest) Reset() {
 	*x = DescribeCursorsRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[46]
+	mi := &file_quorate_v1_log_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4147,7 +4506,7 @@ func (x *DescribeCursorsRequest) String() string {
 func (*DescribeCursorsRequest) ProtoMessage() {}
 
 func (x *DescribeCursorsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[46]
+	mi := &file_quorate_v1_log_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4160,7 +4519,7 @@ func (x *DescribeCursorsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeCursorsRequest.ProtoReflect.Descriptor instead.
 func (*DescribeCursorsRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{46}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *DescribeCursorsRequest) GetLog() string {
@@ -4211,7 +4570,7 @@ type DescribeCursorsResponse struct {
 
 func (x *DescribeCursorsResponse) Reset() {
 	*x = DescribeCursorsResponse{}
-	mi := &file_quorate_v1_log_proto_msgTypes[47]
+	mi := &file_quorate_v1_log_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4223,7 +4582,7 @@ func (x *DescribeCursorsResponse) String() string {
 func (*DescribeCursorsResponse) ProtoMessage() {}
 
 func (x *DescribeCursorsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[47]
+	mi := &file_quorate_v1_log_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4236,7 +4595,7 @@ func (x *DescribeCursorsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeCursorsResponse.ProtoReflect.Descriptor instead.
 func (*DescribeCursorsResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{47}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *DescribeCursorsResponse) GetCursors() []*CursorInfo {
@@ -4282,13 +4641,16 @@ type CursorInfo struct {
 	DeadLetters uint64 `protobuf:"varint,11,opt,name=dead_letters,json=deadLetters,proto3" json:"dead_letters,omitempty"`
 	// The log to which the last one was moved. Empty if there is none.
 	DeadLetterLog string `protobuf:"bytes,12,opt,name=dead_letter_log,json=deadLetterLog,proto3" json:"dead_letter_log,omitempty"`
+	// The last CommitCursor. Absent if there was none. If SetCursor or a worker has moved the cursor since, its offset is
+	// the cursor's.
+	Commit        *CursorCommit `protobuf:"bytes,13,opt,name=commit,proto3" json:"commit,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *CursorInfo) Reset() {
 	*x = CursorInfo{}
-	mi := &file_quorate_v1_log_proto_msgTypes[48]
+	mi := &file_quorate_v1_log_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4300,7 +4662,7 @@ func (x *CursorInfo) String() string {
 func (*CursorInfo) ProtoMessage() {}
 
 func (x *CursorInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[48]
+	mi := &file_quorate_v1_log_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4313,7 +4675,7 @@ func (x *CursorInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CursorInfo.ProtoReflect.Descriptor instead.
 func (*CursorInfo) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{48}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *CursorInfo) GetName() string {
@@ -4400,6 +4762,197 @@ func (x *CursorInfo) GetDeadLetterLog() string {
 	return ""
 }
 
+func (x *CursorInfo) GetCommit() *CursorCommit {
+	if x != nil {
+		return x.Commit
+	}
+	return nil
+}
+
+type CursorCommit struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// As it was committed, even if it is outside the log. CursorInfo.offset is never past the log's end.
+	Offset uint64 `protobuf:"varint,1,opt,name=offset,proto3" json:"offset,omitempty"`
+	// A commit with a lower epoch than the stored one is refused with CLAIM_LOST. A copy of the cursor starts at epoch 0.
+	Epoch         uint64 `protobuf:"varint,2,opt,name=epoch,proto3" json:"epoch,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CursorCommit) Reset() {
+	*x = CursorCommit{}
+	mi := &file_quorate_v1_log_proto_msgTypes[54]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CursorCommit) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CursorCommit) ProtoMessage() {}
+
+func (x *CursorCommit) ProtoReflect() protoreflect.Message {
+	mi := &file_quorate_v1_log_proto_msgTypes[54]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CursorCommit.ProtoReflect.Descriptor instead.
+func (*CursorCommit) Descriptor() ([]byte, []int) {
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{54}
+}
+
+func (x *CursorCommit) GetOffset() uint64 {
+	if x != nil {
+		return x.Offset
+	}
+	return 0
+}
+
+func (x *CursorCommit) GetEpoch() uint64 {
+	if x != nil {
+		return x.Epoch
+	}
+	return 0
+}
+
+type CommitCursorRequest struct {
+	state       protoimpl.MessageState `protogen:"open.v1"`
+	Log         string                 `protobuf:"bytes,1,opt,name=log,proto3" json:"log,omitempty"`
+	Cursor      string                 `protobuf:"bytes,2,opt,name=cursor,proto3" json:"cursor,omitempty"`
+	Incarnation *uint64                `protobuf:"varint,3,opt,name=incarnation,proto3,oneof" json:"incarnation,omitempty"`
+	Commit      *CursorCommit          `protobuf:"bytes,4,opt,name=commit,proto3" json:"commit,omitempty"`
+	// Replaces CursorInfo.state. At most 4 KiB.
+	State         []byte `protobuf:"bytes,5,opt,name=state,proto3" json:"state,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CommitCursorRequest) Reset() {
+	*x = CommitCursorRequest{}
+	mi := &file_quorate_v1_log_proto_msgTypes[55]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CommitCursorRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CommitCursorRequest) ProtoMessage() {}
+
+func (x *CommitCursorRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_quorate_v1_log_proto_msgTypes[55]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CommitCursorRequest.ProtoReflect.Descriptor instead.
+func (*CommitCursorRequest) Descriptor() ([]byte, []int) {
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{55}
+}
+
+func (x *CommitCursorRequest) GetLog() string {
+	if x != nil {
+		return x.Log
+	}
+	return ""
+}
+
+func (x *CommitCursorRequest) GetCursor() string {
+	if x != nil {
+		return x.Cursor
+	}
+	return ""
+}
+
+func (x *CommitCursorRequest) GetIncarnation() uint64 {
+	if x != nil && x.Incarnation != nil {
+		return *x.Incarnation
+	}
+	return 0
+}
+
+func (x *CommitCursorRequest) GetCommit() *CursorCommit {
+	if x != nil {
+		return x.Commit
+	}
+	return nil
+}
+
+func (x *CommitCursorRequest) GetState() []byte {
+	if x != nil {
+		return x.State
+	}
+	return nil
+}
+
+type CommitCursorResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Position token, as in AppendResponse.
+	Position      []byte `protobuf:"bytes,1,opt,name=position,proto3" json:"position,omitempty"`
+	Stamp         *Stamp `protobuf:"bytes,2,opt,name=stamp,proto3" json:"stamp,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CommitCursorResponse) Reset() {
+	*x = CommitCursorResponse{}
+	mi := &file_quorate_v1_log_proto_msgTypes[56]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CommitCursorResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CommitCursorResponse) ProtoMessage() {}
+
+func (x *CommitCursorResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_quorate_v1_log_proto_msgTypes[56]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CommitCursorResponse.ProtoReflect.Descriptor instead.
+func (*CommitCursorResponse) Descriptor() ([]byte, []int) {
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{56}
+}
+
+func (x *CommitCursorResponse) GetPosition() []byte {
+	if x != nil {
+		return x.Position
+	}
+	return nil
+}
+
+func (x *CommitCursorResponse) GetStamp() *Stamp {
+	if x != nil {
+		return x.Stamp
+	}
+	return nil
+}
+
 type CursorClaim struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Claim  uint64                 `protobuf:"varint,1,opt,name=claim,proto3" json:"claim,omitempty"`
@@ -4412,7 +4965,7 @@ type CursorClaim struct {
 
 func (x *CursorClaim) Reset() {
 	*x = CursorClaim{}
-	mi := &file_quorate_v1_log_proto_msgTypes[49]
+	mi := &file_quorate_v1_log_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4424,7 +4977,7 @@ func (x *CursorClaim) String() string {
 func (*CursorClaim) ProtoMessage() {}
 
 func (x *CursorClaim) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[49]
+	mi := &file_quorate_v1_log_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4437,7 +4990,7 @@ func (x *CursorClaim) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CursorClaim.ProtoReflect.Descriptor instead.
 func (*CursorClaim) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{49}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *CursorClaim) GetClaim() uint64 {
@@ -4475,7 +5028,7 @@ type CursorHold struct {
 
 func (x *CursorHold) Reset() {
 	*x = CursorHold{}
-	mi := &file_quorate_v1_log_proto_msgTypes[50]
+	mi := &file_quorate_v1_log_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4487,7 +5040,7 @@ func (x *CursorHold) String() string {
 func (*CursorHold) ProtoMessage() {}
 
 func (x *CursorHold) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[50]
+	mi := &file_quorate_v1_log_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4500,7 +5053,7 @@ func (x *CursorHold) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CursorHold.ProtoReflect.Descriptor instead.
 func (*CursorHold) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{50}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *CursorHold) GetMaxBytes() uint64 {
@@ -4534,7 +5087,7 @@ type SetCursorRequest struct {
 
 func (x *SetCursorRequest) Reset() {
 	*x = SetCursorRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[51]
+	mi := &file_quorate_v1_log_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4546,7 +5099,7 @@ func (x *SetCursorRequest) String() string {
 func (*SetCursorRequest) ProtoMessage() {}
 
 func (x *SetCursorRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[51]
+	mi := &file_quorate_v1_log_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4559,7 +5112,7 @@ func (x *SetCursorRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetCursorRequest.ProtoReflect.Descriptor instead.
 func (*SetCursorRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{51}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *SetCursorRequest) GetLog() string {
@@ -4616,7 +5169,7 @@ type SetCursorResponse struct {
 
 func (x *SetCursorResponse) Reset() {
 	*x = SetCursorResponse{}
-	mi := &file_quorate_v1_log_proto_msgTypes[52]
+	mi := &file_quorate_v1_log_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4628,7 +5181,7 @@ func (x *SetCursorResponse) String() string {
 func (*SetCursorResponse) ProtoMessage() {}
 
 func (x *SetCursorResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[52]
+	mi := &file_quorate_v1_log_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4641,7 +5194,7 @@ func (x *SetCursorResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetCursorResponse.ProtoReflect.Descriptor instead.
 func (*SetCursorResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{52}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *SetCursorResponse) GetCursor() *CursorInfo {
@@ -4676,7 +5229,7 @@ type DeleteCursorRequest struct {
 
 func (x *DeleteCursorRequest) Reset() {
 	*x = DeleteCursorRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[53]
+	mi := &file_quorate_v1_log_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4688,7 +5241,7 @@ func (x *DeleteCursorRequest) String() string {
 func (*DeleteCursorRequest) ProtoMessage() {}
 
 func (x *DeleteCursorRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[53]
+	mi := &file_quorate_v1_log_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4701,7 +5254,7 @@ func (x *DeleteCursorRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteCursorRequest.ProtoReflect.Descriptor instead.
 func (*DeleteCursorRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{53}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *DeleteCursorRequest) GetLog() string {
@@ -4738,7 +5291,7 @@ type DeleteCursorResponse struct {
 
 func (x *DeleteCursorResponse) Reset() {
 	*x = DeleteCursorResponse{}
-	mi := &file_quorate_v1_log_proto_msgTypes[54]
+	mi := &file_quorate_v1_log_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4750,7 +5303,7 @@ func (x *DeleteCursorResponse) String() string {
 func (*DeleteCursorResponse) ProtoMessage() {}
 
 func (x *DeleteCursorResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[54]
+	mi := &file_quorate_v1_log_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4763,7 +5316,7 @@ func (x *DeleteCursorResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteCursorResponse.ProtoReflect.Descriptor instead.
 func (*DeleteCursorResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{54}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *DeleteCursorResponse) GetExisted() bool {
@@ -4807,7 +5360,7 @@ type Consistency struct {
 
 func (x *Consistency) Reset() {
 	*x = Consistency{}
-	mi := &file_quorate_v1_log_proto_msgTypes[55]
+	mi := &file_quorate_v1_log_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4819,7 +5372,7 @@ func (x *Consistency) String() string {
 func (*Consistency) ProtoMessage() {}
 
 func (x *Consistency) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[55]
+	mi := &file_quorate_v1_log_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4832,7 +5385,7 @@ func (x *Consistency) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Consistency.ProtoReflect.Descriptor instead.
 func (*Consistency) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{55}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *Consistency) GetLevel() Level {
@@ -4882,7 +5435,7 @@ type Bookmark struct {
 
 func (x *Bookmark) Reset() {
 	*x = Bookmark{}
-	mi := &file_quorate_v1_log_proto_msgTypes[56]
+	mi := &file_quorate_v1_log_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4894,7 +5447,7 @@ func (x *Bookmark) String() string {
 func (*Bookmark) ProtoMessage() {}
 
 func (x *Bookmark) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[56]
+	mi := &file_quorate_v1_log_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4907,7 +5460,7 @@ func (x *Bookmark) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Bookmark.ProtoReflect.Descriptor instead.
 func (*Bookmark) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{56}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *Bookmark) GetIncarnation() uint64 {
@@ -4939,7 +5492,7 @@ type LeaderHint struct {
 
 func (x *LeaderHint) Reset() {
 	*x = LeaderHint{}
-	mi := &file_quorate_v1_log_proto_msgTypes[57]
+	mi := &file_quorate_v1_log_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4951,7 +5504,7 @@ func (x *LeaderHint) String() string {
 func (*LeaderHint) ProtoMessage() {}
 
 func (x *LeaderHint) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[57]
+	mi := &file_quorate_v1_log_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4964,7 +5517,7 @@ func (x *LeaderHint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaderHint.ProtoReflect.Descriptor instead.
 func (*LeaderHint) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{57}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *LeaderHint) GetNodeId() uint64 {
@@ -5042,7 +5595,7 @@ type ReadHeader struct {
 
 func (x *ReadHeader) Reset() {
 	*x = ReadHeader{}
-	mi := &file_quorate_v1_log_proto_msgTypes[58]
+	mi := &file_quorate_v1_log_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5054,7 +5607,7 @@ func (x *ReadHeader) String() string {
 func (*ReadHeader) ProtoMessage() {}
 
 func (x *ReadHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[58]
+	mi := &file_quorate_v1_log_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5067,7 +5620,7 @@ func (x *ReadHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadHeader.ProtoReflect.Descriptor instead.
 func (*ReadHeader) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{58}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *ReadHeader) GetGroup() uint32 {
@@ -5211,6 +5764,7 @@ type ReadFrom struct {
 	//	*ReadFrom_Offset
 	//	*ReadFrom_TimestampMs
 	//	*ReadFrom_Last
+	//	*ReadFrom_RecordTimestampMs
 	From          isReadFrom_From `protobuf_oneof:"from"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -5218,7 +5772,7 @@ type ReadFrom struct {
 
 func (x *ReadFrom) Reset() {
 	*x = ReadFrom{}
-	mi := &file_quorate_v1_log_proto_msgTypes[59]
+	mi := &file_quorate_v1_log_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5230,7 +5784,7 @@ func (x *ReadFrom) String() string {
 func (*ReadFrom) ProtoMessage() {}
 
 func (x *ReadFrom) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[59]
+	mi := &file_quorate_v1_log_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5243,7 +5797,7 @@ func (x *ReadFrom) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadFrom.ProtoReflect.Descriptor instead.
 func (*ReadFrom) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{59}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *ReadFrom) GetFrom() isReadFrom_From {
@@ -5280,6 +5834,15 @@ func (x *ReadFrom) GetLast() uint64 {
 	return 0
 }
 
+func (x *ReadFrom) GetRecordTimestampMs() int64 {
+	if x != nil {
+		if x, ok := x.From.(*ReadFrom_RecordTimestampMs); ok {
+			return x.RecordTimestampMs
+		}
+	}
+	return 0
+}
+
 type isReadFrom_From interface {
 	isReadFrom_From()
 }
@@ -5298,11 +5861,20 @@ type ReadFrom_Last struct {
 	Last uint64 `protobuf:"varint,3,opt,name=last,proto3,oneof"`
 }
 
+type ReadFrom_RecordTimestampMs struct {
+	// The first record whose own timestamp is this or a later one. Later records may have earlier timestamps. A record
+	// without one has that of its batch. An archive is not searched. If there is no such record, the end of the log.
+	// Releases before 0.8.0 take this for an absent `from`.
+	RecordTimestampMs int64 `protobuf:"zigzag64,4,opt,name=record_timestamp_ms,json=recordTimestampMs,proto3,oneof"`
+}
+
 func (*ReadFrom_Offset) isReadFrom_From() {}
 
 func (*ReadFrom_TimestampMs) isReadFrom_From() {}
 
 func (*ReadFrom_Last) isReadFrom_From() {}
+
+func (*ReadFrom_RecordTimestampMs) isReadFrom_From() {}
 
 type ReadRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -5324,7 +5896,7 @@ type ReadRequest struct {
 
 func (x *ReadRequest) Reset() {
 	*x = ReadRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[60]
+	mi := &file_quorate_v1_log_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5336,7 +5908,7 @@ func (x *ReadRequest) String() string {
 func (*ReadRequest) ProtoMessage() {}
 
 func (x *ReadRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[60]
+	mi := &file_quorate_v1_log_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5349,7 +5921,7 @@ func (x *ReadRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadRequest.ProtoReflect.Descriptor instead.
 func (*ReadRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{60}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *ReadRequest) GetLog() string {
@@ -5410,7 +5982,7 @@ type ReadManyRequest struct {
 
 func (x *ReadManyRequest) Reset() {
 	*x = ReadManyRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[61]
+	mi := &file_quorate_v1_log_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5422,7 +5994,7 @@ func (x *ReadManyRequest) String() string {
 func (*ReadManyRequest) ProtoMessage() {}
 
 func (x *ReadManyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[61]
+	mi := &file_quorate_v1_log_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5435,7 +6007,7 @@ func (x *ReadManyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadManyRequest.ProtoReflect.Descriptor instead.
 func (*ReadManyRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{61}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *ReadManyRequest) GetReads() []*TaggedRead {
@@ -5460,7 +6032,7 @@ type TaggedRead struct {
 
 func (x *TaggedRead) Reset() {
 	*x = TaggedRead{}
-	mi := &file_quorate_v1_log_proto_msgTypes[62]
+	mi := &file_quorate_v1_log_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5472,7 +6044,7 @@ func (x *TaggedRead) String() string {
 func (*TaggedRead) ProtoMessage() {}
 
 func (x *TaggedRead) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[62]
+	mi := &file_quorate_v1_log_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5485,7 +6057,7 @@ func (x *TaggedRead) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaggedRead.ProtoReflect.Descriptor instead.
 func (*TaggedRead) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{62}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *TaggedRead) GetTag() uint64 {
@@ -5525,7 +6097,7 @@ type ReadManyResponse struct {
 
 func (x *ReadManyResponse) Reset() {
 	*x = ReadManyResponse{}
-	mi := &file_quorate_v1_log_proto_msgTypes[63]
+	mi := &file_quorate_v1_log_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5537,7 +6109,7 @@ func (x *ReadManyResponse) String() string {
 func (*ReadManyResponse) ProtoMessage() {}
 
 func (x *ReadManyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[63]
+	mi := &file_quorate_v1_log_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5550,7 +6122,7 @@ func (x *ReadManyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadManyResponse.ProtoReflect.Descriptor instead.
 func (*ReadManyResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{63}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *ReadManyResponse) GetAnswers() []*ReadAnswer {
@@ -5577,7 +6149,7 @@ type ReadAnswer struct {
 
 func (x *ReadAnswer) Reset() {
 	*x = ReadAnswer{}
-	mi := &file_quorate_v1_log_proto_msgTypes[64]
+	mi := &file_quorate_v1_log_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5589,7 +6161,7 @@ func (x *ReadAnswer) String() string {
 func (*ReadAnswer) ProtoMessage() {}
 
 func (x *ReadAnswer) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[64]
+	mi := &file_quorate_v1_log_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5602,7 +6174,7 @@ func (x *ReadAnswer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadAnswer.ProtoReflect.Descriptor instead.
 func (*ReadAnswer) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{64}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *ReadAnswer) GetTag() uint64 {
@@ -5697,14 +6269,17 @@ type TailRequest struct {
 	// The longest time between two headers, also while nothing is appended. 0: 1000.
 	HeaderIntervalMs uint64 `protobuf:"varint,5,opt,name=header_interval_ms,json=headerIntervalMs,proto3" json:"header_interval_ms,omitempty"`
 	// Only for tables. Present: the responses have `rows` and `filtered_to` instead of `batches`.
-	Filter        *KeyFilter `protobuf:"bytes,6,opt,name=filter,proto3" json:"filter,omitempty"`
+	Filter *KeyFilter `protobuf:"bytes,6,opt,name=filter,proto3" json:"filter,omitempty"`
+	// Send no records. `filtered_to` in the responses is the log's end, so the caller learns when there is something to
+	// read. Trims don't end such a tail. Not together with `filter`. Releases before 0.8.0 ignore this.
+	OffsetsOnly   bool `protobuf:"varint,7,opt,name=offsets_only,json=offsetsOnly,proto3" json:"offsets_only,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *TailRequest) Reset() {
 	*x = TailRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[65]
+	mi := &file_quorate_v1_log_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5716,7 +6291,7 @@ func (x *TailRequest) String() string {
 func (*TailRequest) ProtoMessage() {}
 
 func (x *TailRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[65]
+	mi := &file_quorate_v1_log_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5729,7 +6304,7 @@ func (x *TailRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TailRequest.ProtoReflect.Descriptor instead.
 func (*TailRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{65}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *TailRequest) GetLog() string {
@@ -5774,6 +6349,13 @@ func (x *TailRequest) GetFilter() *KeyFilter {
 	return nil
 }
 
+func (x *TailRequest) GetOffsetsOnly() bool {
+	if x != nil {
+		return x.OffsetsOnly
+	}
+	return false
+}
+
 type ReadResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Present in the first message, and in a Tail at least once in each header interval.
@@ -5796,7 +6378,7 @@ type ReadResponse struct {
 
 func (x *ReadResponse) Reset() {
 	*x = ReadResponse{}
-	mi := &file_quorate_v1_log_proto_msgTypes[66]
+	mi := &file_quorate_v1_log_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5808,7 +6390,7 @@ func (x *ReadResponse) String() string {
 func (*ReadResponse) ProtoMessage() {}
 
 func (x *ReadResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[66]
+	mi := &file_quorate_v1_log_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5821,7 +6403,7 @@ func (x *ReadResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadResponse.ProtoReflect.Descriptor instead.
 func (*ReadResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{66}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *ReadResponse) GetHeader() *ReadHeader {
@@ -5892,7 +6474,7 @@ type StoredBatch struct {
 
 func (x *StoredBatch) Reset() {
 	*x = StoredBatch{}
-	mi := &file_quorate_v1_log_proto_msgTypes[67]
+	mi := &file_quorate_v1_log_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5904,7 +6486,7 @@ func (x *StoredBatch) String() string {
 func (*StoredBatch) ProtoMessage() {}
 
 func (x *StoredBatch) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[67]
+	mi := &file_quorate_v1_log_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5917,7 +6499,7 @@ func (x *StoredBatch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StoredBatch.ProtoReflect.Descriptor instead.
 func (*StoredBatch) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{67}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *StoredBatch) GetFirstOffset() uint64 {
@@ -5995,7 +6577,7 @@ type Row struct {
 
 func (x *Row) Reset() {
 	*x = Row{}
-	mi := &file_quorate_v1_log_proto_msgTypes[68]
+	mi := &file_quorate_v1_log_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6007,7 +6589,7 @@ func (x *Row) String() string {
 func (*Row) ProtoMessage() {}
 
 func (x *Row) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[68]
+	mi := &file_quorate_v1_log_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6020,7 +6602,7 @@ func (x *Row) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Row.ProtoReflect.Descriptor instead.
 func (*Row) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{68}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *Row) GetRecord() *Record {
@@ -6056,7 +6638,7 @@ type TableLimits struct {
 
 func (x *TableLimits) Reset() {
 	*x = TableLimits{}
-	mi := &file_quorate_v1_log_proto_msgTypes[69]
+	mi := &file_quorate_v1_log_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6068,7 +6650,7 @@ func (x *TableLimits) String() string {
 func (*TableLimits) ProtoMessage() {}
 
 func (x *TableLimits) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[69]
+	mi := &file_quorate_v1_log_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6081,7 +6663,7 @@ func (x *TableLimits) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TableLimits.ProtoReflect.Descriptor instead.
 func (*TableLimits) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{69}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *TableLimits) GetMaxBytes() uint64 {
@@ -6114,7 +6696,7 @@ type TableInfo struct {
 
 func (x *TableInfo) Reset() {
 	*x = TableInfo{}
-	mi := &file_quorate_v1_log_proto_msgTypes[70]
+	mi := &file_quorate_v1_log_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6126,7 +6708,7 @@ func (x *TableInfo) String() string {
 func (*TableInfo) ProtoMessage() {}
 
 func (x *TableInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[70]
+	mi := &file_quorate_v1_log_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6139,7 +6721,7 @@ func (x *TableInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TableInfo.ProtoReflect.Descriptor instead.
 func (*TableInfo) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{70}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *TableInfo) GetKeys() uint64 {
@@ -6182,7 +6764,7 @@ type KeyFilter struct {
 
 func (x *KeyFilter) Reset() {
 	*x = KeyFilter{}
-	mi := &file_quorate_v1_log_proto_msgTypes[71]
+	mi := &file_quorate_v1_log_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6194,7 +6776,7 @@ func (x *KeyFilter) String() string {
 func (*KeyFilter) ProtoMessage() {}
 
 func (x *KeyFilter) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[71]
+	mi := &file_quorate_v1_log_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6207,7 +6789,7 @@ func (x *KeyFilter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeyFilter.ProtoReflect.Descriptor instead.
 func (*KeyFilter) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{71}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *KeyFilter) GetKeys() [][]byte {
@@ -6238,7 +6820,7 @@ type GetKeysRequest struct {
 
 func (x *GetKeysRequest) Reset() {
 	*x = GetKeysRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[72]
+	mi := &file_quorate_v1_log_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6250,7 +6832,7 @@ func (x *GetKeysRequest) String() string {
 func (*GetKeysRequest) ProtoMessage() {}
 
 func (x *GetKeysRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[72]
+	mi := &file_quorate_v1_log_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6263,7 +6845,7 @@ func (x *GetKeysRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetKeysRequest.ProtoReflect.Descriptor instead.
 func (*GetKeysRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{72}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *GetKeysRequest) GetLog() string {
@@ -6305,7 +6887,7 @@ type GetKeysResponse struct {
 
 func (x *GetKeysResponse) Reset() {
 	*x = GetKeysResponse{}
-	mi := &file_quorate_v1_log_proto_msgTypes[73]
+	mi := &file_quorate_v1_log_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6317,7 +6899,7 @@ func (x *GetKeysResponse) String() string {
 func (*GetKeysResponse) ProtoMessage() {}
 
 func (x *GetKeysResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[73]
+	mi := &file_quorate_v1_log_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6330,7 +6912,7 @@ func (x *GetKeysResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetKeysResponse.ProtoReflect.Descriptor instead.
 func (*GetKeysResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{73}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *GetKeysResponse) GetHeader() *ReadHeader {
@@ -6364,14 +6946,16 @@ type ScanTableRequest struct {
 	Incarnation *uint64 `protobuf:"varint,7,opt,name=incarnation,proto3,oneof" json:"incarnation,omitempty"`
 	// Present: the rows from this offset on, sorted by offset, with the deletions that the table remembers. Not together
 	// with `prefix`, `from_key` or `to_key`.
-	FromOffset    *uint64 `protobuf:"varint,8,opt,name=from_offset,json=fromOffset,proto3,oneof" json:"from_offset,omitempty"`
+	FromOffset *uint64 `protobuf:"varint,8,opt,name=from_offset,json=fromOffset,proto3,oneof" json:"from_offset,omitempty"`
+	// Stop when the serialized records of the rows have reached this size. At least one row is sent. 0: no limit.
+	MaxBytes      uint64 `protobuf:"varint,9,opt,name=max_bytes,json=maxBytes,proto3" json:"max_bytes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ScanTableRequest) Reset() {
 	*x = ScanTableRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[74]
+	mi := &file_quorate_v1_log_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6383,7 +6967,7 @@ func (x *ScanTableRequest) String() string {
 func (*ScanTableRequest) ProtoMessage() {}
 
 func (x *ScanTableRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[74]
+	mi := &file_quorate_v1_log_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6396,7 +6980,7 @@ func (x *ScanTableRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScanTableRequest.ProtoReflect.Descriptor instead.
 func (*ScanTableRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{74}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *ScanTableRequest) GetLog() string {
@@ -6455,6 +7039,13 @@ func (x *ScanTableRequest) GetFromOffset() uint64 {
 	return 0
 }
 
+func (x *ScanTableRequest) GetMaxBytes() uint64 {
+	if x != nil {
+		return x.MaxBytes
+	}
+	return 0
+}
+
 type ScanTableResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Only in the first message.
@@ -6466,7 +7057,7 @@ type ScanTableResponse struct {
 
 func (x *ScanTableResponse) Reset() {
 	*x = ScanTableResponse{}
-	mi := &file_quorate_v1_log_proto_msgTypes[75]
+	mi := &file_quorate_v1_log_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6478,7 +7069,7 @@ func (x *ScanTableResponse) String() string {
 func (*ScanTableResponse) ProtoMessage() {}
 
 func (x *ScanTableResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[75]
+	mi := &file_quorate_v1_log_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6491,7 +7082,7 @@ func (x *ScanTableResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScanTableResponse.ProtoReflect.Descriptor instead.
 func (*ScanTableResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{75}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *ScanTableResponse) GetHeader() *ReadHeader {
@@ -6520,7 +7111,7 @@ type SetTableLimitsRequest struct {
 
 func (x *SetTableLimitsRequest) Reset() {
 	*x = SetTableLimitsRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[76]
+	mi := &file_quorate_v1_log_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6532,7 +7123,7 @@ func (x *SetTableLimitsRequest) String() string {
 func (*SetTableLimitsRequest) ProtoMessage() {}
 
 func (x *SetTableLimitsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[76]
+	mi := &file_quorate_v1_log_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6545,7 +7136,7 @@ func (x *SetTableLimitsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetTableLimitsRequest.ProtoReflect.Descriptor instead.
 func (*SetTableLimitsRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{76}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *SetTableLimitsRequest) GetName() string {
@@ -6581,7 +7172,7 @@ type SetTableLimitsResponse struct {
 
 func (x *SetTableLimitsResponse) Reset() {
 	*x = SetTableLimitsResponse{}
-	mi := &file_quorate_v1_log_proto_msgTypes[77]
+	mi := &file_quorate_v1_log_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6593,7 +7184,7 @@ func (x *SetTableLimitsResponse) String() string {
 func (*SetTableLimitsResponse) ProtoMessage() {}
 
 func (x *SetTableLimitsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[77]
+	mi := &file_quorate_v1_log_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6606,7 +7197,7 @@ func (x *SetTableLimitsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetTableLimitsResponse.ProtoReflect.Descriptor instead.
 func (*SetTableLimitsResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{77}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *SetTableLimitsResponse) GetLog() *LogInfo {
@@ -6669,7 +7260,7 @@ type ErrorDetail struct {
 
 func (x *ErrorDetail) Reset() {
 	*x = ErrorDetail{}
-	mi := &file_quorate_v1_log_proto_msgTypes[78]
+	mi := &file_quorate_v1_log_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6681,7 +7272,7 @@ func (x *ErrorDetail) String() string {
 func (*ErrorDetail) ProtoMessage() {}
 
 func (x *ErrorDetail) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[78]
+	mi := &file_quorate_v1_log_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6694,7 +7285,7 @@ func (x *ErrorDetail) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ErrorDetail.ProtoReflect.Descriptor instead.
 func (*ErrorDetail) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{78}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *ErrorDetail) GetKind() ErrorKind {
@@ -6821,21 +7412,32 @@ var File_quorate_v1_log_proto protoreflect.FileDescriptor
 const file_quorate_v1_log_proto_rawDesc = "" +
 	"\n" +
 	"\x14quorate/v1/log.proto\x12\n" +
-	"quorate.v1\"\x85\x01\n" +
+	"quorate.v1\"\xdd\x01\n" +
 	"\x06Record\x12\x14\n" +
 	"\x05value\x18\x01 \x01(\fR\x05value\x12\x15\n" +
 	"\x03key\x18\x02 \x01(\fH\x00R\x03key\x88\x01\x01\x12,\n" +
 	"\aheaders\x18\x03 \x03(\v2\x12.quorate.v1.HeaderR\aheaders\x12\x18\n" +
-	"\adeleted\x18\x04 \x01(\bR\adeletedB\x06\n" +
-	"\x04_key\"0\n" +
+	"\adeleted\x18\x04 \x01(\bR\adeleted\x12&\n" +
+	"\ftimestamp_ms\x18\x05 \x01(\x12H\x01R\vtimestampMs\x88\x01\x01\x12\x1d\n" +
+	"\n" +
+	"null_value\x18\x06 \x01(\bR\tnullValueB\x06\n" +
+	"\x04_keyB\x0f\n" +
+	"\r_timestamp_ms\"O\n" +
 	"\x06Header\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\fR\x05value\";\n" +
+	"\x05value\x18\x02 \x01(\fR\x05value\x12\x1d\n" +
+	"\n" +
+	"null_value\x18\x03 \x01(\bR\tnullValue\";\n" +
 	"\vRecordBatch\x12,\n" +
-	"\arecords\x18\x01 \x03(\v2\x12.quorate.v1.RecordR\arecords\"6\n" +
+	"\arecords\x18\x01 \x03(\v2\x12.quorate.v1.RecordR\arecords\"y\n" +
 	"\bProducer\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\fR\x02id\x12\x1a\n" +
-	"\bsequence\x18\x02 \x01(\x04R\bsequence\"\xcc\x02\n" +
+	"\bsequence\x18\x02 \x01(\x04R\bsequence\x12A\n" +
+	"\x0ecounts_records\x18\x03 \x01(\v2\x1a.quorate.v1.RecordSequenceR\rcountsRecords\"E\n" +
+	"\x0eRecordSequence\x12\x14\n" +
+	"\x05epoch\x18\x01 \x01(\rR\x05epoch\x12\x1d\n" +
+	"\n" +
+	"may_resume\x18\x02 \x01(\bR\tmayResume\"\xcc\x02\n" +
 	"\x10AppendConditions\x12,\n" +
 	"\x0fexpected_offset\x18\x01 \x01(\x04H\x00R\x0eexpectedOffset\x88\x01\x01\x12&\n" +
 	"\fwriter_epoch\x18\x02 \x01(\x04H\x01R\vwriterEpoch\x88\x01\x01\x125\n" +
@@ -6905,7 +7507,7 @@ const file_quorate_v1_log_proto_rawDesc = "" +
 	"\tlog_index\x18\x03 \x01(\x04R\blogIndex\x12\x1f\n" +
 	"\vnext_offset\x18\x04 \x01(\x04R\n" +
 	"nextOffset\x12!\n" +
-	"\fwriter_epoch\x18\x05 \x01(\x04R\vwriterEpoch\"\x94\x05\n" +
+	"\fwriter_epoch\x18\x05 \x01(\x04R\vwriterEpoch\"\xcc\x05\n" +
 	"\aLogInfo\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05group\x18\x02 \x01(\rR\x05group\x12 \n" +
@@ -6928,8 +7530,18 @@ const file_quorate_v1_log_proto_rawDesc = "" +
 	"\x06mirror\x18\x0f \x01(\tR\x06mirror\x12\x18\n" +
 	"\apartial\x18\x10 \x01(\bR\apartial\x12+\n" +
 	"\x11local_incarnation\x18\x11 \x01(\x04R\x10localIncarnation\x12+\n" +
-	"\x05table\x18\x12 \x01(\v2\x15.quorate.v1.TableInfoR\x05tableB\x0f\n" +
-	"\r_writer_epoch\"\xbb\x02\n" +
+	"\x05table\x18\x12 \x01(\v2\x15.quorate.v1.TableInfoR\x05table\x126\n" +
+	"\n" +
+	"attributes\x18\x13 \x01(\v2\x16.quorate.v1.AttributesR\n" +
+	"attributesB\x0f\n" +
+	"\r_writer_epoch\"W\n" +
+	"\n" +
+	"Attributes\x12/\n" +
+	"\aentries\x18\x01 \x03(\v2\x15.quorate.v1.AttributeR\aentries\x12\x18\n" +
+	"\aversion\x18\x02 \x01(\x04R\aversion\"5\n" +
+	"\tAttribute\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value\"\xbb\x02\n" +
 	"\tRetention\x12!\n" +
 	"\n" +
 	"max_age_ms\x18\x01 \x01(\x04H\x00R\bmaxAgeMs\x88\x01\x01\x12 \n" +
@@ -6947,14 +7559,17 @@ const file_quorate_v1_log_proto_rawDesc = "" +
 	"\tReadLevel\x12'\n" +
 	"\x05level\x18\x01 \x01(\x0e2\x11.quorate.v1.LevelR\x05level\x12-\n" +
 	"\x10max_staleness_ms\x18\x02 \x01(\x04H\x00R\x0emaxStalenessMs\x88\x01\x01B\x13\n" +
-	"\x11_max_staleness_ms\"\xdd\x01\n" +
+	"\x11_max_staleness_ms\"\x95\x02\n" +
 	"\x10CreateLogRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1b\n" +
 	"\tif_absent\x18\x02 \x01(\bR\bifAbsent\x124\n" +
 	"\n" +
 	"read_level\x18\x03 \x01(\v2\x15.quorate.v1.ReadLevelR\treadLevel\x123\n" +
 	"\tretention\x18\x04 \x01(\v2\x15.quorate.v1.RetentionR\tretention\x12-\n" +
-	"\x05table\x18\x05 \x01(\v2\x17.quorate.v1.TableLimitsR\x05table\"\x99\x01\n" +
+	"\x05table\x18\x05 \x01(\v2\x17.quorate.v1.TableLimitsR\x05table\x126\n" +
+	"\n" +
+	"attributes\x18\x06 \x01(\v2\x16.quorate.v1.AttributesR\n" +
+	"attributes\"\x99\x01\n" +
 	"\x11CreateLogResponse\x12%\n" +
 	"\x03log\x18\x01 \x01(\v2\x13.quorate.v1.LogInfoR\x03log\x12\x18\n" +
 	"\acreated\x18\x02 \x01(\bR\acreated\x12\x1a\n" +
@@ -7023,6 +7638,19 @@ const file_quorate_v1_log_proto_rawDesc = "" +
 	"\vincarnation\x18\x03 \x01(\x04H\x00R\vincarnation\x88\x01\x01B\x0e\n" +
 	"\f_incarnation\"\x82\x01\n" +
 	"\x14SetReadLevelResponse\x12%\n" +
+	"\x03log\x18\x01 \x01(\v2\x13.quorate.v1.LogInfoR\x03log\x12\x1a\n" +
+	"\bposition\x18\x02 \x01(\fR\bposition\x12'\n" +
+	"\x05stamp\x18\x03 \x01(\v2\x11.quorate.v1.StampR\x05stamp\"\xde\x01\n" +
+	"\x14SetAttributesRequest\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x126\n" +
+	"\n" +
+	"attributes\x18\x02 \x01(\v2\x16.quorate.v1.AttributesR\n" +
+	"attributes\x12%\n" +
+	"\vincarnation\x18\x03 \x01(\x04H\x00R\vincarnation\x88\x01\x01\x12.\n" +
+	"\x10expected_version\x18\x04 \x01(\x04H\x01R\x0fexpectedVersion\x88\x01\x01B\x0e\n" +
+	"\f_incarnationB\x13\n" +
+	"\x11_expected_version\"\x83\x01\n" +
+	"\x15SetAttributesResponse\x12%\n" +
 	"\x03log\x18\x01 \x01(\v2\x13.quorate.v1.LogInfoR\x03log\x12\x1a\n" +
 	"\bposition\x18\x02 \x01(\fR\bposition\x12'\n" +
 	"\x05stamp\x18\x03 \x01(\v2\x11.quorate.v1.StampR\x05stamp\"\xae\x01\n" +
@@ -7127,7 +7755,7 @@ const file_quorate_v1_log_proto_rawDesc = "" +
 	"\x17DescribeCursorsResponse\x120\n" +
 	"\acursors\x18\x01 \x03(\v2\x16.quorate.v1.CursorInfoR\acursors\x12\x1b\n" +
 	"\tnext_page\x18\x02 \x01(\tR\bnextPage\x12.\n" +
-	"\x06header\x18\x03 \x01(\v2\x16.quorate.v1.ReadHeaderR\x06header\"\xc3\x03\n" +
+	"\x06header\x18\x03 \x01(\v2\x16.quorate.v1.ReadHeaderR\x06header\"\xf5\x03\n" +
 	"\n" +
 	"CursorInfo\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12*\n" +
@@ -7142,9 +7770,23 @@ const file_quorate_v1_log_proto_rawDesc = "" +
 	"\x0emissed_records\x18\n" +
 	" \x01(\x04R\rmissedRecords\x12!\n" +
 	"\fdead_letters\x18\v \x01(\x04R\vdeadLetters\x12&\n" +
-	"\x0fdead_letter_log\x18\f \x01(\tR\rdeadLetterLogB\f\n" +
+	"\x0fdead_letter_log\x18\f \x01(\tR\rdeadLetterLog\x120\n" +
+	"\x06commit\x18\r \x01(\v2\x18.quorate.v1.CursorCommitR\x06commitB\f\n" +
 	"\n" +
-	"_oldest_ms\"_\n" +
+	"_oldest_ms\"<\n" +
+	"\fCursorCommit\x12\x16\n" +
+	"\x06offset\x18\x01 \x01(\x04R\x06offset\x12\x14\n" +
+	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\"\xbe\x01\n" +
+	"\x13CommitCursorRequest\x12\x10\n" +
+	"\x03log\x18\x01 \x01(\tR\x03log\x12\x16\n" +
+	"\x06cursor\x18\x02 \x01(\tR\x06cursor\x12%\n" +
+	"\vincarnation\x18\x03 \x01(\x04H\x00R\vincarnation\x88\x01\x01\x120\n" +
+	"\x06commit\x18\x04 \x01(\v2\x18.quorate.v1.CursorCommitR\x06commit\x12\x14\n" +
+	"\x05state\x18\x05 \x01(\fR\x05stateB\x0e\n" +
+	"\f_incarnation\"[\n" +
+	"\x14CommitCursorResponse\x12\x1a\n" +
+	"\bposition\x18\x01 \x01(\fR\bposition\x12'\n" +
+	"\x05stamp\x18\x02 \x01(\v2\x11.quorate.v1.StampR\x05stamp\"_\n" +
 	"\vCursorClaim\x12\x14\n" +
 	"\x05claim\x18\x01 \x01(\x04R\x05claim\x12\x16\n" +
 	"\x06worker\x18\x02 \x01(\tR\x06worker\x12\"\n" +
@@ -7218,11 +7860,12 @@ const file_quorate_v1_log_proto_rawDesc = "" +
 	"\tage_known\x18\x11 \x01(\bR\bageKnown\x12\x12\n" +
 	"\x04zone\x18\x12 \x01(\tR\x04zone\x12\x18\n" +
 	"\adrained\x18\x13 \x01(\bR\adrainedB\t\n" +
-	"\a_age_ms\"g\n" +
+	"\a_age_ms\"\x99\x01\n" +
 	"\bReadFrom\x12\x18\n" +
 	"\x06offset\x18\x01 \x01(\x04H\x00R\x06offset\x12#\n" +
 	"\ftimestamp_ms\x18\x02 \x01(\x04H\x00R\vtimestampMs\x12\x14\n" +
-	"\x04last\x18\x03 \x01(\x04H\x00R\x04lastB\x06\n" +
+	"\x04last\x18\x03 \x01(\x04H\x00R\x04last\x120\n" +
+	"\x13record_timestamp_ms\x18\x04 \x01(\x12H\x00R\x11recordTimestampMsB\x06\n" +
 	"\x04from\"\xa9\x02\n" +
 	"\vReadRequest\x12\x10\n" +
 	"\x03log\x18\x01 \x01(\tR\x03log\x12(\n" +
@@ -7254,14 +7897,15 @@ const file_quorate_v1_log_proto_rawDesc = "" +
 	"\x05error\x18\x03 \x01(\v2\x17.quorate.v1.ErrorDetailH\x00R\x05error\x123\n" +
 	"\tcall_read\x18\x04 \x01(\x0e2\x14.quorate.v1.CallReadH\x00R\bcallRead\x121\n" +
 	"\x04rows\x18\x05 \x01(\v2\x1b.quorate.v1.GetKeysResponseH\x00R\x04rowsB\b\n" +
-	"\x06result\"\x98\x02\n" +
+	"\x06result\"\xbb\x02\n" +
 	"\vTailRequest\x12\x10\n" +
 	"\x03log\x18\x01 \x01(\tR\x03log\x12(\n" +
 	"\x04from\x18\x02 \x01(\v2\x14.quorate.v1.ReadFromR\x04from\x129\n" +
 	"\vconsistency\x18\x03 \x01(\v2\x17.quorate.v1.ConsistencyR\vconsistency\x12%\n" +
 	"\vincarnation\x18\x04 \x01(\x04H\x00R\vincarnation\x88\x01\x01\x12,\n" +
 	"\x12header_interval_ms\x18\x05 \x01(\x04R\x10headerIntervalMs\x12-\n" +
-	"\x06filter\x18\x06 \x01(\v2\x15.quorate.v1.KeyFilterR\x06filterB\x0e\n" +
+	"\x06filter\x18\x06 \x01(\v2\x15.quorate.v1.KeyFilterR\x06filter\x12!\n" +
+	"\foffsets_only\x18\a \x01(\bR\voffsetsOnlyB\x0e\n" +
 	"\f_incarnation\"\x8d\x02\n" +
 	"\fReadResponse\x12.\n" +
 	"\x06header\x18\x01 \x01(\v2\x16.quorate.v1.ReadHeaderR\x06header\x121\n" +
@@ -7313,7 +7957,7 @@ const file_quorate_v1_log_proto_rawDesc = "" +
 	"\f_incarnation\"f\n" +
 	"\x0fGetKeysResponse\x12.\n" +
 	"\x06header\x18\x01 \x01(\v2\x16.quorate.v1.ReadHeaderR\x06header\x12#\n" +
-	"\x04rows\x18\x02 \x03(\v2\x0f.quorate.v1.RowR\x04rows\"\xc1\x02\n" +
+	"\x04rows\x18\x02 \x03(\v2\x0f.quorate.v1.RowR\x04rows\"\xde\x02\n" +
 	"\x10ScanTableRequest\x12\x10\n" +
 	"\x03log\x18\x01 \x01(\tR\x03log\x12\x16\n" +
 	"\x06prefix\x18\x02 \x01(\fR\x06prefix\x12\x19\n" +
@@ -7323,7 +7967,8 @@ const file_quorate_v1_log_proto_rawDesc = "" +
 	"\vconsistency\x18\x06 \x01(\v2\x17.quorate.v1.ConsistencyR\vconsistency\x12%\n" +
 	"\vincarnation\x18\a \x01(\x04H\x01R\vincarnation\x88\x01\x01\x12$\n" +
 	"\vfrom_offset\x18\b \x01(\x04H\x02R\n" +
-	"fromOffset\x88\x01\x01B\t\n" +
+	"fromOffset\x88\x01\x01\x12\x1b\n" +
+	"\tmax_bytes\x18\t \x01(\x04R\bmaxBytesB\t\n" +
 	"\a_to_keyB\x0e\n" +
 	"\f_incarnationB\x0e\n" +
 	"\f_from_offset\"h\n" +
@@ -7415,7 +8060,7 @@ const file_quorate_v1_log_proto_rawDesc = "" +
 	"\x12EFFECT_UNSPECIFIED\x10\x00\x12\x0f\n" +
 	"\vEFFECT_NONE\x10\x01\x12\x12\n" +
 	"\x0eEFFECT_APPLIED\x10\x02\x12\x12\n" +
-	"\x0eEFFECT_UNKNOWN\x10\x03*\xf2\b\n" +
+	"\x0eEFFECT_UNKNOWN\x10\x03*\x92\t\n" +
 	"\tErrorKind\x12\x1a\n" +
 	"\x16ERROR_KIND_UNSPECIFIED\x10\x00\x12\x16\n" +
 	"\x12ERROR_KIND_INVALID\x10\x01\x12\x1c\n" +
@@ -7456,7 +8101,8 @@ const file_quorate_v1_log_proto_rawDesc = "" +
 	"\x14ERROR_KIND_READ_ONLY\x10#\x12\x1c\n" +
 	"\x18ERROR_KIND_MIRROR_BEHIND\x10$\x12\x1b\n" +
 	"\x17ERROR_KIND_KEY_MISMATCH\x10%\x12\x19\n" +
-	"\x15ERROR_KIND_TABLE_FULL\x10&2\xcc\r\n" +
+	"\x15ERROR_KIND_TABLE_FULL\x10&\x12\x1e\n" +
+	"\x1aERROR_KIND_PRODUCER_FENCED\x10'2\xf5\x0e\n" +
 	"\n" +
 	"LogService\x12H\n" +
 	"\tCreateLog\x12\x1c.quorate.v1.CreateLogRequest\x1a\x1d.quorate.v1.CreateLogResponse\x12N\n" +
@@ -7466,7 +8112,8 @@ const file_quorate_v1_log_proto_rawDesc = "" +
 	"\tDeleteLog\x12\x1c.quorate.v1.DeleteLogRequest\x1a\x1d.quorate.v1.DeleteLogResponse\x12<\n" +
 	"\x05Fence\x12\x18.quorate.v1.FenceRequest\x1a\x19.quorate.v1.FenceResponse\x12Q\n" +
 	"\fSetReadLevel\x12\x1f.quorate.v1.SetReadLevelRequest\x1a .quorate.v1.SetReadLevelResponse\x12Q\n" +
-	"\fSetRetention\x12\x1f.quorate.v1.SetRetentionRequest\x1a .quorate.v1.SetRetentionResponse\x12N\n" +
+	"\fSetRetention\x12\x1f.quorate.v1.SetRetentionRequest\x1a .quorate.v1.SetRetentionResponse\x12T\n" +
+	"\rSetAttributes\x12 .quorate.v1.SetAttributesRequest\x1a!.quorate.v1.SetAttributesResponse\x12N\n" +
 	"\vEndProducer\x12\x1e.quorate.v1.EndProducerRequest\x1a\x1f.quorate.v1.EndProducerResponse\x12?\n" +
 	"\x06Append\x12\x19.quorate.v1.AppendRequest\x1a\x1a.quorate.v1.AppendResponse\x12U\n" +
 	"\fAppendStream\x12\x1f.quorate.v1.AppendStreamRequest\x1a .quorate.v1.AppendStreamResponse(\x010\x01\x12N\n" +
@@ -7475,6 +8122,7 @@ const file_quorate_v1_log_proto_rawDesc = "" +
 	"\vAcknowledge\x12\x1e.quorate.v1.AcknowledgeRequest\x1a\x1f.quorate.v1.AcknowledgeResponse\x12Z\n" +
 	"\x0fDescribeCursors\x12\".quorate.v1.DescribeCursorsRequest\x1a#.quorate.v1.DescribeCursorsResponse\x12H\n" +
 	"\tSetCursor\x12\x1c.quorate.v1.SetCursorRequest\x1a\x1d.quorate.v1.SetCursorResponse\x12Q\n" +
+	"\fCommitCursor\x12\x1f.quorate.v1.CommitCursorRequest\x1a .quorate.v1.CommitCursorResponse\x12Q\n" +
 	"\fDeleteCursor\x12\x1f.quorate.v1.DeleteCursorRequest\x1a .quorate.v1.DeleteCursorResponse\x12;\n" +
 	"\x04Read\x12\x17.quorate.v1.ReadRequest\x1a\x18.quorate.v1.ReadResponse0\x01\x12I\n" +
 	"\bReadMany\x12\x1b.quorate.v1.ReadManyRequest\x1a\x1c.quorate.v1.ReadManyResponse(\x010\x01\x12;\n" +
@@ -7496,7 +8144,7 @@ func file_quorate_v1_log_proto_rawDescGZIP() []byte {
 }
 
 var file_quorate_v1_log_proto_enumTypes = make([]protoimpl.EnumInfo, 10)
-var file_quorate_v1_log_proto_msgTypes = make([]protoimpl.MessageInfo, 79)
+var file_quorate_v1_log_proto_msgTypes = make([]protoimpl.MessageInfo, 87)
 var file_quorate_v1_log_proto_goTypes = []any{
 	(Ack)(0),                        // 0: quorate.v1.Ack
 	(OnFull)(0),                     // 1: quorate.v1.OnFull
@@ -7512,240 +8160,262 @@ var file_quorate_v1_log_proto_goTypes = []any{
 	(*Header)(nil),                  // 11: quorate.v1.Header
 	(*RecordBatch)(nil),             // 12: quorate.v1.RecordBatch
 	(*Producer)(nil),                // 13: quorate.v1.Producer
-	(*AppendConditions)(nil),        // 14: quorate.v1.AppendConditions
-	(*KeyCondition)(nil),            // 15: quorate.v1.KeyCondition
-	(*AppendPart)(nil),              // 16: quorate.v1.AppendPart
-	(*AppendRequest)(nil),           // 17: quorate.v1.AppendRequest
-	(*AppendResponse)(nil),          // 18: quorate.v1.AppendResponse
-	(*AppendedPart)(nil),            // 19: quorate.v1.AppendedPart
-	(*AppendStreamRequest)(nil),     // 20: quorate.v1.AppendStreamRequest
-	(*AppendStreamResponse)(nil),    // 21: quorate.v1.AppendStreamResponse
-	(*AppendMultiRequest)(nil),      // 22: quorate.v1.AppendMultiRequest
-	(*AppendMultiResponse)(nil),     // 23: quorate.v1.AppendMultiResponse
-	(*Stamp)(nil),                   // 24: quorate.v1.Stamp
-	(*LogInfo)(nil),                 // 25: quorate.v1.LogInfo
-	(*Retention)(nil),               // 26: quorate.v1.Retention
-	(*ReadLevel)(nil),               // 27: quorate.v1.ReadLevel
-	(*CreateLogRequest)(nil),        // 28: quorate.v1.CreateLogRequest
-	(*CreateLogResponse)(nil),       // 29: quorate.v1.CreateLogResponse
-	(*DescribeLogRequest)(nil),      // 30: quorate.v1.DescribeLogRequest
-	(*DescribeLogResponse)(nil),     // 31: quorate.v1.DescribeLogResponse
-	(*ListLogsRequest)(nil),         // 32: quorate.v1.ListLogsRequest
-	(*ListLogsResponse)(nil),        // 33: quorate.v1.ListLogsResponse
-	(*TrimLogRequest)(nil),          // 34: quorate.v1.TrimLogRequest
-	(*TrimLogResponse)(nil),         // 35: quorate.v1.TrimLogResponse
-	(*DeleteLogRequest)(nil),        // 36: quorate.v1.DeleteLogRequest
-	(*DeleteLogResponse)(nil),       // 37: quorate.v1.DeleteLogResponse
-	(*FenceRequest)(nil),            // 38: quorate.v1.FenceRequest
-	(*FenceResponse)(nil),           // 39: quorate.v1.FenceResponse
-	(*EndProducerRequest)(nil),      // 40: quorate.v1.EndProducerRequest
-	(*EndProducerResponse)(nil),     // 41: quorate.v1.EndProducerResponse
-	(*SetReadLevelRequest)(nil),     // 42: quorate.v1.SetReadLevelRequest
-	(*SetReadLevelResponse)(nil),    // 43: quorate.v1.SetReadLevelResponse
-	(*SetRetentionRequest)(nil),     // 44: quorate.v1.SetRetentionRequest
-	(*SetRetentionResponse)(nil),    // 45: quorate.v1.SetRetentionResponse
-	(*CursorPlace)(nil),             // 46: quorate.v1.CursorPlace
-	(*NewCursor)(nil),               // 47: quorate.v1.NewCursor
-	(*ClaimRequest)(nil),            // 48: quorate.v1.ClaimRequest
-	(*ClaimResponse)(nil),           // 49: quorate.v1.ClaimResponse
-	(*HandedSpan)(nil),              // 50: quorate.v1.HandedSpan
-	(*MissedSpan)(nil),              // 51: quorate.v1.MissedSpan
-	(*OffsetSpan)(nil),              // 52: quorate.v1.OffsetSpan
-	(*Acknowledgement)(nil),         // 53: quorate.v1.Acknowledgement
-	(*AcknowledgeRequest)(nil),      // 54: quorate.v1.AcknowledgeRequest
-	(*AcknowledgeResponse)(nil),     // 55: quorate.v1.AcknowledgeResponse
-	(*DescribeCursorsRequest)(nil),  // 56: quorate.v1.DescribeCursorsRequest
-	(*DescribeCursorsResponse)(nil), // 57: quorate.v1.DescribeCursorsResponse
-	(*CursorInfo)(nil),              // 58: quorate.v1.CursorInfo
-	(*CursorClaim)(nil),             // 59: quorate.v1.CursorClaim
-	(*CursorHold)(nil),              // 60: quorate.v1.CursorHold
-	(*SetCursorRequest)(nil),        // 61: quorate.v1.SetCursorRequest
-	(*SetCursorResponse)(nil),       // 62: quorate.v1.SetCursorResponse
-	(*DeleteCursorRequest)(nil),     // 63: quorate.v1.DeleteCursorRequest
-	(*DeleteCursorResponse)(nil),    // 64: quorate.v1.DeleteCursorResponse
-	(*Consistency)(nil),             // 65: quorate.v1.Consistency
-	(*Bookmark)(nil),                // 66: quorate.v1.Bookmark
-	(*LeaderHint)(nil),              // 67: quorate.v1.LeaderHint
-	(*ReadHeader)(nil),              // 68: quorate.v1.ReadHeader
-	(*ReadFrom)(nil),                // 69: quorate.v1.ReadFrom
-	(*ReadRequest)(nil),             // 70: quorate.v1.ReadRequest
-	(*ReadManyRequest)(nil),         // 71: quorate.v1.ReadManyRequest
-	(*TaggedRead)(nil),              // 72: quorate.v1.TaggedRead
-	(*ReadManyResponse)(nil),        // 73: quorate.v1.ReadManyResponse
-	(*ReadAnswer)(nil),              // 74: quorate.v1.ReadAnswer
-	(*TailRequest)(nil),             // 75: quorate.v1.TailRequest
-	(*ReadResponse)(nil),            // 76: quorate.v1.ReadResponse
-	(*StoredBatch)(nil),             // 77: quorate.v1.StoredBatch
-	(*Row)(nil),                     // 78: quorate.v1.Row
-	(*TableLimits)(nil),             // 79: quorate.v1.TableLimits
-	(*TableInfo)(nil),               // 80: quorate.v1.TableInfo
-	(*KeyFilter)(nil),               // 81: quorate.v1.KeyFilter
-	(*GetKeysRequest)(nil),          // 82: quorate.v1.GetKeysRequest
-	(*GetKeysResponse)(nil),         // 83: quorate.v1.GetKeysResponse
-	(*ScanTableRequest)(nil),        // 84: quorate.v1.ScanTableRequest
-	(*ScanTableResponse)(nil),       // 85: quorate.v1.ScanTableResponse
-	(*SetTableLimitsRequest)(nil),   // 86: quorate.v1.SetTableLimitsRequest
-	(*SetTableLimitsResponse)(nil),  // 87: quorate.v1.SetTableLimitsResponse
-	(*ErrorDetail)(nil),             // 88: quorate.v1.ErrorDetail
+	(*RecordSequence)(nil),          // 14: quorate.v1.RecordSequence
+	(*AppendConditions)(nil),        // 15: quorate.v1.AppendConditions
+	(*KeyCondition)(nil),            // 16: quorate.v1.KeyCondition
+	(*AppendPart)(nil),              // 17: quorate.v1.AppendPart
+	(*AppendRequest)(nil),           // 18: quorate.v1.AppendRequest
+	(*AppendResponse)(nil),          // 19: quorate.v1.AppendResponse
+	(*AppendedPart)(nil),            // 20: quorate.v1.AppendedPart
+	(*AppendStreamRequest)(nil),     // 21: quorate.v1.AppendStreamRequest
+	(*AppendStreamResponse)(nil),    // 22: quorate.v1.AppendStreamResponse
+	(*AppendMultiRequest)(nil),      // 23: quorate.v1.AppendMultiRequest
+	(*AppendMultiResponse)(nil),     // 24: quorate.v1.AppendMultiResponse
+	(*Stamp)(nil),                   // 25: quorate.v1.Stamp
+	(*LogInfo)(nil),                 // 26: quorate.v1.LogInfo
+	(*Attributes)(nil),              // 27: quorate.v1.Attributes
+	(*Attribute)(nil),               // 28: quorate.v1.Attribute
+	(*Retention)(nil),               // 29: quorate.v1.Retention
+	(*ReadLevel)(nil),               // 30: quorate.v1.ReadLevel
+	(*CreateLogRequest)(nil),        // 31: quorate.v1.CreateLogRequest
+	(*CreateLogResponse)(nil),       // 32: quorate.v1.CreateLogResponse
+	(*DescribeLogRequest)(nil),      // 33: quorate.v1.DescribeLogRequest
+	(*DescribeLogResponse)(nil),     // 34: quorate.v1.DescribeLogResponse
+	(*ListLogsRequest)(nil),         // 35: quorate.v1.ListLogsRequest
+	(*ListLogsResponse)(nil),        // 36: quorate.v1.ListLogsResponse
+	(*TrimLogRequest)(nil),          // 37: quorate.v1.TrimLogRequest
+	(*TrimLogResponse)(nil),         // 38: quorate.v1.TrimLogResponse
+	(*DeleteLogRequest)(nil),        // 39: quorate.v1.DeleteLogRequest
+	(*DeleteLogResponse)(nil),       // 40: quorate.v1.DeleteLogResponse
+	(*FenceRequest)(nil),            // 41: quorate.v1.FenceRequest
+	(*FenceResponse)(nil),           // 42: quorate.v1.FenceResponse
+	(*EndProducerRequest)(nil),      // 43: quorate.v1.EndProducerRequest
+	(*EndProducerResponse)(nil),     // 44: quorate.v1.EndProducerResponse
+	(*SetReadLevelRequest)(nil),     // 45: quorate.v1.SetReadLevelRequest
+	(*SetReadLevelResponse)(nil),    // 46: quorate.v1.SetReadLevelResponse
+	(*SetAttributesRequest)(nil),    // 47: quorate.v1.SetAttributesRequest
+	(*SetAttributesResponse)(nil),   // 48: quorate.v1.SetAttributesResponse
+	(*SetRetentionRequest)(nil),     // 49: quorate.v1.SetRetentionRequest
+	(*SetRetentionResponse)(nil),    // 50: quorate.v1.SetRetentionResponse
+	(*CursorPlace)(nil),             // 51: quorate.v1.CursorPlace
+	(*NewCursor)(nil),               // 52: quorate.v1.NewCursor
+	(*ClaimRequest)(nil),            // 53: quorate.v1.ClaimRequest
+	(*ClaimResponse)(nil),           // 54: quorate.v1.ClaimResponse
+	(*HandedSpan)(nil),              // 55: quorate.v1.HandedSpan
+	(*MissedSpan)(nil),              // 56: quorate.v1.MissedSpan
+	(*OffsetSpan)(nil),              // 57: quorate.v1.OffsetSpan
+	(*Acknowledgement)(nil),         // 58: quorate.v1.Acknowledgement
+	(*AcknowledgeRequest)(nil),      // 59: quorate.v1.AcknowledgeRequest
+	(*AcknowledgeResponse)(nil),     // 60: quorate.v1.AcknowledgeResponse
+	(*DescribeCursorsRequest)(nil),  // 61: quorate.v1.DescribeCursorsRequest
+	(*DescribeCursorsResponse)(nil), // 62: quorate.v1.DescribeCursorsResponse
+	(*CursorInfo)(nil),              // 63: quorate.v1.CursorInfo
+	(*CursorCommit)(nil),            // 64: quorate.v1.CursorCommit
+	(*CommitCursorRequest)(nil),     // 65: quorate.v1.CommitCursorRequest
+	(*CommitCursorResponse)(nil),    // 66: quorate.v1.CommitCursorResponse
+	(*CursorClaim)(nil),             // 67: quorate.v1.CursorClaim
+	(*CursorHold)(nil),              // 68: quorate.v1.CursorHold
+	(*SetCursorRequest)(nil),        // 69: quorate.v1.SetCursorRequest
+	(*SetCursorResponse)(nil),       // 70: quorate.v1.SetCursorResponse
+	(*DeleteCursorRequest)(nil),     // 71: quorate.v1.DeleteCursorRequest
+	(*DeleteCursorResponse)(nil),    // 72: quorate.v1.DeleteCursorResponse
+	(*Consistency)(nil),             // 73: quorate.v1.Consistency
+	(*Bookmark)(nil),                // 74: quorate.v1.Bookmark
+	(*LeaderHint)(nil),              // 75: quorate.v1.LeaderHint
+	(*ReadHeader)(nil),              // 76: quorate.v1.ReadHeader
+	(*ReadFrom)(nil),                // 77: quorate.v1.ReadFrom
+	(*ReadRequest)(nil),             // 78: quorate.v1.ReadRequest
+	(*ReadManyRequest)(nil),         // 79: quorate.v1.ReadManyRequest
+	(*TaggedRead)(nil),              // 80: quorate.v1.TaggedRead
+	(*ReadManyResponse)(nil),        // 81: quorate.v1.ReadManyResponse
+	(*ReadAnswer)(nil),              // 82: quorate.v1.ReadAnswer
+	(*TailRequest)(nil),             // 83: quorate.v1.TailRequest
+	(*ReadResponse)(nil),            // 84: quorate.v1.ReadResponse
+	(*StoredBatch)(nil),             // 85: quorate.v1.StoredBatch
+	(*Row)(nil),                     // 86: quorate.v1.Row
+	(*TableLimits)(nil),             // 87: quorate.v1.TableLimits
+	(*TableInfo)(nil),               // 88: quorate.v1.TableInfo
+	(*KeyFilter)(nil),               // 89: quorate.v1.KeyFilter
+	(*GetKeysRequest)(nil),          // 90: quorate.v1.GetKeysRequest
+	(*GetKeysResponse)(nil),         // 91: quorate.v1.GetKeysResponse
+	(*ScanTableRequest)(nil),        // 92: quorate.v1.ScanTableRequest
+	(*ScanTableResponse)(nil),       // 93: quorate.v1.ScanTableResponse
+	(*SetTableLimitsRequest)(nil),   // 94: quorate.v1.SetTableLimitsRequest
+	(*SetTableLimitsResponse)(nil),  // 95: quorate.v1.SetTableLimitsResponse
+	(*ErrorDetail)(nil),             // 96: quorate.v1.ErrorDetail
 }
 var file_quorate_v1_log_proto_depIdxs = []int32{
 	11,  // 0: quorate.v1.Record.headers:type_name -> quorate.v1.Header
 	10,  // 1: quorate.v1.RecordBatch.records:type_name -> quorate.v1.Record
-	13,  // 2: quorate.v1.AppendConditions.producer:type_name -> quorate.v1.Producer
-	15,  // 3: quorate.v1.AppendConditions.keys:type_name -> quorate.v1.KeyCondition
-	10,  // 4: quorate.v1.AppendPart.records:type_name -> quorate.v1.Record
-	14,  // 5: quorate.v1.AppendPart.conditions:type_name -> quorate.v1.AppendConditions
-	16,  // 6: quorate.v1.AppendRequest.part:type_name -> quorate.v1.AppendPart
-	0,   // 7: quorate.v1.AppendRequest.ack:type_name -> quorate.v1.Ack
-	19,  // 8: quorate.v1.AppendResponse.part:type_name -> quorate.v1.AppendedPart
-	24,  // 9: quorate.v1.AppendResponse.stamp:type_name -> quorate.v1.Stamp
-	17,  // 10: quorate.v1.AppendStreamRequest.append:type_name -> quorate.v1.AppendRequest
-	18,  // 11: quorate.v1.AppendStreamResponse.ok:type_name -> quorate.v1.AppendResponse
-	88,  // 12: quorate.v1.AppendStreamResponse.error:type_name -> quorate.v1.ErrorDetail
-	16,  // 13: quorate.v1.AppendMultiRequest.parts:type_name -> quorate.v1.AppendPart
-	0,   // 14: quorate.v1.AppendMultiRequest.ack:type_name -> quorate.v1.Ack
-	53,  // 15: quorate.v1.AppendMultiRequest.acknowledgements:type_name -> quorate.v1.Acknowledgement
-	19,  // 16: quorate.v1.AppendMultiResponse.parts:type_name -> quorate.v1.AppendedPart
-	24,  // 17: quorate.v1.AppendMultiResponse.stamp:type_name -> quorate.v1.Stamp
-	27,  // 18: quorate.v1.LogInfo.read_level:type_name -> quorate.v1.ReadLevel
-	26,  // 19: quorate.v1.LogInfo.retention:type_name -> quorate.v1.Retention
-	80,  // 20: quorate.v1.LogInfo.table:type_name -> quorate.v1.TableInfo
-	1,   // 21: quorate.v1.Retention.on_full:type_name -> quorate.v1.OnFull
-	3,   // 22: quorate.v1.ReadLevel.level:type_name -> quorate.v1.Level
-	27,  // 23: quorate.v1.CreateLogRequest.read_level:type_name -> quorate.v1.ReadLevel
-	26,  // 24: quorate.v1.CreateLogRequest.retention:type_name -> quorate.v1.Retention
-	79,  // 25: quorate.v1.CreateLogRequest.table:type_name -> quorate.v1.TableLimits
-	25,  // 26: quorate.v1.CreateLogResponse.log:type_name -> quorate.v1.LogInfo
-	24,  // 27: quorate.v1.CreateLogResponse.stamp:type_name -> quorate.v1.Stamp
-	65,  // 28: quorate.v1.DescribeLogRequest.consistency:type_name -> quorate.v1.Consistency
-	25,  // 29: quorate.v1.DescribeLogResponse.log:type_name -> quorate.v1.LogInfo
-	68,  // 30: quorate.v1.DescribeLogResponse.header:type_name -> quorate.v1.ReadHeader
-	65,  // 31: quorate.v1.ListLogsRequest.consistency:type_name -> quorate.v1.Consistency
-	25,  // 32: quorate.v1.ListLogsResponse.logs:type_name -> quorate.v1.LogInfo
-	68,  // 33: quorate.v1.ListLogsResponse.headers:type_name -> quorate.v1.ReadHeader
-	24,  // 34: quorate.v1.TrimLogResponse.stamp:type_name -> quorate.v1.Stamp
-	24,  // 35: quorate.v1.DeleteLogResponse.stamp:type_name -> quorate.v1.Stamp
-	24,  // 36: quorate.v1.FenceResponse.stamp:type_name -> quorate.v1.Stamp
-	24,  // 37: quorate.v1.EndProducerResponse.stamp:type_name -> quorate.v1.Stamp
-	27,  // 38: quorate.v1.SetReadLevelRequest.read_level:type_name -> quorate.v1.ReadLevel
-	25,  // 39: quorate.v1.SetReadLevelResponse.log:type_name -> quorate.v1.LogInfo
-	24,  // 40: quorate.v1.SetReadLevelResponse.stamp:type_name -> quorate.v1.Stamp
-	26,  // 41: quorate.v1.SetRetentionRequest.retention:type_name -> quorate.v1.Retention
-	25,  // 42: quorate.v1.SetRetentionResponse.log:type_name -> quorate.v1.LogInfo
-	24,  // 43: quorate.v1.SetRetentionResponse.stamp:type_name -> quorate.v1.Stamp
-	2,   // 44: quorate.v1.NewCursor.mode:type_name -> quorate.v1.CursorMode
-	46,  // 45: quorate.v1.NewCursor.start:type_name -> quorate.v1.CursorPlace
-	47,  // 46: quorate.v1.ClaimRequest.create:type_name -> quorate.v1.NewCursor
-	50,  // 47: quorate.v1.ClaimResponse.handed:type_name -> quorate.v1.HandedSpan
-	51,  // 48: quorate.v1.ClaimResponse.missed:type_name -> quorate.v1.MissedSpan
-	24,  // 49: quorate.v1.ClaimResponse.stamp:type_name -> quorate.v1.Stamp
-	52,  // 50: quorate.v1.Acknowledgement.done:type_name -> quorate.v1.OffsetSpan
-	52,  // 51: quorate.v1.Acknowledgement.back:type_name -> quorate.v1.OffsetSpan
-	53,  // 52: quorate.v1.AcknowledgeRequest.acknowledgement:type_name -> quorate.v1.Acknowledgement
-	24,  // 53: quorate.v1.AcknowledgeResponse.stamp:type_name -> quorate.v1.Stamp
-	65,  // 54: quorate.v1.DescribeCursorsRequest.consistency:type_name -> quorate.v1.Consistency
-	58,  // 55: quorate.v1.DescribeCursorsResponse.cursors:type_name -> quorate.v1.CursorInfo
-	68,  // 56: quorate.v1.DescribeCursorsResponse.header:type_name -> quorate.v1.ReadHeader
-	2,   // 57: quorate.v1.CursorInfo.mode:type_name -> quorate.v1.CursorMode
-	59,  // 58: quorate.v1.CursorInfo.claims:type_name -> quorate.v1.CursorClaim
-	60,  // 59: quorate.v1.CursorInfo.hold:type_name -> quorate.v1.CursorHold
-	2,   // 60: quorate.v1.SetCursorRequest.mode:type_name -> quorate.v1.CursorMode
-	46,  // 61: quorate.v1.SetCursorRequest.to:type_name -> quorate.v1.CursorPlace
-	60,  // 62: quorate.v1.SetCursorRequest.hold:type_name -> quorate.v1.CursorHold
-	58,  // 63: quorate.v1.SetCursorResponse.cursor:type_name -> quorate.v1.CursorInfo
-	24,  // 64: quorate.v1.SetCursorResponse.stamp:type_name -> quorate.v1.Stamp
-	24,  // 65: quorate.v1.DeleteCursorResponse.stamp:type_name -> quorate.v1.Stamp
-	3,   // 66: quorate.v1.Consistency.level:type_name -> quorate.v1.Level
-	4,   // 67: quorate.v1.Consistency.on_unmet:type_name -> quorate.v1.OnUnmet
-	66,  // 68: quorate.v1.Consistency.bookmark:type_name -> quorate.v1.Bookmark
-	6,   // 69: quorate.v1.ReadHeader.method:type_name -> quorate.v1.ReadMethod
-	5,   // 70: quorate.v1.ReadHeader.role:type_name -> quorate.v1.Role
-	67,  // 71: quorate.v1.ReadHeader.leader:type_name -> quorate.v1.LeaderHint
-	27,  // 72: quorate.v1.ReadHeader.given:type_name -> quorate.v1.ReadLevel
-	69,  // 73: quorate.v1.ReadRequest.from:type_name -> quorate.v1.ReadFrom
-	65,  // 74: quorate.v1.ReadRequest.consistency:type_name -> quorate.v1.Consistency
-	72,  // 75: quorate.v1.ReadManyRequest.reads:type_name -> quorate.v1.TaggedRead
-	70,  // 76: quorate.v1.TaggedRead.read:type_name -> quorate.v1.ReadRequest
-	82,  // 77: quorate.v1.TaggedRead.get:type_name -> quorate.v1.GetKeysRequest
-	74,  // 78: quorate.v1.ReadManyResponse.answers:type_name -> quorate.v1.ReadAnswer
-	76,  // 79: quorate.v1.ReadAnswer.ok:type_name -> quorate.v1.ReadResponse
-	88,  // 80: quorate.v1.ReadAnswer.error:type_name -> quorate.v1.ErrorDetail
-	7,   // 81: quorate.v1.ReadAnswer.call_read:type_name -> quorate.v1.CallRead
-	83,  // 82: quorate.v1.ReadAnswer.rows:type_name -> quorate.v1.GetKeysResponse
-	69,  // 83: quorate.v1.TailRequest.from:type_name -> quorate.v1.ReadFrom
-	65,  // 84: quorate.v1.TailRequest.consistency:type_name -> quorate.v1.Consistency
-	81,  // 85: quorate.v1.TailRequest.filter:type_name -> quorate.v1.KeyFilter
-	68,  // 86: quorate.v1.ReadResponse.header:type_name -> quorate.v1.ReadHeader
-	77,  // 87: quorate.v1.ReadResponse.batches:type_name -> quorate.v1.StoredBatch
-	78,  // 88: quorate.v1.ReadResponse.rows:type_name -> quorate.v1.Row
-	13,  // 89: quorate.v1.StoredBatch.producer:type_name -> quorate.v1.Producer
-	10,  // 90: quorate.v1.Row.record:type_name -> quorate.v1.Record
-	79,  // 91: quorate.v1.TableInfo.limits:type_name -> quorate.v1.TableLimits
-	65,  // 92: quorate.v1.GetKeysRequest.consistency:type_name -> quorate.v1.Consistency
-	68,  // 93: quorate.v1.GetKeysResponse.header:type_name -> quorate.v1.ReadHeader
-	78,  // 94: quorate.v1.GetKeysResponse.rows:type_name -> quorate.v1.Row
-	65,  // 95: quorate.v1.ScanTableRequest.consistency:type_name -> quorate.v1.Consistency
-	68,  // 96: quorate.v1.ScanTableResponse.header:type_name -> quorate.v1.ReadHeader
-	78,  // 97: quorate.v1.ScanTableResponse.rows:type_name -> quorate.v1.Row
-	79,  // 98: quorate.v1.SetTableLimitsRequest.limits:type_name -> quorate.v1.TableLimits
-	25,  // 99: quorate.v1.SetTableLimitsResponse.log:type_name -> quorate.v1.LogInfo
-	24,  // 100: quorate.v1.SetTableLimitsResponse.stamp:type_name -> quorate.v1.Stamp
-	9,   // 101: quorate.v1.ErrorDetail.kind:type_name -> quorate.v1.ErrorKind
-	8,   // 102: quorate.v1.ErrorDetail.effect:type_name -> quorate.v1.Effect
-	67,  // 103: quorate.v1.ErrorDetail.leader:type_name -> quorate.v1.LeaderHint
-	24,  // 104: quorate.v1.ErrorDetail.stamp:type_name -> quorate.v1.Stamp
-	68,  // 105: quorate.v1.ErrorDetail.header:type_name -> quorate.v1.ReadHeader
-	28,  // 106: quorate.v1.LogService.CreateLog:input_type -> quorate.v1.CreateLogRequest
-	30,  // 107: quorate.v1.LogService.DescribeLog:input_type -> quorate.v1.DescribeLogRequest
-	32,  // 108: quorate.v1.LogService.ListLogs:input_type -> quorate.v1.ListLogsRequest
-	34,  // 109: quorate.v1.LogService.TrimLog:input_type -> quorate.v1.TrimLogRequest
-	36,  // 110: quorate.v1.LogService.DeleteLog:input_type -> quorate.v1.DeleteLogRequest
-	38,  // 111: quorate.v1.LogService.Fence:input_type -> quorate.v1.FenceRequest
-	42,  // 112: quorate.v1.LogService.SetReadLevel:input_type -> quorate.v1.SetReadLevelRequest
-	44,  // 113: quorate.v1.LogService.SetRetention:input_type -> quorate.v1.SetRetentionRequest
-	40,  // 114: quorate.v1.LogService.EndProducer:input_type -> quorate.v1.EndProducerRequest
-	17,  // 115: quorate.v1.LogService.Append:input_type -> quorate.v1.AppendRequest
-	20,  // 116: quorate.v1.LogService.AppendStream:input_type -> quorate.v1.AppendStreamRequest
-	22,  // 117: quorate.v1.LogService.AppendMulti:input_type -> quorate.v1.AppendMultiRequest
-	48,  // 118: quorate.v1.LogService.Claim:input_type -> quorate.v1.ClaimRequest
-	54,  // 119: quorate.v1.LogService.Acknowledge:input_type -> quorate.v1.AcknowledgeRequest
-	56,  // 120: quorate.v1.LogService.DescribeCursors:input_type -> quorate.v1.DescribeCursorsRequest
-	61,  // 121: quorate.v1.LogService.SetCursor:input_type -> quorate.v1.SetCursorRequest
-	63,  // 122: quorate.v1.LogService.DeleteCursor:input_type -> quorate.v1.DeleteCursorRequest
-	70,  // 123: quorate.v1.LogService.Read:input_type -> quorate.v1.ReadRequest
-	71,  // 124: quorate.v1.LogService.ReadMany:input_type -> quorate.v1.ReadManyRequest
-	75,  // 125: quorate.v1.LogService.Tail:input_type -> quorate.v1.TailRequest
-	82,  // 126: quorate.v1.LogService.GetKeys:input_type -> quorate.v1.GetKeysRequest
-	84,  // 127: quorate.v1.LogService.ScanTable:input_type -> quorate.v1.ScanTableRequest
-	86,  // 128: quorate.v1.LogService.SetTableLimits:input_type -> quorate.v1.SetTableLimitsRequest
-	29,  // 129: quorate.v1.LogService.CreateLog:output_type -> quorate.v1.CreateLogResponse
-	31,  // 130: quorate.v1.LogService.DescribeLog:output_type -> quorate.v1.DescribeLogResponse
-	33,  // 131: quorate.v1.LogService.ListLogs:output_type -> quorate.v1.ListLogsResponse
-	35,  // 132: quorate.v1.LogService.TrimLog:output_type -> quorate.v1.TrimLogResponse
-	37,  // 133: quorate.v1.LogService.DeleteLog:output_type -> quorate.v1.DeleteLogResponse
-	39,  // 134: quorate.v1.LogService.Fence:output_type -> quorate.v1.FenceResponse
-	43,  // 135: quorate.v1.LogService.SetReadLevel:output_type -> quorate.v1.SetReadLevelResponse
-	45,  // 136: quorate.v1.LogService.SetRetention:output_type -> quorate.v1.SetRetentionResponse
-	41,  // 137: quorate.v1.LogService.EndProducer:output_type -> quorate.v1.EndProducerResponse
-	18,  // 138: quorate.v1.LogService.Append:output_type -> quorate.v1.AppendResponse
-	21,  // 139: quorate.v1.LogService.AppendStream:output_type -> quorate.v1.AppendStreamResponse
-	23,  // 140: quorate.v1.LogService.AppendMulti:output_type -> quorate.v1.AppendMultiResponse
-	49,  // 141: quorate.v1.LogService.Claim:output_type -> quorate.v1.ClaimResponse
-	55,  // 142: quorate.v1.LogService.Acknowledge:output_type -> quorate.v1.AcknowledgeResponse
-	57,  // 143: quorate.v1.LogService.DescribeCursors:output_type -> quorate.v1.DescribeCursorsResponse
-	62,  // 144: quorate.v1.LogService.SetCursor:output_type -> quorate.v1.SetCursorResponse
-	64,  // 145: quorate.v1.LogService.DeleteCursor:output_type -> quorate.v1.DeleteCursorResponse
-	76,  // 146: quorate.v1.LogService.Read:output_type -> quorate.v1.ReadResponse
-	73,  // 147: quorate.v1.LogService.ReadMany:output_type -> quorate.v1.ReadManyResponse
-	76,  // 148: quorate.v1.LogService.Tail:output_type -> quorate.v1.ReadResponse
-	83,  // 149: quorate.v1.LogService.GetKeys:output_type -> quorate.v1.GetKeysResponse
-	85,  // 150: quorate.v1.LogService.ScanTable:output_type -> quorate.v1.ScanTableResponse
-	87,  // 151: quorate.v1.LogService.SetTableLimits:output_type -> quorate.v1.SetTableLimitsResponse
-	129, // [129:152] is the sub-list for method output_type
-	106, // [106:129] is the sub-list for method input_type
-	106, // [106:106] is the sub-list for extension type_name
-	106, // [106:106] is the sub-list for extension extendee
-	0,   // [0:106] is the sub-list for field type_name
+	14,  // 2: quorate.v1.Producer.counts_records:type_name -> quorate.v1.RecordSequence
+	13,  // 3: quorate.v1.AppendConditions.producer:type_name -> quorate.v1.Producer
+	16,  // 4: quorate.v1.AppendConditions.keys:type_name -> quorate.v1.KeyCondition
+	10,  // 5: quorate.v1.AppendPart.records:type_name -> quorate.v1.Record
+	15,  // 6: quorate.v1.AppendPart.conditions:type_name -> quorate.v1.AppendConditions
+	17,  // 7: quorate.v1.AppendRequest.part:type_name -> quorate.v1.AppendPart
+	0,   // 8: quorate.v1.AppendRequest.ack:type_name -> quorate.v1.Ack
+	20,  // 9: quorate.v1.AppendResponse.part:type_name -> quorate.v1.AppendedPart
+	25,  // 10: quorate.v1.AppendResponse.stamp:type_name -> quorate.v1.Stamp
+	18,  // 11: quorate.v1.AppendStreamRequest.append:type_name -> quorate.v1.AppendRequest
+	19,  // 12: quorate.v1.AppendStreamResponse.ok:type_name -> quorate.v1.AppendResponse
+	96,  // 13: quorate.v1.AppendStreamResponse.error:type_name -> quorate.v1.ErrorDetail
+	17,  // 14: quorate.v1.AppendMultiRequest.parts:type_name -> quorate.v1.AppendPart
+	0,   // 15: quorate.v1.AppendMultiRequest.ack:type_name -> quorate.v1.Ack
+	58,  // 16: quorate.v1.AppendMultiRequest.acknowledgements:type_name -> quorate.v1.Acknowledgement
+	20,  // 17: quorate.v1.AppendMultiResponse.parts:type_name -> quorate.v1.AppendedPart
+	25,  // 18: quorate.v1.AppendMultiResponse.stamp:type_name -> quorate.v1.Stamp
+	30,  // 19: quorate.v1.LogInfo.read_level:type_name -> quorate.v1.ReadLevel
+	29,  // 20: quorate.v1.LogInfo.retention:type_name -> quorate.v1.Retention
+	88,  // 21: quorate.v1.LogInfo.table:type_name -> quorate.v1.TableInfo
+	27,  // 22: quorate.v1.LogInfo.attributes:type_name -> quorate.v1.Attributes
+	28,  // 23: quorate.v1.Attributes.entries:type_name -> quorate.v1.Attribute
+	1,   // 24: quorate.v1.Retention.on_full:type_name -> quorate.v1.OnFull
+	3,   // 25: quorate.v1.ReadLevel.level:type_name -> quorate.v1.Level
+	30,  // 26: quorate.v1.CreateLogRequest.read_level:type_name -> quorate.v1.ReadLevel
+	29,  // 27: quorate.v1.CreateLogRequest.retention:type_name -> quorate.v1.Retention
+	87,  // 28: quorate.v1.CreateLogRequest.table:type_name -> quorate.v1.TableLimits
+	27,  // 29: quorate.v1.CreateLogRequest.attributes:type_name -> quorate.v1.Attributes
+	26,  // 30: quorate.v1.CreateLogResponse.log:type_name -> quorate.v1.LogInfo
+	25,  // 31: quorate.v1.CreateLogResponse.stamp:type_name -> quorate.v1.Stamp
+	73,  // 32: quorate.v1.DescribeLogRequest.consistency:type_name -> quorate.v1.Consistency
+	26,  // 33: quorate.v1.DescribeLogResponse.log:type_name -> quorate.v1.LogInfo
+	76,  // 34: quorate.v1.DescribeLogResponse.header:type_name -> quorate.v1.ReadHeader
+	73,  // 35: quorate.v1.ListLogsRequest.consistency:type_name -> quorate.v1.Consistency
+	26,  // 36: quorate.v1.ListLogsResponse.logs:type_name -> quorate.v1.LogInfo
+	76,  // 37: quorate.v1.ListLogsResponse.headers:type_name -> quorate.v1.ReadHeader
+	25,  // 38: quorate.v1.TrimLogResponse.stamp:type_name -> quorate.v1.Stamp
+	25,  // 39: quorate.v1.DeleteLogResponse.stamp:type_name -> quorate.v1.Stamp
+	25,  // 40: quorate.v1.FenceResponse.stamp:type_name -> quorate.v1.Stamp
+	25,  // 41: quorate.v1.EndProducerResponse.stamp:type_name -> quorate.v1.Stamp
+	30,  // 42: quorate.v1.SetReadLevelRequest.read_level:type_name -> quorate.v1.ReadLevel
+	26,  // 43: quorate.v1.SetReadLevelResponse.log:type_name -> quorate.v1.LogInfo
+	25,  // 44: quorate.v1.SetReadLevelResponse.stamp:type_name -> quorate.v1.Stamp
+	27,  // 45: quorate.v1.SetAttributesRequest.attributes:type_name -> quorate.v1.Attributes
+	26,  // 46: quorate.v1.SetAttributesResponse.log:type_name -> quorate.v1.LogInfo
+	25,  // 47: quorate.v1.SetAttributesResponse.stamp:type_name -> quorate.v1.Stamp
+	29,  // 48: quorate.v1.SetRetentionRequest.retention:type_name -> quorate.v1.Retention
+	26,  // 49: quorate.v1.SetRetentionResponse.log:type_name -> quorate.v1.LogInfo
+	25,  // 50: quorate.v1.SetRetentionResponse.stamp:type_name -> quorate.v1.Stamp
+	2,   // 51: quorate.v1.NewCursor.mode:type_name -> quorate.v1.CursorMode
+	51,  // 52: quorate.v1.NewCursor.start:type_name -> quorate.v1.CursorPlace
+	52,  // 53: quorate.v1.ClaimRequest.create:type_name -> quorate.v1.NewCursor
+	55,  // 54: quorate.v1.ClaimResponse.handed:type_name -> quorate.v1.HandedSpan
+	56,  // 55: quorate.v1.ClaimResponse.missed:type_name -> quorate.v1.MissedSpan
+	25,  // 56: quorate.v1.ClaimResponse.stamp:type_name -> quorate.v1.Stamp
+	57,  // 57: quorate.v1.Acknowledgement.done:type_name -> quorate.v1.OffsetSpan
+	57,  // 58: quorate.v1.Acknowledgement.back:type_name -> quorate.v1.OffsetSpan
+	58,  // 59: quorate.v1.AcknowledgeRequest.acknowledgement:type_name -> quorate.v1.Acknowledgement
+	25,  // 60: quorate.v1.AcknowledgeResponse.stamp:type_name -> quorate.v1.Stamp
+	73,  // 61: quorate.v1.DescribeCursorsRequest.consistency:type_name -> quorate.v1.Consistency
+	63,  // 62: quorate.v1.DescribeCursorsResponse.cursors:type_name -> quorate.v1.CursorInfo
+	76,  // 63: quorate.v1.DescribeCursorsResponse.header:type_name -> quorate.v1.ReadHeader
+	2,   // 64: quorate.v1.CursorInfo.mode:type_name -> quorate.v1.CursorMode
+	67,  // 65: quorate.v1.CursorInfo.claims:type_name -> quorate.v1.CursorClaim
+	68,  // 66: quorate.v1.CursorInfo.hold:type_name -> quorate.v1.CursorHold
+	64,  // 67: quorate.v1.CursorInfo.commit:type_name -> quorate.v1.CursorCommit
+	64,  // 68: quorate.v1.CommitCursorRequest.commit:type_name -> quorate.v1.CursorCommit
+	25,  // 69: quorate.v1.CommitCursorResponse.stamp:type_name -> quorate.v1.Stamp
+	2,   // 70: quorate.v1.SetCursorRequest.mode:type_name -> quorate.v1.CursorMode
+	51,  // 71: quorate.v1.SetCursorRequest.to:type_name -> quorate.v1.CursorPlace
+	68,  // 72: quorate.v1.SetCursorRequest.hold:type_name -> quorate.v1.CursorHold
+	63,  // 73: quorate.v1.SetCursorResponse.cursor:type_name -> quorate.v1.CursorInfo
+	25,  // 74: quorate.v1.SetCursorResponse.stamp:type_name -> quorate.v1.Stamp
+	25,  // 75: quorate.v1.DeleteCursorResponse.stamp:type_name -> quorate.v1.Stamp
+	3,   // 76: quorate.v1.Consistency.level:type_name -> quorate.v1.Level
+	4,   // 77: quorate.v1.Consistency.on_unmet:type_name -> quorate.v1.OnUnmet
+	74,  // 78: quorate.v1.Consistency.bookmark:type_name -> quorate.v1.Bookmark
+	6,   // 79: quorate.v1.ReadHeader.method:type_name -> quorate.v1.ReadMethod
+	5,   // 80: quorate.v1.ReadHeader.role:type_name -> quorate.v1.Role
+	75,  // 81: quorate.v1.ReadHeader.leader:type_name -> quorate.v1.LeaderHint
+	30,  // 82: quorate.v1.ReadHeader.given:type_name -> quorate.v1.ReadLevel
+	77,  // 83: quorate.v1.ReadRequest.from:type_name -> quorate.v1.ReadFrom
+	73,  // 84: quorate.v1.ReadRequest.consistency:type_name -> quorate.v1.Consistency
+	80,  // 85: quorate.v1.ReadManyRequest.reads:type_name -> quorate.v1.TaggedRead
+	78,  // 86: quorate.v1.TaggedRead.read:type_name -> quorate.v1.ReadRequest
+	90,  // 87: quorate.v1.TaggedRead.get:type_name -> quorate.v1.GetKeysRequest
+	82,  // 88: quorate.v1.ReadManyResponse.answers:type_name -> quorate.v1.ReadAnswer
+	84,  // 89: quorate.v1.ReadAnswer.ok:type_name -> quorate.v1.ReadResponse
+	96,  // 90: quorate.v1.ReadAnswer.error:type_name -> quorate.v1.ErrorDetail
+	7,   // 91: quorate.v1.ReadAnswer.call_read:type_name -> quorate.v1.CallRead
+	91,  // 92: quorate.v1.ReadAnswer.rows:type_name -> quorate.v1.GetKeysResponse
+	77,  // 93: quorate.v1.TailRequest.from:type_name -> quorate.v1.ReadFrom
+	73,  // 94: quorate.v1.TailRequest.consistency:type_name -> quorate.v1.Consistency
+	89,  // 95: quorate.v1.TailRequest.filter:type_name -> quorate.v1.KeyFilter
+	76,  // 96: quorate.v1.ReadResponse.header:type_name -> quorate.v1.ReadHeader
+	85,  // 97: quorate.v1.ReadResponse.batches:type_name -> quorate.v1.StoredBatch
+	86,  // 98: quorate.v1.ReadResponse.rows:type_name -> quorate.v1.Row
+	13,  // 99: quorate.v1.StoredBatch.producer:type_name -> quorate.v1.Producer
+	10,  // 100: quorate.v1.Row.record:type_name -> quorate.v1.Record
+	87,  // 101: quorate.v1.TableInfo.limits:type_name -> quorate.v1.TableLimits
+	73,  // 102: quorate.v1.GetKeysRequest.consistency:type_name -> quorate.v1.Consistency
+	76,  // 103: quorate.v1.GetKeysResponse.header:type_name -> quorate.v1.ReadHeader
+	86,  // 104: quorate.v1.GetKeysResponse.rows:type_name -> quorate.v1.Row
+	73,  // 105: quorate.v1.ScanTableRequest.consistency:type_name -> quorate.v1.Consistency
+	76,  // 106: quorate.v1.ScanTableResponse.header:type_name -> quorate.v1.ReadHeader
+	86,  // 107: quorate.v1.ScanTableResponse.rows:type_name -> quorate.v1.Row
+	87,  // 108: quorate.v1.SetTableLimitsRequest.limits:type_name -> quorate.v1.TableLimits
+	26,  // 109: quorate.v1.SetTableLimitsResponse.log:type_name -> quorate.v1.LogInfo
+	25,  // 110: quorate.v1.SetTableLimitsResponse.stamp:type_name -> quorate.v1.Stamp
+	9,   // 111: quorate.v1.ErrorDetail.kind:type_name -> quorate.v1.ErrorKind
+	8,   // 112: quorate.v1.ErrorDetail.effect:type_name -> quorate.v1.Effect
+	75,  // 113: quorate.v1.ErrorDetail.leader:type_name -> quorate.v1.LeaderHint
+	25,  // 114: quorate.v1.ErrorDetail.stamp:type_name -> quorate.v1.Stamp
+	76,  // 115: quorate.v1.ErrorDetail.header:type_name -> quorate.v1.ReadHeader
+	31,  // 116: quorate.v1.LogService.CreateLog:input_type -> quorate.v1.CreateLogRequest
+	33,  // 117: quorate.v1.LogService.DescribeLog:input_type -> quorate.v1.DescribeLogRequest
+	35,  // 118: quorate.v1.LogService.ListLogs:input_type -> quorate.v1.ListLogsRequest
+	37,  // 119: quorate.v1.LogService.TrimLog:input_type -> quorate.v1.TrimLogRequest
+	39,  // 120: quorate.v1.LogService.DeleteLog:input_type -> quorate.v1.DeleteLogRequest
+	41,  // 121: quorate.v1.LogService.Fence:input_type -> quorate.v1.FenceRequest
+	45,  // 122: quorate.v1.LogService.SetReadLevel:input_type -> quorate.v1.SetReadLevelRequest
+	49,  // 123: quorate.v1.LogService.SetRetention:input_type -> quorate.v1.SetRetentionRequest
+	47,  // 124: quorate.v1.LogService.SetAttributes:input_type -> quorate.v1.SetAttributesRequest
+	43,  // 125: quorate.v1.LogService.EndProducer:input_type -> quorate.v1.EndProducerRequest
+	18,  // 126: quorate.v1.LogService.Append:input_type -> quorate.v1.AppendRequest
+	21,  // 127: quorate.v1.LogService.AppendStream:input_type -> quorate.v1.AppendStreamRequest
+	23,  // 128: quorate.v1.LogService.AppendMulti:input_type -> quorate.v1.AppendMultiRequest
+	53,  // 129: quorate.v1.LogService.Claim:input_type -> quorate.v1.ClaimRequest
+	59,  // 130: quorate.v1.LogService.Acknowledge:input_type -> quorate.v1.AcknowledgeRequest
+	61,  // 131: quorate.v1.LogService.DescribeCursors:input_type -> quorate.v1.DescribeCursorsRequest
+	69,  // 132: quorate.v1.LogService.SetCursor:input_type -> quorate.v1.SetCursorRequest
+	65,  // 133: quorate.v1.LogService.CommitCursor:input_type -> quorate.v1.CommitCursorRequest
+	71,  // 134: quorate.v1.LogService.DeleteCursor:input_type -> quorate.v1.DeleteCursorRequest
+	78,  // 135: quorate.v1.LogService.Read:input_type -> quorate.v1.ReadRequest
+	79,  // 136: quorate.v1.LogService.ReadMany:input_type -> quorate.v1.ReadManyRequest
+	83,  // 137: quorate.v1.LogService.Tail:input_type -> quorate.v1.TailRequest
+	90,  // 138: quorate.v1.LogService.GetKeys:input_type -> quorate.v1.GetKeysRequest
+	92,  // 139: quorate.v1.LogService.ScanTable:input_type -> quorate.v1.ScanTableRequest
+	94,  // 140: quorate.v1.LogService.SetTableLimits:input_type -> quorate.v1.SetTableLimitsRequest
+	32,  // 141: quorate.v1.LogService.CreateLog:output_type -> quorate.v1.CreateLogResponse
+	34,  // 142: quorate.v1.LogService.DescribeLog:output_type -> quorate.v1.DescribeLogResponse
+	36,  // 143: quorate.v1.LogService.ListLogs:output_type -> quorate.v1.ListLogsResponse
+	38,  // 144: quorate.v1.LogService.TrimLog:output_type -> quorate.v1.TrimLogResponse
+	40,  // 145: quorate.v1.LogService.DeleteLog:output_type -> quorate.v1.DeleteLogResponse
+	42,  // 146: quorate.v1.LogService.Fence:output_type -> quorate.v1.FenceResponse
+	46,  // 147: quorate.v1.LogService.SetReadLevel:output_type -> quorate.v1.SetReadLevelResponse
+	50,  // 148: quorate.v1.LogService.SetRetention:output_type -> quorate.v1.SetRetentionResponse
+	48,  // 149: quorate.v1.LogService.SetAttributes:output_type -> quorate.v1.SetAttributesResponse
+	44,  // 150: quorate.v1.LogService.EndProducer:output_type -> quorate.v1.EndProducerResponse
+	19,  // 151: quorate.v1.LogService.Append:output_type -> quorate.v1.AppendResponse
+	22,  // 152: quorate.v1.LogService.AppendStream:output_type -> quorate.v1.AppendStreamResponse
+	24,  // 153: quorate.v1.LogService.AppendMulti:output_type -> quorate.v1.AppendMultiResponse
+	54,  // 154: quorate.v1.LogService.Claim:output_type -> quorate.v1.ClaimResponse
+	60,  // 155: quorate.v1.LogService.Acknowledge:output_type -> quorate.v1.AcknowledgeResponse
+	62,  // 156: quorate.v1.LogService.DescribeCursors:output_type -> quorate.v1.DescribeCursorsResponse
+	70,  // 157: quorate.v1.LogService.SetCursor:output_type -> quorate.v1.SetCursorResponse
+	66,  // 158: quorate.v1.LogService.CommitCursor:output_type -> quorate.v1.CommitCursorResponse
+	72,  // 159: quorate.v1.LogService.DeleteCursor:output_type -> quorate.v1.DeleteCursorResponse
+	84,  // 160: quorate.v1.LogService.Read:output_type -> quorate.v1.ReadResponse
+	81,  // 161: quorate.v1.LogService.ReadMany:output_type -> quorate.v1.ReadManyResponse
+	84,  // 162: quorate.v1.LogService.Tail:output_type -> quorate.v1.ReadResponse
+	91,  // 163: quorate.v1.LogService.GetKeys:output_type -> quorate.v1.GetKeysResponse
+	93,  // 164: quorate.v1.LogService.ScanTable:output_type -> quorate.v1.ScanTableResponse
+	95,  // 165: quorate.v1.LogService.SetTableLimits:output_type -> quorate.v1.SetTableLimitsResponse
+	141, // [141:166] is the sub-list for method output_type
+	116, // [116:141] is the sub-list for method input_type
+	116, // [116:116] is the sub-list for extension type_name
+	116, // [116:116] is the sub-list for extension extendee
+	0,   // [0:116] is the sub-list for field type_name
 }
 
 func init() { file_quorate_v1_log_proto_init() }
@@ -7754,57 +8424,60 @@ func file_quorate_v1_log_proto_init() {
 		return
 	}
 	file_quorate_v1_log_proto_msgTypes[0].OneofWrappers = []any{}
-	file_quorate_v1_log_proto_msgTypes[4].OneofWrappers = []any{}
 	file_quorate_v1_log_proto_msgTypes[5].OneofWrappers = []any{}
 	file_quorate_v1_log_proto_msgTypes[6].OneofWrappers = []any{}
-	file_quorate_v1_log_proto_msgTypes[11].OneofWrappers = []any{
+	file_quorate_v1_log_proto_msgTypes[7].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[12].OneofWrappers = []any{
 		(*AppendStreamResponse_Ok)(nil),
 		(*AppendStreamResponse_Error)(nil),
 	}
-	file_quorate_v1_log_proto_msgTypes[15].OneofWrappers = []any{}
 	file_quorate_v1_log_proto_msgTypes[16].OneofWrappers = []any{}
-	file_quorate_v1_log_proto_msgTypes[17].OneofWrappers = []any{}
-	file_quorate_v1_log_proto_msgTypes[24].OneofWrappers = []any{}
-	file_quorate_v1_log_proto_msgTypes[26].OneofWrappers = []any{}
-	file_quorate_v1_log_proto_msgTypes[28].OneofWrappers = []any{}
-	file_quorate_v1_log_proto_msgTypes[30].OneofWrappers = []any{}
-	file_quorate_v1_log_proto_msgTypes[32].OneofWrappers = []any{}
-	file_quorate_v1_log_proto_msgTypes[34].OneofWrappers = []any{}
-	file_quorate_v1_log_proto_msgTypes[36].OneofWrappers = []any{
+	file_quorate_v1_log_proto_msgTypes[19].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[20].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[27].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[29].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[31].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[33].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[35].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[37].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[39].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[41].OneofWrappers = []any{
 		(*CursorPlace_Offset)(nil),
 		(*CursorPlace_Oldest)(nil),
 		(*CursorPlace_End)(nil),
 	}
-	file_quorate_v1_log_proto_msgTypes[38].OneofWrappers = []any{}
-	file_quorate_v1_log_proto_msgTypes[39].OneofWrappers = []any{}
-	file_quorate_v1_log_proto_msgTypes[40].OneofWrappers = []any{}
 	file_quorate_v1_log_proto_msgTypes[43].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[44].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[45].OneofWrappers = []any{}
 	file_quorate_v1_log_proto_msgTypes[48].OneofWrappers = []any{}
-	file_quorate_v1_log_proto_msgTypes[50].OneofWrappers = []any{}
-	file_quorate_v1_log_proto_msgTypes[51].OneofWrappers = []any{}
 	file_quorate_v1_log_proto_msgTypes[53].OneofWrappers = []any{}
 	file_quorate_v1_log_proto_msgTypes[55].OneofWrappers = []any{}
 	file_quorate_v1_log_proto_msgTypes[58].OneofWrappers = []any{}
-	file_quorate_v1_log_proto_msgTypes[59].OneofWrappers = []any{
+	file_quorate_v1_log_proto_msgTypes[59].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[61].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[63].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[66].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[67].OneofWrappers = []any{
 		(*ReadFrom_Offset)(nil),
 		(*ReadFrom_TimestampMs)(nil),
 		(*ReadFrom_Last)(nil),
+		(*ReadFrom_RecordTimestampMs)(nil),
 	}
-	file_quorate_v1_log_proto_msgTypes[60].OneofWrappers = []any{}
-	file_quorate_v1_log_proto_msgTypes[64].OneofWrappers = []any{
+	file_quorate_v1_log_proto_msgTypes[68].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[72].OneofWrappers = []any{
 		(*ReadAnswer_Ok)(nil),
 		(*ReadAnswer_Error)(nil),
 		(*ReadAnswer_CallRead)(nil),
 		(*ReadAnswer_Rows)(nil),
 	}
-	file_quorate_v1_log_proto_msgTypes[65].OneofWrappers = []any{}
-	file_quorate_v1_log_proto_msgTypes[66].OneofWrappers = []any{}
-	file_quorate_v1_log_proto_msgTypes[67].OneofWrappers = []any{}
-	file_quorate_v1_log_proto_msgTypes[69].OneofWrappers = []any{}
-	file_quorate_v1_log_proto_msgTypes[72].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[73].OneofWrappers = []any{}
 	file_quorate_v1_log_proto_msgTypes[74].OneofWrappers = []any{}
-	file_quorate_v1_log_proto_msgTypes[76].OneofWrappers = []any{}
-	file_quorate_v1_log_proto_msgTypes[78].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[75].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[77].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[80].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[82].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[84].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[86].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		TypeRegistry: new(protoregistry.Types),
@@ -7813,7 +8486,7 @@ func file_quorate_v1_log_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_quorate_v1_log_proto_rawDesc), len(file_quorate_v1_log_proto_rawDesc)),
 			NumEnums:      10,
-			NumMessages:   79,
+			NumMessages:   87,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

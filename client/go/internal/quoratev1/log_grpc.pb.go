@@ -48,6 +48,7 @@ const (
 	LogService_Fence_FullMethodName           = "/quorate.v1.LogService/Fence"
 	LogService_SetReadLevel_FullMethodName    = "/quorate.v1.LogService/SetReadLevel"
 	LogService_SetRetention_FullMethodName    = "/quorate.v1.LogService/SetRetention"
+	LogService_SetAttributes_FullMethodName   = "/quorate.v1.LogService/SetAttributes"
 	LogService_EndProducer_FullMethodName     = "/quorate.v1.LogService/EndProducer"
 	LogService_Append_FullMethodName          = "/quorate.v1.LogService/Append"
 	LogService_AppendStream_FullMethodName    = "/quorate.v1.LogService/AppendStream"
@@ -56,6 +57,7 @@ const (
 	LogService_Acknowledge_FullMethodName     = "/quorate.v1.LogService/Acknowledge"
 	LogService_DescribeCursors_FullMethodName = "/quorate.v1.LogService/DescribeCursors"
 	LogService_SetCursor_FullMethodName       = "/quorate.v1.LogService/SetCursor"
+	LogService_CommitCursor_FullMethodName    = "/quorate.v1.LogService/CommitCursor"
 	LogService_DeleteCursor_FullMethodName    = "/quorate.v1.LogService/DeleteCursor"
 	LogService_Read_FullMethodName            = "/quorate.v1.LogService/Read"
 	LogService_ReadMany_FullMethodName        = "/quorate.v1.LogService/ReadMany"
@@ -92,6 +94,8 @@ type LogServiceClient interface {
 	SetReadLevel(ctx context.Context, in *SetReadLevelRequest, opts ...grpc.CallOption) (*SetReadLevelResponse, error)
 	// Sets a log's retention limits, or previews what they would trim. Requires format level 4.
 	SetRetention(ctx context.Context, in *SetRetentionRequest, opts ...grpc.CallOption) (*SetRetentionResponse, error)
+	// Replaces a log's attributes. Requires format level 12.
+	SetAttributes(ctx context.Context, in *SetAttributesRequest, opts ...grpc.CallOption) (*SetAttributesResponse, error)
 	// Makes the log forget a producer that has finished. Without this call, the log remembers it for a
 	// day after its last append. Call it only when every append of the producer has been answered and
 	// none will be repeated: a retry that arrives later is refused with PRODUCER_UNKNOWN or, if its
@@ -121,6 +125,10 @@ type LogServiceClient interface {
 	DescribeCursors(ctx context.Context, in *DescribeCursorsRequest, opts ...grpc.CallOption) (*DescribeCursorsResponse, error)
 	// Creates a cursor, moves it, or sets how much it holds back from retention.
 	SetCursor(ctx context.Context, in *SetCursorRequest, opts ...grpc.CallOption) (*SetCursorResponse, error)
+	// Stores the offset of a Kafka consumer group: creates the cursor, or moves it in either direction. Only for cursors
+	// whose names begin with "kafka:". The permission `read` is enough to commit and to delete such a cursor. Requires
+	// format level 12.
+	CommitCursor(ctx context.Context, in *CommitCursorRequest, opts ...grpc.CallOption) (*CommitCursorResponse, error)
 	// Deletes a cursor. Its workers lose their claims.
 	DeleteCursor(ctx context.Context, in *DeleteCursorRequest, opts ...grpc.CallOption) (*DeleteCursorResponse, error)
 	// Reads up to the current end of the log. The first message always has a header.
@@ -229,6 +237,16 @@ func (c *logServiceClient) SetRetention(ctx context.Context, in *SetRetentionReq
 	return out, nil
 }
 
+func (c *logServiceClient) SetAttributes(ctx context.Context, in *SetAttributesRequest, opts ...grpc.CallOption) (*SetAttributesResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(SetAttributesResponse)
+	err := c.cc.Invoke(ctx, LogService_SetAttributes_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *logServiceClient) EndProducer(ctx context.Context, in *EndProducerRequest, opts ...grpc.CallOption) (*EndProducerResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(EndProducerResponse)
@@ -306,6 +324,16 @@ func (c *logServiceClient) SetCursor(ctx context.Context, in *SetCursorRequest, 
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(SetCursorResponse)
 	err := c.cc.Invoke(ctx, LogService_SetCursor_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *logServiceClient) CommitCursor(ctx context.Context, in *CommitCursorRequest, opts ...grpc.CallOption) (*CommitCursorResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(CommitCursorResponse)
+	err := c.cc.Invoke(ctx, LogService_CommitCursor_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -439,6 +467,8 @@ type LogServiceServer interface {
 	SetReadLevel(context.Context, *SetReadLevelRequest) (*SetReadLevelResponse, error)
 	// Sets a log's retention limits, or previews what they would trim. Requires format level 4.
 	SetRetention(context.Context, *SetRetentionRequest) (*SetRetentionResponse, error)
+	// Replaces a log's attributes. Requires format level 12.
+	SetAttributes(context.Context, *SetAttributesRequest) (*SetAttributesResponse, error)
 	// Makes the log forget a producer that has finished. Without this call, the log remembers it for a
 	// day after its last append. Call it only when every append of the producer has been answered and
 	// none will be repeated: a retry that arrives later is refused with PRODUCER_UNKNOWN or, if its
@@ -468,6 +498,10 @@ type LogServiceServer interface {
 	DescribeCursors(context.Context, *DescribeCursorsRequest) (*DescribeCursorsResponse, error)
 	// Creates a cursor, moves it, or sets how much it holds back from retention.
 	SetCursor(context.Context, *SetCursorRequest) (*SetCursorResponse, error)
+	// Stores the offset of a Kafka consumer group: creates the cursor, or moves it in either direction. Only for cursors
+	// whose names begin with "kafka:". The permission `read` is enough to commit and to delete such a cursor. Requires
+	// format level 12.
+	CommitCursor(context.Context, *CommitCursorRequest) (*CommitCursorResponse, error)
 	// Deletes a cursor. Its workers lose their claims.
 	DeleteCursor(context.Context, *DeleteCursorRequest) (*DeleteCursorResponse, error)
 	// Reads up to the current end of the log. The first message always has a header.
@@ -520,6 +554,9 @@ func (UnimplementedLogServiceServer) SetReadLevel(context.Context, *SetReadLevel
 func (UnimplementedLogServiceServer) SetRetention(context.Context, *SetRetentionRequest) (*SetRetentionResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method SetRetention not implemented")
 }
+func (UnimplementedLogServiceServer) SetAttributes(context.Context, *SetAttributesRequest) (*SetAttributesResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method SetAttributes not implemented")
+}
 func (UnimplementedLogServiceServer) EndProducer(context.Context, *EndProducerRequest) (*EndProducerResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method EndProducer not implemented")
 }
@@ -543,6 +580,9 @@ func (UnimplementedLogServiceServer) DescribeCursors(context.Context, *DescribeC
 }
 func (UnimplementedLogServiceServer) SetCursor(context.Context, *SetCursorRequest) (*SetCursorResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method SetCursor not implemented")
+}
+func (UnimplementedLogServiceServer) CommitCursor(context.Context, *CommitCursorRequest) (*CommitCursorResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method CommitCursor not implemented")
 }
 func (UnimplementedLogServiceServer) DeleteCursor(context.Context, *DeleteCursorRequest) (*DeleteCursorResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method DeleteCursor not implemented")
@@ -730,6 +770,24 @@ func _LogService_SetRetention_Handler(srv interface{}, ctx context.Context, dec 
 	return interceptor(ctx, in, info, handler)
 }
 
+func _LogService_SetAttributes_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(SetAttributesRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(LogServiceServer).SetAttributes(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: LogService_SetAttributes_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(LogServiceServer).SetAttributes(ctx, req.(*SetAttributesRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _LogService_EndProducer_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(EndProducerRequest)
 	if err := dec(in); err != nil {
@@ -859,6 +917,24 @@ func _LogService_SetCursor_Handler(srv interface{}, ctx context.Context, dec fun
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(LogServiceServer).SetCursor(ctx, req.(*SetCursorRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _LogService_CommitCursor_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(CommitCursorRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(LogServiceServer).CommitCursor(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: LogService_CommitCursor_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(LogServiceServer).CommitCursor(ctx, req.(*CommitCursorRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -997,6 +1073,10 @@ var LogService_ServiceDesc = grpc.ServiceDesc{
 			Handler:    _LogService_SetRetention_Handler,
 		},
 		{
+			MethodName: "SetAttributes",
+			Handler:    _LogService_SetAttributes_Handler,
+		},
+		{
 			MethodName: "EndProducer",
 			Handler:    _LogService_EndProducer_Handler,
 		},
@@ -1023,6 +1103,10 @@ var LogService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "SetCursor",
 			Handler:    _LogService_SetCursor_Handler,
+		},
+		{
+			MethodName: "CommitCursor",
+			Handler:    _LogService_CommitCursor_Handler,
 		},
 		{
 			MethodName: "DeleteCursor",

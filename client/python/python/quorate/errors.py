@@ -47,6 +47,7 @@ Kind = Literal[
     "MIRROR_BEHIND",
     "KEY_MISMATCH",
     "TABLE_FULL",
+    "PRODUCER_FENCED",
 ]
 """What went wrong. The manual's page about errors says for each kind what to do about it."""
 

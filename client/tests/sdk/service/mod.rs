@@ -341,6 +341,20 @@ impl LogService for Node {
         Err(Status::unimplemented("scripted: an old node"))
     }
 
+    async fn set_attributes(
+        &self,
+        _: Request<wire::SetAttributesRequest>,
+    ) -> Result<Response<wire::SetAttributesResponse>, Status> {
+        Err(Status::unimplemented("scripted: an old node"))
+    }
+
+    async fn commit_cursor(
+        &self,
+        _: Request<wire::CommitCursorRequest>,
+    ) -> Result<Response<wire::CommitCursorResponse>, Status> {
+        Err(Status::unimplemented("scripted: an old node"))
+    }
+
     type TailStream = Out<wire::ReadResponse>;
 
     async fn tail(

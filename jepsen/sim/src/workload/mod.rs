@@ -208,6 +208,7 @@ pub(crate) fn part(
             producer: producer.map(|(id, sequence)| wire::Producer {
                 id: bytes::Bytes::copy_from_slice(&id),
                 sequence,
+                counts_records: None,
             }),
             incarnation: incarnation.map(|incarnation| incarnation.0),
             ..Default::default()

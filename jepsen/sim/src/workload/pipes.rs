@@ -150,7 +150,7 @@ impl Client {
         records: std::ops::Range<u64>,
     ) -> bool {
         let id = [self.seed.next_u64().to_le_bytes(), self.seed.next_u64().to_le_bytes()].concat();
-        let producer = Some(wire::Producer { id: id.into(), sequence: 0 });
+        let producer = Some(wire::Producer { id: id.into(), sequence: 0, counts_records: None });
         let record = |offset: u64| wire::Record {
             value: offset.to_string().into_bytes().into(),
             ..wire::Record::default()

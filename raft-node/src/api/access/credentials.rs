@@ -1,6 +1,6 @@
 //! A call's credentials: a certificate, or a token in the header `authorization`.
 
-use quorate_proto::v1::ErrorKind;
+use quorate_proto::{ACTING_FOR, v1::ErrorKind};
 use quorate_state_machine::access::PrincipalName;
 use sha2::{Digest, Sha256};
 use tonic::Request;
@@ -15,6 +15,8 @@ pub struct Credentials {
     certificate: Option<PrincipalName>,
     /// The token's hash. `Err`: the header holds none.
     token: Option<Result<[u8; 32], ()>>,
+    /// The principal for which the caller wants to act. `Err`: the header names none.
+    acting_for: Option<Result<PrincipalName, ()>>,
 }
 
 fn not_authenticated(why: &str) -> ApiError {
@@ -33,7 +35,16 @@ impl Credentials {
             let bearer = scheme.eq_ignore_ascii_case("bearer");
             bearer.then(|| Sha256::digest(token.trim()).into()).ok_or(())
         });
-        Self { certificate, token }
+        let acting_for = request.metadata().get(ACTING_FOR).map(|header| {
+            PrincipalName::new(header.to_str().map_err(drop)?).map_err(drop)
+        });
+        Self { certificate, token, acting_for }
+    }
+
+    /// The principal for which the caller wants to act, if any.
+    pub(super) fn acting_for(&self) -> Result<Option<PrincipalName>, ApiError> {
+        let wrong = |()| not_authenticated(&format!("the header `{ACTING_FOR}` names no principal"));
+        self.acting_for.clone().transpose().map_err(wrong)
     }
 
     /// Whether it presents the token with this hash.

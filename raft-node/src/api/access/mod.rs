@@ -135,6 +135,20 @@ fn not_allowed(principal: &str, (action, log): &Need<'_>) -> ApiError {
     ApiError::of(ErrorKind::NotAllowed, format!("no rule allows {principal:?} to {what}"))
 }
 
+/// A delegate may use logs as any principal, but never gets a principal's power over the cluster.
+fn check_delegate(table: &Table, name: &PrincipalName, needs: &[Need<'_>]) -> Result<(), ApiError> {
+    if !table.principals.get(name).is_some_and(|p| p.may(Action::Delegate, None)) {
+        return Err(not_allowed(name.as_str(), &(Action::Delegate, None)));
+    }
+    match needs.iter().find(|(action, _)| !action.concerns_logs() || *action == Action::Replicate) {
+        Some((action, _)) => Err(ApiError::of(
+            ErrorKind::NotAllowed,
+            format!("a caller that acts for another principal can't {action}"),
+        )),
+        None => Ok(()),
+    }
+}
+
 impl Access {
     /// For a node with these settings. `clock` decides when tokens expire.
     #[must_use]
@@ -244,7 +258,11 @@ impl Access {
         if granted.is_some_and(|grant| grant.is_waiting()) {
             return Ok(Caller::unrestricted(None));
         }
-        let name = credentials.principal(&table, self.clock.wall_ms())?;
+        let mut name = credentials.principal(&table, self.clock.wall_ms())?;
+        if let Some(other) = credentials.acting_for()? {
+            check_delegate(&table, &name, &needs)?;
+            name = other;
+        }
         if !table.enforced {
             // The first administrators prepare the cluster, or the table is about to be made.
             let first = self.settings.administrators.contains(&name);

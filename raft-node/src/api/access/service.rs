@@ -177,6 +177,26 @@ impl Admin {
         })
     }
 
+    pub(in crate::api) fn identify(
+        &self,
+        caller: &Caller,
+    ) -> Result<wire::WhoAmIResponse, ApiError> {
+        let table = self.context.access.table(&self.context)?;
+        let administrator = match &caller.principal {
+            None => true,
+            // A certificate outlives the principal that it names.
+            Some(name) => table.principals.get(name).map(Principal::is_administrator).ok_or_else(
+                || ApiError::of(ErrorKind::NotAllowed, format!("no principal is named {name}")),
+            )?,
+        };
+        let name = caller.principal.as_ref().or(caller.shown.as_ref());
+        Ok(wire::WhoAmIResponse {
+            name: name.map(ToString::to_string).unwrap_or_default(),
+            administrator,
+            cluster_id: self.context.cluster.to_vec().into(),
+        })
+    }
+
     pub(in crate::api) fn explain_access(
         &self,
         request: &wire::ExplainAccessRequest,
@@ -227,9 +247,11 @@ impl Admin {
         let changes: Vec<_> = set.chain(remove).collect::<Result<_, ApiError>>()?;
         let new = || changes.iter().filter_map(|(_, new)| new.as_ref());
         let limits_storage = new().any(|new| new.quotas.stored_bytes.is_some());
+        let names = |action| new().any(|new| new.names(action));
         let used = [
             (limits_storage, FormatLevel::CURSORS, "a limit on stored bytes"),
-            (new().any(Principal::replicates), FormatLevel::MIRRORS, "the action replicate"),
+            (names(Action::Replicate), FormatLevel::MIRRORS, "the action replicate"),
+            (names(Action::Delegate), FormatLevel::KAFKA, "the action delegate"),
         ];
         for (_, level, what) in used.into_iter().filter(|(used, ..)| *used) {
             // All groups get the table, and none may find something in it that it does not know.

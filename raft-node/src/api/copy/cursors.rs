@@ -36,6 +36,7 @@ pub(super) fn to_wire((name, cursor): (CursorName, CursorCopy)) -> CursorState {
         missed_records: cursor.missed_records,
         dead_letters,
         dead_letter_log,
+        committed_offset: cursor.committed.map(|offset| offset.0),
     }
 }
 
@@ -61,6 +62,7 @@ pub(super) fn from_wire(wire: CursorState) -> Result<(CursorName, Cursor), ApiEr
         next_claim: wire.next_claim,
         missed_records: wire.missed_records,
         dead_letters,
+        committed: wire.committed_offset.map(Offset),
     });
     match cursor {
         Ok(cursor) => Ok((name, cursor)),

@@ -235,6 +235,7 @@ impl Cut<'_> {
 
     /// Queues what the caller lacks of a log.
     fn compare(&mut self, log: LogDescription) -> Result<(), ApiError> {
+        let log = self.view.with_attributes(log)?;
         let known = self.unseen.remove(&log.name);
         let from = known.as_ref().map_or(Offset(0), |known| known.next);
         if from > log.next_offset {

@@ -14,7 +14,7 @@ use quorate_state_machine::{
     level::FormatLevel,
     limits::{MAX_COPY_BYTES, MAX_MULTI_BYTES},
     table::Rows,
-    types::{Batch, GroupId, Incarnation, LogName, Offset, Sequence, TimestampMs, WriterEpoch},
+    types::{Batch, GroupId, Incarnation, LogName, Offset, TimestampMs, WriterEpoch},
 };
 use tokio::sync::oneshot;
 use tonic::{Status, Streaming};
@@ -23,7 +23,7 @@ use super::{cursors, mirror};
 use crate::{
     api::{
         access::{Authorized, Credentials},
-        append::producer_id,
+        append, attributes,
         context::{Context, Deadline, accept},
         cursors::at_most,
         errors::ApiError,
@@ -34,8 +34,6 @@ use crate::{
 
 /// Requests of one stream that may be in flight. The node's admission bounds their bytes.
 const IN_FLIGHT: usize = 16;
-
-const TABLES: (FormatLevel, &str) = (FormatLevel::TABLES, "a copy of a table");
 
 /// Requests are submitted one after another, and answered in the same order. The first error ends the stream. Later
 /// requests may have been submitted by then, which is harmless: apply refuses those that depend on the failed one.
@@ -74,13 +72,13 @@ async fn submit(
             return Err(ApiError::invalid("a request has `logs` or `mirror`, not both"));
         }
         let (group, command) = mirror::command(context, wire)?;
-        let level = if command.has_tables() { TABLES } else { (FormatLevel::MIRRORS, "a mirror") };
+        let level = command.level();
         return propose(context, group, caller.asks(command), level).await;
     }
     let group = one_group(context, request.logs.iter().map(|log| log.name.as_str()))?;
     let logs = request.logs.into_iter().map(log_copy).collect::<Result<_, _>>()?;
     let command = CopyLogs { logs };
-    let level = if command.has_tables() { TABLES } else { (FormatLevel::COPIES, "a restore") };
+    let level = command.level();
     propose(context, group, caller.asks(command), level).await
 }
 
@@ -88,10 +86,16 @@ async fn propose<A>(
     context: &Context,
     group: GroupId,
     command: Authorized<A>,
-    (level, what): (FormatLevel, &str),
+    level: FormatLevel,
 ) -> Result<(GroupId, oneshot::Receiver<Answer>), ApiError> {
     // Tiny batches take more space in an entry than on the wire.
     check_size(Command::encoded_len(&command.command), MAX_MULTI_BYTES)?;
+    let what = match level {
+        FormatLevel::COPIES => "a restore",
+        FormatLevel::MIRRORS => "a mirror",
+        FormatLevel::TABLES => "a copy of a table",
+        _ => "a copy of a log that Kafka clients use",
+    };
     levels::needs(context, group, level, what).await?;
     Ok((group, context.submit(group, command)?))
 }
@@ -143,6 +147,7 @@ fn begin(wire: wire::BeginCopy) -> Result<BeginCopy, ApiError> {
         read_level: read::read_level(wire.read_level)?,
         owner: owner.map(PrincipalName::new).transpose()?,
         table: wire.table.map(tables::limits_of).transpose()?,
+        attributes: wire.attributes.map(attributes::copied).transpose()?,
     })
 }
 
@@ -163,12 +168,11 @@ pub(super) fn batch(wire: StoredBatch) -> Result<CopiedBatch, ApiError> {
             wire.first_offset, batch.count, wire.count
         )));
     }
-    let producer = match wire.producer {
-        Some(producer) => Some((producer_id(&producer.id)?, Sequence(producer.sequence))),
-        None => None,
-    };
+    let (producer, counting) = wire.producer.map(append::producer).transpose()?.unzip();
+    let (writer_epoch, epoch) =
+        (wire.writer_epoch.map(WriterEpoch), counting.flatten().map(|c| c.epoch));
     let (first, timestamp) = (Offset(wire.first_offset), TimestampMs(wire.timestamp_ms));
-    Ok(CopiedBatch::new(first, timestamp, wire.writer_epoch.map(WriterEpoch), producer, &batch))
+    Ok(CopiedBatch::new(first, timestamp, writer_epoch, producer, epoch, &batch))
 }
 
 fn finish(wire: wire::FinishCopy) -> Result<FinishCopy, ApiError> {

@@ -14,7 +14,8 @@ use super::{
     import::{batch, one_group, rows},
 };
 use crate::api::{
-    context::Context, cursors::at_most, errors::ApiError, links, read, retention, tables,
+    attributes, context::Context, cursors::at_most, errors::ApiError, links, read, retention,
+    tables,
 };
 
 /// Apply refuses epochs and claim numbers that are out of range.
@@ -68,5 +69,6 @@ fn source(state: wire::LogState) -> Result<SourceLog, ApiError> {
         retention: retention::from_wire(info.retention)?,
         owner: owner.map(PrincipalName::new).transpose()?,
         table: limits.map(tables::limits_of).transpose()?,
+        attributes: info.attributes.map(attributes::copied).transpose()?,
     })
 }

@@ -48,6 +48,7 @@ pub fn refused(group: GroupId, outcome: &Outcome, refused: &Refused) -> ApiError
         Refused::SequenceReused { .. } => ErrorKind::SequenceReused,
         Refused::SequenceStale { .. } => ErrorKind::SequenceStale,
         Refused::ProducerUnknown { .. } => ErrorKind::ProducerUnknown,
+        Refused::ProducerFenced { .. } => ErrorKind::ProducerFenced,
         Refused::TooManyProducers { .. } => ErrorKind::TooManyProducers,
         Refused::TrimBeyondEnd { .. } => ErrorKind::OutOfRange,
         Refused::TooManyLogs { .. } => ErrorKind::ResourceExhausted,
@@ -64,7 +65,9 @@ pub fn refused(group: GroupId, outcome: &Outcome, refused: &Refused) -> ApiError
         // Calls without a principal were authorized before the cluster had its rules (`api::access`).
         Refused::NotAllowed { principal: None, .. } => ErrorKind::Unavailable,
         Refused::NotAllowed { .. } | Refused::Protected { .. } => ErrorKind::NotAllowed,
-        Refused::AccessChanged { .. } | Refused::LinkState { .. } => ErrorKind::Conflict,
+        Refused::AccessChanged { .. }
+        | Refused::AttributesChanged { .. }
+        | Refused::LinkState { .. } => ErrorKind::Conflict,
         Refused::ReadOnly(_) | Refused::Mirrored { .. } | Refused::CursorMirrored { .. } => {
             ErrorKind::ReadOnly
         }
@@ -73,7 +76,7 @@ pub fn refused(group: GroupId, outcome: &Outcome, refused: &Refused) -> ApiError
         Refused::KeyMismatch { .. } => ErrorKind::KeyMismatch,
         Refused::TableFull { .. } => ErrorKind::TableFull,
         Refused::CursorNotFound { .. } => ErrorKind::CursorNotFound,
-        Refused::ClaimLost { .. } => ErrorKind::ClaimLost,
+        Refused::ClaimLost { .. } | Refused::CommitFenced { .. } => ErrorKind::ClaimLost,
         Refused::AckRepeated(_) => ErrorKind::AlreadyAcknowledged,
         Refused::CursorUse { .. } | Refused::TooManyCursors { .. } => ErrorKind::Invalid,
         Refused::NoRoom { .. } => ErrorKind::QuotaExceeded,

@@ -23,7 +23,7 @@ const MESSAGE_RECORDS: u64 = 16_384;
 
 /// The most bytes around a batch on the wire: all numbers of `StoredBatch`, its producer, their
 /// tags and lengths.
-const AROUND_A_BATCH: usize = 112;
+const AROUND_A_BATCH: usize = 120;
 
 const _: () = assert!(
     MESSAGE_BYTES + MESSAGE_RECORDS as usize * AROUND_A_BATCH < MAX_ANSWER_BYTES,
@@ -53,6 +53,7 @@ pub(super) fn start_of(
         Some(From::Offset(offset)) => Offset(offset),
         Some(From::Last(n)) => Offset(next.0.saturating_sub(n).max(start.0)),
         Some(From::TimestampMs(at)) => return source.seek(TimestampMs(at)),
+        Some(From::RecordTimestampMs(at)) => return source.seek_record_time(at),
     };
     if offset < start {
         return Err(ApiError::trimmed(log.name.as_str(), offset.0, start.0, next.0));
@@ -86,6 +87,9 @@ pub(in crate::api) fn whole_batch(batch: StoredBatch) -> wire::StoredBatch {
         producer: batch.producer.map(|(id, sequence)| wire::Producer {
             id: bytes::Bytes::copy_from_slice(&id.0),
             sequence: sequence.0,
+            counts_records: batch
+                .producer_epoch
+                .map(|epoch| wire::RecordSequence { epoch, may_resume: false }),
         }),
     }
 }
@@ -216,6 +220,7 @@ mod tests {
             crc32c: u32::MAX,
             writer_epoch: Some(WriterEpoch(u64::MAX)),
             producer: Some((ProducerId([9; 16]), Sequence(u64::MAX))),
+            producer_epoch: Some(u32::MAX),
         };
         for bytes in [1, 1_000_000] {
             let stored = on_wire(batch(bytes), Offset(u64::MAX - 9), Offset(u64::MAX - 9));

@@ -48,6 +48,13 @@ impl<'a> Source<'a> {
         Ok(Some(found.unwrap_or(log.next_offset).max(log.start_offset)))
     }
 
+    /// The same by the records' own timestamps.
+    pub(super) fn seek_record_time(&self, time_ms: i64) -> Result<Option<Offset>, ApiError> {
+        let Some((state, log)) = self.state else { return Ok(None) };
+        let found = runtime::in_place(|| state.offset_for_record_time(log, time_ms))?;
+        Ok(Some(found.unwrap_or(log.next_offset)))
+    }
+
     /// The batches from `from` to `to` (exclusive) that fit into `max_bytes`, but at least one. The log has `from`.
     pub(super) fn batches(
         &self,

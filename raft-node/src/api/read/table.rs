@@ -113,6 +113,7 @@ enum Next {
 struct Progress {
     next: Next,
     rows_left: u64,
+    bytes_left: u64,
 }
 
 /// The first key that sorts after all keys with this prefix, if there is one.
@@ -140,17 +141,19 @@ impl Progress {
                 Next::Key { from: prefix.max(from_key).to_vec(), to: ends.min() }
             }
         };
-        Ok(Self { next, rows_left: or_unlimited(request.max_rows) })
+        let [rows_left, bytes_left] = [request.max_rows, request.max_bytes].map(or_unlimited);
+        Ok(Self { next, rows_left, bytes_left })
     }
 
     fn is_done(&self) -> bool {
-        matches!(self.next, Next::End) || self.rows_left == 0
+        matches!(self.next, Next::End) || self.rows_left == 0 || self.bytes_left == 0
     }
 
     /// The rows of the next message. There may be none before the end. Reads from the disk.
     fn step(&mut self, state: &ReadView, log: &LogDescription) -> Result<Vec<wire::Row>, ApiError> {
         // Deletions count as rows in a page, so a small limit must not make all pages tiny.
-        let most = (usize::try_from(self.rows_left.max(64)).unwrap_or(usize::MAX), MESSAGE_BYTES);
+        let bytes = self.bytes_left.clamp(16 * 1024, MESSAGE_BYTES as u64) as usize;
+        let most = (usize::try_from(self.rows_left.max(64)).unwrap_or(usize::MAX), bytes);
         let (mut rows, next) = match std::mem::replace(&mut self.next, Next::End) {
             Next::Key { from, to } => {
                 let mut page = state.rows(log, (&from, to.as_deref()), most)?;
@@ -165,6 +168,11 @@ impl Progress {
             Next::End => (Vec::new(), None),
         };
         rows.truncate(usize::try_from(self.rows_left).unwrap_or(usize::MAX));
+        rows.retain(|row| {
+            let is_wanted = self.bytes_left > 0;
+            self.bytes_left = self.bytes_left.saturating_sub(row.record.len() as u64);
+            is_wanted
+        });
         (self.next, self.rows_left) =
             (next.unwrap_or(Next::End), self.rows_left - rows.len() as u64);
         rows.into_iter().map(wire_row).collect()

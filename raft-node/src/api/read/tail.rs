@@ -66,6 +66,9 @@ pub(in crate::api) async fn tail(
         consistency: request.consistency.clone(),
         incarnation: request.incarnation,
     };
+    if request.offsets_only && request.filter.is_some() {
+        return Err(ApiError::invalid("a tail with `offsets_only` can't have a `filter`"));
+    }
     let filter = request.filter.as_ref().map(Filter::of).transpose()?;
     let (view, log) = view_of_log(&context, query, deadline).await?;
     if filter.is_some() {
@@ -176,7 +179,7 @@ impl Tail {
             if header_due {
                 last_header = runtime::now();
             }
-            let mut then = if cursor.next < log.start_offset {
+            let mut then = if cursor.next < log.start_offset && !self.request.offsets_only {
                 let part = (&mut archived, &mut cursor);
                 Some(Box::pin(self.catch_up(view, &log, part, header_due, last_header)).await?)
             } else {
@@ -218,6 +221,18 @@ impl Tail {
 
     fn header_due(&self, last_header: runtime::Instant) -> bool {
         last_header.elapsed() >= self.interval
+    }
+
+    /// Like [`Cursor::step`], but reads nothing for a caller that wants no records.
+    fn step(
+        &self,
+        cursor: &mut Cursor,
+        source: Source<'_>,
+    ) -> Result<Option<Vec<wire::StoredBatch>>, ApiError> {
+        if self.request.offsets_only {
+            cursor.next = cursor.next.max(cursor.end);
+        }
+        cursor.step(source)
     }
 
     fn check_running(&self) -> Result<(), ApiError> {
@@ -269,7 +284,7 @@ impl Tail {
         while header_due || !cursor.done() {
             self.check_running()?;
             let source = Source::memory(&self.context, &self.replica, log.incarnation);
-            let batches = cursor.step(source.with_state(&view.state, log))?.expect(COMPLETE);
+            let batches = self.step(cursor, source.with_state(&view.state, log))?.expect(COMPLETE);
             // Made after its records were read.
             let header =
                 header_due.then(|| header(&self.context, self.group, &view.provenance, Some(log)));
@@ -316,7 +331,7 @@ impl Tail {
             while !cursor.done() {
                 self.check_running()?;
                 let source = Source::memory(&self.context, &self.replica, following.incarnation());
-                let Some(batches) = cursor.step(source)? else {
+                let Some(batches) = self.step(cursor, source)? else {
                     return Ok(Then::View { header_due: self.header_due(last_header) });
                 };
                 // The position is the head's: a batch is here before the group's applied point
@@ -341,7 +356,7 @@ impl Tail {
         log: Incarnation,
     ) -> Result<bool, ApiError> {
         batches.retain(|batch| batch.timestamp_ms >= self.not_before_ms);
-        if header.is_none() && batches.is_empty() {
+        if header.is_none() && batches.is_empty() && !self.request.offsets_only {
             return Ok(!self.sender.is_closed());
         }
         // A header has its own position.
@@ -355,6 +370,7 @@ impl Tail {
             Some(filter) => {
                 (message.rows, message.filtered_to) = (filter.rows(&batches)?, Some(next.0))
             }
+            None if self.request.offsets_only => message.filtered_to = Some(next.0),
             None => message.batches = batches,
         }
         Ok(self.sender.send(Ok(message)).await.is_ok())

@@ -90,6 +90,7 @@ impl Writer<'_> {
                 read_level: log.info.read_level,
                 owner: log.owner.clone(),
                 table: log.info.table.map(|table| table.limits.unwrap_or_default()),
+                attributes: log.info.attributes.clone(),
             };
             let part =
                 self.packer.reserve(&log.name, begin.encoded_len()).await.map_err(refused)?;

@@ -164,8 +164,15 @@ fn name(log: &str) -> LogName {
 }
 
 fn create(log: &str) -> Command {
-    CreateLog { name: name(log), if_absent: true, read_level: None, retention: None, table: None }
-        .into()
+    CreateLog {
+        name: name(log),
+        if_absent: true,
+        read_level: None,
+        retention: None,
+        table: None,
+        attributes: None,
+    }
+    .into()
 }
 
 fn delete(log: &str) -> Command {
@@ -188,6 +195,7 @@ fn append(log: &str, seed: u64, bytes: usize) -> Command {
         incarnation: None,
         batch: Batch::validate(batch, None).unwrap(),
         keys: None,
+        counting: None,
     }])
 }
 

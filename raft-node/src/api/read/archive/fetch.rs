@@ -194,6 +194,8 @@ mod tests {
             copying: None,
             mirroring: Default::default(),
             table: None,
+            attributes_version: 0,
+            attributes: None,
         }
     }
 

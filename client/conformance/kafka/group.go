@@ -1,0 +1,151 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"log"
+	"math/rand/v2"
+	"sync"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+)
+
+const groupSize = 3
+
+// Consecutive records that a member has received. The suite checks them as a read from `Expected`.
+type polled struct {
+	Member    int      `json:"member"`
+	Partition int32    `json:"partition"`
+	Expected  int64    `json:"expected"`
+	Offset    int64    `json:"offset"`
+	Records   []string `json:"records"`
+}
+
+// A consumer group. Its members share a process, so that their commits and assignments are timed by one clock.
+type group struct {
+	topic string
+	sync.Mutex
+	members int
+	commits map[int32]commits
+	polled  []polled
+}
+
+// A partition that a member holds.
+type held struct {
+	assigned time.Time
+	// The offset after the last record since then; 0 before the first.
+	next int64
+}
+
+// One member stays. The others keep being replaced, so that rebalances coincide with faults.
+func startGroup(topic string) *group {
+	g := &group{topic: topic, commits: map[int32]commits{}, polled: []polled{}}
+	go g.member(ctx)
+	for range groupSize - 1 {
+		go func() {
+			for {
+				life, cancel := context.WithTimeout(ctx, 3*time.Second+rand.N(12*time.Second))
+				g.member(life)
+				cancel()
+			}
+		}()
+	}
+	return g
+}
+
+// Returns what the members have received since the last call.
+func (g *group) take() []polled {
+	g.Lock()
+	defer g.Unlock()
+	taken := g.polled
+	g.polled = []polled{}
+	return taken
+}
+
+func (g *group) member(life context.Context) {
+	g.Lock()
+	g.members++
+	id := g.members
+	g.Unlock()
+	partitions := map[int32]*held{}
+	client := connect(kgo.ConsumerGroup("group"), kgo.ConsumeTopics(g.topic), kgo.DisableAutoCommit(),
+		kgo.SessionTimeout(6*time.Second), kgo.HeartbeatInterval(500*time.Millisecond), kgo.RebalanceTimeout(10*time.Second),
+		// By default, the client hides an offset that is out of range, and continues elsewhere.
+		kgo.ConsumeStartOffset(kgo.NewOffset().AtStart()), kgo.ConsumeResetOffset(kgo.NoResetOffset()),
+		// The callback runs between polls, and before the client asks for the committed offsets.
+		kgo.BlockRebalanceOnPoll(),
+		kgo.OnPartitionsAssigned(func(_ context.Context, _ *kgo.Client, assigned map[string][]int32) {
+			g.Lock()
+			defer g.Unlock()
+			for _, partition := range assigned[g.topic] {
+				partitions[partition] = &held{assigned: time.Now()}
+			}
+		}))
+	defer client.CloseAllowingRebalance()
+	for life.Err() == nil {
+		fetches := client.PollFetches(life)
+		fetches.EachError(func(_ string, partition int32, err error) {
+			if _, lost := errors.AsType[*kgo.ErrDataLoss](err); lost || errors.Is(err, kerr.OffsetOutOfRange) {
+				log.Fatalf("member %d was reset in partition %d: %v", id, partition, err)
+			} else if life.Err() == nil {
+				log.Printf("member %d, partition %d: %v", id, partition, err)
+			}
+		})
+		last := g.receive(id, partitions, fetches.Records())
+		// Sometimes it doesn't commit, so that its successor has to repeat records.
+		if len(last) > 0 && rand.N(4) > 0 {
+			g.commit(client, id, last)
+		}
+		client.AllowRebalance()
+		time.Sleep(rand.N(50 * time.Millisecond))
+	}
+}
+
+// Notes the records of one poll, and returns the last one of each partition.
+func (g *group) receive(member int, partitions map[int32]*held, records []*kgo.Record) map[int32]*kgo.Record {
+	g.Lock()
+	defer g.Unlock()
+	last := map[int32]*kgo.Record{}
+	for at, record := range records {
+		partition := partitions[record.Partition]
+		if at == 0 || records[at-1].Partition != record.Partition || record.Offset != partition.next {
+			expected := partition.next
+			if expected == 0 {
+				expected = g.commits[record.Partition].resumeAt(record.Offset, partition.assigned)
+			}
+			g.polled = append(g.polled, polled{member, record.Partition, expected, record.Offset, nil})
+		}
+		run := &g.polled[len(g.polled)-1]
+		run.Records = append(run.Records, string(record.Value))
+		partition.next, last[record.Partition] = record.Offset+1, record
+	}
+	return last
+}
+
+func (g *group) commit(client *kgo.Client, member int, last map[int32]*kgo.Record) {
+	var records []*kgo.Record
+	var sent []*commit
+	g.Lock()
+	for partition, record := range last {
+		c := &commit{offset: record.Offset + 1, sent: time.Now()}
+		g.commits[partition], sent = append(g.commits[partition], c), append(sent, c)
+		if careless {
+			record.Offset--
+		}
+		records = append(records, record)
+	}
+	g.Unlock()
+	limited, cancel := context.WithTimeout(ctx, 5*time.Second)
+	defer cancel()
+	if err := client.CommitRecords(limited, records...); err != nil {
+		log.Printf("member %d: commit: %v", member, err)
+		return
+	}
+	g.Lock()
+	defer g.Unlock()
+	for _, c := range sent {
+		c.acknowledged = time.Now()
+	}
+}

@@ -1,0 +1,92 @@
+//! Attributes: names and values that programs keep with a log.
+
+use std::collections::BTreeMap;
+
+use quorate_proto::v1 as wire;
+
+use crate::{
+    call::{Call, rpc},
+    client::Client,
+    errors::{Effect, Error, ErrorKind, Result},
+    logs::{CreatedLog, LogInfo, LogOptions, present},
+    retry::Safety,
+};
+
+/// Values by name. The cluster doesn't interpret them. A log has at most 256, with 8 KiB of names
+/// and values in total. No name is empty.
+pub type Attributes = BTreeMap<String, String>;
+
+/// A log's attributes and their version, which is 0 if it never had any.
+#[must_use]
+pub fn attributes_of(log: &LogInfo) -> (Attributes, u64) {
+    let wire::Attributes { entries, version } = log.attributes.clone().unwrap_or_default();
+    (entries.into_iter().map(|entry| (entry.name, entry.value)).collect(), version)
+}
+
+pub(crate) fn to_wire(attributes: &Attributes) -> Option<wire::Attributes> {
+    let entries = attributes.clone().into_iter();
+    let entries = entries.map(|(name, value)| wire::Attribute { name, value }).collect();
+    (!attributes.is_empty()).then_some(wire::Attributes { entries, version: 0 })
+}
+
+/// Nodes before 0.8.0 ignore the attributes of a new log. `log` is their answer.
+pub(crate) fn understood(asked: &Attributes, log: &LogInfo) -> Result<()> {
+    if !asked.is_empty() && log.attributes.is_none() {
+        let message = format!(
+            "{:?} was created without its attributes, which need version 0.8.0 on all nodes; \
+             upgrade them, and then set the attributes",
+            log.name
+        );
+        return Err(Error::of(ErrorKind::Unsupported, message).with_effect(Effect::Applied));
+    }
+    Ok(())
+}
+
+impl Client {
+    /// Like [`Self::create_log_from`], and gives the log its attributes in the same step. A log that
+    /// exists already keeps its own.
+    ///
+    /// # Errors
+    /// The same as [`Self::create_log_from`], and [`Invalid`](ErrorKind::Invalid) if the attributes
+    /// exceed their limits.
+    pub async fn create_log_with_attributes(
+        &self,
+        name: &str,
+        options: &LogOptions,
+        attributes: &Attributes,
+    ) -> Result<CreatedLog> {
+        let policy = options.retention.map(Into::into);
+        self.create(name, options, policy.as_ref(), None, attributes).await
+    }
+
+    /// Replaces all attributes of a log. If it has exactly these already, the call succeeds and changes
+    /// nothing.
+    ///
+    /// If `incarnation` is given, only that incarnation of the log is changed. Pass the version from
+    /// [`attributes_of`] as `expected_version`, so that you don't overwrite a concurrent change.
+    ///
+    /// # Errors
+    /// - [`LogNotFound`](ErrorKind::LogNotFound)
+    /// - [`LogRecreated`](ErrorKind::LogRecreated) if the log has another incarnation
+    /// - [`Conflict`](ErrorKind::Conflict) if its attributes have another version
+    /// - [`Invalid`](ErrorKind::Invalid) if the attributes exceed their limits
+    /// - [`Unsupported`](ErrorKind::Unsupported) while a node of the cluster runs an older release
+    pub async fn set_attributes(
+        &self,
+        name: &str,
+        attributes: &Attributes,
+        incarnation: Option<u64>,
+        expected_version: Option<u64>,
+    ) -> Result<LogInfo> {
+        let request = wire::SetAttributesRequest {
+            name: name.to_owned(),
+            attributes: to_wire(attributes),
+            incarnation,
+            expected_version,
+        };
+        let call = Call::write("SetAttributes", name, Safety::Repeatable);
+        let (answer, endpoint) = self.call(call, rpc!(set_attributes, request)).await?;
+        self.confirm(name, &endpoint, answer.stamp.as_ref());
+        present(answer.log, "log")
+    }
+}

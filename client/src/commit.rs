@@ -1,0 +1,61 @@
+//! Cursors that hold the committed offsets of Kafka's consumer groups.
+
+use bytes::Bytes;
+use quorate_proto::v1 as wire;
+
+use crate::{
+    call::{Call, rpc},
+    client::Client,
+    errors::Result,
+    position::Position,
+    retry::Safety,
+};
+
+/// Only cursors whose names begin with this can be committed. The permission `read` is enough to
+/// commit and to delete them.
+pub const KAFKA_CURSOR_PREFIX: &str = "kafka:";
+
+/// What [`Client::commit_cursor`] stores.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Commit {
+    /// The next record to process. It may be outside the log.
+    pub offset: u64,
+    /// From this commit on, commits with a lower epoch are refused.
+    pub epoch: u64,
+    /// Replaces the cursor's state. At most 4 KiB.
+    pub state: Bytes,
+    /// Commit only on this incarnation of the log.
+    pub incarnation: Option<u64>,
+}
+
+impl Client {
+    /// Creates a cursor, or moves it in either direction. [`Self::cursor`] returns the offset in
+    /// [`CursorInfo::commit`](crate::CursorInfo::commit).
+    ///
+    /// # Errors
+    /// - [`LogNotFound`](crate::ErrorKind::LogNotFound)
+    /// - [`LogRecreated`](crate::ErrorKind::LogRecreated) if the log has another incarnation
+    /// - [`ClaimLost`](crate::ErrorKind::ClaimLost) if the last commit had a higher epoch
+    /// - [`Invalid`](crate::ErrorKind::Invalid) if the name lacks [`KAFKA_CURSOR_PREFIX`], or if the
+    ///   log has too many cursors
+    /// - [`Unsupported`](crate::ErrorKind::Unsupported) while a node of the cluster runs an older
+    ///   release
+    pub async fn commit_cursor(
+        &self,
+        log: &str,
+        cursor: &str,
+        commit: &Commit,
+    ) -> Result<Position> {
+        let request = wire::CommitCursorRequest {
+            log: log.to_owned(),
+            cursor: cursor.to_owned(),
+            incarnation: commit.incarnation,
+            commit: Some(wire::CursorCommit { offset: commit.offset, epoch: commit.epoch }),
+            state: commit.state.clone(),
+        };
+        let call = Call::write("CommitCursor", log, Safety::Repeatable);
+        let (answer, endpoint) = self.call(call, rpc!(commit_cursor, request)).await?;
+        self.confirm(log, &endpoint, answer.stamp.as_ref());
+        Ok(Position::from_bytes(answer.position))
+    }
+}

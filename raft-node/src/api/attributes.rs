@@ -1,0 +1,64 @@
+//! A log's attributes on the wire, and the call that changes them.
+
+use std::collections::BTreeMap;
+
+use quorate_proto::v1 as wire;
+use quorate_state_machine::{
+    attributes::{Attributes, Versioned},
+    command::SetAttributes,
+    level::FormatLevel,
+    outcome::LogDescription,
+    types::{GroupId, Incarnation},
+};
+
+use super::{
+    access::Caller,
+    context::{Context, Deadline},
+    errors::ApiError,
+    levels, logs,
+};
+
+pub(super) async fn needs_level(context: &Context, group: GroupId) -> Result<(), ApiError> {
+    levels::needs(context, group, FormatLevel::KAFKA, "a log with attributes").await
+}
+
+pub(super) fn from_wire(wire: wire::Attributes) -> Result<Attributes, ApiError> {
+    let mut entries = BTreeMap::new();
+    for wire::Attribute { name, value } in wire.entries {
+        if entries.insert(name, value).is_some() {
+            return Err(ApiError::invalid("two attributes have the same name; send only one"));
+        }
+    }
+    Ok(Attributes::new(entries)?)
+}
+
+/// The attributes of a log in another cluster.
+pub(super) fn copied(wire: wire::Attributes) -> Result<Versioned, ApiError> {
+    Ok(Versioned { version: wire.version.max(1), attributes: from_wire(wire)? })
+}
+
+/// `None` if the log never had any, or if they were not read.
+pub(super) fn to_wire(log: &LogDescription) -> Option<wire::Attributes> {
+    let entries = log.attributes.as_ref()?.entries().clone().into_iter();
+    let entries = entries.map(|(name, value)| wire::Attribute { name, value }).collect();
+    Some(wire::Attributes { entries, version: log.attributes_version })
+}
+
+pub(super) async fn set(
+    context: &Context,
+    caller: Caller,
+    request: wire::SetAttributesRequest,
+    deadline: Deadline,
+) -> Result<wire::SetAttributesResponse, ApiError> {
+    let (name, group) = context.locate(&request.name)?;
+    let command = SetAttributes {
+        name,
+        attributes: from_wire(request.attributes.unwrap_or_default())?,
+        incarnation: request.incarnation.map(Incarnation),
+        expected_version: request.expected_version,
+    };
+    needs_level(context, group).await?;
+    let (outcome, log) = context.execute(group, caller.asks(command), deadline).await?;
+    let (position, stamp) = context.receipt(group, &outcome, log.incarnation);
+    Ok(wire::SetAttributesResponse { position, stamp, log: Some(logs::info(group, &log)) })
+}

@@ -1,0 +1,128 @@
+//! Cursors that hold the committed offsets of Kafka's consumer groups. The group's coordinator assigns the partitions,
+//! so there are no claims: a commit moves the cursor, and its epoch shuts out earlier coordinators.
+
+use bytes::Bytes;
+
+use super::{
+    Cursor, KAFKA_PREFIX, Mode,
+    apply::{count, load, store, summary, would_trim_unread, wrong_mode},
+    codec::{id, put_id},
+    mirror,
+};
+use crate::{
+    access::{Action, Permission},
+    apply::{Applied, Context, Done, Session, or_refuse},
+    codec::{Input, Malformed, Output, put_sized, put_varint, sized},
+    command::{CursorId, Kinds, Replicated, answer},
+    level::FormatLevel,
+    limits::MAX_CURSOR_STATE_BYTES,
+    outcome::Refused,
+    retention,
+    types::{Incarnation, Offset},
+    view::View,
+};
+
+const COMMIT: u8 = 40;
+
+/// What a cursor keeps of its last commit.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Commit {
+    pub epoch: u64,
+    /// The committed offset if it was past the log's end, where no position can be. A move or a claim clears it.
+    pub past_end: Option<Offset>,
+}
+
+impl Cursor {
+    /// The committed offset and its epoch; `None` if there was no commit.
+    #[must_use]
+    pub fn committed(&self) -> Option<(Offset, u64)> {
+        self.commit.map(|commit| (commit.past_end.unwrap_or(self.position), commit.epoch))
+    }
+
+    /// From here on, the committed offset is the position.
+    pub(super) fn forget_past_end(&mut self) {
+        self.commit.iter_mut().for_each(|commit| commit.past_end = None);
+    }
+}
+
+/// Creates an ordered cursor or moves it, in either direction.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct CommitCursor {
+    /// Its name begins with [`KAFKA_PREFIX`].
+    pub id: CursorId,
+    /// May be outside the log.
+    pub offset: Offset,
+    /// Refuse if the last commit had a higher one.
+    pub epoch: u64,
+    pub state: Bytes,
+}
+
+answer!(CommitCursor => CursorCommitted(incarnation: Incarnation));
+
+impl Replicated for CommitCursor {
+    const KINDS: Kinds = &[(COMMIT, FormatLevel::KAFKA)];
+
+    fn encode(&self, out: &mut impl Output) {
+        out.push(COMMIT);
+        put_id(out, &self.id);
+        put_varint(out, self.offset.0);
+        put_varint(out, self.epoch);
+        put_sized(out, &self.state);
+    }
+
+    fn decode(_: u8, input: &mut Input<'_>) -> Result<Self, Malformed> {
+        let (id, offset, epoch) = (id(input)?, Offset(input.varint()?), input.varint()?);
+        let state = sized(input)?;
+        // Otherwise `read` would be enough to move any cursor back.
+        if !id.name.as_str().starts_with(KAFKA_PREFIX) {
+            return Err(Malformed("a commit of a cursor that is not a Kafka group's"));
+        }
+        if state.len() > MAX_CURSOR_STATE_BYTES {
+            return Err(Malformed("a state that is too long"));
+        }
+        Ok(Self { id, offset, epoch, state: Bytes::copy_from_slice(state) })
+    }
+
+    fn permission(&self) -> Permission<'_> {
+        Permission::on_log(Action::Read, &self.id.log)
+    }
+
+    fn apply<V: View>(&self, session: &mut Session<'_, V>, _: Context<'_>) -> Applied<Self> {
+        let Self { id, offset, epoch, state } = self;
+        let log = or_refuse!(mirror::find(session, id)?);
+        let (of, name) = (log.incarnation, id.name.as_str());
+        let refuse = |refused| Ok(Done::refused(Some(&log), refused));
+        let position = log.next_offset.min(*offset);
+        let mut cursor = match load(session, of, name)? {
+            Some(cursor) if cursor.mode != Mode::Ordered => {
+                return refuse(wrong_mode(id, cursor.mode));
+            }
+            Some(Cursor { commit: Some(Commit { epoch: current, .. }), .. })
+                if current > *epoch =>
+            {
+                let (cursor, epoch) = (id.name.clone(), *epoch);
+                return refuse(Refused::CommitFenced { cursor, epoch, current });
+            }
+            Some(cursor) => cursor,
+            None if would_trim_unread(session, &log, position)? => {
+                let why = "as the only cursor of a log that trims acknowledged records, its first commit could \
+                           trim records unread. Create it first, with `quorate cursor move`";
+                return refuse(Refused::CursorUse { cursor: id.name.clone(), why: why.to_owned() });
+            }
+            None => {
+                if let Err(refused) = count(session, &log, &id.log, (1, 0), None)? {
+                    return refuse(refused);
+                }
+                Cursor::new(Mode::Ordered, position, summary(session, of)?.first_claim)
+            }
+        };
+        cursor.move_to(position);
+        cursor.state = state.clone();
+        let past_end = (*offset > position).then_some(*offset);
+        cursor.commit = Some(Commit { epoch: *epoch, past_end });
+        mirror::mark(session, &log, name, true);
+        store(session, of, name, Some(&cursor));
+        retention::apply::cursor_changed(session, id.log.as_str(), Some(position))?;
+        Ok(Done::accepted(Some(&log), of))
+    }
+}

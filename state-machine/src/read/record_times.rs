@@ -1,0 +1,65 @@
+//! Finds a record by its own timestamp, with the index in [`crate::record_times`].
+
+use super::Reader;
+use crate::{
+    batch, keys,
+    limits::MAX_RECORD_BYTES,
+    outcome::LogDescription,
+    record_times::{first_reaching, signed},
+    types::{Incarnation, Offset, TimestampMs},
+    values::LogMeta,
+    view::{View, ViewError},
+};
+
+impl<V: View> Reader<V> {
+    /// The offset of the first readable record whose own timestamp is `time_ms` or later, if there is one. A record
+    /// without a timestamp has that of its batch. Reads the batches of at most two stretches.
+    pub fn offset_for_record_time(
+        &self,
+        log: &LogDescription,
+        time_ms: i64,
+    ) -> Result<Option<Offset>, ViewError> {
+        let by_batch =
+            self.offset_for_timestamp(log, TimestampMs(time_ms.try_into().unwrap_or(0)))?;
+        let row = self.view.get(&keys::log(log.name.as_str()))?.unwrap_or_default();
+        let log = LogMeta::decode(&row).map_err(ViewError::damaged("a log's row"))?;
+        let Some(index) = log.record_times else { return Ok(by_batch) };
+        if by_batch.is_some_and(|offset| offset < index.indexed_from) {
+            return Ok(by_batch);
+        }
+        let mut from = log.start_offset.max(index.indexed_from);
+        // The latest time of the first stretch may be that of a trimmed record.
+        while let Some((begin, end)) = first_reaching(&self.view, &log, from, time_ms)? {
+            if let Some(found) = self.search(log.incarnation, begin, end, time_ms)? {
+                return Ok(Some(found));
+            }
+            from = end;
+        }
+        Ok(None)
+    }
+
+    fn search(
+        &self,
+        of: Incarnation,
+        mut from: Offset,
+        to: Offset,
+        time_ms: i64,
+    ) -> Result<Option<Offset>, ViewError> {
+        while from < to {
+            let damaged = move |why: String| {
+                ViewError::corrupt(format!("the batch of offset {from} of incarnation {of}"), why)
+            };
+            let batches = self.batches(of, from, to, MAX_RECORD_BYTES)?;
+            for stored in &batches {
+                for (record, offset) in batch::records(&stored.bytes).zip(stored.first_offset.0..) {
+                    let own = record.map_err(|why| damaged(why.to_string()))?.timestamp_ms;
+                    if offset >= from.0 && own.unwrap_or(signed(stored.timestamp)) >= time_ms {
+                        return Ok(Some(Offset(offset)));
+                    }
+                }
+            }
+            from = batches.last().ok_or_else(|| damaged("it is missing".to_owned()))?.next_offset();
+        }
+        Ok(None)
+    }
+}
