@@ -8,7 +8,7 @@ source "$(dirname "${BASH_SOURCE[0]}")/lib.sh"
 
 usage() {
   cat <<'TEXT'
-Usage: cluster/compare.sh [--only-kafka | --no-kafka] [--only-debian] [options of `quorate bench compare`]
+Usage: cluster/compare.sh [--only-kafka | --kafka-gateway | --no-kafka] [--only-debian] [options of `quorate bench compare`]
 
 Builds Quorate, finds or downloads etcd, NATS JetStream and Redis, starts three nodes of each on this
 machine and runs the same loads on all of them, in turns. Writes compare.json, compare.md and
@@ -27,6 +27,7 @@ The programs of the other systems are, in this order:
 A system without a program is left out.
 
   --only-kafka    compare only with Kafka
+  --kafka-gateway compare only Quorate's Kafka gateway, with Kafka and with the SDK; five minutes
   --no-kafka      leave Kafka out; --only LIST implies this
   --only-debian   don't build anything with go, which also leaves Kafka out
 
@@ -43,12 +44,13 @@ PEERS_DIR=${CARGO_TARGET_DIR:-$ROOT/target}/peers
 VERSUS=$ROOT/bench/kafka/versus.sh
 
 typed="cluster/compare.sh${*:+ $*}"
-use_go=yes kafka=yes others=yes out=docs/performance arguments=() not_for_kafka=''
+use_go=yes kafka=yes others=yes out=docs/performance arguments=() not_for_kafka='' versus=run only=''
 while (($#)); do
   case $1 in
     -h | --help) usage; exit 0 ;;
     --only-debian) use_go=no kafka=no ;;
-    --only-kafka) others=no ;;
+    --only-kafka) others=no only=$1 versus=run ;;
+    --kafka-gateway) others=no only=$1 versus=gateway ;;
     --no-kafka) kafka=no ;;
     --rounds=* | --duration=* | --out=* | --only=*) set -- "${1%%=*}" "${1#*=}" "${@:2}"; continue ;;
     --rounds | --duration | --out | --only)
@@ -68,8 +70,8 @@ while (($#)); do
   shift
 done
 if [[ $others == no ]]; then
-  [[ $kafka == yes ]] || die "--only-kafka can't be combined with --no-kafka, --only or --only-debian"
-  [[ -z $not_for_kafka ]] || die "--only-kafka does not take$not_for_kafka" "bench/kafka/versus.sh --help"
+  [[ $kafka == yes ]] || die "$only can't be combined with --no-kafka, --only or --only-debian"
+  [[ -z $not_for_kafka ]] || die "$only does not take$not_for_kafka" "bench/kafka/versus.sh --help"
 fi
 
 # Builds a program with go, in a temporary module: `go install` refuses modules with replace directives,
@@ -192,5 +194,5 @@ if [[ $others == yes ]]; then
 fi
 if [[ $kafka == yes ]]; then
   title "Measuring against Kafka"
-  exec "$VERSUS" run "$out"
+  exec "$VERSUS" "$versus" "$out"
 fi

@@ -85,7 +85,7 @@ class Cluster:
 
     def __init__(self, name: str, home: Path, port: int, programs: Path) -> None:
         self.name, self.home, self.port = name, home, port
-        self.gateway = f"127.0.0.1:{port + 9}"
+        self.gateway, self.kafka = f"127.0.0.1:{port + 9}", f"127.0.0.1:{port + 8}"
         self.env = {"HOME": str(home), "PATH": f"{programs}:{os.environ['PATH']}", "LANG": "C.UTF-8"}
         self.env["QUORATE_ENDPOINTS"] = f"127.0.0.1:{port},{port + 1},{port + 2}"
         self.processes = contextlib.ExitStack()
@@ -169,9 +169,13 @@ class Cluster:
     def shell_code(self, page: Page, command: Command) -> str:
         """The command with this cluster's addresses, in a form that returns."""
         text = re.sub(r"(localhost|127\.0\.0\.1):7180", self.gateway, command.text)
+        text = text.replace("127.0.0.1:9092", self.kafka)
         text = re.sub(r"10\.0\.\d\.1:7101", f"127.0.0.1:{self.port}", text)
         if OUTSIDE.search(text):
             raise Failure(f"{page.name}:{command.line}: this can't run in a test; mark its block as not run")
+        if text.startswith("quorate gateway --kafka"):
+            ready = f"until kcat -b {self.kafka} -L -m 1 >/dev/null; do kill -0 $!; sleep 0.1; done"
+            return f"{text.removesuffix('&')} &\n{ready}"
         if text.startswith("quorate gateway"):
             ready = f"until curl -so /dev/null {self.gateway}; do kill -0 $!; sleep 0.1; done"
             return f"{text.removesuffix('&')} --listen {self.gateway} &\n{ready}"

@@ -7,7 +7,7 @@
 # The quickest failure first.
 SHORT=(format python-lints alerts lints build rust go python typescript conformance kafka manual faults installed
   archive sites simulation)
-LONG=(benchmarks cross sdk-faults kafka-clients browser packages ssh long-installed long-archive long-sites
+LONG=(benchmarks cross sdk-faults kafka-faults kafka-clients browser packages ssh long-installed long-archive long-sites
   long-simulation mutants upgrades dist install)
 ON_REQUEST=(repeat)
 # If one of these fails, the run ends.
@@ -169,6 +169,8 @@ stage_sdk_faults() {
 }
 
 stage_kafka_clients() { with_programs services/kafka/clients/check.sh; }
+
+stage_kafka_faults() { with_programs jepsen/kafka.sh; }
 
 stage_browser() {
   with_programs cluster/observe/page/check.sh --install --optional

@@ -6,7 +6,7 @@
 //! | [`commands`] | the commands, a file or folder for each |
 //! | `logs` | `quorate log`, with its arguments |
 //!
-//! `quorate gateway` and `quorate bench` are the crates `quorate_gateway` and `quorate_bench`,
+//! `quorate gateway` is the crates `quorate_gateway` and `quorate_kafka`, `quorate bench` is `quorate_bench`,
 //! `quorate archive` and `quorate restore` are in `quorate_archiver`, and `quorate mirror` is in `quorate_mirror`;
 //! `quorate_kit` has what they share with the commands here. `args` doesn't use the network. The
 //! commands leave leaders and retries to the SDK.

@@ -51,7 +51,7 @@ pub enum AccessCommand {
     A rule is ACTIONS:LOGS. LOGS is a name, a prefix that ends with '/', ':' or '.' and a '*' \
     (orders/*), or '*' alone.\n\
     Actions on logs:     read append fence trim create delete configure replicate\n\
-    On the whole cluster, without LOGS:  observe operate access admin\n\
+    On the whole cluster, without LOGS:  observe operate access delegate admin\n\
     Anything that no rule allows is refused. The principal authenticates with a certificate \
     (quorate cert client) or a token (quorate access token).")]
 pub struct AddPrincipalArgs {
@@ -115,7 +115,7 @@ pub struct ExplainArgs {
     /// The principal's name
     pub name: String,
     /// The action: read, append, fence, trim, create, delete, configure, replicate, observe, operate,
-    /// access or admin
+    /// access, delegate or admin
     pub action: String,
     /// The log's name, for actions on logs
     pub log: Option<String>,

@@ -96,12 +96,17 @@ pub struct NodeArgs {
 #[derive(Clone, Debug, Args)]
 #[command(after_help = "Examples:\n  \
     quorate cert client root\n  \
-    quorate cert client billing --days 30 --authority-key /media/safe/ca.key\n\n\
+    quorate cert client billing --days 30 --authority-key /media/safe/ca.key\n  \
+    quorate cert client kafka --address kafka1.example\n\n\
     Writes client-NAME.pem and client-NAME.key. The certificate only identifies the client; \
     grant permissions with quorate access add.")]
 pub struct ClientArgs {
     /// The name of its principal: letters, digits, '.', '_' and '-'
     pub name: String,
+    /// A DNS name or IP address at which the client accepts connections itself, as a Kafka gateway does;
+    /// can be repeated
+    #[arg(long = "address", value_name = "HOST")]
+    pub addresses: Vec<String>,
     #[command(flatten)]
     pub issuing: Issuing,
 }

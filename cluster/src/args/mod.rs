@@ -8,6 +8,7 @@ mod cert;
 mod config;
 mod consume;
 mod cursor;
+mod gateway;
 mod leaders;
 mod member;
 mod operate;
@@ -18,7 +19,6 @@ mod upgrade;
 use clap::{Parser, Subcommand};
 use quorate_archiver::{ArchiveArgs, restore::RestoreArgs};
 use quorate_bench::args::BenchArgs;
-use quorate_gateway::GatewayArgs;
 use quorate_kit::options::Global;
 use quorate_mirror::commands::MirrorArgs;
 
@@ -32,6 +32,7 @@ pub use self::{
     config::{ConfigArgs, ConfigCommand},
     consume::{ConsumeArgs, RedriveArgs},
     cursor::{CursorArgs, CursorCommand},
+    gateway::GatewayArgs,
     leaders::{LeadersArgs, LeadersCommand, PreferArgs, ShowLeadersArgs},
     member::{
         AddArgs, DrainArgs, LeadArgs, ListArgs, MemberArgs, MemberCommand, RemoveArgs, ReplaceArgs,
@@ -118,7 +119,7 @@ pub enum Command {
     Restore(RestoreArgs),
     /// Keep read-only copies of logs at another site, and fail over to it
     Mirror(MirrorArgs),
-    /// Serve the cluster over HTTP
+    /// Serve the cluster over HTTP, or to Kafka clients
     Gateway(GatewayArgs),
     /// List, add, remove, replace and drain nodes; choose the leader
     #[command(visible_alias = "node")]

@@ -6,6 +6,7 @@ pub mod cert;
 pub mod consume;
 pub mod cursors;
 pub mod fence;
+mod gateway;
 pub mod leaders;
 pub mod member;
 mod nodes;
@@ -115,7 +116,7 @@ async fn route(command: Command, global: &Global, output: Output) -> Result<Exit
         Command::Redrive(args) => redrive::run(&args, global, output).await?,
         Command::Cursor(args) => cursors::run(&args.command, global, output).await?,
         Command::Fence(args) => fence::run(&args, global, output).await?,
-        Command::Gateway(args) => quorate_gateway::run(&args, global, output).await?,
+        Command::Gateway(args) => gateway::run(&args, global, output).await?,
         Command::Archive(args) => return quorate_archiver::run(&args, global, output).await,
         Command::Restore(args) => {
             return quorate_archiver::restore::run(global, output, args).await;

@@ -9,7 +9,6 @@ use quorate_client::{
 };
 use quorate_kit::{
     exit::{Failure, interrupt},
-    input::record::InputRecord,
     options::Global,
     output::{Output, progress::Progress, units},
     sdk, views,
@@ -122,9 +121,8 @@ impl Redrive<'_> {
         let mut reader = read.incarnation(log.incarnation).consistency(newest).open().await?;
         let mut step: Option<Step> = None;
         while let Some(batch) = reader.next_batch().await? {
-            let deletions = batch.deletions()?;
-            for read in batch.records() {
-                let mut read = read?;
+            for read in batch.detailed_records() {
+                let (mut read, mut details) = read?;
                 let to = self.target(&read);
                 let ends = |step: &mut Step| {
                     to.as_ref() != Ok(&step.to)
@@ -141,11 +139,8 @@ impl Redrive<'_> {
                     from_offset,
                     batch: BatchBuilder::new(),
                 });
-                read.record
-                    .headers
-                    .retain(|(name, _)| !DeadLetter::HEADERS.contains(&name.as_str()));
-                let deletes_key = deletions.binary_search(&read.offset).is_ok();
-                InputRecord { record: read.record, deletes_key }.push_to(&mut step.batch)?;
+                details.remove_headers(&mut read.record, &DeadLetter::HEADERS);
+                step.batch.push_detailed(read.record, &details)?;
             }
         }
         match step {

@@ -8,14 +8,14 @@ use std::io::{self, BufRead, IsTerminal, Write};
 use clap::{Args, Subcommand, ValueEnum};
 use quorate_client::{
     Bookmark, Client, Consistency, CreatedLog, ErrorKind, Level, LogInfo, LogOptions,
-    RetentionPolicy,
+    RetentionPolicy, attributes_of,
     table::{TableLimits, TableOptions},
 };
 use quorate_kit::{
     consistency::{self, parse_consistency},
     exit::Failure,
     options::Global,
-    output::{Align, Cell, Output, Style, Table, units},
+    output::{Align, Cell, Output, Style, Table, records::escaped, units},
     sdk,
     views::log::{LogView, copying, level, mirror, records},
 };
@@ -393,7 +393,10 @@ fn text(log: &LogInfo) -> String {
     let link = mirror(log).map(|link| ("mirror", format!("read-only copy through link {link:?}")));
     let partial = log.partial.then(|| ("partial", "catching up; its cursors may lag".to_owned()));
     let unusual = [archive, copy, link, partial].into_iter().flatten();
-    let facts = facts.into_iter().chain(tables::facts(log)).chain(unusual);
+    let attributes = attributes_of(log).0.into_iter().map(|(name, value)| {
+        ("attribute", format!("{}={}", escaped(name.as_bytes()), escaped(value.as_bytes())))
+    });
+    let facts = facts.into_iter().chain(tables::facts(log)).chain(unusual).chain(attributes);
     facts.map(|(name, value)| format!("{name:<14}{value}\n")).collect()
 }
 
@@ -520,6 +523,16 @@ partial       catching up; its cursors may lag
 ";
         assert_eq!(text(&copy), text(&log()) + want);
         assert_eq!(notes(&copy), ["mirror", "partial"]);
+    }
+
+    #[test]
+    fn attributes_are_shown_as_text() {
+        let entries = [("a\nb", "\x1b[2J"), ("team", "café")]
+            .map(|(name, value)| wire::Attribute { name: name.into(), value: value.into() });
+        let attributes = Some(wire::Attributes { entries: entries.to_vec(), version: 1 });
+        let shown = text(&LogInfo { attributes, ..log() });
+        let want = "attribute     a\\nb=\\u{1b}[2J\nattribute     team=café\n";
+        assert_eq!(shown, text(&log()) + want);
     }
 
     #[test]

@@ -15,6 +15,7 @@ mod docs;
 mod endings;
 mod examples;
 mod gateway;
+mod kafka;
 mod member;
 mod no_planted_faults;
 mod outbox;

@@ -7,8 +7,8 @@ mod tables;
 use std::{iter::once, time::Duration};
 
 use quorate_client::{
-    Acknowledgement, AppendOptions, ClaimOptions, Client, CursorMode, CursorPlace, ErrorKind,
-    ProducerId, Record,
+    Acknowledgement, AppendOptions, Attributes, ClaimOptions, Client, Commit, CursorMode,
+    CursorPlace, ErrorKind, ProducerId, Record,
 };
 use serde_json::{Value, json};
 use tokio::runtime::Runtime;
@@ -100,12 +100,16 @@ fn everything_returns_in_a_cluster_with_other_groups() {
         client.append_with("{t}keyed", ["first"], &AppendOptions::default()).await.unwrap();
         client.append_with("{t}keyed", keyed(), &first).await.unwrap();
         work_on_three(&client, "{t}jobs", "shared").await;
+        let attributes = Attributes::from([("team".to_owned(), "billing".to_owned())]);
+        client.set_attributes("trimmed", &attributes, None, None).await.unwrap();
+        let commit = Commit { offset: 9, epoch: 50, state: "note".into(), incarnation: None };
+        client.commit_cursor("trimmed", "kafka:g", &commit).await.unwrap();
     });
     let restore = archive(&old);
 
     refused(&new, &restore.replace(" --yes", ""), &["not a terminal", "--yes"]);
     let plan = ok(&new, &format!("{restore} --dry-run"));
-    assert!(plan.contains("4 logs with 10 records") && plan.contains("2 cursors"), "{plan}");
+    assert!(plan.contains("4 logs with 10 records") && plan.contains("3 cursors"), "{plan}");
     assert!(names(&new).is_empty());
 
     let shown = ok(&new, &restore);
@@ -121,6 +125,13 @@ fn everything_returns_in_a_cluster_with_other_groups() {
         assert_eq!(is["retention"], Value::Null);
     }
     assert_eq!(read(&new, "trimmed"), "c d e");
+    assert_eq!(document(&new, "log describe trimmed")["attributes"], json!({"team": "billing"}));
+    runtime.block_on(async {
+        let client = client(&new);
+        let cursor = client.cursor("trimmed", "kafka:g").await.unwrap();
+        assert_eq!((cursor.commit.unwrap().offset, cursor.state), (9, "note".into()));
+        client.commit_cursor("trimmed", "kafka:g", &Commit::default()).await.unwrap();
+    });
     assert_eq!(ok(&new, "consume {t}jobs --cursor ordered --limit 3"), "2\n3\n4\n");
     assert_eq!(ok(&new, "consume {t}jobs --cursor shared --shared --limit 4"), "0\n2\n3\n4\n");
     let retried =

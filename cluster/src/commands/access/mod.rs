@@ -92,7 +92,7 @@ fn unknown(name: &str) -> Failure {
 /// Adds what `rule` allows. There is one rule for the same logs, with its actions in the order of the
 /// cluster.
 fn allow(rules: &mut Vec<AccessRule>, rule: &AccessRule) {
-    const ORDER: [&str; 12] = [
+    const ORDER: [&str; 13] = [
         "read",
         "append",
         "fence",
@@ -104,6 +104,7 @@ fn allow(rules: &mut Vec<AccessRule>, rule: &AccessRule) {
         "observe",
         "operate",
         "access",
+        "delegate",
         "admin",
     ];
     let at = rules.iter().position(|old| old.logs == rule.logs).unwrap_or_else(|| {

@@ -43,7 +43,8 @@ pub fn run(command: &CertCommand, output: Output) -> Result<Exit, Failure> {
         }
         CertCommand::Client(args) => {
             let identity = |cluster| Identity::client(cluster, &args.name);
-            issue(&args.issuing, &format!("client-{}", args.name), identity, &[], output)?;
+            let name = format!("client-{}", args.name);
+            issue(&args.issuing, &name, identity, &args.addresses, output)?;
         }
         CertCommand::Show(args) => report::show(args, output)?,
         CertCommand::Renew(args) => renew(args, output)?,

@@ -7,7 +7,8 @@ use std::{
 };
 
 use quorate_client::{
-    AppendOptions, Client, Consistency, CursorMode, CursorPlace, ErrorKind, ProducerId, ReadBatch,
+    AppendOptions, Attributes, Client, Commit, Consistency, CursorMode, CursorPlace, ErrorKind,
+    ProducerId, ReadBatch, attributes_of,
     copy::{Change, LinkKey, OpenLink},
 };
 use quorate_mirror::{Error, Event, Limits, Loss, LostLog, Mirror, Role, Sink};
@@ -134,8 +135,18 @@ fn a_copy_follows_every_change_and_a_switch_and_the_switch_back() {
         assert_same(&eu, &us, &LOGS).await;
         let gone = us.describe_log("brief", &Consistency::linearizable()).await.unwrap_err();
         assert_eq!(gone.kind(), ErrorKind::LogNotFound);
+        for version in 1..=2 {
+            let attributes = Attributes::from([("version".to_owned(), version.to_string())]);
+            eu.set_attributes("wal", &attributes, None, None).await.unwrap();
+            let (copy, _) = us.describe_log("wal", &Consistency::linearizable()).await.unwrap();
+            assert_eq!(attributes_of(&copy), (attributes, version));
+        }
+        let commit = |offset, epoch| Commit { offset, epoch, ..Commit::default() };
+        eu.commit_cursor("wal", "kafka:g", &commit(99, 50)).await.unwrap();
 
         assert_eq!(mirror(&us, &eu).switch().await.unwrap().term, 2);
+        assert_eq!(us.cursor("wal", "kafka:g").await.unwrap().commit.unwrap().offset, 99);
+        us.commit_cursor("wal", "kafka:g", &commit(3, 7)).await.unwrap();
         assert_eq!(mirror(&us, &eu).switch().await.unwrap().paused, None);
         assert_eq!(refusal(&eu, "wal").await, ErrorKind::ReadOnly);
         us.append_with("wal", ["3"], &once).await.unwrap();
@@ -150,6 +161,8 @@ fn a_copy_follows_every_change_and_a_switch_and_the_switch_back() {
         us.append("orders", ["without a runner"]).await.unwrap();
         assert_eq!(mirror(&eu, &us).switch().await.unwrap().term, 3);
         assert_eq!(contents(&eu, "orders").await.2, 2);
+        assert_eq!(eu.cursor("wal", "kafka:g").await.unwrap().commit.unwrap().offset, 3);
+        eu.commit_cursor("wal", "kafka:g", &commit(4, 1)).await.unwrap();
         assert!(matches!(mirror(&eu, &us).delete(false).await, Err(Error::State(_))));
         assert_eq!(mirror(&eu, &us).delete(true).await.unwrap().logs, 2);
         assert!(!mirror(&eu, &us).delete(true).await.unwrap().existed);

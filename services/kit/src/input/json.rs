@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, fmt};
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use bytes::Bytes;
-use quorate_client::Record;
+use quorate_client::{Record, RecordDetails};
 use serde::{
     Deserialize, Deserializer,
     de::{
@@ -195,6 +195,9 @@ struct Fields<'a> {
     headers: Option<Headers<'a>>,
     #[serde(default)]
     deleted: bool,
+    #[serde(default)]
+    null_value: bool,
+    record_timestamp_ms: Option<i64>,
     key_base64: Option<String>,
     key_hex: Option<String>,
     value_base64: Option<String>,
@@ -218,6 +221,17 @@ struct Header<'a> {
     value: Option<&'a RawValue>,
     value_base64: Option<String>,
     value_hex: Option<String>,
+    #[serde(default)]
+    null_value: bool,
+}
+
+/// The value next to `null_value`. Output shows a null value as an empty one.
+fn nullable(value: Option<Bytes>, is_null: bool) -> Result<Option<Bytes>, String> {
+    match value {
+        Some(value) if is_null && !value.is_empty() => Err("null_value excludes a value".into()),
+        None if is_null => Ok(Some(Bytes::new())),
+        value => Ok(value),
+    }
 }
 
 impl Written<'_> {
@@ -228,7 +242,12 @@ impl Written<'_> {
         };
         let key = content("key", fields.key, fields.key_base64, fields.key_hex)?;
         let value = content("value", fields.value, fields.value_base64, fields.value_hex)?;
-        let value = match (value, fields.deleted) {
+        if fields.null_value && key.is_some() {
+            return Err(
+                "null_value excludes a key; to delete the key, use \"deleted\": true".into()
+            );
+        }
+        let value = match (nullable(value, fields.null_value)?, fields.deleted) {
             (Some(value), false) => value,
             (None, false) if key.is_none() => return Err("the record has no value".into()),
             (None, false) => {
@@ -245,15 +264,20 @@ impl Written<'_> {
             (_, true) => Bytes::new(),
         };
         let mut record = Record { key, ..Record::new(value) };
+        let mut details = RecordDetails::default();
+        (details.deleted, details.null_value) = (fields.deleted, fields.null_value);
+        details.timestamp_ms = fields.record_timestamp_ms;
         for header in fields.headers.into_iter().flat_map(|headers| headers.0) {
-            let Header { name, value, value_base64, value_hex } = header;
-            match content("value", value, value_base64, value_hex) {
+            let Header { name, value, value_base64, value_hex, null_value } = header;
+            details.null_headers.extend(null_value.then_some(record.headers.len()));
+            let value = content("value", value, value_base64, value_hex);
+            match value.and_then(|value| nullable(value, null_value)) {
                 Ok(Some(value)) => record.headers.push((name, value)),
                 Ok(None) => return Err(format!("the header {name:?} has no value")),
                 Err(why) => return Err(format!("the header {name:?}: {why}")),
             }
         }
-        Ok(InputRecord { record, deletes_key: fields.deleted })
+        Ok(InputRecord { record, details })
     }
 }
 
@@ -306,7 +330,13 @@ impl<'de> Visitor<'de> for HeadersVisitor {
             if !names.insert(name.clone()) {
                 return Err(de::Error::custom(format!("duplicate header {name:?}")));
             }
-            headers.push(Header { name, value, value_base64: None, value_hex: None });
+            headers.push(Header {
+                name,
+                value,
+                value_base64: None,
+                value_hex: None,
+                null_value: false,
+            });
         }
         Ok(headers)
     }

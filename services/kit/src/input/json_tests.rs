@@ -62,6 +62,8 @@ fn what_is_wrong_is_named() {
         (r#"{"value_hex": "0"}"#, "value_hex is not hexadecimal"),
         (r#"{"value_base64": "!"}"#, "value_base64 is not base64"),
         (r#"{"value": "\ud800"}"#, "half of a surrogate pair"),
+        (r#"{"value": "a", "null_value": true}"#, "null_value excludes a value"),
+        (r#"{"key": "k", "null_value": true}"#, "null_value excludes a key"),
         (r#"{"deleted": true}"#, "a deletion without a key"),
         (r#"{"key": "k", "value": "a", "deleted": true}"#, "deletes its key and has a value"),
     ] {
@@ -97,20 +99,24 @@ proptest! {
         key in option::of(any_bytes()),
         headers in vec((any::<String>(), any_bytes()), 0..4),
         offset: u64,
-        deletes_key: bool,
+        timestamp_ms: Option<i64>,
+        nulls: bool,
     ) {
-        let deletes_key = deletes_key && key.is_some();
-        let value = if deletes_key { Vec::new() } else { value };
+        let mut details = RecordDetails::default();
+        (details.deleted, details.null_value) = (nulls && key.is_some(), nulls && key.is_none());
+        details.timestamp_ms = timestamp_ms;
+        details.null_headers = (0..headers.len()).filter(|at| nulls && headers[*at].1.is_empty()).collect();
+        let value = if nulls { Vec::new() } else { value };
         let headers = headers.into_iter().map(|(name, value)| (name, value.into())).collect();
         let want = Record { value: value.into(), key: key.map(Bytes::from), headers };
         let read = ReadRecord { offset, timestamp_ms: 17, record: want.clone() };
         let mut written = Vec::new();
         let mut writer = RecordWriter::new(&mut written, Show::Json);
-        writer.record(&read, deletes_key).unwrap();
+        writer.record(&read, &details).unwrap();
         writer.flush().unwrap();
         drop(writer);
         let line = written.strip_suffix(b"\n").expect("a line");
         prop_assert!(!line.contains(&b'\n'));
-        prop_assert_eq!(record(line, Location::of_line(1)), Ok(InputRecord { record: want, deletes_key }));
+        prop_assert_eq!(record(line, Location::of_line(1)), Ok(InputRecord { record: want, details }));
     }
 }

@@ -4,7 +4,7 @@ use std::fmt;
 
 use bytes::Bytes;
 use memchr::memmem::Finder;
-use quorate_client::{BatchBuilder, Record};
+use quorate_client::{BatchBuilder, Record, RecordDetails};
 
 use super::{
     compressed,
@@ -38,13 +38,13 @@ pub enum Form {
 pub struct InputRecord {
     /// Its key, value and headers.
     pub record: Record,
-    /// Whether it deletes its key. It then has a key and no value.
-    pub deletes_key: bool,
+    /// Whether it deletes its key, its own timestamp, and which values are null.
+    pub details: RecordDetails,
 }
 
 impl From<Record> for InputRecord {
     fn from(record: Record) -> Self {
-        Self { record, deletes_key: false }
+        Self { record, details: RecordDetails::default() }
     }
 }
 
@@ -54,12 +54,7 @@ impl InputRecord {
     /// # Errors
     /// It is over a limit.
     pub fn push_to(self, batch: &mut BatchBuilder) -> Result<(), quorate_client::Error> {
-        match (self.deletes_key, self.record) {
-            (true, Record { key: Some(key), headers, .. }) => {
-                batch.push_deletion_with_headers(key, headers)
-            }
-            (_, record) => batch.push(record),
-        }
+        batch.push_detailed(self.record, &self.details)
     }
 }
 

@@ -7,7 +7,7 @@ use std::{
 };
 
 use clap::ValueEnum;
-use quorate_client::{ReadBatch, ReadRecord, Record, table::Row};
+use quorate_client::{ReadBatch, ReadRecord, Record, RecordDetails, table::Row};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use serde::Serialize;
 
@@ -75,12 +75,9 @@ impl<W: Write> RecordWriter<W> {
     /// # Errors
     /// The batch is damaged, or stdout can't be written to.
     pub fn batch(&mut self, batch: &ReadBatch, limit: u64) -> Result<(), Failure> {
-        // Only JSON shows which records delete their key.
-        let deletions = if self.show == Show::Json { batch.deletions()? } else { Vec::new() };
-        for record in batch.records().take(usize::try_from(limit).unwrap_or(usize::MAX)) {
-            let record = record?;
-            let deletes_key = deletions.binary_search(&record.offset).is_ok();
-            self.record(&record, deletes_key).map_err(|e| stdout_failed(&e))?;
+        for record in batch.detailed_records().take(usize::try_from(limit).unwrap_or(usize::MAX)) {
+            let (record, details) = record?;
+            self.record(&record, &details).map_err(|e| stdout_failed(&e))?;
             self.written += 1;
         }
         Ok(())
@@ -91,10 +88,11 @@ impl<W: Write> RecordWriter<W> {
     /// # Errors
     /// Stdout can't be written to.
     pub fn row(&mut self, row: Row) -> Result<(), Failure> {
-        let Row { key, value, headers, offset, timestamp_ms, deleted, .. } = row;
+        let details = row.details();
+        let Row { key, value, headers, offset, timestamp_ms, .. } = row;
         let record = Record { key: Some(key), value, headers };
         let read = ReadRecord { offset, timestamp_ms, record };
-        self.record(&read, deleted).map_err(|e| stdout_failed(&e))?;
+        self.record(&read, &details).map_err(|e| stdout_failed(&e))?;
         self.written += 1;
         Ok(())
     }
@@ -115,9 +113,11 @@ impl<W: Write> RecordWriter<W> {
                 let view = RecordView {
                     offset,
                     timestamp_ms: None,
+                    record_timestamp_ms: None,
                     key: Some(KeyView::of(key)),
                     value: ValueView::Text(""),
                     deleted: true,
+                    null_value: false,
                     headers: Vec::new(),
                 };
                 json_text(&view, false) + "\n"
@@ -136,8 +136,8 @@ impl<W: Write> RecordWriter<W> {
         self.out.flush().map_err(|e| stdout_failed(&e))
     }
 
-    /// Writes one record. `deletes_key`: see [`quorate_client::BatchBuilder::push_deletion`].
-    pub(crate) fn record(&mut self, read: &ReadRecord, deletes_key: bool) -> io::Result<()> {
+    /// Writes one record. Only JSON shows its details.
+    pub(crate) fn record(&mut self, read: &ReadRecord, details: &RecordDetails) -> io::Result<()> {
         let record = &read.record;
         match self.show {
             Show::Raw => self.out.write_all(&record.value),
@@ -150,7 +150,7 @@ impl<W: Write> RecordWriter<W> {
                 let key = key_column(record.key.as_deref());
                 writeln!(self.out, "{}\t{time}\t{key}\t{}", read.offset, escaped(&record.value))
             }
-            Show::Json => writeln!(self.out, "{}", json_text(&view(read, deletes_key), false)),
+            Show::Json => writeln!(self.out, "{}", json_text(&view(read, details), false)),
         }
     }
 }
@@ -172,6 +172,8 @@ struct RecordView<'a> {
     offset: Option<u64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     timestamp_ms: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    record_timestamp_ms: Option<i64>,
     #[serde(flatten)]
     key: Option<KeyView<'a>>,
     #[serde(flatten)]
@@ -179,6 +181,8 @@ struct RecordView<'a> {
     /// Whether it deletes its key; absent if not.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     deleted: bool,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    null_value: bool,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     headers: Vec<HeaderView<'a>>,
 }
@@ -210,9 +214,11 @@ struct HeaderView<'a> {
     name: &'a str,
     #[serde(flatten)]
     value: ValueView<'a>,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    null_value: bool,
 }
 
-fn view(read: &ReadRecord, deleted: bool) -> RecordView<'_> {
+fn view<'a>(read: &'a ReadRecord, details: &RecordDetails) -> RecordView<'a> {
     let value = |bytes| match std::str::from_utf8(bytes) {
         Ok(text) => ValueView::Text(text),
         Err(_) => ValueView::Hex(units::hex(bytes)),
@@ -220,11 +226,17 @@ fn view(read: &ReadRecord, deleted: bool) -> RecordView<'_> {
     RecordView {
         offset: Some(read.offset),
         timestamp_ms: Some(read.timestamp_ms),
+        record_timestamp_ms: details.timestamp_ms,
         key: read.record.key.as_deref().map(KeyView::of),
         value: value(&read.record.value),
-        deleted,
-        headers: (read.record.headers.iter())
-            .map(|(name, v)| HeaderView { name, value: value(v) })
+        deleted: details.deleted,
+        null_value: details.null_value,
+        headers: (read.record.headers.iter().enumerate())
+            .map(|(at, (name, v))| HeaderView {
+                name,
+                value: value(v),
+                null_value: details.null_headers.contains(&at),
+            })
             .collect(),
     }
 }
@@ -257,7 +269,7 @@ mod tests {
     fn shown(show: Show, record: Record) -> String {
         let mut writer = RecordWriter::new(Vec::new(), show);
         let read = ReadRecord { offset: 7, timestamp_ms: 1_795_249_800_123, record };
-        writer.record(&read, false).unwrap();
+        writer.record(&read, &RecordDetails::default()).unwrap();
         writer.flush().unwrap();
         String::from_utf8_lossy(writer.out.get_ref()).into_owned()
     }

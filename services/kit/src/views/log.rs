@@ -1,6 +1,6 @@
 //! The description of a log.
 
-use quorate_client::LogInfo;
+use quorate_client::{Attributes, LogInfo, attributes_of};
 use quorate_proto::v1 as wire;
 use serde::Serialize;
 
@@ -34,6 +34,9 @@ pub struct LogView<'a> {
     partial: bool,
     /// Null unless the log is a table.
     table: Option<TableView>,
+    /// Values by name. Left out if the log has none.
+    #[serde(skip_serializing_if = "Attributes::is_empty")]
+    attributes: Attributes,
 }
 
 /// The size and the limits of a table.
@@ -84,6 +87,7 @@ impl<'a> LogView<'a> {
             mirror: mirror(log),
             partial: log.partial,
             table: TableView::of(log),
+            attributes: attributes_of(log).0,
         }
     }
 }

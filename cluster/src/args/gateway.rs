@@ -1,0 +1,29 @@
+//! The arguments of `quorate gateway`.
+
+use clap::Args;
+use quorate_kafka::KafkaArgs;
+
+/// Serve the cluster over HTTP, or to Kafka clients.
+#[derive(Clone, Debug, Args)]
+#[group(skip)]
+#[command(after_help = "Examples:\n  \
+    quorate gateway\n  \
+    quorate gateway --allow-origin http://localhost:3000\n  \
+    quorate gateway --listen 0.0.0.0:7180 --require-token\n  \
+    quorate gateway --kafka 127.0.0.1:9092\n  \
+    quorate gateway --kafka 0.0.0.0:9092 --advertise kafka1.example:9092 --require-token \\\n      \
+    --kafka-certificate client-kafka.pem --kafka-key client-kafka.key\n\n\
+    Then open http://localhost:7180 for the console, or call it from any program:\n  \
+    curl -H 'Content-Type: text/plain' --data-binary @orders.txt localhost:7180/v1/logs/orders/records\n  \
+    kcat -b localhost:9092 -t orders -P -l orders.txt\n\n\
+    A caller that sends 'Authorization: Bearer TOKEN' is authenticated with that token. A Kafka \
+    client sends its principal and token with SASL/PLAIN, or presents a certificate. All \
+    other callers use the certificate or token of this command (--certificate, --token-file, or \
+    the profile). The gateway keeps no state: run as many as you like. After Ctrl-C, it finishes \
+    the requests in progress and exits.")]
+pub struct GatewayArgs {
+    #[command(flatten)]
+    pub http: quorate_gateway::GatewayArgs,
+    #[command(flatten)]
+    pub kafka: KafkaArgs,
+}

@@ -1,0 +1,17 @@
+//! `quorate gateway`: starts the front ends for HTTP and for Kafka's protocol.
+
+use quorate_kit::{exit::Failure, options::Global, output::Output};
+
+use crate::args::GatewayArgs;
+
+/// Serves until it is interrupted.
+pub async fn run(args: &GatewayArgs, global: &Global, output: Output) -> Result<(), Failure> {
+    let http = quorate_gateway::run(&args.http, global, output);
+    let Some(address) = args.kafka.address else { return http.await };
+    quorate_gateway::check_exposure(address, &args.http, global)?;
+    let kafka = quorate_kafka::run(address, &args.kafka, args.http.require_token, global, output);
+    match args.http.listen {
+        Some(_) => tokio::try_join!(http, kafka).map(drop),
+        None => kafka.await,
+    }
+}

@@ -1,0 +1,192 @@
+//! Consumer groups and their offsets, also while coordinators change.
+
+mod client;
+
+use kafka_protocol::{
+    ResponseError::*,
+    messages::{FindCoordinatorRequest, OffsetCommitRequest, OffsetFetchRequest},
+};
+
+use self::client::{Member, SUBSCRIPTION, TOPIC, result};
+use super::{
+    harness::{Gateway, text},
+    security::log_in,
+};
+use crate::cluster::Cluster;
+
+/// The log of the group `123456789`.
+const LOG: &str = "_kafka/groups/3";
+const GROUP: &str = "123456789";
+
+#[test]
+fn a_group_lives_and_is_deleted_in_every_version() {
+    let cluster = Cluster::of(1);
+    let gateway = Gateway::start(&cluster, &[]);
+    gateway.connect().create_topic(TOPIC, 2, &[]);
+    let transaction = FindCoordinatorRequest::default().with_key(text("t")).with_key_type(1);
+    let refused = gateway.connect().call(3, &transaction);
+    assert_eq!(result(refused.error_code), Err(TransactionalIdAuthorizationFailed));
+    assert_eq!(refused.error_message, Some(text("transactions are not supported")));
+
+    let life = |version: i16| {
+        let up_to = |highest: i16| version.min(highest);
+        let name =
+            format!("a group with a long name, in which only the very end differs: é{version}");
+        let mut member = Member::new(gateway.connect(), &name);
+        let mut tool = Member::new(gateway.connect(), &name);
+        let find = FindCoordinatorRequest::default().with_key(text(&name));
+        let found = member.call(up_to(3), &find, |answer| answer.error_code).unwrap();
+        assert_eq!(format!("{}:{}", found.host, found.port), gateway.address);
+        let joined = member.join(up_to(7), SUBSCRIPTION).unwrap();
+        assert_eq!((&joined.leader, &joined.members[0].metadata[..]), (&member.id, SUBSCRIPTION));
+        assert_eq!(member.sync(up_to(5), b"\xff\0").unwrap(), &b"\xff\0"[..]);
+        assert_eq!(member.heartbeat(up_to(4)), Ok(()));
+        let described = tool.describe(up_to(5)).unwrap();
+        assert_eq!((&*described.group_state, &*described.protocol_data), ("Stable", "range"));
+        assert_eq!(described.members[0].member_assignment, &b"\xff\0"[..]);
+        assert!(tool.is_listed(up_to(4)));
+
+        // The offset is past the end of the log.
+        let (offset, metadata) = (i64::from(version) + 1, "\0é".repeat(1365));
+        member.commit(version.max(2), &[(1, offset, &metadata)]).unwrap();
+        let both = [(0, -1, String::new()), (1, offset, metadata)];
+        assert_eq!(tool.fetch(version.clamp(1, 7), Some(&[0, 1])).unwrap(), both);
+        assert_eq!(tool.fetch(version.clamp(2, 7), None).unwrap(), both[1..]);
+        assert_eq!(member.commit(8, &[(1, 0, &"x".repeat(4097))]), Err(OffsetMetadataTooLarge));
+        assert_eq!(member.commit(8, &[(2, 0, "")]), Err(UnknownTopicOrPartition));
+        assert_eq!(tool.commit(8, &[(1, 0, "")]), Err(UnknownMemberId));
+        assert_eq!(tool.delete_offset(1), Err(GroupSubscribedToTopic));
+        assert_eq!(tool.delete(up_to(2)), Err(NonEmptyGroup));
+
+        assert_eq!(member.leave(up_to(4)), Ok(()));
+        assert_eq!(member.leave(up_to(4)), Err(UnknownMemberId));
+        assert_eq!(tool.commit(8, &[(0, 9, ""), (0, -1, "the last one counts")]), Ok(()));
+        assert_eq!(tool.delete_offset(1), Ok(()));
+        assert_eq!(tool.fetch(7, None).unwrap(), [(0, -1, "the last one counts".to_owned())]);
+        assert_eq!(tool.delete(up_to(2)), Ok(()));
+        assert_eq!(tool.delete(up_to(2)), Err(GroupIdNotFound));
+        assert_eq!(&*tool.describe(up_to(5)).unwrap().group_state, "Dead");
+    };
+    std::thread::scope(|scope| (0..=8).for_each(|version| _ = scope.spawn(move || life(version))));
+    assert!(!cluster.ok(&["cursor", "list", TOPIC]).contains("kafka:"));
+}
+
+#[test]
+fn offsets_are_cursors_and_a_fenced_coordinator_recovers_its_groups() {
+    let cluster = Cluster::of(1);
+    let gateway = Gateway::start(&cluster, &[]);
+    gateway.connect().create_topic(TOPIC, 1000, &[]);
+    cluster.ok(&["append", TOPIC, "a", "b", "c"]);
+    cluster.ok(&["cursor", "move", TOPIC, "kafka:by-hand", "--to", "2"]);
+    let mut unrecorded = Member::new(gateway.connect(), "by-hand");
+    assert_eq!(unrecorded.offset(), 2);
+    assert_eq!(unrecorded.fetch(7, None).unwrap(), [(0, 2, String::new())]);
+
+    // Each generation is larger than a batch, so the log is soon rewritten.
+    let mut member = Member::new(gateway.connect(), GROUP);
+    let mut assignment = Vec::new();
+    for round in 0..3 {
+        assignment = vec![round; 5 << 20];
+        member.join(7, &vec![round; 1 << 20]).unwrap();
+        assert!(member.sync(5, &assignment).unwrap() == assignment);
+    }
+    assert!(cluster.json(&["log", "describe", LOG])["start_offset"].as_u64().unwrap() > 0);
+    let all: Vec<_> = (0..1000).map(|index| (index, i64::from(index) + 1, "")).collect();
+    member.commit(8, &all).unwrap();
+    let fetched = member.fetch(7, None).unwrap();
+    assert!(fetched.iter().map(|(index, offset, _)| (*index, *offset, "")).eq(all));
+    assert!(cluster.ok(&["cursor", "list", TOPIC]).contains("kafka:123456789"));
+
+    // As another gateway would that briefly believes it owns the log.
+    let fenced = cluster.json(&["fence", LOG])["writer_epoch"].as_u64().unwrap();
+    let writer_epoch = || cluster.json(&["log", "describe", LOG])["writer_epoch"].as_u64().unwrap();
+    member.commit(8, &[(0, 3, "")]).unwrap();
+    assert!(writer_epoch() > fenced, "it committed without taking the log back");
+    assert!(member.sync(5, b"").unwrap() == assignment, "the generation continues");
+    assert_eq!((member.generation, member.offset()), (3, 3));
+}
+
+#[test]
+fn a_successor_continues_and_the_commits_of_a_paused_coordinator_come_too_late() {
+    let cluster = Cluster::of(1);
+    let mut gateways = ["1", "2"].map(|id| Gateway::start(&cluster, &["--broker-id", id]));
+    cluster.wait("two brokers", |_| gateways.iter().all(|gateway| gateway.brokers().len() == 2));
+    if Member::new(gateways[0].connect(), GROUP).coordinator() == 2 {
+        gateways.reverse();
+    }
+    let [first, second] = &gateways;
+    first.connect().create_topic(TOPIC, 1, &[]);
+    let mut member = Member::new(first.connect(), GROUP);
+    member.join(7, SUBSCRIPTION).unwrap();
+    member.sync(5, b"mine").unwrap();
+    member.commit(8, &[(0, 10, "")]).unwrap();
+
+    first.process.pause().unwrap();
+    for offset in 11..20 {
+        member.connection.send(8, &member.commit_request(&[(0, offset, "")]));
+    }
+    let mut moved = member.on(second.connect());
+    assert_eq!(moved.heartbeat(4), Ok(()), "there is no rebalance");
+    assert_eq!(moved.offset(), 10);
+    moved.commit(8, &[(0, 20, "")]).unwrap();
+
+    first.process.resume().unwrap();
+    for _ in 11..20 {
+        let late = member.connection.receive::<OffsetCommitRequest>();
+        assert_eq!(result(late.topics[0].partitions[0].error_code), Err(NotCoordinator));
+    }
+    assert_eq!(member.offset(), 20, "it coordinates again");
+    member.commit(8, &[(0, 21, "")]).unwrap();
+
+    first.process.signal(libc::SIGTERM).unwrap();
+    cluster.wait("the gateway to exit", |_| !first.process.is_running());
+    assert_eq!((moved.offset(), moved.sync(5, b"").unwrap()), (21, "mine".into()));
+}
+
+#[test]
+fn a_group_belongs_to_its_principal_and_an_outage_never_looks_like_a_missing_offset() {
+    let mut cluster = Cluster::secured_as("0b7e2f64-3c1d-4a58-8e96-5f2a7c9d1e30", 1);
+    let token = |name: &str, rule: &str| {
+        cluster.ok(&["access", "add", name, "--allow", rule]);
+        cluster.ok(&["access", "token", name]).trim().to_owned()
+    };
+    let file = cluster.path("kafka.token");
+    std::fs::write(&file, token("kafka", "read,append,create,fence,trim,configure:_kafka/*"))
+        .unwrap();
+    let gateway = Gateway::start(&cluster, &["--token-file", file.to_str().unwrap()]);
+    cluster.ok(&["log", "create", TOPIC]);
+    let member = |name: &str, rule: &str| {
+        Member::new(log_in(&gateway, name, &token(name, rule)).unwrap(), GROUP)
+    };
+    let (mut billing, mut other) = (member("billing", "read:orders"), member("other", "read:x"));
+    assert_eq!(other.commit(8, &[(0, 1, "")]), Err(TopicAuthorizationFailed));
+    assert_eq!(other.fetch(7, Some(&[0])), Err(TopicAuthorizationFailed));
+    billing.commit(8, &[(0, 5, "")]).unwrap();
+
+    cluster.kill_node(1);
+    billing.connection.send(1, &billing.fetch_request(Some(&[0])));
+    other.connection.send(7, &other.fetch_request(Some(&[0])));
+    let old = billing.connection.receive::<OffsetFetchRequest>();
+    assert_eq!(result(old.topics[0].partitions[0].error_code), Err(NotCoordinator));
+    assert_eq!(
+        result(other.connection.receive::<OffsetFetchRequest>().error_code),
+        Err(NotCoordinator)
+    );
+    cluster.start_node(1);
+    assert_eq!(billing.offset(), 5);
+
+    cluster.wait("a leader", |cluster| cluster.quorate(&["fence", LOG]).status.success());
+    let refusals = [
+        other.fetch(7, None).err(),
+        other.join(7, SUBSCRIPTION).err(),
+        other.heartbeat(4).err(),
+        other.commit(8, &[(0, 1, "")]).err(),
+        other.describe(5).err(),
+        other.delete_offset(0).err(),
+        other.delete(2).err(),
+    ];
+    assert_eq!(refusals, [Some(GroupAuthorizationFailed); 7], "the owner is stored");
+    assert!(billing.is_listed(4) && !other.is_listed(4));
+    assert_eq!(billing.delete(2), Ok(()));
+    assert_eq!(billing.offset(), -1);
+}

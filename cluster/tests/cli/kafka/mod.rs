@@ -1,0 +1,9 @@
+//! `quorate gateway --kafka` with real nodes, through a minimal client. Real clients are in `services/kafka/clients`.
+
+mod connections;
+mod fetch;
+mod groups;
+mod harness;
+mod produce;
+mod security;
+mod topics;

@@ -1,0 +1,35 @@
+//! The options of `quorate gateway` for Kafka's protocol.
+
+use std::{net::SocketAddr, path::PathBuf};
+
+use clap::{Args, value_parser};
+
+use crate::brokers::Address;
+
+/// Options for Kafka clients.
+#[derive(Clone, Debug, Args)]
+pub struct KafkaArgs {
+    /// Serve Kafka's protocol on this address, such as 127.0.0.1:9092
+    #[arg(long = "kafka", id = "kafka", value_name = "ADDRESS", help_heading = "Kafka")]
+    pub address: Option<SocketAddr>,
+    /// The address at which Kafka clients reach this gateway; each gateway needs its own [default: that of --kafka]
+    #[arg(long, value_name = "HOST:PORT", requires = "kafka", help_heading = "Kafka")]
+    pub(crate) advertise: Option<Address>,
+    /// This gateway's number among the brokers [default: the one that its address had, or a free one]
+    #[arg(long, value_name = "N", requires = "kafka", help_heading = "Kafka")]
+    #[arg(value_parser = value_parser!(i32).range(0..))]
+    pub(crate) broker_id: Option<i32>,
+    /// Use TLS, with this certificate (PEM); quorate cert client NAME --address HOST issues one
+    #[arg(long, value_name = "FILE", requires_all = ["kafka", "kafka_key"], help_heading = "Kafka")]
+    pub(crate) kafka_certificate: Option<PathBuf>,
+    /// The private key of that certificate (PEM)
+    #[arg(long, value_name = "FILE", requires = "kafka_certificate", help_heading = "Kafka")]
+    pub(crate) kafka_key: Option<PathBuf>,
+    /// The authority that issued that certificate, if it isn't the cluster's (PEM). Clients' certificates are
+    /// still verified against --ca
+    #[arg(long, value_name = "FILE", requires = "kafka_certificate", help_heading = "Kafka")]
+    pub(crate) kafka_ca: Option<PathBuf>,
+    /// Refuse the clients' certificates in this revocation list (PEM), like the nodes' setting tls.crl
+    #[arg(long, value_name = "FILE", requires = "kafka_certificate", help_heading = "Kafka")]
+    pub(crate) kafka_crl: Option<PathBuf>,
+}

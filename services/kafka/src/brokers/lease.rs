@@ -1,0 +1,216 @@
+//! A gateway is alive while it holds the claim on the cursor of `_kafka/brokers` that is named after its id. The
+//! cursor's state is its address.
+
+use std::{convert::Infallible, net::SocketAddr, sync::Arc, time::Duration};
+
+use parking_lot::Mutex;
+use quorate_client::{
+    Acknowledgement, Attributes, ClaimOptions, Client, CursorInfo, CursorMode, CursorPlace, Error,
+    ErrorKind, LogOptions,
+};
+use rustix::time::{ClockId, clock_gettime};
+use tokio::time;
+use xxhash_rust::xxh3::{xxh3_64, xxh3_128};
+
+use super::{Address, Broker, Brokers};
+use crate::report::Reporter;
+
+const LOG: &str = "_kafka/brokers";
+const LEASE: Duration = Duration::from_secs(6);
+/// The part of a lease that its holder relies on. The rest allows for clocks that run at different rates.
+const RELIABLE: Duration = Duration::from_secs(5);
+const RENEW_EVERY: Duration = Duration::from_millis(1500);
+const LIST_EVERY: Duration = Duration::from_millis(500);
+/// From this many ids on, a new gateway takes the id of one that is down.
+const MAX_IDS: usize = 100;
+
+/// Time since boot. Unlike `Instant`, it includes the time for which the machine was suspended.
+fn boot_time() -> Duration {
+    let now = clock_gettime(ClockId::Boottime);
+    Duration::new(now.tv_sec as u64, now.tv_nsec as u32)
+}
+
+/// The name of a claim is too short for an address. Its hash shows whether the cursor's state is the holder's yet.
+fn worker(address: &[u8]) -> String {
+    format!("gateway {:016x}", xxh3_64(address))
+}
+
+fn is_held(cursor: &CursorInfo) -> bool {
+    cursor.claims.iter().any(|claim| claim.lease_left_ms > 0)
+}
+
+fn live_broker(cursor: &CursorInfo) -> Option<Broker> {
+    let claim = cursor.claims.iter().find(|claim| claim.lease_left_ms > 0)?;
+    let Address { host, port } = str::from_utf8(&cursor.state).ok()?.parse().ok()?;
+    let id = cursor.name.parse().ok()?;
+    (claim.worker == worker(&cursor.state)).then_some(Broker { id, host, port })
+}
+
+/// The id that this address had, or else one that no other address had.
+fn choose_id(cursors: &[CursorInfo], address: &str) -> i32 {
+    let numbered = cursors.iter().filter_map(|cursor| Some((cursor.name.parse().ok()?, cursor)));
+    let taken: Vec<(i32, &CursorInfo)> = numbered.collect();
+    let own = taken.iter().find(|(_, cursor)| cursor.state == address.as_bytes());
+    let reused = || taken.iter().find(|(_, cursor)| taken.len() >= MAX_IDS && !is_held(cursor));
+    let unused = || (1..).find(|id| taken.iter().all(|(other, _)| other != id)).unwrap_or(1);
+    own.or_else(reused).map_or_else(unused, |(id, _)| *id)
+}
+
+pub(super) struct Lease {
+    client: Client,
+    address: String,
+    options: ClaimOptions,
+    /// The claim, and the boot time until which it is certainly live.
+    held: Mutex<Option<(Acknowledgement, Duration)>>,
+}
+
+impl Lease {
+    pub fn is_live(&self) -> bool {
+        self.held.lock().as_ref().is_some_and(|(_, until)| boot_time() < *until)
+    }
+
+    /// Takes or renews the lease on `id`. `false`: another gateway has it.
+    async fn renew(&self, id: i32) -> Result<bool, Error> {
+        let (cursor, asked) = (id.to_string(), boot_time());
+        let mut claimed = self.client.claim(LOG, &cursor, &self.options).await;
+        if claimed.as_ref().is_err_and(|error| error.kind() == ErrorKind::LogNotFound) {
+            create_log(&self.client).await?;
+            claimed = self.client.claim(LOG, &cursor, &self.options).await;
+        }
+        let claimed = claimed?;
+        let Some(claim) = claimed.claim else { return Ok(false) };
+        let (log, incarnation) = (LOG.to_owned(), Some(claimed.incarnation));
+        let held = Acknowledgement { log, cursor, claim, incarnation, ..Default::default() };
+        if claimed.state != self.address.as_bytes() {
+            let state = Some(self.address.clone().into());
+            self.client.acknowledge(&Acknowledgement { state, ..held.clone() }).await?;
+        }
+        *self.held.lock() = Some((held, asked + RELIABLE));
+        Ok(true)
+    }
+}
+
+/// The attribute also makes sure that the cluster has the format level that the gateway needs.
+async fn create_log(client: &Client) -> Result<(), Error> {
+    let options = LogOptions { if_absent: true, ..LogOptions::default() };
+    let purpose = ("purpose".to_owned(), "its cursors are the Kafka gateways".to_owned());
+    client.create_log_with_attributes(LOG, &options, &Attributes::from([purpose])).await.map(drop)
+}
+
+impl Brokers {
+    /// Registers the gateway that listens at `listen`. `Ok(Err(id))`: another gateway has this id.
+    pub async fn join(
+        client: &Client,
+        (listen, address): (SocketAddr, &Address),
+        id: Option<i32>,
+    ) -> Result<Result<Self, i32>, Error> {
+        create_log(client).await?;
+        let text = address.to_string();
+        let id = match id {
+            Some(id) => id,
+            None => choose_id(&client.cursors(LOG).await?, &text),
+        };
+        // No other running process has all three, and a restarted gateway continues its lease without waiting.
+        let machine = std::fs::read_to_string("/proc/sys/kernel/hostname");
+        let machine = machine.unwrap_or_else(|_| uuid::Uuid::new_v4().to_string());
+        let attempt = xxh3_128(format!("{machine} {listen} {text}").as_bytes());
+        let options = ClaimOptions {
+            attempt: attempt.to_le_bytes(),
+            worker: worker(text.as_bytes()),
+            lease: LEASE,
+            create: Some((CursorMode::Ordered, CursorPlace::Oldest)),
+            ..ClaimOptions::default()
+        };
+        let client = client.with_timeout(RELIABLE);
+        let lease = Lease { client, address: text, options, held: Mutex::default() };
+        if !lease.renew(id).await? {
+            return Ok(Err(id));
+        }
+        let me = Broker { id, host: address.host.clone(), port: address.port };
+        let brokers = Self { live: Mutex::new(Arc::new(vec![me.clone()])), me, lease };
+        brokers.list().await?;
+        Ok(Ok(brokers))
+    }
+
+    async fn list(&self) -> Result<(), Error> {
+        let cursors = self.lease.client.cursors(LOG).await?;
+        let mut live: Vec<Broker> = cursors.iter().filter_map(live_broker).collect();
+        live.sort_by_key(|broker| broker.id);
+        if !live.is_empty() {
+            *self.live.lock() = Arc::new(live);
+        }
+        Ok(())
+    }
+
+    /// Renews the lease and follows the other gateways, until it is dropped.
+    pub async fn maintain(&self, reporter: &Reporter) -> Infallible {
+        let renewing = async {
+            let mut was_renewed = true;
+            loop {
+                time::sleep(if was_renewed { RENEW_EVERY } else { LIST_EVERY }).await;
+                let problem = match self.lease.renew(self.me.id).await {
+                    Ok(true) => None,
+                    Ok(false) => Some("another gateway has taken its id".to_owned()),
+                    Err(error) => Some(error.to_string()),
+                };
+                let id = self.me.id;
+                match (&problem, was_renewed) {
+                    (Some(why), true) => {
+                        reporter.report(&format!("broker {id} can't renew its lease: {why}"));
+                    }
+                    (None, false) => reporter.report(&format!("broker {id} has its lease again")),
+                    _ => {}
+                }
+                was_renewed = problem.is_none();
+            }
+        };
+        let listing = async {
+            loop {
+                time::sleep(LIST_EVERY).await;
+                // The last view stays. Renewals fail for the same reasons, and report them.
+                self.list().await.unwrap_or_default();
+            }
+        };
+        tokio::select! {
+            never = renewing => never,
+            never = listing => never,
+        }
+    }
+
+    /// Ends the lease, so that the other gateways take over without waiting for it.
+    pub async fn leave(&self) -> Result<(), Error> {
+        let Some((held, _)) = self.lease.held.lock().take() else { return Ok(()) };
+        self.lease.client.acknowledge(&Acknowledgement { release: true, ..held }).await.map(drop)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_client::CursorClaim;
+
+    use super::*;
+
+    fn cursor(id: usize, address: &str, holder: &str, lease_left_ms: u64) -> CursorInfo {
+        let claims =
+            vec![CursorClaim { claim: 1, worker: worker(holder.as_bytes()), lease_left_ms }];
+        let (name, state) = (id.to_string(), address.to_owned().into());
+        CursorInfo { name, state, claims, ..CursorInfo::default() }
+    }
+
+    #[test]
+    fn a_broker_is_live_only_with_a_lease_and_its_own_address() {
+        let broker = Broker { id: 7, host: "a".to_owned(), port: 1 };
+        assert_eq!(live_broker(&cursor(7, "a:1", "a:1", 10)), Some(broker));
+        assert_eq!(live_broker(&cursor(7, "a:1", "a:1", 0)), None);
+        assert_eq!(live_broker(&cursor(7, "a:1", "b:1", 10)), None);
+    }
+
+    #[test]
+    fn a_paused_gateway_keeps_its_id_while_there_are_enough() {
+        let few = [cursor(1, "a:1", "a:1", 0), cursor(3, "b:1", "b:1", 10)];
+        assert_eq!(["a:1", "b:1", "c:1"].map(|address| choose_id(&few, address)), [1, 3, 2]);
+        let many: Vec<_> =
+            (1..=MAX_IDS).map(|id| cursor(id, "a:1", "a:1", u64::from(id != 9))).collect();
+        assert_eq!(choose_id(&many, "c:1"), 9);
+    }
+}

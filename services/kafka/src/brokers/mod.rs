@@ -1,0 +1,129 @@
+//! The gateways that are alive, and which of them has a partition or a group. Every gateway serves every partition,
+//! and groups are fenced in the cluster, so a stale view costs a client at most a retry.
+
+mod lease;
+
+use std::{fmt, str::FromStr, sync::Arc};
+
+use parking_lot::Mutex;
+use xxhash_rust::xxh3::xxh3_64_with_seed;
+
+use self::lease::Lease;
+
+/// The longest name in the DNS.
+const MAX_HOST_BYTES: usize = 253;
+
+/// Where clients reach a gateway.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Address {
+    /// An IPv6 address has no brackets.
+    pub host: String,
+    pub port: u16,
+}
+
+impl FromStr for Address {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        let wrong = "expected HOST:PORT, such as kafka1.example:9092 or [2001:db8::1]:9092";
+        let (host, port) = text.rsplit_once(':').ok_or(wrong)?;
+        let port = port.parse().ok().filter(|port| *port > 0).ok_or(wrong)?;
+        let in_name = |byte: u8| byte.is_ascii_alphanumeric() || b".-_".contains(&byte);
+        let host = match host.strip_prefix('[').and_then(|host| host.strip_suffix(']')) {
+            Some(host) if host.parse::<std::net::Ipv6Addr>().is_ok() => host,
+            None if (1..=MAX_HOST_BYTES).contains(&host.len()) && host.bytes().all(in_name) => host,
+            _ => return Err(wrong),
+        };
+        if host.parse::<std::net::IpAddr>().is_ok_and(|address| address.is_unspecified()) {
+            return Err("clients can't connect to the address that means all addresses");
+        }
+        Ok(Self { host: host.to_owned(), port })
+    }
+}
+
+impl fmt::Display for Address {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.host.contains(':') {
+            true => write!(f, "[{}]:{}", self.host, self.port),
+            false => write!(f, "{}:{}", self.host, self.port),
+        }
+    }
+}
+
+/// A gateway, as Kafka's clients see it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Broker {
+    pub id: i32,
+    pub host: String,
+    pub port: u16,
+}
+
+pub(crate) struct Brokers {
+    me: Broker,
+    lease: Lease,
+    live: Mutex<Arc<Vec<Broker>>>,
+}
+
+impl Brokers {
+    pub fn me(&self) -> &Broker {
+        &self.me
+    }
+
+    /// Sorted by id, and never empty.
+    pub fn live(&self) -> Arc<Vec<Broker>> {
+        self.live.lock().clone()
+    }
+
+    pub fn controller(&self) -> i32 {
+        self.live.lock()[0].id
+    }
+
+    /// Whether the other gateways certainly count this one as alive.
+    pub fn has_lease(&self) -> bool {
+        self.lease.is_live()
+    }
+}
+
+/// The broker for the log named `key`. When a broker comes or goes, only its own logs move.
+pub(crate) fn owner<'a>(live: &'a [Broker], key: &str) -> &'a Broker {
+    let weight = |broker: &&Broker| xxh3_64_with_seed(key.as_bytes(), broker.id as u64);
+    live.iter().max_by_key(weight).expect("the list of live brokers is never empty")
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    #[test]
+    fn logs_spread_evenly_and_only_those_of_a_lost_broker_move() {
+        let all = [1, 2, 3].map(|id| Broker { id, host: String::new(), port: 1 });
+        let mut counts = [0; 3];
+        for log in (0..3000).map(|n| format!("orders/{n}")) {
+            let before = owner(&all, &log);
+            counts[before.id as usize - 1] += 1;
+            assert!(before.id == 3 || owner(&all[..2], &log) == before, "{log}");
+        }
+        assert!(counts.iter().all(|count| (900..1100).contains(count)), "{counts:?}");
+    }
+
+    #[test]
+    fn an_address_is_one_that_clients_can_connect_to() {
+        for text in ["kafka-1.example:9092", "10.0.0.1:1", "[::1]:9092"] {
+            assert_eq!(text.parse::<Address>().unwrap().to_string(), text);
+        }
+        for text in ["kafka", ":1", "a:0", "::1:9092", "0.0.0.0:1", "[::]:1", "PLAINTEXT://a:1"] {
+            assert!(text.parse::<Address>().is_err(), "{text}");
+        }
+    }
+
+    proptest! {
+        #[test]
+        fn an_accepted_address_reads_back(text in r"[\[\]a1:.é ]{0,9}:[+0-9]{0,5}") {
+            if let Ok(address) = text.parse::<Address>() {
+                prop_assert_eq!(address.to_string().parse(), Ok(address));
+            }
+        }
+    }
+}

@@ -1,0 +1,64 @@
+//! What the handler of a request gets.
+
+use std::{net::SocketAddr, sync::Arc};
+
+use parking_lot::Mutex;
+use quorate_client::Client;
+use tokio::sync::OwnedSemaphorePermit;
+
+use crate::{
+    brokers::Brokers, fetch::Fetcher, groups::Groups, produce::Producers, report::Reporter,
+    security::Callers, topics::Topics,
+};
+
+/// Everything that connections share.
+pub(crate) struct Gateway {
+    /// Calls the cluster as the gateway's own principal.
+    pub own: Client,
+    /// Identifies the cluster to Kafka's clients.
+    pub cluster_id: String,
+    pub reporter: Reporter,
+    pub callers: Callers,
+    pub brokers: Brokers,
+    pub topics: Topics,
+    pub producers: Producers,
+    pub fetcher: Fetcher,
+    pub groups: Groups,
+}
+
+impl Gateway {
+    /// Tells the operator about a problem that no client is told about.
+    pub fn report(&self, text: &str) {
+        self.reporter.report(text);
+    }
+}
+
+/// Who sent a request. Connections with the same credentials share one.
+pub(crate) struct Caller {
+    /// Differs between callers, so it can be the key of what is cached for one of them.
+    pub id: u64,
+    /// Calls the cluster with the caller's permissions.
+    pub client: Client,
+    /// Empty for an anonymous caller.
+    pub principal: String,
+    /// May do everything. So may everyone in a cluster that doesn't enforce permissions.
+    pub administrator: bool,
+}
+
+/// One request.
+#[derive(Clone)]
+pub(crate) struct Call {
+    pub gateway: Arc<Gateway>,
+    pub caller: Arc<Caller>,
+    pub version: i16,
+    pub client_id: String,
+    pub peer: SocketAddr,
+    pub held: Arc<Mutex<Vec<OwnedSemaphorePermit>>>,
+}
+
+impl Call {
+    /// Keeps a share of a memory budget until the answer has been sent, and all clones of the call are gone.
+    pub fn hold(&self, permit: OwnedSemaphorePermit) {
+        self.held.lock().push(permit);
+    }
+}

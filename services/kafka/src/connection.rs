@@ -1,0 +1,169 @@
+//! One connection. Answers leave in the order of the requests. Produce requests run concurrently; any other request
+//! runs alone, as in Kafka.
+
+use std::{net::SocketAddr, pin::pin, sync::Arc, time::Duration};
+
+use kafka_protocol::messages::ApiKey;
+use parking_lot::Mutex;
+use tokio::{
+    io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader},
+    sync::{OwnedSemaphorePermit, mpsc, oneshot, watch},
+    time,
+};
+
+use crate::{
+    call::{Call, Caller, Gateway},
+    dispatch::{self, Answer},
+    produce::Pipeline,
+    security::{self, Authenticated},
+    wire::{self, Budget, Closed, Frame, MAX_FRAME_BYTES, Request},
+};
+
+/// Produce requests that are read and not answered yet.
+const MAX_UNANSWERED: usize = 64;
+
+/// Kafka's default for `connections.max.idle.ms`. Clients close idle connections a little earlier.
+const MAX_IDLE: Duration = Duration::from_secs(600);
+
+/// An answer holds memory until the client has taken it.
+const WRITE_WITHIN: Duration = Duration::from_secs(30);
+
+/// How long a connection that the gateway ends waits for the client to close its side.
+const LINGER: Duration = Duration::from_millis(500);
+
+/// What all connections of a listener share.
+pub(crate) struct Shared {
+    pub gateway: Arc<Gateway>,
+    pub budget: Budget,
+    pub require_token: bool,
+    /// Becomes true when the gateway stops. Each connection holds a receiver.
+    pub stopping: watch::Sender<bool>,
+}
+
+/// The other end.
+pub(crate) struct Peer {
+    pub address: SocketAddr,
+    pub encrypted: bool,
+    /// The principal that its certificate names.
+    pub certified: Option<String>,
+}
+
+struct Unanswered {
+    answer: Answer,
+    /// Memory that is released after the answer is written.
+    held: Arc<Mutex<Vec<OwnedSemaphorePermit>>>,
+    /// Dropped after the answer is written.
+    written: Option<oneshot::Sender<()>>,
+}
+
+/// Serves a connection until it ends.
+pub(crate) async fn serve(
+    stream: impl AsyncRead + AsyncWrite + Unpin,
+    peer: &Peer,
+    shared: &Shared,
+) -> Result<(), Closed> {
+    let mut stopping = shared.stopping.subscribe();
+    let (input, mut output) = tokio::io::split(stream);
+    let mut input = BufReader::new(input);
+    let served = async {
+        let Authenticated { login, first } = tokio::select! {
+            done = security::authenticate(&mut input, &mut output, peer, shared) => done?,
+            _ = stopping.wait_for(|stopping| *stopping) => return Ok(()),
+        };
+        let (queue, unanswered) = mpsc::channel(MAX_UNANSWERED);
+        let requests = Requests { caller: &login.caller, peer, shared, queue };
+        let mut writing = pin!(write_answers(&mut output, unanswered));
+        let read = tokio::select! {
+            read = requests.read(&mut input, first) => read,
+            failed = &mut writing => return failed,
+            revoked = login.revoked() => return Err(revoked),
+        };
+        // Requests that were accepted get their answers, also if the next one was malformed.
+        writing.await.and(read)
+    };
+    let served = served.await;
+    // Closing a socket with unread input resets it, which can destroy answers that the client hasn't read yet.
+    let closing = async {
+        output.shutdown().await?;
+        tokio::io::copy(&mut input.take(MAX_FRAME_BYTES as u64), &mut tokio::io::sink()).await
+    };
+    // It fails if the client has gone, which is just as good.
+    let _ = time::timeout(LINGER, closing).await;
+    served
+}
+
+struct Requests<'a> {
+    caller: &'a Arc<Caller>,
+    peer: &'a Peer,
+    shared: &'a Shared,
+    queue: mpsc::Sender<Unanswered>,
+}
+
+impl Requests<'_> {
+    async fn read(
+        self,
+        input: &mut (impl AsyncRead + Unpin),
+        mut first: Option<Frame>,
+    ) -> Result<(), Closed> {
+        let (mut pipeline, budget) = (Pipeline::default(), &self.shared.budget);
+        let mut stopping = self.shared.stopping.subscribe();
+        loop {
+            let slot = self.queue.reserve().await.map_err(|_| Closed::Gone)?;
+            let Frame { bytes, mut share } = match first.take() {
+                Some(frame) => frame,
+                None => tokio::select! {
+                    biased;
+                    _ = stopping.wait_for(|stopping| *stopping) => return Ok(()),
+                    frame = Frame::read(input, budget, MAX_FRAME_BYTES, MAX_IDLE) => frame?,
+                },
+            };
+            let request = Request::check(bytes)?;
+            share.grow(budget, request.decoded_bytes).await;
+            let held = Arc::new(Mutex::new(share.permits));
+            let call = Call {
+                gateway: self.shared.gateway.clone(),
+                caller: self.caller.clone(),
+                version: request.version,
+                client_id: String::new(),
+                peer: self.peer.address,
+                held: held.clone(),
+            };
+            let answer: Answer = match request.key {
+                ApiKey::Produce => {
+                    let answer = dispatch::produce(&mut pipeline, call, request).await?;
+                    slot.send(Unanswered { answer, held, written: None });
+                    continue;
+                }
+                ApiKey::ApiVersions => Box::pin(std::future::ready(wire::api_versions(&request))),
+                _ => dispatch::other(call, request)?,
+            };
+            let (written, is_written) = oneshot::channel();
+            slot.send(Unanswered { answer, held, written: Some(written) });
+            is_written.await.unwrap_or_default();
+        }
+    }
+}
+
+async fn write_answers(
+    output: &mut (impl AsyncWrite + Unpin),
+    mut unanswered: mpsc::Receiver<Unanswered>,
+) -> Result<(), Closed> {
+    while let Some(Unanswered { answer, held, written }) = unanswered.recv().await {
+        write(output, &answer.await?).await?;
+        drop((held, written));
+    }
+    Ok(())
+}
+
+/// Sends one frame.
+pub(crate) async fn write(
+    output: &mut (impl AsyncWrite + Unpin),
+    frame: &[u8],
+) -> Result<(), Closed> {
+    let written = time::timeout(WRITE_WITHIN, async {
+        output.write_all(frame).await?;
+        output.flush().await
+    });
+    let slow = |_| Closed::Because(format!("it did not read an answer within {WRITE_WITHIN:?}"));
+    Ok(written.await.map_err(slow)??)
+}

@@ -1,0 +1,95 @@
+//! From a request to its handler.
+
+use bytes::Bytes;
+use futures::future::BoxFuture;
+use kafka_protocol::messages::{ApiKey, ProduceRequest, ProduceResponse};
+
+use crate::{
+    call::Call,
+    fetch, groups,
+    produce::{self, Pipeline},
+    refusal::Refusal,
+    topics,
+    wire::{Closed, Request},
+};
+
+/// The frame that answers a request. Empty if the request has no answer.
+pub(crate) type Answer = BoxFuture<'static, Result<Bytes, Closed>>;
+
+/// Starts the appends of a Produce request. They go on even if the answer is dropped.
+pub(crate) async fn produce(
+    pipeline: &mut Pipeline,
+    call: Call,
+    request: Request,
+) -> Result<Answer, Closed> {
+    let (client_id, message) = request.decode::<ProduceRequest>()?;
+    let (reply, is_answered) = (request.reply(), message.acks != 0);
+    drop(request);
+    let appended = tokio::spawn(pipeline.submit(Call { client_id, ..call }, message).await);
+    Ok(Box::pin(async move {
+        let answer = appended.await.map_err(|_| Closed::Gone)?;
+        match is_answered {
+            true => reply.encode(&answer),
+            false => check_unanswered(&answer).map(|()| Bytes::new()),
+        }
+    }))
+}
+
+/// With `acks=0`, a closed connection is the only way to tell the client about an error.
+fn check_unanswered(answer: &ProduceResponse) -> Result<(), Closed> {
+    let mut partitions = answer.responses.iter().flat_map(|topic| &topic.partition_responses);
+    let Some(failed) = partitions.find(|partition| partition.error_code != 0) else {
+        return Ok(());
+    };
+    let (code, message) = (failed.error_code, failed.error_message.as_deref().unwrap_or_default());
+    Err(Closed::Because(format!("a batch with acks=0 failed with error {code}: {message}")))
+}
+
+/// The answer to any other request of an authenticated caller. Nothing happens until it is awaited.
+pub(crate) fn other(call: Call, request: Request) -> Result<Answer, Closed> {
+    if request.key == ApiKey::Metadata {
+        let ((client_id, message), reply) = (request.decode()?, request.reply());
+        return Ok(Box::pin(async move {
+            // These versions have no error for the whole request, and an empty list would mean that all topics are gone.
+            let answer = topics::metadata(&Call { client_id, ..call }, message).await;
+            let failed = |why: Refusal| format!("the topics can't be listed: {}", why.message);
+            reply.encode(&answer.map_err(failed).map_err(Closed::Because)?)
+        }));
+    }
+    macro_rules! handlers {
+        ($($key:ident => $handler:path,)+) => {
+            match request.key {
+                $(ApiKey::$key => {
+                    let ((client_id, message), reply) = (request.decode()?, request.reply());
+                    let call = Call { client_id, ..call };
+                    Ok(Box::pin(async move { reply.encode(&$handler(&call, message).await) }))
+                })+
+                other => Err(Closed::Because(format!("it sent {other:?} at the wrong time"))),
+            }
+        };
+    }
+    handlers! {
+        InitProducerId => produce::init_producer_id,
+        Fetch => fetch::fetch,
+        ListOffsets => fetch::list_offsets,
+        OffsetForLeaderEpoch => fetch::offset_for_leader_epoch,
+        FindCoordinator => groups::find_coordinator,
+        JoinGroup => groups::join_group,
+        SyncGroup => groups::sync_group,
+        Heartbeat => groups::heartbeat,
+        LeaveGroup => groups::leave_group,
+        OffsetCommit => groups::offset_commit,
+        OffsetFetch => groups::offset_fetch,
+        OffsetDelete => groups::offset_delete,
+        ListGroups => groups::list_groups,
+        DescribeGroups => groups::describe_groups,
+        DeleteGroups => groups::delete_groups,
+        CreateTopics => topics::create_topics,
+        DeleteTopics => topics::delete_topics,
+        CreatePartitions => topics::create_partitions,
+        DeleteRecords => topics::delete_records,
+        DescribeConfigs => topics::describe_configs,
+        AlterConfigs => topics::alter_configs,
+        IncrementalAlterConfigs => topics::incremental_alter_configs,
+    }
+}

@@ -1,0 +1,184 @@
+//! ListOffsets and OffsetForLeaderEpoch. Both are linearizable.
+
+use std::time::Duration;
+
+use futures::StreamExt;
+use kafka_protocol::{
+    ResponseError,
+    messages::{
+        ListOffsetsRequest, ListOffsetsResponse, OffsetForLeaderEpochRequest,
+        OffsetForLeaderEpochResponse,
+        list_offsets_response::{ListOffsetsPartitionResponse, ListOffsetsTopicResponse},
+        offset_for_leader_epoch_response::{EpochEndOffset, OffsetForLeaderTopicResult},
+    },
+};
+use tokio::time::Instant;
+
+use super::{
+    CONCURRENT_CHECKS,
+    chunk::{Page, lacks, time_ms},
+    log::{Log, STEP_TIMEOUT, refusal, report, signed, until},
+    memory::MIB,
+};
+use crate::{call::Call, codec::stored_records, refusal::Refusal};
+
+/// Timestamps that stand for the two ends of a log.
+const LATEST: i64 = -1;
+const EARLIEST: i64 = -2;
+
+/// Partitions never change their leader's epoch, because no acknowledged record is ever truncated.
+const LEADER_EPOCH: i32 = 0;
+
+/// A search through a large table takes a while. Java's clients wait for 30 s.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(25);
+
+/// An offset, and the time of its record if that was searched for.
+#[derive(Clone, Copy)]
+struct Found {
+    offset: u64,
+    time_ms: i64,
+}
+
+struct Question<'a> {
+    topic: &'a str,
+    index: i32,
+    timestamp: i64,
+    /// `Ok(None)`: no record is that late. An error is Kafka's code.
+    answer: Result<Option<Found>, i16>,
+}
+
+pub(crate) async fn list_offsets(call: &Call, request: ListOffsetsRequest) -> ListOffsetsResponse {
+    let mut questions = Vec::new();
+    for topic in &request.topics {
+        for partition in &topic.partitions {
+            questions.push(Question::new(
+                &topic.name,
+                partition.partition_index,
+                partition.timestamp,
+            ));
+        }
+    }
+    let mut answers = ask(call, questions).await.into_iter().map(|question| {
+        let response = ListOffsetsPartitionResponse::default().with_partition_index(question.index);
+        match question.answer {
+            Ok(Some(Found { offset, time_ms })) => response
+                .with_offset(signed(offset))
+                .with_timestamp(time_ms)
+                .with_leader_epoch(if call.version >= 4 { LEADER_EPOCH } else { -1 }),
+            Ok(None) => response,
+            Err(code) => response.with_error_code(code),
+        }
+    });
+    let topics = request.topics.iter().map(|topic| {
+        let response = ListOffsetsTopicResponse::default().with_name(topic.name.clone());
+        response.with_partitions(answers.by_ref().take(topic.partitions.len()).collect())
+    });
+    ListOffsetsResponse::default().with_topics(topics.collect())
+}
+
+pub(crate) async fn offset_for_leader_epoch(
+    call: &Call,
+    request: OffsetForLeaderEpochRequest,
+) -> OffsetForLeaderEpochResponse {
+    let mut questions = Vec::new();
+    for topic in &request.topics {
+        for partition in &topic.partitions {
+            questions.push(Question::new(&topic.topic, partition.partition, LATEST));
+        }
+    }
+    let mut answers = ask(call, questions).await.into_iter().map(|question| {
+        let response = EpochEndOffset::default().with_partition(question.index);
+        match question.answer {
+            Ok(end) => response
+                .with_end_offset(end.map_or(-1, |end| signed(end.offset)))
+                .with_leader_epoch(LEADER_EPOCH),
+            Err(code) => response.with_error_code(code),
+        }
+    });
+    let topics = request.topics.iter().map(|topic| {
+        let response = OffsetForLeaderTopicResult::default().with_topic(topic.topic.clone());
+        response.with_partitions(answers.by_ref().take(topic.partitions.len()).collect())
+    });
+    OffsetForLeaderEpochResponse::default().with_topics(topics.collect())
+}
+
+async fn ask<'a>(call: &Call, mut questions: Vec<Question<'a>>) -> Vec<Question<'a>> {
+    let deadline = Instant::now() + REQUEST_TIMEOUT;
+    let all = futures::stream::iter(questions.iter_mut());
+    all.for_each_concurrent(CONCURRENT_CHECKS, |question| question.ask(call, deadline)).await;
+    questions
+}
+
+impl<'a> Question<'a> {
+    fn new(topic: &'a str, index: i32, timestamp: i64) -> Self {
+        Self { topic, index, timestamp, answer: Ok(None) }
+    }
+
+    async fn ask(&mut self, call: &Call, deadline: Instant) {
+        // Later versions of the request give these a meaning.
+        self.answer = if self.timestamp < EARLIEST {
+            Err(ResponseError::UnsupportedVersion.code())
+        } else {
+            let found = until(deadline, self.find(call)).await;
+            found.map_err(|refusal| report(call, self.topic, &refusal))
+        };
+    }
+
+    async fn find(&self, call: &Call) -> Result<Option<Found>, Refusal> {
+        let locate = Log::locate(call, self.topic, self.index);
+        let (log, bounds) = until(Instant::now() + STEP_TIMEOUT, locate).await?;
+        // A fetch that follows must not report a lower watermark.
+        if let Some(watch) = call.gateway.fetcher.watches.get(&log) {
+            watch.observe(bounds);
+        }
+        let offset = match self.timestamp {
+            LATEST => bounds.end,
+            EARLIEST => log.earliest(bounds),
+            time_ms => return Box::pin(search(call, &log, bounds.start, time_ms)).await,
+        };
+        Ok(Some(Found { offset, time_ms: -1 }))
+    }
+}
+
+/// The first record whose time is `wanted_ms` or later. The log is known to be trimmed up to `start`.
+async fn search(
+    call: &Call,
+    log: &Log,
+    mut start: u64,
+    wanted_ms: i64,
+) -> Result<Option<Found>, Refusal> {
+    let append_time = log.partition.log_append_time;
+    let mut searched = 0;
+    loop {
+        let _share = call.gateway.fetcher.memory.reserve(4 * MIB).await;
+        // Rows have no index by time.
+        if log.keeps_rows() && searched < start {
+            let page = Page::read(log, searched, MIB).await?;
+            let mut rows = page.rows.iter().map(|row| Found {
+                offset: row.offset,
+                time_ms: time_ms(append_time, row.record_timestamp_ms, row.timestamp_ms),
+            });
+            if let Some(found) = rows.find(|row| row.time_ms >= wanted_ms) {
+                return Ok(Some(found));
+            }
+            (searched, start) = (page.next, page.bounds.start);
+            continue;
+        }
+        let read = match append_time {
+            true => log.read().from_timestamp_ms(wanted_ms.unsigned_abs()),
+            false => log.read().from_record_timestamp_ms(wanted_ms),
+        };
+        let mut reader = read.max_records(1).open().await.map_err(refusal)?;
+        start = reader.header().start_offset;
+        // A trim may have moved records out of the log since the rows were searched.
+        if log.keeps_rows() && searched < start {
+            continue;
+        }
+        let Some(batch) = reader.next_batch().await.map_err(refusal)? else { return Ok(None) };
+        let offset = batch.offsets().start;
+        let record = stored_records(batch.bytes()).nth((offset - batch.first_offset()) as usize);
+        let own_ms = record.unwrap_or_else(|| Err(lacks(offset)))?.timestamp_ms;
+        let time_ms = time_ms(append_time, own_ms, batch.timestamp_ms());
+        return Ok(Some(Found { offset, time_ms }));
+    }
+}

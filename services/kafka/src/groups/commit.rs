@@ -1,0 +1,156 @@
+//! OffsetCommit.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use kafka_protocol::{
+    ResponseError as Error,
+    messages::{
+        OffsetCommitRequest, OffsetCommitResponse,
+        offset_commit_request::OffsetCommitRequestPartition as Wanted,
+        offset_commit_response::{OffsetCommitResponsePartition, OffsetCommitResponseTopic},
+    },
+};
+use quorate_client::{Commit, ErrorKind};
+
+use super::{
+    Answer, code,
+    coordinator::Coordinator,
+    group::Identity,
+    names, partitions,
+    tenure::{self, user},
+};
+use crate::{call::Call, topics::Partition};
+
+/// The limit of a cursor's state, and Kafka's default.
+const MAX_METADATA_BYTES: usize = 4096;
+
+pub(crate) async fn offset_commit(
+    call: &Call,
+    request: OffsetCommitRequest,
+) -> OffsetCommitResponse {
+    let answers = commit_all(call, &request).await;
+    let topics = request.topics.iter().map(|topic| {
+        let partitions = topic.partitions.iter().map(|wanted| {
+            let key = (topic.name.as_str(), wanted.partition_index);
+            let answer = answers.as_ref().map_err(|error| *error).and_then(|all| all[&key]);
+            OffsetCommitResponsePartition::default()
+                .with_partition_index(wanted.partition_index)
+                .with_error_code(code(&answer))
+        });
+        OffsetCommitResponseTopic::default()
+            .with_name(topic.name.clone())
+            .with_partitions(partitions.collect())
+    });
+    OffsetCommitResponse::default().with_topics(topics.collect())
+}
+
+/// Returns an answer for each partition of the request.
+async fn commit_all<'a>(
+    call: &Call,
+    request: &'a OffsetCommitRequest,
+) -> Answer<BTreeMap<(&'a str, i32), Answer<()>>> {
+    let deadline = partitions::deadline();
+    let (coordinator, epoch) = tenure::for_commit(call, &request.group_id).await?;
+    let mut wanted = BTreeMap::new();
+    for topic in &request.topics {
+        wanted
+            .extend(topic.partitions.iter().map(|p| ((topic.name.as_str(), p.partition_index), p)));
+    }
+    let wanted: Vec<((&str, i32), &Wanted)> = wanted.into_iter().collect();
+    let find = |index: usize| find(call, wanted[index].0.0, wanted[index].1);
+    let found = partitions::each(0..wanted.len(), deadline, find).await;
+    let mut topics = BTreeMap::new();
+    for (((topic, _), _), found) in wanted.iter().zip(&found) {
+        topics.extend(found.as_ref().ok().map(|(_, count)| (*topic, *count)));
+    }
+
+    let _gate = coordinator.gate(&request.group_id).read().await;
+    coordinator.confirm().await?;
+    admit(call, &coordinator, request, &topics)?;
+    // The group lists a topic before it has a cursor there, so that its deletion finds the cursor.
+    coordinator.stored().await?;
+
+    let cursor = names::cursor_name(&request.group_id);
+    let (coordinator, cursor, wanted, found) = (&*coordinator, &*cursor, &wanted, &found);
+    let commit = |index: usize| async move {
+        let (((topic, _), wanted), (partition, _)) = (wanted[index], found[index].clone()?);
+        let commit = Commit {
+            // A negative offset wraps around, and is returned as it was.
+            offset: wanted.committed_offset.cast_unsigned(),
+            epoch,
+            state: wanted.committed_metadata.clone().map(Bytes::from).unwrap_or_default(),
+            incarnation: Some(partition.incarnation),
+        };
+        let answer = move_cursor(call, coordinator, &partition.log, cursor, &commit).await;
+        if answer == Err(Error::UnknownTopicOrPartition) {
+            call.gateway.topics.forget(topic);
+        }
+        answer
+    };
+    let answers = partitions::each(0..wanted.len(), deadline, commit).await;
+    Ok(wanted.iter().map(|(key, _)| *key).zip(answers).collect())
+}
+
+/// The partition, and how many its topic has.
+async fn find(call: &Call, topic: &str, wanted: &Wanted) -> Answer<(Partition, i32)> {
+    if wanted.committed_metadata.as_ref().is_some_and(|text| text.len() > MAX_METADATA_BYTES) {
+        return Err(Error::OffsetMetadataTooLarge);
+    }
+    let (topics, index) = (&call.gateway.topics, wanted.partition_index);
+    let partition = topics.partition(call, topic, index).await.map_err(partitions::error)?;
+    let count = topics.count(call, topic).await.map_err(partitions::error)?;
+    Ok((partition, count.max(index.saturating_add(1))))
+}
+
+fn admit(
+    call: &Call,
+    coordinator: &Coordinator,
+    request: &OffsetCommitRequest,
+    topics: &BTreeMap<&str, i32>,
+) -> Answer<()> {
+    let who = Identity {
+        member: &request.member_id,
+        instance: request.group_instance_id.as_deref(),
+        generation: request.generation_id_or_member_epoch,
+    };
+    coordinator.with(|registry, time| {
+        registry.change(&request.group_id, user(call), time, |group, capacity| {
+            group.may_commit(who, time.running)?;
+            if !topics.is_empty() {
+                group.use_topics(topics, capacity)?;
+                group.note_use(time);
+                user(call).claim(group, false);
+            }
+            Ok(())
+        })
+    })
+}
+
+async fn move_cursor(
+    call: &Call,
+    coordinator: &Coordinator,
+    log: &str,
+    cursor: &str,
+    commit: &Commit,
+) -> Answer<()> {
+    let client = &call.caller.client;
+    let Err(error) = client.commit_cursor(log, cursor, commit).await else { return Ok(()) };
+    if error.kind() != ErrorKind::ClaimLost {
+        if matches!(error.kind(), ErrorKind::Invalid | ErrorKind::ReadOnly) {
+            call.gateway.report(&format!("can't commit to the cursor {cursor} of {log}: {error}"));
+        }
+        return Err(partitions::error(error));
+    }
+    let stored = client.cursor(log, cursor).await.map_err(|_| Error::NotCoordinator)?.commit;
+    if stored.is_some_and(|stored| coordinator.commit_epochs().contains(&stored.epoch)) {
+        // A commit that arrived later was faster. The result is the same as if they had run in order.
+        return Ok(());
+    }
+    coordinator.confirm().await?;
+    call.gateway.report(&format!(
+        "the cursor {cursor} of {log} has an epoch that no coordinator of this cluster gave it; \
+         delete it with `quorate cursor delete`"
+    ));
+    Err(Error::UnknownServerError)
+}

@@ -1,0 +1,198 @@
+//! DeleteGroups, OffsetDelete, and the expiry of groups that nobody uses.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    convert::Infallible,
+    time::Duration,
+};
+
+use bytes::Bytes;
+use kafka_protocol::{
+    ResponseError as Error,
+    messages::{
+        DeleteGroupsRequest, DeleteGroupsResponse, OffsetDeleteRequest, OffsetDeleteResponse,
+        delete_groups_response::DeletableGroupResult,
+        offset_delete_response::{OffsetDeleteResponsePartition, OffsetDeleteResponseTopic},
+    },
+};
+use quorate_client::{Client, ErrorKind};
+use tokio::time::{Instant, sleep};
+
+use super::{
+    Answer, code,
+    coordinator::Coordinator,
+    group::{Group, Phase},
+    names, partitions,
+    registry::User,
+    tenure::{coordinator, user},
+};
+use crate::{
+    call::{Call, Gateway},
+    topics,
+};
+
+/// Also the time that consumers have to come back after a long outage or a restore.
+const EXPIRY_INTERVAL: Duration = Duration::from_secs(600);
+const GATEWAY: User<'static> = User { principal: "", administrator: true };
+
+pub(crate) async fn delete_groups(
+    call: &Call,
+    request: DeleteGroupsRequest,
+) -> DeleteGroupsResponse {
+    let (deadline, mut results) = (partitions::deadline(), Vec::new());
+    for name in request.groups_names {
+        let deleted = delete_group(call, &name, deadline).await;
+        results.push(
+            DeletableGroupResult::default().with_group_id(name).with_error_code(code(&deleted)),
+        );
+    }
+    DeleteGroupsResponse::default().with_results(results)
+}
+
+async fn delete_group(call: &Call, name: &str, deadline: Instant) -> Answer<()> {
+    if Instant::now() >= deadline {
+        return Err(Error::NotCoordinator);
+    }
+    let coordinator = coordinator(call, name).await?;
+    let _gate = coordinator.gate(name).write().await;
+    coordinator.confirm().await?;
+    let topics = coordinator.with(|registry, _| {
+        let group = registry.find(name, user(call))?.ok_or(Error::GroupIdNotFound)?;
+        (group.phase == Phase::Empty).then(|| group.topics.clone()).ok_or(Error::NonEmptyGroup)
+    })?;
+    match delete_cursors(&call.caller.client, name, &topics, deadline).await {
+        Ok(()) => forget(&coordinator, name).await,
+        Err(Error::TopicAuthorizationFailed) => Err(Error::GroupAuthorizationFailed),
+        Err(error) => Err(error),
+    }
+}
+
+/// The last step of a deletion, so that repeating an interrupted one finds the remaining cursors. The caller holds the
+/// group's gate, so a member that has joined in the meantime has neither read nor committed an offset, and can stay.
+async fn forget(coordinator: &Coordinator, name: &str) -> Answer<()> {
+    coordinator.with(|registry, _| {
+        if registry.find(name, GATEWAY)?.is_some_and(|group| group.phase == Phase::Empty) {
+            registry.delete(name);
+        }
+        Ok(())
+    })?;
+    coordinator.stored().await
+}
+
+async fn delete_cursors(
+    client: &Client,
+    group: &str,
+    topics: &BTreeMap<String, i32>,
+    deadline: Instant,
+) -> Answer<()> {
+    let (cursor, all) = (names::cursor_name(group), partitions::all_of(topics));
+    let delete = |index: usize| delete_cursor(client, all[index], &cursor);
+    partitions::each(0..all.len(), deadline, delete).await.into_iter().collect()
+}
+
+async fn delete_cursor(client: &Client, (topic, index): (&str, i32), cursor: &str) -> Answer<()> {
+    match client.delete_cursor(&topics::log_name(topic, index), cursor).await {
+        Err(error) if error.kind() != ErrorKind::LogNotFound => Err(partitions::error(error)),
+        _ => Ok(()),
+    }
+}
+
+pub(crate) async fn offset_delete(
+    call: &Call,
+    request: OffsetDeleteRequest,
+) -> OffsetDeleteResponse {
+    let mut answers = match delete_offsets(call, &request).await {
+        Ok(answers) => answers.into_iter(),
+        Err(error) => return OffsetDeleteResponse::default().with_error_code(error.code()),
+    };
+    let topics = request.topics.into_iter().map(|topic| {
+        let partitions = topic.partitions.iter().zip(&mut answers).map(|(partition, answer)| {
+            OffsetDeleteResponsePartition::default()
+                .with_partition_index(partition.partition_index)
+                .with_error_code(code(&answer))
+        });
+        let partitions = partitions.collect();
+        OffsetDeleteResponseTopic::default().with_name(topic.name).with_partitions(partitions)
+    });
+    OffsetDeleteResponse::default().with_topics(topics.collect())
+}
+
+async fn delete_offsets(call: &Call, request: &OffsetDeleteRequest) -> Answer<Vec<Answer<()>>> {
+    let (deadline, name) = (partitions::deadline(), request.group_id.as_str());
+    let coordinator = coordinator(call, name).await?;
+    let _gate = coordinator.gate(name).write().await;
+    coordinator.confirm().await?;
+    let subscribed = coordinator.with(|registry, _| {
+        let group = registry.find(name, user(call))?.ok_or(Error::GroupIdNotFound)?;
+        subscribed_topics(group).ok_or(Error::NonEmptyGroup)
+    })?;
+    let mut all = Vec::new();
+    for topic in &request.topics {
+        all.extend(topic.partitions.iter().map(|p| (topic.name.as_str(), p.partition_index)));
+    }
+    let (all, subscribed, cursor) = (&all, &subscribed, &names::cursor_name(name));
+    let delete = |index: usize| async move {
+        let (topic, partition) = all[index];
+        call.gateway.topics.partition(call, topic, partition).await.map_err(partitions::error)?;
+        if subscribed.contains(topic.as_bytes()) {
+            return Err(Error::GroupSubscribedToTopic);
+        }
+        delete_cursor(&call.caller.client, (topic, partition), cursor).await
+    };
+    Ok(partitions::each(0..all.len(), deadline, delete).await)
+}
+
+/// `None`: a member is no consumer, so any offset may be in use.
+fn subscribed_topics(group: &Group) -> Option<BTreeSet<Bytes>> {
+    let mut topics = BTreeSet::new();
+    for member in group.members.values() {
+        for protocol in member.profile.names() {
+            topics.extend(member.profile.subscription(&group.protocol_type, protocol)?);
+        }
+    }
+    Some(topics)
+}
+
+pub async fn keep_expiring(gateway: &Gateway, coordinator: &Coordinator) -> Infallible {
+    loop {
+        sleep(EXPIRY_INTERVAL).await;
+        let abandoned = coordinator.with(|registry, time| {
+            let abandoned = registry.iter().filter(|(_, group)| group.is_abandoned(time));
+            Ok(abandoned.map(|(name, _)| name.clone()).collect::<Vec<_>>())
+        });
+        for name in abandoned.into_iter().flatten() {
+            if let Err(error) = expire(gateway, coordinator, &name).await {
+                gateway.report(&format!("can't delete the unused group {name:?} yet: {error}"));
+                if error == Error::NotCoordinator {
+                    break;
+                }
+            }
+        }
+    }
+}
+
+async fn expire(gateway: &Gateway, coordinator: &Coordinator, name: &str) -> Answer<()> {
+    let _gate = coordinator.gate(name).write().await;
+    coordinator.confirm().await?;
+    let abandoned = coordinator.with(|registry, time| {
+        let group = registry.find(name, GATEWAY)?.filter(|group| group.is_abandoned(time));
+        Ok(group.map(|group| (group.owner.clone(), group.topics.clone())))
+    })?;
+    let Some((owner, topics)) = abandoned else { return Ok(()) };
+    let deadline = partitions::deadline();
+    let mut deleted = delete_cursors(&gateway.own, name, &topics, deadline).await;
+    if deleted == Err(Error::TopicAuthorizationFailed)
+        && let Some(owner) = owner.filter(|owner| !owner.is_empty())
+    {
+        let client = gateway.callers.acting_for(&owner).map_err(partitions::error)?;
+        deleted = delete_cursors(&client, name, &topics, deadline).await;
+    }
+    match deleted {
+        Err(Error::TopicAuthorizationFailed | Error::PolicyViolation) => gateway.report(&format!(
+            "deleting the unused group {name:?}, but not its cursors {}: the gateway may not change them",
+            names::cursor_name(name)
+        )),
+        deleted => deleted?,
+    }
+    forget(coordinator, name).await
+}

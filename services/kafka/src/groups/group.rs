@@ -1,0 +1,259 @@
+//! One group and its members. Time is an argument, and answers that have to wait go into one-shot channels.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use bytes::Bytes;
+use kafka_protocol::ResponseError as Error;
+use tokio::sync::oneshot;
+
+use super::{
+    Answer,
+    stored::{Profile, StoredGroup, StoredMember},
+};
+
+/// Estimates of the memory around the strings of a group, and of a member or another entry of a group.
+const GROUP_BYTES: usize = 1024;
+pub const ENTRY_BYTES: usize = 256;
+/// A request for all offsets of a group needs memory for each partition.
+const PARTITION_BYTES: usize = 64;
+
+fn topic_bytes(topic: &str, partitions: i32) -> usize {
+    ENTRY_BYTES + topic.len() + PARTITION_BYTES * partitions.unsigned_abs() as usize
+}
+
+/// Times count from an arbitrary start.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Phase {
+    #[default]
+    Empty,
+    /// Waits for all members to join.
+    Joining {
+        since: Duration,
+        not_before: Duration,
+    },
+    /// Waits for the leader's assignment.
+    Syncing {
+        since: Duration,
+    },
+    Stable,
+}
+
+/// A member's place in a generation.
+#[derive(Debug)]
+pub struct Joined {
+    pub generation: i32,
+    pub protocol: String,
+    pub leader: String,
+    pub member: String,
+    /// Only for the leader: each member's id, instance id and metadata.
+    pub members: Vec<(String, Option<String>, Bytes)>,
+}
+
+#[derive(Debug)]
+pub struct Synced {
+    pub protocol_type: String,
+    pub protocol: String,
+    pub assignment: Bytes,
+}
+
+/// Who a request claims to be from.
+#[derive(Clone, Copy, Debug)]
+pub struct Identity<'a> {
+    pub member: &'a str,
+    /// The `group.instance.id` of a static member.
+    pub instance: Option<&'a str>,
+    pub generation: i32,
+}
+
+#[derive(Default)]
+pub struct Member {
+    pub profile: Profile,
+    pub assignment: Bytes,
+    /// Its last sign of life.
+    pub seen: Duration,
+    /// Has not been in a generation yet.
+    pub newcomer: bool,
+    pub joining: Option<oneshot::Sender<Answer<Joined>>>,
+    pub syncing: Option<oneshot::Sender<Answer<Synced>>>,
+}
+
+impl Member {
+    /// A member can't send heartbeats while it waits for an answer.
+    pub fn expired(&self, now: Duration) -> bool {
+        let waits = self.joining.is_some() || self.syncing.is_some();
+        !waits && now >= self.seen + self.profile.session()
+    }
+
+    pub fn refuse(&mut self, error: Error) {
+        reply(&mut self.joining, Err(error));
+        reply(&mut self.syncing, Err(error));
+    }
+}
+
+/// Answers the request, if there is one.
+pub fn reply<T>(request: &mut Option<oneshot::Sender<T>>, answer: T) {
+    if let Some(request) = request.take() {
+        // If the receiver is gone, the member's session expires like any other.
+        drop(request.send(answer));
+    }
+}
+
+#[derive(Default)]
+pub struct Group {
+    /// The principal that the group belongs to.
+    pub owner: Option<String>,
+    /// When it last changed or committed, since the Unix epoch.
+    pub used_ms: u64,
+    /// The topics in which it may have offsets, each with its number of partitions.
+    pub topics: BTreeMap<String, i32>,
+    pub phase: Phase,
+    pub generation: i32,
+    pub protocol_type: String,
+    pub protocol: String,
+    pub leader: String,
+    pub members: BTreeMap<String, Member>,
+    /// The member id of each instance id.
+    pub instances: BTreeMap<String, String>,
+    /// Ids that were handed out with `MEMBER_ID_REQUIRED`, and when they expire.
+    pub pending: BTreeMap<String, Duration>,
+    /// Something changed that a successor has to know. The registry resets it.
+    pub changed: bool,
+}
+
+impl Group {
+    /// Continues a stored group. All sessions begin again, and so does a rebalance that was under way.
+    pub fn restore(stored: StoredGroup, now: Duration) -> Self {
+        let mut group = Self {
+            phase: match (stored.members.is_empty(), stored.stable) {
+                (true, _) => Phase::Empty,
+                (false, true) => Phase::Stable,
+                (false, false) => Phase::Joining { since: now, not_before: now },
+            },
+            owner: stored.owner,
+            used_ms: stored.used_ms,
+            topics: stored.topics,
+            generation: stored.generation,
+            protocol_type: stored.protocol_type,
+            protocol: stored.protocol,
+            leader: stored.leader,
+            ..Self::default()
+        };
+        for StoredMember { id, profile, assignment } in stored.members {
+            group.insert(id, Member { profile, assignment, seen: now, ..Member::default() });
+        }
+        group
+    }
+
+    /// Leaves out newcomers: some don't know their id yet, so a successor would wait for them in vain.
+    pub fn store(&self) -> StoredGroup {
+        let members = self.members.iter().filter(|(_, member)| !member.newcomer);
+        let members = members.map(|(id, member)| StoredMember {
+            id: id.clone(),
+            profile: member.profile.clone(),
+            assignment: member.assignment.clone(),
+        });
+        StoredGroup {
+            owner: self.owner.clone(),
+            used_ms: self.used_ms,
+            topics: self.topics.clone(),
+            generation: self.generation,
+            protocol_type: self.protocol_type.clone(),
+            protocol: self.protocol.clone(),
+            leader: self.leader.clone(),
+            stable: self.phase == Phase::Stable,
+            members: members.collect(),
+        }
+    }
+
+    /// An estimate of its memory.
+    pub fn bytes(&self) -> usize {
+        let members = self.members.iter().map(|(id, m)| m.profile.bytes(id) + m.assignment.len());
+        let pending = self.pending.keys().map(|id| ENTRY_BYTES + id.len());
+        let topics = self.topics.iter().map(|(topic, count)| topic_bytes(topic, *count));
+        GROUP_BYTES + members.chain(pending).chain(topics).sum::<usize>()
+    }
+
+    /// Whether it has no state worth keeping, like a group that doesn't exist.
+    pub fn is_vacant(&self) -> bool {
+        self.generation == 0
+            && self.members.is_empty()
+            && self.pending.is_empty()
+            && self.topics.is_empty()
+    }
+
+    pub fn insert(&mut self, id: String, member: Member) {
+        if let Some(instance) = &member.profile.instance {
+            self.instances.insert(instance.clone(), id.clone());
+        }
+        self.members.insert(id, member);
+    }
+
+    /// Removes a member, and answers its waiting requests with the error.
+    pub fn remove(&mut self, id: &str, error: Error) -> Option<Member> {
+        let mut member = self.members.remove(id)?;
+        member.refuse(error);
+        if let Some(instance) = &member.profile.instance {
+            self.instances.remove(instance);
+        }
+        self.changed |= !member.newcomer;
+        Some(member)
+    }
+
+    /// Finds a member, unless another one has taken over its instance id.
+    pub fn member(&mut self, id: &str, instance: Option<&str>) -> Answer<&mut Member> {
+        match instance.map(|instance| self.instances.get(instance)) {
+            Some(None) => Err(Error::UnknownMemberId),
+            Some(Some(current)) if current != id => Err(Error::FencedInstanceId),
+            _ => self.members.get_mut(id).ok_or(Error::UnknownMemberId),
+        }
+    }
+
+    /// Checks that a request is from a member of this generation, and extends its session.
+    pub fn hear(&mut self, who: Identity<'_>, now: Duration) -> Answer<&mut Member> {
+        let generation = self.generation;
+        let member = self.member(who.member, who.instance)?;
+        if who.generation != generation {
+            return Err(Error::IllegalGeneration);
+        }
+        member.seen = now;
+        Ok(member)
+    }
+
+    pub fn heartbeat(&mut self, who: Identity<'_>, now: Duration) -> Answer<()> {
+        self.hear(who, now)?;
+        match self.phase {
+            Phase::Joining { .. } => Err(Error::RebalanceInProgress),
+            _ => Ok(()),
+        }
+    }
+
+    /// Members keep their partitions until they join again, so they may commit while the others are joining.
+    pub fn may_commit(&mut self, who: Identity<'_>, now: Duration) -> Answer<()> {
+        if who.generation < 0 && self.phase == Phase::Empty {
+            return Ok(());
+        }
+        self.hear(who, now)?;
+        match self.phase {
+            Phase::Syncing { .. } => Err(Error::RebalanceInProgress),
+            _ => Ok(()),
+        }
+    }
+
+    /// Records that the group may have offsets in these topics, if that takes at most `capacity` more bytes.
+    pub fn use_topics(&mut self, topics: &BTreeMap<&str, i32>, capacity: usize) -> Answer<()> {
+        let growth = topics.iter().map(|(&topic, &partitions)| {
+            let known = self.topics.get(topic).map_or(0, |known| topic_bytes(topic, *known));
+            topic_bytes(topic, partitions).saturating_sub(known)
+        });
+        if growth.sum::<usize>() > capacity {
+            return Err(Error::InvalidCommitOffsetSize);
+        }
+        for (&topic, &partitions) in topics {
+            if self.topics.get(topic).is_none_or(|known| *known < partitions) {
+                self.topics.insert(topic.to_owned(), partitions);
+                self.changed = true;
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,219 @@
+//! FindCoordinator, JoinGroup, SyncGroup, Heartbeat and LeaveGroup.
+
+use std::ops::RangeInclusive;
+
+use bytes::Bytes;
+use kafka_protocol::{
+    ResponseError as Error,
+    messages::{
+        FindCoordinatorRequest, FindCoordinatorResponse, HeartbeatRequest, HeartbeatResponse,
+        JoinGroupRequest, JoinGroupResponse, LeaveGroupRequest, LeaveGroupResponse,
+        SyncGroupRequest, SyncGroupResponse, join_group_response::JoinGroupResponseMember,
+        leave_group_response::MemberResponse,
+    },
+};
+use tokio::sync::oneshot;
+use uuid::Uuid;
+
+use super::{
+    Answer, code,
+    coordinator::Coordinator,
+    group::{Identity, Joined, Synced},
+    names,
+    rebalance::Join,
+    stored::{Profile, Protocol},
+    tenure::{coordinator, user},
+    text,
+};
+use crate::{brokers, call::Call, refusal::Refusal};
+
+/// The maximum is Kafka's default.
+const SESSION_TIMEOUT_MS: RangeInclusive<i32> = 1000..=1_800_000;
+/// A join compares the protocols of all members.
+const MAX_PROTOCOLS: usize = 16;
+/// For the names of protocols and instances. Kafka's clients allow instance ids of 249 characters.
+const MAX_LABEL_BYTES: usize = 255;
+
+pub(crate) async fn find_coordinator(
+    call: &Call,
+    request: FindCoordinatorRequest,
+) -> FindCoordinatorResponse {
+    let (answer, brokers) = (FindCoordinatorResponse::default(), &call.gateway.brokers);
+    let refusal = match request.key_type {
+        0 if brokers.has_lease() => {
+            let live = brokers.live();
+            let log = names::log_name(names::hash(&request.key) % names::LOGS);
+            let owner = brokers::owner(&live, &log);
+            let answer = answer.with_error_message(None).with_node_id(owner.id.into());
+            return answer.with_host(text(&owner.host)).with_port(owner.port.into());
+        }
+        0 => Refusal::new(Error::CoordinatorNotAvailable, "the gateway can't reach a quorum"),
+        1 => Refusal::new(
+            Error::TransactionalIdAuthorizationFailed,
+            "transactions are not supported",
+        ),
+        _ => Refusal::new(Error::InvalidRequest, "only consumer groups have coordinators"),
+    };
+    let answer = answer.with_error_code(refusal.code()).with_error_message(refusal.text());
+    answer.with_node_id((-1).into()).with_port(-1)
+}
+
+/// Waits for the group's answer, and until a successor would continue from it.
+async fn durably<T>(coordinator: &Coordinator, answer: oneshot::Receiver<Answer<T>>) -> Answer<T> {
+    let answer = answer.await.map_err(|_| Error::NotCoordinator)??;
+    coordinator.stored().await.map(|()| answer)
+}
+
+pub(crate) async fn join_group(call: &Call, request: JoinGroupRequest) -> JoinGroupResponse {
+    let prefix = request.group_instance_id.as_deref().unwrap_or(&call.client_id);
+    let fresh_id = format!("{}-{}", shortened(prefix), Uuid::new_v4());
+    let answer = JoinGroupResponse::default();
+    let joined = match join(call, &request, fresh_id.clone()).await {
+        Ok(joined) => joined,
+        Err(error) => {
+            let id =
+                if error == Error::MemberIdRequired { fresh_id.into() } else { request.member_id };
+            return answer.with_error_code(error.code()).with_member_id(id);
+        }
+    };
+    let members = joined.members.into_iter().map(|(id, instance, metadata)| {
+        JoinGroupResponseMember::default()
+            .with_member_id(id.into())
+            .with_group_instance_id(instance.map(Into::into))
+            .with_metadata(metadata)
+    });
+    answer
+        .with_generation_id(joined.generation)
+        .with_protocol_type(Some(request.protocol_type))
+        .with_protocol_name(Some(joined.protocol.into()))
+        .with_leader(joined.leader.into())
+        .with_member_id(joined.member.into())
+        .with_members(members.collect())
+}
+
+fn shortened(label: &str) -> &str {
+    let end = (0..=MAX_LABEL_BYTES).rev().find(|end| label.is_char_boundary(*end));
+    &label[..end.unwrap_or(0)]
+}
+
+async fn join(call: &Call, request: &JoinGroupRequest, fresh_id: String) -> Answer<Joined> {
+    let labels = request.protocols.iter().map(|protocol| &protocol.name);
+    let mut labels = labels.chain([&request.protocol_type]).chain(&request.group_instance_id);
+    if request.group_id.is_empty() {
+        return Err(Error::InvalidGroupId);
+    } else if !SESSION_TIMEOUT_MS.contains(&request.session_timeout_ms) {
+        return Err(Error::InvalidSessionTimeout);
+    } else if request.protocols.len() > MAX_PROTOCOLS || labels.any(|l| l.len() > MAX_LABEL_BYTES) {
+        return Err(Error::InvalidRequest);
+    }
+    let coordinator = coordinator(call, &request.group_id).await?;
+    let protocols = request.protocols.iter().map(|protocol| Protocol {
+        name: protocol.name.to_string(),
+        metadata: Bytes::copy_from_slice(&protocol.metadata),
+    });
+    let session_timeout_ms = request.session_timeout_ms.unsigned_abs();
+    let join = Join {
+        member: request.member_id.to_string(),
+        fresh_id,
+        id_first: call.version >= 4,
+        protocol_type: request.protocol_type.to_string(),
+        profile: Profile {
+            instance: request.group_instance_id.as_deref().map(str::to_owned),
+            client_id: shortened(&call.client_id).to_owned(),
+            host: format!("/{}", call.peer.ip()),
+            session_timeout_ms,
+            // Version 0 has none.
+            rebalance_timeout_ms: request
+                .rebalance_timeout_ms
+                .try_into()
+                .unwrap_or(session_timeout_ms),
+            protocols: protocols.collect(),
+        },
+    };
+    let answer = coordinator.with(|registry, time| {
+        registry.change(&request.group_id, user(call), time, |group, capacity| {
+            let answer = group.join(join, capacity, time.running)?;
+            user(call).claim(group, true);
+            Ok(answer)
+        })
+    })?;
+    durably(&coordinator, answer).await
+}
+
+pub(crate) async fn sync_group(call: &Call, request: SyncGroupRequest) -> SyncGroupResponse {
+    match sync(call, &request).await {
+        Ok(synced) => SyncGroupResponse::default()
+            .with_protocol_type(Some(synced.protocol_type.into()))
+            .with_protocol_name(Some(synced.protocol.into()))
+            .with_assignment(synced.assignment),
+        Err(error) => SyncGroupResponse::default().with_error_code(error.code()),
+    }
+}
+
+async fn sync(call: &Call, request: &SyncGroupRequest) -> Answer<Synced> {
+    let coordinator = coordinator(call, &request.group_id).await?;
+    let who = Identity {
+        member: &request.member_id,
+        instance: request.group_instance_id.as_deref(),
+        generation: request.generation_id,
+    };
+    let protocol = (request.protocol_type.as_deref(), request.protocol_name.as_deref());
+    let assignments = request.assignments.iter().map(|a| (a.member_id.as_str(), &a.assignment[..]));
+    let assignments = assignments.collect();
+    let answer = coordinator.with(|registry, time| {
+        registry.change(&request.group_id, user(call), time, |group, capacity| {
+            group.sync(who, protocol, &assignments, capacity, time.running)
+        })
+    })?;
+    durably(&coordinator, answer).await
+}
+
+pub(crate) async fn heartbeat(call: &Call, request: HeartbeatRequest) -> HeartbeatResponse {
+    let who = Identity {
+        member: &request.member_id,
+        instance: request.group_instance_id.as_deref(),
+        generation: request.generation_id,
+    };
+    let answer = coordinator(call, &request.group_id).await.and_then(|coordinator| {
+        coordinator.with(|registry, time| {
+            let group = registry.find(&request.group_id, user(call))?;
+            group.ok_or(Error::UnknownMemberId)?.heartbeat(who, time.running)
+        })
+    });
+    HeartbeatResponse::default().with_error_code(code(&answer))
+}
+
+pub(crate) async fn leave_group(call: &Call, request: LeaveGroupRequest) -> LeaveGroupResponse {
+    let answer = LeaveGroupResponse::default();
+    if call.version < 3 {
+        let left = leave(call, &request.group_id, &[(&request.member_id, None)]).await;
+        return answer
+            .with_error_code(code(&left.and_then(|all| all.into_iter().collect::<Answer<()>>())));
+    }
+    let leaving = request.members.iter();
+    let leaving: Vec<_> =
+        leaving.map(|m| (m.member_id.as_str(), m.group_instance_id.as_deref())).collect();
+    let left = match leave(call, &request.group_id, &leaving).await {
+        Ok(left) => left,
+        Err(error) => return answer.with_error_code(error.code()),
+    };
+    let members = request.members.into_iter().zip(left).map(|(member, left)| {
+        MemberResponse::default()
+            .with_member_id(member.member_id)
+            .with_group_instance_id(member.group_instance_id)
+            .with_error_code(code(&left))
+    });
+    answer.with_members(members.collect())
+}
+
+async fn leave(
+    call: &Call,
+    name: &str,
+    leaving: &[(&str, Option<&str>)],
+) -> Answer<Vec<Answer<()>>> {
+    let coordinator = coordinator(call, name).await?;
+    let left = coordinator.with(|registry, time| {
+        registry.change(name, user(call), time, |group, _| Ok(group.leave(leaving, time.running)))
+    })?;
+    coordinator.stored().await.map(|()| left)
+}

@@ -1,0 +1,148 @@
+//! Which logs of groups this gateway serves: taking them over, and giving them up.
+
+use std::{sync::Arc, time::Duration};
+
+use futures::future::join_all;
+use kafka_protocol::ResponseError::NotCoordinator;
+use quorate_client::ErrorKind;
+use tokio::{
+    sync::{Mutex, watch},
+    time::{sleep, timeout},
+};
+
+use super::{
+    Answer,
+    coordinator::Coordinator,
+    deletion,
+    journal::Journal,
+    names::{self, LOGS},
+    registry::User,
+};
+use crate::{
+    brokers,
+    call::{Call, Gateway},
+};
+
+const TICK: Duration = Duration::from_millis(200);
+/// How soon a coordinator that only gets heartbeats notices that it was fenced.
+const CONFIRM_INTERVAL: Duration = Duration::from_secs(2);
+/// How long a request waits for its log to be loaded.
+const LOAD_TIMEOUT: Duration = Duration::from_secs(5);
+/// The pause before a log is fenced again. Two gateways that both believe they own it take turns at this pace.
+const REST: Duration = Duration::from_secs(1);
+
+#[derive(Clone, Default)]
+enum Status {
+    /// Requests wait, if the log belongs to this gateway.
+    #[default]
+    Unloaded,
+    Serving(Arc<Coordinator>),
+    /// Requests are refused at once. After a pause, the gateway's sockets hold commits that their senders gave up on
+    /// long ago. If these waited for the next coordinator, they would get its epochs and overwrite newer offsets.
+    Resting,
+}
+
+#[derive(Default)]
+struct Slot {
+    status: watch::Sender<Status>,
+    arrivals: Mutex<()>,
+}
+
+#[derive(Default)]
+pub(crate) struct Groups {
+    slots: [Slot; LOGS],
+}
+
+fn owns(gateway: &Gateway, index: usize) -> bool {
+    let live = gateway.brokers.live();
+    gateway.brokers.has_lease()
+        && brokers::owner(&live, &names::log_name(index)).id == gateway.brokers.me().id
+}
+
+/// The coordinator of a log. `None`: the log belongs to another gateway.
+pub(super) async fn of_log(gateway: &Gateway, index: usize) -> Option<Answer<Arc<Coordinator>>> {
+    if !owns(gateway, index) {
+        return None;
+    }
+    let mut status = gateway.groups.slots[index].status.subscribe();
+    let loaded = status.wait_for(|status| !matches!(status, Status::Unloaded));
+    let status = timeout(LOAD_TIMEOUT, loaded).await.ok().and_then(Result::ok);
+    Some(match status.as_deref() {
+        Some(Status::Serving(coordinator)) => Ok(coordinator.clone()),
+        _ => Err(NotCoordinator),
+    })
+}
+
+pub(super) async fn coordinator(call: &Call, group: &str) -> Answer<Arc<Coordinator>> {
+    of_log(&call.gateway, names::hash(group) % LOGS).await.unwrap_or(Err(NotCoordinator))
+}
+
+/// The coordinator and an epoch for a commit. Epochs are in the order of arrival, also while the log is loading.
+pub(super) async fn for_commit(call: &Call, group: &str) -> Answer<(Arc<Coordinator>, u64)> {
+    let in_turn = async {
+        let _turn = call.gateway.groups.slots[names::hash(group) % LOGS].arrivals.lock().await;
+        let coordinator = coordinator(call, group).await?;
+        coordinator.next_commit_epoch().map(|epoch| (coordinator, epoch))
+    };
+    timeout(LOAD_TIMEOUT, in_turn).await.unwrap_or(Err(NotCoordinator))
+}
+
+pub(super) fn user(call: &Call) -> User<'_> {
+    User { principal: &call.caller.principal, administrator: call.caller.administrator }
+}
+
+pub(crate) async fn run(gateway: Arc<Gateway>) {
+    let logs = (0..LOGS).map(|index| keep_serving(&gateway, index));
+    join_all(logs).await;
+}
+
+async fn keep_serving(gateway: &Gateway, index: usize) {
+    let status = &gateway.groups.slots[index].status;
+    loop {
+        while !owns(gateway, index) {
+            sleep(TICK).await;
+        }
+        if let Err(error) = serve(gateway, index).await
+            && error.kind() != ErrorKind::Fenced
+        {
+            let log = names::log_name(index);
+            gateway.report(&format!("can't coordinate the groups of {log}; retrying: {error}"));
+        }
+        if let Status::Serving(coordinator) = status.send_replace(Status::Resting) {
+            coordinator.close();
+        }
+        // Counts only time in which the gateway runs, and could refuse old requests.
+        for _ in 0..REST.as_millis() / TICK.as_millis() {
+            sleep(TICK).await;
+        }
+        status.send_replace(Status::Unloaded);
+    }
+}
+
+async fn serve(gateway: &Gateway, index: usize) -> quorate_client::Result<()> {
+    let log = names::log_name(index);
+    let (journal, loaded) = Journal::take_over(gateway, &log).await?;
+    let log_bytes = loaded.log_bytes;
+    let coordinator = Arc::new(Coordinator::new(journal, loaded));
+    gateway.groups.slots[index].status.send_replace(Status::Serving(coordinator.clone()));
+    let ticks = async {
+        while owns(gateway, index) && coordinator.tick().is_ok() {
+            sleep(TICK).await;
+        }
+    };
+    let confirmations = async {
+        loop {
+            sleep(CONFIRM_INTERVAL).await;
+            // If it was fenced, the coordinator has closed, and the next tick ends the tenure.
+            if let Err(error) = coordinator.close_if_fenced().await {
+                gateway.report(&format!("can't check who coordinates {log}: {error}"));
+            }
+        }
+    };
+    tokio::select! {
+        ended = coordinator.keep_storing(log_bytes) => ended,
+        () = ticks => Ok(()),
+        never = confirmations => never,
+        never = deletion::keep_expiring(gateway, &coordinator) => match never {},
+    }
+}

@@ -1,0 +1,153 @@
+//! Names, records, owners and limits.
+
+use std::collections::BTreeMap;
+
+use kafka_protocol::ResponseError::*;
+use proptest::{prelude::*, test_runner::RngSeed};
+use quorate_client::{Batch, Record};
+
+use super::{SESSION, join, who};
+use crate::groups::{
+    Answer, names,
+    rebalance::INITIAL_DELAY,
+    registry::{MAX_GROUP_BYTES, MAX_LOG_BYTES, MAX_NAME_BYTES, Registry, Time, User},
+    stored::{self, Replay, StoredGroup, StoredMember},
+};
+
+const APP: User<'static> = User { principal: "app", administrator: false };
+const ROOT: User<'static> = User { principal: "root", administrator: true };
+const DAY_MS: u64 = 86_400_000;
+
+fn joins(registry: &mut Registry, name: &str, user: User<'_>, bytes: usize) -> Answer<()> {
+    let join = join(&format!("m{}", registry.bytes()), true, &["range"], &vec![0; bytes]);
+    registry.change(name, user, Time::default(), |group, capacity| {
+        group.join(join, capacity, Time::default().running)?;
+        user.claim(group, true);
+        Ok(())
+    })
+}
+
+fn commits(registry: &mut Registry, user: User<'_>, partitions: i32, unix_ms: u64) -> Answer<()> {
+    let time = Time { unix_ms, ..Time::default() };
+    registry.change("g", user, time, |group, capacity| {
+        group.use_topics(&BTreeMap::from([("t", partitions)]), capacity)?;
+        group.note_use(time);
+        user.claim(group, false);
+        Ok(())
+    })
+}
+
+#[test]
+fn names_and_records_keep_their_stored_form() {
+    assert_eq!(names::cursor_name("billing.v2"), "kafka:billing.v2");
+    assert_eq!(names::cursor_name("my group"), "kafka:my_group@2NX0sBz_RuB-xDW1suyPTrNZnLdPzevd");
+    assert_eq!(names::log_name(names::hash("123456789") % names::LOGS), "_kafka/groups/3");
+    let group = StoredGroup { generation: 7, stable: true, ..StoredGroup::default() };
+    let record = Record::new(&b"\x10\x01\x1a\x04\x20\x07\x40\x01"[..]).with_key("g");
+    assert_eq!(stored::records("g", Some(&group)), [record]);
+}
+
+#[test]
+fn a_group_of_several_records_counts_only_when_it_is_complete() {
+    let name = "n".repeat(MAX_NAME_BYTES);
+    let records = |generation| {
+        let assignment = vec![generation as u8; 3 << 20].into();
+        let members = vec![StoredMember { assignment, ..StoredMember::default() }];
+        let group = StoredGroup { generation, members, ..StoredGroup::default() };
+        (stored::records(&name, Some(&group)), group)
+    };
+    let mut replay = Replay::default();
+    let mut push = |records: &[Record]| {
+        for record in records {
+            Batch::of([record.clone()]).expect("it is within the limits");
+            replay.push(record).unwrap();
+        }
+        replay.groups.get(&name).cloned()
+    };
+    let ((first, one), (second, _), (third, three)) = (records(1), records(2), records(3));
+    assert!(push(&first) == Some(one.clone()));
+    assert!(push(&second[..3]) == Some(one));
+    assert!(push(&third) == Some(three));
+    assert!(push(&stored::records(&name, None)).is_none());
+}
+
+#[test]
+fn a_group_belongs_to_its_first_user_but_not_to_an_administrator_who_prepares_it() {
+    let (mut registry, other) = (Registry::default(), User { principal: "other", ..APP });
+    commits(&mut registry, ROOT, 1, 0).unwrap();
+    joins(&mut registry, "g", User { principal: "", ..ROOT }, 0).unwrap();
+    joins(&mut registry, "g", APP, 0).unwrap();
+    assert_eq!(joins(&mut registry, "g", other, 0), Err(GroupAuthorizationFailed));
+    assert_eq!(joins(&mut registry, "g", ROOT, 0), Ok(()));
+    joins(&mut registry, "h", ROOT, 0).unwrap();
+    assert_eq!(joins(&mut registry, "h", APP, 0), Err(GroupAuthorizationFailed));
+    registry.delete("g");
+    assert_eq!(joins(&mut registry, "g", other, 0), Ok(()));
+}
+
+#[test]
+fn memory_is_bounded_and_comes_back() {
+    let mut registry = Registry::default();
+    assert_eq!(joins(&mut registry, "a", APP, MAX_GROUP_BYTES), Err(GroupMaxSizeReached));
+    assert_eq!(commits(&mut registry, APP, i32::MAX, 0), Err(InvalidCommitOffsetSize));
+    assert_eq!(joins(&mut registry, &"n".repeat(1 << 15), APP, 0), Err(InvalidGroupId));
+    assert_eq!((registry.bytes(), registry.revision()), (0, 0), "a refusal leaves nothing");
+    let joined =
+        ["a", "a", "b", "c", "d"].map(|name| joins(&mut registry, name, APP, 5 << 20).is_ok());
+    assert_eq!(joined, [true, false, true, true, false]);
+    assert!(registry.bytes() <= MAX_LOG_BYTES);
+
+    let time = Time { running: INITIAL_DELAY, unix_ms: 0 };
+    registry.tick(time);
+    let large = vec![0; 2 << 20];
+    let synced = registry.change("a", APP, time, |group, capacity| {
+        let all = BTreeMap::from([("m0", &large[..])]);
+        group.sync(who("m0", 1), (None, None), &all, capacity, time.running)
+    });
+    assert_eq!(synced.err(), Some(GroupMaxSizeReached));
+    registry.tick(Time { running: INITIAL_DELAY + SESSION, unix_ms: 0 });
+    assert!(registry.bytes() < 10_000);
+}
+
+#[test]
+fn a_group_is_abandoned_a_week_after_its_last_member_or_commit() {
+    let mut registry = Registry::default();
+    let abandoned = |registry: &Registry, day: u64| {
+        let time = Time { unix_ms: day * DAY_MS, ..Time::default() };
+        registry.iter().any(|(_, group)| group.is_abandoned(time))
+    };
+    commits(&mut registry, APP, 1, 0).unwrap();
+    commits(&mut registry, APP, 1, 1000).unwrap();
+    assert_eq!(registry.revision(), 1, "most commits don't store the group");
+    commits(&mut registry, APP, 1, 5 * DAY_MS).unwrap();
+    assert!(!abandoned(&registry, 12) && abandoned(&registry, 13));
+    joins(&mut registry, "g", APP, 0).unwrap();
+    assert!(!abandoned(&registry, 100));
+    registry.tick(Time { running: INITIAL_DELAY, unix_ms: 5 * DAY_MS });
+    registry.tick(Time { running: SESSION * 2, unix_ms: 100 * DAY_MS });
+    assert!(!abandoned(&registry, 107) && abandoned(&registry, 108));
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(1), ..ProptestConfig::default() })]
+
+    #[test]
+    fn every_group_has_a_valid_cursor_of_its_own(group in "[a@ é]{0,3}|a{55,61}|\\PC{0,80}") {
+        let cursor = names::cursor_name(&group);
+        let valid = |c: char| c.is_ascii_alphanumeric() || "._-/:@{}".contains(c);
+        prop_assert!(cursor.len() <= 64 && cursor.chars().all(valid), "{cursor}");
+        for other in [&cursor["kafka:".len()..], &group.replace(' ', "_"), &format!("{group}a")] {
+            prop_assert_eq!(names::cursor_name(other) == cursor, other == group);
+        }
+    }
+
+    #[test]
+    fn any_metadata_or_record_is_read_within_its_bytes(
+        bytes in prop::collection::vec(prop_oneof![4 => 0..3_u8, 1 => any::<u8>()], 0..40),
+    ) {
+        let topics = join("m", true, &["p"], &bytes).profile.subscription("consumer", "p");
+        prop_assert!(topics.iter().flatten().map(|topic| topic.len() + 2).sum::<usize>() <= bytes.len());
+        let mut replay = Replay::default();
+        prop_assert!(replay.push(&Record::new(bytes)).is_ok() || replay.groups.is_empty());
+    }
+}

@@ -1,0 +1,33 @@
+//! `quorate gateway --kafka`: the cluster over Kafka's protocol. All durable state is in the cluster, and every
+//! gateway serves every partition.
+//!
+//! | module | holds |
+//! |---|---|
+//! | `server`, `connection` | listening; the order of a connection's requests and answers |
+//! | `wire` | frames, the versions that are offered, and the bounds on what a request may claim |
+//! | `dispatch`, `call`, `refusal` | from a request to its handler; what handlers get, and how they refuse |
+//! | `report` | lines for the operator |
+//! | `security` | TLS, SASL, and as whom the gateway calls the cluster |
+//! | `brokers` | which gateways are alive, and which one has a partition or a group |
+//! | `topics` | topics as logs: metadata, creation, deletion and settings |
+//! | `codec` | Kafka's record batches, both ways |
+//! | `produce`, `fetch` | appending and reading |
+//! | `groups` | consumer groups and their offsets |
+
+mod args;
+mod brokers;
+mod call;
+mod codec;
+mod connection;
+mod dispatch;
+mod fetch;
+mod groups;
+mod produce;
+mod refusal;
+mod report;
+mod security;
+mod server;
+mod topics;
+mod wire;
+
+pub use self::{args::KafkaArgs, server::run};

@@ -1,0 +1,63 @@
+//! Kafka's error codes for the cluster's refusals.
+
+use kafka_protocol::{ResponseError, protocol::StrBytes};
+use quorate_client::{Effect, Error, ErrorKind};
+
+/// Kafka's older message formats give a string a 16-bit length, and messages quote what clients sent.
+const MAX_MESSAGE_BYTES: usize = 2048;
+
+/// Why a request, or its part for one topic or partition, failed.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Refusal {
+    pub error: ResponseError,
+    pub message: String,
+}
+
+impl Refusal {
+    pub fn new(error: ResponseError, message: impl Into<String>) -> Self {
+        let mut message = message.into();
+        let fits = |end: &usize| message.is_char_boundary(*end);
+        message.truncate((0..=MAX_MESSAGE_BYTES).rev().find(fits).unwrap_or(0));
+        Self { error, message }
+    }
+
+    /// For the field `error_code`.
+    pub fn code(&self) -> i16 {
+        self.error.code()
+    }
+
+    /// For the field `error_message`.
+    pub fn text(&self) -> Option<StrBytes> {
+        Some(StrBytes::from_string(self.message.clone()))
+    }
+}
+
+/// The meaning for a topic. An effect that is not known to be none always becomes a timeout, which promises nothing.
+impl From<Error> for Refusal {
+    fn from(error: Error) -> Self {
+        use ErrorKind as Kind;
+        use ResponseError as Kafka;
+        let code = match error.kind() {
+            Kind::SequenceStale => Kafka::DuplicateSequenceNumber,
+            _ if error.effect() != Effect::None => Kafka::RequestTimedOut,
+            Kind::LogNotFound | Kind::LogRecreated => Kafka::UnknownTopicOrPartition,
+            Kind::LogExists => Kafka::TopicAlreadyExists,
+            Kind::NotAllowed | Kind::NotAuthenticated => Kafka::TopicAuthorizationFailed,
+            Kind::SequenceGap | Kind::SequenceReused => Kafka::OutOfOrderSequenceNumber,
+            Kind::ProducerUnknown => Kafka::UnknownProducerId,
+            Kind::ProducerFenced => Kafka::InvalidProducerEpoch,
+            Kind::Fenced
+            | Kind::LogFull
+            | Kind::TableFull
+            | Kind::QuotaExceeded
+            | Kind::ReadOnly => Kafka::PolicyViolation,
+            Kind::StorageFull => Kafka::KafkaStorageError,
+            Kind::Trimmed | Kind::OutOfRange => Kafka::OffsetOutOfRange,
+            Kind::Invalid => Kafka::InvalidRequest,
+            Kind::Unsupported => Kafka::UnsupportedForMessageFormat,
+            _ if error.is_retryable() => Kafka::RequestTimedOut,
+            _ => Kafka::UnknownServerError,
+        };
+        Self::new(code, error.message())
+    }
+}

@@ -1,0 +1,12 @@
+//! Who a connection's client is. The gateway only authenticates: it calls the cluster as that client, and the cluster
+//! checks the permissions.
+
+mod callers;
+mod login;
+mod tls;
+
+pub(crate) use self::{
+    callers::Callers,
+    login::{Authenticated, authenticate},
+    tls::Tls,
+};

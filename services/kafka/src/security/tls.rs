@@ -1,0 +1,128 @@
+//! TLS on the listener. The files are reloaded when they change.
+
+use std::{convert::Infallible, io, net::SocketAddr, sync::Arc, time::Duration};
+
+use quorate_kit::{exit::Failure, options::Global};
+use quorate_tls::{
+    certificate::Certificate,
+    identity::{self, Identity},
+    material::{Files, Own},
+    renewal::{Found, Renewal, Revocation},
+    session::{self, Callers, Oldest, Protocol},
+    trust::{Usage, explain},
+};
+use rustls::pki_types::CertificateDer;
+use tokio::{net::TcpStream, time};
+use tokio_rustls::TlsAcceptor;
+
+use crate::{
+    args::KafkaArgs,
+    connection::{self, Peer, Shared},
+    report::Reporter,
+    wire::Closed,
+};
+
+const HANDSHAKE_WITHIN: Duration = Duration::from_secs(30);
+const RELOAD_EVERY: Duration = Duration::from_secs(5);
+
+pub(crate) struct Tls {
+    renewal: Arc<Renewal>,
+    /// Clients' certificates count only if the cluster's authority is known.
+    callers: Callers,
+}
+
+impl Tls {
+    /// `None` if the listener doesn't use TLS. `host` is the advertised one.
+    pub fn open(args: &KafkaArgs, global: &Global, host: &str) -> Result<Option<Self>, Failure> {
+        let Some(own) = args.kafka_certificate.clone().zip(args.kafka_key.clone()) else {
+            return Ok(None);
+        };
+        let (file, host) = (own.0.display().to_string(), host.to_owned());
+        let authorities = args.kafka_ca.clone().or_else(|| global.ca.clone()).ok_or_else(|| {
+            Failure::usage(format!("the authority that issued {file} is not known"))
+                .advise("name its file with --kafka-ca")
+        })?;
+        let (client_authorities, revoked) = (global.ca.clone(), args.kafka_crl.clone());
+        let files = Files { own: Some(own), authorities, client_authorities, revoked };
+        let renewal = Renewal::open(files).map_err(|why| Failure::usage(why.to_string()))?;
+        let unfit = move |own: &Own| {
+            (own.unfit_for == Some(Usage::Server) || !own.is_for(&host)).then(|| {
+                format!(
+                    "it is not valid for a server at {host}; \
+                     quorate cert client NAME --address {host} issues one"
+                )
+            })
+        };
+        if let Some(why) = renewal.current().own.as_ref().and_then(&unfit) {
+            return Err(Failure::usage(format!("{file}: {why}")));
+        }
+        let callers = if global.ca.is_some() { Callers::MayShow } else { Callers::Anyone };
+        Ok(Some(Self { renewal: Arc::new(renewal.for_job(Box::new(unfit))), callers }))
+    }
+
+    /// Follows the files until it is dropped.
+    pub async fn reload(&self, reporter: &Reporter) -> Infallible {
+        loop {
+            time::sleep(RELOAD_EVERY).await;
+            let renewal = self.renewal.clone();
+            match tokio::task::spawn_blocking(move || renewal.look()).await {
+                Ok(Found::New) => reporter.report("loaded new certificates for Kafka clients"),
+                Ok(Found::Unusable(why)) => {
+                    reporter.report(&format!("the old certificates stay in use: {why}"));
+                }
+                // It is cancelled only when the gateway exits.
+                Ok(Found::Nothing) | Err(_) => {}
+            }
+        }
+    }
+
+    /// Serves a connection until it ends, or its certificate is revoked.
+    pub async fn serve(
+        &self,
+        stream: TcpStream,
+        address: SocketAddr,
+        shared: &Shared,
+    ) -> Result<(), Closed> {
+        let material = self.renewal.current();
+        let config = session::server(&material, self.callers, Protocol::Http2, Oldest::Tls12);
+        let mut config = config.map_err(|why| Closed::Because(why.to_string()))?;
+        // Kafka's protocol has no name for ALPN.
+        config.alpn_protocols.clear();
+        let accepting = TlsAcceptor::from(Arc::new(config)).accept(stream);
+        let stream = time::timeout(HANDSHAKE_WITHIN, accepting).await.map_err(|_| Closed::Gone)?;
+        let stream = stream.map_err(failed_handshake)?;
+        let chain = stream.get_ref().1.peer_certificates().unwrap_or_default().to_vec();
+        let certified = chain.first().map(principal).transpose()?;
+        let revoked = async {
+            let mut revocation = Revocation::new(self.renewal.clone());
+            while !revocation.is_revoked(&chain, Usage::Client) {
+                time::sleep(RELOAD_EVERY).await;
+            }
+        };
+        let peer = Peer { address, encrypted: true, certified };
+        tokio::select! {
+            served = connection::serve(stream, &peer, shared) => served,
+            () = revoked => Err(Closed::Because("its certificate was revoked".to_owned())),
+        }
+    }
+}
+
+fn failed_handshake(error: io::Error) -> Closed {
+    match error.get_ref().and_then(|inner| inner.downcast_ref()) {
+        Some(rustls::Error::InvalidMessage(_)) => Closed::Because(
+            "it doesn't use TLS; set its security.protocol to SASL_SSL or SSL".to_owned(),
+        ),
+        Some(why) => Closed::Because(format!("the TLS handshake failed: {}", explain(why))),
+        None => Closed::Gone,
+    }
+}
+
+/// The same rule as at the nodes: a client of the cluster's own authority, or the common name from another one.
+fn principal(certificate: &CertificateDer<'_>) -> Result<String, Closed> {
+    let name = Certificate::parse(certificate).ok().and_then(|parsed| match parsed.identity {
+        Some(Identity::Client { name, .. }) => Some(name),
+        Some(Identity::Node { .. }) => None,
+        None => parsed.common_name.filter(|name| identity::is_name(name)),
+    });
+    name.ok_or_else(|| Closed::Because("its certificate names no principal".to_owned()))
+}

@@ -1,0 +1,192 @@
+//! Starting, accepting connections, and stopping.
+
+use std::{convert::Infallible, net::SocketAddr, sync::Arc, time::Duration};
+
+use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
+use quorate_client::{Client, ErrorKind, WhoAmIResponse};
+use quorate_kit::{
+    exit::{Failure, interrupt},
+    options::Global,
+    output::Output,
+    sdk,
+};
+use tokio::{
+    net::{TcpListener, TcpStream},
+    sync::watch,
+    time::{self, Instant},
+};
+
+use crate::{
+    args::KafkaArgs,
+    brokers::{Address, Brokers},
+    call::Gateway,
+    connection::{self, Peer, Shared},
+    groups,
+    report::Reporter,
+    security::{Callers, Tls},
+    wire::{Budget, Closed},
+};
+
+/// Between attempts to start.
+const RETRY_AFTER: Duration = Duration::from_secs(1);
+
+/// Longer than the lease of a gateway that has died.
+const ID_FREE_WITHIN: Duration = Duration::from_secs(15);
+
+/// The pause when no connection can be accepted, mostly because the process has too many files open.
+const PAUSE: Duration = Duration::from_millis(50);
+
+/// How long requests in progress may take when the gateway stops. Clients repeat the others elsewhere.
+const GRACE: Duration = Duration::from_secs(2);
+
+/// Serves Kafka's protocol at `address` until it is interrupted. With `require_token`, clients need credentials of
+/// their own.
+///
+/// # Errors
+/// An option is invalid, the address can't be listened on, or the cluster refuses the gateway.
+pub async fn run(
+    address: SocketAddr,
+    args: &KafkaArgs,
+    require_token: bool,
+    global: &Global,
+    output: Output,
+) -> Result<(), Failure> {
+    let cannot_listen = |why: std::io::Error| {
+        Failure::refused(format!("can't listen on {address}: {}", sdk::plain(&why.to_string())))
+    };
+    let listener = TcpListener::bind(address).await.map_err(cannot_listen)?;
+    let address = listener.local_addr().map_err(cannot_listen)?;
+    let advertised = args.advertise.clone().or_else(|| address.to_string().parse().ok());
+    let advertised = advertised.ok_or_else(|| {
+        Failure::usage(format!("Kafka clients can't connect to {address}"))
+            .advise("add --advertise HOST:PORT, with the address at which they reach this gateway")
+    })?;
+    let tls = Tls::open(args, global, &advertised.host)?.map(Arc::new);
+    let own = sdk::listening_client(global, |_| {})?;
+    let mut interrupted = std::pin::pin!(interrupt());
+    let (who, brokers) = tokio::select! {
+        joined = join(&own, (address, &advertised), args.broker_id, output) => joined?,
+        failure = &mut interrupted => return Err(failure),
+    };
+    let broker_id = brokers.me().id;
+    let gateway = Arc::new(Gateway {
+        own,
+        cluster_id: URL_SAFE_NO_PAD.encode(&who.cluster_id),
+        reporter: Reporter::new(output),
+        callers: Callers::new(global),
+        brokers,
+        topics: Default::default(),
+        producers: Default::default(),
+        fetcher: Default::default(),
+        groups: Default::default(),
+    });
+    output.note(&match (require_token, who.name.as_str()) {
+        (true, _) => "Kafka clients need a token or a certificate".to_owned(),
+        (false, "") => "Kafka clients without a token are anonymous".to_owned(),
+        (false, own) => format!("Kafka clients without a token or a certificate act as {own}"),
+    });
+    let document = serde_json::json!({ "kafka": address.to_string(), "broker_id": broker_id });
+    output.answer(&document, || format!("listening for Kafka clients on {address}\n"))?;
+
+    let (budget, stopping) = (Budget::default(), watch::Sender::new(false));
+    let shared = Arc::new(Shared { gateway: gateway.clone(), budget, require_token, stopping });
+    let reloading = async {
+        match &tls {
+            Some(tls) => tls.reload(&gateway.reporter).await,
+            None => std::future::pending().await,
+        }
+    };
+    tokio::select! {
+        never = accept(listener, tls.as_ref(), &shared) => match never {},
+        never = gateway.brokers.maintain(&gateway.reporter) => match never {},
+        never = reloading => match never {},
+        () = groups::run(gateway.clone()) => {}
+        _ = interrupted => {}
+    }
+    tokio::select! {
+        () = stop(&shared) => Ok(()),
+        again = interrupt() => Err(again),
+    }
+}
+
+/// Registers the gateway as a broker. Waits for a cluster that is down or still being upgraded.
+async fn join(
+    own: &Client,
+    addresses: (SocketAddr, &Address),
+    id: Option<i32>,
+    output: Output,
+) -> Result<(WhoAmIResponse, Brokers), Failure> {
+    let (mut said, mut taken_since) = (String::new(), None);
+    loop {
+        let joined =
+            async { Ok((own.who_am_i().await?, Brokers::join(own, addresses, id).await?)) };
+        let joined: Result<_, quorate_client::Error> = joined.await;
+        let waiting = match joined {
+            Ok((who, Ok(brokers))) => return Ok((who, brokers)),
+            Ok((_, Err(id))) => {
+                if taken_since.get_or_insert_with(Instant::now).elapsed() > ID_FREE_WITHIN {
+                    return Err(Failure::refused(format!("a running gateway is broker {id}"))
+                        .advise("give each gateway its own --advertise and its own --broker-id"));
+                }
+                format!("waiting for the lease of broker {id} to end")
+            }
+            Err(error) if error.is_retryable() || error.kind() == ErrorKind::Unsupported => {
+                format!("waiting for the cluster: {}", sdk::plain(error.message()))
+            }
+            Err(error) if error.kind() == ErrorKind::NotAllowed => {
+                return Err(Failure::from(error).advise(
+                    "the gateway's principal needs --allow 'read,append,create,fence,trim,configure:_kafka/*'",
+                ));
+            }
+            Err(error) => return Err(error.into()),
+        };
+        if waiting != said {
+            output.remark(&waiting);
+            said = waiting;
+        }
+        time::sleep(RETRY_AFTER).await;
+    }
+}
+
+async fn accept(listener: TcpListener, tls: Option<&Arc<Tls>>, shared: &Arc<Shared>) -> Infallible {
+    loop {
+        match listener.accept().await {
+            Ok((stream, peer)) => {
+                tokio::spawn(serve(stream, peer, tls.cloned(), shared.clone()));
+            }
+            Err(why) => {
+                shared.gateway.report(&format!("can't accept a connection: {why}"));
+                time::sleep(PAUSE).await;
+            }
+        }
+    }
+}
+
+async fn serve(stream: TcpStream, address: SocketAddr, tls: Option<Arc<Tls>>, shared: Arc<Shared>) {
+    // Answers should leave at once. It fails only if the connection is gone.
+    let _ = stream.set_nodelay(true);
+    let plain = Peer { address, encrypted: false, certified: None };
+    let served = match tls {
+        Some(tls) => tls.serve(stream, address, &shared).await,
+        None => connection::serve(stream, &plain, &shared).await,
+    };
+    if let Err(Closed::Because(why)) = served {
+        shared.gateway.report(&format!("closed the connection from {address}: {why}"));
+    }
+}
+
+async fn stop(shared: &Shared) {
+    let gateway = &shared.gateway;
+    shared.stopping.send_replace(true);
+    let (left, _) =
+        tokio::join!(gateway.brokers.leave(), time::timeout(GRACE, shared.stopping.closed()));
+    if let Err(why) = left {
+        gateway.report(&format!("the other gateways take over when the lease ends: {why}"));
+    }
+    let closing = async {
+        gateway.producers.close().await;
+        tokio::join!(gateway.callers.close(), gateway.own.close());
+    };
+    // What is left was never acknowledged to a client.
+    time::timeout(GRACE, closing).await.unwrap_or_default();
+}

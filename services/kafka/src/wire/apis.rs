@@ -1,0 +1,96 @@
+//! The requests and versions that the gateway offers, and their layouts.
+
+use std::ops::RangeInclusive;
+
+use kafka_protocol::{
+    ResponseError,
+    messages::{ApiKey, ApiVersionsResponse, api_versions_response::ApiVersion},
+};
+
+use super::{
+    Closed, Request,
+    layout::Field::{self, Blob, Fixed, Since, Structs, Text, Until, Values},
+};
+
+pub(super) struct Api {
+    pub key: ApiKey,
+    pub served: RangeInclusive<i16>,
+    pub fields: &'static [Field],
+}
+
+const I8: Field = Fixed(1);
+const I16: Field = Fixed(2);
+const I32: Field = Fixed(4);
+const I64: Field = Fixed(8);
+
+macro_rules! apis {
+    ($($key:ident $served:expr => $fields:expr;)+) => {
+        pub(super) const APIS: &[Api] =
+            &[$(Api { key: ApiKey::$key, served: $served, fields: &$fields },)+];
+    };
+}
+
+apis! {
+    ApiVersions 0..=3 => [Since(3, &Text), Since(3, &Text)];
+    Metadata 0..=9 => [Structs(&[Text]), Since(4, &I8), Since(8, &I8), Since(8, &I8)];
+    SaslHandshake 0..=1 => [Text];
+    SaslAuthenticate 0..=2 => [Blob];
+
+    Produce 3..=9 => [Text, I16, I32, Structs(&[Text, Structs(&[I32, Blob])])];
+    InitProducerId 0..=4 => [Text, I32, Since(3, &I64), Since(3, &I16)];
+    Fetch 4..=12 => [
+        I32, I32, I32, I32, I8, Since(7, &I32), Since(7, &I32),
+        Structs(&[Text, Structs(&[I32, Since(9, &I32), I64, Since(12, &I32), Since(5, &I64), I32])]),
+        Since(7, &Structs(&[Text, Values(&I32)])),
+        Since(11, &Text),
+    ];
+    ListOffsets 1..=6 => [I32, Since(2, &I8), Structs(&[Text, Structs(&[I32, Since(4, &I32), I64])])];
+    OffsetForLeaderEpoch 2..=4 => [Since(3, &I32), Structs(&[Text, Structs(&[I32, I32, I32])])];
+
+    FindCoordinator 0..=3 => [Text, Since(1, &I8)];
+    JoinGroup 0..=7 => [Text, I32, Since(1, &I32), Text, Since(5, &Text), Text, Structs(&[Text, Blob])];
+    SyncGroup 0..=5 => [
+        Text, I32, Text, Since(3, &Text), Since(5, &Text), Since(5, &Text), Structs(&[Text, Blob]),
+    ];
+    Heartbeat 0..=4 => [Text, I32, Text, Since(3, &Text)];
+    LeaveGroup 0..=4 => [Text, Until(2, &Text), Since(3, &Structs(&[Text, Text]))];
+    OffsetCommit 2..=8 => [
+        Text, I32, Text, Since(7, &Text), Until(4, &I64),
+        Structs(&[Text, Structs(&[I32, I64, Since(6, &I32), Text])]),
+    ];
+    OffsetFetch 1..=7 => [Text, Structs(&[Text, Values(&I32)]), Since(7, &I8)];
+    OffsetDelete 0..=0 => [Text, Structs(&[Text, Structs(&[I32])])];
+    ListGroups 0..=4 => [Since(4, &Values(&Text))];
+    DescribeGroups 0..=5 => [Values(&Text), Since(3, &I8)];
+    DeleteGroups 0..=2 => [Values(&Text)];
+
+    CreateTopics 2..=6 => [
+        Structs(&[Text, I32, I16, Structs(&[I32, Values(&I32)]), Structs(&[Text, Text])]), I32, I8,
+    ];
+    DeleteTopics 1..=5 => [Values(&Text), I32];
+    CreatePartitions 0..=3 => [Structs(&[Text, I32, Structs(&[Values(&I32)])]), I32, I8];
+    DeleteRecords 0..=2 => [Structs(&[Text, Structs(&[I32, I64])]), I32];
+    DescribeConfigs 1..=4 => [Structs(&[I8, Text, Values(&Text)]), I8, Since(3, &I8)];
+    AlterConfigs 0..=2 => [Structs(&[I8, Text, Structs(&[Text, Text])]), I8];
+    IncrementalAlterConfigs 0..=1 => [Structs(&[I8, Text, Structs(&[Text, I8, Text])]), I8];
+}
+
+pub(super) fn find(key: i16) -> Option<&'static Api> {
+    APIS.iter().find(|api| api.key as i16 == key)
+}
+
+/// Answers ApiVersions. A client that asks in a newer version gets the list with an error, in version 0.
+pub(crate) fn api_versions(request: &Request) -> Result<bytes::Bytes, Closed> {
+    let offered = APIS.iter().map(|api| {
+        // Like Kafka: older librdkafka compresses only if Produce 0 is offered.
+        let oldest = if api.key == ApiKey::Produce { 0 } else { *api.served.start() };
+        let version = ApiVersion::default().with_api_key(api.key as i16);
+        version.with_min_version(oldest).with_max_version(*api.served.end())
+    });
+    let answer = ApiVersionsResponse::default().with_api_keys(offered.collect());
+    if find(request.key as i16).is_some_and(|api| api.served.contains(&request.version)) {
+        return request.reply().encode(&answer);
+    }
+    let answer = answer.with_error_code(ResponseError::UnsupportedVersion.code());
+    request.reply().in_version(0).encode(&answer)
+}
