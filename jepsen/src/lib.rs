@@ -9,6 +9,7 @@
 //! - [`endpoints`]: the addresses that clients use while the members change.
 //! - [`direct`]: a client without the SDK, which makes single attempts.
 //! - [`sdk`]: clients with an SDK of any language.
+//! - [`gateways`]: Kafka gateways, and their faults.
 //! - [`workload`]: the clients of a run.
 //! - [`preload`]: small libraries for wrong clocks and failing disks.
 //! - [`disk`]: disks that fail on command, and damage to files.
@@ -26,6 +27,7 @@ pub mod cluster;
 pub mod direct;
 pub mod disk;
 pub mod endpoints;
+pub mod gateways;
 pub mod hosts;
 pub mod installed;
 pub mod nemesis;

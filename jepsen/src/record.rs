@@ -132,6 +132,14 @@ impl Recorder {
         self.add(Event::Fault { at, what });
     }
 
+    /// Runs a task. If it fails, this is recorded at once, although its result is collected only after the load.
+    ///
+    /// # Errors
+    /// Those of the task.
+    pub async fn noting_failure<T>(self, task: impl Future<Output = Result<T>>) -> Result<T> {
+        task.await.inspect_err(|why| self.fault(format!("FAILED: {why:#}")))
+    }
+
     /// Adds an event.
     pub fn add(&self, event: Event) {
         self.state().push(event);

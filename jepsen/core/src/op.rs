@@ -242,6 +242,9 @@ impl Answer {
     }
 }
 
+/// Separates the id and the epoch of a producer whose sequences count records, as Kafka's do.
+pub const EPOCH_MARK: char = '@';
+
 /// Records that were stored together.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Batch {
@@ -256,7 +259,7 @@ pub struct Batch {
     /// The epoch it was written under.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub writer_epoch: Option<Epoch>,
-    /// Its producer (id in hex) and sequence.
+    /// Its producer (id in hex, and any epoch after [`EPOCH_MARK`]) and sequence.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub producer: Option<(String, u64)>,
 }

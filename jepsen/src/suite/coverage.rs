@@ -15,7 +15,11 @@ use super::{
     sides::Sides,
     timeline::{self, Mark},
 };
-use crate::nemesis::fault::Kind;
+use crate::{
+    gateways::{KILLED, PAUSED},
+    nemesis::fault::Kind,
+    workload::PARTITIONS,
+};
 
 /// A run with fewer acknowledged appends proves nothing.
 const ENOUGH: usize = 50;
@@ -93,6 +97,64 @@ impl Table {
     }
 }
 
+/// What happened in a run with a Kafka client.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
+pub struct Kafka {
+    pub gateways_killed: usize,
+    pub gateways_paused: usize,
+    /// Appends that were waiting for their answer when some gateway was killed.
+    pub open_at_kills: usize,
+    /// Appends that definitely failed.
+    pub refused: usize,
+    /// Answered reads up to the end of a partition.
+    pub reads: usize,
+    /// How often a member of the group took over a partition from another one, at a committed offset.
+    pub takeovers: usize,
+}
+
+impl Kafka {
+    /// `None` for a run without a Kafka client.
+    fn of(history: &History) -> Option<Self> {
+        history.ops.iter().find(|op| PARTITIONS.contains(&op.call.log()))?;
+        let times = |fault: &str| -> Vec<Moment> {
+            let notes = history.faults.iter().filter(|(_, what)| what.starts_with(fault));
+            notes.map(|(at, _)| *at).collect()
+        };
+        let kills = times(KILLED);
+        let (gateways_killed, gateways_paused) = (kills.len(), times(PAUSED).len());
+        let mut kafka = Self { gateways_killed, gateways_paused, ..Self::default() };
+        let mut members = BTreeMap::new();
+        for op in &history.ops {
+            match (&op.call, &op.answer) {
+                (Call::Append(_), answer) => {
+                    let open = |at: &Moment| op.invoked < *at && op.returned > Some(*at);
+                    kafka.open_at_kills += usize::from(kills.iter().any(open));
+                    kafka.refused += usize::from(matches!(answer, Answer::Refused { .. }));
+                }
+                (Call::Read { linearizable: true, .. }, Answer::Read { .. }) => kafka.reads += 1,
+                (Call::Read { log, from, .. }, Answer::Read { .. }) => {
+                    let other = members.insert(log, op.process).is_some_and(|it| it != op.process);
+                    kafka.takeovers += usize::from(other && from.0 > 0);
+                }
+                _ => {}
+            }
+        }
+        Some(kafka)
+    }
+
+    /// Each count with its name.
+    pub(super) fn counts(self) -> [(usize, &'static str); 6] {
+        [
+            (self.gateways_killed, "kills of gateways"),
+            (self.gateways_paused, "pauses of gateways"),
+            (self.open_at_kills, "appends in flight at a kill"),
+            (self.refused, "refused appends"),
+            (self.reads, "reads to the end"),
+            (self.takeovers, "takeovers at a committed offset"),
+        ]
+    }
+}
+
 /// What a run covered.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct Coverage {
@@ -124,11 +186,15 @@ pub struct Coverage {
     /// Only for a run with a table.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub table: Option<Table>,
+    /// Only for a run with a Kafka client.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub kafka: Option<Kafka>,
 }
 
 /// All of it except `sides`.
 pub(super) fn of(history: &History, marks: &[Mark]) -> Coverage {
-    let mut coverage = Coverage { table: Table::of(history), ..Coverage::default() };
+    let (table, kafka) = (Table::of(history), Kafka::of(history));
+    let mut coverage = Coverage { table, kafka, ..Coverage::default() };
     for fault in timeline::faults(marks) {
         let done = coverage.faults.entry(fault.kind).or_default();
         done.times += 1;
@@ -199,6 +265,11 @@ pub(super) fn gaps(coverage: &Coverage, marks: &[Mark]) -> Vec<String> {
             gaps.push(format!("the table had no {what}"));
         }
     }
+    for (count, what) in coverage.kafka.into_iter().flat_map(Kafka::counts) {
+        if count == 0 {
+            gaps.push(format!("the Kafka clients had no {what}"));
+        }
+    }
     if coverage.ok < ENOUGH {
         gaps.push(format!("only {} appends were acknowledged", coverage.ok));
     }
@@ -215,7 +286,8 @@ pub(super) fn gaps(coverage: &Coverage, marks: &[Mark]) -> Vec<String> {
     if lost_leader && coverage.leader_changes == 0 {
         gaps.push("the leader was out of reach, but no new leader was seen".to_owned());
     }
-    if lost_leader && coverage.open == 0 {
+    // A Kafka client retries until it has an answer.
+    if lost_leader && coverage.open == 0 && coverage.kafka.is_none() {
         gaps.push("the leader was out of reach, but no operation lost its answer".to_owned());
     }
     gaps

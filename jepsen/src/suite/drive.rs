@@ -101,8 +101,7 @@ pub async fn run_as(options: &Options, schedule: &Schedule, seed: u64) -> Result
         timeline.add(&Mark::Failure { at: recorder.moment(), what })?;
         // The replicas may show more than that something does not work. If they can't be read, the history
         // has no replicas, which the checkers report.
-        let logs = workload::Workload::logs();
-        if let Err(why) = readback::collect(&mut cluster, &recorder, &logs).await {
+        if let Err(why) = readback::collect(&mut cluster, &recorder, &options.logs()).await {
             recorder.fault(format!("not read back: {why:#}"));
         }
     }
@@ -245,7 +244,7 @@ async fn drive(
     timeline.add(&Mark::Load { from, to: recorder.moment() })?;
     served?;
     ended?;
-    readback::collect(cluster, recorder, &workload::Workload::logs()).await
+    readback::collect(cluster, recorder, &options.logs()).await
 }
 
 /// Injects the faults of the schedule, which starts now, and waits until the time limit.

@@ -11,7 +11,7 @@ use crate::{
     nemesis::fault::Kind,
     network::Lab,
     sdk::{Runner, Sdk},
-    workload::{KEEPER, LATE, Mix, PIPE, QUEUE, SPREAD},
+    workload::{self, KEEPER, LATE, Mix, PARTITIONS, PIPE, QUEUE, SPREAD},
 };
 
 /// What clients do.
@@ -265,7 +265,23 @@ impl Options {
     #[must_use]
     pub fn mix(&self, rate: u64) -> Mix {
         let workload = if self.sdk.is_some() { Workload::Idempotent } else { self.workload };
-        Mix { runner: self.runner.clone(), ..workload.mix(self.concurrency as usize, rate) }
+        let mix = workload.mix(self.concurrency as usize, rate);
+        let runner = self.runner.clone();
+        match self.sdk {
+            // Kafka's clients decide which records share a batch. The topic refuses the large ones.
+            Some(sdk) if sdk.is_kafka() => Mix { runner, max_records: 1, large_one_in: 200, ..mix },
+            Some(_) => Mix { runner, large_one_in: 0, ..mix },
+            None => mix,
+        }
+    }
+
+    /// The logs to read back from every replica at the end.
+    #[must_use]
+    pub fn logs(&self) -> Vec<String> {
+        match self.sdk {
+            Some(sdk) if sdk.is_kafka() => PARTITIONS.map(str::to_owned).into(),
+            _ => workload::Workload::logs(),
+        }
     }
 
     /// The name under which runs like this are stored.

@@ -200,6 +200,10 @@ impl fmt::Display for Results {
             let counts = table.counts().map(|(count, what)| format!("{count} {what}"));
             writeln!(f, "the table had {}", counts.join(", "))?;
         }
+        if let Some(kafka) = c.kafka {
+            let counts = kafka.counts().map(|(count, what)| format!("{count} {what}"));
+            writeln!(f, "the Kafka clients had {}", counts.join(", "))?;
+        }
         if c.sides != Sides::default() {
             let s = &c.sides;
             writeln!(

@@ -53,8 +53,8 @@ pub struct Mix {
     pub max_records: u64,
     /// The size of a record, unless its batch is large.
     pub record_bytes: usize,
-    /// One in this many appends is a large batch; with 0, none is. SDKs send none, and the logs of workers and
-    /// latecomers get none, because their limits assume records of one size.
+    /// One in this many appends is a large batch; with 0, none is. The logs of workers and latecomers get
+    /// none, because their limits assume records of one size.
     pub large_one_in: u64,
     /// The average time between two operations of a client.
     pub pause: Duration,
@@ -107,6 +107,10 @@ impl Mix {
         }
         let batch = if seed.one_in(HUGE_ONE_IN) { HUGE_BYTES } else { LARGE_BYTES };
         self.record_bytes.max(batch / append.records.len())
+    }
+
+    pub(super) fn is_kafka(&self) -> bool {
+        self.runner.as_ref().is_some_and(|runner| runner.sdk().is_kafka())
     }
 
     pub(super) fn has_table(&self) -> bool {

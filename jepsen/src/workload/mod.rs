@@ -15,8 +15,9 @@
 //! - *feeders* append to the logs of the last two;
 //! - the clients of a *table* put, delete, get, scan and follow its keys, while one of them trims its log.
 //!
-//! In a run that tests an SDK, producers and readers use that instead.
+//! In a run that tests an SDK, producers and readers use that instead. A Kafka client also has a consumer group.
 
+mod kafka;
 mod limited;
 mod mix;
 mod readers;
@@ -49,6 +50,7 @@ use crate::{
     endpoints::Endpoints,
     record::Recorder,
 };
+pub use kafka::PARTITIONS;
 pub use limited::{KEEPER, LATE};
 pub use mix::Mix;
 use through_sdk::ThroughSdk;

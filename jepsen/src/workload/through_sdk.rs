@@ -9,14 +9,13 @@ use quorate_jepsen_core::{
     op::{Answer, Append, Batch, Call},
     payload,
 };
-use quorate_local::Process;
 use serde_json::json;
 use tokio::task::JoinSet;
 
-use super::{Client, Mix, SHARED};
+use super::{Client, Mix, PARTITIONS, SHARED, kafka::Kafka};
 use crate::{
     endpoints::Endpoints,
-    sdk::{self, Runner, Said},
+    sdk::{self, Runner, Said, Through},
 };
 
 /// How long appends may take. After the shortest time, the SDK often can't know their outcome.
@@ -32,7 +31,8 @@ const AHEAD: u64 = 200;
 #[derive(Debug, Default)]
 pub(super) struct ThroughSdk {
     clients: JoinSet<Result<()>>,
-    _gateway: Option<Process>,
+    _through: Through,
+    kafka: Option<Kafka>,
 }
 
 impl ThroughSdk {
@@ -48,41 +48,55 @@ impl ThroughSdk {
         let recorder = client(0).recorder;
         let dir = recorder.path().parent().context("a history is in a folder")?;
         let count = mix.producers + mix.readers;
-        let (mut sdks, gateway) = runner.start(count, &nodes.join(","), dir).await?;
-        let read = json!({"do": "read", "log": SHARED});
+        let groups = usize::from(mix.is_kafka());
+        let (mut sdks, through) = runner.start(count + groups, &nodes.join(","), dir).await?;
+        let logs: &[&str] = if mix.is_kafka() { &PARTITIONS } else { &[SHARED] };
+        if mix.is_kafka() {
+            Kafka::create_topic(&mut sdks[0]).await?;
+        }
+        let read = json!({"do": "read", "log": logs[0]});
         for answer in join_all(sdks.iter_mut().map(|sdk| sdk.ask(&read))).await {
             let answer = answer?;
             ensure!(answer == Said::Records(Vec::new()), "an empty log is read as {answer:?}");
         }
+        let (through, kafka) = match through {
+            Through::Kafka(gateways) => {
+                let group = sdks.pop().expect("one more was started");
+                (Through::Nothing, Some(Kafka::start(client(count), group, gateways)))
+            }
+            other => (other, None),
+        };
         let mut clients = JoinSet::new();
         for (number, sdk) in sdks.into_iter().enumerate() {
-            clients.spawn(client(number).use_sdk(sdk, number >= mix.producers));
+            // One partition each, so that a gateway's fault doesn't hold up the clients of the other gateways.
+            let (client, log) = (client(number), logs[number % logs.len()]);
+            let recorder = recorder.clone();
+            match number < mix.producers {
+                true => clients.spawn(recorder.noting_failure(client.append_through(sdk, log))),
+                false => clients.spawn(recorder.noting_failure(client.read_through(sdk, log))),
+            };
         }
-        Ok(Self { clients, _gateway: gateway })
+        Ok(Self { clients, _through: through, kafka })
     }
 
     /// Waits until all have ended, after the load. They have time limits of their own.
     pub(super) async fn ended(&mut self) -> Result<()> {
-        while let Some(ended) = self.clients.join_next().await {
-            ended.context("a client panicked")??;
+        let clients = async {
+            while let Some(ended) = self.clients.join_next().await {
+                ended.context("a client panicked")??;
+            }
+            Ok(())
+        };
+        match self.kafka.take() {
+            Some(kafka) => kafka.end(clients).await,
+            None => clients.await,
         }
-        Ok(())
     }
 }
 
 impl Client {
-    /// Appends or reads until the load ends. If the SDK breaks down, this is noted at once.
-    pub(super) async fn use_sdk(self, sdk: sdk::Client, reads: bool) -> Result<()> {
-        let recorder = self.recorder.clone();
-        let done = match reads {
-            true => self.read_through(sdk).await,
-            false => self.append_through(sdk).await,
-        };
-        done.inspect_err(|why| recorder.fault(format!("FAILED: {why:#}")))
-    }
-
     /// Makes single appends, and opens producers that have several in flight.
-    async fn append_through(mut self, mut sdk: sdk::Client) -> Result<()> {
+    async fn append_through(mut self, mut sdk: sdk::Client, log: &str) -> Result<()> {
         // One for each append in flight.
         let processes: Vec<_> = (0..MOST).map(|_| self.recorder.process()).collect();
         for round in 0.. {
@@ -97,16 +111,17 @@ impl Client {
             let (mut ops, mut texts) = (Vec::new(), Vec::new());
             for process in &processes[..count] {
                 let records = self.recorder.fresh_records(size);
-                for id in &records {
-                    texts.push(String::from_utf8(payload::encode(*id, self.mix.record_bytes))?);
-                }
-                let (log, producer) = (SHARED.to_owned(), producer.clone());
+                let (log, producer) = (log.to_owned(), producer.clone());
                 let append = Append { log, records, producer, ..Append::default() };
+                let bytes = self.mix.record_bytes_in(&append);
+                for id in &append.records {
+                    texts.push(String::from_utf8(payload::encode(*id, bytes))?);
+                }
                 ops.push(self.recorder.invoke(*process, Call::Append(append)));
             }
             let command = json!({
                 "do": if produces { "produce" } else { "append" },
-                "log": SHARED,
+                "log": log,
                 "records": texts,
                 "batch": size,
                 "timeout_ms": self.seed.pick(&TIMEOUTS_MS),
@@ -128,19 +143,20 @@ impl Client {
     }
 
     /// Reads the end of the log, and sometimes follows it.
-    async fn read_through(mut self, mut sdk: sdk::Client) -> Result<()> {
+    async fn read_through(mut self, mut sdk: sdk::Client, log: &str) -> Result<()> {
         let process = self.recorder.process();
         let mut end = Offset(0);
         while !self.stopped() {
             let from = Offset(end.0.saturating_sub(self.seed.below(100)));
-            let follows = self.seed.one_in(4);
+            // With Kafka, the group follows the log.
+            let follows = !self.mix.is_kafka() && self.seed.one_in(4);
             let command = json!({
                 "do": if follows { "tail" } else { "read" },
-                "log": SHARED,
+                "log": log,
                 "from": from,
                 "count": end.0 - from.0 + 1 + self.seed.below(AHEAD),
             });
-            let call = Call::Read { log: SHARED.to_owned(), from, linearizable: !follows };
+            let call = Call::Read { log: log.to_owned(), from, linearizable: !follows };
             let op = self.recorder.invoke(process, call);
             let said = tokio::select! {
                 said = sdk.ask(&command) => said?,
@@ -176,16 +192,20 @@ fn appended(said: Said, size: usize) -> Result<Answer> {
 /// The answer to a read from this offset.
 fn shown(said: Said, from: Offset) -> Result<Answer> {
     let Said::Records(values) = said else { return failed(said) };
-    // The program does not say where batches begin.
-    let batch = Batch {
-        first_offset: from,
+    let batch = batch(from, &values);
+    Ok(Answer::Read { next_offset: batch.next_offset(), batches: vec![batch], stamp: None })
+}
+
+/// Values as one batch. The programs do not say where batches begin.
+pub(super) fn batch(first_offset: Offset, values: &[String]) -> Batch {
+    Batch {
+        first_offset,
         records: values.iter().map(|value| payload::decode(value.as_bytes())).collect(),
         timestamp_ms: 0,
         crc32c: 0,
         writer_epoch: None,
         producer: None,
-    };
-    Ok(Answer::Read { next_offset: batch.next_offset(), batches: vec![batch], stamp: None })
+    }
 }
 
 fn failed(said: Said) -> Result<Answer> {

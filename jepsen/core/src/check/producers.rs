@@ -8,7 +8,7 @@ use std::{
 use super::{FinalLog, Findings, Kind};
 use crate::{
     ids::{Offset, OpId, RecordId},
-    op::{Answer, Batch, Call, Op},
+    op::{Answer, Batch, Call, EPOCH_MARK, Op},
 };
 
 pub(super) fn check(log: &FinalLog, ops: &[&Op], found: &mut Findings) {
@@ -56,7 +56,7 @@ fn sent_order(log: &FinalLog, producer: &str, ops: &[&Op], found: &mut Findings)
     }
 }
 
-/// The sequences that the server stored with the batches go up by one.
+/// The sequences that the server stored with the batches go up by one, or by the number of records.
 fn stored_sequences(log: &FinalLog, ops: &[&Op], found: &mut Findings) {
     let mut last: BTreeMap<&str, (u64, &Batch)> = BTreeMap::new();
     // Needed only if something is wrong.
@@ -64,8 +64,13 @@ fn stored_sequences(log: &FinalLog, ops: &[&Op], found: &mut Findings) {
     for batch in &log.batches {
         let Some((producer, sequence)) = &batch.producer else { continue };
         let before = last.insert(producer, (*sequence, batch));
-        let right = before
-            .map_or(log.start > Offset(0) || *sequence == 0, |(last, _)| *sequence == last + 1);
+        let right = match before {
+            None => log.start > Offset(0) || *sequence == 0,
+            Some((last, batch)) if producer.contains(EPOCH_MARK) => {
+                *sequence == last + batch.records.len() as u64
+            }
+            Some((last, _)) => *sequence == last + 1,
+        };
         if !right {
             let at = batch.first_offset;
             let before_it = before.map_or("it is the first".to_owned(), |(last, batch)| {
@@ -152,6 +157,22 @@ mod tests {
         let found = check_history(&history).anomalies;
         let found = found.iter().find(|found| found.kind == Kind::SequenceBroken).unwrap();
         found.ops.iter().map(|op| op.0).collect()
+    }
+
+    #[test]
+    fn the_sequences_of_a_producer_with_an_epoch_count_records() {
+        let broken = |producer: &str, second: u64| {
+            let mut log = stored(&[(7, 0), (9, second)]);
+            log.batches[0].records.push(Some(RecordId(8)));
+            (log.batches[1].first_offset, log.next_offset) = (Offset(2), Offset(3));
+            for batch in &mut log.batches {
+                batch.producer.as_mut().unwrap().0 = producer.to_owned();
+            }
+            let history = History { replicas: vec![log], ..History::default() };
+            check_history(&history).kinds().contains_key(&Kind::SequenceBroken)
+        };
+        assert!(!broken("p@0", 2) && broken("p@0", 1));
+        assert!(!broken("p", 1) && broken("p", 2));
     }
 
     #[test]

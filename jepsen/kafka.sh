@@ -1,0 +1,29 @@
+#!/usr/bin/env bash
+# The fault suite with franz-go as its client: one run that must be valid, and one with a careless client that must not.
+# QUORATE_BIN_DIR is the folder with jepsen, quorate and quorate-node. Arguments go to `jepsen test` in the first run.
+set -euo pipefail
+# shellcheck source=cluster/lib.sh
+source "$(dirname "${BASH_SOURCE[0]}")/../cluster/lib.sh"
+PATH=$PATH:/usr/local/go/bin
+command -v go >/dev/null || { skipped kafka-faults 'there is no Go'; exit 0; }
+
+client=$ROOT/client/conformance/kafka
+[[ -z $(gofmt -l "$client") ]] || die "Go files are not formatted" "gofmt -w $client"
+go -C "$client" vet .
+go -C "$client" test .
+
+store=$(mktemp -d -p "$BIN_DIR")  # on a real disk
+run() { "$BIN_DIR/jepsen" test --backend process --store "$store" --sdk "$@" >"$store/$1.txt" 2>&1; }
+failed() { cat "$store/$1.txt"; die "$2: see above, and $store"; }
+
+run kafka --nemesis kill,pause,partition,reply-loss --time-limit 60 --nemesis-interval 7 "$@" ||
+  failed kafka 'franz-go under faults'
+good "$(grep '^the Kafka clients had' "$store/kafka.txt")"
+
+# The nodes have no faults here, so this also shows that those of the gateways lose answers.
+run careless-kafka --nemesis none --time-limit 30 || true
+for anomaly in duplicate-record read-gap; do
+  grep -q "$anomaly" "$store/careless-kafka.txt" || failed careless-kafka "a careless client shows no $anomaly"
+done
+good 'a careless client is caught'
+rm -r "$store"

@@ -1,0 +1,127 @@
+//! What a run with a Kafka client has in addition to producers and readers: a topic, a consumer group, and faults of
+//! the gateways.
+
+use std::{
+    collections::{BTreeSet, HashMap},
+    time::{Duration, Instant},
+};
+
+use anyhow::{Context as _, Result, bail, ensure};
+use quorate_jepsen_core::{
+    ids::{Offset, Process, RecordId},
+    op::{Answer, Call},
+};
+use serde_json::json;
+use tokio::task::JoinSet;
+
+use super::{Client, through_sdk::batch};
+use crate::{
+    cluster::{TIMEOUT, Unhealthy},
+    gateways::Gateways,
+    sdk::{self, Said},
+};
+
+/// The logs of the topic's partitions. The first one has the topic's name.
+pub const PARTITIONS: [&str; 6] = ["topic", "topic/1", "topic/2", "topic/3", "topic/4", "topic/5"];
+
+/// Less than a large batch, so that the gateway refuses each of those.
+const MAX_MESSAGE_BYTES: usize = 16 << 10;
+
+/// The consumer group and the gateways' faults, while they run.
+#[derive(Debug)]
+pub(super) struct Kafka {
+    group: JoinSet<Result<Group>>,
+    faults: JoinSet<Result<Gateways>>,
+}
+
+impl Kafka {
+    pub(super) async fn create_topic(sdk: &mut sdk::Client) -> Result<()> {
+        let create = json!({
+            "do": "create",
+            "log": PARTITIONS[0],
+            "count": PARTITIONS.len(),
+            "max_message_bytes": MAX_MESSAGE_BYTES,
+        });
+        let said = sdk.ask(&create).await?;
+        ensure!(said == Said::Offset(0), Unhealthy(format!("creating the topic: {said:?}")));
+        Ok(())
+    }
+
+    /// Lets `sdk` run the members of the group.
+    pub(super) fn start(client: Client, sdk: sdk::Client, gateways: Gateways) -> Self {
+        let mut kafka = Self { group: JoinSet::new(), faults: JoinSet::new() };
+        let (seed, stop) = (client.seed.fork("gateways"), client.stop.clone());
+        let faults = gateways.disturb(seed, client.recorder.clone(), stop);
+        kafka.faults.spawn(client.recorder.clone().noting_failure(faults));
+        let recorder = client.recorder.clone();
+        let mut group = Group { client, sdk, members: HashMap::new(), seen: BTreeSet::new() };
+        kafka.group.spawn(recorder.noting_failure(async move {
+            while !group.client.stopped() {
+                group.poll().await?;
+            }
+            Ok(group)
+        }));
+        kafka
+    }
+
+    /// After the load, waits for the other clients, and then until the group has every acknowledged record.
+    pub(super) async fn end(mut self, others: impl Future<Output = Result<()>>) -> Result<()> {
+        let gateways = joined(&mut self.faults).await?;
+        others.await?;
+        joined(&mut self.group).await?.finish().await?;
+        gateways.check_alive()
+    }
+}
+
+async fn joined<T: 'static>(only: &mut JoinSet<Result<T>>) -> Result<T> {
+    only.join_next().await.expect("it was spawned").context("a client panicked")?
+}
+
+/// The members run in one program, which compares the offset where each resumes with the commits of all.
+#[derive(Debug)]
+struct Group {
+    client: Client,
+    sdk: sdk::Client,
+    members: HashMap<u32, Process>,
+    seen: BTreeSet<RecordId>,
+}
+
+impl Group {
+    /// Records what the members have received since the last call, as reads from where they should have continued.
+    async fn poll(&mut self) -> Result<()> {
+        let recorder = &self.client.recorder;
+        let asked = recorder.moment();
+        tokio::time::sleep(Duration::from_millis(100)).await;
+        let said = self.sdk.ask(&json!({"do": "consume", "log": PARTITIONS[0]})).await?;
+        let Said::Polled(all) = said else { bail!("this is no answer of a group: {said:?}") };
+        for polled in all {
+            let process = *self.members.entry(polled.member).or_insert_with(|| recorder.process());
+            let log = PARTITIONS.get(polled.partition).context("there is no such partition")?;
+            let (log, from) = ((*log).to_owned(), Offset(polled.expected));
+            let op =
+                recorder.invoke_at(process, Call::Read { log, from, linearizable: false }, asked);
+            let batch = batch(Offset(polled.offset), &polled.records);
+            self.seen.extend(batch.records.iter().flatten());
+            let next_offset = batch.next_offset();
+            recorder.answer(op, Answer::Read { next_offset, batches: vec![batch], stamp: None });
+        }
+        Ok(())
+    }
+
+    async fn finish(mut self) -> Result<()> {
+        let mut missing = Vec::new();
+        for op in self.client.recorder.history()?.ops {
+            if let (Call::Append(append), Answer::Appended { .. }) = (op.call, op.answer) {
+                missing.extend(append.records);
+            }
+        }
+        let began = Instant::now();
+        loop {
+            missing.retain(|record| !self.seen.contains(record));
+            let Some(first) = missing.first() else { return self.sdk.end().await };
+            let what = format!("{} acknowledged records, such as record {first}", missing.len());
+            ensure!(began.elapsed() < TIMEOUT, Unhealthy(format!("the group never got {what}")));
+            self.poll().await?;
+        }
+    }
+}
