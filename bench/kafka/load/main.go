@@ -2,7 +2,8 @@
 // this program.
 //
 // loads.go has the loads, which drive the interface in system.go; quorate.go and kafka.go implement it. measure.go
-// takes the figures, with the counters that machine.go reads from Linux.
+// takes the figures, with the counters that machine.go reads from Linux. gateway.go is the comparison of
+// Quorate's Kafka gateway, which uses the same loads.
 package main
 
 import (
@@ -21,6 +22,9 @@ import (
 
 var (
 	ctx         = context.Background()
+	began       = time.Now()
+	gateway     = flag.String("gateway", "", "the address of Quorate's Kafka gateway; with it, measure the gateway")
+	gatewayPID  = flag.String("gateway-pid", "", "the process id of the gateway")
 	brokers     = flag.String("brokers", "", "Kafka's addresses; Quorate's are in QUORATE_ENDPOINTS")
 	kafkaPIDs   = flag.String("kafka-pids", "", "the process ids of the brokers")
 	quoratePIDs = flag.String("quorate-pids", "", "the process ids of the nodes")
@@ -46,51 +50,78 @@ func main() {
 		flag.IntVar(&cluster.StartS, name+"-start", 0, "for the report: the seconds until it was ready")
 	}
 	flag.Parse()
+	if *gateway != "" {
+		runGateway(&report.GatewayResults{Results: results})
+		return
+	}
 	run(&results)
 }
 
-func run(results *report.Results) {
-	began := time.Now()
+// Notes the circumstances of the run, and returns the process ids of both clusters.
+func begin(results *report.Results) (nodes, javas []string) {
 	results.Date = began.UTC().Format("2006-01-02 15:04 UTC")
 	results.Machine, results.DurationS = thisMachine(), duration.Seconds()
+	nodes, javas = strings.Fields(*quoratePIDs), strings.Fields(*kafkaPIDs)
+	results.Quorate.Fresh, results.Kafka.Fresh = resident(nodes, "VmRSS"), resident(javas, "VmRSS")
+	return nodes, javas
+}
+
+// Calls `round` with 1, 2 and so on, while the rounds fit the budget.
+func inRounds(budget time.Duration, round func(int)) {
+	var longest time.Duration
+	for done := 0; done < *rounds; done++ {
+		if done > 0 && time.Since(began)+longest >= budget {
+			fmt.Fprintf(os.Stderr, "  only %d of %d rounds fit the time limit; raise LIMIT\n", done, *rounds)
+			return
+		}
+		since := time.Now()
+		round(done + 1)
+		longest = max(longest, time.Since(since))
+	}
+}
+
+// Measures four contenders: two modes of Quorate, and then two of Kafka.
+func measureRound(results *report.Results, round int, contenders []contender, measured []workload) {
+	var servers []string
+	for _, c := range contenders {
+		servers = append(servers, c.pids...)
+	}
+	slices.Sort(servers)
+	servers = slices.Compact(servers)
+	for turn := range contenders {
+		// Every other round swaps the two modes of each system.
+		c := contenders[turn^(round-1)%2]
+		fmt.Fprintf(os.Stderr, "  round %d: %s\n", round, c.name)
+		for _, w := range measured {
+			results.Measurements = append(results.Measurements, c.measure(round, w, *duration, servers)...)
+		}
+		if turn == 1 {
+			contenders[2].exercise(workloads[0], stateFlush)
+		}
+	}
+	results.Rounds = round
+	results.Quorate.Peak = resident(contenders[0].pids, "VmHWM")
+	results.Kafka.Peak = resident(contenders[2].pids, "VmHWM")
+}
+
+// Compares Quorate's SDK with Kafka.
+func run(results *report.Results) {
+	nodes, javas := begin(results)
 	client := must(quorate.New(quorate.FromEnvironment()))
-	nodes, javas := strings.Fields(*quoratePIDs), strings.Fields(*kafkaPIDs)
-	servers := slices.Concat(nodes, javas)
 	contenders := []contender{
 		{report.Quorate, quorateSystem{client, quorate.AckQuorum}, nodes},
 		{report.QuorateAll, quorateSystem{client, quorate.AckAll}, nodes},
 		{report.KafkaDefault, newKafka(*brokers, false), javas},
 		{report.KafkaSync, newKafka(*brokers, true), javas},
 	}
-	results.Quorate.Fresh, results.Kafka.Fresh = resident(nodes, "VmRSS"), resident(javas, "VmRSS")
 	results.Quorate.WarmUpS = warm(0, contenders[0]).Seconds()
 	results.Kafka.WarmUpS = warm(*warmUp, contenders[2:]...).Seconds()
-
-	var longest time.Duration
-	for done := 0; done < *rounds; done++ {
-		if done > 0 && time.Since(began)+longest >= *budget {
-			fmt.Fprintf(os.Stderr, "  only %d of %d rounds fit the time limit; raise LIMIT\n", done, *rounds)
-			return
-		}
-		since := time.Now()
-		for turn := range contenders {
-			// Every other round swaps the two modes of each system.
-			c := contenders[turn^done%2]
-			fmt.Fprintf(os.Stderr, "  round %d: %s\n", done+1, c.name)
-			for _, w := range workloads {
-				results.Measurements = append(results.Measurements, c.measure(done+1, w, *duration, servers)...)
-			}
-			if turn == 1 {
-				contenders[2].exercise(workloads[0], stateFlush)
-			}
-		}
-		longest = max(longest, time.Since(since))
-		results.Rounds = done + 1
-		results.Quorate.Peak, results.Kafka.Peak = resident(nodes, "VmHWM"), resident(javas, "VmHWM")
+	inRounds(*budget, func(round int) {
+		measureRound(results, round, contenders, workloads)
 		// After each round, so that an interruption doesn't lose the results so far.
 		check(results.Save(*out))
 		check(report.Render(*out))
-	}
+	})
 }
 
 // Any failure makes the comparison invalid, so it ends the run.

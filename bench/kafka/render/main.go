@@ -1,9 +1,10 @@
-// Render rewrites kafka.md and kafka.svg from the kafka.json in a directory, without measuring.
+// Render rewrites the reports in a directory from its kafka.json and kafka-gateway.json, without measuring.
 package main
 
 import (
 	"fmt"
 	"os"
+	"path/filepath"
 
 	"versus/report"
 )
@@ -13,8 +14,25 @@ func main() {
 		fmt.Fprintln(os.Stderr, "Usage: render DIR")
 		os.Exit(2)
 	}
-	if err := report.Render(os.Args[1]); err != nil {
+	if err := render(os.Args[1]); err != nil {
 		fmt.Fprintln(os.Stderr, "render:", err)
 		os.Exit(1)
 	}
+}
+
+func render(dir string) error {
+	found := false
+	for name, render := range map[string]func(string) error{"kafka.json": report.Render, report.GatewayFile: report.RenderGateway} {
+		if _, err := os.Stat(filepath.Join(dir, name)); os.IsNotExist(err) {
+			continue
+		}
+		found = true
+		if err := render(dir); err != nil {
+			return err
+		}
+	}
+	if !found {
+		return fmt.Errorf("%s has neither kafka.json nor %s", dir, report.GatewayFile)
+	}
+	return nil
 }

@@ -45,9 +45,9 @@ func (r *Results) markdown() string {
 	var page strings.Builder
 	fmt.Fprintf(&page, "# Quorate and Kafka, %s\n", r.Date)
 	r.summary(&page)
-	r.setup(&page)
+	r.setup(&page, "Three servers of each system", method)
 	for _, load := range loads {
-		r.table(&page, load)
+		r.table(&page, load, systems)
 	}
 	r.memory(&page)
 	return page.String()
@@ -73,6 +73,11 @@ func (r *Results) summary(page *strings.Builder) {
 	row(page, "peak resident memory of the largest node, MiB", short(ours), short(theirs), "–", ratio(ours, theirs), "lower")
 	fmt.Fprintf(page, "\nBuild profile `%s`, %s, %g s per measurement. ", r.Profile, r.rounds(), r.DurationS)
 	page.WriteString("Both modes of Kafka run on the same brokers, so they share one memory peak.\n")
+	r.noise(page)
+	page.WriteString("\n![Appends, reads and latency of Quorate and Kafka](kafka.svg)\n")
+}
+
+func (r *Results) noise(page *strings.Builder) {
 	noisy := 0
 	for _, m := range r.Measurements {
 		if max(m.Figures[JITCores], m.Figures[OtherCores]) > noiseLimit {
@@ -81,12 +86,11 @@ func (r *Results) summary(page *strings.Builder) {
 	}
 	fmt.Fprintf(page, "\nA measurement is unreliable if Java's compilers or other programs used more than %g cores. ", noiseLimit)
 	fmt.Fprintf(page, "That applies to %d of %d.\n", noisy, len(r.Measurements))
-	page.WriteString("\n![Appends, reads and latency of Quorate and Kafka](kafka.svg)\n")
 }
 
-func (r *Results) setup(page *strings.Builder) {
+func (r *Results) setup(page *strings.Builder, servers, method string) {
 	m := r.Machine
-	page.WriteString("\n## Setup\n\nThree servers of each system and the load generator share one machine: ")
+	fmt.Fprintf(page, "\n## Setup\n\n%s and the load generator share one machine: ", servers)
 	fmt.Fprintf(page, "%s, %d cores, %.0f GiB, Linux %s. ", m.Processor, m.Cores, m.MemoryGiB, m.Kernel)
 	fmt.Fprintf(page, "The 15-minute load average before the run was %.1f.\n\nCommand: `%s`\n", m.LoadAverage, r.Command)
 	page.WriteString("\n| | version | settings | ready after | warm-up |\n|---|---|---|--:|--:|\n")
@@ -101,7 +105,7 @@ func (r *Results) setup(page *strings.Builder) {
 	}
 }
 
-func (r *Results) table(page *strings.Builder, load string) {
+func (r *Results) table(page *strings.Builder, load string, systems []string) {
 	fmt.Fprintf(page, "\n## %s\n", load)
 	var titles []string
 	for _, c := range columns(load) {

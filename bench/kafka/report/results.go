@@ -1,4 +1,5 @@
 // Package report stores the raw measurements in kafka.json, and derives kafka.md and kafka.svg from that file alone.
+// kafka-gateway.json and kafka-gateway.md are the same for the Kafka gateway.
 package report
 
 import (
@@ -94,30 +95,38 @@ type Results struct {
 }
 
 // Save writes kafka.json into a directory.
-func (r *Results) Save(dir string) error {
-	text, err := json.Marshal(r)
-	if err != nil {
-		return err
-	}
-	return os.WriteFile(filepath.Join(dir, "kafka.json"), append(text, '\n'), 0o644)
-}
+func (r *Results) Save(dir string) error { return save(filepath.Join(dir, "kafka.json"), r) }
 
 // Render reads kafka.json in a directory, and writes kafka.md and kafka.svg next to it.
 func Render(dir string) error {
-	path := filepath.Join(dir, "kafka.json")
-	text, err := os.ReadFile(path)
-	if err != nil {
-		return err
-	}
 	var r Results
-	if err := json.Unmarshal(text, &r); err != nil {
-		return fmt.Errorf("%s: %w", path, err)
-	}
-	if err := r.complete(); err != nil {
-		return fmt.Errorf("%s: %w", path, err)
+	if err := read(filepath.Join(dir, "kafka.json"), &r); err != nil {
+		return err
 	}
 	return errors.Join(
 		os.WriteFile(filepath.Join(dir, "kafka.md"), []byte(r.markdown()), 0o644),
 		os.WriteFile(filepath.Join(dir, "kafka.svg"), []byte(r.chart()), 0o644),
 	)
+}
+
+func save(path string, results any) error {
+	text, err := json.Marshal(results)
+	if err != nil {
+		return err
+	}
+	return os.WriteFile(path, append(text, '\n'), 0o644)
+}
+
+func read(path string, results interface{ complete() error }) error {
+	text, err := os.ReadFile(path)
+	if err != nil {
+		return err
+	}
+	if err = json.Unmarshal(text, results); err == nil {
+		err = results.complete()
+	}
+	if err != nil {
+		return fmt.Errorf("%s: %w", path, err)
+	}
+	return nil
 }

@@ -30,8 +30,10 @@ func columns(load string) []column {
 	return slices.DeleteFunc(all, func(c column) bool { return c.figure == P50 || c.figure == P99 || c.figure == Disk })
 }
 
+func (r *Results) complete() error { return r.has(loads, systems) }
+
 // Fails unless each cell of each table has one value per round. The rest of this package relies on that.
-func (r *Results) complete() error {
+func (r *Results) has(loads, systems []string) error {
 	for _, load := range loads {
 		for _, system := range systems {
 			for _, c := range columns(load) {
