@@ -87,9 +87,10 @@ impl Client {
     /// - [`Unsupported`](crate::ErrorKind::Unsupported) if the node runs a release before 0.8.0
     pub async fn who_am_i(&self) -> Result<WhoAmIResponse> {
         let any_node = Consistency::eventual();
-        let asked = self.call(Call::read("WhoAmI", "", &any_node), |transport, to, timeout| {
-            async move { transport.who_am_i(&to, wire::WhoAmIRequest {}, timeout).await }
-        });
+        let asked =
+            self.call(Call::read("WhoAmI", "", &any_node), |transport, to, timeout| async move {
+                transport.who_am_i(&to, wire::WhoAmIRequest {}, timeout).await
+            });
         Ok(asked.await?.0)
     }
 }

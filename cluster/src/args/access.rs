@@ -140,7 +140,7 @@ fn parse_size(text: &str) -> Result<u64, String> {
 }
 
 /// Actions that concern the cluster and not a log.
-const OF_THE_CLUSTER: [&str; 4] = ["observe", "operate", "access", "admin"];
+const OF_THE_CLUSTER: [&str; 5] = ["observe", "operate", "access", "delegate", "admin"];
 
 /// clap parser: `append,read:orders/*`, `observe`. The cluster checks the names.
 fn parse_rule(text: &str) -> Result<AccessRule, String> {
@@ -175,6 +175,7 @@ mod tests {
             ("read:a:b", &["read"], "a:b"),
             ("observe, operate", &["observe", "operate"], "*"),
             ("admin", &["admin"], "*"),
+            ("delegate", &["delegate"], "*"),
         ] {
             let rule = parse_rule(text).unwrap();
             assert_eq!(

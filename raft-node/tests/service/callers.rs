@@ -216,7 +216,9 @@ async fn every_rpc_refuses_callers_without_permission() {
                 // Nodes recognise each other by what everybody gets.
                 ("Status", ErrorKind::NotAuthenticated) => None,
                 // It is shorter for callers that may read less.
-                ("ListLogs" | "ListLinks", ErrorKind::NotAllowed) if *caller != "no delegate" => None,
+                ("ListLogs" | "ListLinks", ErrorKind::NotAllowed) if *caller != "no delegate" => {
+                    None
+                }
                 ("WhoAmI", ErrorKind::NotAllowed) if *caller != "no delegate" => None,
                 // Neither is for principals: a join token decides, or the certificate of the new node.
                 ("Join", _) => Some(ErrorKind::NotAuthenticated),

@@ -76,7 +76,7 @@ fn offsets_are_cursors_and_a_fenced_coordinator_recovers_its_groups() {
     let cluster = Cluster::of(1);
     let gateway = Gateway::start(&cluster, &[]);
     gateway.connect().create_topic(TOPIC, 1000, &[]);
-    cluster.ok(&["append", TOPIC, "a", "b", "c"]);
+    assert!(cluster.quorate_with(&["append", TOPIC], b"a\nb\nc\n").status.success());
     cluster.ok(&["cursor", "move", TOPIC, "kafka:by-hand", "--to", "2"]);
     let mut unrecorded = Member::new(gateway.connect(), "by-hand");
     assert_eq!(unrecorded.offset(), 2);

@@ -35,15 +35,17 @@ impl Credentials {
             let bearer = scheme.eq_ignore_ascii_case("bearer");
             bearer.then(|| Sha256::digest(token.trim()).into()).ok_or(())
         });
-        let acting_for = request.metadata().get(ACTING_FOR).map(|header| {
-            PrincipalName::new(header.to_str().map_err(drop)?).map_err(drop)
-        });
+        let acting_for = request
+            .metadata()
+            .get(ACTING_FOR)
+            .map(|header| PrincipalName::new(header.to_str().map_err(drop)?).map_err(drop));
         Self { certificate, token, acting_for }
     }
 
     /// The principal for which the caller wants to act, if any.
     pub(super) fn acting_for(&self) -> Result<Option<PrincipalName>, ApiError> {
-        let wrong = |()| not_authenticated(&format!("the header `{ACTING_FOR}` names no principal"));
+        let wrong =
+            |()| not_authenticated(&format!("the header `{ACTING_FOR}` names no principal"));
         self.acting_for.clone().transpose().map_err(wrong)
     }
 

@@ -185,9 +185,11 @@ impl Admin {
         let administrator = match &caller.principal {
             None => true,
             // A certificate outlives the principal that it names.
-            Some(name) => table.principals.get(name).map(Principal::is_administrator).ok_or_else(
-                || ApiError::of(ErrorKind::NotAllowed, format!("no principal is named {name}")),
-            )?,
+            Some(name) => {
+                table.principals.get(name).map(Principal::is_administrator).ok_or_else(|| {
+                    ApiError::of(ErrorKind::NotAllowed, format!("no principal is named {name}"))
+                })?
+            }
         };
         let name = caller.principal.as_ref().or(caller.shown.as_ref());
         Ok(wire::WhoAmIResponse {

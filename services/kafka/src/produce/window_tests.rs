@@ -220,7 +220,7 @@ fn an_idempotent_producer_gets_only_offsets_and_retriable_errors() {
 #[test]
 fn batches_without_an_id_keep_their_order_and_a_definite_failure_never_appears() {
     let (mut definite, mut appended_in_doubt) = (0, 0);
-    for seed in 0..300 {
+    for seed in 0..1000 {
         let mut random = StdRng::seed_from_u64(seed);
         let mut world = World::new(Producer::Own(Own::new()));
         let mut outcomes = Vec::new();
