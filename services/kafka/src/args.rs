@@ -11,6 +11,7 @@ use crate::brokers::Address;
 pub struct KafkaArgs {
     /// Serve Kafka's protocol on this address, such as 127.0.0.1:9092
     #[arg(long = "kafka", id = "kafka", value_name = "ADDRESS", help_heading = "Kafka")]
+    #[arg(value_parser = parse_listener)]
     pub address: Option<SocketAddr>,
     /// The address at which Kafka clients reach this gateway; each gateway needs its own [default: that of --kafka]
     #[arg(long, value_name = "HOST:PORT", requires = "kafka", help_heading = "Kafka")]
@@ -32,4 +33,15 @@ pub struct KafkaArgs {
     /// Refuse the clients' certificates in this revocation list (PEM), like the nodes' setting tls.crl
     #[arg(long, value_name = "FILE", requires = "kafka_certificate", help_heading = "Kafka")]
     pub(crate) kafka_crl: Option<PathBuf>,
+}
+
+/// clap parser. Kafka's users are used to `localhost:9092`.
+fn parse_listener(text: &str) -> Result<SocketAddr, &'static str> {
+    let address = match text.strip_prefix("localhost:") {
+        Some(port) => format!("127.0.0.1:{port}").parse(),
+        None => text.parse(),
+    };
+    address.map_err(
+        |_| "expected IP:PORT, such as 127.0.0.1:9092. Give a host's name with --advertise",
+    )
 }

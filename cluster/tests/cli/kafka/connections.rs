@@ -73,4 +73,6 @@ fn gateways_are_brokers_while_they_hold_their_leases() {
 
     let said = cluster.fails(&["gateway", "--kafka", "0.0.0.0:0"], 2);
     assert!(said.contains("--advertise"), "{said}");
+    let said = cluster.fails(&["gateway", "--kafka", "9092"], 2);
+    assert!(said.contains("IP:PORT"), "{said}");
 }

@@ -27,6 +27,7 @@ use crate::{archived_reads::Archived, cluster::Cluster};
 const MIB: i32 = 1024 * 1024;
 const LATEST: i64 = -1;
 const EARLIEST: i64 = -2;
+const HIGHEST: i64 = -3;
 
 /// The longest wait that the gateway grants. Tests that use it must be woken.
 const LONG_WAIT_MS: i32 = 30_000;
@@ -127,7 +128,7 @@ fn list(connection: &mut Connection, name: &str, timestamp: i64) -> Result<(i64,
     let wanted = ListOffsetsTopic::default().with_name(topic(name));
     let request =
         ListOffsetsRequest::default().with_topics(vec![wanted.with_partitions(vec![partition])]);
-    let mut answers = [1, 6].into_iter().map(|version| {
+    let mut answers = [1, 7].into_iter().map(|version| {
         let found = &connection.call(version, &request).topics[0].partitions[0];
         if found.error_code == 0 {
             Ok((found.offset, found.timestamp))
@@ -202,6 +203,7 @@ fn time_lookups_work_with_unordered_timestamps(sdk: &Sdk, connection: &mut Conne
     let written: Vec<_> =
         keys.iter().zip(times).map(|(key, time)| (Some(&key[..]), Some("v"), Some(time))).collect();
     for name in ["times", "keyed-times", "append-times"] {
+        assert_eq!(list(connection, name, HIGHEST), Ok((-1, -1)));
         written.chunks(3).for_each(|batch| sdk.append(name, batch));
     }
     sdk.trim("times", 1);
@@ -212,6 +214,7 @@ fn time_lookups_work_with_unordered_timestamps(sdk: &Sdk, connection: &mut Conne
             let expected = found.unwrap_or((-1, -1));
             assert_eq!(list(connection, name, wanted), Ok(expected), "{name} at {wanted}");
         }
+        assert_eq!(list(connection, name, HIGHEST), Ok((5, 70)));
     }
     let appended = records(&fetch_one(connection, "append-times", 0, MIB))[0].timestamp;
     assert!(appended > 1 << 40);
@@ -267,7 +270,7 @@ fn a_compacted_topic_serves_rows_below_the_start_of_its_log(
 ) {
     connection.create_topic("rows", 1, &[("cleanup.policy", "compact")]);
     let put = |key, value| (Some(key), value, Some(9));
-    let keys = ["a", "b", "a", "c", "b", "d", "d"];
+    let keys = ["a", "b", "a", "", "b", "d", "d"];
     let values = [Some("0"), Some("1"), Some("2"), Some("3"), None, Some("5"), Some("6")];
     sdk.append(
         "rows",
@@ -282,6 +285,7 @@ fn a_compacted_topic_serves_rows_below_the_start_of_its_log(
         rows.iter().map(|row| (row.offset, row.value.as_deref(), row.timestamp)).collect();
     assert_eq!(shown, [(2, Some(&b"2"[..]), 9), (3, Some(&b"3"[..]), 9), (4, None, 9)]);
     assert_eq!(rows[0].headers[&text("null")], None);
+    assert_eq!(rows[1].key.as_deref(), Some(&b""[..]));
     assert_eq!((data.log_start_offset, position_after(&data)), (0, 6));
     // One row at a time. Offset 5 has none, so the log follows.
     for (from, expected) in [(0, 2), (3, 3), (4, 4), (5, 6)] {

@@ -15,6 +15,8 @@ def check(trial: Trial) -> None:
     # Java's partitioner sends these keys to partition 0.
     trial.tool("ConsoleProducer", *TOPIC, *produce, stdin="a\t1\nb\t2\na\t3\n")
     trial.expect("end offsets", trial.tool("GetOffsetShell", *TOPIC), ["console:0:3", "console:1:0"])
+    newest = trial.tool("GetOffsetShell", *TOPIC, "--partitions", "0", "--time", "max-timestamp")
+    trial.expect("the highest timestamp is found", [line[:-1] for line in newest], ["console:0:"])
     groups(trial)
     trim = trial.folder / "trim.json"
     trim.write_text('{"version": 1, "partitions": [{"topic": "console", "partition": 0, "offset": 2}]}')

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import os
+import urllib.error
 import urllib.request
 from contextlib import ExitStack
 from pathlib import Path
@@ -135,9 +136,15 @@ class Quorate(Server):
         until("all nodes", lambda: self._works(*self._endpoints, "status"))
 
     def leader(self) -> Process:
+        def known() -> Process | None:
+            try:
+                with urllib.request.urlopen(f"http://{address(10)}/leader?local=1") as answer:
+                    return self.nodes[int(json.load(answer)["groups"][0]["leader"]["id"]) - 1]
+            except urllib.error.HTTPError:
+                return None
+
         self.wait_for_nodes()
-        with urllib.request.urlopen(f"http://{address(10)}/leader?local=1") as answer:
-            return self.nodes[int(json.load(answer)["groups"][0]["leader"]["id"]) - 1]
+        return until("a leader", known)
 
     def command(self, *arguments: str, stdin: str = "") -> str:
         """Runs `quorate` on the cluster of `address`."""

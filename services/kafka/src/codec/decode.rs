@@ -136,11 +136,9 @@ fn check_key(key: Option<&[u8]>, rules: Rules) -> Result<(), String> {
         None if rules.compacted || rules.table => {
             Err("a compacted topic accepts only records with a key".to_owned())
         }
-        Some(length) if rules.table && !(1..=MAX_TABLE_KEY_BYTES).contains(&length) => {
-            Err(format!(
-                "the key has {length} bytes, but a compacted topic needs 1 to MAX_TABLE_KEY_BYTES = {MAX_TABLE_KEY_BYTES}"
-            ))
-        }
+        Some(length) if rules.table && length > MAX_TABLE_KEY_BYTES => Err(format!(
+            "the key has {length} bytes, but a compacted topic allows at most MAX_TABLE_KEY_BYTES = {MAX_TABLE_KEY_BYTES}"
+        )),
         _ => Ok(()),
     }
 }

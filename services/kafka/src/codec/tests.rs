@@ -263,13 +263,13 @@ fn refusals_have_kafkas_codes_and_name_the_limit() {
         (key(65_537), any, InvalidRecord, "MAX_KEY_BYTES"),
         (one(Record { headers, ..Record::default() }), any, InvalidRecord, "MAX_HEADERS"),
         (valid.clone(), compacted, InvalidRecord, "with a key"),
-        (key(0), table, InvalidRecord, "MAX_TABLE_KEY_BYTES"),
         (key(4097), table, InvalidRecord, "MAX_TABLE_KEY_BYTES"),
     ];
     for (batch, rules, code, words) in cases {
         let refusal = decoded(&batch, rules).unwrap_err();
         assert!(refusal.error == code && refusal.message.contains(words), "{words}: {refusal:?}");
     }
+    assert!(decoded(&key(0), table).is_ok(), "the empty key is a key");
 }
 
 #[test]

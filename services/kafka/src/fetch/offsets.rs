@@ -26,6 +26,9 @@ use crate::{call::Call, codec::stored_records, refusal::Refusal};
 const LATEST: i64 = -1;
 const EARLIEST: i64 = -2;
 
+/// The timestamp that stands for the highest one in a log.
+const HIGHEST: i64 = -3;
+
 /// Partitions never change their leader's epoch, because no acknowledged record is ever truncated.
 const LEADER_EPOCH: i32 = 0;
 
@@ -116,7 +119,7 @@ impl<'a> Question<'a> {
 
     async fn ask(&mut self, call: &Call, deadline: Instant) {
         // Later versions of the request give these a meaning.
-        self.answer = if self.timestamp < EARLIEST {
+        self.answer = if self.timestamp < HIGHEST {
             Err(ResponseError::UnsupportedVersion.code())
         } else {
             let found = until(deadline, self.find(call)).await;
@@ -134,10 +137,25 @@ impl<'a> Question<'a> {
         let offset = match self.timestamp {
             LATEST => bounds.end,
             EARLIEST => log.earliest(bounds),
+            HIGHEST => return Box::pin(search_highest(call, &log, bounds.start)).await,
             time_ms => return Box::pin(search(call, &log, bounds.start, time_ms)).await,
         };
         Ok(Some(Found { offset, time_ms: -1 }))
     }
+}
+
+/// The first record with the highest time, by bisection. It takes at most 64 searches.
+async fn search_highest(call: &Call, log: &Log, start: u64) -> Result<Option<Found>, Refusal> {
+    let Some(mut best) = search(call, log, start, 0).await? else { return Ok(None) };
+    let mut at_most = i64::MAX;
+    while best.time_ms < at_most {
+        let middle = (best.time_ms + 1).midpoint(at_most);
+        match search(call, log, start, middle).await? {
+            Some(found) if found.time_ms >= middle => best = found,
+            _ => at_most = middle - 1,
+        }
+    }
+    Ok(Some(best))
 }
 
 /// The first record whose time is `wanted_ms` or later. The log is known to be trimmed up to `start`.

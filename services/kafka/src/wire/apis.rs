@@ -44,7 +44,7 @@ apis! {
         Since(7, &Structs(&[Text, Values(&I32)])),
         Since(11, &Text),
     ];
-    ListOffsets 1..=6 => [I32, Since(2, &I8), Structs(&[Text, Structs(&[I32, Since(4, &I32), I64])])];
+    ListOffsets 1..=7 => [I32, Since(2, &I8), Structs(&[Text, Structs(&[I32, Since(4, &I32), I64])])];
     OffsetForLeaderEpoch 2..=4 => [Since(3, &I32), Structs(&[Text, Structs(&[I32, I32, I32])])];
 
     FindCoordinator 0..=3 => [Text, Since(1, &I8)];
