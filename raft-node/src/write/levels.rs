@@ -231,15 +231,15 @@ mod tests {
     fn a_group_rises_no_higher_than_every_member_supports() {
         type Case<'a> = (u32, &'a [Option<(u32, u32)>], (u32, u32), &'a str);
         let table: [Case<'_>; 7] = [
-            (1, &[Some((11, 11)), Some((11, 11))], (11, 11), ""),
-            (1, &[Some((11, 11)), Some((1, 1))], (1, 1), "node 2 runs 0.1.0"),
-            (1, &[Some((11, 11)), None], (1, 1), "node 2 does not answer"),
-            (1, &[Some((11, 1)), Some((11, 11))], (11, 1), "node 1 runs 0.11.0 with upgrade.hold"),
+            (1, &[Some((12, 12)), Some((12, 12))], (12, 12), ""),
+            (1, &[Some((12, 12)), Some((1, 1))], (1, 1), "node 2 runs 0.1.0"),
+            (1, &[Some((12, 12)), None], (1, 1), "node 2 does not answer"),
+            (1, &[Some((12, 1)), Some((12, 12))], (12, 1), "node 1 runs 0.12.0 with upgrade.hold"),
             // A node of a later release waits for this one.
-            (1, &[Some((12, 12)), Some((11, 11))], (11, 11), ""),
+            (1, &[Some((13, 13)), Some((12, 12))], (12, 12), ""),
             // At the highest level of this build nothing is held back, and no level falls.
-            (11, &[Some((11, 11)), None], (11, 11), ""),
-            (11, &[Some((11, 11)), Some((1, 1))], (11, 11), ""),
+            (12, &[Some((12, 12)), None], (12, 12), ""),
+            (12, &[Some((12, 12)), Some((1, 1))], (12, 12), ""),
         ];
         for (level, members, (possible, accepted), by) in table {
             let members = (1..).zip(members).map(|(node, levels)| member(node, *levels)).collect();
