@@ -79,7 +79,8 @@ stage_lints() {
 stage_build() { build_tests; }
 
 stage_rust() {
-  apt_install ip:iproute2 nft:nftables || warn "tests of network faults need iproute2 and nftables, and will be skipped"
+  apt_install ip:iproute2 nft:nftables iptables:iptables ||
+    warn "tests of network faults need iproute2, nftables and iptables"
   build_tests
   if ((${#cargo_arguments[@]})); then
     local packages=(--workspace)
