@@ -11,7 +11,7 @@ use quorate_kafka::KafkaArgs;
     quorate gateway --allow-origin http://localhost:3000\n  \
     quorate gateway --listen 0.0.0.0:7180 --require-token\n  \
     quorate gateway --kafka 127.0.0.1:9092\n  \
-    quorate gateway --kafka 0.0.0.0:9092 --advertise kafka1.example:9092 --require-token \\\n      \
+    quorate gateway --kafka 0.0.0.0:9092 --advertise kafka1.example:9092 --require-token \
     --kafka-certificate client-kafka.pem --kafka-key client-kafka.key\n\n\
     Then open http://localhost:7180 for the console, or call it from any program:\n  \
     curl -H 'Content-Type: text/plain' --data-binary @orders.txt localhost:7180/v1/logs/orders/records\n  \

@@ -147,7 +147,7 @@ fn acting_for<T>(name: &str, mut request: Request<T>) -> Request<T> {
 async fn a_delegate_has_the_other_principals_logs_and_no_power_over_the_cluster() {
     let (cluster, leader) = closed("").await;
     let gate = principal("gate", &[("delegate", "*"), ("create", "own")]);
-    let till = principal("till", &[("create", "prices")]);
+    let till = principal("till", &[("create", "sales")]);
     change(&cluster, leader, "root", vec![gate, till], &[]).await.expect("the administrator");
     let call = async |other: &str, path: &str, message: Vec<u8>| {
         let request = acting_for(other, by("gate", Bytes::from(message)));
@@ -158,7 +158,7 @@ async fn a_delegate_has_the_other_principals_logs_and_no_power_over_the_cluster(
         call(other, "/quorate.v1.LogService/CreateLog", request.encode_to_vec()).await
     };
     let refused = Some(ErrorKind::NotAllowed);
-    assert_eq!(create("till", "prices").await, None);
+    assert_eq!(create("till", "sales").await, None);
     assert_eq!(create("till", "own").await, refused);
     assert_eq!(create("nobody", "other").await, refused);
     assert_eq!(create("no name!", "own").await, Some(ErrorKind::NotAuthenticated));
