@@ -228,6 +228,8 @@ async fn a_node_starts_on_a_full_disk() {
     cluster.wait_for(0, "has the highest level", |group| group.level == HIGHEST).await;
     create(&mut cluster.logs(0), "a").await;
     append(&mut cluster.logs(0), "a", &["first"]).await;
+    let has_reserve = || fs::metadata(disk.0.join("reserve")).is_ok_and(|f| f.len() >= 32 << 20);
+    cluster.wait_for(0, "has set its reserve aside", |_| has_reserve()).await;
     cluster.stop(0).await;
     disk.fill();
     cluster.run(0);
