@@ -6,9 +6,9 @@
 
 # The quickest failure first.
 SHORT=(format python-lints alerts lints build rust go python typescript conformance kafka manual faults installed
-  archive sites simulation)
-LONG=(benchmarks cross sdk-faults kafka-faults kafka-clients browser packages ssh long-installed long-archive long-sites
-  long-simulation mutants upgrades dist install)
+  archive sites)
+LONG=(simulation benchmarks cross sdk-faults kafka-faults kafka-clients browser packages ssh long-installed long-archive
+  long-sites long-simulation mutants upgrades dist install)
 ON_REQUEST=(repeat)
 # If one of these fails, the run ends.
 BLOCKING=(format lints build)
@@ -152,9 +152,10 @@ stage_sites() {
   fault_suite sites --faults cut,kill-nodes,killed-switch,outbox,max-loss
 }
 
-stage_simulation() { jepsen/sim.sh ci; }
-
 # ---- the long tier ------------------------------------------------------------------------------
+
+# It compiles the node a second time, which takes longer than the simulation runs.
+stage_simulation() { jepsen/sim.sh ci; }
 
 stage_benchmarks() {
   bench/kafka/check.sh --test
