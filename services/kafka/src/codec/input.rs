@@ -20,23 +20,27 @@ impl<'a> Input<'a> {
     }
 
     /// Seven bits in each byte, the lowest first.
+    #[inline]
     pub fn unsigned(&mut self) -> Option<u64> {
         let mut value = 0;
-        for shift in (0..64).step_by(7) {
-            let [byte] = self.array()?;
-            value |= u64::from(byte & 0x7f) << shift;
+        for at in 0..10 {
+            let byte = *self.0.get(at)?;
+            value |= u64::from(byte & 0x7f) << (7 * at);
             if byte < 0x80 {
+                self.0 = &self.0[at + 1..];
                 return Some(value);
             }
         }
         None
     }
 
+    #[inline]
     pub fn signed(&mut self) -> Option<i64> {
         self.unsigned().map(from_zigzag)
     }
 
     /// Bytes after their signed length, which is -1 for null.
+    #[inline]
     pub fn nullable(&mut self) -> Option<Option<&'a [u8]>> {
         match self.signed()? {
             -1 => Some(None),

@@ -1,6 +1,6 @@
 use std::io::Write;
 
-use bytes::{BufMut, Bytes, BytesMut};
+use bytes::{BufMut, Bytes};
 use kafka_protocol::{ResponseError, records::RecordBatchDecoder};
 use lz4_flex::frame::{BlockMode, FrameEncoder, FrameInfo};
 use proptest::{
@@ -38,11 +38,11 @@ fn push(writer: &mut BatchWriter<'_>, offset: i64, record: &Record) {
 }
 
 fn plain(records: &[Record]) -> Vec<u8> {
-    let mut out = BytesMut::new();
+    let mut out = Vec::new();
     let mut writer = BatchWriter::new(&mut out, 0, false);
     records.iter().zip(0..).for_each(|(record, offset)| push(&mut writer, offset, record));
     writer.finish();
-    out.into()
+    out
 }
 
 /// Corrects the length and the checksum.
@@ -145,7 +145,7 @@ proptest! {
             prop_assert_eq!(parsed.null_value, null && record.key.is_none());
             prop_assert_eq!(parsed.timestamp_ms, Some(record.timestamp_ms));
         }
-        let mut fetched = BytesMut::new();
+        let mut fetched = Vec::new();
         let mut writer = BatchWriter::new(&mut fetched, 0, false);
         for (record, offset) in stored_records(batch.bytes()).map(Result::unwrap).zip(0..) {
             writer.push_stored(offset, record.timestamp_ms.unwrap(), &record);
@@ -287,7 +287,7 @@ fn the_writer_starts_another_batch_where_the_format_requires_it() {
         (false, &[(5, 1)], Some(FAR), &[(5, 5, 1), (FAR, FAR, 0)]),
     ];
     for (log_append_time, records, end, expected) in cases {
-        let mut out = BytesMut::new();
+        let mut out = Vec::new();
         let mut writer = BatchWriter::new(&mut out, 5, log_append_time);
         for &(offset, timestamp_ms) in records {
             push(&mut writer, offset, &Record { timestamp_ms, ..Record::default() });
@@ -296,7 +296,7 @@ fn the_writer_starts_another_batch_where_the_format_requires_it() {
             Some(last_offset) => writer.finish_at(last_offset),
             None => writer.finish(),
         }
-        let mut batches = Vec::new();
+        let (mut out, mut batches) = (Bytes::from(out), Vec::new());
         while !out.is_empty() {
             let header = Header::of(&out).unwrap();
             let batch = out.split_to(LENGTH_FROM + header.length as usize);

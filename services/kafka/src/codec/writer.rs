@@ -1,7 +1,7 @@
 //! Writing records as uncompressed batches without a producer.
 
-use bytes::{BufMut, BytesMut};
-use prost::encoding::{encode_varint, encoded_len_varint};
+use bytes::BufMut;
+use prost::encoding::encoded_len_varint;
 
 use super::{
     header::{CHECKSUM_AT, CHECKSUM_FROM, FORMAT, HEADER_BYTES, LENGTH_FROM, LOG_APPEND_TIME},
@@ -11,7 +11,7 @@ use super::{
 /// Writes one batch, or several where Kafka's format requires it. The output is complete only after `finish` or
 /// `finish_at`.
 pub(crate) struct BatchWriter<'a> {
-    out: &'a mut BytesMut,
+    out: &'a mut Vec<u8>,
     log_append_time: bool,
     /// Where the current batch starts in `out`. Its header is reserved with the first record.
     start: usize,
@@ -23,7 +23,7 @@ pub(crate) struct BatchWriter<'a> {
 }
 
 impl<'a> BatchWriter<'a> {
-    pub fn new(out: &'a mut BytesMut, base_offset: i64, log_append_time: bool) -> Self {
+    pub fn new(out: &'a mut Vec<u8>, base_offset: i64, log_append_time: bool) -> Self {
         Self {
             start: out.len(),
             out,
@@ -81,7 +81,7 @@ impl<'a> BatchWriter<'a> {
             + (signed_len(count) + header_bytes);
         let out = &mut *self.out;
         put_signed(out, length as i64);
-        out.put_u8(0);
+        out.push(0);
         deltas.into_iter().for_each(|delta| put_signed(out, delta));
         put_nullable(out, key);
         put_nullable(out, value);
@@ -156,15 +156,25 @@ fn signed_len(value: i64) -> usize {
     encoded_len_varint(zigzag(value))
 }
 
-fn put_signed(out: &mut BytesMut, value: i64) {
-    encode_varint(zigzag(value), out);
+/// Not with `BufMut`, which calls `memcpy` for each byte.
+#[inline]
+fn put_signed(out: &mut Vec<u8>, value: i64) {
+    let mut rest = zigzag(value);
+    while rest >= 0x80 {
+        out.push(rest as u8 | 0x80);
+        rest >>= 7;
+    }
+    out.push(rest as u8);
 }
 
 fn nullable_len(bytes: Option<&[u8]>) -> usize {
     bytes.map_or(1, |bytes| signed_len(bytes.len() as i64) + bytes.len())
 }
 
-fn put_nullable(out: &mut BytesMut, bytes: Option<&[u8]>) {
+#[inline]
+fn put_nullable(out: &mut Vec<u8>, bytes: Option<&[u8]>) {
     put_signed(out, bytes.map_or(-1, |bytes| bytes.len() as i64));
-    out.extend_from_slice(bytes.unwrap_or_default());
+    if let Some(bytes) = bytes {
+        out.extend_from_slice(bytes);
+    }
 }

@@ -1,6 +1,6 @@
 //! A log's records, or a table's rows, as Kafka's batches.
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use kafka_protocol::ResponseError;
 use quorate_client::{ReadBatch, table::Row};
 
@@ -68,7 +68,7 @@ async fn read_records(log: &Log, wanted: Wanted) -> Result<Chunk, Refusal> {
     let read = log.read().from_offset(from).max_bytes(max_bytes);
     let mut reader = read.open().await.map_err(refusal)?;
     let bounds = Bounds::from(reader.header());
-    let (mut out, mut next, mut batch_bytes, mut is_full) = (BytesMut::new(), from, 0, false);
+    let (mut out, mut next, mut batch_bytes, mut is_full) = (Vec::new(), from, 0, false);
     // The stream is read to its end in any case, because nodes close a connection that resets many streams.
     while let Some(batch) = reader.next_batch().await.transpose() {
         let before = out.len();
@@ -97,11 +97,11 @@ async fn read_records(log: &Log, wanted: Wanted) -> Result<Chunk, Refusal> {
             false => next = batch.offsets().end,
         }
     }
-    Ok(Chunk { batches: out.freeze(), has_records: next > from, next, bounds, batch_bytes })
+    Ok(Chunk { batches: out.into(), has_records: next > from, next, bounds, batch_bytes })
 }
 
 /// Writes the requested records of a batch. The ones before them may have been trimmed.
-fn write_batch(out: &mut BytesMut, batch: &ReadBatch, append_time: bool) -> Result<(), Refusal> {
+fn write_batch(out: &mut Vec<u8>, batch: &ReadBatch, append_time: bool) -> Result<(), Refusal> {
     let offsets = batch.offsets();
     let mut writer = BatchWriter::new(out, signed(offsets.start), append_time);
     let mut records = stored_records(batch.bytes());
@@ -149,7 +149,7 @@ impl Page {
 /// Reads rows up to the log's start.
 async fn read_rows(log: &Log, Wanted { from, limit, .. }: Wanted) -> Result<Chunk, Refusal> {
     let append_time = log.partition.log_append_time;
-    let (mut out, mut next) = (BytesMut::new(), from);
+    let (mut out, mut next) = (Vec::new(), from);
     let mut has_records = false;
     let mut writer = BatchWriter::new(&mut out, signed(from), append_time);
     let bounds = 'pages: loop {
@@ -168,7 +168,7 @@ async fn read_rows(log: &Log, Wanted { from, limit, .. }: Wanted) -> Result<Chun
         }
     };
     writer.finish_at(signed(next) - 1);
-    Ok(Chunk { batch_bytes: out.len(), batches: out.freeze(), has_records, next, bounds })
+    Ok(Chunk { batch_bytes: out.len(), batches: out.into(), has_records, next, bounds })
 }
 
 /// A row's size in Kafka's format, even if it begins a batch.
