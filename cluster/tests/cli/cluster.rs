@@ -249,6 +249,12 @@ impl Cluster {
         self.nodes[node - 1].kill().expect("it runs");
     }
 
+    /// `kill -TERM`, after which the node's state is on its disk.
+    pub fn stop_node(&self, node: usize) {
+        self.nodes[node - 1].signal(libc::SIGTERM).expect("it runs");
+        self.wait("the node to exit", |c| !c.nodes[node - 1].is_running());
+    }
+
     /// `kill -STOP`.
     pub fn pause_node(&self, node: usize) {
         self.nodes[node - 1].pause().expect("it runs");

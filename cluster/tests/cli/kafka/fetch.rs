@@ -388,7 +388,13 @@ fn a_lagging_replica_or_another_gateway_never_resets_a_consumer() {
     // The second gateway's watch can't know of these records when the consumer arrives.
     let leader = cluster.leader();
     let lagging = leader % 3 + 1;
-    cluster.kill_node(lagging);
+    let address = cluster.address(lagging);
+    let has_empty_topic = |cluster: &Cluster| {
+        let read = cluster.quorate(&["read", "t", "--node", &address, "--consistency", "eventual"]);
+        read.status.success() && read.stdout.is_empty()
+    };
+    cluster.wait("the topic", has_empty_topic);
+    cluster.stop_node(lagging);
     gateways[1].process.pause().unwrap();
     sdk.append_values("t", &["a", "b", "c"]);
     second.send(12, &waiting("t", &[3], 1));
@@ -400,6 +406,7 @@ fn a_lagging_replica_or_another_gateway_never_resets_a_consumer() {
     // Only the replica without the records is left.
     (1..=3).filter(|node| *node != lagging).for_each(|node| cluster.kill_node(node));
     cluster.start_node(lagging);
+    cluster.wait("the outdated replica", has_empty_topic);
     first.send(12, &waiting("t", &[2], 1));
     assert_eq!(list(&mut second, "t", LATEST), Err(ResponseError::NotLeaderOrFollower.code()));
     assert!(is_retried(&receive(&mut first)[0]));

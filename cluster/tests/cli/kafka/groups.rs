@@ -6,6 +6,8 @@ use kafka_protocol::{
     ResponseError::*,
     messages::{FindCoordinatorRequest, OffsetCommitRequest, OffsetFetchRequest},
 };
+use quorate_client::Client;
+use tokio::runtime::Runtime;
 
 use self::client::{Member, SUBSCRIPTION, TOPIC, result};
 use super::{
@@ -17,6 +19,14 @@ use crate::cluster::Cluster;
 /// The log of the group `123456789`.
 const LOG: &str = "_kafka/groups/3";
 const GROUP: &str = "123456789";
+
+/// The cluster refuses the group's commits below this epoch.
+fn commit_epoch(cluster: &Cluster) -> u64 {
+    let client = Client::builder().endpoints(cluster.endpoints().split(',')).build().unwrap();
+    let name = format!("kafka:{GROUP}");
+    let cursor = Runtime::new().unwrap().block_on(client.cursor(TOPIC, &name));
+    cursor.unwrap().commit.unwrap().epoch
+}
 
 #[test]
 fn a_group_lives_and_is_deleted_in_every_version() {
@@ -119,7 +129,10 @@ fn a_successor_continues_and_the_commits_of_a_paused_coordinator_come_too_late()
     let mut member = Member::new(first.connect(), GROUP);
     member.join(7, SUBSCRIPTION).unwrap();
     member.sync(5, b"mine").unwrap();
+    member.commit(8, &[(0, 9, "")]).unwrap();
+    let mut epochs = vec![commit_epoch(&cluster)];
     member.commit(8, &[(0, 10, "")]).unwrap();
+    epochs.push(commit_epoch(&cluster));
 
     first.process.pause().unwrap();
     for offset in 11..20 {
@@ -129,6 +142,8 @@ fn a_successor_continues_and_the_commits_of_a_paused_coordinator_come_too_late()
     assert_eq!(moved.heartbeat(4), Ok(()), "there is no rebalance");
     assert_eq!(moved.offset(), 10);
     moved.commit(8, &[(0, 20, "")]).unwrap();
+    epochs.push(commit_epoch(&cluster));
+    assert!(epochs.is_sorted_by(|a, b| a < b), "a delayed commit could win: {epochs:?}");
 
     first.process.resume().unwrap();
     for _ in 11..20 {
