@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 import os
 import urllib.error
 import urllib.request
@@ -136,15 +135,15 @@ class Quorate(Server):
         until("all nodes", lambda: self._works(*self._endpoints, "status"))
 
     def leader(self) -> Process:
-        def known() -> Process | None:
+        def leads(node: int) -> bool:
             try:
-                with urllib.request.urlopen(f"http://{address(10)}/leader?local=1") as answer:
-                    return self.nodes[int(json.load(answer)["groups"][0]["leader"]["id"]) - 1]
+                urllib.request.urlopen(f"http://{address(10 + node)}/leader?local=1").close()
             except urllib.error.HTTPError:
-                return None
+                return False
+            return True
 
         self.wait_for_nodes()
-        return until("a leader", known)
+        return until("a leader", lambda: next((process for n, process in enumerate(self.nodes) if leads(n)), None))
 
     def command(self, *arguments: str, stdin: str = "") -> str:
         """Runs `quorate` on the cluster of `address`."""
