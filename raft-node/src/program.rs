@@ -18,7 +18,7 @@ use crate::{
         salvage::{self, Output, Report, SalvageArgs},
     },
     observe::{exit::ExitCode, logging, panic},
-    runtime::Edge,
+    runtime::{Consensus, Edge},
 };
 use tokio::runtime::Runtime;
 
@@ -163,9 +163,9 @@ fn run(config: Config, warnings: &[String]) -> ! {
         tracing::error!("{error}");
         end(ExitCode::Config);
     }
-    // Consensus, the peers and apply share one thread. An append takes many short steps there: on
-    // one thread the next step is a push to a queue, on two it is a wake-up.
-    let (consensus, edge) = (threads("raft", 1), threads("edge", config.edge_threads()));
+    // The node starts the other threads for consensus, once it knows its number of groups.
+    let consensus = threads(Consensus::THREAD_NAME, 1);
+    let edge = threads("edge", config.edge_threads());
     let node = consensus.spawn(node::run(config, Edge::new(edge.handle().clone())));
     match consensus.block_on(node).expect("a panic aborts, and nothing cancels it") {
         Ok(()) => end(ExitCode::Ok),

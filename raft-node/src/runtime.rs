@@ -3,12 +3,13 @@
 //! of it.
 
 use std::{
-    future::Future,
-    pin::Pin,
+    future::{Future, poll_fn},
+    pin::{Pin, pin},
     task::{Context, Poll},
     time::Duration,
 };
 
+use quorate_state_machine::types::GroupId;
 pub use tokio::time::{Instant, error::Elapsed};
 
 /// Handle to a spawned task.
@@ -24,7 +25,7 @@ where
     tokio::spawn(future)
 }
 
-/// The threads that serve clients. Consensus has its own thread, so that neither slow reads nor
+/// The threads that serve clients. Consensus has its own threads, so that neither slow reads nor
 /// many clients delay a heartbeat.
 #[derive(Clone, Debug)]
 pub struct Edge(tokio::runtime::Handle);
@@ -43,6 +44,47 @@ impl Edge {
         F::Output: Send + 'static,
     {
         self.0.spawn(future)
+    }
+}
+
+/// The threads of consensus. All tasks of a group stay on one of them: an append takes many short
+/// steps, and the next step is a push to a queue on the same thread, but a wake-up on another.
+///
+/// The first thread is the one that assembles the node. By default, it is the only one.
+#[derive(Clone, Debug, Default)]
+pub struct Consensus {
+    others: Vec<tokio::runtime::Handle>,
+}
+
+impl Consensus {
+    /// The name of all these threads.
+    pub const THREAD_NAME: &str = "raft";
+
+    /// Starts more threads, for a total of `threads`. They run until the process exits.
+    ///
+    /// # Errors
+    /// The process is out of file descriptors.
+    pub fn start(threads: usize) -> std::io::Result<Self> {
+        let start = |_| {
+            let mut builder = tokio::runtime::Builder::new_multi_thread();
+            builder.worker_threads(1).thread_name(Self::THREAD_NAME).enable_all();
+            // Dropping a runtime would stop its groups, and is not allowed in a task.
+            Ok(Box::leak(Box::new(builder.build()?)).handle().clone())
+        };
+        Ok(Self { others: (1..threads).map(start).collect::<std::io::Result<_>>()? })
+    }
+
+    /// Runs `work` in the calling task. The tasks that it starts run on the thread of this group.
+    /// Must be called on the first thread.
+    pub async fn for_group<F: Future>(&self, group: GroupId, work: F) -> F::Output {
+        let thread = group.0 as usize % (self.others.len() + 1);
+        let thread = thread.checked_sub(1).map(|other| &self.others[other]);
+        let mut work = pin!(work);
+        poll_fn(|cx| {
+            let _entered = thread.map(tokio::runtime::Handle::enter);
+            work.as_mut().poll(cx)
+        })
+        .await
     }
 }
 
@@ -128,5 +170,36 @@ pub fn in_place<T>(work: impl FnOnce() -> T) -> T {
     match tokio::runtime::Handle::current().runtime_flavor() {
         tokio::runtime::RuntimeFlavor::MultiThread => tokio::task::block_in_place(work),
         _ => work(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::{collections::HashSet, thread};
+
+    use super::*;
+
+    #[tokio::test]
+    async fn groups_are_spread_over_the_threads_and_their_tasks_stay_there() {
+        let consensus = Consensus::start(3).unwrap();
+        let mut threads = Vec::new();
+        for group in 0..6 {
+            let work = async {
+                // This also holds for tasks that are started after a wait.
+                tokio::task::yield_now().await;
+                let parent = spawn(async {
+                    let child = spawn(async { thread::current().id() });
+                    (thread::current().id(), child.await.unwrap())
+                });
+                parent.await.unwrap()
+            };
+            let (parent, child) = consensus.for_group(GroupId(group), work).await;
+            assert_eq!(parent, child);
+            threads.push(parent);
+        }
+        assert_eq!(threads[..3], threads[3..]);
+        assert_eq!(threads.iter().collect::<HashSet<_>>().len(), 3);
+        let afterwards = spawn(async { thread::current().id() }).await.unwrap();
+        assert_eq!([threads[0], afterwards], [thread::current().id(); 2]);
     }
 }

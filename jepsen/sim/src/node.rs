@@ -116,6 +116,7 @@ impl Node {
             transport: Arc::new(SimTransport::new(id)),
             peer_stats: Arc::default(),
             clock: Arc::new(HostClock::start(id)),
+            consensus: runtime::Consensus::default(),
             edge: runtime::Edge::new(tokio::runtime::Handle::current()),
             logs: (0..setup.groups).map(|group| DiskLog::open(id, group)).collect(),
             archive: None,

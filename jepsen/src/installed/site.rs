@@ -39,10 +39,11 @@ pub(super) const EVENTUALLY: Duration = Duration::from_secs(60);
 const ELECTION: &str = "4s";
 
 /// The manual's times for shared machines, and files that fit on small disks.
-const SETTINGS: [&str; 7] = [
+const SETTINGS: [&str; 8] = [
     "raft.heartbeat_ms=100",
     "raft.election_min_ms=500",
     "raft.election_max_ms=1000",
+    "raft.threads=3",
     "log.segment_mb=16",
     "log.retain_mb=4",
     "state.memtable_mb=4",

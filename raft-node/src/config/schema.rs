@@ -162,6 +162,11 @@ pub const KEYS: &[Key] = &[
         number(31, 600_000, "ms"),
         "longest time that a follower waits before it starts an election; also the length of the leader's lease",
     ),
+    optional(
+        "raft.threads",
+        number(0, super::settings::MAX_CONSENSUS_THREADS as _, ""),
+        "threads for consensus, at most one for each group; 0: one for every two cores",
+    ),
     // A segment holds at least one entry of the largest size (8 MiB) and its frames.
     optional("log.segment_mb", number(16, 1024, "MiB"), "size of one Raft log segment"),
     optional(

@@ -182,7 +182,7 @@ pub struct Node {
     pub client: String,
 }
 
-/// Timing of Raft. `heartbeat_ms * 3 <= election_min_ms < election_max_ms`.
+/// Timing and threads of Raft. `heartbeat_ms * 3 <= election_min_ms < election_max_ms`.
 ///
 /// A follower that hears nothing from its leader waits for `election_max_ms` (the lease, during
 /// which it also votes for nobody) and then for a random time between `election_min_ms` and
@@ -197,11 +197,23 @@ pub struct Raft {
     pub election_min_ms: u64,
     /// Longest such time; also the length of the lease.
     pub election_max_ms: u64,
+    /// Threads that the groups are spread over; 0: one for every two cores.
+    pub threads: u32,
 }
 
 impl Default for Raft {
     fn default() -> Self {
-        Self { heartbeat_ms: 75, election_min_ms: 225, election_max_ms: 400 }
+        Self { heartbeat_ms: 75, election_min_ms: 225, election_max_ms: 400, threads: 0 }
+    }
+}
+
+/// Each thread holds a few file descriptors, which must fit into the node's fixed share of them.
+pub(super) const MAX_CONSENSUS_THREADS: u32 = 16;
+
+fn or_half_the_cores(threads: u32) -> usize {
+    match threads {
+        0 => std::thread::available_parallelism().map_or(1, usize::from).div_ceil(2),
+        configured => configured as usize,
     }
 }
 
@@ -460,10 +472,14 @@ impl Config {
     /// fewer threads are faster until they are always busy.
     #[must_use]
     pub fn edge_threads(&self) -> usize {
-        if self.threads > 0 {
-            return self.threads as usize;
-        }
-        std::thread::available_parallelism().map_or(1, usize::from).div_ceil(2)
+        or_half_the_cores(self.threads)
+    }
+
+    /// Number of threads for consensus: as configured, or one for every two cores. A group stays on
+    /// one thread, so there are never more threads than groups.
+    #[must_use]
+    pub fn consensus_threads(&self) -> usize {
+        or_half_the_cores(self.raft.threads).min(self.groups.min(MAX_CONSENSUS_THREADS) as usize)
     }
 
     /// The configured nodes except this one.

@@ -52,7 +52,7 @@ use crate::{
     },
     read::replica_freshness::NodeFreshness,
     replicas::{FIRST, Replica, Replicas},
-    runtime::{self, Edge},
+    runtime::{self, Consensus, Edge},
     write::{
         admission::{Admission, DiskAdmission},
         levels::Levels,
@@ -67,6 +67,8 @@ pub struct Seams<L> {
     pub peer_stats: Arc<PeerStats>,
     /// The clocks that stamp records and prove ages.
     pub clock: Arc<dyn Clock>,
+    /// The threads that run the groups.
+    pub consensus: Consensus,
     /// The threads that serve clients.
     pub edge: Edge,
     /// The Raft logs, by group.
@@ -147,7 +149,7 @@ pub(super) async fn assemble_showing<L: RaftLog + LogSize>(
     seams: Seams<L>,
     salvaged: Option<BTreeMap<GroupId, Arc<GroupState>>>,
 ) -> Result<Assembly<L>, Fatal> {
-    let Seams { transport, peer_stats, clock, edge, logs, archive, handler } = seams;
+    let Seams { transport, peer_stats, clock, consensus, edge, logs, archive, handler } = seams;
     let (me, data_dir) = (&settings.me, &settings.data_dir);
     assert_eq!(logs.len(), me.groups as usize, "every group has a log");
 
@@ -185,6 +187,7 @@ pub(super) async fn assemble_showing<L: RaftLog + LogSize>(
         logs,
         handler,
         clock: clock.clone(),
+        consensus,
         edge,
         metrics: metrics.clone(),
         host: host.clone(),

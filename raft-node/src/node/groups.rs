@@ -41,7 +41,7 @@ use crate::{
     },
     read::{read_index::ReadIndexer, reader::Reader, replica_freshness::NodeFreshness},
     replicas::{FIRST, Replica},
-    runtime::{self, Edge},
+    runtime::{self, Consensus, Edge},
     write::{proposer::Proposer, retention},
 };
 
@@ -78,6 +78,7 @@ pub(super) struct Parts<L> {
     pub logs: Vec<L>,
     pub handler: fn(Arc<dyn PeerHandler>) -> Arc<dyn PeerHandler>,
     pub clock: Arc<dyn Clock>,
+    pub consensus: Consensus,
     pub edge: Edge,
     pub metrics: Arc<Metrics>,
     pub host: Arc<HostTable>,
@@ -89,8 +90,12 @@ pub(super) struct Parts<L> {
 }
 
 impl<L: RaftLog + LogSize> Parts<L> {
-    /// Opens a group's state, starts its core, and lets peers reach it.
+    /// Opens a group's state, starts its core on the group's thread, and lets peers reach it.
     pub(super) async fn open(&self, id: GroupId) -> Result<Arc<Replica>, Fatal> {
+        self.consensus.for_group(id, self.open_replica(id)).await
+    }
+
+    async fn open_replica(&self, id: GroupId) -> Result<Arc<Replica>, Fatal> {
         let Self { settings, clock, edge, metrics, .. } = self;
         let log = self.logs[id.0 as usize].clone();
         let (group, catching_up) = self.open_core(id, log.clone()).await?;

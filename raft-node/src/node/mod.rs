@@ -103,6 +103,7 @@ async fn live(config: Config, edge: Edge) -> Result<(), Fatal> {
         peer = %config.listen.peer,
         http = %config.listen.http,
         groups = config.groups,
+        consensus_threads = config.consensus_threads(),
         durability = parts.log_store.durability(),
         "serving"
     );

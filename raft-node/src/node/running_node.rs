@@ -28,13 +28,13 @@ use crate::{
         identity::{self, NodeIdentity},
         past::PastMembers,
     },
-    observe::Metrics,
+    observe::{Metrics, exit::ExitCode},
     peer::{
         book::PeerBook, client::PeerClient, endpoint::PeerEndpoint, grpc::GrpcTransport,
         host::HostTable, identity::LocalIdentity, options::PeerOptions, stats::PeerStats,
     },
     raft::{compaction::Rule, group::Group, settings::Timing},
-    runtime::{self, Edge},
+    runtime::{self, Consensus, Edge},
 };
 
 /// Bytes that stay free after a snapshot was received, whatever is configured: installing it takes some.
@@ -91,11 +91,16 @@ impl RunningNode {
         };
         let peer_stats = Arc::new(PeerStats::default());
         let transport = GrpcTransport::new(peer_options.clone(), config.groups, peer_stats.clone());
+        let consensus = Consensus::start(config.consensus_threads()).map_err(|e| {
+            let why = format!("can't start the threads for consensus: {e}. Lower raft.threads");
+            Fatal::new(ExitCode::Software, why)
+        })?;
         let seams = Seams {
             transport: Arc::new(transport),
             peer_stats: peer_stats.clone(),
             clock: Arc::new(SystemClock),
             archive: archive(&config, &identity, &edge),
+            consensus,
             edge,
             logs: (0..config.groups).map(|id| log_store.group(id)).collect(),
             handler: |handler| handler,

@@ -49,7 +49,7 @@ impl Systemd {
             runtime::sleep(START).await;
             notify(&[NotifyState::Ready]).await;
         };
-        // Not on the consensus thread, which a start may keep busy.
+        // Not on the first consensus thread, which a start may keep busy.
         let task = edge.spawn(async {
             tokio::join!(watchdog, slow_start);
         });

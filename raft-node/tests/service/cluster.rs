@@ -141,7 +141,9 @@ impl Cluster {
     /// `settings` are keys of the top level first, then sections. `{id}` stands for the node's id.
     pub fn write_config(&self, n: usize, settings: &str) {
         // Dozens of nodes share the machine, so a short pause must not change the leader.
-        let patient = "[raft]\nheartbeat_ms = 100\nelection_min_ms = 500\nelection_max_ms = 1000";
+        // Several groups use several threads, however many cores there are.
+        let patient = "[raft]\nheartbeat_ms = 100\nelection_min_ms = 500\nelection_max_ms = 1000\n\
+                       threads = 3";
         let raft = if settings.contains("[raft]") { "" } else { patient };
         let disk = if settings.contains("[disk]") { "" } else { "[disk]\nreserve_mb = 1" };
         let own = &self.addresses[n];

@@ -40,6 +40,7 @@ mod stopping;
 mod systemd;
 mod tables;
 mod tails;
+mod threads;
 mod tls;
 mod truth;
 mod unread;

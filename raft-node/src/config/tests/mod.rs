@@ -66,7 +66,10 @@ fn good() -> Config {
 fn what_is_not_set_has_its_default() {
     let config = good();
     assert_eq!((config.node_id, config.groups, config.nodes.len()), (1, 1, 3));
-    assert_eq!(config.raft, Raft { heartbeat_ms: 75, election_min_ms: 225, election_max_ms: 400 });
+    assert_eq!(
+        config.raft,
+        Raft { heartbeat_ms: 75, election_min_ms: 225, election_max_ms: 400, threads: 0 }
+    );
     assert_eq!(config.log.segment_bytes(), 64 * 1024 * 1024);
     assert_eq!(config.limits.max_request_bytes(), 8 * 1024 * 1024);
     assert_eq!(config.advertise_peer(), "127.0.0.1:7201");
@@ -267,6 +270,21 @@ fn what_is_probably_not_intended_is_a_warning() {
         ]
     );
     assert_eq!(try_load(GOOD, &[], &[]).unwrap().warnings, [""; 0]);
+}
+
+#[test]
+fn consensus_has_at_most_one_thread_for_each_group() {
+    let threads = |groups, threads| {
+        let loaded = try_load(GOOD, &[], &[("groups", groups), ("raft.threads", threads)]);
+        loaded.map(|loaded| loaded.config.consensus_threads())
+    };
+    for (groups, configured, expected) in
+        [("1", "0", 1), ("1", "8", 1), ("3", "8", 3), ("64", "8", 8)]
+    {
+        assert_eq!(threads(groups, configured).unwrap(), expected);
+    }
+    assert_eq!(threads("64", "0").unwrap(), good().edge_threads().min(16));
+    assert!(threads("64", "17").unwrap_err().to_string().contains("raft.threads"));
 }
 
 #[test]

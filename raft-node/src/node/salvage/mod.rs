@@ -42,7 +42,7 @@ use crate::{
     },
     observe::exit::{ExitCode, Fatal},
     peer::{grpc::GrpcTransport, options::PeerOptions, stats::PeerStats},
-    runtime::Edge,
+    runtime::{Consensus, Edge},
     shutdown::Signals,
 };
 
@@ -151,6 +151,7 @@ async fn blank_node(
         peer_stats,
         clock: Arc::new(SystemClock),
         archive: running_node::archive(&config, &identity, &edge),
+        consensus: Consensus::default(),
         edge,
         logs: (0..config.groups).map(|id| log.group(id)).collect(),
         handler: |handler| handler,
