@@ -1,6 +1,10 @@
 //! The real transport: gRPC over HTTP/2.
 
-use std::{collections::HashMap, sync::Arc, sync::Mutex, time::Duration};
+use std::{
+    collections::HashMap,
+    sync::{Arc, Mutex},
+    time::Duration,
+};
 
 use async_trait::async_trait;
 use futures::{StreamExt, TryStreamExt};
@@ -10,7 +14,7 @@ use quorate_proto::{
     v1::{self as wire, log_service_client::LogServiceClient, read_answer::Result as Answered},
 };
 use quorate_tls::connector::Coalescing;
-use tokio::sync::{Semaphore, mpsc::UnboundedReceiver};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc::UnboundedReceiver};
 use tokio_stream::wrappers::UnboundedReceiverStream;
 use tonic::{Request, Status, transport::Channel};
 
@@ -39,6 +43,10 @@ const EXPORT_WINDOWS: u32 = 4;
 /// this many connections of their own, where they can't hold up other calls.
 const WATCH_CONNECTIONS: u32 = 4;
 
+/// A producer keeps its stream open. Producers may take half of the streams that nodes allow a connection by default,
+/// and further ones get further connections.
+const APPEND_STREAMS: usize = 500;
+
 /// A connection counts as broken if the node does not answer for this long: interval + timeout.
 const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(5);
 const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(2);
@@ -50,6 +58,9 @@ enum Purpose {
     Exports,
     /// With a number below [`WATCH_CONNECTIONS`].
     Watches(u32),
+
+    /// For the producers that don't fit on the connection for calls.
+    Appends(u32),
 }
 
 #[derive(Clone, Debug)]
@@ -57,6 +68,7 @@ struct Connection {
     channel: Channel,
     /// For reads that may be held back by their window (`receive`).
     held_back: Arc<Semaphore>,
+    append_streams: Arc<Semaphore>,
 }
 
 /// The default transport: gRPC over HTTP/2, with one connection to each node. A connection is made
@@ -120,9 +132,22 @@ impl GrpcTransport {
             }
         };
         let held_back = Arc::new(Semaphore::new(receive::HELD_BACK));
-        let connection = Connection { channel, held_back };
+        let append_streams = Arc::new(Semaphore::new(APPEND_STREAMS));
+        let connection = Connection { channel, held_back, append_streams };
         connections.insert(key, connection.clone());
         Ok(connection)
+    }
+
+    /// A channel that can take another append stream. The stream has to keep the permit.
+    fn channel_for_appends(&self, to: &Endpoint) -> Result<(Channel, OwnedSemaphorePermit)> {
+        let (mut connection, mut number) = (self.connection(to)?, 0);
+        loop {
+            if let Ok(permit) = connection.append_streams.try_acquire_owned() {
+                return Ok((connection.channel, permit));
+            }
+            connection = self.connection_for(to, Purpose::Appends(number))?;
+            number += 1;
+        }
     }
 
     /// The channel for a call, and the credentials that it presents.
@@ -246,11 +271,16 @@ macro_rules! grpc_transport {
                 requests: Requests,
                 timeout: Duration,
             ) -> Result<Answers<wire::AppendStreamResponse>> {
-                let (mut stub, shown) = self.log_service(to)?;
+                let (shown, (channel, permit)) = (self.security.show(to)?, self.channel_for_appends(to)?);
+                let mut stub = LogServiceClient::new(AuthorizedChannel::new(channel, &shown))
+                    .max_decoding_message_size(MAX_MESSAGE_BYTES);
                 let requests = UnboundedReceiverStream::new(requests);
                 let answers = within(to, timeout, true, stub.append_stream(requests)).await;
                 let answers = answers.map_err(|error| shown.check_refusal(error))?;
-                Ok(shown.check_appends(named(to, true, answers)))
+                let answers = named(to, true, answers).inspect(move |_| {
+                    let _kept = &permit;
+                });
+                Ok(shown.check_appends(answers.boxed()))
             }
 
             async fn read(

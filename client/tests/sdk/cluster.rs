@@ -249,7 +249,10 @@ impl Cluster {
                 .max_decoding_message_size(16 << 20);
             let incoming = TcpIncoming::from(listener).with_nodelay(Some(true));
             tokio::spawn(
-                tonic::transport::Server::builder().add_service(node).serve_with_incoming(incoming),
+                tonic::transport::Server::builder()
+                    .max_concurrent_streams(1000)
+                    .add_service(node)
+                    .serve_with_incoming(incoming),
             );
         }
         Self { shared }

@@ -34,6 +34,17 @@ async fn many_callers_share_one_stream() {
     assert!(batches < 100, "the appends of 400 callers are combined: {batches} batches");
 }
 
+#[tokio::test]
+async fn more_producers_than_a_connection_has_streams_hold_nothing_up() {
+    let cluster = Cluster::start().await;
+    let (client, mut producers) = (cluster.client(), Vec::new());
+    for n in 0..1100 {
+        let producer = client.producer("l").open().await.unwrap();
+        assert_eq!(producer.append(["x"]).await.unwrap().await.unwrap().first_offset, n);
+        producers.push(producer);
+    }
+}
+
 /// Callers that append again and again, but are not all ready at the same time.
 #[tokio::test]
 async fn callers_answered_together_share_the_next_batch() {
