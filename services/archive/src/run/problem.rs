@@ -18,6 +18,8 @@ pub enum Problem {
     Store(StoreError),
     /// A node has sent nothing for this long during a cut.
     Stalled(Duration),
+    /// A group was split while the exports were opened.
+    Split,
     /// The archiver must not continue.
     Fatal(Failure),
 }
@@ -31,7 +33,7 @@ impl Problem {
                     || matches!(error.kind(), ErrorKind::Unavailable | ErrorKind::Deadline)
             }
             Self::Store(error) => error.is_retryable(),
-            Self::Stalled(_) => true,
+            Self::Stalled(_) | Self::Split => true,
             Self::Fatal(_) => false,
         }
     }
@@ -48,7 +50,7 @@ impl Problem {
                     | StoreError::Rewound { .. }
                     | StoreError::NewerFormat { .. }
             ),
-            Self::Stalled(_) => false,
+            Self::Stalled(_) | Self::Split => false,
             Self::Fatal(_) => true,
         }
     }
@@ -57,7 +59,7 @@ impl Problem {
     fn class(&self) -> &'static str {
         match self {
             Self::Cluster(error) if !self.is_transient() => error.kind().name(),
-            Self::Cluster(_) | Self::Stalled(_) => "cluster",
+            Self::Cluster(_) | Self::Stalled(_) | Self::Split => "cluster",
             Self::Store(StoreError::Full { .. }) => "full",
             Self::Store(StoreError::Denied { .. }) => "denied",
             Self::Store(_) | Self::Fatal(_) => "store",
@@ -90,6 +92,7 @@ impl From<Problem> for Failure {
                 .advise("keep this archive, and archive this cluster to an empty folder or prefix"),
             Problem::Cluster(error) => error.into(),
             Problem::Store(error) => failure(error),
+            Problem::Split => Self::refused("a group has just been split").advise("try again"),
             Problem::Stalled(time) => {
                 Self::refused(format!("a node has sent nothing for {}", units::duration(time)))
                     .advise("quorate status shows which nodes answer; --timeout allows more time")
