@@ -1,9 +1,7 @@
 //! Asks all nodes for their status at the same time.
 
 use futures::future::join_all;
-use quorate_client::{
-    Admin, Client, Endpoint, Error, ErrorKind, StatusResponse, placement::PlacementMap,
-};
+use quorate_client::{Admin, Client, Endpoint, Error, ErrorKind, StatusResponse};
 use quorate_kit::exit::Failure;
 use quorate_proto::v1 as wire;
 
@@ -20,16 +18,10 @@ pub fn answered(answers: &[NodeAnswer]) -> impl Iterator<Item = &StatusResponse>
     answers.iter().filter_map(|answer| answer.status.as_ref().ok())
 }
 
-/// The newest placement map that these nodes have; `None` without placement.
-pub fn placement(answers: &[NodeAnswer]) -> Option<&PlacementMap> {
-    answered(answers).filter_map(|status| status.placement.as_ref()).max_by_key(|map| map.revision)
-}
-
-/// The numbers of the groups that these nodes know of, in order.
+/// The numbers of the groups that these nodes serve, in order.
 pub fn groups(answers: &[NodeAnswer]) -> Vec<u32> {
     let mut groups: Vec<u32> =
         answered(answers).flat_map(|s| &s.groups).map(|group| group.group).collect();
-    groups.extend(0..placement(answers).map_or(0, PlacementMap::group_count));
     groups.sort_unstable();
     groups.dedup();
     groups

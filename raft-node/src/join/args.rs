@@ -110,7 +110,7 @@ pub struct InitArgs {
     /// The node
     #[command(flatten)]
     pub node: NodeArgs,
-    /// The number of Raft groups; `quorate group split` adds more later
+    /// The number of Raft groups; it can't be changed later
     #[arg(long, value_name = "N", env = "QUORATE_GROUPS", default_value_t = 1)]
     #[arg(value_parser = clap::value_parser!(u32).range(1..=1024))]
     pub groups: u32,

@@ -18,8 +18,6 @@ pub enum Problem {
     Store(StoreError),
     /// A node has sent nothing for this long during a cut.
     Stalled(Duration),
-    /// A group was split while the exports were opened.
-    Split,
     /// The archiver must not continue.
     Fatal(Failure),
 }
@@ -33,7 +31,7 @@ impl Problem {
                     || matches!(error.kind(), ErrorKind::Unavailable | ErrorKind::Deadline)
             }
             Self::Store(error) => error.is_retryable(),
-            Self::Stalled(_) | Self::Split => true,
+            Self::Stalled(_) => true,
             Self::Fatal(_) => false,
         }
     }
@@ -50,7 +48,7 @@ impl Problem {
                     | StoreError::Rewound { .. }
                     | StoreError::NewerFormat { .. }
             ),
-            Self::Stalled(_) | Self::Split => false,
+            Self::Stalled(_) => false,
             Self::Fatal(_) => true,
         }
     }
@@ -59,7 +57,7 @@ impl Problem {
     fn class(&self) -> &'static str {
         match self {
             Self::Cluster(error) if !self.is_transient() => error.kind().name(),
-            Self::Cluster(_) | Self::Stalled(_) | Self::Split => "cluster",
+            Self::Cluster(_) | Self::Stalled(_) => "cluster",
             Self::Store(StoreError::Full { .. }) => "full",
             Self::Store(StoreError::Denied { .. }) => "denied",
             Self::Store(_) | Self::Fatal(_) => "store",
@@ -92,7 +90,6 @@ impl From<Problem> for Failure {
                 .advise("keep this archive, and archive this cluster to an empty folder or prefix"),
             Problem::Cluster(error) => error.into(),
             Problem::Store(error) => failure(error),
-            Problem::Split => Self::refused("a group has just been split").advise("try again"),
             Problem::Stalled(time) => {
                 Self::refused(format!("a node has sent nothing for {}", units::duration(time)))
                     .advise("quorate status shows which nodes answer; --timeout allows more time")
