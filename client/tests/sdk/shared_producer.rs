@@ -39,9 +39,13 @@ async fn more_producers_than_a_connection_has_streams_hold_nothing_up() {
     let cluster = Cluster::start().await;
     let (client, mut producers) = (cluster.client(), Vec::new());
     for n in 0..1100 {
-        let producer = client.producer("l").open().await.unwrap();
-        assert_eq!(producer.append(["x"]).await.unwrap().await.unwrap().first_offset, n);
-        producers.push(producer);
+        let append = async {
+            let producer = client.producer("l").open().await.unwrap();
+            assert_eq!(producer.append(["x"]).await.unwrap().await.unwrap().first_offset, n);
+            producers.push(producer);
+        };
+        // After a minute, idle producers would close their streams and let it through.
+        tokio::time::timeout(Duration::from_secs(20), append).await.expect("a stream is free");
     }
 }
 
