@@ -88,8 +88,10 @@ stage_rust() {
     cargo test --profile quick --locked --no-fail-fast --tests "${packages[@]}" "${cargo_arguments[@]}"
     return
   fi
-  local code=0
-  workspace test --no-fail-fast --tests -- --skip benchmarks:: || code=$?
+  # This test writes gigabytes, which can stall a slow disk for the tests next to it.
+  local code=0 alone=catch_up::by_snapshot_under_load
+  workspace test --no-fail-fast --tests -- --skip benchmarks:: --skip "$alone" || code=$?
+  workspace test --test all -- "$alone" || code=$?
   workspace test --no-fail-fast --doc || code=$?
   return "$code"
 }

@@ -5,6 +5,7 @@
 //! - [`program`]: where `quorate-node` is, and how to run it without the settings of its user.
 //! - [`process`]: starts a server, pauses, ends and restarts it, and keeps its output.
 //! - [`mod@ready`]: waits until servers that were started answer, or says why they don't.
+//! - [`Deadline`]: limits such a wait.
 //! - [`relay`]: delays or cuts the path to a cluster.
 //! - [`skip()`]: reports a test that this machine can't run.
 //! - [`usage`], [`metrics`]: what the kernel and the node itself report.
@@ -13,6 +14,7 @@
 //! of the command line, and by the fault suite. It knows nothing of gRPC.
 
 pub mod config;
+mod deadline;
 pub mod metrics;
 pub mod ports;
 pub mod process;
@@ -22,6 +24,7 @@ pub mod relay;
 mod skip;
 pub mod usage;
 
+pub use deadline::Deadline;
 pub use ports::Ports;
 pub use process::Process;
 pub use ready::{ready, until};

@@ -2,9 +2,7 @@
 
 use std::{fmt, io, time::Duration};
 
-use tokio::time::Instant;
-
-use crate::process::Process;
+use crate::{Deadline, process::Process};
 
 /// The polling interval.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
@@ -19,7 +17,7 @@ pub async fn until<T, E: fmt::Display>(
     timeout: Duration,
     mut ask: impl AsyncFnMut() -> Result<T, E>,
 ) -> io::Result<T> {
-    let start = Instant::now();
+    let mut deadline = Deadline::after(timeout);
     loop {
         let refusal = match tokio::time::timeout(timeout / 4, ask()).await {
             Ok(Ok(answer)) => return Ok(answer),
@@ -27,7 +25,7 @@ pub async fn until<T, E: fmt::Display>(
             Ok(Err(refusal)) => format!("{refusal:#}"),
             Err(_) => "no answer".to_owned(),
         };
-        if start.elapsed() > timeout {
+        if deadline.has_passed() {
             let message = format!("not within {timeout:?}: {refusal}");
             return Err(io::Error::new(io::ErrorKind::TimedOut, message));
         }

@@ -1,12 +1,10 @@
 //! Waits for conditions of the cluster, with deadlines. The error has the last state that was seen.
 
-use std::{
-    fmt,
-    time::{Duration, Instant},
-};
+use std::{fmt, time::Duration};
 
 use anyhow::{Context as _, Result};
 use quorate_jepsen_core::ids::Node;
+use quorate_local::Deadline;
 use quorate_proto::{admin::v1::StatusResponse, v1::Role};
 
 use super::{Between, Cluster};
@@ -105,11 +103,11 @@ impl Cluster {
     /// # Errors
     /// None was elected in time.
     pub async fn wait_leader(&self) -> Result<Leader> {
-        let start = Instant::now();
+        let mut deadline = Deadline::after(TIMEOUT);
         loop {
             match self.leader().await {
                 Ok(leader) => return Ok(leader),
-                Err(reason) if start.elapsed() > TIMEOUT => {
+                Err(reason) if deadline.has_passed() => {
                     return Err(Unhealthy(format!("{reason:#}")).into());
                 }
                 Err(_) => {}
@@ -125,7 +123,7 @@ impl Cluster {
     /// They did not in time.
     pub async fn wait_converged(&self) -> Result<Leader> {
         let leader = self.wait_leader().await?;
-        let start = Instant::now();
+        let mut deadline = Deadline::after(TIMEOUT);
         let mut target = None;
         loop {
             let statuses = self.statuses().await;
@@ -142,7 +140,7 @@ impl Cluster {
             if everywhere && applied.len() == self.nodes().len() {
                 return Ok(leader);
             }
-            if start.elapsed() > TIMEOUT {
+            if deadline.has_passed() {
                 let what =
                     format!("replicas did not reach log index {target} in time: {applied:?}");
                 return Err(Unhealthy(what).into());
