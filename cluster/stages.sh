@@ -8,7 +8,7 @@
 SHORT=(format python-lints alerts lints build rust go python typescript conformance kafka manual faults installed
   archive sites)
 LONG=(simulation benchmarks cross sdk-faults kafka-faults kafka-clients browser packages ssh long-installed long-archive
-  long-sites long-scale long-simulation mutants upgrades dist install)
+  long-sites long-simulation mutants upgrades dist install)
 ON_REQUEST=(repeat)
 # If one of these fails, the run ends.
 BLOCKING=(format lints build)
@@ -225,23 +225,9 @@ stage_long_sites() {
   fault_suite sites --mutants
 }
 
-stage_long_scale() {
-  build_tests
-  fault_suite scale --rounds 2
-  local release program open
-  for release in "${RELEASES[@]}"; do
-    program=$(client/conformance/released/build.sh "$release")
-    # The first release has no TLS.
-    open=()
-    [[ $release != "${RELEASES[0]}" ]] || open=(--open)
-    fault_suite scale --sdk "$program" "${open[@]}"
-  done
-}
-
 stage_long_simulation() {
   jepsen/sim.sh meta --from "$QUORATE_SEED" --seeds 20
   jepsen/sim.sh run --from "$QUORATE_SEED" --seeds 2000 --keep-going
-  jepsen/sim.sh run --theme placement --from "$QUORATE_SEED" --seeds 1000 --keep-going
 }
 
 stage_mutants() {

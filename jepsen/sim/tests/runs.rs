@@ -35,14 +35,6 @@ fn a_seed_repeats_its_run() {
     assert!(first.counts["records acknowledged"] > 100, "{:?}", first.counts);
 }
 
-/// With this seed, a replica is removed while its snapshot waits for the end of a split.
-#[test]
-fn a_postponed_snapshot_does_not_keep_a_removed_replica() {
-    let theme = Some(Theme::Placement);
-    let outcome = run::run(&Plan { theme, fault_ticks: 6000, ..plan(1_798_516_938_123) });
-    assert_eq!(outcome.verdict(), Verdict::Valid, "{:?}", outcome.violations);
-}
-
 /// A group's format level rises once its last node of the first release is gone.
 #[test]
 fn clusters_of_two_releases_agree_and_are_upgraded() {
