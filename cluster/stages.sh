@@ -7,14 +7,32 @@
 # The quickest failure first.
 SHORT=(format python-lints alerts lints build rust go python typescript conformance kafka manual faults installed
   archive sites)
-LONG=(simulation benchmarks cross sdk-faults kafka-faults kafka-clients browser packages ssh long-installed long-archive
-  long-sites long-simulation mutants upgrades dist install)
+LONG=(rustdoc long-rust simulation benchmarks cross sdk-faults kafka-faults kafka-clients browser packages ssh
+  long-installed long-archive long-sites long-scale long-simulation mutants upgrades dist install)
 ON_REQUEST=(repeat)
 # If one of these fails, the run ends.
 BLOCKING=(format lints build)
 
 # Skips that no machine can avoid.
 DECLARED_SKIPS=()
+
+# Filters for the Rust tests that run in the long tier. Each test takes half a minute or more.
+LONG_TESTS=(
+  commands::a_comparison
+  join::what_is_refused_says_what_to_do
+  kill_points::death_at_every_step
+  placement_status::the_checks_follow_a_group
+  sdk::copies::cuts_add_up
+  service::identity::a_backup_of_a_node_that_ran
+  service::placement::a_move_ends_whichever_step
+  service::rebuild::a_node_is_not_rebuilt_while
+  service::segments::snapshots_carry_only
+  service::splits::a_split_ends_whichever_step
+  service::zones::leaderships_go_to_the_preferred_zone
+  sites::placed::both_sites_scale_out
+)
+# This test writes gigabytes, which can stall a slow disk for the tests next to it.
+DISK_HEAVY_TEST=catch_up::by_snapshot_under_load
 
 # Earlier versions let several conditional creations of one object succeed.
 SEAWEEDFS_VERSION=4.18
@@ -70,8 +88,6 @@ stage_lints() {
   first_build
   with_progress workspace clippy --all-targets --features quorate-jepsen/ssh-hosts -- -D warnings
   (cd jepsen/sim && with_progress cargo clippy --profile quick --locked --all-targets -- -D warnings)
-  # Module documentation is for the module's developers, so it may link to private items.
-  RUSTDOCFLAGS="${RUSTDOCFLAGS:-} -D warnings -A rustdoc::private_intra_doc_links" workspace doc --no-deps --quiet
   bench/kafka/check.sh
   services/kafka/clients/check.sh --lint
 }
@@ -88,10 +104,8 @@ stage_rust() {
     cargo test --profile quick --locked --no-fail-fast --tests "${packages[@]}" "${cargo_arguments[@]}"
     return
   fi
-  # This test writes gigabytes, which can stall a slow disk for the tests next to it.
-  local code=0 alone=catch_up::by_snapshot_under_load
-  workspace test --no-fail-fast --tests -- --skip benchmarks:: --skip "$alone" || code=$?
-  workspace test --test all -- "$alone" || code=$?
+  local code=0 elsewhere=(benchmarks:: "${LONG_TESTS[@]}" "$DISK_HEAVY_TEST")
+  workspace test --no-fail-fast --tests -- "${elsewhere[@]/#/--skip=}" || code=$?
   workspace test --no-fail-fast --doc || code=$?
   return "$code"
 }
@@ -155,6 +169,20 @@ stage_sites() {
 }
 
 # ---- the long tier ------------------------------------------------------------------------------
+
+stage_rustdoc() {
+  first_build
+  # Module documentation is for the module's developers, so it may link to private items.
+  RUSTDOCFLAGS="${RUSTDOCFLAGS:-} -D warnings -A rustdoc::private_intra_doc_links" workspace doc --no-deps --quiet
+}
+
+stage_long_rust() {
+  build_tests
+  local code=0
+  workspace test --no-fail-fast --tests -- "${LONG_TESTS[@]}" || code=$?
+  workspace test --test all -- "$DISK_HEAVY_TEST" || code=$?
+  return "$code"
+}
 
 # It compiles the node a second time, which takes longer than the simulation runs.
 stage_simulation() { jepsen/sim.sh ci; }
@@ -225,9 +253,23 @@ stage_long_sites() {
   fault_suite sites --mutants
 }
 
+stage_long_scale() {
+  build_tests
+  fault_suite scale --rounds 2
+  local release program open
+  for release in "${RELEASES[@]}"; do
+    program=$(client/conformance/released/build.sh "$release")
+    # The first release has no TLS.
+    open=()
+    [[ $release != "${RELEASES[0]}" ]] || open=(--open)
+    fault_suite scale --sdk "$program" "${open[@]}"
+  done
+}
+
 stage_long_simulation() {
   jepsen/sim.sh meta --from "$QUORATE_SEED" --seeds 20
   jepsen/sim.sh run --from "$QUORATE_SEED" --seeds 2000 --keep-going
+  jepsen/sim.sh run --theme placement --from "$QUORATE_SEED" --seeds 1000 --keep-going
 }
 
 stage_mutants() {

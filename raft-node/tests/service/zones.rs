@@ -120,3 +120,18 @@ async fn operators_choose_the_zones_of_leaders() {
     let none = admin.prefer_leaders(by("operator", prefer(&[]))).await.expect("an operator may");
     assert!(none.into_inner().members.expect("the members").leaders_in.is_empty());
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_repeated_request_does_not_succeed_without_a_quorum() {
+    let mut cluster = Cluster::start(3, ZONES).await;
+    let leader = cluster.leader().await;
+    let mut admin = cluster.admin(leader);
+    admin.prefer_leaders(prefer(&[leader])).await.expect("there is a quorum");
+    (0..3).filter(|n| *n != leader).for_each(|n| cluster.kill(n));
+    for attempt in 1..=2 {
+        let mut request = tonic::Request::new(prefer(&[]));
+        request.set_timeout(Duration::from_millis(300));
+        let answer = admin.prefer_leaders(request).await;
+        assert!(answer.is_err(), "attempt {attempt}: {answer:?}");
+    }
+}
