@@ -1,7 +1,7 @@
 //! Extending a chain. Any number of writers may try: creating a round's object commits it, and only
 //! one creation succeeds.
 
-use quorate_proto::{copy::v1::KnownLog, route::Layout, v1::LogInfo};
+use quorate_proto::copy::v1::KnownLog;
 
 use crate::{
     Archive, Damage, Draft, Error, Point, Result, codec,
@@ -45,8 +45,6 @@ pub struct Committed {
 #[derive(Debug)]
 pub struct Writer {
     pub(crate) archive: Archive,
-    /// The cluster's groups, each of which has a cut in a round.
-    pub(crate) groups: u32,
     point: Point,
     current_ms: u64,
     /// The latest time that a round or our heartbeat proves to a reader.
@@ -63,8 +61,7 @@ impl Writer {
             last => archive.load_point(chain, last, Indexes::Rewrite).await?,
         };
         let current_ms = point.header().requested_ms;
-        let groups = archive.manifest().groups;
-        Ok(Self { archive: archive.clone(), groups, point, current_ms, published_ms: current_ms })
+        Ok(Self { archive: archive.clone(), point, current_ms, published_ms: current_ms })
     }
 
     /// The number of the chain.
@@ -79,18 +76,10 @@ impl Writer {
         &self.point
     }
 
-    /// Sets the number of groups for the next rounds. After splits, it is above the manifest's.
-    pub fn set_groups(&mut self, groups: u32) {
-        self.groups = groups;
-    }
-
-    /// What to open a group's `Export` with. Without the cluster's layout, these are the logs that the group had in the
-    /// last round.
+    /// What to open a group's `Export` with.
     #[must_use]
-    pub fn known(&self, group: u32, layout: Option<Layout>) -> Vec<KnownLog> {
-        let group_of =
-            |log: &LogInfo| layout.map_or(log.group, |layout| layout.group_of(&log.name));
-        let logs = self.point.logs().filter(|log| group_of(&log.info) == group);
+    pub fn known(&self, group: u32) -> Vec<KnownLog> {
+        let logs = self.point.logs().filter(|log| log.info.group == group);
         logs.map(|log| KnownLog {
             name: log.info.name.clone(),
             incarnation: log.info.incarnation,

@@ -127,7 +127,6 @@ mod logs;
 pub mod merged;
 mod outbox;
 mod pipe;
-pub mod placement;
 mod position;
 mod producer;
 mod read_progress;
@@ -151,7 +150,7 @@ pub use access::{
 };
 pub use admin::{
     Admin, BatchDigest, DigestAtResponse, DiskStatus, GroupStatus, LogDigest, MarkDigestResponse,
-    Member, Members, PlanSplitsResponse, PlannedSplit, ReplicaProgress, StatusResponse,
+    Member, Members, ReplicaProgress, StatusResponse,
 };
 pub use append::{AckLevel, AppendOptions, AppendPart, Appended, IntoBatch, Receipt};
 pub use attributes::{Attributes, attributes_of};

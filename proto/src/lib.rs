@@ -8,8 +8,6 @@
 
 pub mod alarms;
 mod codec;
-pub mod groups;
-mod placement;
 pub mod refusals;
 pub mod route;
 

@@ -8,19 +8,9 @@
 use bytes::Bytes;
 
 pub use crate::{
-    access::commands::*,
-    append::commands::*,
-    archive::commands::*,
-    attributes::commands::*,
-    copy::commands::*,
-    cursor::{commands::*, commit::CommitCursor},
-    group::commands::*,
-    logs::commands::*,
-    mirror::commands::*,
-    placement::SetPlacement,
-    producers::commands::*,
-    retention::commands::*,
-    split::commands::{Split, SplitStep},
+    access::commands::*, append::commands::*, archive::commands::*, attributes::commands::*,
+    copy::commands::*, cursor::commands::*, cursor::commit::CommitCursor, group::commands::*,
+    logs::commands::*, mirror::commands::*, producers::commands::*, retention::commands::*,
     table::commands::*,
 };
 use crate::{
@@ -250,8 +240,7 @@ commands! {
     ClaimRecords, Acknowledge, Release, SetCursor, CommitCursor, DeleteCursor,
     CopyLogs, ReportArchive, SetArchiveReads,
     ChangeLink, MirrorLogs,
-    MarkDigest, Seal, RaiseLevel, Split,
-    SetPlacement,
+    MarkDigest, Seal, RaiseLevel,
 }
 
 impl Command {

@@ -16,7 +16,6 @@ mod record_times;
 mod rocks;
 mod rocks_model;
 mod script;
-mod splits;
 #[cfg(feature = "rocksdb")]
 mod stream;
 mod tables;

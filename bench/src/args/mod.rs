@@ -1,7 +1,6 @@
 //! Arguments of `quorate bench`.
 
 mod local_cluster;
-mod scale;
 
 use std::{path::PathBuf, time::Duration};
 
@@ -11,13 +10,10 @@ use quorate_kit::{
     output::units,
 };
 
-pub use self::{
-    local_cluster::{
-        ArchiveArgs, CopiesArgs, CostArgs, DelayArgs, FailoverArgs, FanoutArgs, Killed, LevelsArgs,
-        LocalClusterArgs, MirrorArgs, OverloadArgs, RestartArgs, SecurityArgs, SoakArgs, TableArgs,
-        TurnsArgs, UpkeepArgs, WorkersArgs,
-    },
-    scale::ScaleCommand,
+pub use self::local_cluster::{
+    ArchiveArgs, CopiesArgs, CostArgs, DelayArgs, FailoverArgs, FanoutArgs, Killed, LevelsArgs,
+    LocalClusterArgs, MirrorArgs, OverloadArgs, RestartArgs, SecurityArgs, SoakArgs, TableArgs,
+    TurnsArgs, UpkeepArgs, WorkersArgs,
 };
 
 /// Measure throughput and latency.
@@ -134,14 +130,6 @@ pub enum BenchCommand {
         Kills a node right after an append and starts it again. It serves when it answers a read \
         with data that is at most a second old.")]
     Restart(RestartArgs),
-    /// Start up to nine nodes, and measure splits, moves, and what more nodes and groups give and cost
-    #[command(
-        after_help = "Examples:\n  quorate bench scale split\n  quorate bench scale idle --groups 16"
-    )]
-    Scale {
-        #[command(subcommand)]
-        command: ScaleCommand,
-    },
     /// Start three nodes, keep them busy for minutes, and watch their memory and elections
     #[command(after_help = "Examples:\n  quorate bench soak --duration 1m\n  \
         quorate bench soak --clients 1024 --size 1KiB --keep-records 500000")]

@@ -1,6 +1,5 @@
 //! `quorate restore`, from an archive in a folder.
 
-mod placed;
 mod resume;
 mod survivors;
 mod tables;

@@ -4,7 +4,6 @@
 //! - `rules`: which of them apply now, from plain facts.
 //! - `archives`: how current the archives are.
 //! - `links`: how current the copies of other sites' logs are.
-//! - `placement`: zones that are down, and groups that lack voters.
 //! - `history`: one value a second for each of a few series.
 //! - `leaders`: when groups got new leaders, and how long appends were stalled.
 //! - `silent`: which nodes don't answer this one.
@@ -16,7 +15,6 @@ pub mod archives;
 pub mod history;
 pub mod leaders;
 pub mod links;
-pub mod placement;
 pub mod rules;
 pub mod silent;
 
@@ -34,7 +32,6 @@ use self::{
     history::{History, Totals},
     leaders::{LeaderChange, Leaders},
     links::{Link, Unproven},
-    placement::PlacementFacts,
     rules::{Alarms, Facts, GroupFacts},
     silent::Silent,
 };
@@ -155,11 +152,6 @@ impl Monitor {
                     self.group(watched, committed.insert(watched.group.id, now).unwrap_or_default())
                 })
                 .collect(),
-            placement: self.sources.first.state().placement().map(|map| PlacementFacts {
-                me,
-                map,
-                members: self.sources.first.members().nodes.into_keys().collect(),
-            }),
             silent: self.silent.nodes(),
             is_drained: (self.sources.is_drained)(),
             is_rebuilt: self
@@ -195,8 +187,6 @@ impl Monitor {
                 .filter(|(node, _)| **node != me)
                 .filter_map(|(node, matched)| Some((*node, caught_up::lacks(*matched, committed)?)))
                 .collect(),
-            leads: vitals.role == Role::Leader,
-            voters: vitals.voters,
         }
     }
 

@@ -124,9 +124,7 @@ fn pause(took: Duration, waiting: u64) -> Duration {
 fn bytes_of(path: &Path) -> io::Result<u64> {
     let mut bytes = 0;
     for item in fs::read_dir(path)? {
-        let item = item?;
-        let meta = item.metadata()?;
-        bytes += if meta.is_dir() { bytes_of(&item.path())? } else { 0 };
+        let meta = item?.metadata()?;
         bytes += if meta.is_file() && meta.nlink() == 1 { meta.len() } else { 0 };
     }
     Ok(bytes)
@@ -136,7 +134,7 @@ fn remove(dir: &Path, backlog: &mut Backlog) -> io::Result<()> {
     for item in fs::read_dir(dir)? {
         let item = item?;
         if item.file_type()?.is_dir() {
-            remove(&item.path(), backlog)?;
+            fs::remove_dir_all(item.path())?;
         } else {
             match remove_file(&item.path(), |took, bytes| backlog.pause(took, bytes)) {
                 // RocksDB may have removed it.

@@ -37,10 +37,6 @@ pub(super) enum Op {
         last: Option<Point>,
         reply: oneshot::Sender<io::Result<()>>,
     },
-    Drop {
-        group: Arc<Group>,
-        reply: oneshot::Sender<io::Result<()>>,
-    },
     Purge {
         group: Arc<Group>,
         term: u64,
@@ -59,10 +55,7 @@ impl Op {
         match self {
             Self::Append { done, .. } => done(Err(error())),
             // The caller may have stopped waiting.
-            Self::Vote { reply, .. }
-            | Self::Truncate { reply, .. }
-            | Self::Purge { reply, .. }
-            | Self::Drop { reply, .. } => {
+            Self::Vote { reply, .. } | Self::Truncate { reply, .. } | Self::Purge { reply, .. } => {
                 let _ = reply.send(Err(error()));
             }
             Self::Broken(_) | Self::Close => {}

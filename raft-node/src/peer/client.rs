@@ -15,7 +15,6 @@ use std::{
 
 use parking_lot::Mutex;
 use quorate_proto::raft::v1 as pb;
-use quorate_state_machine::types::GroupId;
 
 pub use self::{
     error::CallError,
@@ -33,10 +32,7 @@ use super::{
     unreachable::UnreachableSince,
     wire::WireError,
 };
-use crate::{
-    member::{NodeId, ReplicaId},
-    runtime,
-};
+use crate::{member::NodeId, runtime};
 
 /// One per node, shared by all groups.
 pub struct PeerClient {
@@ -158,23 +154,6 @@ impl PeerClient {
         Ok(())
     }
 
-    /// Asks a peer for its report, or has it take a step of a move.
-    ///
-    /// # Errors
-    /// [`CallError`].
-    pub async fn placement(
-        &self,
-        to: &PeerAddress,
-        call: pb::PlacementCall,
-        timeout: Duration,
-    ) -> Result<pb::NodeReport, CallError> {
-        let request = pb::control_frame::Request::Placement(call);
-        match self.control(to, GroupId(0).into(), request, timeout).await? {
-            pb::control_reply_frame::Reply::Placement(report) => Ok(report),
-            _ => Err(self.malformed(to, WireError::Missing("NodeReport"))),
-        }
-    }
-
     /// Sends a request on the control lane.
     ///
     /// # Errors
@@ -182,11 +161,11 @@ impl PeerClient {
     pub(super) async fn control(
         &self,
         to: &PeerAddress,
-        replica: ReplicaId,
+        group: u32,
         request: pb::control_frame::Request,
         timeout: Duration,
     ) -> Result<pb::control_reply_frame::Reply, CallError> {
-        let answer = self.try_control(to, replica, request, timeout).await;
+        let answer = self.try_control(to, group, request, timeout).await;
         self.note(to, answer.as_ref().err());
         answer
     }
@@ -194,12 +173,12 @@ impl PeerClient {
     async fn try_control(
         &self,
         to: &PeerAddress,
-        replica: ReplicaId,
+        group: u32,
         request: pb::control_frame::Request,
         timeout: Duration,
     ) -> Result<pb::control_reply_frame::Reply, CallError> {
         self.greet(to, timeout).await?;
-        let identity = Some(self.me.frame_to(to.node_id, replica));
+        let identity = Some(self.me.frame(to.node_id, group));
         let frame = pb::ControlFrame { identity, seq: 0, request: Some(request) };
         let answer = self.transport.control(to, frame, timeout).await.inspect_err(|e| {
             if matches!(e, TransportError::Timeout(_)) {

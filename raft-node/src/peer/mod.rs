@@ -47,7 +47,6 @@ pub mod host;
 pub mod identity;
 pub mod known_starts;
 mod lane;
-pub mod leaders;
 pub mod network;
 pub mod options;
 pub mod probe;

@@ -21,7 +21,7 @@ use crate::{
     entry::EntryView,
     level::{self, Form, FormatLevel, Found, Newer},
     outcome::{Accepted, Outcome, Refused},
-    planted, split,
+    planted,
     types::{Incarnation, LogPoint, Offset, TimestampMs, WriterEpoch},
     values::LogMeta,
     view::{View, ViewError, Writes},
@@ -295,9 +295,7 @@ fn run<V: View>(
     context: Context<'_>,
     command: &CommandView<'_>,
 ) -> Result<Done<Accepted>, ViewError> {
-    let refused = access::authorize(session, command)?;
-    if let Some(refused) = refused.or_else(|| split::commands::check_owner(&session.group, command))
-    {
+    if let Some(refused) = access::authorize(session, command)? {
         return Ok(Done::refused(None, refused));
     }
     let before = session.changes();
@@ -306,8 +304,5 @@ fn run<V: View>(
         done.result.is_ok() || session.changes() == before,
         "a refused command changes nothing"
     );
-    if done.result.is_ok() {
-        split::joint::note(session, command);
-    }
     Ok(done)
 }

@@ -45,8 +45,7 @@ impl<V: View> Session<'_, V> {
             }
         }
         let mut logs = Vec::new();
-        names.retain(|name| link.covers(name.as_str()) && self.group.owns(name.as_str()));
-        for name in names {
+        for name in names.into_iter().filter(|name| link.covers(name.as_str())) {
             logs.extend(self.log(name.as_str())?.cloned().map(|log| (name, log)));
         }
         Ok(logs)

@@ -6,20 +6,19 @@ use std::{
 };
 
 use futures::future::join_all;
-use quorate_client::{Client, DigestAtResponse, Error, LogDigest, MarkDigestResponse};
+use quorate_client::{Client, DigestAtResponse, LogDigest, MarkDigestResponse};
 use quorate_kit::exit::Failure;
 
 use super::{classes, name_nodes, odd_ones};
-use crate::commands::nodes::{Node, is_refusal};
+use crate::commands::nodes::Node;
 
 /// Between two tries to write a marker, which fail during an election.
-pub const PAUSE: Duration = Duration::from_millis(200);
+const PAUSE: Duration = Duration::from_millis(200);
 
 /// The most logs that a digest lists, ordered by name. The digest itself covers all logs.
 pub const LISTED: usize = 10_000;
 
 /// The digests of one group at one marker.
-#[derive(Default)]
 pub struct Group {
     pub number: u32,
     /// The marker's log index.
@@ -45,20 +44,9 @@ pub struct LogRange {
 /// answers when it has applied the marker, or the client's timeout ends.
 ///
 /// # Errors
-/// The caller is not allowed to write a marker.
+/// The group has no leader.
 pub async fn collect(client: &Client, nodes: &[Node], group: u32) -> Result<Group, Failure> {
-    let mark = match mark(client, nodes, group).await {
-        Ok(mark) => mark,
-        Err(Some(error)) if is_refusal(&error) => return Err(error.into()),
-        Err(error) => {
-            let why = error.map_or("no replica answered".to_owned(), |error| error.to_string());
-            return Ok(Group {
-                number: group,
-                unanswered: vec![format!("group {group}: {why}")],
-                ..Group::default()
-            });
-        }
-    };
+    let mark = mark(client, nodes, group).await?;
     let asked = nodes
         .iter()
         .map(|node| async move { (node, node.admin.digest_at(group, mark.log_index).await) });
@@ -73,12 +61,8 @@ pub async fn collect(client: &Client, nodes: &[Node], group: u32) -> Result<Grou
     Ok(Group { number: group, log_index: mark.log_index, digests, unanswered })
 }
 
-/// Tries the nodes in turn until the leader has accepted the marker. Fails with the last error.
-async fn mark(
-    client: &Client,
-    nodes: &[Node],
-    group: u32,
-) -> Result<MarkDigestResponse, Option<Error>> {
+/// Tries the nodes in turn until the leader has accepted the marker.
+async fn mark(client: &Client, nodes: &[Node], group: u32) -> Result<MarkDigestResponse, Failure> {
     let deadline = tokio::time::Instant::now() + client.timeout();
     loop {
         let mut last = None;
@@ -88,10 +72,12 @@ async fn mark(
                 Err(error) => last = Some(error),
             }
         }
-        if !last.as_ref().is_some_and(Error::is_retryable)
-            || tokio::time::Instant::now() + PAUSE > deadline
-        {
-            return Err(last);
+        let Some(error) = last else { return Err(Failure::refused("no node answered")) };
+        if !error.is_retryable() || tokio::time::Instant::now() + PAUSE > deadline {
+            // Even if the effect is unknown: a marker changes nothing.
+            return Err(Failure::refused(format!("group {group} can't be compared: {error}"))
+                .because(Some(&error))
+                .advise("quorate status shows whether it has a leader"));
         }
         tokio::time::sleep(PAUSE).await;
     }

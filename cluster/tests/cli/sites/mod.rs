@@ -7,7 +7,6 @@ mod feed;
 mod fixture;
 mod library;
 mod payments;
-mod placed;
 mod profile;
 mod tables;
 

@@ -3,7 +3,6 @@
 pub mod access;
 pub mod agreement;
 pub mod leaders;
-pub mod ownership;
 pub mod pipes;
 pub mod retention;
 

@@ -20,14 +20,13 @@ impl Group {
         loop {
             let state = changes.borrow_and_update().state;
             let nothing_due_for = match state {
-                // The heartbeats of all groups go out together, and share their system calls.
-                ServerState::Leader => Some(runtime::until_beat(heartbeat)),
+                ServerState::Leader => Some(heartbeat),
                 ServerState::Follower | ServerState::Learner => silence()
                     .filter(|silence| *silence < earliest_election)
                     .map(|silence| earliest_election - silence),
                 ServerState::Candidate | ServerState::Shutdown => None,
             };
-            self.raft.runtime_config().tick(nothing_due_for.is_none() && !self.may_be_mistaken());
+            self.raft.runtime_config().tick(nothing_due_for.is_none());
             if state == ServerState::Leader && self.raft.trigger().heartbeat().await.is_err() {
                 return;
             }
