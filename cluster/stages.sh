@@ -8,7 +8,7 @@
 SHORT=(format python-lints alerts lints build rust go python typescript conformance kafka manual faults installed
   archive sites)
 LONG=(rustdoc long-rust simulation benchmarks cross sdk-faults kafka-faults kafka-clients browser packages ssh
-  long-installed long-archive long-sites long-simulation mutants upgrades dist install)
+  long-installed long-archive long-sites long-scale long-simulation mutants upgrades dist install)
 ON_REQUEST=(repeat)
 # If one of these fails, the run ends.
 BLOCKING=(format lints build)
@@ -21,11 +21,15 @@ LONG_TESTS=(
   commands::a_comparison
   join::what_is_refused_says_what_to_do
   kill_points::death_at_every_step
+  placement_status::the_checks_follow_a_group
   sdk::copies::cuts_add_up
   service::identity::a_backup_of_a_node_that_ran
+  service::placement::a_move_ends_whichever_step
   service::rebuild::a_node_is_not_rebuilt_while
   service::segments::snapshots_carry_only
+  service::splits::a_split_ends_whichever_step
   service::zones::leaderships_go_to_the_preferred_zone
+  sites::placed::both_sites_scale_out
 )
 # This test writes gigabytes, which can stall a slow disk for the tests next to it.
 DISK_HEAVY_TEST=catch_up::by_snapshot_under_load
@@ -249,9 +253,23 @@ stage_long_sites() {
   fault_suite sites --mutants
 }
 
+stage_long_scale() {
+  build_tests
+  fault_suite scale --rounds 2
+  local release program open
+  for release in "${RELEASES[@]}"; do
+    program=$(client/conformance/released/build.sh "$release")
+    # The first release has no TLS.
+    open=()
+    [[ $release != "${RELEASES[0]}" ]] || open=(--open)
+    fault_suite scale --sdk "$program" "${open[@]}"
+  done
+}
+
 stage_long_simulation() {
   jepsen/sim.sh meta --from "$QUORATE_SEED" --seeds 20
   jepsen/sim.sh run --from "$QUORATE_SEED" --seeds 2000 --keep-going
+  jepsen/sim.sh run --theme placement --from "$QUORATE_SEED" --seeds 1000 --keep-going
 }
 
 stage_mutants() {

@@ -12,6 +12,8 @@ if [[ -z ${QUORATE_BIN_DIR:-} ]]; then
   first_build >&2
   (cd "$ROOT" && with_progress \
     cargo build --profile "$PROFILE" --locked -p quorate-raft-node -p quorate-cluster -p quorate-jepsen --bins) >&2
+  [[ ${1:-} != scale ]] || (cd "$ROOT" && with_progress cargo build --profile "$PROFILE" --locked -p quorate-raft-node \
+    -p quorate-cluster -p quorate-jepsen -p quorate-client --example conformance) >&2
   for word in "$@"; do
     if [[ $word == mutants || $word == --mutant* ]]; then
       # These programs have other names than the real ones, which stay as they are.
@@ -30,7 +32,7 @@ need_tools() {
     echo "some faults need the packages iproute2, nftables, iptables, faketime and e2fsprogs" >&2
 }
 case ${1:-} in
-  installed) apt_install strace:strace curl:curl >&2 || echo "this needs the packages strace and curl" >&2 ;;
+  installed | scale) apt_install strace:strace curl:curl >&2 || echo "this needs the packages strace and curl" >&2 ;;
   archive) apt_install curl:curl ss:iproute2 >&2 || echo "this needs the package curl, and iproute2 for S3" >&2 ;;
   sites) apt_install curl:curl faketime:faketime >&2 || echo "this needs the package curl, and faketime for clocks" >&2 ;;
   test | test-all | ci | mutants | doctor)

@@ -59,6 +59,7 @@ case $1 in
     step "the same seed is the same run" sim meta --seeds 3
     step "seeds" sim run --from "${QUORATE_SEED:-1}" --seeds 80
     step "three sites" sim run --theme sites --from "${QUORATE_SEED:-1}" --seeds 4
+    step "placement" sim run --theme placement --from "${QUORATE_SEED:-1}" --seeds 20
     good "simulation"
     ;;
   nightly)
@@ -68,6 +69,8 @@ case $1 in
     step "longer runs" sim run --seeds 1000 --fault-ms 30000 --keep-going
     step "the same seed is the same run, with three sites" sim meta --theme sites --seeds 10
     step "three sites" sim run --theme sites --seeds 1500 --keep-going
+    step "the same seed is the same run, with placement" sim meta --theme placement --seeds 10
+    step "placement" sim run --theme placement --seeds 5000 --keep-going
     step "planted faults are caught" sim mutants --from 1000
     good "simulation"
     ;;

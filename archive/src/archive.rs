@@ -21,7 +21,7 @@ pub struct Manifest {
     pub id: String,
     /// The id of the archived cluster, in hexadecimal.
     pub cluster_id: String,
-    /// The number of that cluster's groups.
+    /// The number of groups that the cluster was created with.
     pub groups: u32,
     /// The logs that are archived, sorted.
     pub patterns: Vec<String>,

@@ -83,7 +83,7 @@ impl<'a> Draft<'a> {
         let (archive, round) = (&writer.archive, writer.point().header().round + 1);
         Self {
             requested_ms: requested_ms.max(writer.point().header().requested_ms),
-            ends: vec![None; archive.manifest().groups as usize],
+            ends: vec![None; writer.groups as usize],
             deleted: BTreeSet::new(),
             logs: BTreeMap::new(),
             principals: None,

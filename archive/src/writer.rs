@@ -1,7 +1,7 @@
 //! Extending a chain. Any number of writers may try: creating a round's object commits it, and only
 //! one creation succeeds.
 
-use quorate_proto::copy::v1::KnownLog;
+use quorate_proto::{copy::v1::KnownLog, route::Layout, v1::LogInfo};
 
 use crate::{
     Archive, Damage, Draft, Error, Point, Result, codec,
@@ -45,6 +45,8 @@ pub struct Committed {
 #[derive(Debug)]
 pub struct Writer {
     pub(crate) archive: Archive,
+    /// The cluster's groups, each of which has a cut in a round.
+    pub(crate) groups: u32,
     point: Point,
     current_ms: u64,
     /// The latest time that a round or our heartbeat proves to a reader.
@@ -61,7 +63,8 @@ impl Writer {
             last => archive.load_point(chain, last, Indexes::Rewrite).await?,
         };
         let current_ms = point.header().requested_ms;
-        Ok(Self { archive: archive.clone(), point, current_ms, published_ms: current_ms })
+        let groups = archive.manifest().groups;
+        Ok(Self { archive: archive.clone(), groups, point, current_ms, published_ms: current_ms })
     }
 
     /// The number of the chain.
@@ -76,10 +79,18 @@ impl Writer {
         &self.point
     }
 
-    /// What to open a group's `Export` with.
+    /// Sets the number of groups for the next rounds. After splits, it is above the manifest's.
+    pub fn set_groups(&mut self, groups: u32) {
+        self.groups = groups;
+    }
+
+    /// What to open a group's `Export` with. Without the cluster's layout, these are the logs that the group had in the
+    /// last round.
     #[must_use]
-    pub fn known(&self, group: u32) -> Vec<KnownLog> {
-        let logs = self.point.logs().filter(|log| log.info.group == group);
+    pub fn known(&self, group: u32, layout: Option<Layout>) -> Vec<KnownLog> {
+        let group_of =
+            |log: &LogInfo| layout.map_or(log.group, |layout| layout.group_of(&log.name));
+        let logs = self.point.logs().filter(|log| group_of(&log.info) == group);
         logs.map(|log| KnownLog {
             name: log.info.name.clone(),
             incarnation: log.info.incarnation,

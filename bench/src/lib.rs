@@ -7,7 +7,7 @@
 //! - Measurements that start three nodes on this machine ([`local_cluster`], [`systems`]), to look
 //!   into them or to kill them: [`overload`], [`failover`], [`fanout`], [`cost`], [`restart`],
 //!   [`soak`], [`levels`], [`copies`], [`workers`], [`table`], [`archive`]; several clusters in [`turns`]: [`security`],
-//!   [`upkeep`]; two sites: [`mirror`], [`delay`]. Some run real commands ([`child`]).
+//!   [`upkeep`]; two sites: [`mirror`], [`delay`]; more nodes and groups: [`scale`]. Some run real commands ([`child`]).
 //! - [`compare`] starts several systems and runs the loads on each.
 
 mod append;
@@ -39,6 +39,7 @@ mod read;
 mod redis;
 mod report;
 mod restart;
+mod scale;
 mod scratch;
 mod security;
 mod soak;
@@ -87,6 +88,7 @@ pub async fn run(args: &BenchArgs, global: &Global, output: Output) -> Result<()
         BenchCommand::Cost(args) => cost::run(args, output).await,
         BenchCommand::Fanout(args) => fanout::run(args, output).await,
         BenchCommand::Restart(args) => restart::run(args, output).await,
+        BenchCommand::Scale { command } => scale::run(command, output).await,
         BenchCommand::Soak(args) => soak::run(args, output).await,
         BenchCommand::Levels(args) => levels::run(args, output).await,
         BenchCommand::Copies(args) => copies::run(args, output).await,

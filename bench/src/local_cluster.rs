@@ -1,8 +1,7 @@
 //! Three nodes of Quorate on this machine, for measurements that read their metrics or kill them.
 
 use std::{
-    collections::BTreeMap,
-    collections::HashSet,
+    collections::{BTreeMap, HashSet},
     io,
     path::{Path, PathBuf},
     time::Duration,
@@ -52,7 +51,7 @@ impl Cluster {
     /// # Errors
     /// They don't become ready.
     pub async fn start(args: &LocalClusterArgs, name: &str) -> Result<Self, Failure> {
-        Self::start_with(args, name, false).await
+        Self::start_with(args, name, Shape::groups(1)).await
     }
 
     /// The same, but [`Self::endpoints`] and the addresses that the nodes advertise lead through a relay.
@@ -60,13 +59,17 @@ impl Cluster {
     /// # Errors
     /// They don't become ready.
     pub async fn start_behind_relay(args: &LocalClusterArgs, name: &str) -> Result<Self, Failure> {
-        Self::start_with(args, name, true).await
+        Self::start_with(args, name, Shape { has_relay: true, ..Shape::groups(1) }).await
     }
 
-    async fn start_with(
+    /// The same, with any number of nodes.
+    ///
+    /// # Errors
+    /// They don't become ready.
+    pub async fn start_with(
         args: &LocalClusterArgs,
         name: &str,
-        has_relay: bool,
+        shape: Shape,
     ) -> Result<Self, Failure> {
         let path = node_program(args.program.as_ref())?;
         let data = Data::make(&args.data, name)?;
@@ -77,7 +80,7 @@ impl Cluster {
             dir: data.path().to_owned(),
             cpus: cpus.clone(),
         };
-        let shape = Shape { settings: args.settings.clone(), has_relay, ..Shape::groups(1) };
+        let shape = Shape { settings: args.settings.clone(), ..shape };
         let (running, access) = quorate::start(&program, &shape).await?;
         Ok(Self { running, access, path, cpus, data })
     }
@@ -226,6 +229,12 @@ impl Cluster {
         written.map_err(has_ended)
     }
 
+    /// The directory with the data of all nodes.
+    #[must_use]
+    pub fn dir(&self) -> &Path {
+        self.data.path()
+    }
+
     /// The disk usage of all nodes.
     ///
     /// # Errors
@@ -242,7 +251,7 @@ fn has_ended(error: io::Error) -> Failure {
 
 /// The allocated bytes in a directory, whose files may be removed in the meantime. Hard links to a file
 /// that was `seen` don't count.
-fn disk_bytes(dir: &Path, seen: &mut HashSet<u64>) -> io::Result<u64> {
+pub fn disk_bytes(dir: &Path, seen: &mut HashSet<u64>) -> io::Result<u64> {
     use std::os::unix::fs::MetadataExt as _;
     let gone = |e: &io::Error| e.kind() == io::ErrorKind::NotFound;
     let mut sum = 0;

@@ -311,10 +311,13 @@ async fn work(client: &Client, work: Work) -> Result<Value> {
 async fn main() -> Result<(), Box<dyn StdError>> {
     let nodes = std::env::var("QUORATE_ENDPOINTS")?;
     let careless = std::env::args().any(|word| word == "careless");
-    let client = Client::builder()
-        .endpoints(nodes.split(','))
-        .request_timeout(Duration::from_secs(60))
-        .build()?;
+    let mut builder = Client::builder().endpoints(nodes.split(','));
+    if let [Ok(ca), Ok(certificate), Ok(key)] =
+        ["QUORATE_CA", "QUORATE_CERTIFICATE", "QUORATE_KEY"].map(std::env::var)
+    {
+        builder = builder.ca_file(ca).certificate_files(certificate, key);
+    }
+    let client = builder.request_timeout(Duration::from_secs(60)).build()?;
     for line in io::stdin().lines() {
         let command = serde_json::from_str(&line?)?;
         println!(

@@ -3,10 +3,9 @@
 use std::time::Duration;
 
 use quorate_proto::admin::v1 as wire;
-
 pub use quorate_proto::admin::v1::{
     BatchDigest, DigestAtResponse, DiskStatus, GroupStatus, LogDigest, MarkDigestResponse, Member,
-    Members, ReplicaProgress, StatusResponse,
+    Members, PlanSplitsResponse, PlannedSplit, ReplicaProgress, StatusResponse,
 };
 
 use crate::{
@@ -181,6 +180,53 @@ impl Admin {
     ///   message names it
     pub async fn raise_level(&self, group: u32) -> Result<u32> {
         Ok(call!(self.raise_level(wire::RaiseLevelRequest { group }))?.level)
+    }
+
+    /// Reports where the replicas are, and each move. Without placement, the answer has no map.
+    ///
+    /// # Errors
+    /// [`NotLeader`](crate::ErrorKind::NotLeader) if this node does not lead group 0.
+    pub async fn placement(&self) -> Result<wire::GetPlacementResponse> {
+        call!(self.get_placement(wire::GetPlacementRequest {}))
+    }
+
+    /// Records a change of the placement, and returns the new map. The moves follow in the background.
+    ///
+    /// # Errors
+    /// - [`NotLeader`](crate::ErrorKind::NotLeader) if this node does not lead group 0
+    /// - [`Conflict`](crate::ErrorKind::Conflict) if the cluster does not allow the change
+    pub async fn change_placement(
+        &self,
+        change: crate::placement::Change,
+    ) -> Result<wire::PlacementMap> {
+        let answer =
+            call!(self.change_placement(wire::ChangePlacementRequest { change: Some(change) }))?;
+        Ok(answer.map.unwrap_or_default())
+    }
+
+    /// Reports the splits that would give the cluster `groups` groups (`None`: one more), and what
+    /// stands in their way. Changes nothing.
+    ///
+    /// # Errors
+    /// - [`Invalid`](crate::ErrorKind::Invalid) if no cluster can have that many groups
+    /// - [`Deadline`](crate::ErrorKind::Deadline) if a group has no quorum
+    pub async fn plan_splits(
+        &self,
+        groups: Option<u32>,
+        force: bool,
+    ) -> Result<PlanSplitsResponse> {
+        call!(self.plan_splits(wire::PlanSplitsRequest { groups: groups.unwrap_or(0), force }))
+    }
+
+    /// Makes the split that adds `new_group`, unless it was made already. A split can't be undone.
+    ///
+    /// # Errors
+    /// - [`NotLeader`](crate::ErrorKind::NotLeader) if this node does not lead the group that is
+    ///   split, which [`Self::plan_splits`] names
+    /// - [`Conflict`](crate::ErrorKind::Conflict) if the plan has an obstacle
+    /// - [`Unavailable`](crate::ErrorKind::Unavailable) while a member does not answer
+    pub async fn split_group(&self, new_group: u32, force: bool) -> Result<()> {
+        call!(self.split_group(wire::SplitGroupRequest { new_group, force })).map(drop)
     }
 
     /// Builds a snapshot of `group` on this node and returns its log index.

@@ -224,7 +224,7 @@ impl Client {
             () = runtime::sleep(delay) => {}
         }
         let route = self.route().filter(|route| *route != Route::Leader).unwrap_or(Route::Spread);
-        let (other, _) = self.shared.routing.reader(route, requested, Some(endpoint));
+        let (other, _) = self.shared.routing.reader(call.log, route, requested, Some(endpoint));
         if other == *endpoint || !lock().spend() {
             return first.await;
         }
@@ -296,7 +296,7 @@ impl Client {
             return pinned.clone();
         }
         let route = self.route_of(log, requested);
-        let (endpoint, due) = self.shared.routing.reader(route, requested, failed);
+        let (endpoint, due) = self.shared.routing.reader(log, route, requested, failed);
         for probe in due {
             runtime::spawn(send(self.shared.clone(), log.to_owned(), probe));
         }

@@ -127,6 +127,7 @@ mod logs;
 pub mod merged;
 mod outbox;
 mod pipe;
+pub mod placement;
 mod position;
 mod producer;
 mod read_progress;
@@ -150,7 +151,7 @@ pub use access::{
 };
 pub use admin::{
     Admin, BatchDigest, DigestAtResponse, DiskStatus, GroupStatus, LogDigest, MarkDigestResponse,
-    Member, Members, ReplicaProgress, StatusResponse,
+    Member, Members, PlanSplitsResponse, PlannedSplit, ReplicaProgress, StatusResponse,
 };
 pub use append::{AckLevel, AppendOptions, AppendPart, Appended, IntoBatch, Receipt};
 pub use attributes::{Attributes, attributes_of};

@@ -3,7 +3,6 @@
 use std::borrow::Cow;
 
 use quorate_proto::v1 as wire;
-
 pub use quorate_proto::v1::{LogInfo, ReadHeader};
 
 use crate::{
@@ -353,6 +352,9 @@ impl Client {
         // Only a probe ends that: the header of a forwarded read is the leader's.
         if header.drained {
             self.shared.routing.set_drained(from, true);
+        }
+        if !header.replicas.is_empty() {
+            self.shared.routing.learn_holders(log, &header.replicas);
         }
         if let Some(hint) = header.leader.clone().and_then(Leader::from_wire) {
             self.shared.routing.learn(log, &hint);

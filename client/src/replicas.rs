@@ -195,21 +195,30 @@ impl Replicas {
     }
 
     /// Where the next read goes, which has this staleness bound. Not to `failed`, unless there is
-    /// no other replica.
+    /// no other replica. To one of the log's `holders`, if any of them works.
     pub(crate) fn choose(
         &mut self,
         route: Route,
         bound: Option<Duration>,
         failed: Option<&Endpoint>,
+        holders: &[Endpoint],
     ) -> Endpoint {
         self.turn = self.turn.wrapping_add(1);
-        let usable = self.usable(bound, failed);
+        let mut usable = self.usable(bound, failed);
+        let holds = |at: &usize| holders.contains(&self.all[*at].endpoint);
+        if usable.iter().any(holds) {
+            usable.retain(holds);
+        }
         // Replicas that are equally good take turns.
         let in_turn =
             |at: &usize| (at + self.all.len() - self.turn % self.all.len()) % self.all.len();
         let round_trip = |at: &usize| self.all[*at].round_trip.map_or(Duration::MAX, |r| r.0);
         let best = match route {
-            Route::Leader | Route::Spread => usable.into_iter().min_by_key(in_turn),
+            Route::Leader | Route::Spread => match holders {
+                [] => usable.into_iter().min_by_key(in_turn),
+                // The first of them would also get the turns of all nodes that lack the log.
+                _ => Some(usable[mix(self.turn as u64) as usize % usable.len()]),
+            },
             Route::Nearest => usable.into_iter().min_by_key(|at| {
                 (self.all[*at].is_here != Some(true), round_trip(at), in_turn(at))
             }),

@@ -33,7 +33,7 @@ impl Bench {
     /// The replicas that `reads` reads go to, sorted and without repetitions.
     fn goes(&mut self, route: Route, reads: usize) -> Vec<Endpoint> {
         let mut seen: Vec<_> =
-            (0..reads).map(|_| self.replicas.choose(route, None, None)).collect();
+            (0..reads).map(|_| self.replicas.choose(route, None, None, &[])).collect();
         seen.sort();
         seen.dedup();
         seen
@@ -58,7 +58,7 @@ fn spread_goes_round() {
     assert_eq!(bench.goes(Route::Spread, 3), [at(1), at(2), at(3)]);
     let mut counts = [0; 3];
     for _ in 0..300 {
-        let chosen = bench.replicas.choose(Route::Spread, None, None);
+        let chosen = bench.replicas.choose(Route::Spread, None, None, &[]);
         counts[(1..=3).position(|n| at(n) == chosen).unwrap()] += 1;
     }
     assert_eq!(counts, [100; 3]);
@@ -132,7 +132,7 @@ fn pinned_keys_stay_and_only_those_of_a_lost_replica_move() {
     let mut bench = Bench::new();
     let keys: Vec<_> = (0..300).map(|n| Route::pinned_by(format!("key-{n}"))).collect();
     let homes = |bench: &mut Bench| -> Vec<Endpoint> {
-        keys.iter().map(|key| bench.replicas.choose(*key, None, None)).collect()
+        keys.iter().map(|key| bench.replicas.choose(*key, None, None, &[])).collect()
     };
     let before = homes(&mut bench);
     assert_eq!(homes(&mut bench), before);
@@ -192,7 +192,7 @@ fn a_stale_replica_is_ejected_for_reads_with_its_bound() {
         bench.replicas.failed(&at(3), Fault::Stale(bound), &requested, bench.now, 1.0);
     };
     let serves = |bench: &mut Bench, bound| {
-        (0..9).any(|_| bench.replicas.choose(Route::Spread, bound, None) == at(3))
+        (0..9).any(|_| bench.replicas.choose(Route::Spread, bound, None, &[]) == at(3))
     };
     stale(&mut bench, ms(100));
     let table = [(None, true), (Some(ms(101)), true), (Some(ms(100)), false), (Some(ms(0)), false)];
@@ -237,7 +237,11 @@ fn when_all_are_out_the_one_that_is_due_first_is_asked() {
     bench.fail(1);
     bench.fail(3);
     assert_eq!(bench.goes(Route::Nearest, 3), [at(2)]);
-    assert_ne!(bench.replicas.choose(Route::Nearest, None, Some(&at(2))), at(2), "it just failed");
+    assert_ne!(
+        bench.replicas.choose(Route::Nearest, None, Some(&at(2)), &[]),
+        at(2),
+        "it just failed"
+    );
     // It can answer reads, but only a probe ends the ejection.
     bench.replicas.answered(&at(2), Some(ms(1)), bench.now);
     bench.pass(EJECTED);
@@ -270,5 +274,19 @@ fn the_only_replica_is_always_asked() {
     replicas.add(at(1));
     let now = runtime::now();
     replicas.failed(&at(1), Fault::Down, &Consistency::eventual(), now, 0.0);
-    assert_eq!(replicas.choose(Route::Nearest, None, Some(&at(1))), at(1));
+    assert_eq!(replicas.choose(Route::Nearest, None, Some(&at(1)), &[]), at(1));
+}
+
+#[test]
+fn reads_go_to_the_holders_of_a_log_while_any_of_them_works() {
+    let mut bench = Bench::new();
+    let goes = |bench: &mut Bench| {
+        let chosen =
+            (0..50).map(|_| bench.replicas.choose(Route::Spread, None, None, &[at(2), at(3)]));
+        Vec::from_iter(chosen.collect::<std::collections::BTreeSet<_>>())
+    };
+    assert_eq!(goes(&mut bench), [at(2), at(3)]);
+    bench.fail(2);
+    bench.fail(3);
+    assert_eq!(goes(&mut bench), [at(1)]);
 }

@@ -17,7 +17,7 @@ use crate::{
 
 /// Maximum number of nodes that are remembered in addition to the configured ones. Clusters have fewer; this
 /// limits what wrong hints can do.
-const MAX_LEARNED: usize = 64;
+const MAX_LEARNED: usize = 256;
 
 /// Maximum number of logs whose leader and level are remembered. When there are more, the client forgets all and
 /// learns them again, which costs one redirect for each log.
@@ -39,6 +39,8 @@ struct State {
     /// The logs' own levels, as seen in answers. Only the choice of a replica depends on them, so a
     /// wrong one costs no more than a detour.
     levels: HashMap<String, Level>,
+    /// The nodes that have a log, if a read of it was relayed. One that has lost it relays again, and names the new ones.
+    holders: HashMap<String, Vec<Endpoint>>,
     /// The leader of the log that was written last: the best guess for a log without a known
     /// leader.
     latest: Option<Endpoint>,
@@ -120,15 +122,32 @@ impl Routing {
         state.levels.insert(log.to_owned(), level);
     }
 
+    /// Remembers the nodes that a relay has named for `log`.
+    pub(crate) fn learn_holders(&self, log: &str, addresses: &[String]) {
+        let holders: Vec<_> = addresses
+            .iter()
+            .take(MAX_LEARNED)
+            .filter_map(|address| self.named(address).ok())
+            .collect();
+        let mut state = self.state();
+        holders.iter().for_each(|endpoint| state.add(endpoint));
+        if state.holders.len() >= MAX_LEADERS {
+            state.holders.clear();
+        }
+        state.holders.insert(log.to_owned(), holders);
+    }
+
     /// Where a read goes, and which probes to send.
     pub(crate) fn reader(
         &self,
+        log: &str,
         route: Route,
         requested: &Consistency,
         failed: Option<&Endpoint>,
     ) -> (Endpoint, Vec<Probe>) {
-        let mut state = self.state();
-        let chosen = state.replicas.choose(route, replicas::bound(requested), failed);
+        let state = &mut *self.state();
+        let holders = state.holders.get(log).map_or(&[][..], Vec::as_slice);
+        let chosen = state.replicas.choose(route, replicas::bound(requested), failed, holders);
         (chosen, state.replicas.due(route, runtime::now()))
     }
 
@@ -189,10 +208,7 @@ impl Routing {
         if state.leaders.get(log).is_some_and(|known| known.term > hint.term) {
             return None;
         }
-        let known = state.replicas.endpoints().any(|known| *known == endpoint);
-        if !known && state.replicas.len() < state.configured + MAX_LEARNED {
-            state.replicas.add(endpoint.clone());
-        }
+        state.add(&endpoint);
         state.set(log, endpoint.clone(), hint.term);
         Some(endpoint)
     }
@@ -218,6 +234,13 @@ impl Routing {
 }
 
 impl State {
+    fn add(&mut self, endpoint: &Endpoint) {
+        let known = self.replicas.endpoints().any(|known| known == endpoint);
+        if !known && self.replicas.len() < self.configured + MAX_LEARNED {
+            self.replicas.add(endpoint.clone());
+        }
+    }
+
     fn set(&mut self, log: &str, endpoint: Endpoint, term: u64) {
         self.latest = Some(endpoint.clone());
         if let Some(known) = self.leaders.get_mut(log) {
@@ -285,7 +308,7 @@ mod tests {
     #[test]
     fn wrong_hints_are_bounded() {
         let routing = Routing::new(vec![at(1)]);
-        for n in 100..300 {
+        for n in 100..500 {
             routing.learn("a", &hint(n, n.into()));
         }
         assert_eq!(routing.endpoints().len(), 1 + MAX_LEARNED);

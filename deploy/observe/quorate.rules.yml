@@ -35,11 +35,48 @@ groups:
             can't reach each other. Start the missing nodes, or repair the network between them; `quorate
             status` names who is missing. See docs/recovery.md#when-something-is-lost.
 
-      # The leader knows how far each replica's log matches its own. Learners have no vote.
+      # With placement, a group whose nodes are all down has no series at all.
+      - alert: QuorateGroupsDown
+        expr: |
+          max by (cluster) (quorate_groups)
+            - count by (cluster) (count by (cluster, group) (quorate_raft_role))
+            > 0
+        for: 2m
+        labels: {severity: page}
+        annotations:
+          summary: No replica answers in {{ $value }} of the groups
+          description: >-
+            The logs of these groups are unavailable, unless their nodes are only missing from the targets of
+            Prometheus. `quorate status` names the groups and their nodes. See
+            docs/scaling.md#when-something-fails.
+
+      # Most nodes have to agree, because a node that is cut off sees all other zones as down.
+      - alert: QuorateZoneDown
+        expr: avg by (cluster) (quorate_alarm{name="zone_down"}) > 0.5
+        for: 5m
+        labels: {severity: page}
+        annotations:
+          summary: A whole zone is down
+          description: >-
+            Its replicas are not rebuilt in other zones if that would spread their groups worse. `quorate
+            status` names the zone. Restore it, or remove its nodes. See docs/scaling.md#when-something-fails.
+
+      # Waits for the repair, which begins after ten minutes. The range bridges a change of leader.
+      - alert: QuorateVotersMissing
+        expr: max by (cluster) (max_over_time(quorate_alarm{name="voters_missing"}[2m])) == 1
+        for: 30m
+        labels: {severity: warn}
+        annotations:
+          summary: Groups have lacked voters for half an hour
+          description: >-
+            Placement has not rebuilt their replicas yet. `quorate placement` shows the progress or the
+            obstacle of each repair. See docs/scaling.md#watch-it.
+
+      # The leader knows how far each replica's log matches its own, and which replicas vote.
       - alert: QuorateNoSpareNode
         expr: |
           count by (cluster, group) (
-            quorate_raft_matched_index
+            (quorate_raft_matched_index unless quorate_raft_voter == 0)
               >= on (cluster, group) group_left ()
             max by (cluster, group) (quorate_raft_commit_index offset 1m)
               and on (cluster, instance, group)
@@ -49,11 +86,10 @@ groups:
           1 + floor(
             (
               count by (cluster, group) (
-                quorate_raft_matched_index
+                (quorate_raft_matched_index unless quorate_raft_voter == 0)
                   and on (cluster, instance, group)
                 quorate_raft_role{role="leader"} == 1
               )
-              - sum by (cluster, group) (quorate_raft_role{role="learner"})
               > 2
             ) / 2
           )
@@ -62,7 +98,7 @@ groups:
         annotations:
           summary: One more loss stops appends to group {{ $labels.group }}
           description: >-
-            Only {{ $value }} replicas keep up with the leader, which is just enough for a majority. Start the
+            Only {{ $value }} voters keep up with the leader, which is just enough for a majority. Start the
             missing node again, or replace it if its disk is lost; `quorate status` names it. See
             docs/recovery.md#when-something-is-lost.
 

@@ -18,9 +18,6 @@ tests:
       - {series: 'quorate_raft_role{instance="a",group="0",role="leader"}', values: '1x39 stale _ 0x198'}
       - {series: 'quorate_raft_role{instance="b",group="0",role="leader"}', values: '0x40 1x38 stale 1x78 stale _x2 0x77'}
       - {series: 'quorate_raft_role{instance="c",group="0",role="leader"}', values: '0x119 stale _x2 0x36 1x80'}
-      - {series: 'quorate_raft_role{instance="a",group="0",role="learner"}', values: '0x39 stale _ 0x198'}
-      - {series: 'quorate_raft_role{instance="b",group="0",role="learner"}', values: '0x79 stale 0x78 stale _x2 0x77'}
-      - {series: 'quorate_raft_role{instance="c",group="0",role="learner"}', values: '0x119 stale _x2 0x117'}
       - {series: 'quorate_raft_commit_index{instance="a",group="0"}', values: '1000+50x39 stale _ 3100+50x198'}
       - {series: 'quorate_raft_commit_index{instance="b",group="0"}', values: '1000+50x79 stale 5050+50x78 stale _x2 9150+50x77'}
       - {series: 'quorate_raft_commit_index{instance="c",group="0"}', values: '1000+50x119 stale _x2 7150+50x117'}
@@ -108,7 +105,6 @@ tests:
       - {series: 'up{job="quorate",instance="a"}', values: '1x120'}
       - {series: 'up{job="quorate",instance="c"}', values: '1x19 0x100'}
       - {series: 'quorate_raft_role{instance="a",group="0",role="leader"}', values: '1x120'}
-      - {series: 'quorate_raft_role{instance="a",group="0",role="learner"}', values: '0x120'}
       - {series: 'quorate_raft_commit_index{instance="a",group="0"}', values: '1000+50x120'}
       - {series: 'quorate_raft_matched_index{instance="a",group="0",node="1"}', values: '1000+50x120'}
       - {series: 'quorate_raft_matched_index{instance="a",group="0",node="2"}', values: '1000+50x120'}
@@ -128,8 +124,7 @@ tests:
     interval: 15s
     input_series:
       - {series: 'quorate_raft_role{instance="a",group="0",role="leader"}', values: '1x120'}
-      - {series: 'quorate_raft_role{instance="a",group="0",role="learner"}', values: '0x120'}
-      - {series: 'quorate_raft_role{instance="f",group="0",role="learner"}', values: '1x120'}
+      - {series: 'quorate_raft_voter{instance="a",group="0",node="6"}', values: '0x120'}
       - {series: 'quorate_raft_commit_index{instance="a",group="0"}', values: '1000+50x120'}
       - {series: 'quorate_raft_matched_index{instance="a",group="0",node="1"}', values: '1000+50x120'}
       - {series: 'quorate_raft_matched_index{instance="a",group="0",node="2"}', values: '1000+50x120'}
@@ -140,11 +135,64 @@ tests:
     promql_expr_test:
       - {expr: 'count_over_time(ALERTS{alertname="QuorateNoSpareNode"}[30m])', eval_time: 30m}
 
+  - name: a learner is no spare in group 0, and a long move is no loss in group 1
+    interval: 15s
+    input_series:
+      - {series: 'quorate_raft_role{instance="a",group="0",role="leader"}', values: '1x120'}
+      - {series: 'quorate_raft_commit_index{instance="a",group="0"}', values: '1000+50x120'}
+      - {series: 'quorate_raft_voter{instance="a",group="0",node="4"}', values: '0x120'}
+      - {series: 'quorate_raft_matched_index{instance="a",group="0",node="1"}', values: '1000+50x120'}
+      - {series: 'quorate_raft_matched_index{instance="a",group="0",node="2"}', values: '1000+50x120'}
+      - {series: 'quorate_raft_matched_index{instance="a",group="0",node="3"}', values: '0x120'}
+      - {series: 'quorate_raft_matched_index{instance="a",group="0",node="4"}', values: '1000+50x120'}
+      - {series: 'quorate_raft_role{instance="a",group="1",role="leader"}', values: '1x120'}
+      - {series: 'quorate_raft_commit_index{instance="a",group="1"}', values: '1000+50x120'}
+      - {series: 'quorate_raft_voter{instance="a",group="1",node="4"}', values: '0x120'}
+      - {series: 'quorate_raft_matched_index{instance="a",group="1",node="1"}', values: '1000+50x120'}
+      - {series: 'quorate_raft_matched_index{instance="a",group="1",node="2"}', values: '1000+50x120'}
+      - {series: 'quorate_raft_matched_index{instance="a",group="1",node="3"}', values: '1000+50x120'}
+      - {series: 'quorate_raft_matched_index{instance="a",group="1",node="4"}', values: '0x120'}
+    promql_expr_test:
+      - expr: 'ALERTS{alertstate="firing"}'
+        eval_time: 20m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="QuorateNoSpareNode",alertstate="firing",group="0",severity="page"}', value: 1}
+
+  - name: all replicas of a group are down, while in another cluster it has only moved
+    interval: 15s
+    input_series:
+      - {series: 'quorate_groups{cluster="one",instance="a"}', values: '2x60'}
+      - {series: 'quorate_raft_role{cluster="one",instance="a",group="0",role="leader"}', values: '1x60'}
+      - {series: 'quorate_raft_role{cluster="one",instance="b",group="1",role="leader"}', values: '1x19 stale'}
+      - {series: 'quorate_groups{cluster="two",instance="a"}', values: '2x60'}
+      - {series: 'quorate_raft_role{cluster="two",instance="a",group="0",role="leader"}', values: '1x60'}
+      - {series: 'quorate_raft_role{cluster="two",instance="b",group="1",role="leader"}', values: '1x19 stale'}
+      - {series: 'quorate_raft_role{cluster="two",instance="a",group="1",role="leader"}', values: '_x20 1x40'}
+    promql_expr_test:
+      - expr: 'ALERTS{alertstate="firing"}'
+        eval_time: 8m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="QuorateGroupsDown",alertstate="firing",cluster="one",severity="page"}', value: 1}
+
+  - name: a zone is down, while in another cluster one node is cut off
+    interval: 15s
+    input_series:
+      - {series: 'quorate_alarm{cluster="one",instance="a",name="zone_down"}', values: '1x140'}
+      - {series: 'quorate_alarm{cluster="one",instance="a",name="voters_missing"}', values: '1x59 0x80'}
+      - {series: 'quorate_alarm{cluster="one",instance="b",name="voters_missing"}', values: '0x63 1x76'}
+      - {series: 'quorate_alarm{cluster="two",instance="a",name="zone_down"}', values: '1x140'}
+      - {series: 'quorate_alarm{cluster="two",instance="b",name="zone_down"}', values: '0x140'}
+    promql_expr_test:
+      - expr: 'ALERTS{alertstate="firing"}'
+        eval_time: 32m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="QuorateZoneDown",alertstate="firing",cluster="one",severity="page"}', value: 1}
+          - {labels: 'ALERTS{alertname="QuorateVotersMissing",alertstate="firing",cluster="one",severity="warn"}', value: 1}
+
   - name: a cluster of one node never has a spare one, and that is no news
     interval: 15s
     input_series:
       - {series: 'quorate_raft_role{instance="a",group="0",role="leader"}', values: '1x120'}
-      - {series: 'quorate_raft_role{instance="a",group="0",role="learner"}', values: '0x120'}
       - {series: 'quorate_raft_commit_index{instance="a",group="0"}', values: '1000+50x120'}
       - {series: 'quorate_raft_matched_index{instance="a",group="0",node="1"}', values: '1000+50x120'}
     promql_expr_test:

@@ -14,7 +14,7 @@
 //! - [`preload`]: small libraries for wrong clocks and failing disks.
 //! - [`disk`]: disks that fail on command, and damage to files.
 //! - [`nemesis`]: faults, drawn from a seed and injected into a cluster.
-//! - [`installed`]: a secured cluster from `init` and `join`, with an operator's actions as faults; its archive and mirrors.
+//! - [`installed`]: a secured cluster from `init` and `join`, with an operator's actions as faults; its archive, mirrors and growth.
 //! - [`run`]: a cluster with clients and history, for the tests of this crate.
 //! - [`record`]: writes the history during the run.
 //! - [`readback`]: reads all replicas and their digests after the run.

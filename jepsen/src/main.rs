@@ -5,7 +5,7 @@ use std::{path::PathBuf, process::ExitCode, sync::Arc};
 use anyhow::{Context as _, Result};
 use clap::{Args, Parser, Subcommand, ValueEnum};
 use quorate_jepsen::{
-    installed::{Archive, Installed, Sites},
+    installed::{Archive, Installed, Scale, Sites},
     nemesis::{fault::Kind, schedule::Schedule},
     network::Lab,
     run::chosen_seed,
@@ -76,6 +76,10 @@ enum Command {
                             jepsen/run.sh sites --faults cut,promote --seed 7\n  \
                             jepsen/run.sh sites --mutants")]
     Sites(Sites),
+    /// Split, place and grow an installed cluster under load, then inject faults.
+    #[command(after_help = "Examples:\n  jepsen/run.sh scale --rounds 3\n  \
+                            jepsen/run.sh scale --nodes 6 --faults split,move,zone-loss")]
+    Scale(Scale),
     /// Check that the suite finds servers with planted faults.
     Mutants(Hunt),
     /// Check a stored run again.
@@ -155,6 +159,7 @@ fn main() -> ExitCode {
         Command::Installed(installed) => runtime.block_on(installed.run()),
         Command::Archive(archive) => runtime.block_on(archive.run()),
         Command::Sites(sites) => runtime.block_on(sites.run()),
+        Command::Scale(scale) => runtime.block_on(scale.run()),
         Command::Mutants(hunt) => runtime.block_on(hunt.run()),
         Command::Analyze { run, store } => analyze(&run.unwrap_or_else(|| store.join("latest"))),
         Command::Serve { port, store } => runtime.block_on(serve::serve(&store, port)).map(|()| 0),

@@ -1,10 +1,10 @@
 //! Reads all replicas and their digests after a run.
 
 use anyhow::{Result, bail};
-use quorate_jepsen_core::ids::hex;
 use quorate_jepsen_core::{
     check::{Report, Verdict, check},
     history::Event,
+    ids::hex,
     op::ReplicaDigest,
 };
 
@@ -51,20 +51,33 @@ pub async fn collect(cluster: &mut Cluster, recorder: &Recorder, logs: &[String]
 /// They do not answer.
 pub async fn read_replicas(apis: &[NodeApi], recorder: &Recorder, logs: &[String]) -> Result<()> {
     recorder.add(Event::Expect { replicas: apis.len() });
+    read_group(0, apis, recorder, logs).await
+}
+
+/// The same for the replicas of one group, and logs in it.
+///
+/// # Errors
+/// They do not answer.
+pub async fn read_group(
+    group: u32,
+    apis: &[NodeApi],
+    recorder: &Recorder,
+    logs: &[String],
+) -> Result<()> {
     // The leader may change meanwhile, so all nodes are asked in turns.
     let mut turn = 0;
     let mark = until("placing a digest marker", TIMEOUT, || {
         let mut api = apis[turn % apis.len()].clone();
         turn += 1;
-        async move { api.mark_digest(0).await }
+        async move { api.mark_digest(group).await }
     })
     .await?;
     for mut api in apis.iter().cloned() {
         let node = api.node();
-        let digest = api.digest_at(0, mark.log_index).await?;
+        let digest = api.digest_at(group, mark.log_index).await?;
         recorder.add(Event::Digest(ReplicaDigest {
             node,
-            group: 0,
+            group,
             log_index: digest.log_index,
             digest: hex(&digest.digest),
         }));

@@ -1,6 +1,7 @@
 //! Writes the history during a run, so that it is there even if the run fails.
 
 use std::{
+    collections::BTreeMap,
     fs::File,
     io::{BufWriter, Write as _},
     path::{Path, PathBuf},
@@ -12,7 +13,7 @@ use anyhow::{Context as _, Result};
 use parking_lot::{Mutex, MutexGuard};
 use quorate_jepsen_core::{
     history::{Event, History, write_event},
-    ids::{Moment, OpId, Process, RecordId},
+    ids::{Moment, OpId, Process, RecordId, Stamp},
     op::{Answer, Call},
 };
 
@@ -149,6 +150,25 @@ impl Recorder {
     #[must_use]
     pub fn acknowledged(&self) -> usize {
         self.state().acknowledged
+    }
+
+    /// The logs and stamps of the acknowledged appends that were called after this moment.
+    #[must_use]
+    pub fn appended_since(&self, since: Moment) -> Vec<(String, Option<Stamp>)> {
+        let (mut stamps, mut appended) = (BTreeMap::new(), Vec::new());
+        for event in self.state().events.iter().rev() {
+            match event {
+                Event::Return { op, answer: Answer::Appended { stamp, .. }, .. } => {
+                    stamps.insert(*op, *stamp);
+                }
+                Event::Invoke { call: Call::Append(_), at, .. } if *at < since => break,
+                Event::Invoke { op, call, .. } => {
+                    appended.extend(stamps.get(op).map(|stamp| (call.log().to_owned(), *stamp)));
+                }
+                _ => {}
+            }
+        }
+        appended
     }
 
     /// The history so far.

@@ -1,7 +1,12 @@
 //! Clients with an SDK. `client/conformance/` has a program for each language, which reads commands and answers
 //! them, a line of JSON each.
 
-use std::{fs::File, io, path::Path, process::Stdio};
+use std::{
+    fs::File,
+    io,
+    path::{Path, PathBuf},
+    process::Stdio,
+};
 
 use anyhow::{Context as _, Result, ensure};
 use clap::ValueEnum;
@@ -63,7 +68,11 @@ pub struct Runner {
     /// A line for a shell.
     command: String,
     /// What was built for it.
-    _folder: TempDir,
+    _folder: Option<TempDir>,
+    /// Variables for that line and the program.
+    files: Vec<(&'static str, PathBuf)>,
+    /// Each client gets the address of only one node.
+    has_one_address: bool,
 }
 
 impl Runner {
@@ -81,7 +90,21 @@ impl Runner {
         if sdk == Sdk::Typescript || sdk.is_kafka() {
             gateway_command()?;
         }
-        Ok(Self { sdk, command: String::from_utf8(output.stdout)?, _folder: folder })
+        Ok(Self {
+            sdk,
+            command: String::from_utf8(output.stdout)?,
+            _folder: Some(folder),
+            files: Vec::new(),
+            has_one_address: false,
+        })
+    }
+
+    /// A program on any version of the Rust SDK, which gets one node's address, and variables that name `files`.
+    #[must_use]
+    pub fn with_one_address(program: &Path, mut files: Vec<(&'static str, PathBuf)>) -> Self {
+        files.push(("PROGRAM", program.to_owned()));
+        let command = r#""$PROGRAM""#.to_owned();
+        Self { sdk: Sdk::Rust, command, _folder: None, files, has_one_address: true }
     }
 
     /// The SDK whose program this is.
@@ -111,9 +134,11 @@ impl Runner {
             (Through::Nothing, ("QUORATE_ENDPOINTS", nodes.to_owned()))
         };
         let log = File::create(dir.join("clients.log"))?;
-        let client = |_| {
+        let client = |number| {
+            let one = value.split(',').cycle().nth(number).filter(|_| self.has_one_address);
             let mut command = program::command("sh");
-            command.args(["-c", &format!("exec {}", self.command)]).env(name, &value);
+            command.args(["-c", &format!("exec {}", self.command)]);
+            command.env(name, one.unwrap_or(&value)).envs(self.files.clone());
             command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(log.try_clone()?);
             Client::start(command)
         };

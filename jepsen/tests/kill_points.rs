@@ -57,7 +57,9 @@ fn points() -> Result<Vec<String>> {
         .arg("--list-crash-points")
         .output()?;
     ensure!(output.status.success(), "--list-crash-points: {}", output.status);
-    let points: Vec<_> = String::from_utf8(output.stdout)?.lines().map(str::to_owned).collect();
+    let mut points: Vec<_> = String::from_utf8(output.stdout)?.lines().map(str::to_owned).collect();
+    // `jepsen scale` reaches these.
+    points.retain(|point| !point.starts_with("split.") && !point.starts_with("move."));
     ensure!(points.len() >= 17, "only {points:?}");
     Ok(points)
 }

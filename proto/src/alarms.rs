@@ -7,16 +7,28 @@ use crate::admin::v1::{Alarm, StatusResponse};
 /// Name of the alarm that a member does not answer.
 pub const NODE_DOWN: &str = "node_down";
 
+/// Whether a node has concluded this alarm from the silence of other nodes.
+fn is_inferred(alarm: &Alarm, by: &StatusResponse) -> bool {
+    let is_elsewhere = |group| by.groups.iter().all(|own| own.group != group);
+    alarm.name == "zone_down" || alarm.group.is_some_and(is_elsewhere)
+}
+
 /// The alarms of all nodes that answered, without duplicates: critical ones first, then the oldest. An alarm that a
-/// node doesn't answer is dropped if that node is among those that did.
+/// node doesn't answer is dropped if that node is among those that did. So are the conclusions of a node that
+/// is cut off from at least half of them.
 #[must_use]
 pub fn joined<'a>(statuses: impl Iterator<Item = &'a StatusResponse> + Clone) -> Vec<Alarm> {
     let up = |id: u64| statuses.clone().any(|status| status.node_id == id);
     let mut alarms: BTreeMap<_, Alarm> = BTreeMap::new();
-    for alarm in statuses.clone().flat_map(|status| &status.alarms) {
-        if alarm.name == NODE_DOWN && up(alarm.node_id) {
-            continue;
-        }
+    let credible = |status: &'a StatusResponse| {
+        let is_refuted = |alarm: &&Alarm| alarm.name == NODE_DOWN && up(alarm.node_id);
+        let is_cut_off =
+            status.alarms.iter().filter(is_refuted).count() * 2 >= statuses.clone().count();
+        let is_doubtful =
+            |alarm: &&Alarm| is_refuted(alarm) || (is_cut_off && is_inferred(alarm, status));
+        status.alarms.iter().filter(|alarm| !is_doubtful(alarm)).collect::<Vec<_>>()
+    };
+    for alarm in statuses.clone().flat_map(credible) {
         let about = (alarm.name.as_str(), alarm.node_id, alarm.group);
         let known = alarms.entry(about).or_insert_with(|| alarm.clone());
         known.since_ms = known.since_ms.min(alarm.since_ms);
@@ -49,5 +61,17 @@ mod tests {
         let names: Vec<_> =
             found.iter().map(|a| (a.name.as_str(), a.node_id, a.since_ms)).collect();
         assert_eq!(names, [("disk_full", 1, 30), (NODE_DOWN, 3, 10)], "node 1 has answered");
+    }
+
+    #[test]
+    fn a_node_that_is_cut_off_does_not_declare_zones_or_groups_down() {
+        let mut statuses =
+            [1, 2, 3].map(|node_id| StatusResponse { node_id, ..StatusResponse::default() });
+        let lost = Alarm { group: Some(7), ..alarm("no_leader", 0, 0, true) };
+        statuses[0].alarms =
+            vec![alarm("zone_down", 0, 0, false), lost, alarm(NODE_DOWN, 2, 0, false)];
+        assert_eq!(joined(statuses.iter()).len(), 2);
+        statuses[0].alarms.push(alarm(NODE_DOWN, 3, 0, false));
+        assert_eq!(joined(statuses.iter()), []);
     }
 }

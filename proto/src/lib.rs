@@ -8,6 +8,8 @@
 
 pub mod alarms;
 mod codec;
+pub mod groups;
+mod placement;
 pub mod refusals;
 pub mod route;
 

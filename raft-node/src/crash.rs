@@ -34,6 +34,17 @@ pub const POINTS: &[&str] = &[
     "snapshot.install.prepared",
     "snapshot.install.adopted",
     "snapshot.install.switched",
+    "split.begin",
+    "split.checkpointed",
+    "split.forked",
+    "split.voted",
+    "split.started",
+    "move.created",
+    "move.added",
+    "move.exchanged",
+    "move.recorded",
+    "move.stopped",
+    "move.cleared",
 ];
 
 static ARMED: AtomicBool = AtomicBool::new(false);

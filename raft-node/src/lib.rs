@@ -11,6 +11,7 @@
 //! | `cli` | the command line |
 //! | `node` | puts a node together, runs it and stops it |
 //! | `api` | the services for clients and operators |
+//! | `placement` | which nodes should have each group, and the moves that get it there |
 //! | `replicas` | which groups run on this node |
 //! | `read`, `write` | how fresh an answer is, and what proves it; how a command gets into the log |
 //! | `alarms` | alarms, the last 15 minutes, changes of leader |
@@ -22,7 +23,7 @@
 //! | `observe` | metrics, log lines, exit codes, and the HTTP port |
 //! | `connections`, `log_store` | incoming connections and their limits; the Raft log on disk |
 //! | `disk` | free space, the reserve, and what happens when a disk is full |
-//! | `budget`, `clock`, `crash`, `durable`, `member`, `runtime` | what many modules need |
+//! | `budget`, `clock`, `crash`, `durable`, `layout`, `member`, `runtime` | what many modules need |
 pub mod alarms;
 pub mod api;
 mod budget;
@@ -37,6 +38,7 @@ mod durable;
 pub mod join;
 #[cfg(test)]
 mod layers;
+pub mod layout;
 mod listen;
 pub mod log_store;
 pub mod member;
@@ -44,6 +46,7 @@ pub mod membership;
 pub mod node;
 pub mod observe;
 pub mod peer;
+pub mod placement;
 pub mod program;
 pub mod raft;
 pub mod read;

@@ -2,11 +2,63 @@
 
 use std::{collections::BTreeSet, fmt};
 
+use quorate_state_machine::types::GroupId;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-/// Replica id of a node: stable, unique in the cluster, never reused after a disk was lost.
+/// The id of a node: stable, unique in the cluster, never reused after a disk was lost.
 pub type NodeId = u64;
+
+/// A replica on a given node. When a group returns to a node, its replica has a new generation, so that no peer takes
+/// it for the earlier one, whose votes it has forgotten (docs/adr/0027).
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct ReplicaId {
+    pub group: GroupId,
+    /// 0 unless placement has added it, or the replica that it was split from.
+    pub generation: u64,
+}
+
+impl From<GroupId> for ReplicaId {
+    fn from(group: GroupId) -> Self {
+        Self { group, generation: 0 }
+    }
+}
+
+impl ReplicaId {
+    /// The name of its directory.
+    #[must_use]
+    pub fn dir_name(self) -> String {
+        match self.generation {
+            0 => self.group.to_string(),
+            generation => format!("{}-{generation}", self.group),
+        }
+    }
+
+    /// The inverse of [`Self::dir_name`].
+    #[must_use]
+    pub fn of_dir(dir: &std::path::Path) -> Option<Self> {
+        let name = dir.file_name()?.to_str()?;
+        let (group, generation) = name.split_once('-').unwrap_or((name, "0"));
+        let id = Self { group: GroupId(group.parse().ok()?), generation: generation.parse().ok()? };
+        (id.dir_name() == name).then_some(id)
+    }
+}
+
+/// How placement has added a replica to a group.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Placed {
+    pub generation: u64,
+    /// It serves no reads until it has its vote.
+    pub as_voter: bool,
+}
+
+impl Placed {
+    /// The generation of any member.
+    #[must_use]
+    pub fn generation(placed: Option<Self>) -> u64 {
+        placed.map_or(0, |placed| placed.generation)
+    }
+}
 
 /// Where a node is reached.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -40,6 +92,9 @@ pub struct Listed {
     /// It was told that it can be stopped, and has not reported back. Only in group 0.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub drained: bool,
+    /// Never in group 0.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub placed: Option<Placed>,
 }
 
 /// How a node joined by its name.

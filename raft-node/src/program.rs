@@ -3,6 +3,7 @@
 use std::{env, io::Write, os::unix::process::CommandExt, path::Path, process};
 
 use quorate_state_machine::access::PrincipalName;
+use tokio::runtime::Runtime;
 
 use crate::{
     api::access::grant,
@@ -20,7 +21,6 @@ use crate::{
     observe::{exit::ExitCode, logging, panic},
     runtime::{Consensus, Edge},
 };
-use tokio::runtime::Runtime;
 
 /// Exits at once, without waiting for threads that a shutdown phase left behind when it timed out.
 fn end(code: ExitCode) -> ! {
@@ -163,7 +163,7 @@ fn run(config: Config, warnings: &[String]) -> ! {
         tracing::error!("{error}");
         end(ExitCode::Config);
     }
-    // The node starts the other threads for consensus, once it knows its number of groups.
+    // The node starts the other threads for consensus, before it opens its groups.
     let consensus = threads(Consensus::THREAD_NAME, 1);
     let edge = threads("edge", config.edge_threads());
     let node = consensus.spawn(node::run(config, Edge::new(edge.handle().clone())));

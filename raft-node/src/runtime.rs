@@ -96,13 +96,19 @@ pub async fn sleep(duration: Duration) {
 /// Sleeps until the next multiple of `period` since a moment that all tasks share, so that periodic checks wake
 /// the thread once for all of them.
 pub async fn next_beat(period: Duration) {
+    sleep(until_beat(period)).await;
+}
+
+/// How long [`next_beat`] would sleep.
+#[must_use]
+pub fn until_beat(period: Duration) -> Duration {
     static ORIGIN: std::sync::OnceLock<Instant> = std::sync::OnceLock::new();
     // A simulated run must not depend on earlier runs in its process.
     if cfg!(feature = "simulation") {
-        return sleep(period).await;
+        return period;
     }
     let passed_ns = ORIGIN.get_or_init(now).elapsed().as_nanos() % period.as_nanos();
-    sleep(period - Duration::from_nanos(passed_ns as u64)).await;
+    period - Duration::from_nanos(passed_ns as u64)
 }
 
 /// Lets the tasks that are ready add to a queue, for a few turns and only while it grows. A task that was woken by

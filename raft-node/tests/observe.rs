@@ -20,15 +20,19 @@ const OF_PROMETHEUS: [&str; 2] = ["up", "ALERTS"];
 const OF_TARGETS: [&str; 3] = ["cluster", "instance", "job"];
 
 /// Where the values of labels are set that the help of their metrics doesn't list.
-const SOURCES: [&str; 2] =
-    [include_str!("../src/api/append.rs"), include_str!("../src/certificates.rs")];
+const SOURCES: [&str; 3] = [
+    include_str!("../src/alarms/alarm.rs"),
+    include_str!("../src/api/append.rs"),
+    include_str!("../src/certificates.rs"),
+];
 
 /// Words of PromQL that are followed by a list of labels.
 const LISTS: [&str; 4] = ["by", "on", "group_left", "group_right"];
 
 /// The other words of PromQL that are used. Any further word has to be a metric.
-const WORDS: [&str; 17] = [
+const WORDS: [&str; 18] = [
     "and",
+    "avg",
     "count",
     "floor",
     "histogram_quantile",

@@ -8,9 +8,19 @@
 use bytes::Bytes;
 
 pub use crate::{
-    access::commands::*, append::commands::*, archive::commands::*, attributes::commands::*,
-    copy::commands::*, cursor::commands::*, cursor::commit::CommitCursor, group::commands::*,
-    logs::commands::*, mirror::commands::*, producers::commands::*, retention::commands::*,
+    access::commands::*,
+    append::commands::*,
+    archive::commands::*,
+    attributes::commands::*,
+    copy::commands::*,
+    cursor::{commands::*, commit::CommitCursor},
+    group::commands::*,
+    logs::commands::*,
+    mirror::commands::*,
+    placement::SetPlacement,
+    producers::commands::*,
+    retention::commands::*,
+    split::commands::{Split, SplitStep},
     table::commands::*,
 };
 use crate::{
@@ -240,7 +250,8 @@ commands! {
     ClaimRecords, Acknowledge, Release, SetCursor, CommitCursor, DeleteCursor,
     CopyLogs, ReportArchive, SetArchiveReads,
     ChangeLink, MirrorLogs,
-    MarkDigest, Seal, RaiseLevel,
+    MarkDigest, Seal, RaiseLevel, Split,
+    SetPlacement,
 }
 
 impl Command {

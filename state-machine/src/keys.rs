@@ -29,6 +29,8 @@
 //! | row      | `Y` incarnation, key                                            | [`crate::table::Row`]        |
 //! | row      | `Z` incarnation, offset                                         | the key of that row          |
 //! | stretch  | `S` incarnation, the offset at which it ends                    | its latest record time, i64  |
+//! | joint    | `J`                                                             | latest step across routing keys |
+//! | map      | `V`                                                             | placement map |
 //! | access   | `A`                                                             | [`crate::access::AccessMeta`]|
 //! | access   | `A` name of a principal                                         | [`crate::access::Principal`] |
 //!
@@ -100,6 +102,10 @@ pub const ROW: u8 = b'Y';
 pub const ROW_BY_OFFSET: u8 = b'Z';
 /// Table of the stretches in the index of record times.
 pub const STRETCH: u8 = b'S';
+/// Table of the row about the latest atomic step across routing keys.
+pub const JOINT_STEP: u8 = b'J';
+/// Table of the placement map.
+pub const PLACEMENT: u8 = b'V';
 
 fn key<const N: usize>(table: u8, numbers: [u64; N]) -> Key {
     let mut key = Key::new();
@@ -230,6 +236,18 @@ pub fn copied(incarnation: Incarnation) -> Key {
 #[must_use]
 pub fn archives() -> Key {
     key(ARCHIVES, [])
+}
+
+/// Key of the row about the latest atomic step across routing keys.
+#[must_use]
+pub fn joint_step() -> Key {
+    key(JOINT_STEP, [])
+}
+
+/// Key of the placement map.
+#[must_use]
+pub fn placement() -> Key {
+    key(PLACEMENT, [])
 }
 
 /// Key of the row about links.

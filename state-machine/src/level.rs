@@ -50,8 +50,10 @@ impl FormatLevel {
     /// What Kafka's protocol needs: records' own timestamps and null values, producers that count records, attributes
     /// of logs, and committed cursors.
     pub const KAFKA: Self = Self(12);
+    /// Groups can be split, and placed on some of the nodes.
+    pub const SPLITS: Self = Self(13);
     /// The highest that this build can apply.
-    pub const HIGHEST: Self = Self::KAFKA;
+    pub const HIGHEST: Self = Self::SPLITS;
 
     /// The first version that can apply it; `None` if this build does not know the level.
     #[must_use]
@@ -64,9 +66,12 @@ impl FormatLevel {
             Self::CURSORS => Some("0.5.0"),
             Self::DELIVERIES => Some("0.6.0"),
             Self::LOSSES => Some("0.7.0"),
-            Self::SEALS | Self::COPIES | Self::MIRRORS | Self::TABLES | Self::KAFKA => {
-                Some("0.8.0")
-            }
+            Self::SEALS
+            | Self::COPIES
+            | Self::MIRRORS
+            | Self::TABLES
+            | Self::KAFKA
+            | Self::SPLITS => Some("0.8.0"),
             _ => None,
         }
     }
@@ -121,6 +126,10 @@ pub enum Form {
     Links,
     /// A row of a table.
     Row,
+    /// The row about the latest atomic step across routing keys.
+    JointStep,
+    /// The row with the placement map.
+    Placement,
 }
 
 /// Every form except the kinds of commands, by its number, with the level that introduced it.
@@ -168,6 +177,8 @@ pub const SINCE: &[(Form, u8, FormatLevel)] = &[
     (Form::Archives, 1, FormatLevel::COPIES),
     (Form::Links, 1, FormatLevel::MIRRORS),
     (Form::Row, 1, FormatLevel::TABLES),
+    (Form::JointStep, 1, FormatLevel::SPLITS),
+    (Form::Placement, 1, FormatLevel::SPLITS),
 ];
 
 /// The meaning of a number.
@@ -268,6 +279,15 @@ mod tests {
             Form::Row => {
                 crate::table::Row::decode(&bytes.to_vec().into()).err().map(|why| why.to_string())
             }
+            Form::JointStep => match crate::split::joint::refusal(Some(&bytes), Default::default())
+            {
+                Err(crate::view::ViewError::Corrupt { why, .. }) => Some(why),
+                _ => None,
+            },
+            Form::Placement => match crate::command::SetPlacement::of_row(&bytes) {
+                Err(crate::view::ViewError::Corrupt { why, .. }) => Some(why),
+                _ => None,
+            },
             Form::Record => return reads_field(number),
         };
         why.is_none_or(|why| !UNKNOWN.contains(&why.as_str()))
@@ -293,8 +313,25 @@ mod tests {
             Log, Mark, Part, Principal, Producer, Record, Row,
         };
         for form in [
-            Entry, Command, Group, Log, Producer, Chunk, Mark, Part, Record, Principal, Access,
-            Cursor, Cursors, Archives, Links, Row, Attributes,
+            Entry,
+            Command,
+            Group,
+            Log,
+            Producer,
+            Chunk,
+            Mark,
+            Part,
+            Record,
+            Principal,
+            Access,
+            Cursor,
+            Cursors,
+            Archives,
+            Links,
+            Row,
+            Attributes,
+            Form::JointStep,
+            Form::Placement,
         ] {
             for number in 0..=u8::MAX {
                 let listed = matches!(find(form, number), Found::Since(_));
@@ -314,9 +351,9 @@ mod tests {
         assert!(kinds.iter().zip(1..).all(|((kind, _), expected)| *kind == expected), "{kinds:?}");
         let levels: Vec<_> = kinds.iter().map(|(_, level)| level.0).collect();
         assert!(levels.is_sorted() && levels.last() <= Some(&FormatLevel::HIGHEST.0), "{kinds:?}");
-        let counts = [1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12]
+        let counts = [1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13]
             .map(|level| levels.iter().filter(|of| **of == level).count());
-        assert_eq!(counts, [7, 2, 2, 3, 6, 2, 0, 4, 3, 3, 5, 6]);
+        assert_eq!(counts, [7, 2, 2, 3, 6, 2, 0, 4, 3, 3, 5, 6, 6]);
     }
 
     #[test]

@@ -31,6 +31,7 @@
 //! | `copy` | logs that are copied from elsewhere, as in a restore |
 //! | `archive` | archivers' reports, and which logs are read from an archive |
 //! | `mirror` | links to other sites, and the copies that follow their logs |
+//! | `split` | which logs a group owns, and how it hands half of them to a new group |
 //! | `group` | digest marks, seals and the format level |
 
 pub mod access;
@@ -56,6 +57,7 @@ mod logs;
 pub mod memory;
 pub mod mirror;
 pub mod outcome;
+mod placement;
 pub mod planted;
 pub mod producers;
 pub mod read;
@@ -63,6 +65,7 @@ pub mod record_times;
 pub mod retention;
 #[cfg(feature = "rocksdb")]
 pub mod rocks;
+pub mod split;
 pub mod store;
 pub mod table;
 pub mod types;

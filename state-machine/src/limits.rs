@@ -114,6 +114,16 @@ limits! {
     /// Most logs in one group. Listings and digest marks scan all of them.
     Replicated MAX_LOGS_PER_GROUP as "MAX_LOGS_PER_GROUP": u64 = 1_000_000;
 
+    /// Most groups of a cluster, also after splits. Without placement, every node runs all of them.
+    Replicated MAX_GROUPS as "groups": u32 = 1024;
+
+    /// Most logs that one entry deletes after they have moved to another group. Appends wait for it.
+    Replicated MAX_RELEASED_LOGS: usize = 64;
+
+    /// How long after an atomic step on logs without a common tag a split needs `--force`,
+    /// milliseconds. A week covers most scheduled jobs.
+    Replicated JOINT_STEP_KEPT_MS: u64 = 7 * 24 * 3_600_000;
+
     /// Producers that one log remembers. At about 1 KiB each, they take at most 16 MiB.
     Replicated MAX_PRODUCERS_PER_LOG as "MAX_PRODUCERS_PER_LOG": u64 = 16_384;
 

@@ -10,6 +10,7 @@ use crate::{
     level::FormatLevel,
     mirror::{Link, LinkName, Mirroring},
     retention::Retention,
+    split::Share,
     table::Table,
     types::{
         AccessRevision, Incarnation, LogIndex, LogName, LogPoint, Offset, ReadLevel, Sequence,
@@ -94,6 +95,10 @@ pub enum Accepted {
     LinkChanged(Option<Box<Link>>, Vec<Incarnation>),
     /// What a mirror has changed.
     Mirrored(Mirrored),
+    /// The group's share after a step of a split.
+    Split(Box<Share>),
+    /// The revision of the new placement map.
+    PlacementSet(u64),
 }
 
 /// What a mirror's command has changed.
@@ -418,6 +423,22 @@ pub enum Refused {
         if *.limit == "max_table_bytes" { ", or raise the limit" } else { "" }
     )]
     TableFull { log: LogName, limit: &'static str, after: u64, max: u64 },
+    /// A split has given the log to another group.
+    #[error("log {0:?} has just moved to a new group. The request had no effect; send it again")]
+    Moved(LogName),
+    /// The group is not where this step of a split expects it.
+    #[error("another split of this group is in progress, or has just ended. Try again in a moment")]
+    SplitOutOfTurn,
+    /// Programs may rely on these logs being in one group.
+    #[error(
+        "logs {0:?} and {1:?} were changed in one atomic step within the last 7 days. They have no common {{tag}}, so \
+         a split may separate them, and such steps would be refused from then on. Use logs with a common tag, or accept \
+         that with --force"
+    )]
+    JointLogs(LogName, LogName),
+    /// The placement map is not the one that the new one was made from.
+    #[error("the placement has changed meanwhile. Try again")]
+    PlacementChanged,
 }
 
 fn bad_key(log: &LogName, record: u64, key_bytes: Option<usize>) -> String {
@@ -512,6 +533,10 @@ impl Refused {
             Self::ProducerFenced { .. } => 41,
             Self::AttributesChanged { .. } => 43,
             Self::CommitFenced { .. } => 44,
+            Self::Moved(_) => 45,
+            Self::SplitOutOfTurn => 46,
+            Self::JointLogs(..) => 47,
+            Self::PlacementChanged => 48,
         }
     }
 }

@@ -7,6 +7,7 @@ mod lag;
 mod links;
 mod record_times;
 mod rows;
+mod shares;
 
 use std::ops::ControlFlow;
 
@@ -104,8 +105,11 @@ impl<V: View> Reader<V> {
         self.group.log_time
     }
 
-    /// The log with this name, without its attributes.
+    /// The log with this name, without its attributes. `None` also if it has moved to another group.
     pub fn log(&self, name: &LogName) -> Result<Option<LogDescription>, ViewError> {
+        if !self.owns(name) {
+            return Ok(None);
+        }
         let Some(row) = self.view.get(&keys::log(name.as_str()))? else { return Ok(None) };
         let meta = LogMeta::decode(&row)
             .map_err(ViewError::damaged(&format!("the row of log {:?}", name.as_str())))?;
@@ -285,7 +289,7 @@ impl<V: View> Reader<V> {
             .ok_or_else(|| ViewError::corrupt(format!("log {incarnation}"), "it has no name"))
     }
 
-    /// Whether the log with this incarnation still exists.
+    /// Whether the log with this incarnation still exists, or did when it moved to another group.
     pub fn exists(&self, incarnation: Incarnation) -> Result<bool, ViewError> {
         Ok(self.view.get(&keys::name(incarnation))?.is_some())
     }
@@ -313,7 +317,7 @@ impl<V: View> Reader<V> {
             });
             match parsed {
                 Ok(log) => {
-                    logs.push(log);
+                    logs.extend(self.owns(&log.name).then_some(log));
                     ControlFlow::Continue(())
                 }
                 Err(why) => {

@@ -16,6 +16,7 @@ mod record_times;
 mod rocks;
 mod rocks_model;
 mod script;
+mod splits;
 #[cfg(feature = "rocksdb")]
 mod stream;
 mod tables;

@@ -166,7 +166,7 @@ impl Cluster {
 
     /// Takes a round, with the responses of the groups interleaved.
     pub(super) async fn round(&self, writer: &mut Writer) -> Result<Outcome> {
-        let cut = |group| self.cut(group, &writer.known(group)).into_iter();
+        let cut = |group| self.cut(group, &writer.known(group, None)).into_iter();
         let mut cuts: Vec<_> = (0..GROUPS).map(cut).collect();
         let mut draft = writer.begin(self.now);
         while !draft.is_complete() {

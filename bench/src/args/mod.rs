@@ -1,6 +1,7 @@
 //! Arguments of `quorate bench`.
 
 mod local_cluster;
+mod scale;
 
 use std::{path::PathBuf, time::Duration};
 
@@ -10,10 +11,13 @@ use quorate_kit::{
     output::units,
 };
 
-pub use self::local_cluster::{
-    ArchiveArgs, CopiesArgs, CostArgs, DelayArgs, FailoverArgs, FanoutArgs, Killed, LevelsArgs,
-    LocalClusterArgs, MirrorArgs, OverloadArgs, RestartArgs, SecurityArgs, SoakArgs, TableArgs,
-    TurnsArgs, UpkeepArgs, WorkersArgs,
+pub use self::{
+    local_cluster::{
+        ArchiveArgs, CopiesArgs, CostArgs, DelayArgs, FailoverArgs, FanoutArgs, Killed, LevelsArgs,
+        LocalClusterArgs, MirrorArgs, OverloadArgs, RestartArgs, SecurityArgs, SoakArgs, TableArgs,
+        TurnsArgs, UpkeepArgs, WorkersArgs,
+    },
+    scale::ScaleCommand,
 };
 
 /// Measure throughput and latency.
@@ -130,6 +134,14 @@ pub enum BenchCommand {
         Kills a node right after an append and starts it again. It serves when it answers a read \
         with data that is at most a second old.")]
     Restart(RestartArgs),
+    /// Start up to nine nodes, and measure splits, moves, and what more nodes and groups give and cost
+    #[command(
+        after_help = "Examples:\n  quorate bench scale split\n  quorate bench scale idle --groups 16"
+    )]
+    Scale {
+        #[command(subcommand)]
+        command: ScaleCommand,
+    },
     /// Start three nodes, keep them busy for minutes, and watch their memory and elections
     #[command(after_help = "Examples:\n  quorate bench soak --duration 1m\n  \
         quorate bench soak --clients 1024 --size 1KiB --keep-records 500000")]

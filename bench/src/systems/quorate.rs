@@ -13,6 +13,9 @@ use super::{Id, NODES, Program, Running};
 pub struct Shape {
     /// The number of groups.
     pub groups: u32,
+    pub nodes: u16,
+    /// Further nodes, which run but are no members yet.
+    pub spares: u16,
     /// Settings as `KEY=VALUE`, for `quorate-node --set`; `{id}` is the node's.
     pub settings: Vec<String>,
     /// The nodes advertise the ports of a relay.
@@ -23,7 +26,7 @@ impl Shape {
     /// Three nodes with this many groups, and otherwise the defaults.
     #[must_use]
     pub fn groups(groups: u32) -> Self {
-        Self { groups, settings: Vec::new(), has_relay: false }
+        Self { groups, nodes: NODES, spares: 0, settings: Vec::new(), has_relay: false }
     }
 }
 
@@ -47,15 +50,23 @@ pub async fn start(program: &Program<'_>, shape: &Shape) -> Result<(Running, Acc
         version += &format!(" (profile {profile})");
     }
     let arguments = LocalArgs {
-        nodes: NODES,
+        nodes: shape.nodes,
         dir: program.dir.clone(),
         groups: shape.groups,
         // A node's other two ports are 100 and 200 higher.
-        base_port: program.ports(200 + NODES)?,
-        cluster_id: None,
+        base_port: program.ports(200 + shape.nodes + shape.spares)?,
+        cluster_id: Some(uuid::Uuid::new_v4()),
         force: true,
     };
     let written = local_config::write(&arguments)?;
+    // A spare's file lists the first members and the spares.
+    let all = LocalArgs {
+        nodes: shape.nodes + shape.spares,
+        dir: program.dir.join("spares"),
+        ..arguments
+    };
+    let more = (shape.spares > 0).then(|| local_config::write(&all)).transpose()?;
+    let all = more.as_ref().unwrap_or(&written);
     let port = |id: u32| arguments.base_port + id as u16 - 1;
     let words = |(id, config): (u32, &std::path::Path)| {
         let mut words = vec!["--config".to_owned(), config.display().to_string()];
@@ -65,20 +76,24 @@ pub async fn start(program: &Program<'_>, shape: &Shape) -> Result<(Running, Acc
         words.extend(shape.has_relay.then(|| Relay::arguments(port(id))).into_iter().flatten());
         words
     };
-    let http = written.http().map(str::to_owned).collect();
-    let mut access = Access { http, direct: written.endpoints.clone(), relay: None };
+    let http = all.http().map(str::to_owned).collect();
+    let mut access = Access { http, direct: all.endpoints.clone(), relay: None };
     if shape.has_relay {
         let relay = Relay::start(port(1), NODES).await;
         access.relay = Some(relay.map_err(|e| program.failed(&"its relay", &e))?);
         let direct = |id| format!("http://127.0.0.1:{}", Relay::direct_port(port(id)));
         access.direct = (1..=NODES.into()).map(direct).collect();
     }
-    let arguments: Vec<Vec<String>> = (1..).zip(written.configs()).map(words).collect();
-    let nodes = program.start_all(&arguments)?;
+    let configs = written.configs().chain(all.configs().skip(shape.nodes.into()));
+    let arguments: Vec<Vec<String>> = (1..).zip(configs).map(words).collect();
+    let mut nodes = program.start_all(&arguments[..shape.nodes.into()])?;
     let endpoints = written.endpoints;
     let client = quorate_client::Client::builder().endpoints(endpoints.iter().cloned()).build()?;
     program.ready(&nodes, || async { Ok(client.create_log("ready", true).await?) }).await?;
     client.delete_log("ready", None).await?;
+    for (number, words) in (1..).zip(&arguments).skip(shape.nodes.into()) {
+        nodes.push(program.start(number, words)?);
+    }
     let (id, settings) = match shape.groups {
         1 => (Id::Quorate, "defaults, one group"),
         _ => (Id::QuorateGroups, "defaults, four groups"),

@@ -79,6 +79,132 @@ func (LinkRole) EnumDescriptor() ([]byte, []int) {
 	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{0}
 }
 
+type NodeDuty int32
+
+const (
+	// It gets its share of the voters.
+	NodeDuty_NODE_DUTY_STORE NodeDuty = 0
+	// A read replica: it gets every group, and no vote.
+	NodeDuty_NODE_DUTY_READ NodeDuty = 1
+	// It hands its replicas on, and is then removed from the cluster.
+	NodeDuty_NODE_DUTY_LEAVE NodeDuty = 2
+)
+
+// Enum value maps for NodeDuty.
+var (
+	NodeDuty_name = map[int32]string{
+		0: "NODE_DUTY_STORE",
+		1: "NODE_DUTY_READ",
+		2: "NODE_DUTY_LEAVE",
+	}
+	NodeDuty_value = map[string]int32{
+		"NODE_DUTY_STORE": 0,
+		"NODE_DUTY_READ":  1,
+		"NODE_DUTY_LEAVE": 2,
+	}
+)
+
+func (x NodeDuty) Enum() *NodeDuty {
+	p := new(NodeDuty)
+	*p = x
+	return p
+}
+
+func (x NodeDuty) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (NodeDuty) Descriptor() protoreflect.EnumDescriptor {
+	return file_quorate_admin_v1_admin_proto_enumTypes[1].Descriptor()
+}
+
+func (NodeDuty) Type() protoreflect.EnumType {
+	return &file_quorate_admin_v1_admin_proto_enumTypes[1]
+}
+
+func (x NodeDuty) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use NodeDuty.Descriptor instead.
+func (NodeDuty) EnumDescriptor() ([]byte, []int) {
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{1}
+}
+
+type MoveReason int32
+
+const (
+	MoveReason_MOVE_REASON_UNSPECIFIED MoveReason = 0
+	// The group lacks a voter, or one has been silent for membership.replace_after_s.
+	MoveReason_MOVE_REASON_REPAIR MoveReason = 1
+	// A node leaves the cluster.
+	MoveReason_MOVE_REASON_REMOVAL MoveReason = 2
+	// The group has too many replicas.
+	MoveReason_MOVE_REASON_SURPLUS MoveReason = 3
+	// The voters can be spread better over the zones.
+	MoveReason_MOVE_REASON_ZONES MoveReason = 4
+	// A disk is fuller than placement.max_disk_percent.
+	MoveReason_MOVE_REASON_DISK MoveReason = 5
+	// One node has at least two replicas more than another.
+	MoveReason_MOVE_REASON_BALANCE MoveReason = 6
+	// A read replica lacks the group.
+	MoveReason_MOVE_REASON_READ_REPLICA MoveReason = 7
+	MoveReason_MOVE_REASON_REQUESTED    MoveReason = 8
+)
+
+// Enum value maps for MoveReason.
+var (
+	MoveReason_name = map[int32]string{
+		0: "MOVE_REASON_UNSPECIFIED",
+		1: "MOVE_REASON_REPAIR",
+		2: "MOVE_REASON_REMOVAL",
+		3: "MOVE_REASON_SURPLUS",
+		4: "MOVE_REASON_ZONES",
+		5: "MOVE_REASON_DISK",
+		6: "MOVE_REASON_BALANCE",
+		7: "MOVE_REASON_READ_REPLICA",
+		8: "MOVE_REASON_REQUESTED",
+	}
+	MoveReason_value = map[string]int32{
+		"MOVE_REASON_UNSPECIFIED":  0,
+		"MOVE_REASON_REPAIR":       1,
+		"MOVE_REASON_REMOVAL":      2,
+		"MOVE_REASON_SURPLUS":      3,
+		"MOVE_REASON_ZONES":        4,
+		"MOVE_REASON_DISK":         5,
+		"MOVE_REASON_BALANCE":      6,
+		"MOVE_REASON_READ_REPLICA": 7,
+		"MOVE_REASON_REQUESTED":    8,
+	}
+)
+
+func (x MoveReason) Enum() *MoveReason {
+	p := new(MoveReason)
+	*p = x
+	return p
+}
+
+func (x MoveReason) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (MoveReason) Descriptor() protoreflect.EnumDescriptor {
+	return file_quorate_admin_v1_admin_proto_enumTypes[2].Descriptor()
+}
+
+func (MoveReason) Type() protoreflect.EnumType {
+	return &file_quorate_admin_v1_admin_proto_enumTypes[2]
+}
+
+func (x MoveReason) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use MoveReason.Descriptor instead.
+func (MoveReason) EnumDescriptor() ([]byte, []int) {
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{2}
+}
+
 // Allows some actions on some logs. There are no deny rules: anything that no rule allows is refused.
 type Rule struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -823,7 +949,9 @@ type StatusResponse struct {
 	// The node's setting `zone`. Empty: none.
 	Zone string `protobuf:"bytes,19,opt,name=zone,proto3" json:"zone,omitempty"`
 	// Sorted by name, then by group.
-	Links         []*LinkStatus `protobuf:"bytes,20,rep,name=links,proto3" json:"links,omitempty"`
+	Links []*LinkStatus `protobuf:"bytes,20,rep,name=links,proto3" json:"links,omitempty"`
+	// The map as this node has applied it. Absent without placement. With it, `groups` has only this node's replicas.
+	Placement     *PlacementMap `protobuf:"bytes,21,opt,name=placement,proto3" json:"placement,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -994,6 +1122,13 @@ func (x *StatusResponse) GetZone() string {
 func (x *StatusResponse) GetLinks() []*LinkStatus {
 	if x != nil {
 		return x.Links
+	}
+	return nil
+}
+
+func (x *StatusResponse) GetPlacement() *PlacementMap {
+	if x != nil {
+		return x.Placement
 	}
 	return nil
 }
@@ -2547,7 +2682,7 @@ type JoinResponse struct {
 	// The certificate of the node, and those of the authorities that it has to trust, as PEM.
 	Certificate string `protobuf:"bytes,3,opt,name=certificate,proto3" json:"certificate,omitempty"`
 	Authority   string `protobuf:"bytes,4,opt,name=authority,proto3" json:"authority,omitempty"`
-	// Number of Raft groups.
+	// Number of Raft groups that the cluster was created with.
 	Groups uint32 `protobuf:"varint,5,opt,name=groups,proto3" json:"groups,omitempty"`
 	// The members of group 0.
 	Nodes []*Member `protobuf:"bytes,6,rep,name=nodes,proto3" json:"nodes,omitempty"`
@@ -2922,7 +3057,7 @@ type NodePlace struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	ClusterId []byte                 `protobuf:"bytes,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
 	NodeId    uint64                 `protobuf:"varint,2,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
-	// Number of Raft groups.
+	// Number of Raft groups that the cluster was created with.
 	Groups uint32 `protobuf:"varint,3,opt,name=groups,proto3" json:"groups,omitempty"`
 	// The members of group 0, with the new node.
 	Nodes []*Member `protobuf:"bytes,4,rep,name=nodes,proto3" json:"nodes,omitempty"`
@@ -4429,6 +4564,1290 @@ func (x *BatchDigest) GetStoredCrc32C() uint32 {
 	return 0
 }
 
+type PlanSplitsRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The number of groups with logs to reach. 0 means one more than the cluster has.
+	Groups uint32 `protobuf:"varint,1,opt,name=groups,proto3" json:"groups,omitempty"`
+	// As in SplitGroupRequest.
+	Force         bool `protobuf:"varint,2,opt,name=force,proto3" json:"force,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PlanSplitsRequest) Reset() {
+	*x = PlanSplitsRequest{}
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[61]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PlanSplitsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PlanSplitsRequest) ProtoMessage() {}
+
+func (x *PlanSplitsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[61]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PlanSplitsRequest.ProtoReflect.Descriptor instead.
+func (*PlanSplitsRequest) Descriptor() ([]byte, []int) {
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{61}
+}
+
+func (x *PlanSplitsRequest) GetGroups() uint32 {
+	if x != nil {
+		return x.Groups
+	}
+	return 0
+}
+
+func (x *PlanSplitsRequest) GetForce() bool {
+	if x != nil {
+		return x.Force
+	}
+	return false
+}
+
+type PlanSplitsResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The number of groups with logs. With placement, that excludes group 0.
+	Groups uint32 `protobuf:"varint,1,opt,name=groups,proto3" json:"groups,omitempty"`
+	// In the order in which they have to be made.
+	Splits []*PlannedSplit `protobuf:"bytes,2,rep,name=splits,proto3" json:"splits,omitempty"`
+	// Why a split would be refused now, for people.
+	Obstacles     []string `protobuf:"bytes,3,rep,name=obstacles,proto3" json:"obstacles,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PlanSplitsResponse) Reset() {
+	*x = PlanSplitsResponse{}
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[62]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PlanSplitsResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PlanSplitsResponse) ProtoMessage() {}
+
+func (x *PlanSplitsResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[62]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PlanSplitsResponse.ProtoReflect.Descriptor instead.
+func (*PlanSplitsResponse) Descriptor() ([]byte, []int) {
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{62}
+}
+
+func (x *PlanSplitsResponse) GetGroups() uint32 {
+	if x != nil {
+		return x.Groups
+	}
+	return 0
+}
+
+func (x *PlanSplitsResponse) GetSplits() []*PlannedSplit {
+	if x != nil {
+		return x.Splits
+	}
+	return nil
+}
+
+func (x *PlanSplitsResponse) GetObstacles() []string {
+	if x != nil {
+		return x.Obstacles
+	}
+	return nil
+}
+
+type PlannedSplit struct {
+	state      protoimpl.MessageState `protogen:"open.v1"`
+	Group      uint32                 `protobuf:"varint,1,opt,name=group,proto3" json:"group,omitempty"`
+	NewGroup   uint32                 `protobuf:"varint,2,opt,name=new_group,json=newGroup,proto3" json:"new_group,omitempty"`
+	KeptLogs   uint64                 `protobuf:"varint,3,opt,name=kept_logs,json=keptLogs,proto3" json:"kept_logs,omitempty"`
+	KeptBytes  uint64                 `protobuf:"varint,4,opt,name=kept_bytes,json=keptBytes,proto3" json:"kept_bytes,omitempty"`
+	MovedLogs  uint64                 `protobuf:"varint,5,opt,name=moved_logs,json=movedLogs,proto3" json:"moved_logs,omitempty"`
+	MovedBytes uint64                 `protobuf:"varint,6,opt,name=moved_bytes,json=movedBytes,proto3" json:"moved_bytes,omitempty"`
+	// The largest logs that move, of those that the caller may see. At most three.
+	LargestMoved  []string `protobuf:"bytes,7,rep,name=largest_moved,json=largestMoved,proto3" json:"largest_moved,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PlannedSplit) Reset() {
+	*x = PlannedSplit{}
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[63]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PlannedSplit) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PlannedSplit) ProtoMessage() {}
+
+func (x *PlannedSplit) ProtoReflect() protoreflect.Message {
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[63]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PlannedSplit.ProtoReflect.Descriptor instead.
+func (*PlannedSplit) Descriptor() ([]byte, []int) {
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{63}
+}
+
+func (x *PlannedSplit) GetGroup() uint32 {
+	if x != nil {
+		return x.Group
+	}
+	return 0
+}
+
+func (x *PlannedSplit) GetNewGroup() uint32 {
+	if x != nil {
+		return x.NewGroup
+	}
+	return 0
+}
+
+func (x *PlannedSplit) GetKeptLogs() uint64 {
+	if x != nil {
+		return x.KeptLogs
+	}
+	return 0
+}
+
+func (x *PlannedSplit) GetKeptBytes() uint64 {
+	if x != nil {
+		return x.KeptBytes
+	}
+	return 0
+}
+
+func (x *PlannedSplit) GetMovedLogs() uint64 {
+	if x != nil {
+		return x.MovedLogs
+	}
+	return 0
+}
+
+func (x *PlannedSplit) GetMovedBytes() uint64 {
+	if x != nil {
+		return x.MovedBytes
+	}
+	return 0
+}
+
+func (x *PlannedSplit) GetLargestMoved() []string {
+	if x != nil {
+		return x.LargestMoved
+	}
+	return nil
+}
+
+type SplitGroupRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Groups are added in order, so this is also the number of groups before the split.
+	NewGroup uint32 `protobuf:"varint,1,opt,name=new_group,json=newGroup,proto3" json:"new_group,omitempty"`
+	// Split the group even if logs without a common {tag} were changed in one atomic step within the last 7 days.
+	Force         bool `protobuf:"varint,2,opt,name=force,proto3" json:"force,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SplitGroupRequest) Reset() {
+	*x = SplitGroupRequest{}
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[64]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SplitGroupRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SplitGroupRequest) ProtoMessage() {}
+
+func (x *SplitGroupRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[64]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SplitGroupRequest.ProtoReflect.Descriptor instead.
+func (*SplitGroupRequest) Descriptor() ([]byte, []int) {
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{64}
+}
+
+func (x *SplitGroupRequest) GetNewGroup() uint32 {
+	if x != nil {
+		return x.NewGroup
+	}
+	return 0
+}
+
+func (x *SplitGroupRequest) GetForce() bool {
+	if x != nil {
+		return x.Force
+	}
+	return false
+}
+
+type SplitGroupResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SplitGroupResponse) Reset() {
+	*x = SplitGroupResponse{}
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[65]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SplitGroupResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SplitGroupResponse) ProtoMessage() {}
+
+func (x *SplitGroupResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[65]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SplitGroupResponse.ProtoReflect.Descriptor instead.
+func (*SplitGroupResponse) Descriptor() ([]byte, []int) {
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{65}
+}
+
+// Which nodes hold each group. Group 0 stores this message, so a new field needs a format level.
+type PlacementMap struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Rises by one with each change.
+	Revision uint64 `protobuf:"varint,1,opt,name=revision,proto3" json:"revision,omitempty"`
+	// Voters of each group: 3 or 5.
+	Replicas uint32 `protobuf:"varint,2,opt,name=replicas,proto3" json:"replicas,omitempty"`
+	// Only requested moves begin.
+	Paused bool `protobuf:"varint,3,opt,name=paused,proto3" json:"paused,omitempty"`
+	// The highest generation that any replica was given.
+	LastGeneration uint64 `protobuf:"varint,4,opt,name=last_generation,json=lastGeneration,proto3" json:"last_generation,omitempty"`
+	// Sorted by id.
+	Nodes []*PlacedNode `protobuf:"bytes,5,rep,name=nodes,proto3" json:"nodes,omitempty"`
+	// From group 1 on, in order. Group 0 is on every node.
+	Groups        []*PlacedGroup `protobuf:"bytes,6,rep,name=groups,proto3" json:"groups,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PlacementMap) Reset() {
+	*x = PlacementMap{}
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[66]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PlacementMap) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PlacementMap) ProtoMessage() {}
+
+func (x *PlacementMap) ProtoReflect() protoreflect.Message {
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[66]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PlacementMap.ProtoReflect.Descriptor instead.
+func (*PlacementMap) Descriptor() ([]byte, []int) {
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{66}
+}
+
+func (x *PlacementMap) GetRevision() uint64 {
+	if x != nil {
+		return x.Revision
+	}
+	return 0
+}
+
+func (x *PlacementMap) GetReplicas() uint32 {
+	if x != nil {
+		return x.Replicas
+	}
+	return 0
+}
+
+func (x *PlacementMap) GetPaused() bool {
+	if x != nil {
+		return x.Paused
+	}
+	return false
+}
+
+func (x *PlacementMap) GetLastGeneration() uint64 {
+	if x != nil {
+		return x.LastGeneration
+	}
+	return 0
+}
+
+func (x *PlacementMap) GetNodes() []*PlacedNode {
+	if x != nil {
+		return x.Nodes
+	}
+	return nil
+}
+
+func (x *PlacementMap) GetGroups() []*PlacedGroup {
+	if x != nil {
+		return x.Groups
+	}
+	return nil
+}
+
+type PlacedNode struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	NodeId uint64                 `protobuf:"varint,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
+	// As it last reported.
+	Zone          string   `protobuf:"bytes,2,opt,name=zone,proto3" json:"zone,omitempty"`
+	Duty          NodeDuty `protobuf:"varint,3,opt,name=duty,proto3,enum=quorate.admin.v1.NodeDuty" json:"duty,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PlacedNode) Reset() {
+	*x = PlacedNode{}
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[67]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PlacedNode) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PlacedNode) ProtoMessage() {}
+
+func (x *PlacedNode) ProtoReflect() protoreflect.Message {
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[67]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PlacedNode.ProtoReflect.Descriptor instead.
+func (*PlacedNode) Descriptor() ([]byte, []int) {
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{67}
+}
+
+func (x *PlacedNode) GetNodeId() uint64 {
+	if x != nil {
+		return x.NodeId
+	}
+	return 0
+}
+
+func (x *PlacedNode) GetZone() string {
+	if x != nil {
+		return x.Zone
+	}
+	return ""
+}
+
+func (x *PlacedNode) GetDuty() NodeDuty {
+	if x != nil {
+		return x.Duty
+	}
+	return NodeDuty_NODE_DUTY_STORE
+}
+
+type PlacedGroup struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Group uint32                 `protobuf:"varint,1,opt,name=group,proto3" json:"group,omitempty"`
+	// Sorted by node. A move changes them when it ends.
+	Replicas      []*PlacedReplica `protobuf:"bytes,2,rep,name=replicas,proto3" json:"replicas,omitempty"`
+	Moving        *Move            `protobuf:"bytes,3,opt,name=moving,proto3" json:"moving,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PlacedGroup) Reset() {
+	*x = PlacedGroup{}
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[68]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PlacedGroup) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PlacedGroup) ProtoMessage() {}
+
+func (x *PlacedGroup) ProtoReflect() protoreflect.Message {
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[68]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PlacedGroup.ProtoReflect.Descriptor instead.
+func (*PlacedGroup) Descriptor() ([]byte, []int) {
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{68}
+}
+
+func (x *PlacedGroup) GetGroup() uint32 {
+	if x != nil {
+		return x.Group
+	}
+	return 0
+}
+
+func (x *PlacedGroup) GetReplicas() []*PlacedReplica {
+	if x != nil {
+		return x.Replicas
+	}
+	return nil
+}
+
+func (x *PlacedGroup) GetMoving() *Move {
+	if x != nil {
+		return x.Moving
+	}
+	return nil
+}
+
+type PlacedReplica struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	NodeId uint64                 `protobuf:"varint,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
+	// Tells this replica from all earlier and later ones of its group on the same node. 0: it predates placement.
+	Generation    uint64 `protobuf:"varint,2,opt,name=generation,proto3" json:"generation,omitempty"`
+	Voter         bool   `protobuf:"varint,3,opt,name=voter,proto3" json:"voter,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PlacedReplica) Reset() {
+	*x = PlacedReplica{}
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[69]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PlacedReplica) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PlacedReplica) ProtoMessage() {}
+
+func (x *PlacedReplica) ProtoReflect() protoreflect.Message {
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[69]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PlacedReplica.ProtoReflect.Descriptor instead.
+func (*PlacedReplica) Descriptor() ([]byte, []int) {
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{69}
+}
+
+func (x *PlacedReplica) GetNodeId() uint64 {
+	if x != nil {
+		return x.NodeId
+	}
+	return 0
+}
+
+func (x *PlacedReplica) GetGeneration() uint64 {
+	if x != nil {
+		return x.Generation
+	}
+	return 0
+}
+
+func (x *PlacedReplica) GetVoter() bool {
+	if x != nil {
+		return x.Voter
+	}
+	return false
+}
+
+type Move struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The node that loses its replica. 0: none.
+	From uint64 `protobuf:"varint,1,opt,name=from,proto3" json:"from,omitempty"`
+	// The node that gets one. 0: none.
+	To uint64 `protobuf:"varint,2,opt,name=to,proto3" json:"to,omitempty"`
+	// Of the new replica.
+	Generation uint64     `protobuf:"varint,3,opt,name=generation,proto3" json:"generation,omitempty"`
+	Reason     MoveReason `protobuf:"varint,4,opt,name=reason,proto3,enum=quorate.admin.v1.MoveReason" json:"reason,omitempty"`
+	// The new replica is removed again, unless it has its vote already.
+	Cancelled     bool `protobuf:"varint,5,opt,name=cancelled,proto3" json:"cancelled,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Move) Reset() {
+	*x = Move{}
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[70]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Move) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Move) ProtoMessage() {}
+
+func (x *Move) ProtoReflect() protoreflect.Message {
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[70]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Move.ProtoReflect.Descriptor instead.
+func (*Move) Descriptor() ([]byte, []int) {
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{70}
+}
+
+func (x *Move) GetFrom() uint64 {
+	if x != nil {
+		return x.From
+	}
+	return 0
+}
+
+func (x *Move) GetTo() uint64 {
+	if x != nil {
+		return x.To
+	}
+	return 0
+}
+
+func (x *Move) GetGeneration() uint64 {
+	if x != nil {
+		return x.Generation
+	}
+	return 0
+}
+
+func (x *Move) GetReason() MoveReason {
+	if x != nil {
+		return x.Reason
+	}
+	return MoveReason_MOVE_REASON_UNSPECIFIED
+}
+
+func (x *Move) GetCancelled() bool {
+	if x != nil {
+		return x.Cancelled
+	}
+	return false
+}
+
+type GetPlacementRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GetPlacementRequest) Reset() {
+	*x = GetPlacementRequest{}
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[71]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GetPlacementRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GetPlacementRequest) ProtoMessage() {}
+
+func (x *GetPlacementRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[71]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GetPlacementRequest.ProtoReflect.Descriptor instead.
+func (*GetPlacementRequest) Descriptor() ([]byte, []int) {
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{71}
+}
+
+type GetPlacementResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Absent without placement.
+	Map   *PlacementMap `protobuf:"bytes,1,opt,name=map,proto3" json:"map,omitempty"`
+	Nodes []*NodeLoad   `protobuf:"bytes,2,rep,name=nodes,proto3" json:"nodes,omitempty"`
+	// Including group 0.
+	Groups []*GroupLoad `protobuf:"bytes,3,rep,name=groups,proto3" json:"groups,omitempty"`
+	// Those in progress, and then those that wait. Empty if every replica is where it belongs.
+	Moves         []*MoveStatus `protobuf:"bytes,4,rep,name=moves,proto3" json:"moves,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GetPlacementResponse) Reset() {
+	*x = GetPlacementResponse{}
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[72]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GetPlacementResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GetPlacementResponse) ProtoMessage() {}
+
+func (x *GetPlacementResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[72]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GetPlacementResponse.ProtoReflect.Descriptor instead.
+func (*GetPlacementResponse) Descriptor() ([]byte, []int) {
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{72}
+}
+
+func (x *GetPlacementResponse) GetMap() *PlacementMap {
+	if x != nil {
+		return x.Map
+	}
+	return nil
+}
+
+func (x *GetPlacementResponse) GetNodes() []*NodeLoad {
+	if x != nil {
+		return x.Nodes
+	}
+	return nil
+}
+
+func (x *GetPlacementResponse) GetGroups() []*GroupLoad {
+	if x != nil {
+		return x.Groups
+	}
+	return nil
+}
+
+func (x *GetPlacementResponse) GetMoves() []*MoveStatus {
+	if x != nil {
+		return x.Moves
+	}
+	return nil
+}
+
+type NodeLoad struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	NodeId uint64                 `protobuf:"varint,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
+	// How long it has not answered. Absent if it answers.
+	SilentMs       *uint64 `protobuf:"varint,2,opt,name=silent_ms,json=silentMs,proto3,oneof" json:"silent_ms,omitempty"`
+	Drained        bool    `protobuf:"varint,3,opt,name=drained,proto3" json:"drained,omitempty"`
+	DiskUsedBytes  uint64  `protobuf:"varint,4,opt,name=disk_used_bytes,json=diskUsedBytes,proto3" json:"disk_used_bytes,omitempty"`
+	DiskTotalBytes uint64  `protobuf:"varint,5,opt,name=disk_total_bytes,json=diskTotalBytes,proto3" json:"disk_total_bytes,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
+}
+
+func (x *NodeLoad) Reset() {
+	*x = NodeLoad{}
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[73]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *NodeLoad) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*NodeLoad) ProtoMessage() {}
+
+func (x *NodeLoad) ProtoReflect() protoreflect.Message {
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[73]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use NodeLoad.ProtoReflect.Descriptor instead.
+func (*NodeLoad) Descriptor() ([]byte, []int) {
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{73}
+}
+
+func (x *NodeLoad) GetNodeId() uint64 {
+	if x != nil {
+		return x.NodeId
+	}
+	return 0
+}
+
+func (x *NodeLoad) GetSilentMs() uint64 {
+	if x != nil && x.SilentMs != nil {
+		return *x.SilentMs
+	}
+	return 0
+}
+
+func (x *NodeLoad) GetDrained() bool {
+	if x != nil {
+		return x.Drained
+	}
+	return false
+}
+
+func (x *NodeLoad) GetDiskUsedBytes() uint64 {
+	if x != nil {
+		return x.DiskUsedBytes
+	}
+	return 0
+}
+
+func (x *NodeLoad) GetDiskTotalBytes() uint64 {
+	if x != nil {
+		return x.DiskTotalBytes
+	}
+	return 0
+}
+
+type GroupLoad struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Group uint32                 `protobuf:"varint,1,opt,name=group,proto3" json:"group,omitempty"`
+	// 0: no leader has answered.
+	Leader uint64 `protobuf:"varint,2,opt,name=leader,proto3" json:"leader,omitempty"`
+	// On the leader's disk.
+	Bytes         uint64   `protobuf:"varint,3,opt,name=bytes,proto3" json:"bytes,omitempty"`
+	Voters        []uint64 `protobuf:"varint,4,rep,packed,name=voters,proto3" json:"voters,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GroupLoad) Reset() {
+	*x = GroupLoad{}
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[74]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GroupLoad) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GroupLoad) ProtoMessage() {}
+
+func (x *GroupLoad) ProtoReflect() protoreflect.Message {
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[74]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GroupLoad.ProtoReflect.Descriptor instead.
+func (*GroupLoad) Descriptor() ([]byte, []int) {
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{74}
+}
+
+func (x *GroupLoad) GetGroup() uint32 {
+	if x != nil {
+		return x.Group
+	}
+	return 0
+}
+
+func (x *GroupLoad) GetLeader() uint64 {
+	if x != nil {
+		return x.Leader
+	}
+	return 0
+}
+
+func (x *GroupLoad) GetBytes() uint64 {
+	if x != nil {
+		return x.Bytes
+	}
+	return 0
+}
+
+func (x *GroupLoad) GetVoters() []uint64 {
+	if x != nil {
+		return x.Voters
+	}
+	return nil
+}
+
+type MoveStatus struct {
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Group   uint32                 `protobuf:"varint,1,opt,name=group,proto3" json:"group,omitempty"`
+	Moving  *Move                  `protobuf:"bytes,2,opt,name=moving,proto3" json:"moving,omitempty"`
+	Started bool                   `protobuf:"varint,3,opt,name=started,proto3" json:"started,omitempty"`
+	// Of the snapshot that the new replica receives.
+	CopiedBytes uint64 `protobuf:"varint,4,opt,name=copied_bytes,json=copiedBytes,proto3" json:"copied_bytes,omitempty"`
+	TotalBytes  uint64 `protobuf:"varint,5,opt,name=total_bytes,json=totalBytes,proto3" json:"total_bytes,omitempty"`
+	// What it waits for, for people. Empty: nothing.
+	Obstacle      string `protobuf:"bytes,6,opt,name=obstacle,proto3" json:"obstacle,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *MoveStatus) Reset() {
+	*x = MoveStatus{}
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[75]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *MoveStatus) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*MoveStatus) ProtoMessage() {}
+
+func (x *MoveStatus) ProtoReflect() protoreflect.Message {
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[75]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use MoveStatus.ProtoReflect.Descriptor instead.
+func (*MoveStatus) Descriptor() ([]byte, []int) {
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{75}
+}
+
+func (x *MoveStatus) GetGroup() uint32 {
+	if x != nil {
+		return x.Group
+	}
+	return 0
+}
+
+func (x *MoveStatus) GetMoving() *Move {
+	if x != nil {
+		return x.Moving
+	}
+	return nil
+}
+
+func (x *MoveStatus) GetStarted() bool {
+	if x != nil {
+		return x.Started
+	}
+	return false
+}
+
+func (x *MoveStatus) GetCopiedBytes() uint64 {
+	if x != nil {
+		return x.CopiedBytes
+	}
+	return 0
+}
+
+func (x *MoveStatus) GetTotalBytes() uint64 {
+	if x != nil {
+		return x.TotalBytes
+	}
+	return 0
+}
+
+func (x *MoveStatus) GetObstacle() string {
+	if x != nil {
+		return x.Obstacle
+	}
+	return ""
+}
+
+type ChangePlacementRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Types that are valid to be assigned to Change:
+	//
+	//	*ChangePlacementRequest_Replicas
+	//	*ChangePlacementRequest_Paused
+	//	*ChangePlacementRequest_MoveReplica
+	//	*ChangePlacementRequest_Duty
+	//	*ChangePlacementRequest_Cancel
+	Change        isChangePlacementRequest_Change `protobuf_oneof:"change"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ChangePlacementRequest) Reset() {
+	*x = ChangePlacementRequest{}
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[76]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ChangePlacementRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ChangePlacementRequest) ProtoMessage() {}
+
+func (x *ChangePlacementRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[76]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ChangePlacementRequest.ProtoReflect.Descriptor instead.
+func (*ChangePlacementRequest) Descriptor() ([]byte, []int) {
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{76}
+}
+
+func (x *ChangePlacementRequest) GetChange() isChangePlacementRequest_Change {
+	if x != nil {
+		return x.Change
+	}
+	return nil
+}
+
+func (x *ChangePlacementRequest) GetReplicas() uint32 {
+	if x != nil {
+		if x, ok := x.Change.(*ChangePlacementRequest_Replicas); ok {
+			return x.Replicas
+		}
+	}
+	return 0
+}
+
+func (x *ChangePlacementRequest) GetPaused() bool {
+	if x != nil {
+		if x, ok := x.Change.(*ChangePlacementRequest_Paused); ok {
+			return x.Paused
+		}
+	}
+	return false
+}
+
+func (x *ChangePlacementRequest) GetMoveReplica() *MoveReplica {
+	if x != nil {
+		if x, ok := x.Change.(*ChangePlacementRequest_MoveReplica); ok {
+			return x.MoveReplica
+		}
+	}
+	return nil
+}
+
+func (x *ChangePlacementRequest) GetDuty() *SetDuty {
+	if x != nil {
+		if x, ok := x.Change.(*ChangePlacementRequest_Duty); ok {
+			return x.Duty
+		}
+	}
+	return nil
+}
+
+func (x *ChangePlacementRequest) GetCancel() uint32 {
+	if x != nil {
+		if x, ok := x.Change.(*ChangePlacementRequest_Cancel); ok {
+			return x.Cancel
+		}
+	}
+	return 0
+}
+
+type isChangePlacementRequest_Change interface {
+	isChangePlacementRequest_Change()
+}
+
+type ChangePlacementRequest_Replicas struct {
+	// Enables placement with this many voters for each group, or changes their number: 3 or 5. Placement can't be
+	// disabled. Enabling it splits group 0, and has the requirements of SplitGroup.
+	Replicas uint32 `protobuf:"varint,1,opt,name=replicas,proto3,oneof"`
+}
+
+type ChangePlacementRequest_Paused struct {
+	Paused bool `protobuf:"varint,2,opt,name=paused,proto3,oneof"`
+}
+
+type ChangePlacementRequest_MoveReplica struct {
+	MoveReplica *MoveReplica `protobuf:"bytes,3,opt,name=move_replica,json=moveReplica,proto3,oneof"`
+}
+
+type ChangePlacementRequest_Duty struct {
+	Duty *SetDuty `protobuf:"bytes,4,opt,name=duty,proto3,oneof"`
+}
+
+type ChangePlacementRequest_Cancel struct {
+	// Cancels the move of this group.
+	Cancel uint32 `protobuf:"varint,5,opt,name=cancel,proto3,oneof"`
+}
+
+func (*ChangePlacementRequest_Replicas) isChangePlacementRequest_Change() {}
+
+func (*ChangePlacementRequest_Paused) isChangePlacementRequest_Change() {}
+
+func (*ChangePlacementRequest_MoveReplica) isChangePlacementRequest_Change() {}
+
+func (*ChangePlacementRequest_Duty) isChangePlacementRequest_Change() {}
+
+func (*ChangePlacementRequest_Cancel) isChangePlacementRequest_Change() {}
+
+type MoveReplica struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Group         uint32                 `protobuf:"varint,1,opt,name=group,proto3" json:"group,omitempty"`
+	From          uint64                 `protobuf:"varint,2,opt,name=from,proto3" json:"from,omitempty"`
+	To            uint64                 `protobuf:"varint,3,opt,name=to,proto3" json:"to,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *MoveReplica) Reset() {
+	*x = MoveReplica{}
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[77]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *MoveReplica) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*MoveReplica) ProtoMessage() {}
+
+func (x *MoveReplica) ProtoReflect() protoreflect.Message {
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[77]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use MoveReplica.ProtoReflect.Descriptor instead.
+func (*MoveReplica) Descriptor() ([]byte, []int) {
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{77}
+}
+
+func (x *MoveReplica) GetGroup() uint32 {
+	if x != nil {
+		return x.Group
+	}
+	return 0
+}
+
+func (x *MoveReplica) GetFrom() uint64 {
+	if x != nil {
+		return x.From
+	}
+	return 0
+}
+
+func (x *MoveReplica) GetTo() uint64 {
+	if x != nil {
+		return x.To
+	}
+	return 0
+}
+
+type SetDuty struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// A read replica is declared before it is added to group 0.
+	NodeId        uint64   `protobuf:"varint,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
+	Duty          NodeDuty `protobuf:"varint,2,opt,name=duty,proto3,enum=quorate.admin.v1.NodeDuty" json:"duty,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SetDuty) Reset() {
+	*x = SetDuty{}
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[78]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SetDuty) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SetDuty) ProtoMessage() {}
+
+func (x *SetDuty) ProtoReflect() protoreflect.Message {
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[78]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SetDuty.ProtoReflect.Descriptor instead.
+func (*SetDuty) Descriptor() ([]byte, []int) {
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{78}
+}
+
+func (x *SetDuty) GetNodeId() uint64 {
+	if x != nil {
+		return x.NodeId
+	}
+	return 0
+}
+
+func (x *SetDuty) GetDuty() NodeDuty {
+	if x != nil {
+		return x.Duty
+	}
+	return NodeDuty_NODE_DUTY_STORE
+}
+
+type ChangePlacementResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Map           *PlacementMap          `protobuf:"bytes,1,opt,name=map,proto3" json:"map,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ChangePlacementResponse) Reset() {
+	*x = ChangePlacementResponse{}
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[79]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ChangePlacementResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ChangePlacementResponse) ProtoMessage() {}
+
+func (x *ChangePlacementResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[79]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ChangePlacementResponse.ProtoReflect.Descriptor instead.
+func (*ChangePlacementResponse) Descriptor() ([]byte, []int) {
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{79}
+}
+
+func (x *ChangePlacementResponse) GetMap() *PlacementMap {
+	if x != nil {
+		return x.Map
+	}
+	return nil
+}
+
 var File_quorate_admin_v1_admin_proto protoreflect.FileDescriptor
 
 const file_quorate_admin_v1_admin_proto_rawDesc = "" +
@@ -4485,7 +5904,7 @@ const file_quorate_admin_v1_admin_proto_rawDesc = "" +
 	"\radministrator\x18\x02 \x01(\bR\radministrator\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x03 \x01(\fR\tclusterId\"\x0f\n" +
-	"\rStatusRequest\"\xe6\x06\n" +
+	"\rStatusRequest\"\xa4\a\n" +
 	"\x0eStatusResponse\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\fR\tclusterId\x12\x17\n" +
@@ -4509,7 +5928,8 @@ const file_quorate_admin_v1_admin_proto_rawDesc = "" +
 	"\x06alarms\x18\x11 \x03(\v2\x17.quorate.admin.v1.AlarmR\x06alarms\x123\n" +
 	"\x13certificate_ends_ms\x18\x12 \x01(\x04H\x00R\x11certificateEndsMs\x88\x01\x01\x12\x12\n" +
 	"\x04zone\x18\x13 \x01(\tR\x04zone\x122\n" +
-	"\x05links\x18\x14 \x03(\v2\x1c.quorate.admin.v1.LinkStatusR\x05linksB\x16\n" +
+	"\x05links\x18\x14 \x03(\v2\x1c.quorate.admin.v1.LinkStatusR\x05links\x12<\n" +
+	"\tplacement\x18\x15 \x01(\v2\x1e.quorate.admin.v1.PlacementMapR\tplacementB\x16\n" +
 	"\x14_certificate_ends_ms\"\xfd\x03\n" +
 	"\n" +
 	"LinkStatus\x12\x12\n" +
@@ -4785,11 +6205,122 @@ const file_quorate_admin_v1_admin_proto_rawDesc = "" +
 	"\x05count\x18\x02 \x01(\rR\x05count\x12!\n" +
 	"\ftimestamp_ms\x18\x03 \x01(\x04R\vtimestampMs\x12'\n" +
 	"\x0fcomputed_crc32c\x18\x04 \x01(\aR\x0ecomputedCrc32c\x12#\n" +
-	"\rstored_crc32c\x18\x05 \x01(\aR\fstoredCrc32c*O\n" +
+	"\rstored_crc32c\x18\x05 \x01(\aR\fstoredCrc32c\"A\n" +
+	"\x11PlanSplitsRequest\x12\x16\n" +
+	"\x06groups\x18\x01 \x01(\rR\x06groups\x12\x14\n" +
+	"\x05force\x18\x02 \x01(\bR\x05force\"\x82\x01\n" +
+	"\x12PlanSplitsResponse\x12\x16\n" +
+	"\x06groups\x18\x01 \x01(\rR\x06groups\x126\n" +
+	"\x06splits\x18\x02 \x03(\v2\x1e.quorate.admin.v1.PlannedSplitR\x06splits\x12\x1c\n" +
+	"\tobstacles\x18\x03 \x03(\tR\tobstacles\"\xe2\x01\n" +
+	"\fPlannedSplit\x12\x14\n" +
+	"\x05group\x18\x01 \x01(\rR\x05group\x12\x1b\n" +
+	"\tnew_group\x18\x02 \x01(\rR\bnewGroup\x12\x1b\n" +
+	"\tkept_logs\x18\x03 \x01(\x04R\bkeptLogs\x12\x1d\n" +
+	"\n" +
+	"kept_bytes\x18\x04 \x01(\x04R\tkeptBytes\x12\x1d\n" +
+	"\n" +
+	"moved_logs\x18\x05 \x01(\x04R\tmovedLogs\x12\x1f\n" +
+	"\vmoved_bytes\x18\x06 \x01(\x04R\n" +
+	"movedBytes\x12#\n" +
+	"\rlargest_moved\x18\a \x03(\tR\flargestMoved\"F\n" +
+	"\x11SplitGroupRequest\x12\x1b\n" +
+	"\tnew_group\x18\x01 \x01(\rR\bnewGroup\x12\x14\n" +
+	"\x05force\x18\x02 \x01(\bR\x05force\"\x14\n" +
+	"\x12SplitGroupResponse\"\xf2\x01\n" +
+	"\fPlacementMap\x12\x1a\n" +
+	"\brevision\x18\x01 \x01(\x04R\brevision\x12\x1a\n" +
+	"\breplicas\x18\x02 \x01(\rR\breplicas\x12\x16\n" +
+	"\x06paused\x18\x03 \x01(\bR\x06paused\x12'\n" +
+	"\x0flast_generation\x18\x04 \x01(\x04R\x0elastGeneration\x122\n" +
+	"\x05nodes\x18\x05 \x03(\v2\x1c.quorate.admin.v1.PlacedNodeR\x05nodes\x125\n" +
+	"\x06groups\x18\x06 \x03(\v2\x1d.quorate.admin.v1.PlacedGroupR\x06groups\"i\n" +
+	"\n" +
+	"PlacedNode\x12\x17\n" +
+	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12\x12\n" +
+	"\x04zone\x18\x02 \x01(\tR\x04zone\x12.\n" +
+	"\x04duty\x18\x03 \x01(\x0e2\x1a.quorate.admin.v1.NodeDutyR\x04duty\"\x90\x01\n" +
+	"\vPlacedGroup\x12\x14\n" +
+	"\x05group\x18\x01 \x01(\rR\x05group\x12;\n" +
+	"\breplicas\x18\x02 \x03(\v2\x1f.quorate.admin.v1.PlacedReplicaR\breplicas\x12.\n" +
+	"\x06moving\x18\x03 \x01(\v2\x16.quorate.admin.v1.MoveR\x06moving\"^\n" +
+	"\rPlacedReplica\x12\x17\n" +
+	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12\x1e\n" +
+	"\n" +
+	"generation\x18\x02 \x01(\x04R\n" +
+	"generation\x12\x14\n" +
+	"\x05voter\x18\x03 \x01(\bR\x05voter\"\x9e\x01\n" +
+	"\x04Move\x12\x12\n" +
+	"\x04from\x18\x01 \x01(\x04R\x04from\x12\x0e\n" +
+	"\x02to\x18\x02 \x01(\x04R\x02to\x12\x1e\n" +
+	"\n" +
+	"generation\x18\x03 \x01(\x04R\n" +
+	"generation\x124\n" +
+	"\x06reason\x18\x04 \x01(\x0e2\x1c.quorate.admin.v1.MoveReasonR\x06reason\x12\x1c\n" +
+	"\tcancelled\x18\x05 \x01(\bR\tcancelled\"\x15\n" +
+	"\x13GetPlacementRequest\"\xe3\x01\n" +
+	"\x14GetPlacementResponse\x120\n" +
+	"\x03map\x18\x01 \x01(\v2\x1e.quorate.admin.v1.PlacementMapR\x03map\x120\n" +
+	"\x05nodes\x18\x02 \x03(\v2\x1a.quorate.admin.v1.NodeLoadR\x05nodes\x123\n" +
+	"\x06groups\x18\x03 \x03(\v2\x1b.quorate.admin.v1.GroupLoadR\x06groups\x122\n" +
+	"\x05moves\x18\x04 \x03(\v2\x1c.quorate.admin.v1.MoveStatusR\x05moves\"\xbf\x01\n" +
+	"\bNodeLoad\x12\x17\n" +
+	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12 \n" +
+	"\tsilent_ms\x18\x02 \x01(\x04H\x00R\bsilentMs\x88\x01\x01\x12\x18\n" +
+	"\adrained\x18\x03 \x01(\bR\adrained\x12&\n" +
+	"\x0fdisk_used_bytes\x18\x04 \x01(\x04R\rdiskUsedBytes\x12(\n" +
+	"\x10disk_total_bytes\x18\x05 \x01(\x04R\x0ediskTotalBytesB\f\n" +
+	"\n" +
+	"_silent_ms\"g\n" +
+	"\tGroupLoad\x12\x14\n" +
+	"\x05group\x18\x01 \x01(\rR\x05group\x12\x16\n" +
+	"\x06leader\x18\x02 \x01(\x04R\x06leader\x12\x14\n" +
+	"\x05bytes\x18\x03 \x01(\x04R\x05bytes\x12\x16\n" +
+	"\x06voters\x18\x04 \x03(\x04R\x06voters\"\xcc\x01\n" +
+	"\n" +
+	"MoveStatus\x12\x14\n" +
+	"\x05group\x18\x01 \x01(\rR\x05group\x12.\n" +
+	"\x06moving\x18\x02 \x01(\v2\x16.quorate.admin.v1.MoveR\x06moving\x12\x18\n" +
+	"\astarted\x18\x03 \x01(\bR\astarted\x12!\n" +
+	"\fcopied_bytes\x18\x04 \x01(\x04R\vcopiedBytes\x12\x1f\n" +
+	"\vtotal_bytes\x18\x05 \x01(\x04R\n" +
+	"totalBytes\x12\x1a\n" +
+	"\bobstacle\x18\x06 \x01(\tR\bobstacle\"\xe9\x01\n" +
+	"\x16ChangePlacementRequest\x12\x1c\n" +
+	"\breplicas\x18\x01 \x01(\rH\x00R\breplicas\x12\x18\n" +
+	"\x06paused\x18\x02 \x01(\bH\x00R\x06paused\x12B\n" +
+	"\fmove_replica\x18\x03 \x01(\v2\x1d.quorate.admin.v1.MoveReplicaH\x00R\vmoveReplica\x12/\n" +
+	"\x04duty\x18\x04 \x01(\v2\x19.quorate.admin.v1.SetDutyH\x00R\x04duty\x12\x18\n" +
+	"\x06cancel\x18\x05 \x01(\rH\x00R\x06cancelB\b\n" +
+	"\x06change\"G\n" +
+	"\vMoveReplica\x12\x14\n" +
+	"\x05group\x18\x01 \x01(\rR\x05group\x12\x12\n" +
+	"\x04from\x18\x02 \x01(\x04R\x04from\x12\x0e\n" +
+	"\x02to\x18\x03 \x01(\x04R\x02to\"R\n" +
+	"\aSetDuty\x12\x17\n" +
+	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12.\n" +
+	"\x04duty\x18\x02 \x01(\x0e2\x1a.quorate.admin.v1.NodeDutyR\x04duty\"K\n" +
+	"\x17ChangePlacementResponse\x120\n" +
+	"\x03map\x18\x01 \x01(\v2\x1e.quorate.admin.v1.PlacementMapR\x03map*O\n" +
 	"\bLinkRole\x12\x19\n" +
 	"\x15LINK_ROLE_UNSPECIFIED\x10\x00\x12\x14\n" +
 	"\x10LINK_ROLE_SOURCE\x10\x01\x12\x12\n" +
-	"\x0eLINK_ROLE_COPY\x10\x022\x98\r\n" +
+	"\x0eLINK_ROLE_COPY\x10\x02*H\n" +
+	"\bNodeDuty\x12\x13\n" +
+	"\x0fNODE_DUTY_STORE\x10\x00\x12\x12\n" +
+	"\x0eNODE_DUTY_READ\x10\x01\x12\x13\n" +
+	"\x0fNODE_DUTY_LEAVE\x10\x02*\xf2\x01\n" +
+	"\n" +
+	"MoveReason\x12\x1b\n" +
+	"\x17MOVE_REASON_UNSPECIFIED\x10\x00\x12\x16\n" +
+	"\x12MOVE_REASON_REPAIR\x10\x01\x12\x17\n" +
+	"\x13MOVE_REASON_REMOVAL\x10\x02\x12\x17\n" +
+	"\x13MOVE_REASON_SURPLUS\x10\x03\x12\x15\n" +
+	"\x11MOVE_REASON_ZONES\x10\x04\x12\x14\n" +
+	"\x10MOVE_REASON_DISK\x10\x05\x12\x17\n" +
+	"\x13MOVE_REASON_BALANCE\x10\x06\x12\x1c\n" +
+	"\x18MOVE_REASON_READ_REPLICA\x10\a\x12\x19\n" +
+	"\x15MOVE_REASON_REQUESTED\x10\b2\x91\x10\n" +
 	"\fAdminService\x12K\n" +
 	"\x06Status\x12\x1f.quorate.admin.v1.StatusRequest\x1a .quorate.admin.v1.StatusResponse\x12K\n" +
 	"\x06Recent\x12\x1f.quorate.admin.v1.RecentRequest\x1a .quorate.admin.v1.RecentResponse\x12c\n" +
@@ -4802,7 +6333,13 @@ const file_quorate_admin_v1_admin_proto_rawDesc = "" +
 	"AddLearner\x12#.quorate.admin.v1.AddLearnerRequest\x1a!.quorate.admin.v1.MembersResponse\x12Z\n" +
 	"\rChangeMembers\x12&.quorate.admin.v1.ChangeMembersRequest\x1a!.quorate.admin.v1.MembersResponse\x12W\n" +
 	"\n" +
-	"RaiseLevel\x12#.quorate.admin.v1.RaiseLevelRequest\x1a$.quorate.admin.v1.RaiseLevelResponse\x12f\n" +
+	"RaiseLevel\x12#.quorate.admin.v1.RaiseLevelRequest\x1a$.quorate.admin.v1.RaiseLevelResponse\x12W\n" +
+	"\n" +
+	"PlanSplits\x12#.quorate.admin.v1.PlanSplitsRequest\x1a$.quorate.admin.v1.PlanSplitsResponse\x12W\n" +
+	"\n" +
+	"SplitGroup\x12#.quorate.admin.v1.SplitGroupRequest\x1a$.quorate.admin.v1.SplitGroupResponse\x12]\n" +
+	"\fGetPlacement\x12%.quorate.admin.v1.GetPlacementRequest\x1a&.quorate.admin.v1.GetPlacementResponse\x12f\n" +
+	"\x0fChangePlacement\x12(.quorate.admin.v1.ChangePlacementRequest\x1a).quorate.admin.v1.ChangePlacementResponse\x12f\n" +
 	"\x0fTriggerSnapshot\x12(.quorate.admin.v1.TriggerSnapshotRequest\x1a).quorate.admin.v1.TriggerSnapshotResponse\x12W\n" +
 	"\n" +
 	"MarkDigest\x12#.quorate.admin.v1.MarkDigestRequest\x1a$.quorate.admin.v1.MarkDigestResponse\x12Q\n" +
@@ -4829,155 +6366,201 @@ func file_quorate_admin_v1_admin_proto_rawDescGZIP() []byte {
 	return file_quorate_admin_v1_admin_proto_rawDescData
 }
 
-var file_quorate_admin_v1_admin_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_quorate_admin_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 61)
+var file_quorate_admin_v1_admin_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
+var file_quorate_admin_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 80)
 var file_quorate_admin_v1_admin_proto_goTypes = []any{
 	(LinkRole)(0),                   // 0: quorate.admin.v1.LinkRole
-	(*Rule)(nil),                    // 1: quorate.admin.v1.Rule
-	(*Token)(nil),                   // 2: quorate.admin.v1.Token
-	(*Principal)(nil),               // 3: quorate.admin.v1.Principal
-	(*GetAccessRequest)(nil),        // 4: quorate.admin.v1.GetAccessRequest
-	(*GetAccessResponse)(nil),       // 5: quorate.admin.v1.GetAccessResponse
-	(*ChangeAccessRequest)(nil),     // 6: quorate.admin.v1.ChangeAccessRequest
-	(*ChangeAccessResponse)(nil),    // 7: quorate.admin.v1.ChangeAccessResponse
-	(*ExplainAccessRequest)(nil),    // 8: quorate.admin.v1.ExplainAccessRequest
-	(*ExplainAccessResponse)(nil),   // 9: quorate.admin.v1.ExplainAccessResponse
-	(*WhoAmIRequest)(nil),           // 10: quorate.admin.v1.WhoAmIRequest
-	(*WhoAmIResponse)(nil),          // 11: quorate.admin.v1.WhoAmIResponse
-	(*StatusRequest)(nil),           // 12: quorate.admin.v1.StatusRequest
-	(*StatusResponse)(nil),          // 13: quorate.admin.v1.StatusResponse
-	(*LinkStatus)(nil),              // 14: quorate.admin.v1.LinkStatus
-	(*RunnerStatus)(nil),            // 15: quorate.admin.v1.RunnerStatus
-	(*Alarm)(nil),                   // 16: quorate.admin.v1.Alarm
-	(*RecentRequest)(nil),           // 17: quorate.admin.v1.RecentRequest
-	(*RecentResponse)(nil),          // 18: quorate.admin.v1.RecentResponse
-	(*GroupCursors)(nil),            // 19: quorate.admin.v1.GroupCursors
-	(*LaggingCursor)(nil),           // 20: quorate.admin.v1.LaggingCursor
-	(*Series)(nil),                  // 21: quorate.admin.v1.Series
-	(*LeaderChange)(nil),            // 22: quorate.admin.v1.LeaderChange
-	(*LogActivity)(nil),             // 23: quorate.admin.v1.LogActivity
-	(*OpenPort)(nil),                // 24: quorate.admin.v1.OpenPort
-	(*ForwardStatus)(nil),           // 25: quorate.admin.v1.ForwardStatus
-	(*ReadCount)(nil),               // 26: quorate.admin.v1.ReadCount
-	(*GroupStatus)(nil),             // 27: quorate.admin.v1.GroupStatus
-	(*HeldBackBy)(nil),              // 28: quorate.admin.v1.HeldBackBy
-	(*Members)(nil),                 // 29: quorate.admin.v1.Members
-	(*Member)(nil),                  // 30: quorate.admin.v1.Member
-	(*JoinRequest)(nil),             // 31: quorate.admin.v1.JoinRequest
-	(*JoinResponse)(nil),            // 32: quorate.admin.v1.JoinResponse
-	(*JoinByNameRequest)(nil),       // 33: quorate.admin.v1.JoinByNameRequest
-	(*JoinByNameResponse)(nil),      // 34: quorate.admin.v1.JoinByNameResponse
-	(*WaitingNode)(nil),             // 35: quorate.admin.v1.WaitingNode
-	(*NodePlace)(nil),               // 36: quorate.admin.v1.NodePlace
-	(*DrainRequest)(nil),            // 37: quorate.admin.v1.DrainRequest
-	(*DrainResponse)(nil),           // 38: quorate.admin.v1.DrainResponse
-	(*RecordDrainRequest)(nil),      // 39: quorate.admin.v1.RecordDrainRequest
-	(*ReserveNodeIdRequest)(nil),    // 40: quorate.admin.v1.ReserveNodeIdRequest
-	(*ReserveNodeIdResponse)(nil),   // 41: quorate.admin.v1.ReserveNodeIdResponse
-	(*PreferLeadersRequest)(nil),    // 42: quorate.admin.v1.PreferLeadersRequest
-	(*AddLearnerRequest)(nil),       // 43: quorate.admin.v1.AddLearnerRequest
-	(*ChangeMembersRequest)(nil),    // 44: quorate.admin.v1.ChangeMembersRequest
-	(*MembersResponse)(nil),         // 45: quorate.admin.v1.MembersResponse
-	(*RaiseLevelRequest)(nil),       // 46: quorate.admin.v1.RaiseLevelRequest
-	(*RaiseLevelResponse)(nil),      // 47: quorate.admin.v1.RaiseLevelResponse
-	(*ReplicaProgress)(nil),         // 48: quorate.admin.v1.ReplicaProgress
-	(*DiskStatus)(nil),              // 49: quorate.admin.v1.DiskStatus
-	(*TransferLeaderRequest)(nil),   // 50: quorate.admin.v1.TransferLeaderRequest
-	(*TransferLeaderResponse)(nil),  // 51: quorate.admin.v1.TransferLeaderResponse
-	(*TriggerSnapshotRequest)(nil),  // 52: quorate.admin.v1.TriggerSnapshotRequest
-	(*TriggerSnapshotResponse)(nil), // 53: quorate.admin.v1.TriggerSnapshotResponse
-	(*MarkDigestRequest)(nil),       // 54: quorate.admin.v1.MarkDigestRequest
-	(*MarkDigestResponse)(nil),      // 55: quorate.admin.v1.MarkDigestResponse
-	(*DigestAtRequest)(nil),         // 56: quorate.admin.v1.DigestAtRequest
-	(*DigestAtResponse)(nil),        // 57: quorate.admin.v1.DigestAtResponse
-	(*LogDigest)(nil),               // 58: quorate.admin.v1.LogDigest
-	(*BatchDigestsRequest)(nil),     // 59: quorate.admin.v1.BatchDigestsRequest
-	(*BatchDigestsResponse)(nil),    // 60: quorate.admin.v1.BatchDigestsResponse
-	(*BatchDigest)(nil),             // 61: quorate.admin.v1.BatchDigest
-	(*quoratev1.LogInfo)(nil),       // 62: quorate.v1.LogInfo
-	(quoratev1.Role)(0),             // 63: quorate.v1.Role
-	(*quoratev1.LeaderHint)(nil),    // 64: quorate.v1.LeaderHint
+	(NodeDuty)(0),                   // 1: quorate.admin.v1.NodeDuty
+	(MoveReason)(0),                 // 2: quorate.admin.v1.MoveReason
+	(*Rule)(nil),                    // 3: quorate.admin.v1.Rule
+	(*Token)(nil),                   // 4: quorate.admin.v1.Token
+	(*Principal)(nil),               // 5: quorate.admin.v1.Principal
+	(*GetAccessRequest)(nil),        // 6: quorate.admin.v1.GetAccessRequest
+	(*GetAccessResponse)(nil),       // 7: quorate.admin.v1.GetAccessResponse
+	(*ChangeAccessRequest)(nil),     // 8: quorate.admin.v1.ChangeAccessRequest
+	(*ChangeAccessResponse)(nil),    // 9: quorate.admin.v1.ChangeAccessResponse
+	(*ExplainAccessRequest)(nil),    // 10: quorate.admin.v1.ExplainAccessRequest
+	(*ExplainAccessResponse)(nil),   // 11: quorate.admin.v1.ExplainAccessResponse
+	(*WhoAmIRequest)(nil),           // 12: quorate.admin.v1.WhoAmIRequest
+	(*WhoAmIResponse)(nil),          // 13: quorate.admin.v1.WhoAmIResponse
+	(*StatusRequest)(nil),           // 14: quorate.admin.v1.StatusRequest
+	(*StatusResponse)(nil),          // 15: quorate.admin.v1.StatusResponse
+	(*LinkStatus)(nil),              // 16: quorate.admin.v1.LinkStatus
+	(*RunnerStatus)(nil),            // 17: quorate.admin.v1.RunnerStatus
+	(*Alarm)(nil),                   // 18: quorate.admin.v1.Alarm
+	(*RecentRequest)(nil),           // 19: quorate.admin.v1.RecentRequest
+	(*RecentResponse)(nil),          // 20: quorate.admin.v1.RecentResponse
+	(*GroupCursors)(nil),            // 21: quorate.admin.v1.GroupCursors
+	(*LaggingCursor)(nil),           // 22: quorate.admin.v1.LaggingCursor
+	(*Series)(nil),                  // 23: quorate.admin.v1.Series
+	(*LeaderChange)(nil),            // 24: quorate.admin.v1.LeaderChange
+	(*LogActivity)(nil),             // 25: quorate.admin.v1.LogActivity
+	(*OpenPort)(nil),                // 26: quorate.admin.v1.OpenPort
+	(*ForwardStatus)(nil),           // 27: quorate.admin.v1.ForwardStatus
+	(*ReadCount)(nil),               // 28: quorate.admin.v1.ReadCount
+	(*GroupStatus)(nil),             // 29: quorate.admin.v1.GroupStatus
+	(*HeldBackBy)(nil),              // 30: quorate.admin.v1.HeldBackBy
+	(*Members)(nil),                 // 31: quorate.admin.v1.Members
+	(*Member)(nil),                  // 32: quorate.admin.v1.Member
+	(*JoinRequest)(nil),             // 33: quorate.admin.v1.JoinRequest
+	(*JoinResponse)(nil),            // 34: quorate.admin.v1.JoinResponse
+	(*JoinByNameRequest)(nil),       // 35: quorate.admin.v1.JoinByNameRequest
+	(*JoinByNameResponse)(nil),      // 36: quorate.admin.v1.JoinByNameResponse
+	(*WaitingNode)(nil),             // 37: quorate.admin.v1.WaitingNode
+	(*NodePlace)(nil),               // 38: quorate.admin.v1.NodePlace
+	(*DrainRequest)(nil),            // 39: quorate.admin.v1.DrainRequest
+	(*DrainResponse)(nil),           // 40: quorate.admin.v1.DrainResponse
+	(*RecordDrainRequest)(nil),      // 41: quorate.admin.v1.RecordDrainRequest
+	(*ReserveNodeIdRequest)(nil),    // 42: quorate.admin.v1.ReserveNodeIdRequest
+	(*ReserveNodeIdResponse)(nil),   // 43: quorate.admin.v1.ReserveNodeIdResponse
+	(*PreferLeadersRequest)(nil),    // 44: quorate.admin.v1.PreferLeadersRequest
+	(*AddLearnerRequest)(nil),       // 45: quorate.admin.v1.AddLearnerRequest
+	(*ChangeMembersRequest)(nil),    // 46: quorate.admin.v1.ChangeMembersRequest
+	(*MembersResponse)(nil),         // 47: quorate.admin.v1.MembersResponse
+	(*RaiseLevelRequest)(nil),       // 48: quorate.admin.v1.RaiseLevelRequest
+	(*RaiseLevelResponse)(nil),      // 49: quorate.admin.v1.RaiseLevelResponse
+	(*ReplicaProgress)(nil),         // 50: quorate.admin.v1.ReplicaProgress
+	(*DiskStatus)(nil),              // 51: quorate.admin.v1.DiskStatus
+	(*TransferLeaderRequest)(nil),   // 52: quorate.admin.v1.TransferLeaderRequest
+	(*TransferLeaderResponse)(nil),  // 53: quorate.admin.v1.TransferLeaderResponse
+	(*TriggerSnapshotRequest)(nil),  // 54: quorate.admin.v1.TriggerSnapshotRequest
+	(*TriggerSnapshotResponse)(nil), // 55: quorate.admin.v1.TriggerSnapshotResponse
+	(*MarkDigestRequest)(nil),       // 56: quorate.admin.v1.MarkDigestRequest
+	(*MarkDigestResponse)(nil),      // 57: quorate.admin.v1.MarkDigestResponse
+	(*DigestAtRequest)(nil),         // 58: quorate.admin.v1.DigestAtRequest
+	(*DigestAtResponse)(nil),        // 59: quorate.admin.v1.DigestAtResponse
+	(*LogDigest)(nil),               // 60: quorate.admin.v1.LogDigest
+	(*BatchDigestsRequest)(nil),     // 61: quorate.admin.v1.BatchDigestsRequest
+	(*BatchDigestsResponse)(nil),    // 62: quorate.admin.v1.BatchDigestsResponse
+	(*BatchDigest)(nil),             // 63: quorate.admin.v1.BatchDigest
+	(*PlanSplitsRequest)(nil),       // 64: quorate.admin.v1.PlanSplitsRequest
+	(*PlanSplitsResponse)(nil),      // 65: quorate.admin.v1.PlanSplitsResponse
+	(*PlannedSplit)(nil),            // 66: quorate.admin.v1.PlannedSplit
+	(*SplitGroupRequest)(nil),       // 67: quorate.admin.v1.SplitGroupRequest
+	(*SplitGroupResponse)(nil),      // 68: quorate.admin.v1.SplitGroupResponse
+	(*PlacementMap)(nil),            // 69: quorate.admin.v1.PlacementMap
+	(*PlacedNode)(nil),              // 70: quorate.admin.v1.PlacedNode
+	(*PlacedGroup)(nil),             // 71: quorate.admin.v1.PlacedGroup
+	(*PlacedReplica)(nil),           // 72: quorate.admin.v1.PlacedReplica
+	(*Move)(nil),                    // 73: quorate.admin.v1.Move
+	(*GetPlacementRequest)(nil),     // 74: quorate.admin.v1.GetPlacementRequest
+	(*GetPlacementResponse)(nil),    // 75: quorate.admin.v1.GetPlacementResponse
+	(*NodeLoad)(nil),                // 76: quorate.admin.v1.NodeLoad
+	(*GroupLoad)(nil),               // 77: quorate.admin.v1.GroupLoad
+	(*MoveStatus)(nil),              // 78: quorate.admin.v1.MoveStatus
+	(*ChangePlacementRequest)(nil),  // 79: quorate.admin.v1.ChangePlacementRequest
+	(*MoveReplica)(nil),             // 80: quorate.admin.v1.MoveReplica
+	(*SetDuty)(nil),                 // 81: quorate.admin.v1.SetDuty
+	(*ChangePlacementResponse)(nil), // 82: quorate.admin.v1.ChangePlacementResponse
+	(*quoratev1.LogInfo)(nil),       // 83: quorate.v1.LogInfo
+	(quoratev1.Role)(0),             // 84: quorate.v1.Role
+	(*quoratev1.LeaderHint)(nil),    // 85: quorate.v1.LeaderHint
 }
 var file_quorate_admin_v1_admin_proto_depIdxs = []int32{
-	1,  // 0: quorate.admin.v1.Principal.rules:type_name -> quorate.admin.v1.Rule
-	2,  // 1: quorate.admin.v1.Principal.tokens:type_name -> quorate.admin.v1.Token
-	3,  // 2: quorate.admin.v1.GetAccessResponse.principals:type_name -> quorate.admin.v1.Principal
-	3,  // 3: quorate.admin.v1.ChangeAccessRequest.set:type_name -> quorate.admin.v1.Principal
-	1,  // 4: quorate.admin.v1.ExplainAccessResponse.rule:type_name -> quorate.admin.v1.Rule
-	27, // 5: quorate.admin.v1.StatusResponse.groups:type_name -> quorate.admin.v1.GroupStatus
-	49, // 6: quorate.admin.v1.StatusResponse.disk:type_name -> quorate.admin.v1.DiskStatus
-	25, // 7: quorate.admin.v1.StatusResponse.forward:type_name -> quorate.admin.v1.ForwardStatus
-	26, // 8: quorate.admin.v1.StatusResponse.reads:type_name -> quorate.admin.v1.ReadCount
-	24, // 9: quorate.admin.v1.StatusResponse.open_ports:type_name -> quorate.admin.v1.OpenPort
-	16, // 10: quorate.admin.v1.StatusResponse.alarms:type_name -> quorate.admin.v1.Alarm
-	14, // 11: quorate.admin.v1.StatusResponse.links:type_name -> quorate.admin.v1.LinkStatus
-	0,  // 12: quorate.admin.v1.LinkStatus.role:type_name -> quorate.admin.v1.LinkRole
-	15, // 13: quorate.admin.v1.LinkStatus.runner:type_name -> quorate.admin.v1.RunnerStatus
-	21, // 14: quorate.admin.v1.RecentResponse.series:type_name -> quorate.admin.v1.Series
-	22, // 15: quorate.admin.v1.RecentResponse.leader_changes:type_name -> quorate.admin.v1.LeaderChange
-	23, // 16: quorate.admin.v1.RecentResponse.logs:type_name -> quorate.admin.v1.LogActivity
-	19, // 17: quorate.admin.v1.RecentResponse.cursors:type_name -> quorate.admin.v1.GroupCursors
-	20, // 18: quorate.admin.v1.GroupCursors.lagging:type_name -> quorate.admin.v1.LaggingCursor
-	62, // 19: quorate.admin.v1.LogActivity.log:type_name -> quorate.v1.LogInfo
-	63, // 20: quorate.admin.v1.GroupStatus.role:type_name -> quorate.v1.Role
-	64, // 21: quorate.admin.v1.GroupStatus.leader:type_name -> quorate.v1.LeaderHint
-	48, // 22: quorate.admin.v1.GroupStatus.progress:type_name -> quorate.admin.v1.ReplicaProgress
-	29, // 23: quorate.admin.v1.GroupStatus.members:type_name -> quorate.admin.v1.Members
-	28, // 24: quorate.admin.v1.GroupStatus.held_back_by:type_name -> quorate.admin.v1.HeldBackBy
-	30, // 25: quorate.admin.v1.Members.nodes:type_name -> quorate.admin.v1.Member
-	30, // 26: quorate.admin.v1.JoinResponse.nodes:type_name -> quorate.admin.v1.Member
-	35, // 27: quorate.admin.v1.JoinByNameResponse.waiting:type_name -> quorate.admin.v1.WaitingNode
-	36, // 28: quorate.admin.v1.JoinByNameResponse.place:type_name -> quorate.admin.v1.NodePlace
-	30, // 29: quorate.admin.v1.NodePlace.nodes:type_name -> quorate.admin.v1.Member
-	29, // 30: quorate.admin.v1.MembersResponse.members:type_name -> quorate.admin.v1.Members
-	64, // 31: quorate.admin.v1.TransferLeaderResponse.leader:type_name -> quorate.v1.LeaderHint
-	58, // 32: quorate.admin.v1.DigestAtResponse.logs:type_name -> quorate.admin.v1.LogDigest
-	61, // 33: quorate.admin.v1.BatchDigestsResponse.batches:type_name -> quorate.admin.v1.BatchDigest
-	12, // 34: quorate.admin.v1.AdminService.Status:input_type -> quorate.admin.v1.StatusRequest
-	17, // 35: quorate.admin.v1.AdminService.Recent:input_type -> quorate.admin.v1.RecentRequest
-	50, // 36: quorate.admin.v1.AdminService.TransferLeader:input_type -> quorate.admin.v1.TransferLeaderRequest
-	37, // 37: quorate.admin.v1.AdminService.Drain:input_type -> quorate.admin.v1.DrainRequest
-	39, // 38: quorate.admin.v1.AdminService.RecordDrain:input_type -> quorate.admin.v1.RecordDrainRequest
-	40, // 39: quorate.admin.v1.AdminService.ReserveNodeId:input_type -> quorate.admin.v1.ReserveNodeIdRequest
-	42, // 40: quorate.admin.v1.AdminService.PreferLeaders:input_type -> quorate.admin.v1.PreferLeadersRequest
-	43, // 41: quorate.admin.v1.AdminService.AddLearner:input_type -> quorate.admin.v1.AddLearnerRequest
-	44, // 42: quorate.admin.v1.AdminService.ChangeMembers:input_type -> quorate.admin.v1.ChangeMembersRequest
-	46, // 43: quorate.admin.v1.AdminService.RaiseLevel:input_type -> quorate.admin.v1.RaiseLevelRequest
-	52, // 44: quorate.admin.v1.AdminService.TriggerSnapshot:input_type -> quorate.admin.v1.TriggerSnapshotRequest
-	54, // 45: quorate.admin.v1.AdminService.MarkDigest:input_type -> quorate.admin.v1.MarkDigestRequest
-	56, // 46: quorate.admin.v1.AdminService.DigestAt:input_type -> quorate.admin.v1.DigestAtRequest
-	4,  // 47: quorate.admin.v1.AdminService.GetAccess:input_type -> quorate.admin.v1.GetAccessRequest
-	6,  // 48: quorate.admin.v1.AdminService.ChangeAccess:input_type -> quorate.admin.v1.ChangeAccessRequest
-	8,  // 49: quorate.admin.v1.AdminService.ExplainAccess:input_type -> quorate.admin.v1.ExplainAccessRequest
-	10, // 50: quorate.admin.v1.AdminService.WhoAmI:input_type -> quorate.admin.v1.WhoAmIRequest
-	31, // 51: quorate.admin.v1.AdminService.Join:input_type -> quorate.admin.v1.JoinRequest
-	59, // 52: quorate.admin.v1.AdminService.BatchDigests:input_type -> quorate.admin.v1.BatchDigestsRequest
-	33, // 53: quorate.admin.v1.JoinService.JoinByName:input_type -> quorate.admin.v1.JoinByNameRequest
-	13, // 54: quorate.admin.v1.AdminService.Status:output_type -> quorate.admin.v1.StatusResponse
-	18, // 55: quorate.admin.v1.AdminService.Recent:output_type -> quorate.admin.v1.RecentResponse
-	51, // 56: quorate.admin.v1.AdminService.TransferLeader:output_type -> quorate.admin.v1.TransferLeaderResponse
-	38, // 57: quorate.admin.v1.AdminService.Drain:output_type -> quorate.admin.v1.DrainResponse
-	45, // 58: quorate.admin.v1.AdminService.RecordDrain:output_type -> quorate.admin.v1.MembersResponse
-	41, // 59: quorate.admin.v1.AdminService.ReserveNodeId:output_type -> quorate.admin.v1.ReserveNodeIdResponse
-	45, // 60: quorate.admin.v1.AdminService.PreferLeaders:output_type -> quorate.admin.v1.MembersResponse
-	45, // 61: quorate.admin.v1.AdminService.AddLearner:output_type -> quorate.admin.v1.MembersResponse
-	45, // 62: quorate.admin.v1.AdminService.ChangeMembers:output_type -> quorate.admin.v1.MembersResponse
-	47, // 63: quorate.admin.v1.AdminService.RaiseLevel:output_type -> quorate.admin.v1.RaiseLevelResponse
-	53, // 64: quorate.admin.v1.AdminService.TriggerSnapshot:output_type -> quorate.admin.v1.TriggerSnapshotResponse
-	55, // 65: quorate.admin.v1.AdminService.MarkDigest:output_type -> quorate.admin.v1.MarkDigestResponse
-	57, // 66: quorate.admin.v1.AdminService.DigestAt:output_type -> quorate.admin.v1.DigestAtResponse
-	5,  // 67: quorate.admin.v1.AdminService.GetAccess:output_type -> quorate.admin.v1.GetAccessResponse
-	7,  // 68: quorate.admin.v1.AdminService.ChangeAccess:output_type -> quorate.admin.v1.ChangeAccessResponse
-	9,  // 69: quorate.admin.v1.AdminService.ExplainAccess:output_type -> quorate.admin.v1.ExplainAccessResponse
-	11, // 70: quorate.admin.v1.AdminService.WhoAmI:output_type -> quorate.admin.v1.WhoAmIResponse
-	32, // 71: quorate.admin.v1.AdminService.Join:output_type -> quorate.admin.v1.JoinResponse
-	60, // 72: quorate.admin.v1.AdminService.BatchDigests:output_type -> quorate.admin.v1.BatchDigestsResponse
-	34, // 73: quorate.admin.v1.JoinService.JoinByName:output_type -> quorate.admin.v1.JoinByNameResponse
-	54, // [54:74] is the sub-list for method output_type
-	34, // [34:54] is the sub-list for method input_type
-	34, // [34:34] is the sub-list for extension type_name
-	34, // [34:34] is the sub-list for extension extendee
-	0,  // [0:34] is the sub-list for field type_name
+	3,  // 0: quorate.admin.v1.Principal.rules:type_name -> quorate.admin.v1.Rule
+	4,  // 1: quorate.admin.v1.Principal.tokens:type_name -> quorate.admin.v1.Token
+	5,  // 2: quorate.admin.v1.GetAccessResponse.principals:type_name -> quorate.admin.v1.Principal
+	5,  // 3: quorate.admin.v1.ChangeAccessRequest.set:type_name -> quorate.admin.v1.Principal
+	3,  // 4: quorate.admin.v1.ExplainAccessResponse.rule:type_name -> quorate.admin.v1.Rule
+	29, // 5: quorate.admin.v1.StatusResponse.groups:type_name -> quorate.admin.v1.GroupStatus
+	51, // 6: quorate.admin.v1.StatusResponse.disk:type_name -> quorate.admin.v1.DiskStatus
+	27, // 7: quorate.admin.v1.StatusResponse.forward:type_name -> quorate.admin.v1.ForwardStatus
+	28, // 8: quorate.admin.v1.StatusResponse.reads:type_name -> quorate.admin.v1.ReadCount
+	26, // 9: quorate.admin.v1.StatusResponse.open_ports:type_name -> quorate.admin.v1.OpenPort
+	18, // 10: quorate.admin.v1.StatusResponse.alarms:type_name -> quorate.admin.v1.Alarm
+	16, // 11: quorate.admin.v1.StatusResponse.links:type_name -> quorate.admin.v1.LinkStatus
+	69, // 12: quorate.admin.v1.StatusResponse.placement:type_name -> quorate.admin.v1.PlacementMap
+	0,  // 13: quorate.admin.v1.LinkStatus.role:type_name -> quorate.admin.v1.LinkRole
+	17, // 14: quorate.admin.v1.LinkStatus.runner:type_name -> quorate.admin.v1.RunnerStatus
+	23, // 15: quorate.admin.v1.RecentResponse.series:type_name -> quorate.admin.v1.Series
+	24, // 16: quorate.admin.v1.RecentResponse.leader_changes:type_name -> quorate.admin.v1.LeaderChange
+	25, // 17: quorate.admin.v1.RecentResponse.logs:type_name -> quorate.admin.v1.LogActivity
+	21, // 18: quorate.admin.v1.RecentResponse.cursors:type_name -> quorate.admin.v1.GroupCursors
+	22, // 19: quorate.admin.v1.GroupCursors.lagging:type_name -> quorate.admin.v1.LaggingCursor
+	83, // 20: quorate.admin.v1.LogActivity.log:type_name -> quorate.v1.LogInfo
+	84, // 21: quorate.admin.v1.GroupStatus.role:type_name -> quorate.v1.Role
+	85, // 22: quorate.admin.v1.GroupStatus.leader:type_name -> quorate.v1.LeaderHint
+	50, // 23: quorate.admin.v1.GroupStatus.progress:type_name -> quorate.admin.v1.ReplicaProgress
+	31, // 24: quorate.admin.v1.GroupStatus.members:type_name -> quorate.admin.v1.Members
+	30, // 25: quorate.admin.v1.GroupStatus.held_back_by:type_name -> quorate.admin.v1.HeldBackBy
+	32, // 26: quorate.admin.v1.Members.nodes:type_name -> quorate.admin.v1.Member
+	32, // 27: quorate.admin.v1.JoinResponse.nodes:type_name -> quorate.admin.v1.Member
+	37, // 28: quorate.admin.v1.JoinByNameResponse.waiting:type_name -> quorate.admin.v1.WaitingNode
+	38, // 29: quorate.admin.v1.JoinByNameResponse.place:type_name -> quorate.admin.v1.NodePlace
+	32, // 30: quorate.admin.v1.NodePlace.nodes:type_name -> quorate.admin.v1.Member
+	31, // 31: quorate.admin.v1.MembersResponse.members:type_name -> quorate.admin.v1.Members
+	85, // 32: quorate.admin.v1.TransferLeaderResponse.leader:type_name -> quorate.v1.LeaderHint
+	60, // 33: quorate.admin.v1.DigestAtResponse.logs:type_name -> quorate.admin.v1.LogDigest
+	63, // 34: quorate.admin.v1.BatchDigestsResponse.batches:type_name -> quorate.admin.v1.BatchDigest
+	66, // 35: quorate.admin.v1.PlanSplitsResponse.splits:type_name -> quorate.admin.v1.PlannedSplit
+	70, // 36: quorate.admin.v1.PlacementMap.nodes:type_name -> quorate.admin.v1.PlacedNode
+	71, // 37: quorate.admin.v1.PlacementMap.groups:type_name -> quorate.admin.v1.PlacedGroup
+	1,  // 38: quorate.admin.v1.PlacedNode.duty:type_name -> quorate.admin.v1.NodeDuty
+	72, // 39: quorate.admin.v1.PlacedGroup.replicas:type_name -> quorate.admin.v1.PlacedReplica
+	73, // 40: quorate.admin.v1.PlacedGroup.moving:type_name -> quorate.admin.v1.Move
+	2,  // 41: quorate.admin.v1.Move.reason:type_name -> quorate.admin.v1.MoveReason
+	69, // 42: quorate.admin.v1.GetPlacementResponse.map:type_name -> quorate.admin.v1.PlacementMap
+	76, // 43: quorate.admin.v1.GetPlacementResponse.nodes:type_name -> quorate.admin.v1.NodeLoad
+	77, // 44: quorate.admin.v1.GetPlacementResponse.groups:type_name -> quorate.admin.v1.GroupLoad
+	78, // 45: quorate.admin.v1.GetPlacementResponse.moves:type_name -> quorate.admin.v1.MoveStatus
+	73, // 46: quorate.admin.v1.MoveStatus.moving:type_name -> quorate.admin.v1.Move
+	80, // 47: quorate.admin.v1.ChangePlacementRequest.move_replica:type_name -> quorate.admin.v1.MoveReplica
+	81, // 48: quorate.admin.v1.ChangePlacementRequest.duty:type_name -> quorate.admin.v1.SetDuty
+	1,  // 49: quorate.admin.v1.SetDuty.duty:type_name -> quorate.admin.v1.NodeDuty
+	69, // 50: quorate.admin.v1.ChangePlacementResponse.map:type_name -> quorate.admin.v1.PlacementMap
+	14, // 51: quorate.admin.v1.AdminService.Status:input_type -> quorate.admin.v1.StatusRequest
+	19, // 52: quorate.admin.v1.AdminService.Recent:input_type -> quorate.admin.v1.RecentRequest
+	52, // 53: quorate.admin.v1.AdminService.TransferLeader:input_type -> quorate.admin.v1.TransferLeaderRequest
+	39, // 54: quorate.admin.v1.AdminService.Drain:input_type -> quorate.admin.v1.DrainRequest
+	41, // 55: quorate.admin.v1.AdminService.RecordDrain:input_type -> quorate.admin.v1.RecordDrainRequest
+	42, // 56: quorate.admin.v1.AdminService.ReserveNodeId:input_type -> quorate.admin.v1.ReserveNodeIdRequest
+	44, // 57: quorate.admin.v1.AdminService.PreferLeaders:input_type -> quorate.admin.v1.PreferLeadersRequest
+	45, // 58: quorate.admin.v1.AdminService.AddLearner:input_type -> quorate.admin.v1.AddLearnerRequest
+	46, // 59: quorate.admin.v1.AdminService.ChangeMembers:input_type -> quorate.admin.v1.ChangeMembersRequest
+	48, // 60: quorate.admin.v1.AdminService.RaiseLevel:input_type -> quorate.admin.v1.RaiseLevelRequest
+	64, // 61: quorate.admin.v1.AdminService.PlanSplits:input_type -> quorate.admin.v1.PlanSplitsRequest
+	67, // 62: quorate.admin.v1.AdminService.SplitGroup:input_type -> quorate.admin.v1.SplitGroupRequest
+	74, // 63: quorate.admin.v1.AdminService.GetPlacement:input_type -> quorate.admin.v1.GetPlacementRequest
+	79, // 64: quorate.admin.v1.AdminService.ChangePlacement:input_type -> quorate.admin.v1.ChangePlacementRequest
+	54, // 65: quorate.admin.v1.AdminService.TriggerSnapshot:input_type -> quorate.admin.v1.TriggerSnapshotRequest
+	56, // 66: quorate.admin.v1.AdminService.MarkDigest:input_type -> quorate.admin.v1.MarkDigestRequest
+	58, // 67: quorate.admin.v1.AdminService.DigestAt:input_type -> quorate.admin.v1.DigestAtRequest
+	6,  // 68: quorate.admin.v1.AdminService.GetAccess:input_type -> quorate.admin.v1.GetAccessRequest
+	8,  // 69: quorate.admin.v1.AdminService.ChangeAccess:input_type -> quorate.admin.v1.ChangeAccessRequest
+	10, // 70: quorate.admin.v1.AdminService.ExplainAccess:input_type -> quorate.admin.v1.ExplainAccessRequest
+	12, // 71: quorate.admin.v1.AdminService.WhoAmI:input_type -> quorate.admin.v1.WhoAmIRequest
+	33, // 72: quorate.admin.v1.AdminService.Join:input_type -> quorate.admin.v1.JoinRequest
+	61, // 73: quorate.admin.v1.AdminService.BatchDigests:input_type -> quorate.admin.v1.BatchDigestsRequest
+	35, // 74: quorate.admin.v1.JoinService.JoinByName:input_type -> quorate.admin.v1.JoinByNameRequest
+	15, // 75: quorate.admin.v1.AdminService.Status:output_type -> quorate.admin.v1.StatusResponse
+	20, // 76: quorate.admin.v1.AdminService.Recent:output_type -> quorate.admin.v1.RecentResponse
+	53, // 77: quorate.admin.v1.AdminService.TransferLeader:output_type -> quorate.admin.v1.TransferLeaderResponse
+	40, // 78: quorate.admin.v1.AdminService.Drain:output_type -> quorate.admin.v1.DrainResponse
+	47, // 79: quorate.admin.v1.AdminService.RecordDrain:output_type -> quorate.admin.v1.MembersResponse
+	43, // 80: quorate.admin.v1.AdminService.ReserveNodeId:output_type -> quorate.admin.v1.ReserveNodeIdResponse
+	47, // 81: quorate.admin.v1.AdminService.PreferLeaders:output_type -> quorate.admin.v1.MembersResponse
+	47, // 82: quorate.admin.v1.AdminService.AddLearner:output_type -> quorate.admin.v1.MembersResponse
+	47, // 83: quorate.admin.v1.AdminService.ChangeMembers:output_type -> quorate.admin.v1.MembersResponse
+	49, // 84: quorate.admin.v1.AdminService.RaiseLevel:output_type -> quorate.admin.v1.RaiseLevelResponse
+	65, // 85: quorate.admin.v1.AdminService.PlanSplits:output_type -> quorate.admin.v1.PlanSplitsResponse
+	68, // 86: quorate.admin.v1.AdminService.SplitGroup:output_type -> quorate.admin.v1.SplitGroupResponse
+	75, // 87: quorate.admin.v1.AdminService.GetPlacement:output_type -> quorate.admin.v1.GetPlacementResponse
+	82, // 88: quorate.admin.v1.AdminService.ChangePlacement:output_type -> quorate.admin.v1.ChangePlacementResponse
+	55, // 89: quorate.admin.v1.AdminService.TriggerSnapshot:output_type -> quorate.admin.v1.TriggerSnapshotResponse
+	57, // 90: quorate.admin.v1.AdminService.MarkDigest:output_type -> quorate.admin.v1.MarkDigestResponse
+	59, // 91: quorate.admin.v1.AdminService.DigestAt:output_type -> quorate.admin.v1.DigestAtResponse
+	7,  // 92: quorate.admin.v1.AdminService.GetAccess:output_type -> quorate.admin.v1.GetAccessResponse
+	9,  // 93: quorate.admin.v1.AdminService.ChangeAccess:output_type -> quorate.admin.v1.ChangeAccessResponse
+	11, // 94: quorate.admin.v1.AdminService.ExplainAccess:output_type -> quorate.admin.v1.ExplainAccessResponse
+	13, // 95: quorate.admin.v1.AdminService.WhoAmI:output_type -> quorate.admin.v1.WhoAmIResponse
+	34, // 96: quorate.admin.v1.AdminService.Join:output_type -> quorate.admin.v1.JoinResponse
+	62, // 97: quorate.admin.v1.AdminService.BatchDigests:output_type -> quorate.admin.v1.BatchDigestsResponse
+	36, // 98: quorate.admin.v1.JoinService.JoinByName:output_type -> quorate.admin.v1.JoinByNameResponse
+	75, // [75:99] is the sub-list for method output_type
+	51, // [51:75] is the sub-list for method input_type
+	51, // [51:51] is the sub-list for extension type_name
+	51, // [51:51] is the sub-list for extension extendee
+	0,  // [0:51] is the sub-list for field type_name
 }
 
 func init() { file_quorate_admin_v1_admin_proto_init() }
@@ -5000,6 +6583,14 @@ func file_quorate_admin_v1_admin_proto_init() {
 	}
 	file_quorate_admin_v1_admin_proto_msgTypes[38].OneofWrappers = []any{}
 	file_quorate_admin_v1_admin_proto_msgTypes[43].OneofWrappers = []any{}
+	file_quorate_admin_v1_admin_proto_msgTypes[73].OneofWrappers = []any{}
+	file_quorate_admin_v1_admin_proto_msgTypes[76].OneofWrappers = []any{
+		(*ChangePlacementRequest_Replicas)(nil),
+		(*ChangePlacementRequest_Paused)(nil),
+		(*ChangePlacementRequest_MoveReplica)(nil),
+		(*ChangePlacementRequest_Duty)(nil),
+		(*ChangePlacementRequest_Cancel)(nil),
+	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		TypeRegistry: new(protoregistry.Types),
@@ -5007,8 +6598,8 @@ func file_quorate_admin_v1_admin_proto_init() {
 			FileRegistry:  new(protoregistry.Files),
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_quorate_admin_v1_admin_proto_rawDesc), len(file_quorate_admin_v1_admin_proto_rawDesc)),
-			NumEnums:      1,
-			NumMessages:   61,
+			NumEnums:      3,
+			NumMessages:   80,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

@@ -34,6 +34,10 @@ const (
 	AdminService_AddLearner_FullMethodName      = "/quorate.admin.v1.AdminService/AddLearner"
 	AdminService_ChangeMembers_FullMethodName   = "/quorate.admin.v1.AdminService/ChangeMembers"
 	AdminService_RaiseLevel_FullMethodName      = "/quorate.admin.v1.AdminService/RaiseLevel"
+	AdminService_PlanSplits_FullMethodName      = "/quorate.admin.v1.AdminService/PlanSplits"
+	AdminService_SplitGroup_FullMethodName      = "/quorate.admin.v1.AdminService/SplitGroup"
+	AdminService_GetPlacement_FullMethodName    = "/quorate.admin.v1.AdminService/GetPlacement"
+	AdminService_ChangePlacement_FullMethodName = "/quorate.admin.v1.AdminService/ChangePlacement"
 	AdminService_TriggerSnapshot_FullMethodName = "/quorate.admin.v1.AdminService/TriggerSnapshot"
 	AdminService_MarkDigest_FullMethodName      = "/quorate.admin.v1.AdminService/MarkDigest"
 	AdminService_DigestAt_FullMethodName        = "/quorate.admin.v1.AdminService/DigestAt"
@@ -82,6 +86,16 @@ type AdminServiceClient interface {
 	// Raises a group's format level to the highest that every member supports, even if a member has the
 	// setting upgrade.hold. The level can't be lowered again. Leader only.
 	RaiseLevel(ctx context.Context, in *RaiseLevelRequest, opts ...grpc.CallOption) (*RaiseLevelResponse, error)
+	// Reports what the next splits would do, and what stands in their way. Changes nothing.
+	PlanSplits(ctx context.Context, in *PlanSplitsRequest, opts ...grpc.CallOption) (*PlanSplitsResponse, error)
+	// Adds a group, which takes over about half of the logs of its parent. Returns when the new group has committed an
+	// entry. Safe to repeat. Leader of the parent only; PlanSplits names the parent. Requires format level 13, and every
+	// member has to be up.
+	SplitGroup(ctx context.Context, in *SplitGroupRequest, opts ...grpc.CallOption) (*SplitGroupResponse, error)
+	// Reports where the replicas are, and the reason, progress and obstacle of each move. Leader of group 0 only.
+	GetPlacement(ctx context.Context, in *GetPlacementRequest, opts ...grpc.CallOption) (*GetPlacementResponse, error)
+	// Records a change. The moves that result from it follow in the background. Safe to repeat. Leader of group 0 only.
+	ChangePlacement(ctx context.Context, in *ChangePlacementRequest, opts ...grpc.CallOption) (*ChangePlacementResponse, error)
 	// Builds a snapshot of a group on this node, and returns when it is done.
 	TriggerSnapshot(ctx context.Context, in *TriggerSnapshotRequest, opts ...grpc.CallOption) (*TriggerSnapshotResponse, error)
 	// Replicates a marker. Every replica records its digest when it applies the marker, so that the
@@ -217,6 +231,46 @@ func (c *adminServiceClient) RaiseLevel(ctx context.Context, in *RaiseLevelReque
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(RaiseLevelResponse)
 	err := c.cc.Invoke(ctx, AdminService_RaiseLevel_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *adminServiceClient) PlanSplits(ctx context.Context, in *PlanSplitsRequest, opts ...grpc.CallOption) (*PlanSplitsResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(PlanSplitsResponse)
+	err := c.cc.Invoke(ctx, AdminService_PlanSplits_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *adminServiceClient) SplitGroup(ctx context.Context, in *SplitGroupRequest, opts ...grpc.CallOption) (*SplitGroupResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(SplitGroupResponse)
+	err := c.cc.Invoke(ctx, AdminService_SplitGroup_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *adminServiceClient) GetPlacement(ctx context.Context, in *GetPlacementRequest, opts ...grpc.CallOption) (*GetPlacementResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(GetPlacementResponse)
+	err := c.cc.Invoke(ctx, AdminService_GetPlacement_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *adminServiceClient) ChangePlacement(ctx context.Context, in *ChangePlacementRequest, opts ...grpc.CallOption) (*ChangePlacementResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ChangePlacementResponse)
+	err := c.cc.Invoke(ctx, AdminService_ChangePlacement_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -359,6 +413,16 @@ type AdminServiceServer interface {
 	// Raises a group's format level to the highest that every member supports, even if a member has the
 	// setting upgrade.hold. The level can't be lowered again. Leader only.
 	RaiseLevel(context.Context, *RaiseLevelRequest) (*RaiseLevelResponse, error)
+	// Reports what the next splits would do, and what stands in their way. Changes nothing.
+	PlanSplits(context.Context, *PlanSplitsRequest) (*PlanSplitsResponse, error)
+	// Adds a group, which takes over about half of the logs of its parent. Returns when the new group has committed an
+	// entry. Safe to repeat. Leader of the parent only; PlanSplits names the parent. Requires format level 13, and every
+	// member has to be up.
+	SplitGroup(context.Context, *SplitGroupRequest) (*SplitGroupResponse, error)
+	// Reports where the replicas are, and the reason, progress and obstacle of each move. Leader of group 0 only.
+	GetPlacement(context.Context, *GetPlacementRequest) (*GetPlacementResponse, error)
+	// Records a change. The moves that result from it follow in the background. Safe to repeat. Leader of group 0 only.
+	ChangePlacement(context.Context, *ChangePlacementRequest) (*ChangePlacementResponse, error)
 	// Builds a snapshot of a group on this node, and returns when it is done.
 	TriggerSnapshot(context.Context, *TriggerSnapshotRequest) (*TriggerSnapshotResponse, error)
 	// Replicates a marker. Every replica records its digest when it applies the marker, so that the
@@ -429,6 +493,18 @@ func (UnimplementedAdminServiceServer) ChangeMembers(context.Context, *ChangeMem
 }
 func (UnimplementedAdminServiceServer) RaiseLevel(context.Context, *RaiseLevelRequest) (*RaiseLevelResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method RaiseLevel not implemented")
+}
+func (UnimplementedAdminServiceServer) PlanSplits(context.Context, *PlanSplitsRequest) (*PlanSplitsResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method PlanSplits not implemented")
+}
+func (UnimplementedAdminServiceServer) SplitGroup(context.Context, *SplitGroupRequest) (*SplitGroupResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method SplitGroup not implemented")
+}
+func (UnimplementedAdminServiceServer) GetPlacement(context.Context, *GetPlacementRequest) (*GetPlacementResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method GetPlacement not implemented")
+}
+func (UnimplementedAdminServiceServer) ChangePlacement(context.Context, *ChangePlacementRequest) (*ChangePlacementResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ChangePlacement not implemented")
 }
 func (UnimplementedAdminServiceServer) TriggerSnapshot(context.Context, *TriggerSnapshotRequest) (*TriggerSnapshotResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method TriggerSnapshot not implemented")
@@ -658,6 +734,78 @@ func _AdminService_RaiseLevel_Handler(srv interface{}, ctx context.Context, dec 
 	return interceptor(ctx, in, info, handler)
 }
 
+func _AdminService_PlanSplits_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(PlanSplitsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServiceServer).PlanSplits(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: AdminService_PlanSplits_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServiceServer).PlanSplits(ctx, req.(*PlanSplitsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _AdminService_SplitGroup_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(SplitGroupRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServiceServer).SplitGroup(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: AdminService_SplitGroup_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServiceServer).SplitGroup(ctx, req.(*SplitGroupRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _AdminService_GetPlacement_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(GetPlacementRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServiceServer).GetPlacement(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: AdminService_GetPlacement_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServiceServer).GetPlacement(ctx, req.(*GetPlacementRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _AdminService_ChangePlacement_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ChangePlacementRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServiceServer).ChangePlacement(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: AdminService_ChangePlacement_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServiceServer).ChangePlacement(ctx, req.(*ChangePlacementRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _AdminService_TriggerSnapshot_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(TriggerSnapshotRequest)
 	if err := dec(in); err != nil {
@@ -859,6 +1007,22 @@ var AdminService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "RaiseLevel",
 			Handler:    _AdminService_RaiseLevel_Handler,
+		},
+		{
+			MethodName: "PlanSplits",
+			Handler:    _AdminService_PlanSplits_Handler,
+		},
+		{
+			MethodName: "SplitGroup",
+			Handler:    _AdminService_SplitGroup_Handler,
+		},
+		{
+			MethodName: "GetPlacement",
+			Handler:    _AdminService_GetPlacement_Handler,
+		},
+		{
+			MethodName: "ChangePlacement",
+			Handler:    _AdminService_ChangePlacement_Handler,
 		},
 		{
 			MethodName: "TriggerSnapshot",

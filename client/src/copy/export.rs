@@ -3,10 +3,7 @@
 use std::{fmt, time::Duration};
 
 use futures::StreamExt;
-use quorate_proto::{
-    copy::v1::{ExportRequest, KnownLogs, export_request::Step},
-    route::AUDIT_LOG,
-};
+use quorate_proto::copy::v1::{ExportRequest, KnownLogs, export_request::Step};
 use tokio::sync::mpsc;
 
 use super::{Cut, ExportResponse, KnownLog, Open, Opened};
@@ -58,7 +55,7 @@ impl Client {
     /// - [`NotAllowed`](crate::ErrorKind::NotAllowed) unless the caller may read all that the patterns match
     /// - [`Unsupported`](crate::ErrorKind::Unsupported) while a node of the cluster runs an older release
     pub async fn export(&self, open: Open, known: Vec<KnownLog>) -> Result<Export> {
-        let any = Consistency::eventual();
+        let (route, any) = (super::route_to(open.group), Consistency::eventual());
         let attempt = |transport: std::sync::Arc<dyn crate::Transport>, to: Endpoint, timeout| {
             let step = Some(Step::Open(open.clone()));
             async move {
@@ -70,7 +67,7 @@ impl Client {
             }
         };
         let ((requests, answers, opened), endpoint) =
-            self.call(Call::read("Export", AUDIT_LOG, &any), attempt).await?;
+            self.call(Call::read("Export", &route, &any), attempt).await?;
         let export =
             Export { client: self.clone(), endpoint, opened, requests, answers: answers.into() };
         for logs in known.chunks(KNOWN_AT_ONCE) {

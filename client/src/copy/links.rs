@@ -32,8 +32,7 @@ impl Client {
         change: Change,
     ) -> Result<ChangeLinkResponse> {
         let request = ChangeLinkRequest { group, link: Some(link.clone()), change: Some(change) };
-        // Leaders are remembered by the name of a log. No log has this one.
-        let route = format!("group {group}");
+        let route = super::route_to(group);
         let call = Call::write("ChangeLink", &route, Safety::Repeatable);
         Ok(self.call(call, rpc!(change_link, request)).await?.0)
     }
@@ -58,10 +57,11 @@ impl Client {
     /// The group has no quorum, or doesn't have this link.
     pub async fn list_forks(&self, group: u32, link: &LinkKey) -> Result<Vec<Fork>> {
         let (client, level) = (self.with_route(Route::Spread), Consistency::linearizable());
+        let route = super::route_to(group);
         let (mut forks, mut page_token) = (Vec::new(), String::new());
         loop {
             let request = ListForksRequest { group, link: Some(link.clone()), page_token };
-            let call = Call::read("ListForks", AUDIT_LOG, &level);
+            let call = Call::read("ListForks", &route, &level);
             let (page, _) = client.call(call, rpc!(list_forks, request)).await?;
             forks.extend(page.forks);
             if page.next_page.is_empty() {

@@ -36,6 +36,11 @@ use crate::{
 /// The largest [`CopyRequest`], encoded. About 1 MiB is the fastest size.
 pub const MAX_REQUEST_BYTES: usize = MAX_BATCH_BYTES + 256 * 1024;
 
+/// The name under which a group's leader is remembered. No log has it.
+fn route_to(group: u32) -> String {
+    format!("group {group}")
+}
+
 /// Gives access to the records of an exported batch.
 ///
 /// # Errors

@@ -46,8 +46,8 @@ impl Frontier {
     pub(super) fn observe(&mut self, log: &str, seen: Seen) {
         self.reached(log, seen.clone());
         match self.logs.get_mut(log) {
-            // A log never changes its group. A point in another group is from another cluster, and
-            // nodes refuse it.
+            // A point in another group is from the other side of a split. Either point is enough,
+            // because nodes serve a read with the earlier one linearizably.
             Some(known) if known.group == seen.group && known.log_index >= seen.log_index => {}
             Some(known) => *known = seen,
             None => {

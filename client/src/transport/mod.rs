@@ -12,12 +12,11 @@ mod receive;
 use std::time::Duration;
 
 use async_trait::async_trait;
+pub use endpoint::Endpoint;
 use futures::stream::BoxStream;
+pub use grpc::GrpcTransport;
 use quorate_proto::{admin::v1 as admin, copy::v1 as copy, v1 as wire};
 use tokio::sync::mpsc::UnboundedReceiver;
-
-pub use endpoint::Endpoint;
-pub use grpc::GrpcTransport;
 
 use crate::errors::{Error, ErrorKind, Result};
 
@@ -398,6 +397,46 @@ pub trait Transport: Send + Sync + 'static {
         Err(unsupported(to, "prefer_leaders"))
     }
 
+    /// `AdminService.PlanSplits`.
+    async fn plan_splits(
+        &self,
+        to: &Endpoint,
+        request: admin::PlanSplitsRequest,
+        timeout: Duration,
+    ) -> Result<admin::PlanSplitsResponse> {
+        Err(unsupported(to, "plan_splits"))
+    }
+
+    /// `AdminService.GetPlacement`.
+    async fn get_placement(
+        &self,
+        to: &Endpoint,
+        request: admin::GetPlacementRequest,
+        timeout: Duration,
+    ) -> Result<admin::GetPlacementResponse> {
+        Err(unsupported(to, "get_placement"))
+    }
+
+    /// `AdminService.ChangePlacement`.
+    async fn change_placement(
+        &self,
+        to: &Endpoint,
+        request: admin::ChangePlacementRequest,
+        timeout: Duration,
+    ) -> Result<admin::ChangePlacementResponse> {
+        Err(unsupported(to, "change_placement"))
+    }
+
+    /// `AdminService.SplitGroup`.
+    async fn split_group(
+        &self,
+        to: &Endpoint,
+        request: admin::SplitGroupRequest,
+        timeout: Duration,
+    ) -> Result<admin::SplitGroupResponse> {
+        Err(unsupported(to, "split_group"))
+    }
+
     /// `AdminService.AddLearner`.
     async fn add_learner(
         &self,
@@ -543,6 +582,10 @@ macro_rules! unary_rpcs {
             transfer_leader(admin_service, admin::TransferLeaderRequest) -> admin::TransferLeaderResponse, write: true;
             drain(admin_service, admin::DrainRequest) -> admin::DrainResponse, write: true;
             prefer_leaders(admin_service, admin::PreferLeadersRequest) -> admin::MembersResponse, write: true;
+            plan_splits(admin_service, admin::PlanSplitsRequest) -> admin::PlanSplitsResponse, write: false;
+            split_group(admin_service, admin::SplitGroupRequest) -> admin::SplitGroupResponse, write: true;
+            get_placement(admin_service, admin::GetPlacementRequest) -> admin::GetPlacementResponse, write: false;
+            change_placement(admin_service, admin::ChangePlacementRequest) -> admin::ChangePlacementResponse, write: true;
             add_learner(admin_service, admin::AddLearnerRequest) -> admin::MembersResponse, write: true;
             change_members(admin_service, admin::ChangeMembersRequest) -> admin::MembersResponse, write: true;
             raise_level(admin_service, admin::RaiseLevelRequest) -> admin::RaiseLevelResponse, write: true;

@@ -175,6 +175,53 @@ def unknown_lag_and_rates_are_not_shown_as_none(browser: Browser, _: Path) -> No
     mock.stop()
 
 
+def placed_without_a_zone() -> Overview:
+    """12 nodes in three zones with 64 groups. Every third node is down, and group 4 moves."""
+    overview = Overview("many")
+    ids = range(1, 13)
+    states = [{node: "leader" if node == 1 else "voter" if node <= 5 else "learner" for node in ids}]
+    states += [{g % 4 * 3 + 1: "leader", g // 4 % 4 * 3 + 2: "voter", g // 16 * 3 + 3: "voter"} for g in range(64)]
+    states = [{node: state if node % 3 else "down" for node, state in group.items()} for group in states]
+    states[4] |= {2: "leaving", 5: "arriving"}
+    nodes = []
+    for node in ids:
+        own = [{"group": g, "role": group[node]} for g, group in enumerate(states) if node in group]
+        facts = overview.answer["nodes"][0] | {"groups": own} if node % 3 else {"answers": False}
+        nodes.append(facts | {"id": node, "client": f"10.0.0.{node}:7101", "zone": f"eu-{(node - 1) % 3 + 1}"})
+    overview.answer |= {
+        "verdict": {"level": "warning", "text": "4 nodes are down. Appends work, but one more loss stops them."},
+        "nodes": nodes,
+        "alarms": [
+            {"name": "zone_down", "text": "No node in zone eu-3 answers."},
+            *({"name": "node_down", "node": node, "text": f"Node {node} does not answer."} for node in ids[2::3]),
+            *({"name": "voters_missing", "group": g, "text": f"Group {g} lacks a voter."} for g in range(1, 65)),
+        ],
+        "placement": {
+            "replicas": 3,
+            "groups": [{"group": g, "live_voters": 2 if g else 4, "replicas": group} for g, group in enumerate(states)],
+            "moves": [{"group": 4, "from": 2, "to": 5, "reason": "disk"}],
+        },
+    }
+    return overview
+
+
+def many_placed_groups_fit_one_screen(browser: Browser, pictures: Path) -> None:
+    mock = Mock(placed_without_a_zone()).start()
+    tab = opened(browser, mock)
+    tab.wait("document.querySelectorAll('#groups td').length === 12 * 65")
+    assert tab.run("(box => box.scrollWidth <= box.clientWidth)(document.querySelector('#groups .box'))")
+    assert tab.run("document.querySelector('#groups').offsetHeight < innerHeight")
+    assert tab.texts("#groups li")[:2] == [
+        "Only 2 of 3 voters are up in groups 1\N{EN DASH}64",
+        "Group 4 moves from node 2 to node 5 (disk)",
+    ]
+    assert (len(tab.texts("#alarms li")), len(tab.texts("#members tbody tr"))) == (3, 12)
+    tab.check_layout(pictures, "placed")
+    innocent(tab, mock)
+    tab.close()
+    mock.stop()
+
+
 def picture_for_the_manual(browser: Browser, path: Path) -> None:
     mock = Mock(Overview("warning")).start()
     tab = opened(browser, mock, zone="UTC")
@@ -187,6 +234,7 @@ def picture_for_the_manual(browser: Browser, path: Path) -> None:
 
 BEHAVIOURS = [
     silent_node_is_told,
+    many_placed_groups_fit_one_screen,
     lag_gaps_and_disk_use_are_shown,
     unknown_lag_and_rates_are_not_shown_as_none,
     charts_are_read_by_keyboard,

@@ -14,7 +14,7 @@ Examples:
   quorate consume orders --cursor billing -- ./bill.sh {}
   quorate consume orders --cursor billing -- sh -c 'echo \"order: $1\"' sh {}
   quorate consume mails --cursor senders --shared --concurrency 8 --command-timeout 1m -- sendmail -t
-  quorate consume mails --cursor senders --shared --dead-letter mails-failed -- sendmail -t
+  quorate consume mails --cursor senders --shared --dead-letter '{mails}-failed' -- sendmail -t
 
 Without a command, the records are printed and acknowledged. A command runs once for each record: \
 {} stands for the record's value; without {}, the value is its standard input. {} inside a script, \

@@ -82,7 +82,9 @@ pub struct NewNode {
     Start the node first, with an empty data directory, an id that was never used, and a \
     configuration that lists the other nodes and itself. It receives all data as a learner and \
     gets a vote when it has caught up, while the cluster keeps working. The command is refused \
-    if the node does not answer at both addresses. If it is interrupted, run it again.")]
+    if the node does not answer at both addresses. If it is interrupted, run it again.\n\n\
+    With placement, the command returns when the node is a member. It gets its share of the \
+    groups afterwards; see `quorate placement`.")]
 pub struct AddArgs {
     /// The new node's id
     pub id: u64,
@@ -99,10 +101,15 @@ pub struct AddArgs {
     quorate member remove 3\n\n\
     Another node takes over first if this one leads. The removal is refused if too few of the \
     other nodes are running and up to date. The removed node then shuts down; never use its id \
-    again.")]
+    again.\n\n\
+    With placement, the node hands its replicas on first. That continues if the command is \
+    interrupted; `quorate member add` with the node's id and addresses takes it back.")]
 pub struct RemoveArgs {
     /// The node's id
     pub id: u64,
+    /// With placement: how long to wait for its replicas to move
+    #[arg(long, value_name = "TIME", default_value = "1h", value_parser = units::parse_duration)]
+    pub catch_up_timeout: Duration,
 }
 
 /// Replace a node, for instance one that was lost.

@@ -9,9 +9,11 @@ mod config;
 mod consume;
 mod cursor;
 mod gateway;
+mod group;
 mod leaders;
 mod member;
 mod operate;
+mod placement;
 mod read;
 mod table;
 mod upgrade;
@@ -33,11 +35,13 @@ pub use self::{
     consume::{ConsumeArgs, RedriveArgs},
     cursor::{CursorArgs, CursorCommand},
     gateway::GatewayArgs,
+    group::{GroupArgs, GroupCommand, MoveArgs, SplitArgs},
     leaders::{LeadersArgs, LeadersCommand, PreferArgs, ShowLeadersArgs},
     member::{
         AddArgs, DrainArgs, LeadArgs, ListArgs, MemberArgs, MemberCommand, RemoveArgs, ReplaceArgs,
     },
     operate::{FenceArgs, StatusArgs, VerifyArgs},
+    placement::{PlacementArgs, PlacementCommand},
     read::{ReadArgs, Start, TailArgs},
     table::{ChangeArgs, DeleteKeyArgs, GetArgs, KeyForm, PutArgs, RowSource, ScanArgs},
     upgrade::{UpgradeArgs, UpgradeCommand},
@@ -126,6 +130,10 @@ pub enum Command {
     Member(MemberArgs),
     /// Show which nodes lead, and choose the zones where leaders should be
     Leaders(LeadersArgs),
+    /// Split Raft groups, or move their replicas
+    Group(GroupArgs),
+    /// Spread the groups over the nodes, and show each move
+    Placement(PlacementArgs),
     /// Finish an upgrade to a new release
     Upgrade(UpgradeArgs),
     /// Manage principals, permissions and tokens
@@ -223,6 +231,13 @@ mod tests {
             "quorate append l --key-separator=",
             "quorate read l --from-timestamp yesterday",
             "quorate log trim l",
+            "quorate group split",
+            "quorate group split 0 --until 4",
+            "quorate group split --until 0",
+            "quorate group move 1 --to 2",
+            "quorate group move 1 --from 0 --to 2",
+            "quorate group move 1 --cancel --to 2",
+            "quorate placement enable --replicas 4",
             "quorate put t k v --if-offset 1 --if-absent",
             "quorate put t k v --header trace",
             "quorate get t",

@@ -41,6 +41,8 @@ pub struct FenceArgs {
     PROBE                  how long it last took to ask the leader for a proof of age\n  \
     SNAPSHOT               the log index of its newest snapshot\n  \
     LEVEL                  the format level, which an upgrade raises\n\
+    With placement, a grid of nodes and groups comes first, and these tables have only the replicas \
+    that need attention.\n\
     Lines that start with ! report problems; the exit code is then 1. --output json has more \
     details.")]
 pub struct StatusArgs {
@@ -48,6 +50,9 @@ pub struct StatusArgs {
     #[arg(long, value_name = "TIME", num_args = 0..=1, default_missing_value = "1s")]
     #[arg(value_parser = units::parse_duration)]
     pub watch: Option<Duration>,
+    /// With placement, list every replica
+    #[arg(long)]
+    pub all: bool,
 }
 
 /// Check that all replicas have the same data.
@@ -57,7 +62,8 @@ pub struct StatusArgs {
     quorate verify --deep\n\n\
     Compares checksums that every replica computes at the same point of its history, while the \
     cluster keeps working. --deep also reads every record back from every disk. If replicas \
-    differ, the exit code is 4, and the output names the first difference in each log.")]
+    differ, the exit code is 4, and the output names the first difference in each log. If a \
+    group or a replica can't be compared, the exit code is 1.")]
 pub struct VerifyArgs {
     /// Check only this group
     #[arg(long, value_name = "GROUP")]

@@ -6,10 +6,12 @@ use quorate_kit::{
     exit::Failure,
     options::Global,
     output::{Align, Cell, Output, Style, Table},
+    sdk,
 };
+use quorate_proto::groups::joined;
 use serde::Serialize;
 
-use super::member;
+use super::{member, nodes};
 use crate::args::{LeadersArgs, LeadersCommand};
 
 #[derive(Serialize)]
@@ -40,13 +42,23 @@ pub async fn run(args: &LeadersArgs, global: &Global, output: Output) -> Result<
 
 async fn show(global: &Global, output: Output) -> Result<(), Failure> {
     let mut document = Document { preferred: Vec::new(), leaders: Vec::new() };
+    let answers = nodes::ask_all(&sdk::client(global)?).await;
+    let known = joined(nodes::answered(&answers));
     for group in member::groups(global, output).await? {
-        let leader = group.leader().await?;
+        let known = known.iter().find(|known| known.number == group.number);
+        let led = known.and_then(|known| {
+            Some((known.leader?, known.reports.get(&known.leader?)?.members.clone()?))
+        });
+        // Waiting for a leader asks all nodes again, which is too slow for every group.
+        let (node, members) = match led {
+            Some(led) => led,
+            None => group.leader().await.map(|leader| (leader.id, leader.members))?,
+        };
         // Only group 0 has them.
-        document.preferred.extend(leader.members.leaders_in);
-        let own = leader.members.nodes.into_iter().find(|member| member.node_id == leader.id);
+        document.preferred.extend(members.leaders_in);
+        let own = members.nodes.into_iter().find(|member| member.node_id == node);
         let zone = own.map(|member| member.zone).filter(|zone| !zone.is_empty());
-        document.leaders.push(Leader { group: group.number, node: leader.id, zone });
+        document.leaders.push(Leader { group: group.number, node, zone });
     }
     output.answer(&document, || text(&document, output.color))
 }

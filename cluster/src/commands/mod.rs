@@ -7,9 +7,11 @@ pub mod consume;
 pub mod cursors;
 pub mod fence;
 mod gateway;
+pub mod group;
 pub mod leaders;
 pub mod member;
 mod nodes;
+pub mod placement;
 pub mod read;
 pub mod redrive;
 pub mod status;
@@ -82,6 +84,8 @@ fn online(
                 | Command::Verify(_)
                 | Command::Upgrade(_)
                 | Command::Leaders(_)
+                | Command::Group(_)
+                | Command::Placement(_)
         );
         let global = match members {
             Some(members) => members.complete(&global, about_members).await,
@@ -126,6 +130,8 @@ async fn route(command: Command, global: &Global, output: Output) -> Result<Exit
         Command::Verify(args) => return verify::run(&args, global, output).await,
         Command::Leaders(args) => leaders::run(&args, global, output).await?,
         Command::Member(args) => member::run(&args.command, global, output).await?,
+        Command::Placement(args) => placement::run(&args, global, output).await?,
+        Command::Group(args) => group::run(&args.command, global, output).await?,
         Command::Upgrade(args) => upgrade::run(&args.command, global, output).await?,
         Command::Access(args) => return access::run(&args.command, global, output).await,
         Command::Bench(args) => quorate_bench::run(&args, global, output).await?,

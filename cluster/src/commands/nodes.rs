@@ -1,7 +1,9 @@
 //! Asks all nodes for their status at the same time.
 
 use futures::future::join_all;
-use quorate_client::{Admin, Client, Endpoint, Error, ErrorKind, StatusResponse};
+use quorate_client::{
+    Admin, Client, Endpoint, Error, ErrorKind, StatusResponse, placement::PlacementMap,
+};
 use quorate_kit::exit::Failure;
 use quorate_proto::v1 as wire;
 
@@ -18,10 +20,16 @@ pub fn answered(answers: &[NodeAnswer]) -> impl Iterator<Item = &StatusResponse>
     answers.iter().filter_map(|answer| answer.status.as_ref().ok())
 }
 
-/// The numbers of the groups that these nodes serve, in order.
+/// The newest placement map that these nodes have; `None` without placement.
+pub fn placement(answers: &[NodeAnswer]) -> Option<&PlacementMap> {
+    answered(answers).filter_map(|status| status.placement.as_ref()).max_by_key(|map| map.revision)
+}
+
+/// The numbers of the groups that these nodes know of, in order.
 pub fn groups(answers: &[NodeAnswer]) -> Vec<u32> {
     let mut groups: Vec<u32> =
         answered(answers).flat_map(|s| &s.groups).map(|group| group.group).collect();
+    groups.extend(0..placement(answers).map_or(0, PlacementMap::group_count));
     groups.sort_unstable();
     groups.dedup();
     groups
@@ -37,6 +45,17 @@ pub fn no_answer(answers: &[NodeAnswer]) -> Failure {
     Failure::refused("no node answered")
         .because(error)
         .advise("quorate status shows why; check the addresses in --endpoints")
+}
+
+/// Advice for addresses that don't answer although every member has: they are those of former nodes.
+pub fn stale_endpoints(answers: &[NodeAnswer]) -> Option<&'static str> {
+    let groups = answered(answers).flat_map(|status| &status.groups);
+    let mut members =
+        groups.flat_map(|group| group.voters.iter().chain(&group.learners)).peekable();
+    let is_complete = members.peek().is_some()
+        && members.all(|id| answered(answers).any(|status| status.node_id == *id));
+    (is_complete && answers.iter().any(|answer| answer.status.is_err()))
+        .then_some("all members answered; remove the other addresses from --endpoints")
 }
 
 /// Whether the node answered, but does not show its status to this caller.

@@ -60,6 +60,15 @@ impl Cluster {
         cluster
     }
 
+    /// Starts this many nodes. Their settings begin with these, in which `{id}` is the node's.
+    pub fn configured(nodes: usize, settings: &str) -> Self {
+        let mut cluster = Self::prepare();
+        cluster.settings.insert_str(0, settings);
+        (1..=nodes).for_each(|node| cluster.configure(node, nodes));
+        cluster.start_all();
+        cluster
+    }
+
     /// Starts one node with this many groups, in a cluster whose id no other kind of cluster has.
     pub fn another(groups: u32) -> Self {
         let mut cluster = Self::prepare();

@@ -19,6 +19,8 @@ mod kafka;
 mod member;
 mod no_planted_faults;
 mod outbox;
+mod placement_services;
+mod placement_status;
 mod proxy;
 mod released;
 mod restore;

@@ -251,3 +251,48 @@ impl Drop for Writer {
         self.stop.store(true, Ordering::Relaxed);
     }
 }
+
+#[test]
+fn with_placement_nodes_hand_their_replicas_on() {
+    let mut cluster = Cluster::start();
+    cluster.ok(&["log", "create", "l"]);
+    cluster.quorate_with(&["append", "l"], b"kept\n");
+    let refuses = |cluster: &Cluster, words: &str, why: &str| {
+        let said = cluster.fails(&words.split(' ').collect::<Vec<_>>(), 1);
+        assert!(said.contains(why), "{words}: {said}");
+    };
+    refuses(&cluster, "placement pause", "no placement");
+    refuses(&cluster, "placement enable --replicas 5", "need 5 nodes");
+    cluster.ok(&["placement", "enable", "--wait", "1m"]);
+    let plan = cluster.json(&["group", "split", "--until", "2", "--dry-run"]);
+    assert!(plan["splits"][0]["group"] == 1 && plan["groups"] == 2, "{plan}");
+    refuses(&cluster, "group split 0", "the next is group 1");
+    refuses(&cluster, "member remove 1", "Add a node first");
+
+    for (node, words) in
+        [(4, &["member", "add", "4"][..]), (5, &["member", "add", "5", "--read-replica"])]
+    {
+        cluster.prepare_node(node);
+        cluster.start_node(node);
+        let at = place(&cluster, node);
+        cluster.wait("it can be added", |c| c.quorate(&with_place(words, &at)).status.success());
+    }
+    cluster.ok(&["placement", "--wait", "1m"]);
+    refuses(&cluster, "group move 1 --from 1 --to 2", "already");
+    refuses(&cluster, "group move 2 --from 1 --to 4", "no group 2");
+    assert_eq!(
+        cluster.ok(&["group", "move", "1", "--from", "2", "--to", "4"]),
+        "group 1 is on nodes 1, 3, 4\n"
+    );
+    cluster.ok(&["member", "remove", "1"]);
+    cluster.ok(&["group", "split", "1"]);
+    let now = cluster.json(&["placement", "--wait", "1m"]);
+    for group in 0..3 {
+        assert_eq!(now["groups"][group]["voters"], serde_json::json!([2, 3, 4]), "{now}");
+    }
+    assert_eq!(now["nodes"][3]["groups"], serde_json::json!([1, 2]), "{now}");
+    assert_eq!(cluster.ok(&["read", "l"]), "kept\n");
+
+    cluster.kill_node(5);
+    refuses(&cluster, "group split 1 --dry-run", "node 5 is down");
+}

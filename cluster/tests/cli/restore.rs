@@ -1,5 +1,6 @@
 //! `quorate restore`, from an archive in a folder.
 
+mod placed;
 mod resume;
 mod survivors;
 mod tables;

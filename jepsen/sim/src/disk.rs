@@ -37,6 +37,7 @@ enum Op {
     Committed(Option<Point>),
     Truncate(Option<u64>),
     Purge(Point),
+    Clear,
 }
 
 impl Image {
@@ -54,6 +55,7 @@ impl Image {
                     self.entries.insert(entry.index, entry.clone());
                 }
             }
+            Op::Clear => *self = Self::default(),
             Op::Vote(vote) => self.state.vote = Some(*vote),
             Op::Committed(point) => self.state.committed = *point,
             Op::Truncate(last_kept) => {
@@ -339,6 +341,12 @@ impl RaftLog for DiskLog {
         let (reply, answer) = oneshot::channel();
         self.submit(Op::Purge((term, index)), Confirm::Reply(reply));
         quorate_raft_node::crash_point!("log.purge.written");
+        answer.await.map_err(|_| gone())?
+    }
+
+    async fn clear(&self) -> io::Result<()> {
+        let (reply, answer) = oneshot::channel();
+        self.submit(Op::Clear, Confirm::Reply(reply));
         answer.await.map_err(|_| gone())?
     }
 

@@ -235,6 +235,49 @@ pub const ALL: &[Mutant] = &[
         theme: Theme::Offline,
         caught_as: &["duplicate-record"],
     },
+    Mutant {
+        name: "parent_accepts_moved_log",
+        breaks: "G2",
+        theme: Theme::Splits,
+        caught_as: LOST,
+    },
+    Mutant {
+        // The child has taken appends since.
+        name: "read_stays_in_parent",
+        breaks: "G3",
+        theme: Theme::Splits,
+        caught_as: &["stale-read"],
+    },
+    Mutant {
+        name: "cache_keeps_moved_log",
+        breaks: "G3",
+        theme: Theme::Splits,
+        caught_as: &["stale-read"],
+    },
+    Mutant {
+        name: "position_across_split_ignored",
+        breaks: "G8",
+        theme: Theme::Splits,
+        caught_as: &["session-broken"],
+    },
+    Mutant {
+        name: "fork_after_division",
+        breaks: "G9",
+        theme: Theme::Splits,
+        caught_as: &["digests-differ"],
+    },
+    Mutant {
+        name: "replica_id_reused",
+        breaks: "G6",
+        theme: Theme::Placement,
+        caught_as: &[leaders::TWO],
+    },
+    Mutant {
+        name: "revocation_waits_for_local_groups",
+        breaks: "G12",
+        theme: Theme::Placement,
+        caught_as: &[access::ACKNOWLEDGED],
+    },
 ];
 
 /// How a mutant was caught.

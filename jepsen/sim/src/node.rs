@@ -29,6 +29,7 @@ use quorate_raft_node::{
         client::PeerClient, endpoint::PeerEndpoint, handler::PeerHandler, identity::LocalIdentity,
         options::PeerOptions, transport::PeerAddress,
     },
+    placement::PlacementSettings,
     raft::{compaction::Rule, group::Group, settings::Timing},
     runtime,
 };
@@ -43,7 +44,7 @@ use crate::{
 };
 
 /// The cluster of a node.
-fn cluster_of(node: HostId) -> [u8; 16] {
+pub(crate) fn cluster_of(node: HostId) -> [u8; 16] {
     let mut id = *b"simulatedcluster";
     id[15] += world::site_of(node) as u8;
     id
@@ -53,9 +54,10 @@ fn cluster_of(node: HostId) -> [u8; 16] {
 #[derive(Clone, Debug)]
 pub struct Setup {
     pub id: HostId,
+    pub zone: String,
     /// The members that the cluster is created with.
     pub first_members: Vec<HostId>,
-    /// Groups of the cluster.
+    /// Groups that the cluster is created with.
     pub groups: u32,
     /// The node's data directory.
     pub dir: PathBuf,
@@ -63,7 +65,7 @@ pub struct Setup {
     pub timing: Timing,
     /// When to flush the state, and how much Raft log to keep.
     pub compaction: Rule,
-    /// Recently applied batches that are kept in memory, for each group.
+    /// Recently applied batches that are kept in memory, for all groups together.
     pub tail_cache_bytes: usize,
 }
 
@@ -118,7 +120,7 @@ impl Node {
             clock: Arc::new(HostClock::start(id)),
             consensus: runtime::Consensus::default(),
             edge: runtime::Edge::new(tokio::runtime::Handle::current()),
-            logs: (0..setup.groups).map(|group| DiskLog::open(id, group)).collect(),
+            log_of: Box::new(move |group| DiskLog::open(id, group.0)),
             archive: None,
             handler: |handler: Arc<dyn PeerHandler>| match planted::is("ack_before_quorum") {
                 true => Arc::new(EarlyAck(handler)),
@@ -128,7 +130,7 @@ impl Node {
         let settings = Settings {
             me,
             address: address(id),
-            zone: String::new(),
+            zone: setup.zone,
             first_members: setup.first_members.clone(),
             data_dir: setup.dir,
             timing: setup.timing,
@@ -146,10 +148,24 @@ impl Node {
             },
             // The simulated disk is never full.
             reserve: Arc::default(),
+            // Short, because a run takes seconds.
+            placement: PlacementSettings {
+                replace_after: Duration::from_millis(1000),
+                calm: Duration::from_millis(300),
+                max_disk_percent: 80,
+                disk: None,
+            },
+            relays: false,
+            // A group with many logs keeps those of the other one for long.
+            release_interval: Duration::from_millis([20, 700][world::dice(2) as usize]),
         };
         let data_dir = settings.data_dir.clone();
         let Assembly { peer_client, past_members, peer_endpoint, groups, context, .. } =
             assemble(settings, seams).await?;
+        runtime::spawn({
+            let groups = groups.clone();
+            async move { crate::cluster::exits(id, &groups.failed().await.message) }
+        });
         let NodeAddress { peer: peer_address, client: client_address } = address(id);
         let admin = Admin {
             context: context.clone(),

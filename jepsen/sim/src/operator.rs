@@ -20,7 +20,7 @@ use quorate_raft_node::{
 use tonic::Status;
 
 use crate::{
-    cluster, host, node, record, rpc,
+    cluster, host, node, placement, record, rpc,
     world::{self, CLIENTS, HostId},
 };
 
@@ -72,6 +72,8 @@ impl fmt::Display for Job {
 thread_local! {
     static AT_WORK: Cell<Option<Job>> = const { Cell::new(None) };
     static STEPS: RefCell<BTreeMap<&'static str, u64>> = const { RefCell::new(BTreeMap::new()) };
+    /// The most groups that any node has reported.
+    static KNOWN_GROUPS: Cell<u32> = const { Cell::new(0) };
     /// Why the last step failed, for reports.
     static LAST_FAILURE: RefCell<String> = const { RefCell::new(String::new()) };
 }
@@ -99,13 +101,13 @@ fn count(what: &'static str) {
 }
 
 /// Starts a job, if there is none yet.
-pub fn start(job: Job, groups: u32, seed: Seed) {
+pub fn start(job: Job, is_placed: bool, seed: Seed) {
     if AT_WORK.get().is_some() {
         return;
     }
     AT_WORK.set(Some(job));
     let at = cluster::in_service().first().copied().unwrap_or(1);
-    let operator = Operator { seed, at, groups };
+    let operator = Operator { seed, at, is_placed };
     host::spawn(CLIENTS, async move {
         operator.carry_out(job).await;
         record::fault(format!("{job}: done"));
@@ -124,7 +126,18 @@ struct Operator {
     seed: Seed,
     /// The node that was asked last.
     at: HostId,
-    groups: u32,
+    /// Placement changes all groups but the first.
+    is_placed: bool,
+}
+
+/// The groups in order, including those that are added until the last one has had its turn.
+fn groups() -> impl Iterator<Item = u32> + Send {
+    (0..).take_while(|group| *group < KNOWN_GROUPS.get())
+}
+
+/// To be called every tick, so that a group stays known while all nodes are down.
+pub fn note_groups(count: u32) {
+    KNOWN_GROUPS.set(KNOWN_GROUPS.get().max(count));
 }
 
 fn only(node: HostId) -> BTreeSet<HostId> {
@@ -150,7 +163,10 @@ impl Operator {
     }
 
     async fn add(&mut self, node: HostId) {
-        for group in 0..self.groups {
+        if self.is_placed {
+            return self.learner(0, node).await;
+        }
+        for group in groups() {
             self.learner(group, node).await;
             let promote = Change { promote: only(node), ..Change::default() };
             while let Outcome::TooFew = self.change(group, &promote, false).await {}
@@ -158,7 +174,11 @@ impl Operator {
     }
 
     async fn replace(&mut self, lost: HostId, by: HostId) {
-        for group in 0..self.groups {
+        if self.is_placed {
+            self.learner(0, by).await;
+            return placement::remove(lost).await;
+        }
+        for group in groups() {
             self.learner(group, by).await;
             let swap = Change { promote: only(by), remove: only(lost), if_log_index: None };
             while let Outcome::TooFew = self.change(group, &swap, false).await {}
@@ -167,7 +187,13 @@ impl Operator {
 
     /// False if a group refused because too few members would be left.
     async fn remove(&mut self, node: HostId, may_be_refused: bool) -> bool {
-        for group in 0..self.groups {
+        let is_placed = self.is_placed;
+        if is_placed && may_be_refused {
+            return false;
+        } else if is_placed {
+            placement::remove(node).await;
+        }
+        for group in groups().filter(|_| !is_placed) {
             let remove = Change { remove: only(node), ..Change::default() };
             while let Outcome::TooFew = self.change(group, &remove, may_be_refused).await {
                 if may_be_refused {

@@ -129,6 +129,12 @@ pub fn give(token: Token) {
     });
 }
 
+/// The last position that any client received for a log, if that was recently.
+#[must_use]
+pub fn latest_token(log: &str) -> Option<Token> {
+    with(|r| r.tokens.iter().rfind(|token| token.log == log).cloned())
+}
+
 /// One of the last positions that any client received.
 #[must_use]
 pub fn token(number: u64) -> Option<Token> {

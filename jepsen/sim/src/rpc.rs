@@ -130,6 +130,19 @@ where
     reach(to, limit, |node| node.logs.clone(), f).await
 }
 
+/// The same for the operators' service.
+///
+/// # Errors
+/// [`Failure`].
+pub async fn call_admin<T, F, Fut>(to: HostId, limit: Duration, f: F) -> Result<T, Failure>
+where
+    T: Send + 'static,
+    F: FnOnce(Arc<quorate_raft_node::api::admin::Admin>) -> Fut + Send + 'static,
+    Fut: Future<Output = Result<T, Status>> + Send + 'static,
+{
+    reach(to, limit, |node| node.admin.clone(), f).await
+}
+
 /// The same with any of a node's services.
 async fn reach<S, T, F, Fut>(
     to: HostId,
@@ -172,7 +185,7 @@ where
     runtime::timeout(limit, answered).await.unwrap_or_else(|_| Err(Failure::lost()))
 }
 
-fn request<T>(body: T, limit: Duration) -> Request<T> {
+pub(crate) fn request<T>(body: T, limit: Duration) -> Request<T> {
     request_by(EVERYBODY, body, limit)
 }
 

@@ -15,13 +15,14 @@ use crate::{
     cluster::{self, Cluster, Shape},
     dice,
     invariants::{
-        Violation, access::Access, agreement::Agreement, leaders::Leaders, pipes, retention,
+        Violation, access::Access, agreement::Agreement, leaders::Leaders, ownership, pipes,
+        retention,
     },
     nemesis::Nemesis,
-    operator, record,
+    operator, placement, record,
     schedule::{self, Planned, Theme},
     settle::{self, Standstill},
-    sites,
+    sites, splits,
     trace::Trace,
     workload::{self, Mix, principals},
     world::{self, Traffic},
@@ -166,11 +167,23 @@ fn shape(plan: &Plan, seed: &Seed) -> Shape {
     let recreated = seed.fork("recreated").one_in(2);
     let principals = seed.fork("principals").one_in(3);
     let pipes = seed.fork("pipes").one_in(4);
+    let is_drawn = plan.theme.is_none() && plan.groups.is_none() && plan.recreated.is_none();
+    let mut of_splits = seed.fork("splits");
+    let (groups, splits) =
+        match plan.theme == Some(Theme::Splits) || is_drawn && of_splits.one_in(5) {
+            true => *of_splits.pick(&[(2, 1), (2, 1), (3, 1), (3, 2), (4, 3)]),
+            false => (groups, 0),
+        };
+    let groups = plan.groups.unwrap_or(groups);
     let shape = Shape {
         sites: 1,
         nodes: plan.nodes.unwrap_or(nodes),
         spares: SPARES,
-        groups: plan.groups.unwrap_or(groups),
+        groups,
+        splits: splits.min(groups - 1),
+        heir: 0,
+        replicas: 3,
+        zones: 1,
         timing,
         retain_bytes: 4096 << seed.below(5),
         flush_interval: Duration::from_millis(500 + seed.below(4000)),
@@ -182,11 +195,37 @@ fn shape(plan: &Plan, seed: &Seed) -> Shape {
         principals: plan.principals.unwrap_or(principals),
         pipes: plan.pipes.unwrap_or(pipes),
     };
+    if plan.theme == Some(Theme::Placement) {
+        let mut seed = seed.fork("placement");
+        let (groups, splits, heir) = *seed.pick(&[
+            (1, 0, 1),
+            (2, 1, 1),
+            (2, 1, 1),
+            (2, 0, 2),
+            (3, 2, 1),
+            (3, 2, 2),
+            (3, 1, 2),
+        ]);
+        let nodes = plan.nodes.unwrap_or(*seed.pick(&[5, 5, 5, 6, 6, 6, 7, 9]));
+        let (replicas, zones) =
+            (if nodes > 5 && seed.one_in(6) { 5 } else { 3 }, *seed.pick(&[1, 3, 3]));
+        return Shape { nodes, groups, splits, heir, replicas, zones, ..shape };
+    }
     if !plan.theme.is_some_and(Theme::has_sites) {
         return shape;
     }
     let nodes = plan.nodes.unwrap_or(3);
-    Shape { sites: 3, nodes, spares: 0, recreated: false, principals: false, pipes: true, ..shape }
+    let splits = u32::from(groups > 1 && !of_splits.one_in(3));
+    Shape {
+        sites: 3,
+        splits,
+        nodes,
+        spares: 0,
+        recreated: false,
+        principals: false,
+        pipes: true,
+        ..shape
+    }
 }
 
 struct Run {
@@ -239,6 +278,7 @@ impl Run {
         self.leaders.look(&mut self.found);
         for id in cluster::in_service() {
             let Some(node) = cluster::node(id) else { continue };
+            operator::note_groups(node.logs.context.replicas.group_count());
             for group in &node.groups() {
                 if let Some(why) = cluster::stopped(group) {
                     let what = format!("n{id}, group {}: {why}", group.id.0);
@@ -280,6 +320,20 @@ impl Run {
         agreed
     }
 
+    /// Goes on until nothing moves, and the nodes have deleted what has moved away.
+    fn placement_settles(&mut self) -> bool {
+        placement::settle();
+        if !self.go(settle::TIMEOUT, |_| settle::is_done(placement::SETTLED)) {
+            self.no_progress(format!("the moves do not end: {}", placement::describe()));
+            return false;
+        }
+        self.go(settle::TIMEOUT, |run| {
+            world::tick().is_multiple_of(50) && placement::violations(&run.shape).is_empty()
+        });
+        self.found.extend(placement::violations(&self.shape));
+        true
+    }
+
     /// Reads sites that don't agree, so that the history shows what they have lost.
     fn read_back_sites(&mut self) {
         settle::read_back(&self.shape);
@@ -299,6 +353,17 @@ impl Run {
                 return;
             }
         }
+        // Some runs enable placement under faults. The others have more time for moves.
+        let enabled = |run: &mut Self| {
+            if !splits::is_placed(&shape) {
+                splits::start(&shape, &run.seed);
+            }
+            splits::is_placed(&shape)
+        };
+        if shape.heir > 0 && !self.seed.fork("enable").one_in(4) && !self.go(START_TIMEOUT, enabled)
+        {
+            return self.no_progress("placement could not be enabled".to_owned());
+        }
         let begin = world::tick();
         let end = begin + plan.fault_ticks;
         self.schedule = match &plan.schedule {
@@ -316,7 +381,7 @@ impl Run {
             readers: 3,
             principals: shape.principals,
             workers: if shape.pipes { 3 } else { 0 },
-            pause_ms: 40,
+            pause_ms: if shape.heir > 0 { 120 } else { 40 },
         };
         workload::start(&shape, &sites.map_or(mix, |theme| sites::mix(theme, mix)), &self.seed);
         if sites.is_none() {
@@ -335,12 +400,18 @@ impl Run {
         self.go(1000, |_| false);
         if !self.go(settle::TIMEOUT, |_| operator::at_work().is_none()) {
             let job = operator::at_work().map(|job| job.to_string()).unwrap_or_default();
-            let why = operator::last_failure();
+            let why = if shape.heir > 0 { placement::describe() } else { operator::last_failure() };
             return self.no_progress(format!("this does not end: {job}: {why}"));
+        }
+        if !self.go(settle::TIMEOUT, |run| splits::all_made(&run.shape, &run.seed)) {
+            return self.no_progress(format!("the splits do not end: {}", splits::last_failure()));
         }
         workload::stop();
         if !self.go(settle::TIMEOUT, |_| workload::at_work() == 0) {
             return self.no_progress(format!("{} clients hang", workload::at_work()));
+        }
+        if shape.heir > 0 && !self.placement_settles() {
+            return;
         }
         if sites.is_some() && !self.sites_agree() {
             return self.read_back_sites();
@@ -369,6 +440,7 @@ impl Run {
             settle::compare(cluster, &mut self.found);
         }
         retention::look(&mut self.found);
+        ownership::look(&mut self.found);
         match sites {
             Some(_) => sites::verdict::results(shape.groups, &mut self.found),
             None => pipes::look(shape.groups, &mut self.found),
@@ -378,7 +450,8 @@ impl Run {
     fn finish(mut self, plan: &Plan) -> Outcome {
         self.live(plan);
         let died_at_points = self.cluster.as_ref().map_or(0, |c| c.died_at_points);
-        let replicas = cluster::in_service().len();
+        let replicas =
+            placement::map().map_or(cluster::in_service().len(), |map| map.replicas as usize);
         let disks: Vec<_> = self.shape.all_ids().map(crate::disk::stats).collect();
         let nodes = cluster::in_service().into_iter().filter_map(cluster::node);
         let levels = nodes.flat_map(|node| node.groups()).map(|group| group.state().level());
@@ -419,6 +492,7 @@ impl Run {
         count(&mut counts, &report.counts, traffic);
         counts.extend(cluster::passed());
         counts.extend(operator::steps());
+        counts.extend(splits::counts());
         counts.insert("leader changes", self.leaders.changes());
         counts.insert("refused bounds", record.refused_bounds);
         let answered = changes.iter().filter(|change| change.answered.is_some());

@@ -15,7 +15,7 @@ use crate::{
     cluster::{self, Cluster, Shape},
     host,
     invariants::Violation,
-    record, rpc, sites,
+    placement, record, rpc, sites,
     workload::{self, Client, principals, recreated},
     world::{self, CLIENTS, HostId},
 };
@@ -149,7 +149,7 @@ async fn append_once(log: &str, node: HostId) -> bool {
 /// Waits until replicas stand still at equal indexes.
 #[derive(Debug, Default)]
 pub struct Standstill {
-    last: Vec<(HostId, Vec<u64>)>,
+    last: Vec<(HostId, Vec<(u32, u64)>)>,
     since: u64,
 }
 
@@ -157,19 +157,29 @@ impl Standstill {
     /// To be called every tick: whether they have stood still for long enough.
     pub fn look(&mut self) -> bool {
         let all = cluster::in_service();
-        let now: Vec<(HostId, Vec<u64>)> = all
+        let now: Vec<(HostId, Vec<(u32, u64)>)> = all
             .iter()
             .copied()
             .filter_map(|id| {
                 let node = cluster::node(id)?;
-                let applied =
-                    |g: &quorate_raft_node::raft::group::Group| g.watch_applied().borrow().index.0;
-                Some((id, node.groups().iter().map(applied).collect()))
+                let applied = |g: &quorate_raft_node::raft::group::Group| {
+                    (g.id.0, g.watch_applied().borrow().index.0)
+                };
+                // A new voter may not have applied its promotion yet.
+                let running = node.logs.context.replicas.running();
+                Some((id, running.iter().map(|replica| applied(replica.group())).collect()))
             })
             .collect();
         let apart = |a, b| world::site_of(a) != world::site_of(b);
         let equal = now.len() == all.len()
-            && now.windows(2).all(|p| p[0].1 == p[1].1 || apart(p[0].0, p[1].0));
+            && match placement::map() {
+                None => now.windows(2).all(|p| p[0].1 == p[1].1 || apart(p[0].0, p[1].0)),
+                Some(map) => {
+                    let points: std::collections::BTreeSet<_> =
+                        now.iter().flat_map(|(_, groups)| groups).collect();
+                    points.len() == map.group_count() as usize
+                }
+            };
         if !equal || now != self.last {
             (self.last, self.since) = (now, world::tick());
             return false;
@@ -188,7 +198,7 @@ impl Standstill {
 /// Reads every log from every replica, as tasks named `read LOG NODE`.
 pub fn read_back(shape: &Shape) {
     for log in workload::logs(shape) {
-        for id in cluster::in_service() {
+        for id in placement::holders(&log) {
             let log = log.clone();
             host::spawn(CLIENTS, async move {
                 let body = wire::ReadRequest {
@@ -200,7 +210,14 @@ pub fn read_back(shape: &Shape) {
                     ..wire::ReadRequest::default()
                 };
                 // A replica that can't be read stays missing, and the verdict is unknown.
-                if let Ok(shown) = rpc::read(id, body, ATTEMPT).await {
+                let read = rpc::read(id, body, ATTEMPT).await;
+                if let Err(failure) = &read {
+                    world::trace(format_args!(
+                        "read back: n{id}: {log}: {} {:?}",
+                        failure.kind, failure.detail
+                    ));
+                }
+                if let Ok(shown) = read {
                     record::event(Event::Replica(ReplicaLog {
                         node: Node(id),
                         log: log.clone(),
@@ -222,10 +239,9 @@ pub fn read_back(shape: &Shape) {
 pub fn all_done(kind: &str, shape: &Shape) -> bool {
     let logs = workload::logs(shape);
     match kind {
-        "read" => {
-            let all = cluster::in_service();
-            logs.iter().all(|log| all.iter().all(|id| is_done(&format!("read {log} {id}"))))
-        }
+        "read" => logs.iter().all(|log| {
+            placement::holders(log).iter().all(|id| is_done(&format!("read {log} {id}")))
+        }),
         _ => logs.iter().all(|log| is_done(&format!("{kind} {log}"))),
     }
 }

@@ -35,6 +35,23 @@ fn a_seed_repeats_its_run() {
     assert!(first.counts["records acknowledged"] > 100, "{:?}", first.counts);
 }
 
+#[test]
+fn placement_settles_after_rare_schedules() {
+    for (seed, case) in [
+        (1_798_516_938_123, "a replica is removed while its snapshot waits for a split"),
+        (17_985_279_181_052, "a leader restarts with a log that begins after its snapshot"),
+        (17_985_279_181_590, "a split during a move, and then a lost disk"),
+        (1_798_535_687_063, "a split waits for the dead member that a move has to replace"),
+        (17_985_279_182_807, "a new voter is cut off during its promotion"),
+        (17_985_541_293_011, "an isolated leader is asked twice to add a node"),
+        (17_985_632_912_577, "a new node calls a peer that lags in group 0"),
+    ] {
+        let theme = Some(Theme::Placement);
+        let outcome = run::run(&Plan { theme, fault_ticks: 6000, ..plan(seed) });
+        assert_eq!(outcome.verdict(), Verdict::Valid, "{case}: {:?}", outcome.violations);
+    }
+}
+
 /// A group's format level rises once its last node of the first release is gone.
 #[test]
 fn clusters_of_two_releases_agree_and_are_upgraded() {

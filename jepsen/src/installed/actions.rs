@@ -57,7 +57,10 @@ impl Site {
                 Ok(())
             }
             Action::All => unreachable!("it stands for the others"),
-            Action::EmptyDisk | Action::LoseFirst => self.empty_disk(order).await,
+            Action::EmptyDisk | Action::LoseFirst => {
+                self.empty_disk(order[0]).await?;
+                self.rebuild(order).await
+            }
             Action::Rebuild => {
                 self.stop(order[0]).await?;
                 self.rebuild(order).await
@@ -72,7 +75,8 @@ impl Site {
         }
     }
 
-    async fn empty_disk(&mut self, order @ [n, ..]: [usize; MACHINES]) -> Result<()> {
+    /// Deletes a node's data, checks that it does not become ready, and leaves it stopped.
+    pub(super) async fn empty_disk(&mut self, n: usize) -> Result<()> {
         self.stop(n).await?;
         fs::remove_dir_all(self.dir(n).join("node"))?;
         self.start(n)?;
@@ -81,7 +85,7 @@ impl Site {
             return Err(Finding { name: SECOND_CLUSTER, what }.into());
         }
         self.nodes[n].kill()?;
-        self.rebuild(order).await
+        Ok(())
     }
 
     /// Rebuilds the first, which does not run. The authority's key is on any of the machines for that.
@@ -119,12 +123,7 @@ impl Site {
         remove_all(&self.dir(n), "")?;
         let remove = || async { commands::run(self.cli(&["member", "remove", &id])?).await };
         until("removing the lost node", EVENTUALLY, remove).await?;
-        let key = self.dir(other).join("ca.key");
-        fs::copy(self.own("ca.key"), &key)?;
-        let mut invite = self.server(&["join-token", "--nodes", "1", "--dir"])?;
-        invite.arg(self.dir(other));
-        self.join(n, &commands::run(invite).await?).await?;
-        fs::remove_file(key)?;
+        self.join_through(n, other).await?;
         self.until_ready(n).await?;
         self.restart(&[next]).await
     }

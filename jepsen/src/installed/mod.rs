@@ -5,17 +5,21 @@
 //! has let be stopped must not be needed, and a node without data must not begin a cluster ([`Finding`]).
 //!
 //! - `site`: the machines, their nodes, and the operator's own files.
+//! - `open`: the same without TLS.
 //! - `commands`: runs a command, and kills it at a random step.
 //! - `actions`: what the operator does.
 //! - `certificates`: those of the actions that replace certificates.
 //! - `large`: large batches, which are checked after each action.
 //! - `archive`: archives, restores and lost disks, on such clusters.
 //! - `sites`: mirrors between such clusters.
+//! - `scale`: splits and placement, on a cluster that grows.
 mod actions;
 mod archive;
 mod certificates;
 mod commands;
 mod large;
+mod open;
+mod scale;
 mod site;
 mod sites;
 
@@ -33,7 +37,7 @@ use self::{
     actions::Action,
     site::{Layout, Site},
 };
-pub use self::{archive::Archive, sites::Sites};
+pub use self::{archive::Archive, scale::Scale, sites::Sites};
 use crate::{
     readback,
     record::Recorder,

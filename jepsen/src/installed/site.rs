@@ -1,4 +1,4 @@
-//! Three machines with their nodes, and the operator's own files.
+//! The machines with their nodes, and the operator's own files.
 
 use std::{
     fs,
@@ -19,6 +19,7 @@ use quorate_tls::{
     session::{self, Oldest, Protocol, Wanted},
 };
 use tonic::transport::Endpoint;
+use uuid::Uuid;
 
 use super::{Finding, commands};
 use crate::{
@@ -29,6 +30,7 @@ use crate::{
     suite::{mutants, say::say},
 };
 
+/// How many a cluster begins with.
 pub(super) const MACHINES: usize = 3;
 
 /// For anything that has to happen automatically.
@@ -62,6 +64,10 @@ pub(super) struct Layout {
     pub has_relay: bool,
     /// The nodes get [`Site::clocks`].
     pub has_clocks: bool,
+    /// Further machines, for [`Site::add`]. With any, the nodes have zones, and commands are killed.
+    pub spares: usize,
+    /// Without TLS and principals.
+    pub is_open: bool,
 }
 
 /// A small file system in memory.
@@ -90,6 +96,8 @@ pub(super) struct Site {
     can_interrupt: bool,
     has_relay: bool,
     disks: Vec<Disk>,
+    /// The cluster's id, if it is open.
+    open: Option<Uuid>,
 }
 
 impl Site {
@@ -98,19 +106,23 @@ impl Site {
         seed: Seed,
         recorder: &Recorder,
         mutant: Option<&'static str>,
-        Layout { groups, settings, is_harsh, has_relay, has_clocks }: Layout,
+        Layout { groups, settings, is_harsh, has_relay, has_clocks, spares, is_open }: Layout,
     ) -> Result<Self> {
-        let ports = Ports::reserve(200 + MACHINES as u16)?;
+        let (machines, kills) = (MACHINES + spares, is_harsh || spares > 0);
+        let ports = Ports::reserve(200 + machines as u16)?;
         let first = ports.first();
         let direct = if has_relay { Relay::direct_port(first) } else { first };
-        let urls = (0..MACHINES as u16).map(|n| format!("https://127.0.0.1:{}", direct + n));
+        let urls = (0..machines as u16).map(|n| url(is_open, direct + n));
+        let endpoints = Endpoints::new(urls.collect(), MACHINES);
         let clocks = (0..MACHINES).filter(|_| has_clocks);
         let clocks = clocks.map(|n| Clock::new(dir, &format!("machine{n}")));
         let mut this = Self {
             seed,
-            endpoints: Endpoints::new(urls.collect(), MACHINES)
-                .secured(connector(&dir.join("operator"))),
-            nodes: (0..MACHINES)
+            endpoints: match is_open {
+                true => endpoints,
+                false => endpoints.secured(connector(&dir.join("operator"))),
+            },
+            nodes: (0..machines)
                 .map(|n| Process::new(dir.join(format!("machine{n}.log"))))
                 .collect(),
             mutant,
@@ -121,13 +133,14 @@ impl Site {
             settings: SETTINGS.map(String::from).into_iter().chain(settings).collect(),
             ports,
             recorder: recorder.clone(),
-            can_interrupt: is_harsh && commands::can_interrupt().await,
+            can_interrupt: kills && commands::can_interrupt().await,
             disks: Vec::new(),
+            open: is_open.then(Uuid::new_v4),
         };
-        if is_harsh && !this.can_interrupt {
+        if kills && !this.can_interrupt {
             say("SKIPPED strace: without it, no command is killed\n");
         }
-        for n in 0..MACHINES {
+        for n in 0..machines {
             fs::create_dir(this.dir(n))?;
             let mut mount = Command::new("mount");
             mount.args(["-t", "tmpfs", "-o", "size=160m", "none"]).arg(this.dir(n));
@@ -135,21 +148,15 @@ impl Site {
                 this.disks.push(Disk(this.dir(n)));
             }
         }
-        let groups = groups.to_string();
-        let printed = this.repeat(|site| site.set_up(0, &["init", "--groups", &groups])).await?;
         fs::create_dir(this.own(""))?;
-        for name in ["ca.pem", "ca.key", "client-root.pem", "client-root.key"] {
-            fs::copy(this.dir(0).join(name), this.own(name))?;
-        }
-        // As the profile of `init`, it names the first node only.
-        let profile = format!(
-            "endpoints = ['127.0.0.1:{first}']\nca = 'ca.pem'\ncertificate = 'client-root.pem'\nkey = 'client-root.key'\n"
-        );
-        fs::write(this.own("profile.toml"), profile)?;
-        this.start_relay(0).await?;
-        this.start(0)?;
-        for n in 1..MACHINES {
-            this.join(n, &printed).await?;
+        if let Some(cluster) = this.open {
+            assert_eq!(groups, 1, "an open cluster begins with one group");
+            fs::write(this.own("profile.toml"), format!("endpoints = ['127.0.0.1:{first}']\n"))?;
+            for n in 0..MACHINES {
+                this.start_open(n, cluster).await?;
+            }
+        } else {
+            this.init(groups).await?;
         }
         this.until_all_are_ready().await?;
         // Readiness is under test, so it is not relied on here.
@@ -162,13 +169,67 @@ impl Site {
             Ok(())
         };
         until("all nodes have a vote", EVENTUALLY, all_vote).await?;
-        fs::remove_file(this.dir(0).join("ca.key"))?;
+
         commands::run(this.cli(&["member", "list"])?).await?;
         if is_harsh {
             commands::run(this.cli(&["log", "create", "probe"])?).await?;
             fs::write(this.own("probe"), "x\n")?;
         }
         Ok(this)
+    }
+
+    /// Runs `init` on the first machine, and `join` on the next two.
+    async fn init(&mut self, groups: u32) -> Result<()> {
+        let first = self.port(0);
+        let groups = groups.to_string();
+        let printed = self.repeat(|site| site.set_up(0, &["init", "--groups", &groups])).await?;
+        for name in ["ca.pem", "ca.key", "client-root.pem", "client-root.key"] {
+            fs::copy(self.dir(0).join(name), self.own(name))?;
+        }
+        // As the profile of `init`, it names the first node only.
+        let profile = format!(
+            "endpoints = ['127.0.0.1:{first}']\nca = 'ca.pem'\ncertificate = 'client-root.pem'\nkey = 'client-root.key'\n"
+        );
+        fs::write(self.own("profile.toml"), profile)?;
+        self.start_relay(0).await?;
+        self.start(0)?;
+        for n in 1..MACHINES {
+            self.join(n, &printed).await?;
+        }
+        Ok(fs::remove_file(self.dir(0).join("ca.key"))?)
+    }
+
+    /// Adds a spare machine to the cluster, through any of those before it.
+    pub(super) async fn add(&mut self, n: usize) -> Result<()> {
+        let other = self.seed.below(n as u64) as usize;
+        match self.open {
+            Some(cluster) => self.start_open(n, cluster).await,
+            None => self.join_through(n, other).await,
+        }
+    }
+
+    /// Joins with a new token from the machine `other`, and starts the node.
+    pub(super) async fn join_through(&mut self, n: usize, other: usize) -> Result<()> {
+        let key = self.dir(other).join("ca.key");
+        fs::copy(self.own("ca.key"), &key)?;
+        let mut invite = self.server(&["join-token", "--nodes", "1", "--dir"])?;
+        invite.arg(self.dir(other));
+        self.join(n, &commands::run(invite).await?).await?;
+        Ok(fs::remove_file(key)?)
+    }
+
+    pub(super) fn is_open(&self) -> bool {
+        self.open.is_some()
+    }
+
+    /// A machine's zone, in a cluster with spares.
+    pub(super) fn zone(n: usize) -> &'static str {
+        ["a", "b", "c"][n % 3]
+    }
+
+    /// The client port that a machine advertises.
+    pub(super) fn port(&self, n: usize) -> u16 {
+        self.ports.first() + n as u16
     }
 
     /// A machine's configuration, certificates and data.
@@ -219,16 +280,21 @@ impl Site {
 
     /// A client of the SDK, as the administrator.
     pub(super) fn client(&self) -> Result<Client> {
-        let builder =
-            Client::builder().endpoints(self.endpoints.urls()).ca_file(self.own("ca.pem"));
+        let builder = Client::builder().endpoints(&self.endpoints.urls()[..MACHINES]);
+        if self.is_open() {
+            return Ok(builder.build()?);
+        }
         let (certificate, key) = (self.own("client-root.pem"), self.own("client-root.key"));
-        Ok(builder.certificate_files(certificate, key).build()?)
+        Ok(builder.ca_file(self.own("ca.pem")).certificate_files(certificate, key).build()?)
     }
 
     fn set_up(&self, n: usize, words: &[&str]) -> Result<Command> {
-        let (mut command, port) = (self.server(words)?, self.ports.first() + n as u16);
+        let (mut command, port) = (self.server(words)?, self.port(n));
         command.args(["--no-start", "--address", "127.0.0.1", "--base-port", &port.to_string()]);
         command.arg("--dir").arg(self.dir(n));
+        if self.nodes.len() > MACHINES {
+            command.args(["--zone", Self::zone(n)]);
+        }
         Ok(command)
     }
 
@@ -247,7 +313,7 @@ impl Site {
     }
 
     /// Joins with the token in what a command has `printed`, and starts the node.
-    pub(super) async fn join(&mut self, n: usize, printed: &str) -> Result<()> {
+    async fn join(&mut self, n: usize, printed: &str) -> Result<()> {
         let token = printed.split_whitespace().find(|word| word.starts_with("quorate-join."));
         let token = token.context("no join token was printed")?;
         self.repeat(|site| site.set_up(n, &["join", token])).await?;
@@ -258,17 +324,23 @@ impl Site {
     /// This has to follow `init` or `join`, which check that the port is free.
     async fn start_relay(&mut self, n: usize) -> Result<()> {
         if self.has_relay {
-            self.relays.push(Relay::start(self.ports.first() + n as u16, 1).await?);
+            self.relays.push(Relay::start(self.port(n), 1).await?);
         }
         Ok(())
     }
 
     pub(super) fn start(&mut self, n: usize) -> Result<()> {
+        self.start_to_crash(n, None)
+    }
+
+    /// Starts a node that kills itself at this crash point.
+    pub(super) fn start_to_crash(&mut self, n: usize, point: Option<&str>) -> Result<()> {
         self.note(format!("start machine {n}"));
         let mut command = self.server(&[])?;
+        command.envs(point.map(|point| ("QUORATE_CRASH_AT", point)));
         command.args(self.settings.iter().flat_map(|setting| ["--set", setting]));
         if self.has_relay {
-            command.args(Relay::arguments(self.ports.first() + n as u16));
+            command.args(Relay::arguments(self.port(n)));
         }
         command.envs(self.clocks.get(n).map(Clock::environment).unwrap_or_default());
         command.arg("--config").arg(self.dir(n).join("node.toml"));
@@ -288,9 +360,11 @@ impl Site {
 
     pub(super) async fn is_ready(&self, n: usize) -> Result<bool> {
         let mut curl = Command::new("curl");
-        curl.args(["--fail", "--silent", "--noproxy", "*", "--max-time", "5", "--cacert"])
-            .arg(self.own("ca.pem"));
-        curl.arg(format!("https://127.0.0.1:{}/readyz", self.ports.first() + 200 + n as u16));
+        curl.args(["--fail", "--silent", "--noproxy", "*", "--max-time", "5"]);
+        if !self.is_open() {
+            curl.arg("--cacert").arg(self.own("ca.pem"));
+        }
+        curl.arg(url(self.is_open(), self.port(n) + 200) + "/readyz");
         Ok(commands::output(curl).await?.status.success())
     }
 
@@ -301,7 +375,9 @@ impl Site {
             if self.is_ready(n).await? {
                 return Ok(true);
             }
-            tokio::time::sleep(Duration::from_millis(100)).await;
+            // Each check starts a program, which takes processor time from the nodes.
+            tokio::time::sleep(Duration::from_millis(100) * (self.nodes.len() / MACHINES) as u32)
+                .await;
         }
         Ok(false)
     }
@@ -349,6 +425,10 @@ impl Site {
     pub(super) async fn replicas(&self) -> Result<Vec<NodeApi>> {
         futures::future::try_join_all((0..MACHINES).map(|n| self.replica(n))).await
     }
+}
+
+fn url(is_open: bool, port: u16) -> String {
+    format!("{}://127.0.0.1:{port}", if is_open { "http" } else { "https" })
 }
 
 /// Connects as the administrator, with the files in `dir` as they are then.

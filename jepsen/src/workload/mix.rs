@@ -21,6 +21,8 @@ const HUGE_ONE_IN: u64 = 8;
 pub struct Mix {
     /// The SDK that producers and readers use. Without one, they send requests themselves.
     pub runner: Option<Arc<Runner>>,
+    /// With a runner, as many producers and readers again send requests themselves.
+    pub also_direct: bool,
     pub producers: usize,
     /// Plain writers.
     pub plain: usize,
@@ -34,6 +36,8 @@ pub struct Mix {
     /// Readers with a staleness bound.
     pub followers: usize,
     pub sessions: usize,
+    /// Further logs, with a session each.
+    pub session_logs: Vec<String>,
     pub trimmers: usize,
     pub recreators: usize,
     /// What each worker does.
@@ -45,6 +49,8 @@ pub struct Mix {
     pub table_writers: usize,
     pub table_readers: usize,
     pub table_followers: usize,
+    /// The followers' client, for a cluster that needs credentials.
+    pub table_sdk: Option<quorate_client::Client>,
     /// Some clocks of nodes run fast, so that leases end early.
     pub fast_clocks: bool,
     /// Some clocks of nodes are wrong, so that records may seem old.
@@ -69,6 +75,7 @@ impl Default for Mix {
     fn default() -> Self {
         Self {
             runner: None,
+            also_direct: false,
             producers: 4,
             plain: 4,
             expect_one_in: 2,
@@ -77,6 +84,7 @@ impl Default for Mix {
             readers: 2,
             followers: 1,
             sessions: 1,
+            session_logs: Vec::new(),
             trimmers: 0,
             recreators: 0,
             jobs: Vec::new(),
@@ -85,6 +93,7 @@ impl Default for Mix {
             table_writers: 0,
             table_readers: 0,
             table_followers: 0,
+            table_sdk: None,
             fast_clocks: false,
             wrong_clocks: false,
             max_records: 5,

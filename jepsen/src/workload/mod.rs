@@ -35,6 +35,9 @@ use std::{
 };
 
 use anyhow::{Context as _, Result};
+pub use kafka::PARTITIONS;
+pub use limited::{KEEPER, LATE};
+pub use mix::Mix;
 use quorate_jepsen_core::{
     history::Event,
     ids::{Offset, OpId},
@@ -42,7 +45,10 @@ use quorate_jepsen_core::{
     seed::Seed,
 };
 use quorate_proto::v1::{Ack, Effect, ErrorKind, TableLimits};
+use through_sdk::ThroughSdk;
 use tokio::task::JoinSet;
+use workers::Worker;
+pub use workers::{Job, PIPE, QUEUE, SPREAD};
 
 use crate::{
     cluster::{TIMEOUT, Unhealthy, until},
@@ -50,12 +56,6 @@ use crate::{
     endpoints::Endpoints,
     record::Recorder,
 };
-pub use kafka::PARTITIONS;
-pub use limited::{KEEPER, LATE};
-pub use mix::Mix;
-use through_sdk::ThroughSdk;
-use workers::Worker;
-pub use workers::{Job, PIPE, QUEUE, SPREAD};
 
 /// The log of producers, plain writers and sessions.
 pub const SHARED: &str = "shared";
@@ -127,7 +127,9 @@ impl Workload {
     ) -> Result<Self> {
         let direct = Direct::new(endpoints, mix.deadline)?;
         let logs = Self::created_first().into_iter().chain(mix.worked_on());
-        for log in logs.chain(mix.has_table().then_some(TABLE)) {
+        let logs = logs.chain(mix.has_table().then_some(TABLE)).map(String::from);
+        for log in logs.chain(mix.session_logs.clone()) {
+            let log = log.as_str();
             let table = (log == TABLE).then(TableLimits::default);
             let mut direct = direct.clone();
             until("creating a log", TIMEOUT, || {
@@ -157,7 +159,9 @@ impl Workload {
         let (through_sdk, producers, readers) = match &mix.runner {
             Some(runner) => {
                 let client = |number| client("sdk", number);
-                (ThroughSdk::start(runner, endpoints, mix, client).await?, 0, 0)
+                let (producers, readers) =
+                    if mix.also_direct { (mix.producers, mix.readers) } else { (0, 0) };
+                (ThroughSdk::start(runner, endpoints, mix, client).await?, producers, readers)
             }
             None => (ThroughSdk::default(), mix.producers, mix.readers),
         };
@@ -184,7 +188,10 @@ impl Workload {
             clients.spawn(reader.read_bounded());
         }
         for number in 0..mix.sessions {
-            clients.spawn(client("session", number).session());
+            clients.spawn(client("session", number).session(SHARED.to_owned()));
+        }
+        for log in &mix.session_logs {
+            clients.spawn(client(log, 0).session(log.clone()));
         }
         for number in 0..mix.trimmers {
             clients.spawn(client("trimmer", number).trim());
@@ -206,7 +213,8 @@ impl Workload {
         }
         for number in 0..mix.table_followers {
             let sdk = quorate_client::Client::builder().endpoints(endpoints.urls());
-            let sdk = sdk.request_timeout(mix.deadline).build()?;
+            let sdk =
+                mix.table_sdk.clone().map_or_else(|| sdk.build(), Ok)?.with_timeout(mix.deadline);
             clients.spawn(client("table-follower", number).follow_keys(sdk));
         }
         let mut last_scanner = None;
@@ -336,12 +344,15 @@ impl Client {
     async fn feed(mut self) {
         let process = self.recorder.process();
         let logs = self.mix.fed();
+        let mut redirected = None;
         while !self.stopped() {
-            let log = *self.seed.pick(&logs);
+            let log = redirected.unwrap_or_else(|| *self.seed.pick(&logs));
             let append = self.new_append(log);
             let op = self.recorder.invoke(process, Call::Append(append.clone()));
             let result = self.direct.append(&append, None, self.mix.record_bytes).await;
             self.note(op, &result);
+            // The next log may have another leader.
+            redirected = result.is_err_and(|why| why.kind == ErrorKind::NotLeader).then_some(log);
             self.pause().await;
         }
     }

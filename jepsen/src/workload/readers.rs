@@ -113,15 +113,18 @@ impl Client {
     }
 
     /// Appends and reads at any node, and must always see its own appends and what it has read before.
-    pub(super) async fn session(mut self) {
+    pub(super) async fn session(mut self, log: String) {
         let process = self.recorder.process();
         let mut seen: Option<(Offset, Bytes)> = None;
+        let mut is_redirected = false;
         while !self.stopped() {
-            if self.seed.one_in(2) {
-                let append = self.new_append(SHARED);
+            if std::mem::take(&mut is_redirected) || self.seed.one_in(2) {
+                let append = self.new_append(&log);
                 let op = self.recorder.invoke(process, Call::Append(append.clone()));
                 let result = self.send(&append, None).await;
                 self.note(op, &result);
+                // Otherwise few appends would find the leader among many nodes.
+                is_redirected = log != SHARED && result.is_err();
                 if let Ok(Answer::Appended { next_offset, .. }) = &result {
                     seen = Some((*next_offset, self.direct.position().clone()));
                 }
@@ -133,12 +136,15 @@ impl Client {
                     on_unmet: OnUnmet::Wait,
                 };
                 let end = seen.as_ref().map(|(end, _)| *end);
-                let (_, shown) = self.ask(process, SHARED.to_owned(), &asked, end).await;
+                let (_, shown) = self.ask(process, log.clone(), &asked, end).await;
                 if let Some(shown) = shown {
                     seen = Some((shown.next_offset, shown.position));
                 }
             }
-            self.pause().await;
+            // There are many further logs, and they add little load.
+            for _ in 0..if log == SHARED || is_redirected { 1 } else { 3 } {
+                self.pause().await;
+            }
         }
     }
 }

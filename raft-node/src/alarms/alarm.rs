@@ -60,9 +60,15 @@ alarms! {
     CertificateEnded: "certificate_ended" true 0
         "The node's certificate or one of its issuers has expired, and clients refuse it."
         "Write a new certificate to the same files; the node reloads them automatically.";
+    ZoneDown: "zone_down" false 10
+        "With placement: no node of a zone answers."
+        "Check the zone's power and network. If it is lost, remove its nodes (`quorate member remove ID`).";
     NodeDown: "node_down" false 3
         "A member does not answer."
         "Start it again. If its disk is lost, rebuild it (`quorate-node rebuild` on its machine).";
+    VotersMissing: "voters_missing" false 60
+        "With placement: a group has fewer voters up than it should have."
+        "Start the nodes that are down, or add nodes. `quorate placement` shows what the repair waits for.";
     ReplicaBehind: "replica_behind" false 10
         "A replica is behind: it lacks entries that its leader committed a second ago."
         "If the lag is shrinking, wait. Otherwise check that node's disk and network.";
@@ -109,7 +115,11 @@ impl AlarmKind {
     pub const fn is_cluster_wide(self) -> bool {
         matches!(
             self,
-            Self::LinkBehind | Self::ArchiveBehind | Self::ArchiveGap | Self::ArchiveDamaged
+            Self::ZoneDown
+                | Self::LinkBehind
+                | Self::ArchiveBehind
+                | Self::ArchiveGap
+                | Self::ArchiveDamaged
         )
     }
 }

@@ -46,6 +46,10 @@ impl Leaders {
         let mut leaders = group.leaders();
         while let Some((term, to)) = leaders.next().await {
             let from = before.replace(to);
+            // A replica that was moved here finds a leader that is new only to it.
+            if from.is_none() && to != me && group.state().replica().generation > 0 {
+                continue;
+            }
             // If the same leader is elected again, it had lost contact with its followers.
             let stood_still = contact.age().filter(|_| to == me && from != Some(me));
             self.add(LeaderChange {

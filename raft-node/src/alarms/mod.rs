@@ -4,6 +4,7 @@
 //! - `rules`: which of them apply now, from plain facts.
 //! - `archives`: how current the archives are.
 //! - `links`: how current the copies of other sites' logs are.
+//! - `placement`: zones that are down, and groups that lack voters.
 //! - `history`: one value a second for each of a few series.
 //! - `leaders`: when groups got new leaders, and how long appends were stalled.
 //! - `silent`: which nodes don't answer this one.
@@ -15,6 +16,7 @@ pub mod archives;
 pub mod history;
 pub mod leaders;
 pub mod links;
+pub mod placement;
 pub mod rules;
 pub mod silent;
 
@@ -32,6 +34,7 @@ use self::{
     history::{History, Totals},
     leaders::{LeaderChange, Leaders},
     links::{Link, Unproven},
+    placement::PlacementFacts,
     rules::{Alarms, Facts, GroupFacts},
     silent::Silent,
 };
@@ -152,6 +155,11 @@ impl Monitor {
                     self.group(watched, committed.insert(watched.group.id, now).unwrap_or_default())
                 })
                 .collect(),
+            placement: self.sources.first.state().placement().map(|map| PlacementFacts {
+                me,
+                map,
+                members: self.sources.first.members().nodes.into_keys().collect(),
+            }),
             silent: self.silent.nodes(),
             is_drained: (self.sources.is_drained)(),
             is_rebuilt: self
@@ -187,6 +195,8 @@ impl Monitor {
                 .filter(|(node, _)| **node != me)
                 .filter_map(|(node, matched)| Some((*node, caught_up::lacks(*matched, committed)?)))
                 .collect(),
+            leads: vitals.role == Role::Leader,
+            voters: vitals.voters,
         }
     }
 

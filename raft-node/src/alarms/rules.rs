@@ -7,6 +7,7 @@ use quorate_state_machine::types::GroupId;
 use super::{
     alarm::{Alarm, AlarmKind},
     archives::{self, Archive},
+    placement::PlacementFacts,
 };
 use crate::{disk::volume::Volume, member::NodeId};
 
@@ -26,12 +27,16 @@ pub struct GroupFacts {
     pub leaderless: bool,
     /// On a leader, the replicas that have not caught up, with the entries that they lack.
     pub behind: Vec<(NodeId, u64)>,
+    pub leads: bool,
+    pub voters: Vec<NodeId>,
 }
 
 /// What a node knows at one moment.
 #[derive(Clone, Debug, Default)]
 pub struct Facts {
     pub groups: Vec<GroupFacts>,
+    /// `None` without placement.
+    pub placement: Option<PlacementFacts>,
     /// Members that don't answer.
     pub silent: Vec<NodeId>,
     /// The file system with its data; `None` if it can't be queried.
@@ -57,7 +62,7 @@ pub struct Facts {
 }
 
 /// What an alarm is about. Alarms with the same kind and subject are the same alarm.
-type About = (AlarmKind, Option<NodeId>, Option<GroupId>);
+pub(super) type About = (AlarmKind, Option<NodeId>, Option<GroupId>);
 
 fn grouped(n: u64) -> String {
     let digits = n.to_string();
@@ -75,23 +80,32 @@ impl Facts {
     #[must_use]
     pub fn evaluate(&self) -> Vec<(About, String)> {
         let mut found = Vec::new();
+        let placement = self.placement.as_ref();
         for group in &self.groups {
             let id = group.group;
-            if group.leaderless {
+            if group.leaderless && !placement.is_some_and(|facts| facts.is_leaving(id)) {
                 let text = format!("Group {id} has no leader, so its appends fail.");
                 found.push(((AlarmKind::NoLeader, None, Some(id)), text));
             }
-            let behind = group.behind.iter().filter(|(node, _)| !self.silent.contains(node));
+            let is_arriving = |node| placement.is_some_and(|facts| facts.is_arriving(group, node));
+            let behind = group
+                .behind
+                .iter()
+                .filter(|(node, _)| !self.silent.contains(node) && !is_arriving(*node));
             for (node, entries) in behind {
                 let text =
                     format!("Node {node} lacks {} entries of group {id}.", grouped(*entries));
                 found.push(((AlarmKind::ReplicaBehind, Some(*node), Some(id)), text));
             }
         }
-        for node in &self.silent {
+        let is_expected = |node: &&NodeId| !placement.is_some_and(|facts| facts.is_removed(**node));
+        for node in self.silent.iter().filter(is_expected) {
             let text = format!("Node {node} does not answer.");
             found.push(((AlarmKind::NodeDown, Some(*node), None), text));
         }
+        found.extend(
+            placement.into_iter().flat_map(|facts| facts.alarms(&self.groups, &self.silent)),
+        );
         let here = |kind| (kind, None, None);
         if let Some(volume) = &self.volume {
             let filling =
@@ -216,6 +230,8 @@ mod tests {
         let group = |leaderless, entries| GroupFacts {
             group: GroupId(0),
             leaderless,
+            leads: !leaderless,
+            voters: vec![1, 2, 3],
             behind: Vec::from_iter((entries > 0).then_some((3, entries))),
         };
         let table: [(Facts, &[&str]); 19] = [

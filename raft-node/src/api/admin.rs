@@ -17,6 +17,7 @@ use super::{
     drain,
     errors::{self, ApiError},
     join::{Joining, ids},
+    placement, splits,
 };
 use crate::{
     alarms::Monitor,
@@ -134,7 +135,10 @@ impl Admin {
 }
 
 /// Waits until `done` returns something. What was requested may happen after the deadline as well.
-async fn until<T>(deadline: Deadline, done: impl Fn() -> Option<T>) -> Result<T, ApiError> {
+pub(super) async fn until<T>(
+    deadline: Deadline,
+    done: impl Fn() -> Option<T>,
+) -> Result<T, ApiError> {
     let wait = async {
         loop {
             if let Some(result) = done() {
@@ -170,6 +174,16 @@ impl AdminService for Admin {
             |admin, _, request, deadline| admin.change_members(request, deadline);
         raise_level(RaiseLevelRequest) -> RaiseLevelResponse =
             |admin, caller, request, deadline| admin.raise(caller, request, deadline);
+        plan_splits(PlanSplitsRequest) -> PlanSplitsResponse =
+            |admin, caller, request, deadline| splits::plan(&admin.context, caller, request, deadline);
+        split_group(SplitGroupRequest) -> SplitGroupResponse =
+            |admin, caller, request, deadline| splits::split(&admin.context, caller, request, deadline);
+        get_placement(GetPlacementRequest) -> GetPlacementResponse =
+            |admin, _, _request, deadline| placement::get(&admin.context, deadline);
+        change_placement(ChangePlacementRequest) -> ChangePlacementResponse =
+            |admin, caller, request, deadline| placement::change(&admin.context, caller, request, deadline);
+        get_access(GetAccessRequest) -> GetAccessResponse =
+            |admin, caller, request, deadline| admin.get_access(caller, request, deadline);
         trigger_snapshot(TriggerSnapshotRequest) -> TriggerSnapshotResponse =
             |admin, _, request, deadline| admin.snapshot(request, deadline);
         mark_digest(MarkDigestRequest) -> MarkDigestResponse =
@@ -207,14 +221,6 @@ impl AdminService for Admin {
     ) -> Result<Response<wire::RecentResponse>, Status> {
         let (caller, _, _) = open(&self.context, request)?;
         Ok(Response::new(self.recent(&caller).await?))
-    }
-
-    async fn get_access(
-        &self,
-        request: Request<wire::GetAccessRequest>,
-    ) -> Result<Response<wire::GetAccessResponse>, Status> {
-        let (caller, request, _) = open(&self.context, request)?;
-        Ok(Response::new(self.get_access(&caller, &request)?))
     }
 
     async fn explain_access(
@@ -267,9 +273,13 @@ needs! {
     wire::AddLearnerRequest => Operate;
     wire::ChangeMembersRequest => Operate;
     wire::RaiseLevelRequest => Operate;
+    wire::PlanSplitsRequest => Operate, is_relayed;
+    wire::GetPlacementRequest => Observe;
+    wire::ChangePlacementRequest => Operate;
+    wire::SplitGroupRequest => Operate;
     wire::TriggerSnapshotRequest => Operate;
     wire::MarkDigestRequest => Operate;
-    wire::GetAccessRequest => Access;
+    wire::GetAccessRequest => Access, is_relayed;
     wire::ChangeAccessRequest => Access, is_audited;
     wire::ExplainAccessRequest => Access;
 }

@@ -198,7 +198,8 @@ pub(super) async fn append(
     let (bytes, started) = (part.batch.bytes.len(), runtime::now());
     #[cfg(feature = "planted")]
     if planted::is("batch_split_on_retry")
-        && let Some(done) = super::split::append(context, &caller, group, &part, deadline).await?
+        && let Some(done) =
+            super::torn_batch::append(context, &caller, group, &part, deadline).await?
     {
         return Ok(response(context, group, &done, Vec::new()));
     }

@@ -29,12 +29,13 @@ use super::{
     forward::Forwarder,
     position::Position,
     read::ArchiveReads,
-    route,
+    relay::Relay,
 };
 use crate::{
     member::NodeId,
     observe::Metrics,
     peer::facts::PeerFacts,
+    placement::Placement,
     read::origin::Origins,
     replicas::Replicas,
     runtime,
@@ -122,6 +123,9 @@ pub struct Context {
     pub disk: DiskAdmission,
     /// Forwards reads to leaders.
     pub forwarder: Forwarder,
+    /// Relays the reads of groups that run elsewhere.
+    pub relay: Relay,
+    pub placement: Arc<Placement>,
     /// Where expired records are read from.
     pub archive: ArchiveReads,
     /// How old the copies of other sites' logs are.
@@ -285,7 +289,7 @@ impl Context {
     /// The name breaks a rule.
     pub fn locate(&self, name: &str) -> Result<(LogName, GroupId), ApiError> {
         let name = LogName::new(name)?;
-        let group = route::group_of(&name, self.replicas.group_count());
+        let group = GroupId(self.replicas.layout().group_of(name.as_str()));
         Ok((name, group))
     }
 

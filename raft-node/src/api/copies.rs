@@ -127,7 +127,11 @@ impl Wait<'_> {
         if self.replica.durable_applied_index.load(Ordering::Relaxed) >= self.index.0 {
             return Missing::Nothing;
         }
-        let members = [&vitals.voters[..], &vitals.learners].concat();
+        // A replica that is being moved serves no read before it has applied its promotion, which follows this entry.
+        let serving = group.members().nodes.into_iter().filter(|(_, member)| {
+            member.voter || !member.placed.is_some_and(|placed| placed.as_voter)
+        });
+        let members: Vec<NodeId> = serving.map(|(node, _)| node).collect();
         let applied = self.applied.lock();
         let is_late = |node: &NodeId| *node != self.context.node_id && !applied.contains(node);
         let late: Vec<NodeId> = members.iter().copied().filter(is_late).collect();
@@ -220,6 +224,24 @@ pub(super) async fn wait(
     ack: Ack,
     deadline: Deadline,
 ) -> Result<(), ApiError> {
+    reach(context, group, index, ack, deadline).await.map_err(|(kind, why)| {
+        let message = format!("the records are appended, and durable on a quorum, but {why}");
+        let mut error = ApiError::of(kind, message);
+        error.0.set_effect(Effect::Applied);
+        // A retry would append them again.
+        error.0.retryable = false;
+        error
+    })
+}
+
+/// The same for any entry. The error says what is missing.
+pub(super) async fn reach(
+    context: &Context,
+    group: GroupId,
+    index: LogIndex,
+    ack: Ack,
+    deadline: Deadline,
+) -> Result<(), (ErrorKind, String)> {
     if matches!(ack, Ack::Unspecified | Ack::Quorum) || planted::is("all_is_a_quorum") {
         return Ok(());
     }
@@ -236,7 +258,7 @@ pub(super) async fn wait(
         }
         Err(_) => Missing::Unknown,
     };
-    let (kind, why) = match found {
+    Err(match found {
         Missing::Nothing => {
             count("reached");
             return Ok(());
@@ -259,11 +281,5 @@ pub(super) async fn wait(
             count("not_leader");
             (ErrorKind::Unavailable, "another node leads now, and counts the copies".to_owned())
         }
-    };
-    let message = format!("the records are appended, and durable on a quorum, but {why}");
-    let mut error = ApiError::of(kind, message);
-    error.0.set_effect(Effect::Applied);
-    // A retry would append them again.
-    error.0.retryable = false;
-    Err(error)
+    })
 }

@@ -34,8 +34,10 @@ impl Admin {
     ) -> Result<DigestAtResponse, ApiError> {
         let group = self.group(request.group)?;
         let index = LogIndex(request.log_index);
+        let replica = self.context.replicas.get(group.id)?;
         let applied = async {
-            match group.wait_applied(index).await {
+            // A replica that is moved away never gets the marker.
+            match replica.while_present(group.wait_applied(index)).await? {
                 true => Ok(()),
                 false => Err(ApiError::shutting_down()),
             }
@@ -83,6 +85,10 @@ impl Admin {
         let group = self.group(request.group)?;
         let view = group.view()?;
         let incarnation = Incarnation(request.incarnation);
+        // Otherwise the log would look empty, and the same on all replicas.
+        if view.name_of(incarnation)?.is_some_and(|name| !view.owns(&name)) {
+            return Err(ApiError::was_split(group.id));
+        }
         let (mut next, end) = (Offset(request.from_offset), Offset(request.to_offset));
         let (sender, receiver) = mpsc::channel(2);
         let stop = self.context.stop.clone();

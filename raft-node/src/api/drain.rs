@@ -133,8 +133,20 @@ async fn stand_back(context: &Context, monitor: Option<&Monitor>, id: GroupId, m
 
 /// Keeps leaderships away until the drain expires or is ended.
 async fn keep_away(context: Arc<Context>, monitor: Option<Arc<Monitor>>, mine: Until) {
-    let each = context.replicas.ids().map(|id| stand_back(&context, monitor.as_deref(), id, mine));
-    futures::future::join_all(each).await;
+    // A split or a move may add groups meanwhile.
+    let (mut each, mut known) = (futures::stream::FuturesUnordered::new(), BTreeSet::new());
+    loop {
+        let new = context
+            .replicas
+            .local_groups()
+            .into_iter()
+            .map(|group| group.id)
+            .filter(|id| known.insert(*id));
+        each.extend(new.map(|id| stand_back(&context, monitor.as_deref(), id, mine)));
+        if let Ok(None) = runtime::timeout(WATCH_EVERY, futures::StreamExt::next(&mut each)).await {
+            break;
+        }
+    }
     // A later request has its own task.
     if context.drained.until().is_none_or(|until| until == mine) {
         set(&context, None);
@@ -147,6 +159,16 @@ async fn keep_away(context: Arc<Context>, monitor: Option<Arc<Monitor>>, mine: U
 async fn check(context: &Context, node: NodeId, first: &Members) -> Result<(), ApiError> {
     if planted::is("drain_counts_no_voters") {
         return Ok(());
+    }
+    let needed = |reasons: BTreeSet<String>| {
+        let reasons = Vec::from_iter(reasons).join(" and ");
+        let message = format!(
+            "{reasons}, so this node is needed. Restore the other voters first, or force the drain"
+        );
+        ApiError::of(ErrorKind::Conflict, message)
+    };
+    if context.replicas.placement().is_some() {
+        return context.placement.can_stop(node, first).await.map_err(needed);
     }
     let (groups, builds, me) =
         (context.replicas.all_groups()?, &context.disk.builds, context.node_id);
@@ -198,11 +220,7 @@ async fn check(context: &Context, node: NodeId, first: &Members) -> Result<(), A
         if reasons.is_empty() {
             return Ok(());
         } else if began.elapsed() >= caught_up::WITHIN {
-            let message = format!(
-                "{}, so this node is needed. Restore the other voters first, or force the drain",
-                Vec::from_iter(reasons).join(" and ")
-            );
-            return Err(ApiError::of(ErrorKind::Conflict, message));
+            return Err(needed(reasons));
         }
         runtime::sleep(CHECK_EVERY).await;
         context.peer_facts.ask(&groups).await;

@@ -29,6 +29,7 @@ use tokio::{net::TcpStream, sync::Mutex};
 use tonic::{Code, Request};
 use uuid::Uuid;
 
+pub use self::by_name::ByName;
 use self::by_name::Rules;
 use super::{context::Context, errors::ApiError, members};
 use crate::{
@@ -43,10 +44,9 @@ use crate::{
     membership::past::PastMembers,
     peer::book::PeerBook,
     raft::group::Group,
+    replicas::FIRST,
     runtime,
 };
-
-pub use self::by_name::ByName;
 
 /// Timeout for connecting to the new node, or to a leader.
 const CONNECT: Duration = Duration::from_secs(3);
@@ -233,7 +233,7 @@ impl Joining {
             node_id: newcomer.id,
             certificate,
             authority,
-            groups: self.context.replicas.group_count(),
+            groups: self.context.replicas.layout().initial(),
             nodes: members::wire(&self.context, nodes).nodes,
             administrators: self.administrators.clone(),
             revoked: revoked.unwrap_or_default(),
@@ -288,8 +288,15 @@ impl Joining {
                 tracing::info!(node, "the new node has joined again, with another id");
                 return;
             }
-            let mut missing = self.context.replicas.all_groups().err().map(|why| why.to_string());
-            for group in self.groups() {
+            let is_placed = self.context.replicas.placement().is_some();
+            let mut missing = self
+                .context
+                .replicas
+                .all_groups()
+                .err()
+                .filter(|_| !is_placed)
+                .map(|why| why.to_string());
+            for group in self.groups().filter(|group| !is_placed || group.id == FIRST) {
                 match self.next_step(&group, &target).await {
                     Ok(true) => {}
                     Ok(false) => missing = missing.or(Some("it was just changed".to_owned())),
@@ -299,6 +306,7 @@ impl Joining {
             let given_up =
                 SystemClock.wall_ms().saturating_sub(newcomer.since_ms) > ABANDON_AFTER_MS;
             match missing {
+                None if is_placed => tracing::info!(node, "the new node is a member"),
                 None => tracing::info!(node, "the new node is a voter in all groups"),
                 Some(why) if given_up => tracing::error!(
                     node,
@@ -330,7 +338,10 @@ impl Joining {
         let _changing = self.changing.lock().await;
         let members = group.members();
         let member = members.nodes.get(&newcomer.id);
-        if member.is_some_and(|member| member.voter) && !members.changing {
+        // Placement gives it its replicas and votes.
+        let is_placed = self.context.replicas.placement().is_some()
+            && group.has_member(newcomer.id) == Some(true);
+        if is_placed || member.is_some_and(|member| member.voter) && !members.changing {
             return Ok(true);
         }
         let leader = group.leader().ok_or("it has no leader")?.client_address;

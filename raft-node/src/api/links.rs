@@ -5,13 +5,13 @@ use std::time::Duration;
 use quorate_proto::{
     admin::v1::{LinkRole, LinkStatus, RunnerStatus},
     copy::v1::{self as wire, change_link_request::Change},
-    v1::ErrorKind,
+    v1::{Effect, ErrorKind},
 };
 use quorate_state_machine::{
     access::{Action, Logs},
     command::{ChangeLink, LinkChange},
     level::FormatLevel,
-    limits::{MAX_LINK_PATTERNS, MAX_PAGE},
+    limits::{MAX_GROUPS, MAX_LINK_PATTERNS, MAX_PAGE},
     mirror::{Link, LinkKey, LinkLimits, LinkName, Moment, Role},
     store::ReadView,
     types::{GroupId, LogIndex, Term, TimestampMs, WriterEpoch},
@@ -23,8 +23,9 @@ use super::{
     cursors::at_most,
     errors::{self, ApiError},
     levels, read,
+    relay::Errand,
 };
-use crate::{raft::group::Leader, read::origin::RunnerReport};
+use crate::{layout::covers, raft::group::Leader, read::origin::RunnerReport};
 
 /// The longest problem that a runner reports.
 const MAX_PROBLEM_BYTES: u64 = 1024;
@@ -49,9 +50,28 @@ pub(super) fn name(text: &str) -> Result<LinkName, ApiError> {
 
 pub(super) fn group(context: &Context, number: u32) -> Result<GroupId, ApiError> {
     let groups = context.replicas.group_count();
+    if (groups..MAX_GROUPS).contains(&number) && context.salvaged.get().is_none() {
+        // The caller may know of a split before this node does.
+        return Err(context.replicas.absent(GroupId(number)).into());
+    }
     let absent =
         || ApiError::invalid(format!("there is no group {number}: the cluster has {groups}"));
     (number < groups).then_some(GroupId(number)).ok_or_else(absent)
+}
+
+/// Refuses a caller that does not know all children of this view's group. It would take a part of the link for the whole.
+pub(super) fn check_splits(
+    context: &Context,
+    view: &ReadView,
+    key: Option<&wire::LinkKey>,
+) -> Result<(), ApiError> {
+    let layout = context.replicas.layout();
+    let known = key.map(|key| layout.with_groups(layout.initial().saturating_add(key.splits)));
+    if known.is_none_or(|known| covers(known, view.share())) {
+        return Ok(());
+    }
+    let why = "a group of this site was split, so the operation has to start over (with release 0.8.0 or later)";
+    Err(ApiError::of(ErrorKind::Conflict, why))
 }
 
 /// The link with this key, as a view has it.
@@ -71,11 +91,14 @@ fn status(
     link: &Link,
 ) -> Result<LinkStatus, ApiError> {
     let (copy, applied) = ((group, link.generation), view.applied().unwrap_or_default().index);
-    let runner = context.origins.runner(copy).map(|(silent, report)| RunnerStatus {
-        name: report.name,
-        behind_records: report.behind_records,
-        problem: report.problem,
-        silent_ms: errors::age_ms(silent),
+    // A split ends the run, and the next one need not wait for it.
+    let runner = context.origins.runner(copy).filter(|_| link.run > 0).map(|(silent, report)| {
+        RunnerStatus {
+            name: report.name,
+            behind_records: report.behind_records,
+            problem: report.problem,
+            silent_ms: errors::age_ms(silent),
+        }
     });
     Ok(LinkStatus {
         name: link.key.name.as_str().to_owned(),
@@ -161,13 +184,20 @@ pub(super) async fn change(
     let (id, key) = (group(context, request.group)?, key(request.link.as_ref())?);
     let change = link_change(context, request.change)?;
     levels::needs(context, id, FormatLevel::MIRRORS, "a mirror").await?;
+    let replica = context.replicas.get(id)?;
+    check_splits(context, &replica.group().view()?, request.link.as_ref())?;
     let (name, by) = (key.name.clone(), caller.name().map(ToString::to_string));
     let (outcome, (link, _)) =
         context.execute(id, caller.asks(ChangeLink { key, change }), deadline).await?;
     if !matches!(change, LinkChange::Confirm { .. }) {
         tracing::info!(link = name.as_str(), group = id.0, by, ?change, "a link was changed");
     }
-    let view = context.replicas.get(id)?.group().view()?;
+    let view = replica.group().view()?;
+    // A child from just before this entry lacks the change. Any later one inherits it.
+    if let Err(mut error) = check_splits(context, &view, request.link.as_ref()) {
+        error.0.set_effect(Effect::Applied);
+        return Err(error);
+    }
     let link = link.map(|link| status(context, id, &view, &link)).transpose()?;
     Ok(wire::ChangeLinkResponse { link, log_index: outcome.at.index.0 })
 }
@@ -178,27 +208,47 @@ pub(super) async fn list(
     request: wire::ListLinksRequest,
     deadline: Deadline,
 ) -> Result<wire::ListLinksResponse, ApiError> {
+    let errand = Errand::new(context, &caller, deadline);
+    let ask = |channel, request| async move {
+        wire::copy_service_client::CopyServiceClient::new(channel).list_links(request).await
+    };
+    let (local, others) = errand.gather(&request, ask).await?;
     if request.linearizable {
-        let views = context.replicas.ids().map(|id| read::view(context, id, None, deadline));
+        let views = local.clone().into_iter().map(|id| read::view(context, id, None, deadline));
         futures::future::try_join_all(views).await?;
+    }
+    let mut rows = Vec::new();
+    for id in local {
+        let view = context.replicas.get(id)?.group().view()?;
+        if !covers(errand.layout, view.share()) {
+            return Err(ApiError::was_split(id));
+        }
+        for link in view.links()? {
+            rows.push(status(context, id, &view, &link)?);
+        }
     }
     let may = |action, log: Option<&str>| context.access.may(context, &caller, action, log);
     let (observes, mut links) = (may(Action::Observe, None)?, Vec::new());
-    for link in statuses(context)? {
+    for link in rows {
         let mut replicates =
             link.patterns.iter().map(|pattern| may(Action::Replicate, Some(pattern)));
         if observes || replicates.try_fold(true, |all, one| one.map(|one| all && one))? {
             links.push(link);
         }
     }
+    links.extend(others.into_iter().flat_map(|other| other.links));
+    links.sort_by(|a, b| (&a.name, a.group).cmp(&(&b.name, b.group)));
     // A runner has to reach every node. Others have no use for their addresses.
     let members = context.replicas.first().group().members().nodes.into_iter();
     let nodes = members.filter(|_| observes || !links.is_empty()).map(|(id, member)| {
         errors::hint(Leader { id, client_address: member.address.client, term: Term(0) })
     });
+    let layout = errand.layout;
     Ok(wire::ListLinksResponse {
         cluster_id: context.cluster.to_vec().into(),
-        groups: context.replicas.group_count(),
+        groups: layout.groups(),
+        splits: layout.splits(),
+        heir: layout.heir(),
         node_id: context.node_id,
         nodes: nodes.collect(),
         links,
@@ -213,6 +263,7 @@ pub(super) async fn forks(
 ) -> Result<wire::ListForksResponse, ApiError> {
     let (id, key) = (group(context, request.group)?, key(request.link.as_ref())?);
     let view = read::view(context, id, None, deadline).await?.state;
+    check_splits(context, &view, request.link.as_ref())?;
     let found = view.forks(&find(&view, &key)?.key, &request.page_token, MAX_PAGE)?;
     let last = found.last().filter(|_| found.len() == MAX_PAGE);
     let next_page = last.map(|(log, _)| log.clone()).unwrap_or_default();

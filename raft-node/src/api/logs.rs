@@ -8,7 +8,7 @@ use quorate_proto::v1::{
     CreateLogRequest, CreateLogResponse, DeleteLogRequest, DeleteLogResponse, DescribeLogRequest,
     DescribeLogResponse, EndProducerRequest, EndProducerResponse, FenceRequest, FenceResponse,
     ListLogsRequest, ListLogsResponse, LogInfo, SetReadLevelRequest, SetReadLevelResponse,
-    TrimLogRequest, TrimLogResponse,
+    TrimLogRequest, TrimLogResponse, log_service_client::LogServiceClient,
 };
 use quorate_state_machine::{
     command::{CreateLog, DeleteLog, EndProducer, Fence, SetReadLevel, TrimLog},
@@ -17,7 +17,6 @@ use quorate_state_machine::{
     outcome::LogDescription,
     types::{GroupId, Incarnation, LogName, Offset, WriterEpoch},
 };
-
 use tonic::Status;
 
 use super::{
@@ -25,7 +24,9 @@ use super::{
     append, attributes,
     context::{Context, Deadline},
     errors::ApiError,
-    forward, levels, read, retention, tables,
+    forward, levels, read,
+    relay::{Errand, MAX_ANSWER_BYTES},
+    retention, tables,
 };
 use crate::read::consistency::Provenance;
 
@@ -227,9 +228,20 @@ pub(super) async fn list(
     }
     let mut found: Vec<(GroupId, LogDescription)> = Vec::new();
     let mut states = BTreeMap::new();
-    let mut headers = Vec::with_capacity(context.replicas.group_count() as usize);
-    for group in context.replicas.ids() {
+    let errand = Errand::new(context, caller, deadline);
+    let ask = |channel, request| async move {
+        LogServiceClient::new(channel)
+            .max_decoding_message_size(MAX_ANSWER_BYTES)
+            .list_logs(request)
+            .await
+    };
+    let (layout, (local, others)) = (errand.layout, errand.gather(&request, ask).await?);
+    let mut headers = Vec::with_capacity(layout.groups() as usize);
+    for group in local {
         let view = read::view(context, group, request.consistency.clone(), deadline).await?;
+        if !crate::layout::covers(layout, view.state.share()) {
+            return Err(ApiError::was_split(group));
+        }
         let mut after = after.clone();
         let mut visible = 0;
         // Logs that the caller may not read are left out, also from the token of the next page.
@@ -239,7 +251,9 @@ pub(super) async fn list(
             let last_page = logs.len() < page;
             after = logs.last().map(|log| log.name.clone());
             for log in logs {
-                if context.access.may_see(context, caller, log.name.as_str())? {
+                if layout.group_of(log.name.as_str()) == group.0
+                    && context.access.may_see(context, caller, log.name.as_str())?
+                {
                     found.push((group, log));
                     visible += 1;
                 }
@@ -252,9 +266,34 @@ pub(super) async fn list(
         states.insert(group, view.state);
     }
     found.sort_by(|(_, a), (_, b)| a.name.cmp(&b.name));
+    let own = found
+        .into_iter()
+        .map(|(group, log)| Ok(info(group, &states[&group].with_attributes(log)?)));
+    let mut all = first_page(own, page, headers)?;
+    for other in others {
+        let mut logs = [all.logs, other.logs].concat();
+        // After the end of either page, logs of the other one would leave gaps.
+        let end = [all.next_page, other.next_page].into_iter().filter(|end| !end.is_empty()).min();
+        logs.retain(|log| end.as_ref().is_none_or(|end| log.name <= *end));
+        logs.sort_by(|a, b| a.name.cmp(&b.name));
+        all = first_page(logs.into_iter().map(Ok), page, [all.headers, other.headers].concat())?;
+        if all.next_page.is_empty() {
+            all.next_page = end.unwrap_or_default();
+        }
+    }
+    all.headers.sort_by_key(|header| header.group);
+    Ok(all)
+}
+
+/// As many of these sorted logs as fit into a page.
+fn first_page(
+    found: impl Iterator<Item = Result<LogInfo, ApiError>>,
+    page: usize,
+    headers: Vec<quorate_proto::v1::ReadHeader>,
+) -> Result<ListLogsResponse, ApiError> {
     let (mut logs, mut attribute_bytes, mut next_page) = (Vec::new(), 0, String::new());
-    for (group, log) in found {
-        let log = info(group, &states[&group].with_attributes(log)?);
+    for log in found {
+        let log = log?;
         attribute_bytes += log.attributes.as_ref().map_or(0, Message::encoded_len);
         // If a full page is the last one, the next page is empty.
         if logs.len() + 1 == page || attribute_bytes >= limits::PAGE_ATTRIBUTE_BYTES {

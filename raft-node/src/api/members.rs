@@ -160,6 +160,9 @@ impl Admin {
         request: AddLearnerRequest,
         deadline: Deadline,
     ) -> Result<MembersResponse, ApiError> {
+        if request.group > 0 {
+            super::placement::check_disabled(&self.context)?;
+        }
         let group = self.group(request.group)?;
         if request.node_id == 0 {
             return Err(ApiError::invalid("node_id is 0, but node ids start at 1"));
@@ -221,6 +224,7 @@ impl Admin {
         request: ChangeMembersRequest,
         deadline: Deadline,
     ) -> Result<MembersResponse, ApiError> {
+        super::placement::check_disabled(&self.context)?;
         let group = self.group(request.group)?;
         let change = change::Change {
             promote: request.promote.into_iter().collect(),

@@ -2,10 +2,10 @@
 //! mapped in `errors`, and nowhere else.
 //!
 //! - `service`, `admin`, `health`: the gRPC services; each method calls a function of this folder.
-//! - `append_limit`, `context`, `route`: what every call passes through.
+//! - `append_limit`, `context`: what every call passes through.
 //! - `append`, `append_stream`, `logs`, `attributes`, `retention`, `cursors`, `read`: the calls of clients; `copies`
-//!   waits for more than a quorum; `forward` sends reads to a leader.
-//! - `status`, `recent`, `digests`, `members`, `levels`, `drain`: the operators' calls; `join`: that of a new node.
+//!   waits for more than a quorum; `forward` sends reads to a leader, and `relay` to a node that has their group.
+//! - `status`, `recent`, `digests`, `members`, `levels`, `drain`, `splits`, `placement`: the operators' calls; `join`: that of a new node.
 //! - `copy`: the service for archivers, restores and mirrors; `links`: its calls about links.
 //! - `salvage`: what a salvaged node refuses.
 //! - `errors`: what callers see of a failure; `metadata` and `position`: parts of answers.
@@ -32,15 +32,17 @@ pub mod links;
 pub mod logs;
 mod members;
 mod metadata;
+mod placement;
 pub mod position;
 pub mod read;
 mod recent;
+pub mod relay;
 mod request_stream;
 mod retention;
-pub mod route;
 pub mod salvage;
 pub mod service;
-#[cfg(feature = "planted")]
-mod split;
+mod splits;
 mod status;
 mod tables;
+#[cfg(feature = "planted")]
+mod torn_batch;

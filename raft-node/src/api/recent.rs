@@ -70,7 +70,8 @@ fn leader_change(change: LeaderChange) -> wire::LeaderChange {
 fn logs_of(group: &Group) -> Result<Vec<(LogDescription, usize)>, ApiError> {
     let view = group.view()?;
     let listed = view.list("", None, LOGS)?;
-    let changed = group.recent().changed_lately(LOGS);
+    let changed =
+        group.recent().changed_lately(LOGS).into_iter().filter(|log| view.owns(&log.name));
     let logs: BTreeMap<_, _> =
         listed.into_iter().chain(changed).map(|log| (log.incarnation, log)).collect();
     let counted = logs.into_values().map(|log| {

@@ -1,5 +1,6 @@
 //! What a salvaged node refuses: everything except `EVENTUAL` reads and exports of its undamaged groups.
 
+use quorate_proto::admin::v1::PlacementMap;
 use quorate_state_machine::types::{GroupId, ReadLevel};
 
 use super::{context::Context, errors::ApiError};
@@ -17,11 +18,23 @@ pub fn needs_a_cluster() -> ApiError {
     ))
 }
 
+/// Whether a node has no complete replica of a group by design, so that a missing state is no damage.
+#[must_use]
+pub fn is_elsewhere(map: Option<&PlacementMap>, group: GroupId, node: u64) -> bool {
+    map.is_some_and(|map| map.group(group.0).and_then(|placed| placed.replica_on(node)).is_none())
+}
+
 /// # Errors
-/// The node is salvaged, and its replica of this group is damaged.
+/// The node is salvaged, and its replica of this group is absent or damaged.
 fn check_group(context: &Context, group: GroupId) -> Result<(), ApiError> {
     if context.salvaged.get().is_none_or(|groups| groups.contains_key(&group)) {
         return Ok(());
+    }
+    if is_elsewhere(context.replicas.placement().as_deref(), group, context.node_id) {
+        return Err(ApiError::unsupported(format!(
+            "this salvaged node has no replica of group {group}. Restore the group's logs from \
+             another survivor, or from an archive"
+        )));
     }
     let mut error = ApiError::corrupt(format!(
         "group {group} of this salvaged node is damaged; `quorate-node salvage` has printed the \

@@ -10,7 +10,9 @@ use super::{
     access::{Credentials, Need, Needs, needs},
     append, append_stream, attributes,
     context::{Context, Deadline, open, open_stream, unary},
-    cursors, forward, logs, metadata, read, retention, tables,
+    cursors, forward, logs, metadata, read,
+    relay::reads as relay,
+    retention, tables,
 };
 use crate::connections::{Backlog, ClientInfo};
 
@@ -58,6 +60,9 @@ impl LogService for Logs {
         &self,
         request: Request<wire::DescribeLogRequest>,
     ) -> Result<Response<wire::DescribeLogResponse>, Status> {
+        if let Some(group) = relay::elsewhere(&self.context, request.get_ref()) {
+            return relay::unary(&self.context, group, request).await;
+        }
         let (_, request, deadline) = open(&self.context, request)?;
         let answer = logs::describe(&self.context, request, deadline).await?;
         let metadata = metadata::of(answer.header.as_slice());
@@ -90,6 +95,9 @@ impl LogService for Logs {
         &self,
         request: Request<wire::DescribeCursorsRequest>,
     ) -> Result<Response<wire::DescribeCursorsResponse>, Status> {
+        if let Some(group) = relay::elsewhere(&self.context, request.get_ref()) {
+            return relay::unary(&self.context, group, request).await;
+        }
         let (_, request, deadline) = open(&self.context, request)?;
         let answer = cursors::describe(&self.context, request, deadline).await?;
         let metadata = metadata::of(answer.header.as_slice());
@@ -102,6 +110,9 @@ impl LogService for Logs {
         &self,
         request: Request<wire::ReadRequest>,
     ) -> Result<Response<Self::ReadStream>, Status> {
+        if let Some(group) = relay::elsewhere(&self.context, request.get_ref()) {
+            return relay::stream(self.context.clone(), group, request).await;
+        }
         let bypass = request.extensions().get().cloned();
         let (credentials, request, deadline) = open_stream(&self.context, request)?;
         let (stream, header) =
@@ -124,6 +135,9 @@ impl LogService for Logs {
         &self,
         request: Request<wire::GetKeysRequest>,
     ) -> Result<Response<wire::GetKeysResponse>, Status> {
+        if let Some(group) = relay::elsewhere(&self.context, request.get_ref()) {
+            return relay::unary(&self.context, group, request).await;
+        }
         let (_, request, deadline) = open(&self.context, request)?;
         let answer = match read::get(&self.context, &request, deadline).await {
             Err(error) if forward::applies(request.consistency.as_ref(), &error) => {
@@ -141,6 +155,9 @@ impl LogService for Logs {
         &self,
         request: Request<wire::ScanTableRequest>,
     ) -> Result<Response<Self::ScanTableStream>, Status> {
+        if let Some(group) = relay::elsewhere(&self.context, request.get_ref()) {
+            return relay::stream(self.context.clone(), group, request).await;
+        }
         let (credentials, request, deadline) = open_stream(&self.context, request)?;
         let (stream, header) =
             read::scan(self.context.clone(), credentials, request, deadline).await?;
@@ -153,6 +170,9 @@ impl LogService for Logs {
         &self,
         request: Request<wire::TailRequest>,
     ) -> Result<Response<Self::TailStream>, Status> {
+        if let Some(group) = relay::elsewhere(&self.context, request.get_ref()) {
+            return relay::stream(self.context.clone(), group, request).await;
+        }
         let bypass = request.extensions().get().cloned();
         // The caller's deadline ends the tail as a whole. Its first view has the default one.
         let (credentials, request, _) = open_stream(&self.context, request)?;
@@ -173,7 +193,7 @@ needs! {
     wire::SetAttributesRequest => Configure on name;
     wire::EndProducerRequest => Append on log;
     wire::ReadRequest => Read on log, only_reads;
-    wire::TailRequest => Read on log;
+    wire::TailRequest => Read on log, is_relayed;
     wire::GetKeysRequest => Read on log, only_reads;
     wire::ScanTableRequest => Read on log, only_reads;
     wire::SetTableLimitsRequest => Configure on name;

@@ -62,6 +62,7 @@ impl Admin {
             alarms: self.alarms(),
             certificate_ends_ms: self.monitor.as_ref().and_then(|c| c.certificate_ends_ms()),
             zone: context.zone.clone(),
+            placement: context.replicas.placement().as_deref().cloned(),
             links: super::links::statuses(context)?,
         })
     }
@@ -96,7 +97,7 @@ impl Admin {
             applied_index: v.applied_index.0,
             purged_index: v.purged_index.0,
             snapshot_index: v.snapshot_index.0,
-            logs: view.log_count(),
+            logs: view.owned_log_count()?,
             quorum_ack_age_ms: v.quorum_ack_age.map(|age| age.as_millis() as u64),
             progress: v
                 .matched

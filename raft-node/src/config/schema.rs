@@ -87,7 +87,7 @@ pub const KEYS: &[Key] = &[
     optional(
         "groups",
         number(1, 1024, ""),
-        "number of Raft groups; fixed when the cluster is created",
+        "number of Raft groups that the cluster is created with; it stays the same when `quorate group split` adds more",
     ),
     optional(
         "threads",
@@ -165,7 +165,7 @@ pub const KEYS: &[Key] = &[
     optional(
         "raft.threads",
         number(0, super::settings::MAX_CONSENSUS_THREADS as _, ""),
-        "threads for consensus, at most one for each group; 0: one for every two cores",
+        "threads that the groups are spread over; 0: one for every two cores",
     ),
     // A segment holds at least one entry of the largest size (8 MiB) and its frames.
     optional("log.segment_mb", number(16, 1024, "MiB"), "size of one Raft log segment"),
@@ -293,13 +293,24 @@ pub const KEYS: &[Key] = &[
         "membership.replace_after_s",
         number(0, 30 * 86_400, "s"),
         "how long a member must be silent before a node with its name and an empty disk replaces \
-         it; 0: never automatically",
+         it, and before placement rebuilds its replicas elsewhere; 0: never automatically",
     ),
     optional(
         "membership.auto_replace",
         Kind::Flag,
         "automatically rebuild a node whose data is damaged or provably differs from the \
          majority's, at most once a day",
+    ),
+    optional(
+        "placement.move_mb_per_s",
+        number(0, 100_000, "MiB/s"),
+        "how fast this node receives a replica that is moved to it; 0: no limit",
+    ),
+    optional(
+        "placement.max_disk_percent",
+        number(20, 100, "%"),
+        "replicas move away while the data disk is fuller than this; from 10 points below it, the \
+         node gets only replicas that a group can't do without",
     ),
     optional(
         "auth.administrators",

@@ -63,6 +63,8 @@ pub struct Config {
     #[serde(default)]
     pub membership: Membership,
     #[serde(default)]
+    pub placement: Placement,
+    #[serde(default)]
     pub tls: Tls,
     #[serde(default)]
     pub auth: Auth,
@@ -395,6 +397,22 @@ impl Default for Membership {
     }
 }
 
+/// How this node receives replicas, in a cluster with placement.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields, default)]
+pub struct Placement {
+    /// MiB a second; 0: no limit.
+    pub move_mb_per_s: u64,
+    /// Replicas move away while the disk is fuller than this.
+    pub max_disk_percent: u32,
+}
+
+impl Default for Placement {
+    fn default() -> Self {
+        Self { move_mb_per_s: 100, max_disk_percent: 80 }
+    }
+}
+
 /// The disk with the data directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
@@ -475,11 +493,10 @@ impl Config {
         or_half_the_cores(self.threads)
     }
 
-    /// Number of threads for consensus: as configured, or one for every two cores. A group stays on
-    /// one thread, so there are never more threads than groups.
+    /// Number of threads for consensus: as configured, or one for every two cores.
     #[must_use]
     pub fn consensus_threads(&self) -> usize {
-        or_half_the_cores(self.raft.threads).min(self.groups.min(MAX_CONSENSUS_THREADS) as usize)
+        or_half_the_cores(self.raft.threads).min(MAX_CONSENSUS_THREADS as usize)
     }
 
     /// The configured nodes except this one.

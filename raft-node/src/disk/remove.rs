@@ -124,7 +124,9 @@ fn pause(took: Duration, waiting: u64) -> Duration {
 fn bytes_of(path: &Path) -> io::Result<u64> {
     let mut bytes = 0;
     for item in fs::read_dir(path)? {
-        let meta = item?.metadata()?;
+        let item = item?;
+        let meta = item.metadata()?;
+        bytes += if meta.is_dir() { bytes_of(&item.path())? } else { 0 };
         bytes += if meta.is_file() && meta.nlink() == 1 { meta.len() } else { 0 };
     }
     Ok(bytes)
@@ -134,7 +136,7 @@ fn remove(dir: &Path, backlog: &mut Backlog) -> io::Result<()> {
     for item in fs::read_dir(dir)? {
         let item = item?;
         if item.file_type()?.is_dir() {
-            fs::remove_dir_all(item.path())?;
+            remove(&item.path(), backlog)?;
         } else {
             match remove_file(&item.path(), |took, bytes| backlog.pause(took, bytes)) {
                 // RocksDB may have removed it.

@@ -61,6 +61,13 @@ pub fn free_bytes(path: &Path) -> io::Result<u64> {
     Ok(stat.f_bavail.saturating_mul(stat.f_frsize))
 }
 
+/// The used bytes of the file system of `path`, and those plus the free ones. `df` shows their ratio.
+pub fn usage(path: &Path) -> io::Result<(u64, u64)> {
+    let stat = statvfs(path)?;
+    let used = stat.f_blocks.saturating_sub(stat.f_bfree).saturating_mul(stat.f_frsize);
+    Ok((used, used.saturating_add(stat.f_bavail.saturating_mul(stat.f_frsize))))
+}
+
 /// Allocates the first `bytes` of a file without writing them.
 ///
 /// # Errors

@@ -33,7 +33,8 @@ Examples:
 
 Use this when a node's disk is lost or damaged, or its state differs from the others'. Stop the
 node first, and start it afterwards: it copies all data from the others and becomes a voter
-with a new id. Its configuration doesn't change.
+with a new id. Its configuration doesn't change. With placement, it gets only its share of the
+groups, and none while placement is paused.
 
 The other nodes allow it only if a majority is up and current without this node, and no other
 node is joining the cluster. Otherwise the data is not touched. The old data is kept next
@@ -110,7 +111,7 @@ pub struct InitArgs {
     /// The node
     #[command(flatten)]
     pub node: NodeArgs,
-    /// The number of Raft groups; it can't be changed later
+    /// The number of Raft groups; `quorate group split` adds more later
     #[arg(long, value_name = "N", env = "QUORATE_GROUPS", default_value_t = 1)]
     #[arg(value_parser = clap::value_parser!(u32).range(1..=1024))]
     pub groups: u32,

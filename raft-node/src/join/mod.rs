@@ -14,10 +14,9 @@
 //! - `founder`: the rule for which node creates the cluster.
 //! - `newcomer`: the leader's rule for which id a node gets, and which member it replaces.
 //!
-//! In both cases `arrival` logs the new node's progress.
+//! In both cases `node::arrival` logs the new node's progress.
 
 pub mod args;
-pub(crate) mod arrival;
 pub mod by_name;
 mod by_token;
 mod command;

@@ -48,6 +48,8 @@ pub enum Kind {
     Purge,
     /// (term, index) is known to be committed.
     Committed,
+    /// Removes the group's entries and state, because its replica has moved to another node.
+    Drop,
 }
 
 impl Kind {
@@ -58,6 +60,7 @@ impl Kind {
             Self::Truncate => 3,
             Self::Purge => 4,
             Self::Committed => 5,
+            Self::Drop => 6,
         }
     }
 
@@ -68,6 +71,7 @@ impl Kind {
             3 => Self::Truncate,
             4 => Self::Purge,
             5 => Self::Committed,
+            6 => Self::Drop,
             _ => return None,
         })
     }

@@ -196,6 +196,22 @@ impl GroupLog {
         answer.await.map_err(|_| closed())?
     }
 
+    /// Removes the entries, the vote and the rest of the state; durable on return. The replica that wrote them must
+    /// never run again.
+    ///
+    /// # Errors
+    /// A disk error, which fails the log permanently.
+    pub async fn clear(&self) -> io::Result<()> {
+        let (reply, answer) = oneshot::channel();
+        {
+            let mut table = self.group.table();
+            self.shared.left_cache(table.clear());
+            self.group.first.store(0, Ordering::Relaxed);
+            self.submit(table, Op::Drop { group: self.group.clone(), reply });
+        }
+        answer.await.map_err(|_| closed())?
+    }
+
     /// The entries from `from` (inclusive) to `to` (exclusive): as many as have `max_bytes` of
     /// payload together, but at least one if there is any.
     ///

@@ -85,6 +85,8 @@ fn settle(path: &Path, disk: &dyn Disk) -> io::Result<()> {
 }
 
 struct Replay {
+    /// Those that were read, including the one that is being read.
+    segments: Vec<Arc<Segment>>,
     tables: BTreeMap<u32, Table>,
     next_batch: u64,
     report: RecoveryReport,
@@ -121,9 +123,12 @@ pub(super) fn read(
     segment_bytes: u64,
 ) -> Result<Recovered, OpenError> {
     let started = Instant::now();
-    let mut replay =
-        Replay { tables: BTreeMap::new(), next_batch: 1, report: RecoveryReport::default() };
-    let mut segments: Vec<Arc<Segment>> = Vec::new();
+    let mut replay = Replay {
+        segments: Vec::new(),
+        tables: BTreeMap::new(),
+        next_batch: 1,
+        report: RecoveryReport::default(),
+    };
     let mut last_is_empty = false;
     for (id, path) in paths {
         let corrupt = |at: u64, why: String| OpenError::Corrupt { path: path.clone(), at, why };
@@ -136,7 +141,7 @@ pub(super) fn read(
         if header.id != id {
             return Err(corrupt(0, format!("its header is that of segment {:x}", header.id)));
         }
-        match segments.last() {
+        match replay.segments.last() {
             None => replay.begin(&header),
             Some(last) if last.id + 1 != id => {
                 return Err(corrupt(0, format!("segment {:x} before it is missing", last.id + 1)));
@@ -146,9 +151,9 @@ pub(super) fn read(
         let open = Segment::open(id, path.clone(), header.salt, segment_bytes);
         let segment =
             Arc::new(open.map_err(|source| OpenError::Io { path: path.clone(), source })?);
+        replay.segments.push(segment.clone());
         replay.segment(&segment, &bytes, first).map_err(|(at, why)| corrupt(at, why))?;
         last_is_empty = replay.next_batch == header.first_batch;
-        segments.push(segment);
     }
     for (group, table) in &mut replay.tables {
         if let Some(index) = table.first_unlocated() {
@@ -167,12 +172,12 @@ pub(super) fn read(
             "the recovered commit point is within the log"
         );
     }
-    replay.report.segments = segments.len() as u64;
+    replay.report.segments = replay.segments.len() as u64;
     replay.report.entries = replay.tables.values().map(|t| t.len() as u64).sum();
     replay.report.elapsed = started.elapsed();
     Ok(Recovered {
         tables: replay.tables,
-        segments,
+        segments: replay.segments,
         last_is_empty,
         spares: Vec::new(),
         next_batch: replay.next_batch,
@@ -278,6 +283,10 @@ impl Replay {
             table.replay(&frame, payload.len(), segment, at).map_err(|why| (at, why))?;
             if frame.kind == Kind::Entry {
                 segment.add_entry(frame.group, frame.index);
+            } else if frame.kind == Kind::Drop {
+                for segment in &self.segments {
+                    segment.highest().remove(&frame.group);
+                }
             }
             body = &body[length..];
             at += length as u64;
@@ -314,6 +323,9 @@ impl Table {
             }
             Kind::Purge => {
                 self.purge(frame.index);
+            }
+            Kind::Drop => {
+                self.clear();
             }
             Kind::Vote | Kind::Committed => {}
         }

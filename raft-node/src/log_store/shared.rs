@@ -37,6 +37,10 @@ pub(super) enum Op {
         last: Option<Point>,
         reply: oneshot::Sender<io::Result<()>>,
     },
+    Drop {
+        group: Arc<Group>,
+        reply: oneshot::Sender<io::Result<()>>,
+    },
     Purge {
         group: Arc<Group>,
         term: u64,
@@ -55,7 +59,10 @@ impl Op {
         match self {
             Self::Append { done, .. } => done(Err(error())),
             // The caller may have stopped waiting.
-            Self::Vote { reply, .. } | Self::Truncate { reply, .. } | Self::Purge { reply, .. } => {
+            Self::Vote { reply, .. }
+            | Self::Truncate { reply, .. }
+            | Self::Purge { reply, .. }
+            | Self::Drop { reply, .. } => {
                 let _ = reply.send(Err(error()));
             }
             Self::Broken(_) | Self::Close => {}

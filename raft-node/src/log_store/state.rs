@@ -84,7 +84,7 @@ impl GroupLogState {
                 assert!(index <= self.next_index().unwrap_or(0), "a truncation adds no entries");
             }
             Kind::Purge => assert!(index >= self.first_index(), "the purge point only advances"),
-            Kind::Vote | Kind::Committed => {}
+            Kind::Vote | Kind::Committed | Kind::Drop => {}
         }
     }
 
@@ -113,6 +113,7 @@ impl GroupLogState {
                     self.last = Some(point);
                 }
             }
+            Kind::Drop => *self = Self::default(),
             Kind::Committed => self.committed = Some((frame.term, frame.index)),
         }
     }

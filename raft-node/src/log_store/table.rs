@@ -148,6 +148,13 @@ impl Table {
         freed
     }
 
+    /// Removes all entries and the state. Returns how many payload bytes left the cache.
+    pub fn clear(&mut self) -> u64 {
+        let old =
+            std::mem::replace(self, Self { next_serial: self.next_serial, ..Self::default() });
+        bytes_of(old.cached.into_iter())
+    }
+
     /// Removes payloads of written entries up to and including `upto` from the cache. Returns how
     /// many bytes these were.
     pub fn evict(&mut self, upto: u64) -> u64 {

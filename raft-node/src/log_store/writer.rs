@@ -287,7 +287,7 @@ impl Writer {
         self.number += 1;
         self.at += total as u64;
         self.shared.end.store(segment.start + self.at, Ordering::Relaxed);
-        if has(Kind::Purge) || has(Kind::Truncate) {
+        if has(Kind::Purge) || has(Kind::Truncate) || has(Kind::Drop) {
             self.free_segments();
         }
         Ok(())
@@ -305,6 +305,11 @@ impl Writer {
                 let Frame { kind, index, .. } = piece.frame;
                 state.assert_accepts(&piece.frame);
                 state.follow(&piece.frame);
+                if kind == Kind::Drop {
+                    for segment in &self.segments {
+                        segment.highest().remove(&group.number);
+                    }
+                }
                 if kind == Kind::Entry {
                     newest = Some(index);
                     segment.add_entry(group.number, index);
@@ -385,6 +390,7 @@ fn into_frames(op: Op, pieces: &mut Vec<Piece>, waiting: &mut VecDeque<(usize, C
             let (term, index) = last.map_or((0, 0), |(term, index)| (term, index + 1));
             single(group, Kind::Truncate, false, term, index, reply);
         }
+        Op::Drop { group, reply } => single(group, Kind::Drop, false, 0, 0, reply),
         Op::Purge { group, term, index, reply } => {
             single(group, Kind::Purge, false, term, index, reply);
         }

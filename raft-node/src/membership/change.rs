@@ -13,7 +13,7 @@ use std::{
 use quorate_state_machine::types::LogIndex;
 
 use super::caught_up;
-use crate::member::{Joined, Listed, NodeAddress, NodeId};
+use crate::member::{Joined, Listed, NodeAddress, NodeId, Placed};
 
 /// One node of a group.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -25,6 +25,8 @@ pub struct Member {
     pub voter: bool,
     /// It was told that it can be stopped. Known to group 0 only.
     pub drained: bool,
+    /// How placement has added it, if it has.
+    pub placed: Option<Placed>,
     /// On a leader: the last entry up to which its log is known to match; `None`: none yet.
     pub matched: Option<LogIndex>,
     /// On a leader: the time since its last answer; `None`: it has never answered this leader.
@@ -170,8 +172,9 @@ impl Members {
     /// survive the removal of any member.
     #[must_use]
     pub fn listed(&self, member: Member) -> Listed {
-        let Member { address, joined, drained, .. } = member;
+        let Member { address, joined, drained, placed, .. } = member;
         Listed {
+            placed,
             address,
             joined,
             drained,

@@ -30,7 +30,7 @@ use self::layout::{directories, make_directories, sync_ancestors};
 pub use self::{
     error::IdentityError,
     inspect::Inspection,
-    layout::{JOIN_TOKENS, NEWCOMERS, group_dir, something_in},
+    layout::{JOIN_TOKENS, NEWCOMERS, group_dir, replica_dir, replicas_on_disk, something_in},
 };
 use super::start::{self, Start};
 pub use crate::disk::{GROUPS_DIR, LOG_DIR};

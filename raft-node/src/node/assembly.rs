@@ -13,6 +13,7 @@ use std::{
 };
 
 use futures::FutureExt;
+use quorate_proto::raft::v1::NodeReport;
 use quorate_state_machine::{
     store::StoreOptions,
     types::{GroupId, ReadLevel},
@@ -31,9 +32,11 @@ use crate::{
         drain::Drained,
         forward::Forwarder,
         read::{Archive, ArchiveReads},
+        relay::Relay,
     },
     clock::Clock,
     disk::reserve::Reserve,
+    layout::KnownLayout,
     log_store::GroupLog,
     member::{NodeAddress, NodeId},
     membership::past::PastMembers,
@@ -43,6 +46,7 @@ use crate::{
         handler::PeerHandler, host::HostTable, identity::LocalIdentity, options::PeerOptions,
         snapshot_receive::SnapshotReceiver, stats::PeerStats, transport::PeerTransport,
     },
+    placement::{Placement, PlacementSettings},
     raft::{
         compaction::{LogSize, Rule},
         group::Group,
@@ -71,8 +75,8 @@ pub struct Seams<L> {
     pub consensus: Consensus,
     /// The threads that serve clients.
     pub edge: Edge,
-    /// The Raft logs, by group.
-    pub logs: Vec<L>,
+    /// Returns the Raft log of a group, which is empty if the group is new.
+    pub log_of: Box<dyn Fn(GroupId) -> L + Send + Sync>,
     /// The cluster's archive, if this node reads from it.
     pub archive: Option<Arc<dyn Archive>>,
     /// Wraps what peers call of each group; the simulation plants a fault there.
@@ -81,7 +85,7 @@ pub struct Seams<L> {
 
 /// A node's settings, in the terms of its parts.
 pub struct Settings {
-    /// The node, its cluster, and how many groups that has.
+    /// The node, its cluster, and how many groups that was created with.
     pub me: LocalIdentity,
     /// Where others reach it.
     pub address: NodeAddress,
@@ -97,7 +101,7 @@ pub struct Settings {
     pub compaction: Rule,
     /// The stores of the groups' states.
     pub store: StoreOptions,
-    /// Recently applied batches that are kept in memory, for each group.
+    /// Recently applied batches that are kept in memory, for all groups together.
     pub tail_cache_bytes: usize,
     /// Bound on the commands in flight.
     pub inflight_bytes: usize,
@@ -111,6 +115,11 @@ pub struct Settings {
     pub access: AccessSettings,
     /// The free space on the data disk.
     pub reserve: Arc<Reserve>,
+    /// After a split, the time between checks whether logs can be released.
+    pub release_interval: Duration,
+    pub placement: PlacementSettings,
+    /// Whether it relays the reads of groups that it lacks, for which it opens sockets.
+    pub relays: bool,
 }
 
 /// A node that runs, and that nobody can reach yet.
@@ -149,9 +158,9 @@ pub(super) async fn assemble_showing<L: RaftLog + LogSize>(
     seams: Seams<L>,
     salvaged: Option<BTreeMap<GroupId, Arc<GroupState>>>,
 ) -> Result<Assembly<L>, Fatal> {
-    let Seams { transport, peer_stats, clock, consensus, edge, logs, archive, handler } = seams;
+    let Seams { transport, peer_stats, clock, consensus, edge, log_of, archive, handler } = seams;
     let (me, data_dir) = (&settings.me, &settings.data_dir);
-    assert_eq!(logs.len(), me.groups as usize, "every group has a log");
+    let layout = Arc::new(KnownLayout::new(me.groups));
 
     let book = Arc::new(PeerBook::open(data_dir).map_err(|e| storage("peer book", e))?);
     let past_members = PastMembers::open(data_dir);
@@ -164,6 +173,7 @@ pub(super) async fn assemble_showing<L: RaftLog + LogSize>(
     host.builds().hold(settings.hold_format_levels);
     host.builds().set_zone(settings.zone.clone());
     host.builds().watch_disk(settings.reserve.clone());
+    host.builds().share_layout(me.node_id, layout.clone());
     let peer_client = Arc::new(PeerClient::new(
         transport,
         me.clone(),
@@ -184,7 +194,8 @@ pub(super) async fn assemble_showing<L: RaftLog + LogSize>(
 
     let parts = Parts {
         settings,
-        logs,
+        log_of,
+        layout: layout.clone(),
         handler,
         clock: clock.clone(),
         consensus,
@@ -197,20 +208,33 @@ pub(super) async fn assemble_showing<L: RaftLog + LogSize>(
         failed: watch::Sender::new(None),
     };
     let settings = &parts.settings;
-    let first = parts.open(FIRST).await?;
+    let first = parts.open(FIRST.into()).await?;
     let shown = |id| {
         let state = salvaged.as_ref()?.get(&id).unwrap_or(first.group().state());
         let reader = first.reader.showing(id, state.clone());
         Some(Arc::new(Replica::new(first.proposer.clone(), reader, first.contact.clone())))
     };
-    let replicas = Replicas::new(settings.me.groups, shown(FIRST).unwrap_or_else(|| first.clone()));
-    let replicas = Arc::new(replicas);
-    for id in replicas.ids().skip(1) {
-        replicas.insert(match shown(id) {
-            Some(replica) => replica,
-            None => parts.open(id).await?,
-        });
+    for state in salvaged.iter().flat_map(BTreeMap::values) {
+        state.report_splits(layout.clone());
     }
+    let replicas =
+        Replicas::new(layout, host.builds().clone(), shown(FIRST).unwrap_or_else(|| first.clone()));
+    let replicas = Arc::new(replicas);
+    replicas.ids().skip(1).filter_map(shown).for_each(|replica| replicas.insert(replica));
+    let placement = Arc::new(Placement {
+        settings: settings.placement.clone(),
+        replicas: replicas.clone(),
+        client: peer_client.clone(),
+        endpoint: peer_endpoint.clone(),
+        builds: host.builds().clone(),
+        reserve: settings.reserve.clone(),
+        // Its own, so that overload does not hold back the moves that would relieve it.
+        admission: Admission::new(settings.inflight_bytes),
+        durable: Default::default(),
+        status: Default::default(),
+        wake: Default::default(),
+        elected: Default::default(),
+    });
 
     let peer_facts = Arc::new(PeerFacts::new(peer_client.clone(), host.builds().clone()));
     let context = Arc::new(Context {
@@ -222,7 +246,9 @@ pub(super) async fn assemble_showing<L: RaftLog + LogSize>(
         stop: CancellationToken::new(),
         drained: Drained::default(),
         disk: DiskAdmission { reserve: settings.reserve.clone(), builds: host.builds().clone() },
-        levels: Arc::new(Levels::new(peer_facts.clone())),
+        levels: Arc::new(Levels::new(peer_facts.clone(), first.group().clone())),
+        placement: placement.clone(),
+        relay: Relay::new(settings.relays.then(|| settings.peer_options.dialer.clone())),
         peer_facts,
         forwarder: Forwarder::new(settings.peer_options.dialer.clone()),
         archive: ArchiveReads::new(archive),
@@ -233,6 +259,11 @@ pub(super) async fn assemble_showing<L: RaftLog + LogSize>(
         salvaged: Default::default(),
     });
     let groups = Arc::new(Groups::new(parts, context.clone()));
+    if salvaged.is_none() {
+        groups.host().await?;
+        runtime::spawn(Groups::keep_hosting(Arc::downgrade(&groups)));
+        start_placement(&host, &placement);
+    }
     host.set_fresh_groups(groups.fresh().iter().map(|id| id.0));
     runtime::spawn(access::maintain(context.clone()));
     host.set_removed({
@@ -240,6 +271,24 @@ pub(super) async fn assemble_showing<L: RaftLog + LogSize>(
         move |node| removed(context.clone(), past.clone(), node).boxed()
     });
     Ok(Assembly { book, past_members, host, peer_client, peer_endpoint, groups, context })
+}
+
+fn start_placement(host: &HostTable, placement: &Arc<Placement>) {
+    runtime::spawn(placement.clone().control());
+    runtime::spawn(placement.clone().announce());
+    let placement = Arc::downgrade(placement);
+    host.set_placement(Box::new(move |call| {
+        let placement = placement.upgrade();
+        Box::pin(async move {
+            match placement {
+                Some(placement) => placement.answer(call).await,
+                None => NodeReport {
+                    refused: "the node is stopping".to_owned(),
+                    ..NodeReport::default()
+                },
+            }
+        })
+    }));
 }
 
 pub(super) fn storage(what: &str, error: impl std::fmt::Display) -> Fatal {
@@ -252,14 +301,22 @@ const MEMBERS_WITHIN: Duration = Duration::from_millis(500);
 
 /// Whether a node was removed: it was a member, and is in no group any more. A replica that has not
 /// caught up since its own start may hold a list from before the node was added, so it answers no.
-/// So does a node that lacks a group.
+/// So does a node that lacks a group, unless the placement map speaks for that.
 async fn removed(context: Weak<Context>, past: Arc<PastMembers>, node: NodeId) -> bool {
     // This node may be stopping.
     let Some(context) = context.upgrade().filter(|_| past.was_member(node)) else { return false };
     let lacks = |group: &Group| group.has_member(node) == Some(false);
-    let gone = || context.replicas.all_groups().is_ok_and(|groups| groups.iter().all(lacks));
+    let gone = || match context.replicas.placement() {
+        Some(map) => lacks(context.replicas.first().group()) && !map.uses(node),
+        None => context.replicas.all_groups().is_ok_and(|groups| groups.iter().all(lacks)),
+    };
     if !gone() {
         return false;
+    }
+    if context.replicas.placement().is_some() {
+        // Another group may have listed a new node that this replica of group 0 hasn't heard of yet.
+        let first = context.replicas.first().reader.freshness();
+        return first.catch_up(Duration::ZERO, MEMBERS_WITHIN).await && gone();
     }
     for id in context.replicas.ids() {
         let Ok(replica) = context.replicas.get(id) else { return false };

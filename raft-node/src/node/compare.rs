@@ -126,13 +126,17 @@ struct Difference {
 /// Compares all groups once.
 async fn round(context: &Context, known: &mut Nodes) -> Option<Difference> {
     let me = context.node_id;
-    for group in &context.replicas.local_groups() {
-        let nodes = known.voters_of(group);
+    for id in context.replicas.ids() {
+        // No handle is kept during the calls, because it would delay the deletion of a replica that has moved.
+        let Ok(nodes) = context.replicas.get(id).map(|replica| known.voters_of(replica.group()))
+        else {
+            continue;
+        };
         if nodes.len() < 3 || !nodes.iter().any(|node| node.id == me) {
             // If two replicas differ, nothing shows which one is right.
             continue;
         }
-        let group = group.id.0;
+        let group = id.0;
         let Some(log_index) = mark(context, &nodes, group).await else {
             tracing::debug!(group, "not compared this time: no leader replicated a marker");
             continue;

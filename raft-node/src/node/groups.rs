@@ -16,13 +16,15 @@ use uuid::Uuid;
 use super::{
     Fatal,
     assembly::{Settings, storage},
-    group_stopped,
+    group_stopped, hosting,
 };
 use crate::{
     api::{access, context::Context},
     clock::Clock,
     disk::volume,
+    layout::KnownLayout,
     log_store::GroupLog,
+    member::ReplicaId,
     membership::{identity, past::PastMembers},
     observe::{Metrics, exit::ExitCode},
     peer::{
@@ -34,15 +36,17 @@ use crate::{
         compaction::{self, LogSize},
         group::{Group, RaftHandle, Stopped},
         log_matches_state,
-        log_storage::{LogStorage, RaftLog},
-        settings, space,
+        log_storage::{self, LogStorage, RaftLog},
+        settings,
+        snapshot_data::DirLease,
+        space,
         state_machine::{GroupState, StateMachine, is_damaged, takes_later_build},
         tail_cache::TailCache,
     },
     read::{read_index::ReadIndexer, reader::Reader, replica_freshness::NodeFreshness},
     replicas::{FIRST, Replica},
     runtime::{self, Consensus, Edge},
-    write::{proposer::Proposer, retention},
+    write::{proposer::Proposer, retention, splits::Finisher},
 };
 
 /// How long a group that stops tries to hand its leadership over.
@@ -71,11 +75,20 @@ pub enum GroupError {
     Storage(#[from] Fatal),
 }
 
+impl From<GroupError> for Fatal {
+    fn from(error: GroupError) -> Self {
+        match error {
+            GroupError::Storage(fatal) => fatal,
+            other => Self::new(ExitCode::Software, other.to_string()),
+        }
+    }
+}
+
 /// The parts of a node that a replica is built from.
 pub(super) struct Parts<L> {
     pub settings: Settings,
-    /// By group.
-    pub logs: Vec<L>,
+    pub log_of: Box<dyn Fn(GroupId) -> L + Send + Sync>,
+    pub layout: Arc<KnownLayout>,
     pub handler: fn(Arc<dyn PeerHandler>) -> Arc<dyn PeerHandler>,
     pub clock: Arc<dyn Clock>,
     pub consensus: Consensus,
@@ -91,14 +104,15 @@ pub(super) struct Parts<L> {
 
 impl<L: RaftLog + LogSize> Parts<L> {
     /// Opens a group's state, starts its core on the group's thread, and lets peers reach it.
-    pub(super) async fn open(&self, id: GroupId) -> Result<Arc<Replica>, Fatal> {
-        self.consensus.for_group(id, self.open_replica(id)).await
+    pub(super) async fn open(&self, replica: ReplicaId) -> Result<Arc<Replica>, Fatal> {
+        self.consensus.for_group(replica.group, self.open_replica(replica)).await
     }
 
-    async fn open_replica(&self, id: GroupId) -> Result<Arc<Replica>, Fatal> {
+    async fn open_replica(&self, replica: ReplicaId) -> Result<Arc<Replica>, Fatal> {
+        let id = replica.group;
         let Self { settings, clock, edge, metrics, .. } = self;
-        let log = self.logs[id.0 as usize].clone();
-        let (group, catching_up) = self.open_core(id, log.clone()).await?;
+        let log = (self.log_of)(id);
+        let (group, catching_up) = self.open_core(replica, log.clone()).await?;
         let contact = Contact::default();
         let gated = Gated::new(
             group.raft().clone(),
@@ -106,11 +120,11 @@ impl<L: RaftLog + LogSize> Parts<L> {
             settings.reserve.clone(),
             contact.clone(),
         );
-        self.host.set_group(id.0, Some((self.handler)(Arc::new(gated))));
+        self.host.set_group(replica, Some((self.handler)(Arc::new(gated))));
         self.host.builds().follow(id, group.state().clone());
 
         let (reserve, rule) = (settings.reserve.clone(), settings.compaction);
-        let groups = self.logs.len() as u64;
+        let groups = self.layout.clone();
         let (heard, silence) = (contact.clone(), contact.clone());
         let heard = move || heard.age().is_some();
         let tasks = [
@@ -136,13 +150,24 @@ impl<L: RaftLog + LogSize> Parts<L> {
         Ok(Arc::new(replica))
     }
 
-    async fn open_state(&self, id: GroupId) -> Result<Arc<GroupState>, Fatal> {
+    async fn open_state(&self, replica: ReplicaId) -> Result<Arc<GroupState>, Fatal> {
+        let (id, initial) = (replica.group, self.settings.me.groups);
         let mut attempt = 1;
         let error = loop {
-            let dir = self.settings.data_dir.join(identity::group_dir(id.0));
+            let (data_dir, cache_bytes) =
+                (self.settings.data_dir.clone(), self.settings.tail_cache_bytes);
             let (options, metrics) = (self.settings.store.clone(), self.metrics.clone());
-            let tail = TailCache::new(self.settings.tail_cache_bytes);
-            let open = move || GroupState::open(id, &dir, options, metrics, tail);
+            let open = move || {
+                if id.0 >= initial || replica.generation > 0 {
+                    hosting::make_directory(&data_dir, replica)?;
+                }
+                let groups = hosting::groups_on_disk(&data_dir, initial);
+                let tail = TailCache::new(cache_bytes / groups as usize);
+                let dir = data_dir.join(identity::replica_dir(replica));
+                let state = GroupState::open(id, &dir, options, metrics, tail)?;
+                // A crash may have interrupted it.
+                state.fork().map(|()| state)
+            };
             let error = match runtime::blocking(open).await {
                 Ok(state) => return Ok(state),
                 Err(error) => error,
@@ -161,14 +186,22 @@ impl<L: RaftLog + LogSize> Parts<L> {
         Err(storage(&what, error).proven_if(is_damaged))
     }
 
-    async fn open_core(&self, id: GroupId, log: L) -> Result<(Group, CatchingUp), Fatal> {
-        let settings = &self.settings;
-        let state = self.open_state(id).await?;
+    async fn open_core(&self, replica: ReplicaId, log: L) -> Result<(Group, CatchingUp), Fatal> {
+        let (settings, id) = (&self.settings, replica.group);
+        let state = self.open_state(replica).await?;
+        let first_entry = state.share().and_then(|share| share.first_entry());
+        if let Some(first) = state.store().applied().filter(|at| Some(at.index) == first_entry) {
+            let continued = log_storage::continue_after(&log, first).await;
+            continued.map_err(|e| storage("the Raft log", e))?;
+        }
+        state.report_splits(self.layout.clone());
         log_matches_state::check(&log.state(), state.store().applied())
             .map_err(|why| Fatal::new(ExitCode::Config, format!("group {id}: {why}")))?;
         let name = format!("{}/{id}", Uuid::from_bytes(settings.me.cluster_id));
-        let raft_config = settings::openraft_config(&name, settings.timing)
+        let mut raft_config = settings::openraft_config(&name, settings.timing)
             .map_err(|e| Fatal::new(ExitCode::Config, format!("[raft]: {e}")))?;
+        // `Group::keep_time` turns them on when this replica may stand for election.
+        raft_config.enable_tick = replica.generation == 0;
         let appended = log.clone();
         let last_index = move || appended.state().last.map_or(0, |(_, index)| index);
         let network = NetworkFactory::new(self.peer_client.clone(), id.0, last_index);
@@ -195,6 +228,10 @@ async fn report_failure(group: Group, failed: watch::Sender<Option<Fatal>>) {
         Some(newer) => Fatal::new(ExitCode::Config, newer),
         None => group_stopped(group.id, &why),
     };
+    keep_first(&failed, fatal);
+}
+
+fn keep_first(failed: &watch::Sender<Option<Fatal>>, fatal: Fatal) {
     failed.send_modify(|first| {
         first.get_or_insert(fatal);
     });
@@ -203,16 +240,16 @@ async fn report_failure(group: Group, failed: watch::Sender<Option<Fatal>>) {
 /// See the module. One per node.
 pub struct Groups<L = GroupLog> {
     parts: Parts<L>,
-    context: Arc<Context>,
+    pub(super) context: Arc<Context>,
     /// The states of the groups that were stopped. Held during each start and stop.
-    stopped: Mutex<BTreeMap<GroupId, Weak<GroupState>>>,
+    stopped: Mutex<BTreeMap<ReplicaId, (Weak<GroupState>, Weak<DirLease>)>>,
 }
 
 impl<L: RaftLog + LogSize> Groups<L> {
     /// Takes over the replicas in the context's registry.
     pub(super) fn new(parts: Parts<L>, context: Arc<Context>) -> Self {
         let this = Self { parts, context, stopped: Mutex::default() };
-        this.context.replicas.local().iter().for_each(|replica| this.start_proposing(replica));
+        this.context.replicas.running().iter().for_each(|replica| this.start_proposing(replica));
         this
     }
 
@@ -228,21 +265,64 @@ impl<L: RaftLog + LogSize> Groups<L> {
             metrics.clone(),
         );
         let levels = context.levels.clone().run(group.clone(), proposer.clone(), admission.clone());
+        let splits = Finisher {
+            group: group.clone(),
+            proposer: proposer.clone(),
+            admission: admission.clone(),
+            check_every: self.parts.settings.release_interval,
+            local: Box::new({
+                let replicas = Arc::downgrade(&context.replicas);
+                move |id| Some(replicas.upgrade()?.get(id).ok()?.group().clone())
+            }),
+        };
         replica.own([
+            runtime::spawn(splits.run()),
+            runtime::spawn(context.placement.clone().follow_leaders(group.clone())),
             edge.spawn(retention),
             runtime::spawn(levels),
             runtime::spawn(access::copy_to(context.clone(), group.clone(), proposer.clone())),
         ]);
     }
 
-    /// The groups of which the disk holds neither vote nor entry, and never did.
+    /// The groups of which the disk holds neither vote nor entry, and never did. Never one that a split has added: its
+    /// history must not be created a second time.
     #[must_use]
     pub fn fresh(&self) -> Vec<GroupId> {
+        // The log of a group that has moved away is empty too.
+        if self.context.replicas.placement().is_some() {
+            return Vec::new();
+        }
         let is_fresh = |id: &GroupId| {
-            let state = self.parts.logs[id.0 as usize].state();
+            let state = (self.parts.log_of)(*id).state();
             state.vote.is_none() && state.last.is_none() && state.purged.is_none()
         };
-        self.context.replicas.ids().filter(is_fresh).collect()
+        (0..self.parts.settings.me.groups).map(GroupId).filter(is_fresh).collect()
+    }
+
+    pub(super) fn data_dir(&self) -> &std::path::Path {
+        &self.parts.settings.data_dir
+    }
+
+    pub(super) fn log(&self, id: GroupId) -> L {
+        (self.parts.log_of)(id)
+    }
+
+    pub(super) async fn was_stopped(&self, replica: ReplicaId) -> bool {
+        self.stopped.lock().await.contains_key(&replica)
+    }
+
+    /// Forgets a replica that does not run, unless a request still uses its files. Returns whether none does.
+    pub(super) async fn forget(&self, replica: ReplicaId) -> bool {
+        let mut stopped = self.stopped.lock().await;
+        stopped.retain(|id, (state, files)| {
+            *id != replica || state.strong_count() + files.strong_count() > 0
+        });
+        !stopped.contains_key(&replica)
+    }
+
+    /// Ends the node, as a core does that stops unexpectedly.
+    pub(super) fn fail(&self, fatal: Fatal) {
+        keep_first(&self.parts.failed, fatal);
     }
 
     /// Resolves when the core of a group has stopped unexpectedly.
@@ -256,21 +336,22 @@ impl<L: RaftLog + LogSize> Groups<L> {
     ///
     /// # Errors
     /// See [`GroupError`]. The group stays stopped.
-    pub async fn start(&self, id: GroupId) -> Result<(), GroupError> {
+    pub async fn start(&self, replica: ReplicaId) -> Result<(), GroupError> {
+        let id = replica.group;
         let (stopped, replicas) = (self.stopped.lock().await, &self.context.replicas);
         if id.0 >= replicas.group_count() {
             return Err(GroupError::Unknown(id));
-        } else if replicas.get(id).is_ok() {
+        } else if replicas.running_one(id).is_some() {
             return Ok(());
         }
         // Opening a state removes unfinished snapshots, which the previous one may still be writing.
         let released = async {
-            while stopped.get(&id).is_some_and(|state| state.strong_count() > 0) {
+            while stopped.get(&replica).is_some_and(|(state, _)| state.strong_count() > 0) {
                 runtime::sleep(POLL).await;
             }
         };
         runtime::timeout(RELEASE, released).await.map_err(|_| GroupError::InUse(id))?;
-        let replica = self.parts.open(id).await?;
+        let replica = self.parts.open(replica).await?;
         self.start_proposing(&replica);
         replicas.insert(replica);
         tracing::info!(group = id.0, "the group was started");
@@ -288,25 +369,28 @@ impl<L: RaftLog + LogSize> Groups<L> {
         }
         let mut stopped = self.stopped.lock().await;
         let Some(replica) = self.context.replicas.remove(id) else { return Ok(()) };
-        let (group, Parts { host, freshness, logs, .. }) = (replica.group(), &self.parts);
-        stopped.insert(id, Arc::downgrade(group.state()));
+        let (group, Parts { host, freshness, log_of, .. }) = (replica.group(), &self.parts);
+        let state = group.state();
+        stopped.insert(state.replica(), (Arc::downgrade(state), state.lease()));
         if runtime::timeout(HAND_OVER, group.hand_over()).await.is_err() {
             tracing::warn!(group = id.0, "no voter took over in time; the others will elect one");
         }
-        host.set_group(id.0, None);
+        host.set_group(state.replica(), None);
         host.builds().unfollow(id);
         freshness.remove(id);
         replica.end_tasks().await;
         group.shutdown().await;
         // The next core takes everything in the log for durable. The log is written in order, so
         // that holds once the vote is saved again.
-        let log = &logs[id.0 as usize];
+        let log = log_of(id);
         if let Some(vote) = log.state().vote {
             log.save_vote(vote).await.map_err(|e| storage("the Raft log", e))?;
         }
         let store = group.store();
-        let flushed = runtime::blocking(move || store.flush()).await;
-        flushed.map_err(|e| storage(&format!("the state of group {id}"), e))?;
+        if let Err(error) = runtime::blocking(move || store.flush()).await {
+            // A full disk is one reason to move a replica away.
+            tracing::warn!(group = id.0, %error, "the state was not flushed; a start applies the Raft log again");
+        }
         tracing::info!(group = id.0, "the group was stopped");
         Ok(())
     }

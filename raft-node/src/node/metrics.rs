@@ -23,6 +23,10 @@ use crate::{
 };
 
 impl Collect for NodeVitals {
+    fn runs(&self, group: GroupId) -> bool {
+        self.context.replicas.running_one(group).is_some()
+    }
+
     fn collect(&self, scrape: &mut Scrape) {
         for (id, changes) in self.context.replicas.ids().zip(&self.leader_changes) {
             let Ok(replica) = self.context.replicas.get(id) else { continue };
@@ -44,6 +48,7 @@ impl Collect for NodeVitals {
                 }
             }
         }
+        scrape.set(Name::Groups, &[], u64::from(self.context.replicas.group_count()));
         scrape.set(Name::AdmissionInFlight, &[], self.context.admission.in_flight_bytes());
         scrape.set(Name::AdmissionLimit, &[], self.context.admission.limit_bytes());
         let forward = self.context.forwarder.limits();
@@ -122,6 +127,7 @@ fn raft(id: GroupId, vitals: &GroupVitals, scrape: &mut Scrape) {
     }
     for (node, index) in &vitals.matched {
         scrape.set(Name::RaftMatchedIndex, &[&id, node], index.0);
+        scrape.set(Name::RaftVoter, &[&id, node], u64::from(vitals.voters.contains(node)));
     }
 }
 

@@ -2,8 +2,8 @@
 //!
 //! - `running_node`: opens the node's files, in order: identity and lock, Raft log, states.
 //! - `assembly`: wires together the parts of a node; the simulation of whole clusters uses it as well.
-//! - `groups`: starts and stops its groups.
-//! - `bootstrap`: creates the cluster at its first start.
+//! - `groups`: starts and stops its groups; `hosting`: which of them should run here.
+//! - `bootstrap`: creates the cluster at its first start; `arrival`: logs the progress of a new node.
 //! - `rebuild`: discards the node's data, and gets a new place.
 //! - `salvage`: serves the data of a stopped node whose cluster has lost its majority.
 //! - `compare`: compares this replica with the others, and stops it if it differs.
@@ -16,10 +16,12 @@
 //! - `stop`: the shutdown: refuse, drain, hand leaderships over, stop the cores, flush, close.
 //! - `systemd`: reports the start and the stop, and feeds the watchdog.
 //! - `vitals`, `readiness`, `metrics`: the state of the node, for probes and scrapes.
+mod arrival;
 pub mod assembly;
 mod bootstrap;
 mod compare;
 pub mod groups;
+mod hosting;
 mod leader_zones;
 mod metrics;
 mod neighbours;
@@ -45,7 +47,7 @@ use crate::{
     config::Config,
     connections::descriptors,
     disk::full,
-    join::{arrival, startup},
+    join::startup,
     listen::{self, ReservedPorts},
     membership::start,
     observe::exit::{ExitCode, Fatal},
@@ -102,7 +104,7 @@ async fn live(config: Config, edge: Edge) -> Result<(), Fatal> {
         client = %config.listen.client,
         peer = %config.listen.peer,
         http = %config.listen.http,
-        groups = config.groups,
+        groups = parts.context.replicas.group_count(),
         consensus_threads = config.consensus_threads(),
         durability = parts.log_store.durability(),
         "serving"
@@ -116,9 +118,7 @@ async fn live(config: Config, edge: Edge) -> Result<(), Fatal> {
     runtime::spawn(access::grant::fulfil(parts.context.clone(), config.data_dir.clone(), dialer));
     if !parts.groups.fresh().is_empty() {
         let replicas = parts.context.replicas.clone();
-        runtime::spawn(arrival::report(config.node_id, config.groups, move || {
-            replicas.local_groups()
-        }));
+        runtime::spawn(arrival::report(config.node_id, replicas));
     }
     let bootstrap = runtime::spawn(bootstrap::run(parts.bootstrap_facts(creates)));
     let neighbours = runtime::spawn(parts.neighbours().run());
@@ -239,9 +239,9 @@ fn explain_full_disk(fatal: Fatal, data_dir: &Path) -> Fatal {
 
 #[cfg(test)]
 mod tests {
-    use super::{ExitCode, Fatal, Stopped, explain_full_disk, group_stopped};
     use quorate_state_machine::types::{LogIndex, Term};
 
+    use super::{ExitCode, Fatal, Stopped, explain_full_disk, group_stopped};
     use crate::raft::group::{GroupVitals, Leader, Role};
 
     /// Of node 1, which leads a group of three.

@@ -10,6 +10,7 @@ use super::{
     bootstrap::{self, WaitsFor},
     compare,
     groups::Groups,
+    hosting,
     neighbours::Neighbours,
 };
 use crate::{
@@ -33,6 +34,7 @@ use crate::{
         book::PeerBook, client::PeerClient, endpoint::PeerEndpoint, grpc::GrpcTransport,
         host::HostTable, identity::LocalIdentity, options::PeerOptions, stats::PeerStats,
     },
+    placement::PlacementSettings,
     raft::{compaction::Rule, group::Group, settings::Timing},
     runtime::{self, Consensus, Edge},
 };
@@ -42,6 +44,9 @@ const LEAST_RESERVE: u64 = 8 << 20;
 
 /// Most memtables of a group.
 const MEMTABLES: u64 = 4;
+
+/// Nodes that are started within this time of each other get their replicas in one plan, so none is moved twice.
+const CALM: Duration = Duration::from_secs(10);
 
 pub(super) struct RunningNode {
     pub config: Arc<Config>,
@@ -87,10 +92,12 @@ impl RunningNode {
             snapshot_reserve_bytes: Volume::of(&config.data_dir)
                 .map_or(wanted, |volume| reserve::bytes_on(&volume, wanted))
                 .max(LEAST_RESERVE),
+            move_bytes_per_s: config.placement.move_mb_per_s << 20,
             ..PeerOptions::default()
         };
         let peer_stats = Arc::new(PeerStats::default());
-        let transport = GrpcTransport::new(peer_options.clone(), config.groups, peer_stats.clone());
+        let transport =
+            GrpcTransport::new(peer_options.clone(), budgeted_groups(&config), peer_stats.clone());
         let consensus = Consensus::start(config.consensus_threads()).map_err(|e| {
             let why = format!("can't start the threads for consensus: {e}. Lower raft.threads");
             Fatal::new(ExitCode::Software, why)
@@ -102,7 +109,10 @@ impl RunningNode {
             archive: archive(&config, &identity, &edge),
             consensus,
             edge,
-            logs: (0..config.groups).map(|id| log_store.group(id)).collect(),
+            log_of: Box::new({
+                let store = log_store.clone();
+                move |id| store.group(id.0)
+            }),
             handler: |handler| handler,
         };
         let settings = settings(&config, &identity, &log_store, peer_options.clone());
@@ -279,11 +289,11 @@ pub(super) fn settings(
             election_max_ms: config.raft.election_max_ms,
         },
         compaction: Rule {
-            retain_bytes: budget::share(config.log.retain_bytes(), config.groups),
+            retain_bytes: budget::share(config.log.retain_bytes(), budgeted_groups(config)),
             flush_interval: Duration::from_secs(config.state.flush_interval_s),
         },
         store: store_options(config, log),
-        tail_cache_bytes: (config.reads.cache_bytes() / u64::from(config.groups)) as usize,
+        tail_cache_bytes: config.reads.cache_bytes() as usize,
         inflight_bytes: config.limits.inflight_bytes() as usize,
         read_floor: config.reads.floor(),
         hold_format_levels: config.upgrade.hold,
@@ -294,7 +304,20 @@ pub(super) fn settings(
             plaintext: config.listen.plaintext == crate::config::Plaintext::Allow,
         },
         reserve: Arc::default(),
+        placement: PlacementSettings {
+            replace_after: Duration::from_secs(config.membership.replace_after_s),
+            calm: CALM,
+            max_disk_percent: config.placement.max_disk_percent,
+            disk: Some(config.data_dir.join(identity::GROUPS_DIR)),
+        },
+        relays: true,
+        release_interval: crate::write::splits::CHECK_EVERY,
     }
+}
+
+/// The number of groups that share the node's budgets. Groups that are added while it runs get as much as these.
+pub(super) fn budgeted_groups(config: &Config) -> u32 {
+    hosting::groups_on_disk(&config.data_dir, config.groups)
 }
 
 /// Bytes of log that a node writes at peak load between two purge checks.
@@ -340,8 +363,9 @@ fn store_options(config: &Config, log: &LogStore) -> StoreOptions {
     // What is kept free on a small disk has to hold the memtables, or nothing could be deleted when it is full.
     let volume = Volume::of(&config.data_dir.join(identity::GROUPS_DIR));
     let fits = volume.map_or(u64::MAX, |volume| reserve::bytes_on(&volume, u64::MAX) / MEMTABLES);
+    let groups = budgeted_groups(config);
     let options = StoreOptions::new(
-        budget::share(config.state.memtable_bytes(), config.groups).min(fits.max(1 << 20)) as usize,
+        budget::share(config.state.memtable_bytes(), groups).min(fits.max(1 << 20)) as usize,
         config.state.block_cache_bytes() as usize,
         match config.state.compression {
             crate::config::Compression::None => Compression::None,
@@ -352,9 +376,9 @@ fn store_options(config: &Config, log: &LogStore) -> StoreOptions {
     // What the log found out about its file system also holds for the state, if they share it.
     let device = |dir: &Path| std::fs::metadata(dir).map(|found| found.dev()).ok();
     let log_on = device(&config.data_dir.join(identity::LOG_DIR));
-    let groups = config.data_dir.join(identity::group_dir(0));
-    let state_on = groups.ancestors().find_map(device);
-    let open_files = budget::share(budget::STATE_FILES, config.groups) as i32;
+    let first = config.data_dir.join(identity::group_dir(0));
+    let state_on = first.ancestors().find_map(device);
+    let open_files = budget::share(budget::STATE_FILES, groups) as i32;
     options.open_files(open_files).direct(log.is_direct() && log_on == state_on)
 }
 

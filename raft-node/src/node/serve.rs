@@ -93,7 +93,7 @@ pub(super) async fn start(
     ports: ReservedPorts,
 ) -> Result<Servers, Fatal> {
     let open_files = descriptors::raise();
-    let shares = Shares::of(open_files, parts.config.groups);
+    let shares = Shares::of(open_files, super::running_node::budgeted_groups(&parts.config));
     tracing::info!(open_files, clients = shares.clients, peers = shares.peers, "connections");
     let peer_listener = ports.peer.open()?;
     let client_listener = open_on(edge, ports.client).await?;

@@ -37,7 +37,9 @@ pub(super) async fn in_order(parts: RunningNode, servers: Servers) {
     // ready.
     parts.context.stop.cancel();
     let Servers { stop_clients, clients, stop_peers, peers, stop_http, .. } = servers;
-    let (admission, groups) = (&parts.context.admission, &parts.context.replicas.local_groups());
+    let running =
+        parts.context.replicas.running().into_iter().map(|replica| replica.group().clone());
+    let (admission, groups) = (&parts.context.admission, &running.collect::<Vec<_>>());
     Phases::new()
         .then("drain", DRAIN, || async {
             while admission.in_flight_bytes() > 0 {

@@ -1,7 +1,14 @@
 //! The state of a running node, for probes (here) and metrics (`metrics`).
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
 
+use quorate_proto::admin::v1::PlacementMap;
 use quorate_state_machine::{planted, types::Term};
 
 use super::{
@@ -17,7 +24,7 @@ use crate::{
     observe::health::{GroupLag, GroupLeader, Health, NotReady, ShownAlarm},
     peer::stats::PeerStats,
     raft::group::Role,
-    replicas::Replica,
+    replicas::{FIRST, Replica},
 };
 
 /// How long a probe waits for a fresh proof: well below what load balancers wait for their answer.
@@ -43,16 +50,16 @@ pub(super) struct NodeVitals {
     probation: Duration,
     /// It is not meant to stay a learner.
     gets_a_vote: bool,
+    /// With placement: no group has lacked a voter at some time since this node started.
+    was_complete: AtomicBool,
+    began_empty: bool,
 }
 
 impl NodeVitals {
     pub(super) fn of(parts: &RunningNode) -> Self {
         let election = Duration::from_millis(parts.config.raft.election_max_ms);
         Self {
-            leader_changes: parts
-                .context
-                .replicas
-                .ids()
+            leader_changes: (0..quorate_state_machine::limits::MAX_GROUPS)
                 .map(|_| LeaderChanges::default())
                 .collect(),
             context: parts.context.clone(),
@@ -65,7 +72,20 @@ impl NodeVitals {
             max_contact_age: election * 2,
             probation: Duration::from_secs(parts.config.reads.probation_s),
             gets_a_vote: founding::is_set_up(&parts.config),
+            was_complete: AtomicBool::new(false),
+            began_empty: !parts.groups.fresh().is_empty(),
         }
+    }
+
+    /// A node that takes the place of another must not be ready before that one's replicas are rebuilt.
+    fn is_complete(&self, map: &PlacementMap) -> bool {
+        let (members, wanted) =
+            (self.context.replicas.first().group().members().nodes, map.replicas as usize);
+        let is_complete = members.values().filter(|member| member.voter).count() >= wanted
+            && map.groups.iter().all(|group| {
+                group.voters().filter(|id| members.contains_key(id)).count() >= wanted
+            });
+        self.was_complete.fetch_or(is_complete, Ordering::AcqRel) || is_complete
     }
 
     /// Checks that the others can rely on this replica, so that the next node may be stopped.
@@ -81,7 +101,14 @@ impl NodeVitals {
         // A read replica may have a copy of such a configuration, and three voters can spare one without it.
         let is_needed =
             self.gets_a_vote && group.vitals().voters.len() + usize::from(!me.voter) <= 3;
-        if (is_needed || me.joined.is_some()) && !group.has_vote() {
+        if let Some(map) = self.context.replicas.placement() {
+            let is_new =
+                self.began_empty || me.joined.is_some_and(|joined| !joined.replaces.is_empty());
+            if is_new && group.id == FIRST && !self.is_complete(&map) {
+                let paused = if map.paused { ", but placement is paused" } else { "" };
+                return Err(format!("waits until every group has all its voters again{paused}"));
+            }
+        } else if (is_needed || me.joined.is_some()) && !group.has_vote() {
             return Err("has no vote yet".to_owned());
         }
         match me.drained {
@@ -102,7 +129,7 @@ impl Health for NodeVitals {
         if let Some(why) = &*self.waits_for.lock() {
             return vec![NotReady { group: None, why: why.clone() }];
         }
-        let reasons = self.context.replicas.ids().filter_map(|id| {
+        let reasons = self.context.replicas.expected().into_iter().filter_map(|id| {
             let checked =
                 self.context.replicas.get(id).map_err(|why| why.to_string()).and_then(|replica| {
                     let (vitals, contact) = (replica.group().vitals(), replica.contact.age());
@@ -116,7 +143,9 @@ impl Health for NodeVitals {
     async fn check_ready(&self) -> Vec<NotReady> {
         let mut reasons = self.not_ready();
         let is_open = |id| reasons.iter().all(|why| why.group.is_some_and(|group| group != id));
-        let replicas = self.context.replicas.local();
+        let (mut replicas, expected) =
+            (self.context.replicas.local(), self.context.replicas.expected());
+        replicas.retain(|replica| expected.contains(&replica.group().id));
         let open = replicas.iter().filter(|replica| is_open(replica.group().id));
         let checks = open.map(|replica| async {
             Some(NotReady {
@@ -130,7 +159,7 @@ impl Health for NodeVitals {
     }
 
     async fn lags(&self, bound: Duration) -> Vec<GroupLag> {
-        let checks = self.context.replicas.ids().map(|group| async move {
+        let checks = self.context.replicas.expected().into_iter().map(|group| async move {
             let Ok(replica) = self.context.replicas.get(group) else {
                 return GroupLag { group, now: None, worst: None };
             };
@@ -142,7 +171,7 @@ impl Health for NodeVitals {
     }
 
     async fn probation(&self, bound: Duration) -> Vec<GroupLag> {
-        let checks = self.context.replicas.ids().map(|group| async move {
+        let checks = self.context.replicas.expected().into_iter().map(|group| async move {
             let Ok(replica) = self.context.replicas.get(group) else {
                 return GroupLag { group, now: None, worst: None };
             };
@@ -156,7 +185,15 @@ impl Health for NodeVitals {
     fn leaders(&self) -> Vec<GroupLeader> {
         let leaders = self.context.replicas.ids().map(|group| {
             let Ok(replica) = self.context.replicas.get(group) else {
-                return GroupLeader { group, term: Term(0), leads_here: false, leader: None };
+                let known =
+                    self.context.replicas.absent(group).1.filter(|leader| leader.term > Term(0));
+                let term = known.as_ref().map_or(Term(0), |leader| leader.term);
+                return GroupLeader {
+                    group,
+                    term,
+                    leads_here: false,
+                    leader: known.map(|leader| (leader.id, leader.client_address)),
+                };
             };
             let vitals = replica.group().vitals();
             GroupLeader {

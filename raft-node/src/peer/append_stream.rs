@@ -42,6 +42,7 @@ use super::{
     },
 };
 use crate::{
+    member::ReplicaId,
     raft::types::{TypeConfig, alias::RaftLogId},
     runtime::{self, Instant},
 };
@@ -116,7 +117,7 @@ impl AppendStream {
     pub(super) fn new<S>(
         client: Arc<PeerClient>,
         to: PeerAddress,
-        group: u32,
+        replica: ReplicaId,
         confirmed: Confirmed,
         input: S,
     ) -> Self
@@ -125,7 +126,7 @@ impl AppendStream {
     {
         let in_flight = InFlight::default();
         let (sent, session) = (in_flight.clone(), client.next_session());
-        let identity = client.me().frame(to.node_id, group);
+        let (identity, group) = (client.me().frame_to(to.node_id, replica), replica.group.0);
         let requests = confirmed.clone();
         let frames = input.flat_map(move |request| {
             requests.request(request.vote.leader_id.term);

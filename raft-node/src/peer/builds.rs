@@ -14,15 +14,17 @@ use std::{
 };
 
 use parking_lot::RwLock;
-use quorate_proto::raft::v1 as pb;
+use quorate_proto::{admin::v1::PlacementMap, raft::v1 as pb};
 use quorate_state_machine::{
     level::FormatLevel,
     planted,
-    types::{AccessRevision, GroupId, LogIndex},
+    types::{AccessRevision, GroupId, LogIndex, Term},
 };
 
-use super::identity::Mismatch;
-use crate::{disk::reserve::Reserve, member::NodeId, raft::state_machine::GroupState};
+use super::{identity::Mismatch, leaders::KnownLeaders};
+use crate::{
+    disk::reserve::Reserve, layout::KnownLayout, member::NodeId, raft::state_machine::GroupState,
+};
 
 /// A node's build.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -66,10 +68,9 @@ impl Build {
             supported_level: self.supported.0,
             accepted_level: self.accepted.0,
             access_revision: self.access.0,
-            applied_index: Vec::new(),
-            storage_full: false,
             zone: self.zone,
             drained: self.drained,
+            ..pb::Build::default()
         }
     }
 }
@@ -94,6 +95,9 @@ pub struct Builds {
     /// Peers whose disks were nearly full then.
     full: RwLock<BTreeSet<NodeId>>,
     any_full: AtomicBool,
+    pub leaders: KnownLeaders,
+    /// This node, and the groups that it knows of.
+    layout: OnceLock<(NodeId, Arc<KnownLayout>)>,
 }
 
 impl Builds {
@@ -113,6 +117,25 @@ impl Builds {
     /// Reports from now on whether this node is drained.
     pub fn set_drained(&self, drained: bool) {
         self.drained.store(drained, Ordering::Release);
+    }
+
+    /// With placement, reports this layout and the leaderships of `me` from now on, and learns those of peers.
+    ///
+    /// # Panics
+    /// On the second call.
+    pub fn share_layout(&self, me: NodeId, layout: Arc<KnownLayout>) {
+        assert!(self.layout.set((me, layout)).is_ok(), "invariant: a node has one layout");
+    }
+
+    fn placement(&self) -> Option<Arc<PlacementMap>> {
+        self.groups.read().get(&GroupId(0))?.placement()
+    }
+
+    /// Whether a replica of this group is being moved to `node`.
+    pub(super) fn is_receiving(&self, node: NodeId, group: GroupId) -> bool {
+        self.placement()
+            .and_then(|map| map.group(group.0)?.moving)
+            .is_some_and(|moving| moving.to == node)
     }
 
     /// Adds a replica of this node.
@@ -145,8 +168,15 @@ impl Builds {
                 false => FormatLevel::HIGHEST,
             },
             access: {
+                // Reads are authorized by group 0, and a replica that is being moved here may have nothing yet.
+                let counted = if self.placement().is_some() { 1 } else { usize::MAX };
                 let groups = self.groups.read();
-                groups.values().map(|group| group.access_revision()).min().unwrap_or_default()
+                groups
+                    .values()
+                    .take(counted)
+                    .map(|group| group.access_revision())
+                    .min()
+                    .unwrap_or_default()
             },
             zone: self.zone.get().cloned().unwrap_or_default(),
             drained: self.drained.load(Ordering::Acquire),
@@ -168,7 +198,13 @@ impl Builds {
         }
         drop(groups);
         let storage_full = self.reserve.get().is_some_and(|reserve| reserve.is_full());
-        Some(pb::Build { applied_index: applied, storage_full, ..self.mine().frame() })
+        let mut frame = pb::Build { applied_index: applied, storage_full, ..self.mine().frame() };
+        if let Some((me, layout)) = self.placement().and(self.layout.get()) {
+            let layout = layout.get();
+            (frame.leads, frame.groups, frame.heir) =
+                (self.leaders.led_by(*me), layout.groups(), layout.heir());
+        }
+        Some(frame)
     }
 
     /// Reports the disk of this node from now on.
@@ -227,6 +263,13 @@ impl Builds {
         let build = Build::of(frame);
         let applied = frame.map(|frame| frame.applied_index.clone()).unwrap_or_default();
         self.applied.write().insert(node, applied);
+        if let Some((frame, (_, layout))) = frame.zip(self.layout.get()) {
+            frame
+                .leads
+                .iter()
+                .for_each(|led| self.leaders.note(GroupId(led.group), (Term(led.term), node)));
+            layout.extend(frame.groups, frame.heir);
+        }
         self.note_disk(node, frame.is_some_and(|frame| frame.storage_full));
         let needed = self.in_force();
         let (runs, supported) = (build.version.clone(), build.supported);

@@ -15,6 +15,7 @@ use std::{
 
 use parking_lot::Mutex;
 use quorate_proto::raft::v1 as pb;
+use quorate_state_machine::types::GroupId;
 
 pub use self::{
     error::CallError,
@@ -32,7 +33,10 @@ use super::{
     unreachable::UnreachableSince,
     wire::WireError,
 };
-use crate::{member::NodeId, runtime};
+use crate::{
+    member::{NodeId, ReplicaId},
+    runtime,
+};
 
 /// One per node, shared by all groups.
 pub struct PeerClient {
@@ -154,6 +158,23 @@ impl PeerClient {
         Ok(())
     }
 
+    /// Asks a peer for its report, or has it take a step of a move.
+    ///
+    /// # Errors
+    /// [`CallError`].
+    pub async fn placement(
+        &self,
+        to: &PeerAddress,
+        call: pb::PlacementCall,
+        timeout: Duration,
+    ) -> Result<pb::NodeReport, CallError> {
+        let request = pb::control_frame::Request::Placement(call);
+        match self.control(to, GroupId(0).into(), request, timeout).await? {
+            pb::control_reply_frame::Reply::Placement(report) => Ok(report),
+            _ => Err(self.malformed(to, WireError::Missing("NodeReport"))),
+        }
+    }
+
     /// Sends a request on the control lane.
     ///
     /// # Errors
@@ -161,11 +182,11 @@ impl PeerClient {
     pub(super) async fn control(
         &self,
         to: &PeerAddress,
-        group: u32,
+        replica: ReplicaId,
         request: pb::control_frame::Request,
         timeout: Duration,
     ) -> Result<pb::control_reply_frame::Reply, CallError> {
-        let answer = self.try_control(to, group, request, timeout).await;
+        let answer = self.try_control(to, replica, request, timeout).await;
         self.note(to, answer.as_ref().err());
         answer
     }
@@ -173,12 +194,12 @@ impl PeerClient {
     async fn try_control(
         &self,
         to: &PeerAddress,
-        group: u32,
+        replica: ReplicaId,
         request: pb::control_frame::Request,
         timeout: Duration,
     ) -> Result<pb::control_reply_frame::Reply, CallError> {
         self.greet(to, timeout).await?;
-        let identity = Some(self.me.frame(to.node_id, group));
+        let identity = Some(self.me.frame_to(to.node_id, replica));
         let frame = pb::ControlFrame { identity, seq: 0, request: Some(request) };
         let answer = self.transport.control(to, frame, timeout).await.inspect_err(|e| {
             if matches!(e, TransportError::Timeout(_)) {

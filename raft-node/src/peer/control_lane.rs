@@ -96,10 +96,19 @@ async fn decide(shared: &Shared, frame: pb::ControlFrame) -> Result<Reply, pb::P
             Ok(Reply::TransferLeader(transfer_reply_frame(&answer)))
         }
         Some(Request::ReadProbe(probe)) => {
-            if probe.groups.len() > shared.me.groups as usize {
-                return Err(error(Kind::Malformed, "a read probe for more groups than exist"));
+            if probe.groups.len() > quorate_state_machine::limits::MAX_GROUPS as usize {
+                return Err(error(
+                    Kind::Malformed,
+                    "a read probe for more groups than a cluster can have",
+                ));
             }
             Ok(Reply::ReadProbe(answer_probe(shared, probe).await))
+        }
+        Some(Request::Placement(call)) => {
+            let report = shared.host.placement(call).await;
+            report
+                .map(Reply::Placement)
+                .ok_or_else(|| error(Kind::Unavailable, "the node is starting"))
         }
         None => Err(error(Kind::Unsupported, "a control request of an unknown kind")),
     }
@@ -124,7 +133,7 @@ async fn answer_probe(shared: &Shared, probe: pb::ReadProbe) -> pb::ReadProbeRep
     let me = shared.me.node_id;
     let groups = probe.groups.iter().map(|&group| async move {
         match shared.host.group(group) {
-            Some(handler) => group_read_index(group, me, handler.read_index()).await,
+            Some((_, handler)) => group_read_index(group, me, handler.read_index()).await,
             None => refused(group, format!("group {group} is not running here"), None),
         }
     });

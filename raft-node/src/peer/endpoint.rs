@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use futures::{Stream, stream::BoxStream};
 use quorate_proto::raft::v1 as pb;
+use quorate_state_machine::planted;
 use uuid::Uuid;
 
 use super::{
@@ -168,6 +169,12 @@ impl PeerEndpoint {
         ControlLane::new(self.shared.clone(), frames)
     }
 
+    /// How far the latest snapshot transfer of each group is.
+    #[must_use]
+    pub fn snapshots(&self) -> Vec<pb::SnapshotProgress> {
+        self.shared.snapshots.progress()
+    }
+
     /// Serves a snapshot transfer.
     pub fn snapshot(
         &self,
@@ -217,10 +224,14 @@ impl Shared {
             }
             mismatch.to_frame()
         })?;
-        let group = identity.map_or(0, |i| i.group);
+        let (group, generation) = identity.map_or((0, 0), |i| (i.group, i.generation));
         match self.host.group(group) {
-            Some(handler) => Ok((from, handler)),
-            None => Err(error(
+            Some((replica, handler))
+                if replica.generation == generation || planted::is("replica_id_reused") =>
+            {
+                Ok((from, handler))
+            }
+            _ => Err(error(
                 pb::peer_error::Kind::Unavailable,
                 format!("group {group} is not running on node {}", self.me.node_id),
             )),

@@ -2,18 +2,22 @@
 //! with a network that already needs the node.
 
 use std::{
+    collections::BTreeMap,
     future::ready,
     sync::{Arc, OnceLock},
 };
 
 use futures::{FutureExt, future::BoxFuture};
 use parking_lot::RwLock;
+use quorate_proto::raft::v1 as pb;
 
 use super::{builds::Builds, handler::PeerHandler};
-use crate::member::NodeId;
+use crate::member::{NodeId, ReplicaId};
 
 type Removed = dyn Fn(NodeId) -> BoxFuture<'static, bool> + Send + Sync;
 type Addresses = dyn Fn(NodeId) -> Vec<String> + Send + Sync;
+
+type Placement = dyn Fn(pb::PlacementCall) -> BoxFuture<'static, pb::NodeReport> + Send + Sync;
 
 pub struct HostTable {
     client_address: String,
@@ -28,18 +32,32 @@ pub struct HostTable {
     removed: OnceLock<Box<Removed>>,
     /// Looks up a node's peer addresses in the members lists.
     addresses: OnceLock<Box<Addresses>>,
-    /// By number; `None` while a group is not running.
-    groups: RwLock<Vec<Option<Arc<dyn PeerHandler>>>>,
+    /// The number of groups that the cluster was created with.
+    initial_groups: u32,
+    /// The groups that are running, by number.
+    groups: RwLock<BTreeMap<u32, (ReplicaId, Arc<dyn PeerHandler>)>>,
+    /// Answers calls about placement, once the groups are running.
+    placement: OnceLock<Box<Placement>>,
 }
 
 impl HostTable {
-    /// A table for `groups` groups, none of them running.
+    /// A table without running groups.
     #[must_use]
-    pub fn new(groups: u32, peer_address: String, client_address: String) -> Self {
-        let groups = RwLock::new((0..groups).map(|_| None).collect());
-        let (fresh, nodes) = (RwLock::default(), RwLock::default());
+    pub fn new(initial_groups: u32, peer_address: String, client_address: String) -> Self {
+        let (fresh, nodes, groups) = Default::default();
         let (builds, removed, addresses) = (Arc::default(), OnceLock::new(), OnceLock::new());
-        Self { client_address, peer_address, fresh, nodes, builds, removed, addresses, groups }
+        Self {
+            client_address,
+            peer_address,
+            fresh,
+            nodes,
+            builds,
+            removed,
+            addresses,
+            initial_groups,
+            groups,
+            placement: OnceLock::new(),
+        }
     }
 
     /// The builds of this node and its peers.
@@ -49,13 +67,28 @@ impl HostTable {
     }
 
     /// Makes a group reachable, or (`None`) unreachable.
+    pub fn set_group(&self, replica: ReplicaId, handler: Option<Arc<dyn PeerHandler>>) {
+        let mut groups = self.groups.write();
+        match handler {
+            Some(handler) => groups.insert(replica.group.0, (replica, handler)),
+            None => groups.remove(&replica.group.0),
+        };
+    }
+
+    /// Sets what answers calls about placement.
     ///
     /// # Panics
-    /// If there is no such group.
-    pub fn set_group(&self, group: u32, handler: Option<Arc<dyn PeerHandler>>) {
-        let mut groups = self.groups.write();
-        let place = groups.get_mut(group as usize).expect("invariant: the group exists");
-        *place = handler;
+    /// On the second call.
+    pub fn set_placement(&self, answer: Box<Placement>) {
+        assert!(
+            self.placement.set(answer).is_ok(),
+            "invariant: a node puts its groups together once"
+        );
+    }
+
+    /// `None` while the node is starting.
+    pub(super) async fn placement(&self, call: pb::PlacementCall) -> Option<pb::NodeReport> {
+        Some(self.placement.get()?(call).await)
     }
 
     /// Sets the ids of the nodes in the configuration.
@@ -93,15 +126,13 @@ impl HostTable {
     }
 
     /// A group, or `None` while it is not running.
-    pub(super) fn group(&self, group: u32) -> Option<Arc<dyn PeerHandler>> {
-        let groups = self.groups.read();
-        groups.get(group as usize).cloned().flatten()
+    pub(super) fn group(&self, group: u32) -> Option<(ReplicaId, Arc<dyn PeerHandler>)> {
+        self.groups.read().get(&group).cloned()
     }
 
     /// Whether the disk holds neither vote nor entry of any group.
     pub(super) fn fresh(&self) -> bool {
-        let groups = self.groups.read().len();
-        self.fresh.read().len() == groups
+        self.fresh.read().len() == self.initial_groups as usize
     }
 
     /// The groups of which the disk holds neither vote nor entry.

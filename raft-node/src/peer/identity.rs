@@ -18,11 +18,15 @@ use std::sync::{
 
 use bytes::Bytes;
 use quorate_proto::raft::v1 as pb;
+use quorate_state_machine::limits::MAX_GROUPS;
 use uuid::Uuid;
 
 pub use self::mismatch::Mismatch;
 use super::book::PeerBook;
-use crate::{member::NodeId, membership::start::Start};
+use crate::{
+    member::{NodeId, ReplicaId},
+    membership::start::Start,
+};
 
 /// This node's identity, as stored on its disk.
 #[derive(Clone, Debug)]
@@ -109,7 +113,14 @@ impl LocalIdentity {
             target,
             group,
             start: self.start.map_or(0, |start| start.tag()),
+            generation: 0,
         }
+    }
+
+    /// The identity in a request to a replica on `target`.
+    #[must_use]
+    pub fn frame_to(&self, target: NodeId, replica: ReplicaId) -> pb::Identity {
+        pb::Identity { generation: replica.generation, ..self.frame(target, replica.group.0) }
     }
 }
 
@@ -170,12 +181,9 @@ pub fn check(
     if frame.start != 0 && book.starts().tag(frame.from) != Some(frame.start) {
         return Err(Mismatch::OtherStart(frame.from));
     }
-    if frame.group >= me.groups {
-        return Err(Mismatch::UnknownGroup {
-            group: frame.group,
-            groups: me.groups,
-            me: me.node_id,
-        });
+    // Any lower number may be that of a group whose split this node has not applied yet.
+    if frame.group >= MAX_GROUPS {
+        return Err(Mismatch::UnknownGroup { group: frame.group });
     }
     Ok(frame.from)
 }
@@ -207,7 +215,7 @@ mod tests {
             ("my own id", |i| i.from = 1, Some(Reason::DuplicateId)),
             ("wiped disk", |i| i.from_uuid = vec![9; 16].into(), Some(Reason::ReplacedDisk)),
             ("no uuid", |i| i.from_uuid = Bytes::new(), Some(Reason::Malformed)),
-            ("unknown group", |i| i.group = 2, Some(Reason::UnknownGroup)),
+            ("unknown group", |i| i.group = MAX_GROUPS, Some(Reason::UnknownGroup)),
             // The cluster is checked first.
             (
                 "all wrong",

@@ -47,6 +47,7 @@ pub mod host;
 pub mod identity;
 pub mod known_starts;
 mod lane;
+pub mod leaders;
 pub mod network;
 pub mod options;
 pub mod probe;

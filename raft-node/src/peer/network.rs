@@ -19,6 +19,7 @@ use openraft::{
 };
 use parking_lot::Mutex;
 use quorate_proto::raft::v1::{control_frame::Request, control_reply_frame::Reply};
+use quorate_state_machine::types::GroupId;
 
 use super::{
     append_stream::AppendStream,
@@ -33,7 +34,7 @@ use super::{
     },
 };
 use crate::{
-    member::{Listed, NodeId},
+    member::{Listed, NodeId, Placed, ReplicaId},
     raft::{
         catching_up::CatchingUp,
         snapshot_data::SnapshotDir,
@@ -48,7 +49,7 @@ pub struct NetworkFactory {
     group: u32,
     catching_up: CatchingUp,
     /// Kept between connections: a peer may lose its disk in between.
-    confirmed: Arc<Mutex<BTreeMap<NodeId, Confirmed>>>,
+    confirmed: Arc<Mutex<BTreeMap<(NodeId, ReplicaId), Confirmed>>>,
     last_appended: LastAppended,
 }
 
@@ -78,12 +79,14 @@ impl NetworkFactory {
 
     fn network(&self, target: NodeId, node: &Listed, heartbeats: bool) -> Network {
         let mut confirmed = self.confirmed.lock();
+        let replica =
+            ReplicaId { group: GroupId(self.group), generation: Placed::generation(node.placed) };
         Network {
             client: self.client.clone(),
-            group: self.group,
+            replica,
             to: PeerAddress { node_id: target, address: node.address.peer.clone() },
             catching_up: self.catching_up.clone(),
-            confirmed: confirmed.entry(target).or_default().clone(),
+            confirmed: confirmed.entry((target, replica)).or_default().clone(),
             last_appended: self.last_appended.clone(),
             heartbeats,
         }
@@ -110,7 +113,7 @@ impl RaftNetworkFactory<TypeConfig> for NetworkFactory {
 /// Calls of a group to a peer. Cheap: the connections belong to the transport.
 pub struct Network {
     client: Arc<PeerClient>,
-    group: u32,
+    replica: ReplicaId,
     to: PeerAddress,
     /// Whether this client sends heartbeats, which take the control lane.
     heartbeats: bool,
@@ -121,7 +124,7 @@ pub struct Network {
 
 impl Network {
     async fn control(&self, request: Request, timeout: Duration) -> Result<Reply, CallError> {
-        self.client.control(&self.to, self.group, request, timeout).await
+        self.client.control(&self.to, self.replica, request, timeout).await
     }
 
     async fn heartbeat(
@@ -214,7 +217,8 @@ impl NetStreamAppend<TypeConfig> for Network {
             let timeout = client.options().connect_timeout;
             client.greet(&to, timeout).await.map_err(|e| rpc_error(&e))?;
             let requests = stream::iter(first).chain(requests);
-            Ok(AppendStream::new(client, to, self.group, self.confirmed.clone(), requests).boxed())
+            Ok(AppendStream::new(client, to, self.replica, self.confirmed.clone(), requests)
+                .boxed())
         })
     }
 }
@@ -275,7 +279,7 @@ impl NetSnapshot<TypeConfig> for Network {
     ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
         let index = snapshot.meta.last_log_id.map_or(0, |last| last.index);
         let _catching_up = self.catching_up.begin(self.to.node_id, index);
-        let transfer = snapshot_send::send(&self.client, &self.to, self.group, vote, snapshot);
+        let transfer = snapshot_send::send(&self.client, &self.to, self.replica, vote, snapshot);
         tokio::select! {
             biased;
             closed = cancel => Err(closed.into()),

@@ -51,6 +51,8 @@ pub struct PeerOptions {
     pub snapshot_stall: Duration,
     /// Disk space that must stay free after a snapshot was received.
     pub snapshot_reserve_bytes: u64,
+    /// The rate at which a replica that is being moved here receives its snapshot; 0: any.
+    pub move_bytes_per_s: u64,
     /// How this node calls others.
     pub dialer: Dialer,
     /// What this node demands of callers.
@@ -72,6 +74,7 @@ impl Default for PeerOptions {
             snapshot_window_bytes: 8 * 1024 * 1024,
             snapshot_stall: Duration::from_secs(30),
             snapshot_reserve_bytes: 256 * 1024 * 1024,
+            move_bytes_per_s: 0,
             dialer: Dialer::default(),
             security: PortSecurity::none(),
         }

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use quorate_proto::raft::v1::{self as pb, control_frame::Request, control_reply_frame::Reply};
+use quorate_state_machine::types::GroupId;
 
 use super::{
     client::{CallError, PeerClient},
@@ -32,9 +33,8 @@ impl PeerClient {
         timeout: Duration,
     ) -> Result<Vec<ProbeAnswer>, CallError> {
         let requested = groups.clone();
-        let group = groups.first().copied().unwrap_or_default();
         let request = Request::ReadProbe(pb::ReadProbe { nonce, groups });
-        let reply = match self.control(to, group, request, timeout).await? {
+        let reply = match self.control(to, GroupId(0).into(), request, timeout).await? {
             Reply::ReadProbe(reply) if reply.nonce == nonce => reply,
             Reply::ReadProbe(_) => {
                 return Err(self.malformed(to, WireError::Missing("ReadProbeReply.nonce")));

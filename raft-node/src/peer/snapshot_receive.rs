@@ -3,13 +3,14 @@
 //! Each chunk is written to the disk as it arrives. After a broken transfer, the next one continues
 //! where it ended. A group receives one snapshot at a time: a newer transfer replaces an older one.
 
-use std::{collections::HashMap, path::PathBuf, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, path::PathBuf, sync::Arc, time::Duration};
 
 use futures::{FutureExt, Stream, StreamExt, future::BoxFuture, stream::BoxStream};
 use parking_lot::Mutex;
 use quorate_proto::raft::v1::{
     self as pb, peer_error::Kind, snapshot_frame::Body, snapshot_reply_frame::Body as Reply,
 };
+use quorate_state_machine::types::GroupId;
 use tokio::sync::{OwnedMutexGuard, mpsc, watch};
 use tokio_stream::wrappers::ReceiverStream;
 
@@ -22,8 +23,8 @@ use super::{
 };
 use crate::{
     log_store::RealDisk,
-    member::NodeId,
-    membership::identity::group_dir,
+    member::{NodeId, ReplicaId},
+    membership::identity::replica_dir,
     raft::{
         snapshot_data::SnapshotDir,
         types::alias::{SnapshotMeta, Vote},
@@ -41,7 +42,7 @@ const REPLIES: usize = 16;
 /// The directories for incoming snapshots, with a lock for each.
 pub struct SnapshotReceiver {
     data_dir: PathBuf,
-    slots: Mutex<HashMap<u32, Arc<Slot>>>,
+    slots: Mutex<BTreeMap<u32, Arc<Slot>>>,
 }
 
 /// The transfers of a group.
@@ -50,6 +51,7 @@ struct Slot {
     newest: watch::Sender<u64>,
     /// Held by the transfer that uses the group's incoming directory.
     busy: Arc<tokio::sync::Mutex<()>>,
+    progress: Mutex<pb::SnapshotProgress>,
 }
 
 impl SnapshotReceiver {
@@ -59,12 +61,23 @@ impl SnapshotReceiver {
         Self { data_dir, slots: Mutex::default() }
     }
 
-    fn incoming_dir(&self, group: u32) -> PathBuf {
-        self.data_dir.join(group_dir(group)).join("incoming")
+    pub(super) fn progress(&self) -> Vec<pb::SnapshotProgress> {
+        self.slots.lock().values().map(|slot| *slot.progress.lock()).collect()
+    }
+
+    fn incoming_dir(&self, offer: &Offer) -> PathBuf {
+        let replica = ReplicaId { group: GroupId(offer.group), generation: offer.generation };
+        self.data_dir.join(replica_dir(replica)).join("incoming")
     }
 
     fn slot(&self, group: u32) -> Arc<Slot> {
-        let new = || Arc::new(Slot { newest: watch::Sender::new(0), busy: Arc::default() });
+        let new = || {
+            Arc::new(Slot {
+                newest: watch::Sender::new(0),
+                busy: Arc::default(),
+                progress: Mutex::default(),
+            })
+        };
         let mut slots = self.slots.lock();
         slots.entry(group).or_insert_with(new).clone()
     }
@@ -147,6 +160,7 @@ impl From<ReceiveError> for Stop {
 struct Offer {
     from: NodeId,
     group: u32,
+    generation: u64,
     handler: Arc<dyn PeerHandler>,
     vote: Vote,
     meta: SnapshotMeta,
@@ -161,7 +175,7 @@ enum Begun {
 /// Checks the first frame, and asks the group whether it needs the snapshot.
 async fn begin(shared: &Shared, first: pb::SnapshotFrame) -> Result<Begun, pb::PeerError> {
     let (from, handler) = shared.route(first.identity.as_ref())?;
-    let group = first.identity.as_ref().map_or(0, |i| i.group);
+    let (group, generation) = first.identity.as_ref().map_or((0, 0), |i| (i.group, i.generation));
     let Some(Body::Begin(begin)) = first.body else {
         return Err(error(Kind::Malformed, "a snapshot transfer that does not begin with Begin"));
     };
@@ -171,9 +185,15 @@ async fn begin(shared: &Shared, first: pb::SnapshotFrame) -> Result<Begun, pb::P
     match handler.check_snapshot(vote, &meta).await? {
         SnapshotVerdict::Answer(vote) => Ok(Begun::Answer(vote)),
         SnapshotVerdict::Refuse(why) => Err(error(Kind::Malformed, why)),
-        SnapshotVerdict::Transfer => {
-            Ok(Begun::Offer(Box::new(Offer { from, group, handler, vote, meta, begin })))
-        }
+        SnapshotVerdict::Transfer => Ok(Begun::Offer(Box::new(Offer {
+            from,
+            group,
+            generation,
+            handler,
+            vote,
+            meta,
+            begin,
+        }))),
     }
 }
 
@@ -197,7 +217,18 @@ async fn receive(
     let files = open(shared, &offer, guard, out).await?;
     tracing::info!(group = offer.group, from = offer.from, id = %offer.begin.snapshot_id,
         "receiving a snapshot");
-    out.send(Reply::Resume(files.resume())).await?;
+    let resume = files.resume();
+    let sizes = || offer.begin.files.iter().map(|file| file.sparse_bytes.unwrap_or(file.size));
+    *slot.progress.lock() = pb::SnapshotProgress {
+        group: offer.group,
+        generation: offer.generation,
+        received_bytes: sizes()
+            .zip(&resume.files)
+            .map(|(size, file)| size.min(file.have_bytes))
+            .sum(),
+        total_bytes: sizes().fold(0, u64::saturating_add),
+    };
+    out.send(Reply::Resume(resume)).await?;
     let files = copy(shared, &offer, files, frames, &mut turn, out).await?;
     let (dir, guard) = blocking(move || files.finish(), out).await?;
     install(offer, dir, guard, out).await
@@ -242,7 +273,7 @@ async fn open(
     guard: OwnedMutexGuard<()>,
     out: &Out,
 ) -> Result<IncomingSnapshot, Stop> {
-    let root = shared.snapshots.incoming_dir(offer.group);
+    let root = shared.snapshots.incoming_dir(offer);
     let (begin, reserve) = (offer.begin.clone(), shared.options.snapshot_reserve_bytes);
     let disk = Arc::new(RealDisk);
     blocking(move || IncomingSnapshot::open(root, &begin, reserve, disk, guard), out).await
@@ -259,6 +290,9 @@ async fn copy(
 ) -> Result<IncomingSnapshot, Stop> {
     let stall = shared.options.snapshot_stall;
     let mut written = 0;
+    let (slot, began) = (shared.snapshots.slot(offer.group), runtime::now());
+    let is_moved_here = shared.host.builds().is_receiving(shared.me.node_id, GroupId(offer.group));
+    let limit = Some(shared.options.move_bytes_per_s).filter(|rate| *rate > 0 && is_moved_here);
     loop {
         let frame = tokio::select! {
             biased;
@@ -276,6 +310,11 @@ async fn copy(
                 let length = chunk.data.len() as u64;
                 files = blocking(move || files.chunk(&chunk).map(|()| files), out).await?;
                 written += length;
+                slot.progress.lock().received_bytes += length;
+                if let Some(rate) = limit {
+                    let due = Duration::from_secs_f64(written as f64 / rate as f64);
+                    runtime::sleep(due.saturating_sub(began.elapsed())).await;
+                }
                 PeerStats::add(&shared.stats.snapshot_bytes_received, length);
                 out.send(Reply::WrittenBytes(written)).await?;
             }

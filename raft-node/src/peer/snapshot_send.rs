@@ -23,6 +23,7 @@ use super::{
     wire::{self, WireError},
 };
 use crate::{
+    member::ReplicaId,
     raft::{
         snapshot_data::SnapshotDir,
         types::{
@@ -54,11 +55,12 @@ impl<E: Into<CallError>> From<E> for SendError {
 pub(super) async fn send(
     client: &PeerClient,
     to: &PeerAddress,
-    group: u32,
+    replica: ReplicaId,
     vote: Vote,
     snapshot: openraft::alias::SnapshotOf<TypeConfig, SnapshotDir>,
 ) -> Result<Vote, StreamingError<TypeConfig>> {
-    match try_send(client, to, group, vote, snapshot).await {
+    let group = replica.group.0;
+    match try_send(client, to, replica, vote, snapshot).await {
         Ok(vote) => Ok(vote),
         Err(SendError::Call(e)) => {
             if client.is_silent(to) {
@@ -79,7 +81,7 @@ pub(super) async fn send(
 async fn try_send(
     client: &PeerClient,
     to: &PeerAddress,
-    group: u32,
+    replica: ReplicaId,
     vote: Vote,
     snapshot: openraft::alias::SnapshotOf<TypeConfig, SnapshotDir>,
 ) -> Result<Vote, SendError> {
@@ -91,7 +93,7 @@ async fn try_send(
     let timeout = client.options().connect_timeout;
     let queue = ReceiverStream::new(queue).boxed();
     let replies = client.transport().snapshot(to, queue, timeout).await?;
-    let identity = client.me().frame(to.node_id, group);
+    let identity = client.me().frame_to(to.node_id, replica);
     let mut transfer = Transfer { client, to, identity, frames, replies, sent: 0, written: 0 };
     let begin = pb::SnapshotBegin {
         vote: Some(wire::vote_to_frame(&vote)),

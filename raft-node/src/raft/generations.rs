@@ -43,6 +43,12 @@ fn numbered(dir: &Path, prefix: &str) -> io::Result<Vec<(u64, PathBuf)>> {
     Ok(found)
 }
 
+/// The path of a group's first generation.
+#[must_use]
+pub fn first(dir: &Path) -> PathBuf {
+    dir.join(format!("{STATE_PREFIX}1"))
+}
+
 /// The state directory in use. Creates the first one, and removes generations that an interrupted
 /// install has left.
 ///

@@ -25,12 +25,14 @@ use openraft::{
     entry::RaftEntry,
     storage::{IOFlushed, LogState, RaftLogReader, RaftLogStorage},
 };
-use quorate_state_machine::limits::TARGET_ENTRY_BYTES;
+use quorate_state_machine::{limits::TARGET_ENTRY_BYTES, types::LogPoint};
 
-use super::seals;
-use super::types::{
-    EntryData, TypeConfig,
-    alias::{Entry, RaftLogId, Vote},
+use super::{
+    seals,
+    types::{
+        EntryData, TypeConfig,
+        alias::{Entry, RaftLogId, Vote},
+    },
 };
 use crate::{
     log_store::{Done, GroupLog, GroupLogState, Point, RawEntry, VoteRecord},
@@ -67,6 +69,9 @@ pub trait RaftLog: Clone + Send + Sync + 'static {
     -> impl Future<Output = io::Result<()>> + Send;
     /// Removes the entries up to and including `index`; durable on return.
     fn purge(&self, term: u64, index: u64) -> impl Future<Output = io::Result<()>> + Send;
+    /// Removes everything, including the vote; durable on return.
+    fn clear(&self) -> impl Future<Output = io::Result<()>> + Send;
+
     /// The entries from `from` (inclusive) to `to` (exclusive), up to `max_bytes` of payload.
     ///
     /// # Errors
@@ -108,6 +113,10 @@ impl RaftLog for GroupLog {
         Self::purge(self, term, index).await
     }
 
+    async fn clear(&self) -> io::Result<()> {
+        Self::clear(self).await
+    }
+
     /// Reads entries that are not cached on another thread, because heartbeats use this one.
     /// Followers need that if their state is so far behind that they apply entries from the disk.
     async fn read(&self, from: u64, to: u64, max_bytes: u64) -> io::Result<Vec<RawEntry>> {
@@ -117,6 +126,22 @@ impl RaftLog for GroupLog {
 
     fn in_segments(&self) -> Option<GroupLog> {
         Some(self.clone())
+    }
+}
+
+/// Makes an empty log continue after the entry `first`, which is the first one of a group that a split has added. Safe
+/// to repeat. The vote is for no node, so every leader of that group has a higher term.
+///
+/// # Errors
+/// The disk's.
+pub async fn continue_after(log: &impl RaftLog, first: LogPoint) -> io::Result<()> {
+    if log.state().vote.is_none() {
+        log.save_vote(VoteRecord { term: first.term.0, node: 0, committed: false }).await?;
+        crate::crash_point!("split.voted");
+    }
+    match log.state().purged {
+        None => log.purge(first.term.0, first.index.0).await,
+        Some(_) => Ok(()),
     }
 }
 

@@ -30,16 +30,20 @@ use crate::{
 const POLL: Duration = Duration::from_millis(20);
 
 /// Why the members were not changed.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ChangeFailure {
     /// Not the leader: no effect.
+    #[error("the leader has changed")]
     NotLeader(Option<Leader>),
     /// The change is not allowed: no effect.
+    #[error(transparent)]
     Refused(Refusal),
     /// Another change is in progress, or the leader has not committed an entry in its term yet: no
     /// effect. The caller can try again later.
+    #[error("{0}")]
     NotNow(String),
     /// The change may have begun, and may still take effect.
+    #[error("{0}")]
     Unknown(String),
 }
 
@@ -48,6 +52,16 @@ pub enum ChangeFailure {
 pub struct Plan {
     before: Members,
     step: Step,
+    /// Voters that it removes stay as learners.
+    demotes: bool,
+}
+
+impl Plan {
+    /// The same change, but voters only lose their votes.
+    #[must_use]
+    pub fn demoting(self) -> Self {
+        Self { demotes: true, ..self }
+    }
 }
 
 type Written =
@@ -71,10 +85,10 @@ impl Group {
             Some((**at).elapsed())
         };
         let nodes = membership.nodes().map(|(id, listed)| {
-            let Listed { address, joined, drained, .. } = listed.clone();
+            let Listed { address, joined, drained, placed, .. } = listed.clone();
             let voter = voters.contains(id);
             let (matched, heard) = (matched(id), heard(id));
-            (*id, Member { address, joined, voter, drained, matched, heard })
+            (*id, Member { address, joined, voter, drained, placed, matched, heard })
         });
         let mut preferred = membership.nodes().map(|(_, listed)| &listed.leaders_in);
         Members {
@@ -109,7 +123,7 @@ impl Group {
             let leading = Leading { committed, ..self.leading(began)? };
             let members = self.members();
             match members.check(change, leading) {
-                Ok(step) => return Ok(Plan { before: members, step }),
+                Ok(step) => return Ok(Plan { before: members, step, demotes: false }),
                 Err(Refusal::Lagging { .. } | Refusal::NoQuorum { .. })
                     if began.elapsed() < self.leader_lease().max(caught_up::WITHIN) =>
                 {
@@ -180,7 +194,7 @@ impl Group {
 
     async fn carry_out(
         &self,
-        Plan { before, step }: Plan,
+        Plan { before, step, demotes }: Plan,
         add: BTreeMap<NodeId, Listed>,
     ) -> Result<Members, ChangeFailure> {
         let (promote, remove_voters, remove_learners) = match step {
@@ -203,7 +217,7 @@ impl Group {
         }
         let parts = ChangeMembers::Batch(parts);
         let written =
-            self.raft().change_membership_if(parts, false, self.unchanged(&before)?).await;
+            self.raft().change_membership_if(parts, demotes, self.unchanged(&before)?).await;
         self.result_of(written, &before)
     }
 

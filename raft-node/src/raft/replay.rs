@@ -13,7 +13,7 @@ use quorate_state_machine::{
 use super::{
     log_storage::{KIND_NORMAL, MAX_APPEND_BYTES, RaftLog, decode},
     seals,
-    state_machine::apply_item,
+    state_machine::{adopt, apply_item},
     types::alias::StoredMembership,
 };
 use crate::log_store::Point;
@@ -24,11 +24,14 @@ const PAGE: usize = 1024;
 /// Applies all entries of `log` that `store` lacks, committed or not, and flushes it. `progress` gets the last index
 /// applied, and the last index of the log.
 ///
+/// With `divided_at`, it stops after that entry, and the result is the state of the child that the entry has added.
+///
 /// # Errors
 /// The log or the state can't be read, there is a gap between them, or the disk is full.
 pub async fn whole_log(
     store: &Store,
     log: &impl RaftLog,
+    divided_at: Option<LogIndex>,
     mut progress: impl FnMut(LogIndex, LogIndex),
 ) -> io::Result<Salvaged> {
     let after = |point: Option<Point>| point.map_or(0, |(_, index)| index + 1);
@@ -38,13 +41,19 @@ pub async fn whole_log(
         false => (0, 0),
     };
     let mut progress = |applied| progress(applied, LogIndex(end - 1));
-    apply(store, log, committed_end, &mut progress).await?;
+    let mut apply_before = async |end: u64| {
+        let Some(last) = divided_at else { return apply(store, log, end, &mut progress).await };
+        apply(store, log, end.min(last.0 + 1), &mut progress).await?;
+        if store.applied().is_some_and(|at| at.index == last) { adopt(store) } else { Ok(()) }
+    };
+    apply_before(committed_end).await?;
     let certain = store.view().map_err(io::Error::other)?;
-    apply(store, log, end, &mut progress).await?;
+    apply_before(end).await?;
     store.flush().map_err(io::Error::other)?;
 
     let committed = certain.applied().unwrap_or_default().index;
-    let proposed = if continues { proposed_at(log, committed).await? } else { None };
+    let in_log = divided_at.map_or(committed, |last| last.min(committed));
+    let proposed = if continues { proposed_at(log, in_log).await? } else { None };
     // The highest timestamp may be from a leader whose clock was far ahead. The group's clock doesn't follow such a jump.
     let by_state = certain.log_time().min(certain.clock().unwrap_or(TimestampMs(u64::MAX)));
     let all = store.view().map_err(io::Error::other)?;

@@ -84,7 +84,7 @@ impl Node {
 
     /// The commit index, its time, and the unconfirmed offsets.
     async fn replay(&self) -> io::Result<(u64, u64, Vec<(String, u64)>)> {
-        let salvaged = whole_log(&self.store, &self.log, |_, _| {}).await?;
+        let salvaged = whole_log(&self.store, &self.log, None, |_, _| {}).await?;
         let unconfirmed = salvaged.unconfirmed.into_iter().map(|log| (log.log, log.from_offset));
         Ok((salvaged.committed_index, salvaged.committed_ms, unconfirmed.collect()))
     }

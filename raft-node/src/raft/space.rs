@@ -8,7 +8,7 @@ use std::{sync::Arc, time::Duration};
 use quorate_state_machine::store::Load;
 
 use super::{compaction::LogSize, group::Group};
-use crate::{disk::reserve::Reserve, runtime};
+use crate::{disk::reserve::Reserve, layout::KnownLayout, runtime};
 
 /// Pause between rounds while there is more to do, or the disk is full.
 const SOON: Duration = Duration::from_secs(1);
@@ -23,10 +23,10 @@ const IDLE_BYTES_PER_S: u64 = 64 << 10;
 const KEPT_IDLE: u64 = 1 << 20;
 const KEPT_BUSY: u64 = 256 << 20;
 
-/// Works for one of `groups` groups until its core stops. Under load, it frees space once per `busy_interval`.
+/// Works for one of the groups in `layout` until its core stops. Under load, it frees space once per `busy_interval`.
 pub async fn run(
     group: Group,
-    groups: u64,
+    layout: Arc<KnownLayout>,
     log: impl LogSize,
     reserve: Arc<Reserve>,
     busy_interval: Duration,
@@ -51,6 +51,7 @@ pub async fn run(
         }
         reclaimed = runtime::now();
         let (state, free_bytes) = (group.state().clone(), reserve.free_bytes());
+        let groups = u64::from(layout.get().groups());
         let worth = if is_idle { KEPT_IDLE } else { KEPT_BUSY };
         let (freed, kept) = runtime::blocking(move || {
             // The previous step's files are removed first, or both would have to fit on the disk.

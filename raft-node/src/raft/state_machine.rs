@@ -7,41 +7,49 @@
 
 mod interface;
 mod logged;
+mod placement;
 mod reads;
 mod snapshots;
+mod split;
 
 use std::{
     io,
     ops::Deref,
     path::{Path, PathBuf},
     sync::{
-        Arc,
-        atomic::{AtomicU32, AtomicU64, Ordering},
+        Arc, OnceLock,
+        atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering},
     },
 };
 
 use parking_lot::{Mutex, RwLock};
+use quorate_proto::admin::v1::PlacementMap;
 use quorate_state_machine::{
     level::FormatLevel,
+    split::Share,
     store::{Store, StoreError, StoreOptions},
     types::{AccessRevision, GroupId, LogIndex, LogPoint, Term},
 };
 use tokio::sync::watch;
 
 pub use self::interface::StateMachine;
-pub(super) use self::interface::apply_item;
 use self::snapshots::Snapshot;
+pub(super) use self::{interface::apply_item, split::adopt};
 use super::{
     generations,
     log_storage::log_id,
     snapshot_data::DirLease,
     types::alias::{RaftLogId, StoredMembership},
 };
-use crate::{observe::Metrics, raft::tail_cache::TailCache};
+use crate::{
+    layout::KnownLayout, member::ReplicaId, observe::Metrics, raft::tail_cache::TailCache,
+};
 
 /// The state of a group, shared by openraft's state-machine task, snapshots and reads.
 pub struct GroupState {
     group: GroupId,
+    /// The replica's generation, which is in the name of its directory.
+    generation: u64,
     dir: PathBuf,
     options: StoreOptions,
     /// Replaced only by `install_snapshot`. Each read holds its own `Arc`.
@@ -58,10 +66,18 @@ pub struct GroupState {
     level: AtomicU32,
     /// The version of the table of principals that is applied.
     access_revision: AtomicU64,
+    /// The share of what is applied.
+    share: watch::Sender<Option<Arc<Share>>>,
+    layout: OnceLock<Arc<KnownLayout>>,
+    /// The placement map that is applied.
+    placement: watch::Sender<Option<Arc<PlacementMap>>>,
     /// Why this node has to stop, if only a later build can apply an entry or a snapshot.
     newer: Mutex<Option<String>>,
     /// Counts events that make earlier proofs of freshness invalid.
     breaks: AtomicU64,
+
+    /// Its core was shut down, so nothing is applied any more.
+    pub(super) stopped: AtomicBool,
     metrics: Arc<Metrics>,
     /// Gets everything that is applied.
     recent: TailCache,
@@ -106,7 +122,7 @@ impl GroupState {
         let state_dir = generations::current(dir)?;
         let store = Store::open(&state_dir, &options).map_err(io::Error::other)?;
         let (level, access_revision) = (level_of(&store)?, access_revision_of(&store)?);
-        let applied = store.applied().unwrap_or_default();
+        let (applied, share) = (store.applied().unwrap_or_default(), share_of(&store)?);
         recent.reset(last_term(&store)?);
         let snapshot = generations::newest_snapshot(dir)?
             .map(|(meta, dir)| {
@@ -116,6 +132,8 @@ impl GroupState {
         Ok(Arc::new(Self {
             group,
             dir: dir.to_owned(),
+            generation: ReplicaId::of_dir(dir).map_or(0, |replica| replica.generation),
+            placement: watch::Sender::new(placement::read(&store)?),
             options,
             store: RwLock::new(Arc::new(OpenState::new(store, state_dir))),
             applied: watch::Sender::new(applied),
@@ -123,11 +141,26 @@ impl GroupState {
             one_at_a_time: Mutex::new(()),
             level: AtomicU32::new(level.0),
             access_revision: AtomicU64::new(access_revision.0),
+            share: watch::Sender::new(share),
+            layout: OnceLock::new(),
             newer: Mutex::default(),
             breaks: AtomicU64::new(0),
+            stopped: AtomicBool::new(false),
             metrics,
             recent,
         }))
+    }
+
+    /// The replica that has this state.
+    #[must_use]
+    pub fn replica(&self) -> ReplicaId {
+        ReplicaId { group: self.group, generation: self.generation }
+    }
+
+    /// Has strong references while the current store or a view of it is in use.
+    #[must_use]
+    pub fn lease(&self) -> std::sync::Weak<DirLease> {
+        Arc::downgrade(&self.store().dir)
     }
 
     /// The current store.
@@ -217,6 +250,10 @@ fn last_term(store: &Store) -> io::Result<Option<(LogIndex, Term)>> {
 
 fn access_revision_of(store: &Store) -> io::Result<AccessRevision> {
     store.view().map_err(io::Error::other)?.access_revision().map_err(io::Error::other)
+}
+
+fn share_of(store: &Store) -> io::Result<Option<Arc<Share>>> {
+    Ok(store.view().map_err(io::Error::other)?.share().cloned().map(Arc::new))
 }
 
 fn level_of(store: &Store) -> io::Result<FormatLevel> {

@@ -43,7 +43,7 @@ fn received(dir: &Path, upto: u64) -> (SnapshotMeta, SnapshotDir) {
     let leader = TempDir::new().unwrap();
     let state = open(leader.path());
     apply(&state, upto);
-    let built = state.build_snapshot().expect("a snapshot");
+    let built = state.build_snapshot(false).expect("a snapshot");
     let here = dir.join("incoming").join(format!("complete-{upto}"));
     std::fs::create_dir_all(&here).unwrap();
     for file in &built.dir.files {
@@ -61,7 +61,7 @@ fn a_snapshot_can_be_built_during_an_install() {
         apply(&state, 10);
         let (meta, snapshot) = received(dir.path(), 30);
         thread::scope(|scope| {
-            let building = scope.spawn(|| state.build_snapshot().map(drop));
+            let building = scope.spawn(|| state.build_snapshot(false).map(drop));
             let installing = scope.spawn(|| state.install(&meta, &snapshot));
             installing.join().unwrap().expect("the leader's snapshot is installed");
             building.join().unwrap().expect("its own snapshot is built");
@@ -78,7 +78,7 @@ fn a_snapshot_that_is_installed_again_stays() {
     let dir = TempDir::new().unwrap();
     let state = open(dir.path());
     apply(&state, 10);
-    let Snapshot { meta, dir: snapshot } = state.build_snapshot().unwrap();
+    let Snapshot { meta, dir: snapshot } = state.build_snapshot(false).unwrap();
     state.install(&meta, &snapshot).expect("as openraft does at a start");
     drop((state, snapshot));
     let state = open(dir.path());

@@ -9,7 +9,7 @@
 //! The cache also keeps the logs' rows, the applied point and the term ([`CachedLog`]), so that a
 //! read of recent records needs no storage.
 //!
-//! [`Head::changes`] counts a log's trims, its deletion, a new incarnation for clients, and installed snapshots. When it changes,
+//! [`Head::changes`] counts a log's trims, its deletion, a new incarnation for clients, splits, and installed snapshots. When it changes,
 //! a tail must use a view.
 
 use std::{
@@ -25,6 +25,7 @@ use quorate_state_machine::{
     outcome::{Accepted, LogDescription, Mirrored, Outcome},
     planted,
     read::StoredBatch,
+    split::Phase,
     types::{Incarnation, LogIndex, LogName, LogPoint, Offset, Term},
     view::Writes,
 };
@@ -139,7 +140,7 @@ impl TailCache {
             }
         }
         let mut batches = batches.into_iter();
-        let mut inner = self.write();
+        let (mut inner, mut divided) = (self.write(), false);
         for (item, outcomes) in items.iter().zip(outcomes) {
             let accepted = outcomes.iter().filter_map(|outcome| outcome.result.as_ref().ok());
             let mut entry = Entry { bytes: 0, batches: Vec::new() };
@@ -171,6 +172,7 @@ impl TailCache {
                     Accepted::LinkChanged(_, renamed) => {
                         renamed.iter().for_each(|log| inner.changed(*log))
                     }
+                    Accepted::Split(share) => divided |= share.phase == Phase::Divided,
                     Accepted::Trimmed(log, _) => inner.changed(*log),
                     Accepted::Retained { incarnation, .. } => inner.changed(*incarnation),
                     Accepted::Deleted(_) if planted::is("delete_forgets_recent") => {}
@@ -190,6 +192,10 @@ impl TailCache {
             }
         }
         rows.into_iter().for_each(|row| inner.update(row));
+        // The rows of the logs that have moved would never be updated again.
+        if divided && !planted::is("cache_keeps_moved_log") {
+            inner.forget_rows();
+        }
         inner.applied = items.last().map(|item| item.at).or(inner.applied);
         inner.shrink_to(self.limit_bytes);
         inner.journals.applied(items, writes);
@@ -209,16 +215,10 @@ impl TailCache {
         let mut inner = self.write();
         (inner.applied, inner.term) = (None, term);
         inner.journals.reset();
-        inner.names.clear();
         inner.entries.clear();
         inner.bytes = 0;
-        for log in inner.logs.values_mut() {
-            log.row = None;
-            log.batches.clear();
-            if let Some(head) = &log.head {
-                head.send_modify(|head| head.changes += 1);
-            }
-        }
+        inner.forget_rows();
+        inner.logs.values_mut().for_each(|log| log.batches.clear());
         inner.logs.retain(|_, log| log.head.is_some());
     }
 
@@ -346,6 +346,17 @@ impl Inner {
             }
             Change::Term(first, term) => self.term = Some((first, term)),
             Change::Batch(..) => unreachable!("batches are added with their entries"),
+        }
+    }
+
+    /// Makes reads and tails of all logs take a view.
+    fn forget_rows(&mut self) {
+        self.names.clear();
+        for log in self.logs.values_mut() {
+            log.row = None;
+            if let Some(head) = &log.head {
+                head.send_modify(|head| head.changes += 1);
+            }
         }
     }
 

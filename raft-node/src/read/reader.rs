@@ -86,7 +86,8 @@ impl Reader {
     pub async fn grant(&self, requested: &RequestedConsistency) -> Result<ReadGrant, ReadFailure> {
         self.freshness.touch();
         let grant = self.level(requested).await?;
-        let position_unmet = !self.reach_all(requested).await?;
+        let position_unmet = !self.reach_all(requested).await?
+            || requested.crosses_split && grant.level != ReadLevel::Linearizable;
         Ok(ReadGrant { position_unmet, ..grant })
     }
 

@@ -57,18 +57,25 @@ impl ReplicaFreshness {
         self.proofs.lag().ages.over(self.now(), MAX_WINDOW)
     }
 
+    /// Waits up to `timeout` until this replica has applied everything that was acknowledged more
+    /// than `bound` ago. Returns whether it has.
+    pub async fn catch_up(&self, bound: Duration, timeout: Duration) -> bool {
+        let group = &self.proofs.group;
+        let fresh = async {
+            let moment = self.now().before(bound);
+            let Ok(proof) = self.proof(moment, ProofWait::OneProbe).await else { return false };
+            group.wait_applied(proof.index).await;
+            group.watch_applied().borrow().index >= proof.index
+        };
+        runtime::timeout(timeout, fresh).await.unwrap_or(false)
+    }
+
     /// How far this replica lags; `None` if nothing was proven since the start. Without a proof
     /// newer than `bound` it waits up to `timeout` for one, and until that is applied.
     pub async fn lag(&self, bound: Duration, timeout: Duration) -> Option<Duration> {
         let proofs = &self.proofs;
-        let fresh = async {
-            let moment = self.now().before(bound);
-            if let Ok(proof) = self.proof(moment, ProofWait::OneProbe).await {
-                proofs.group.wait_applied(proof.index).await;
-            }
-        };
         // If it comes late or not at all, the older proofs tell how far it lags.
-        let _ = runtime::timeout(timeout, fresh).await;
+        self.catch_up(bound, timeout).await;
         let applied = proofs.group.watch_applied().borrow().index;
         let visible = proofs.valid().proofs.visible_at(applied);
         let now = self.now();

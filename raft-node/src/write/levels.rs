@@ -83,19 +83,26 @@ pub enum NotRaised {
 /// One per node.
 pub struct Levels {
     peers: Arc<PeerFacts>,
+    /// Group 0.
+    first: Group,
 }
 
 impl Levels {
     #[must_use]
-    pub fn new(peers: Arc<PeerFacts>) -> Self {
-        Self { peers }
+    pub fn new(peers: Arc<PeerFacts>, first: Group) -> Self {
+        Self { peers, first }
+    }
+
+    /// The group whose members decide about the level of this one. With placement, any node may get a replica.
+    fn deciding<'a>(&'a self, group: &'a Group) -> &'a Group {
+        if self.first.state().placement().is_some() { &self.first } else { group }
     }
 
     /// The group's level and what holds it back, as far as this node knows.
     #[must_use]
     pub fn of(&self, group: &Group) -> GroupLevel {
         let me = group.node_id();
-        let members = group.members().nodes.into_keys();
+        let members = self.deciding(group).members().nodes.into_keys();
         let builds: Vec<_> = members
             .map(|node| {
                 let build =
@@ -108,9 +115,10 @@ impl Levels {
 
     /// On the leader: the levels that the group may be raised to now. `None`: not now.
     async fn goal(&self, group: &Group, by_hand: bool) -> Option<GroupLevel> {
-        let before = group.members();
-        self.peers.ask(std::slice::from_ref(group)).await;
-        let after = group.members();
+        let deciding = self.deciding(group);
+        let before = deciding.members();
+        self.peers.ask(std::slice::from_ref(deciding)).await;
+        let after = deciding.members();
         // A member that was not asked may have joined meanwhile.
         let same = before.log_index == after.log_index && !before.changing && !after.changing;
         if !same || after.nodes.is_empty() || group.role() != Role::Leader {
@@ -231,15 +239,15 @@ mod tests {
     fn a_group_rises_no_higher_than_every_member_supports() {
         type Case<'a> = (u32, &'a [Option<(u32, u32)>], (u32, u32), &'a str);
         let table: [Case<'_>; 7] = [
-            (1, &[Some((12, 12)), Some((12, 12))], (12, 12), ""),
-            (1, &[Some((12, 12)), Some((1, 1))], (1, 1), "node 2 runs 0.1.0"),
-            (1, &[Some((12, 12)), None], (1, 1), "node 2 does not answer"),
-            (1, &[Some((12, 1)), Some((12, 12))], (12, 1), "node 1 runs 0.12.0 with upgrade.hold"),
+            (1, &[Some((13, 13)), Some((13, 13))], (13, 13), ""),
+            (1, &[Some((13, 13)), Some((1, 1))], (1, 1), "node 2 runs 0.1.0"),
+            (1, &[Some((13, 13)), None], (1, 1), "node 2 does not answer"),
+            (1, &[Some((13, 1)), Some((13, 13))], (13, 1), "node 1 runs 0.13.0 with upgrade.hold"),
             // A node of a later release waits for this one.
-            (1, &[Some((13, 13)), Some((12, 12))], (12, 12), ""),
+            (1, &[Some((14, 14)), Some((13, 13))], (13, 13), ""),
             // At the highest level of this build nothing is held back, and no level falls.
-            (12, &[Some((12, 12)), None], (12, 12), ""),
-            (12, &[Some((12, 12)), Some((1, 1))], (12, 12), ""),
+            (13, &[Some((13, 13)), None], (13, 13), ""),
+            (13, &[Some((13, 13)), Some((1, 1))], (13, 13), ""),
         ];
         for (level, members, (possible, accepted), by) in table {
             let members = (1..).zip(members).map(|(node, levels)| member(node, *levels)).collect();

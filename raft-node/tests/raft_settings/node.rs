@@ -209,7 +209,7 @@ async fn open(
     .await
     .expect("the core");
     let group = Group::new(GroupId(GROUP), raft, state, lease);
-    host.set_group(GROUP, Some(Arc::new(group.raft().clone())));
+    host.set_group(GroupId(GROUP).into(), Some(Arc::new(group.raft().clone())));
 
     let listener = match listener {
         Some(bound) => {

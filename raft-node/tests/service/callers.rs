@@ -35,7 +35,8 @@ pub(super) fn requests() -> BTreeMap<&'static str, Bytes> {
     let reads = vec![wire::TaggedRead { read: Some(read()), ..Default::default() }];
     let open = copy::Open { patterns: vec![name()], ..Default::default() };
     let logs = vec![copy::LogCopy { name: name(), ..Default::default() }];
-    let link = || Some(copy::LinkKey { name: "dr".to_owned(), id: 1, patterns: vec![name()] });
+    let link =
+        || Some(copy::LinkKey { name: "dr".to_owned(), id: 1, patterns: vec![name()], splits: 0 });
     BTreeMap::from([
         row("CreateLog", wire::CreateLogRequest { name: name(), ..Default::default() }),
         row("DescribeLog", wire::DescribeLogRequest { name: name(), ..Default::default() }),
@@ -80,6 +81,10 @@ pub(super) fn requests() -> BTreeMap<&'static str, Bytes> {
         row("AddLearner", admin::AddLearnerRequest::default()),
         row("ChangeMembers", admin::ChangeMembersRequest::default()),
         row("RaiseLevel", admin::RaiseLevelRequest::default()),
+        row("PlanSplits", admin::PlanSplitsRequest::default()),
+        row("SplitGroup", admin::SplitGroupRequest::default()),
+        row("GetPlacement", admin::GetPlacementRequest {}),
+        row("ChangePlacement", admin::ChangePlacementRequest::default()),
         row("TriggerSnapshot", admin::TriggerSnapshotRequest::default()),
         row("MarkDigest", admin::MarkDigestRequest::default()),
         row("DigestAt", admin::DigestAtRequest::default()),

@@ -99,6 +99,7 @@ fn seeds() -> Vec<Bytes> {
     let append =
         wire::AppendRequest { part: Some(part.clone()), ack: 1, receipt: true, timeout_ms: 1000 };
     let identity = peer::Identity {
+        generation: 0,
         cluster_id: vec![1; 16].into(),
         from_uuid: vec![2; 16].into(),
         from: 2,

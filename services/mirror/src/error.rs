@@ -23,6 +23,9 @@ pub enum Error {
     /// Another runner or command has taken over the link.
     #[error("another runner or command has taken over the link; check its status and try again")]
     Superseded,
+    /// A site has more groups than when the operation began.
+    #[error("a group of one of the sites has just been split; try again")]
+    Split,
     /// A switch can't copy a group of the source.
     #[error("the source can't be copied: {0}")]
     Stuck(String),
@@ -42,6 +45,7 @@ impl Error {
 
     /// Whether the link is no longer as the caller found it.
     pub(crate) fn is_outdated(&self) -> bool {
-        matches!(self, Self::Superseded) || self.kind() == Some(ErrorKind::Conflict)
+        matches!(self, Self::Superseded | Self::Split)
+            || matches!(self.kind(), Some(ErrorKind::Conflict | ErrorKind::CrossGroup))
     }
 }

@@ -3,14 +3,14 @@
 use futures::future::try_join_all;
 use quorate_client::{
     Client,
-    copy::{Change, CreateLink, DeleteLink, LinkKey, LinkRole, LinkStatus, LogChange},
+    copy::{Change, CreateLink, DeleteLink, LinkRole, LinkStatus, LogChange},
 };
 
 use crate::{
     Error, Limits, Mirror, Result,
     packer::Packer,
     run::{Writer, start_run},
-    site::{Site, is_copy, key_of},
+    site::{Site, is_copy},
 };
 
 /// What a deletion has removed.
@@ -34,11 +34,10 @@ impl Mirror {
             Some(row) => row.id,
             None => rand::random_range(1..1_u64 << 53),
         };
-        let key = LinkKey { name: self.name.clone(), id, patterns: patterns.to_vec() };
         let fits = |site: &Site, role: LinkRole| {
             site.rows.iter().all(|row| {
-                (key_of(row), row.role(), row.term, limits_of(row))
-                    == (key.clone(), role, 1, limits)
+                (row.id, &row.patterns[..], row.role(), row.term, limits_of(row))
+                    == (id, patterns, role, 1, limits)
             })
         };
         if !fits(&copy, LinkRole::Copy) || !fits(&source, LinkRole::Source) {
@@ -59,6 +58,7 @@ impl Mirror {
             if role == LinkRole::Copy && site.rows.len() < site.groups as usize {
                 refuse_existing_logs(site, patterns).await?;
             }
+            let key = site.key_with(id, patterns);
             let mut calls = Vec::new();
             for group in 0..site.groups {
                 if site.rows.iter().all(|row| row.group != group) {
@@ -199,7 +199,7 @@ async fn copies(site: &Site) -> Result<Vec<String>> {
 async fn remove(site: &Site, with_logs: bool) -> Result<Deleted> {
     let mut logs = 0;
     if with_logs && site.rows.iter().any(is_copy) {
-        let (runs, mut packer) = (start_run(site).await?, Packer::new(site.groups, []));
+        let (runs, mut packer) = (start_run(site).await?, Packer::new(site.layout, []));
         let gone = |name| LogChange { name, deleted: true, ..LogChange::default() };
         let changes: Vec<_> = copies(site).await?.into_iter().map(gone).collect();
         logs = changes.len() as u64;

@@ -12,7 +12,7 @@ use quorate_client::{
     LogInfo,
     copy::{CursorState, KnownLog, LogChange, LogUpdate},
 };
-use quorate_proto::{copy::v1::Rows, route::group_of};
+use quorate_proto::{copy::v1::Rows, route::Layout};
 
 /// A group of the target, and the updates of one request to it.
 pub(crate) type Request = (u32, Vec<LogUpdate>);
@@ -37,7 +37,7 @@ const LOG_BYTES: usize = 1024;
 const FRAMING_BYTES: usize = 64;
 
 pub(crate) struct Packer {
-    groups: u32,
+    layout: Layout,
     sizes: Sizes,
     /// What the target has once all requests so far have taken effect.
     known: BTreeMap<String, KnownLog>,
@@ -122,10 +122,10 @@ fn piece(update: &mut LogUpdate) -> LogUpdate {
 
 impl Packer {
     /// `known`: the target's copies of this source group's logs.
-    pub fn new(groups: u32, known: impl IntoIterator<Item = KnownLog>) -> Self {
+    pub fn new(layout: Layout, known: impl IntoIterator<Item = KnownLog>) -> Self {
         let known = known.into_iter().map(|log| (log.name.clone(), log)).collect();
         let (pending, with_records) = Default::default();
-        Self { groups, sizes: SIZES, known, pending, with_records, held_bytes: 0, streaming: false }
+        Self { layout, sizes: SIZES, known, pending, with_records, held_bytes: 0, streaming: false }
     }
 
     /// Drops what is held of an unfinished cut, and returns the known logs for a new export.
@@ -192,7 +192,7 @@ impl Packer {
     pub fn finish(&mut self) -> [Vec<Request>; 2] {
         let mut groups = BTreeMap::<u32, Vec<LogUpdate>>::new();
         for (name, update) in std::mem::take(&mut self.pending) {
-            let group = group_of(&name, self.groups);
+            let group = self.layout.group_of(&name);
             let known = known_after(self.known.remove(&name), &update);
             if let (Some(KnownLog { lacks_rows, .. }), Some(info), Some(state)) =
                 (known, info(&update), &update.state)
@@ -223,7 +223,7 @@ impl Packer {
 
 /// Fills requests, keeping the order within each group.
 struct Requests {
-    groups: u32,
+    layout: Layout,
     limit: usize,
     full: Vec<Request>,
     /// Each group's next request, its logs and its size.
@@ -232,13 +232,13 @@ struct Requests {
 
 impl Requests {
     fn new(packer: &Packer) -> Self {
-        let (groups, limit) = (packer.groups, packer.sizes.request);
-        Self { groups, limit, full: Vec::new(), open: BTreeMap::new() }
+        let (layout, limit) = (packer.layout, packer.sizes.request);
+        Self { layout, limit, full: Vec::new(), open: BTreeMap::new() }
     }
 
     /// Adds updates that must be in one request.
     fn push(&mut self, updates: Vec<LogUpdate>) {
-        let (group, size) = (group_of(&updates[0].name, self.groups), bytes(&updates));
+        let (group, size) = (self.layout.group_of(&updates[0].name), bytes(&updates));
         let (logs, names, used) = self.open.entry(group).or_default();
         let again = updates.iter().any(|update| names.contains(&update.name));
         if !logs.is_empty() && (again || *used + size > self.limit) {

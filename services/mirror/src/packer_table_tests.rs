@@ -59,7 +59,7 @@ fn rows_keep_their_order_in_bounded_requests_and_an_interrupted_cut_asks_for_the
         let changes = cut(rows, batches);
         let wanted = steps(changes.iter().map(|change| (&change.rows, &change.batches[..])));
         for (taken, at_once) in (0..=changes.len()).flat_map(|taken| [(taken, 1), (taken, 200)]) {
-            let mut packer = Packer { sizes: SMALL, ..Packer::new(1, []) };
+            let mut packer = Packer { sizes: SMALL, ..Packer::new(Layout::new(1, 0), []) };
             let mut requests = Vec::new();
             for some in changes[..taken].chunks(at_once) {
                 requests.extend(packer.add(some.to_vec()));
@@ -84,7 +84,7 @@ fn rows_keep_their_order_in_bounded_requests_and_an_interrupted_cut_asks_for_the
 #[test]
 fn whether_rows_are_lacking_depends_on_the_copy_and_not_on_the_source() {
     let lacks_after = |copy: bool, change: LogChange| {
-        let mut packer = Packer::new(1, [known_log(&table(copy, 0))]);
+        let mut packer = Packer::new(Layout::new(1, 0), [known_log(&table(copy, 0))]);
         assert!(packer.add(vec![change]).is_empty());
         assert_eq!(packer.finish().concat().len(), 1);
         packer.restart()[0].lacks_rows

@@ -63,7 +63,7 @@ fn apply(target: &mut Logs, groups: u32, (group, updates): Request) {
     assert!(!names.is_empty() && names.len() == updates.len(), "one update for each log");
     assert!(bytes(&updates) <= SMALL.atomic);
     for update in updates {
-        assert_eq!(group_of(&update.name, groups), group);
+        assert_eq!(Layout::new(groups, 0).group_of(&update.name), group);
         let Some(incarnation) = info(&update).map(|info| info.incarnation) else {
             target.remove(&update.name);
             continue;
@@ -114,7 +114,7 @@ fn changes_stay_atomic_or_are_marked_and_interrupted_cuts_converge() {
     for seed in 0..200 {
         let mut random = StdRng::seed_from_u64(seed);
         let (groups, cursor_bytes) = (random.random_range(1..4), random.random_range(0..1500));
-        let mut packer = Packer { sizes: SMALL, ..Packer::new(groups, []) };
+        let mut packer = Packer { sizes: SMALL, ..Packer::new(Layout::new(groups, 0), []) };
         let (mut source, mut target) = (Logs::new(), Logs::new());
         for round in 1..8 {
             for key in 0..6 {
@@ -152,13 +152,13 @@ fn changes_stay_atomic_or_are_marked_and_interrupted_cuts_converge() {
 
 #[test]
 fn an_empty_cut_sends_nothing() {
-    let mut packer = Packer::new(3, []);
+    let mut packer = Packer::new(Layout::new(3, 0), []);
     assert!(packer.add(Vec::new()).is_empty() && packer.finish().concat().is_empty());
 }
 
 #[test]
 fn a_partial_source_log_stays_marked_and_a_rename_is_passed_on() {
-    let mut packer = Packer::new(1, []);
+    let mut packer = Packer::new(Layout::new(1, 0), []);
     let log = Log { incarnation: 9, partial: true, ..Log::default() };
     assert!(packer.add(vec![LogChange { continues: Some(4), ..state("l", &log) }]).is_empty());
     let requests = packer.finish().concat();
@@ -167,7 +167,7 @@ fn a_partial_source_log_stays_marked_and_a_rename_is_passed_on() {
 
 #[test]
 fn the_largest_batches_and_the_largest_keys_fit_into_requests() {
-    let mut packer = Packer::new(1, []);
+    let mut packer = Packer::new(Layout::new(1, 0), []);
     let mut changes = vec![state("big", &Log::default())];
     changes.extend((0..3).map(|at| batch("big", at, quorate_client::MAX_BATCH_BYTES)));
     changes.extend((0..5000).map(|n| state(&format!("{{one}}{n}"), &Log::default())));
@@ -191,7 +191,7 @@ fn logs_without_a_common_tag_travel_together_and_cursors_come_last() {
         let mut changes = vec![LogChange { cursors, ..state("orders", &Log::default()) }];
         changes.push(state("wal", &Log::default()));
         changes.extend((0..batches).map(|at| batch("wal", at, 900 << 10)));
-        let mut packer = Packer::new(groups, []);
+        let mut packer = Packer::new(Layout::new(groups, 0), []);
         assert!(packer.add(changes).is_empty());
         packer.finish().map(|requests| {
             let logs = |(_, logs): Request| logs.iter().map(|log| log.partial).collect::<Vec<_>>();

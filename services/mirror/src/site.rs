@@ -11,7 +11,7 @@ use quorate_client::{
         Open,
     },
 };
-use quorate_proto::route::AUDIT_LOG;
+use quorate_proto::route::{AUDIT_LOG, Layout};
 
 use crate::{Error, Mirror, Result};
 
@@ -20,6 +20,8 @@ pub(crate) struct Site {
     pub name: String,
     pub cluster_id: Bytes,
     pub groups: u32,
+    /// After another split, changes and listings fail until the site is read again.
+    pub layout: Layout,
     /// Sorted by group. Some are missing while the link is half created or half deleted.
     pub rows: Vec<LinkStatus>,
     pub nodes: Vec<String>,
@@ -32,10 +34,6 @@ pub(crate) struct Listing {
     pub logs: BTreeMap<String, LogInfo>,
     /// For each group.
     pub ends: Vec<CutEnd>,
-}
-
-pub(crate) fn key_of(row: &LinkStatus) -> LinkKey {
-    LinkKey { name: row.name.clone(), id: row.id, patterns: row.patterns.clone() }
 }
 
 pub(crate) fn is_copy(row: &LinkStatus) -> bool {
@@ -55,12 +53,21 @@ fn covers(wider: &str, pattern: &str) -> bool {
 impl Site {
     /// Unless `linearizable`, the rows may be outdated, but no group needs a quorum.
     pub async fn read(client: &Client, name: &str, linearizable: bool) -> Result<Self> {
-        let ListLinksResponse { cluster_id, groups, links, nodes, .. } =
+        let ListLinksResponse { cluster_id, groups, splits, heir, links, nodes, .. } =
             client.list_links(linearizable).await?;
         let (rows, others) = links.into_iter().partition(|row| row.name == name);
         let nodes = nodes.into_iter().map(|node| node.address).collect();
         let (client, name) = (client.clone(), name.to_owned());
-        Ok(Self { client, name, cluster_id, groups, rows, nodes, others })
+        Ok(Self {
+            client,
+            name,
+            cluster_id,
+            groups,
+            layout: Layout::new(groups, splits).with_heir(heir),
+            rows,
+            nodes,
+            others,
+        })
     }
 
     /// Another link that has this role here, for some of the logs that match `patterns`.
@@ -96,7 +103,21 @@ impl Site {
 
     /// The site must have a row.
     pub fn key(&self) -> LinkKey {
-        key_of(&self.rows[0])
+        self.key_of(&self.rows[0])
+    }
+
+    fn key_of(&self, row: &LinkStatus) -> LinkKey {
+        self.key_with(row.id, &row.patterns)
+    }
+
+    /// A key for calls to this site.
+    pub fn key_with(&self, id: u64, patterns: &[String]) -> LinkKey {
+        LinkKey {
+            name: self.name.clone(),
+            id,
+            patterns: patterns.to_vec(),
+            splits: self.layout.splits(),
+        }
     }
 
     /// The highest term of any group.
@@ -139,7 +160,7 @@ impl Site {
     ) -> Result<Vec<ChangeLinkResponse>> {
         let mut calls = Vec::new();
         for row in self.rows.iter().filter(|row| wanted(row)) {
-            let (group, key, change) = (row.group, key_of(row), change.clone());
+            let (group, key, change) = (row.group, self.key_of(row), change.clone());
             calls.push(async move { self.client.change_link(group, &key, change).await });
         }
         Ok(join_all(calls).await.into_iter().collect::<Result<_, _>>()?)
@@ -153,6 +174,9 @@ impl Site {
     ) -> Result<(Vec<LogInfo>, CutEnd)> {
         let open = Open { group, patterns: patterns.to_vec(), ..Open::default() };
         let mut export = self.client.export(open, Vec::new()).await?;
+        if export.opened().groups > self.groups {
+            return Err(Error::Split);
+        }
         export.request(Cut { without_batches: true });
         let mut logs = Vec::new();
         loop {

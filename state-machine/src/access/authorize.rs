@@ -58,6 +58,11 @@ impl<'a> Permission<'a> {
         Self { instead: Some((action, level)), ..self }
     }
 
+    /// The logs that the command names.
+    pub(crate) fn logs(self) -> impl Iterator<Item = &'a str> {
+        self.needs.into_iter().filter_map(|(_, log)| log).chain(self.progress)
+    }
+
     pub(crate) fn or_a_node(self) -> Self {
         Self { by_nodes: true, ..self }
     }

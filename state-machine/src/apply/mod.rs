@@ -21,7 +21,7 @@ use crate::{
     entry::EntryView,
     level::{self, Form, FormatLevel, Found, Newer},
     outcome::{Accepted, Outcome, Refused},
-    planted,
+    planted, split,
     types::{Incarnation, LogPoint, Offset, TimestampMs, WriterEpoch},
     values::LogMeta,
     view::{View, ViewError, Writes},
@@ -295,7 +295,9 @@ fn run<V: View>(
     context: Context<'_>,
     command: &CommandView<'_>,
 ) -> Result<Done<Accepted>, ViewError> {
-    if let Some(refused) = access::authorize(session, command)? {
+    let refused = access::authorize(session, command)?;
+    if let Some(refused) = refused.or_else(|| split::commands::check_owner(&session.group, command))
+    {
         return Ok(Done::refused(None, refused));
     }
     let before = session.changes();
@@ -304,5 +306,8 @@ fn run<V: View>(
         done.result.is_ok() || session.changes() == before,
         "a refused command changes nothing"
     );
+    if done.result.is_ok() {
+        split::joint::note(session, command);
+    }
     Ok(done)
 }

@@ -45,7 +45,8 @@ impl<V: View> Session<'_, V> {
             }
         }
         let mut logs = Vec::new();
-        for name in names.into_iter().filter(|name| link.covers(name.as_str())) {
+        names.retain(|name| link.covers(name.as_str()) && self.group.owns(name.as_str()));
+        for name in names {
             logs.extend(self.log(name.as_str())?.cloned().map(|log| (name, log)));
         }
         Ok(logs)

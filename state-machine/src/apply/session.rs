@@ -337,7 +337,7 @@ impl<'v, V: View> Session<'v, V> {
             });
             match parsed {
                 Ok((name, meta)) => {
-                    if !self.logs.contains_key(&name) {
+                    if !self.logs.contains_key(&name) && self.group.owns(name.as_str()) {
                         logs.insert(name, meta);
                     }
                     // Those of the session are added below.
@@ -365,6 +365,7 @@ impl<'v, V: View> Session<'v, V> {
             digest: self.group.digest,
             logs: logs
                 .into_iter()
+                .filter(|(name, _)| self.group.owns(name.as_str()))
                 .take(MAX_MARKED_LOGS)
                 .map(|(name, meta)| MarkedLog {
                     name,
@@ -475,6 +476,9 @@ impl<V> Session<'_, V> {
         }
         if self.has(FormatLevel::LOSSES) {
             self.group.gains.encode_to(&mut self.folded);
+        }
+        if let Some(share) = &self.group.share {
+            share.encode_to(&mut self.folded);
         }
         // One row per term. Readers tell positions of this history from those of another one by it.
         if self.group.applied.is_none_or(|applied| applied.term != at.term) {

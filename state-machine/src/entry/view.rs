@@ -7,6 +7,7 @@ use crate::{
     clock::Tenure,
     codec::{Input, Malformed},
     command::{APPEND, CommandView, RETAIN, inner},
+    split::commands::DIVIDE,
     types::{Term, TimestampMs},
 };
 
@@ -84,6 +85,12 @@ impl EntryView {
             Some(&RETAIN) => Some(retains + 1),
             _ => None,
         })
+    }
+
+    /// Whether one of its commands may divide the group.
+    #[must_use]
+    pub fn may_divide(&self) -> bool {
+        self.contents().any(|content| inner(content).first() == Some(&DIVIDE))
     }
 
     /// Bytes of its largest command.

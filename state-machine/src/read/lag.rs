@@ -77,8 +77,9 @@ impl<V: View> Reader<V> {
         while left > 0
             && let Some(key) = self.view.first_key(&from, &[CURSOR + 1])?
         {
-            let log = self.log_of_cursor(&key)?;
-            from = keys::after_incarnation(CURSOR, log.incarnation);
+            let (incarnation, log) = self.log_of_cursor(&key)?;
+            from = keys::after_incarnation(CURSOR, incarnation);
+            let Some(log) = log else { continue };
             let cursors = self.cursors(&log, None, left)?;
             left -= cursors.len().max(1);
             // Archivers are no consumers, and have alarms of their own.
@@ -89,12 +90,19 @@ impl<V: View> Reader<V> {
         Ok(left == 0)
     }
 
-    fn log_of_cursor(&self, key: &[u8]) -> Result<LogDescription, ViewError> {
+    /// Without a description if a split has given the log to another group.
+    fn log_of_cursor(
+        &self,
+        key: &[u8],
+    ) -> Result<(Incarnation, Option<LogDescription>), ViewError> {
         let orphan = || ViewError::corrupt("the key of a cursor", "it belongs to no log");
-        let incarnation = u64::from_be_bytes(*key[1..].first_chunk().ok_or_else(orphan)?);
-        let name = self.view.get(&keys::name(Incarnation(incarnation)))?.ok_or_else(orphan)?;
-        let name = std::str::from_utf8(&name).ok().and_then(|name| LogName::new(name).ok());
-        self.log(&name.ok_or_else(orphan)?)?.ok_or_else(orphan)
+        let incarnation =
+            Incarnation(u64::from_be_bytes(*key[1..].first_chunk().ok_or_else(orphan)?));
+        let name = self.name_of(incarnation)?.ok_or_else(orphan)?;
+        match self.log(&name)? {
+            None if self.owns(&name) => Err(orphan()),
+            log => Ok((incarnation, log)),
+        }
     }
 }
 

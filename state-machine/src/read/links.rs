@@ -50,7 +50,7 @@ impl<V: View> Reader<V> {
         self.view.scan(&from, &keys::after_forks(), &mut |key, row| {
             let fork =
                 keys::parse_fork(key).and_then(|name| Ok((name.to_owned(), Fork::decode(row)?)));
-            if !fork.as_ref().is_ok_and(|(name, _)| !link.covers(name)) {
+            if !fork.as_ref().is_ok_and(|(name, _)| !link.covers(name) || !self.group.owns(name)) {
                 forks.push(fork);
             }
             if forks.len() < limit { Continue(()) } else { Break(()) }

@@ -6,6 +6,7 @@ use crate::{
     codec::{Input, Malformed, put_option, put_text, put_varint},
     level::{FormatLevel, Newer},
     retention::ages::Gains,
+    split::Share,
     types::{Digest, LogIndex, LogPoint, Term, TimestampMs},
 };
 
@@ -56,9 +57,17 @@ pub struct GroupMeta {
     pub links: u64,
     /// Number of the copies that mirrors have ever created.
     pub copies_made: u64,
+    /// `None` until a split is announced.
+    pub share: Option<Box<Share>>,
 }
 
 impl GroupMeta {
+    /// Whether the log with this name has not moved to another group.
+    #[must_use]
+    pub fn owns(&self, log: &str) -> bool {
+        self.share.as_ref().is_none_or(|share| share.owns(log))
+    }
+
     /// The stored form.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
@@ -91,6 +100,10 @@ impl GroupMeta {
         if self.level >= FormatLevel::MIRRORS {
             put_varint(&mut out, self.links);
             put_varint(&mut out, self.copies_made);
+        }
+        if self.level >= FormatLevel::SPLITS {
+            out.push(u8::from(self.share.is_some()));
+            self.share.iter().for_each(|share| share.encode_to(&mut out));
         }
         out
     }
@@ -130,6 +143,7 @@ impl GroupMeta {
             gains: Gains::default(),
             links: 0,
             copies_made: 0,
+            share: None,
         };
         for _ in 0..input.varint()? {
             this.marks.push(LogIndex(input.varint()?));
@@ -145,6 +159,9 @@ impl GroupMeta {
         }
         if level >= FormatLevel::MIRRORS {
             (this.links, this.copies_made) = (input.varint()?, input.varint()?);
+        }
+        if level >= FormatLevel::SPLITS && input.flag()? {
+            this.share = Some(Box::new(Share::read(&mut input)?));
         }
         input.end()?;
         Ok(this)

@@ -462,6 +462,8 @@ fn of_the_first_level(command: &CommandView<'_>) -> bool {
         | CommandView::SetArchiveReads(_)
         | CommandView::ChangeLink(_)
         | CommandView::MirrorLogs(_)
+        | CommandView::Split(_)
+        | CommandView::SetPlacement(_)
         | CommandView::SetTableLimits(_)
         | CommandView::SetAttributes(_)
         | CommandView::CommitCursor(_)

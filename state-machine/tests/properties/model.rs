@@ -163,6 +163,8 @@ impl Model {
             | Command::SetArchiveReads(_)
             | Command::ChangeLink(_)
             | Command::MirrorLogs(_)
+            | Command::Split(_)
+            | Command::SetPlacement(_)
             | Command::SetTableLimits(_)
             | Command::SetAttributes(_)
             | Command::CommitCursor(_)

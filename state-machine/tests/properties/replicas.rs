@@ -80,6 +80,8 @@ fn changed(command: &Command, choice: usize) -> Command {
         Command::CopyLogs(copy) => copy.logs[0].name = other(&copy.logs[0].name),
         Command::ChangeLink(change) => change.key.id ^= 1,
         Command::MirrorLogs(mirror) => mirror.run ^= 1,
+        Command::Split(split) => split.modulus += 1,
+        Command::SetPlacement(set) => set.revision ^= 1,
         Command::ReportArchive(report) => report.report = None,
         Command::SetArchiveReads(set) => set.enabled = !set.enabled,
         Command::SetTableLimits(set) => set.limits.keep_deletions_ms ^= 1,

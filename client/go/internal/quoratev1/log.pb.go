@@ -5588,7 +5588,10 @@ type ReadHeader struct {
 	// Zone of the node that answered: its setting `zone`. Empty: none.
 	Zone string `protobuf:"bytes,18,opt,name=zone,proto3" json:"zone,omitempty"`
 	// The node that answered is drained, and may stop soon. Read from another one if you have the choice.
-	Drained       bool `protobuf:"varint,19,opt,name=drained,proto3" json:"drained,omitempty"`
+	Drained bool `protobuf:"varint,19,opt,name=drained,proto3" json:"drained,omitempty"`
+	// Set if the node that was asked has no replica of the group, and relayed the read to `served_by`: the client
+	// addresses of the replicas. Asking one of them saves a hop. `zone` and `drained` are those of the relay.
+	Replicas      []string `protobuf:"bytes,20,rep,name=replicas,proto3" json:"replicas,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5754,6 +5757,13 @@ func (x *ReadHeader) GetDrained() bool {
 		return x.Drained
 	}
 	return false
+}
+
+func (x *ReadHeader) GetReplicas() []string {
+	if x != nil {
+		return x.Replicas
+	}
+	return nil
 }
 
 // Where to start reading.
@@ -7836,7 +7846,7 @@ const file_quorate_v1_log_proto_rawDesc = "" +
 	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12\x18\n" +
 	"\aaddress\x18\x02 \x01(\tR\aaddress\x12\x12\n" +
 	"\x04term\x18\x03 \x01(\x04R\x04term\x12\x1b\n" +
-	"\thost_port\x18\x04 \x01(\tR\bhostPort\"\xa8\x05\n" +
+	"\thost_port\x18\x04 \x01(\tR\bhostPort\"\xc4\x05\n" +
 	"\n" +
 	"ReadHeader\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\rR\x05group\x12\x1a\n" +
@@ -7859,7 +7869,8 @@ const file_quorate_v1_log_proto_rawDesc = "" +
 	"\x19positions_of_other_groups\x18\x10 \x01(\rR\x16positionsOfOtherGroups\x12\x1b\n" +
 	"\tage_known\x18\x11 \x01(\bR\bageKnown\x12\x12\n" +
 	"\x04zone\x18\x12 \x01(\tR\x04zone\x12\x18\n" +
-	"\adrained\x18\x13 \x01(\bR\adrainedB\t\n" +
+	"\adrained\x18\x13 \x01(\bR\adrained\x12\x1a\n" +
+	"\breplicas\x18\x14 \x03(\tR\breplicasB\t\n" +
 	"\a_age_ms\"\x99\x01\n" +
 	"\bReadFrom\x12\x18\n" +
 	"\x06offset\x18\x01 \x01(\x04H\x00R\x06offset\x12#\n" +

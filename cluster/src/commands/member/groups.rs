@@ -2,7 +2,10 @@
 
 use std::time::{Duration, Instant};
 
-use quorate_client::{Admin, Client, Effect, Error, ErrorKind, Members};
+use quorate_client::{
+    Admin, Client, Effect, Error, ErrorKind, Members, PlanSplitsResponse,
+    placement::{self, GetPlacementResponse, PlacementMap},
+};
 use quorate_kit::{
     exit::Failure,
     output::{Output, progress::Progress, units},
@@ -26,6 +29,8 @@ pub struct Leader {
     pub admin: Admin,
     /// The group's members.
     pub members: Members,
+    /// The cluster's map, if it has placement.
+    pub placement: Option<PlacementMap>,
     /// Its commit index.
     committed: u64,
     /// For each other node, the log index up to which its log matches.
@@ -48,7 +53,13 @@ impl Group {
 
     fn failure(&self, error: Error) -> Failure {
         let (failure, group) = (Failure::from(error), format!("group {}", self.number));
-        if failure.what.contains(&group) { failure } else { failure.at(group) }
+        // What group 0 refuses may be about another group.
+        let mut named = failure.what.split("group ").skip(1);
+        if named.any(|rest| rest.starts_with(|next: char| next.is_ascii_digit())) {
+            failure
+        } else {
+            failure.at(group)
+        }
     }
 
     /// Waits for a leader.
@@ -67,6 +78,7 @@ impl Group {
                     admin: self.client.admin(endpoint),
                     members: group.members.clone().unwrap_or_default(),
                     committed: group.commit_index,
+                    placement: nodes::placement(&answers).cloned(),
                     matched: group.progress.iter().map(|p| (p.node_id, p.matched_index)).collect(),
                 });
             }
@@ -98,6 +110,33 @@ impl Group {
     /// Raises the format level as far as every member supports it.
     pub async fn raise_level(&self) -> Result<u32, Failure> {
         self.ask_leader(async |leader| leader.admin.raise_level(self.number).await).await
+    }
+
+    /// Asks this group's leader about the splits that would give the cluster `groups` groups.
+    pub async fn plan_splits(
+        &self,
+        groups: Option<u32>,
+        force: bool,
+    ) -> Result<PlanSplitsResponse, Failure> {
+        self.ask_leader(async |leader| leader.admin.plan_splits(groups, force).await).await
+    }
+
+    /// Makes the split of this group that adds `new_group`, unless it was made already.
+    pub async fn split(&self, new_group: u32, force: bool) -> Result<(), Failure> {
+        self.ask_leader(async |leader| leader.admin.split_group(new_group, force).await).await
+    }
+
+    /// The replicas and moves; for group 0.
+    pub async fn placement(&self) -> Result<GetPlacementResponse, Failure> {
+        self.ask_leader(async |leader| leader.admin.placement().await).await
+    }
+
+    /// Changes the placement; for group 0.
+    pub async fn change_placement(
+        &self,
+        change: placement::Change,
+    ) -> Result<PlacementMap, Failure> {
+        self.ask_leader(async |leader| leader.admin.change_placement(change).await).await
     }
 
     /// Sets the zones where leaders should be; for group 0.

@@ -6,6 +6,7 @@
 
 mod drain;
 mod groups;
+mod placed;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -21,7 +22,8 @@ use quorate_kit::{
 };
 use serde::Serialize;
 
-use self::groups::{Change, Group};
+use self::groups::Change;
+pub(super) use self::groups::Group;
 use super::nodes;
 use crate::args::{AddArgs, LeadArgs, MemberCommand, RemoveArgs, ReplaceArgs};
 
@@ -30,6 +32,15 @@ use crate::args::{AddArgs, LeadArgs, MemberCommand, RemoveArgs, ReplaceArgs};
 /// # Errors
 /// The cluster refuses it, or a group has no leader.
 pub async fn run(command: &MemberCommand, global: &Global, output: Output) -> Result<(), Failure> {
+    if matches!(
+        command,
+        MemberCommand::Add(_) | MemberCommand::Remove(_) | MemberCommand::Replace(_)
+    ) {
+        let first = groups(global, output).await?.swap_remove(0);
+        if first.leader().await?.placement.is_some() {
+            return placed::run(command, &first, global, output).await;
+        }
+    }
     match command {
         MemberCommand::List(_) => list(global, output).await,
         MemberCommand::Add(args) => add(args, global, output).await,
@@ -92,6 +103,10 @@ async fn list(global: &Global, output: Output) -> Result<(), Failure> {
             peer: member.peer_address,
             client: member.client_address,
         }));
+        if leader.placement.is_some() {
+            output.remark("every node is in group 0, and at most five vote there; quorate placement shows the other groups");
+            break;
+        }
     }
     output.answer(&document, || text(&document, output.color))
 }
@@ -207,19 +222,7 @@ async fn give_place(args: &ReplaceArgs, global: &Global, output: Output) -> Resu
     let before = members(&groups).await?;
     let member = before.iter().flatten().find(|member| member.node_id == old);
     let address = &member.ok_or_else(|| no_such_member(old, &before))?.client_address;
-    let client = sdk::client(global)?;
-    let problem = match client.admin(&client.node_at(address)?).status().await {
-        // It doesn't serve this API before it has joined.
-        Err(error) if error.kind() == ErrorKind::Unsupported => None,
-        Err(error) => Some(format!("no new node waits at {address}: {error}")),
-        Ok(_) => Some(format!("a node of the cluster runs at {address}")),
-    };
-    if let Some(problem) = problem {
-        return Err(Failure::refused(format!("{problem}; nothing was changed")).advise(
-            "start the new node there first, with an empty data directory and the settings name and \
-             join; or name another one: quorate member replace OLD NEW --peer ... --client ...",
-        ));
-    }
+    check_waiting(address, global).await?;
     for group in &groups {
         group.change(&Change { promote: None, remove: Some(old) }).await?;
     }
@@ -243,6 +246,21 @@ async fn give_place(args: &ReplaceArgs, global: &Global, output: Output) -> Resu
     }
 }
 
+/// Fails unless a node at this address waits to join.
+async fn check_waiting(address: &str, global: &Global) -> Result<(), Failure> {
+    let client = sdk::client(global)?;
+    let problem = match client.admin(&client.node_at(address)?).status().await {
+        // It doesn't serve this API before it has joined.
+        Err(error) if error.kind() == ErrorKind::Unsupported => return Ok(()),
+        Err(error) => format!("no new node waits at {address}: {error}"),
+        Ok(_) => format!("a node of the cluster runs at {address}"),
+    };
+    Err(Failure::refused(format!("{problem}; nothing was changed")).advise(
+        "start the new node there first, with an empty data directory and the settings name and \
+         join; or name another one: quorate member replace OLD NEW --peer ... --client ...",
+    ))
+}
+
 async fn lead(args: &LeadArgs, global: &Global, output: Output) -> Result<(), Failure> {
     let mut groups = groups(global, output).await?;
     if let Some(only) = args.group {
@@ -253,6 +271,9 @@ async fn lead(args: &LeadArgs, global: &Global, output: Output) -> Result<(), Fa
                 "there is no group {only}; the last one is {last}"
             )));
         }
+    }
+    if args.group.is_none() {
+        placed::keep_groups_of(args.id, &mut groups).await?;
     }
     for group in &groups {
         group.hand_over(Some(args.id)).await?;

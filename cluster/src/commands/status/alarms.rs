@@ -4,6 +4,8 @@ use jiff::Timestamp;
 use quorate_proto::admin::v1::Alarm;
 use serde::Serialize;
 
+use super::groups::name_groups;
+
 /// An alarm in JSON.
 #[derive(Serialize)]
 pub(super) struct AlarmView {
@@ -24,10 +26,29 @@ impl From<Alarm> for AlarmView {
     }
 }
 
-/// A line for people.
-pub(super) fn line(alarm: &Alarm) -> String {
+/// Lines for people. Alarms that differ only in their groups share one.
+pub(super) fn lines(alarms: &[Alarm]) -> Vec<String> {
+    let mut merged: Vec<(&Alarm, Vec<u32>)> = Vec::new();
+    for alarm in alarms {
+        match merged
+            .iter_mut()
+            .find(|(first, _)| first.name == alarm.name && first.node_id == alarm.node_id)
+        {
+            Some((_, more)) => more.extend(alarm.group),
+            None => merged.push((alarm, Vec::new())),
+        }
+    }
+    merged.into_iter().map(|(alarm, more)| line(alarm, more)).collect()
+}
+
+fn line(alarm: &Alarm, more: Vec<u32>) -> String {
     let level = if alarm.critical { "critical" } else { "warning" };
     let at = i64::try_from(alarm.since_ms).ok().and_then(|ms| Timestamp::from_millisecond(ms).ok());
     let since = at.map_or_else(String::new, |at| format!(" since {}", at.strftime("%F %H:%M UTC")));
-    format!("{level}{since}: {} {}\n", alarm.text, alarm.action)
+    let more = if more.is_empty() {
+        String::new()
+    } else {
+        format!(" Also affected: {}.", name_groups(more))
+    };
+    format!("{level}{since}: {}{more} {}\n", alarm.text, alarm.action)
 }

@@ -11,6 +11,7 @@ use super::{
         read::role,
     },
     alarms::AlarmView,
+    groups::{self, GroupSummary},
     is_member, lag,
     links::{self, LinkView},
     problems,
@@ -24,6 +25,8 @@ pub(super) struct Document<'a> {
     /// The problems that the nodes report.
     alarms: Vec<AlarmView>,
     nodes: Vec<NodeView<'a>>,
+    /// Also those of which no replica has answered.
+    groups: Vec<GroupSummary>,
 }
 
 #[derive(Serialize)]
@@ -135,7 +138,13 @@ impl<'a> Document<'a> {
             status: a.status.as_ref().ok().map(|s| status_view(s, answers)),
         });
         let alarms = joined(answered(answers)).into_iter().map(AlarmView::from).collect();
-        Self { healthy: trouble.is_empty(), trouble, alarms, nodes: nodes.collect() }
+        Self {
+            healthy: trouble.is_empty(),
+            trouble,
+            alarms,
+            nodes: nodes.collect(),
+            groups: groups::summaries(answers),
+        }
     }
 }
 

@@ -2,11 +2,15 @@
 
 mod alarms;
 mod document;
+pub(super) mod groups;
 mod links;
+#[cfg(test)]
+mod placement_tests;
 mod table;
 
 use std::{io::IsTerminal, time::Duration};
 
+use document::Document;
 use quorate_client::{Client, GroupStatus, StatusResponse};
 use quorate_kit::{
     exit::{Exit, Failure},
@@ -18,7 +22,6 @@ use quorate_proto::{alarms::joined, v1::Role};
 
 use super::nodes::{self, NodeAnswer, answered};
 use crate::args::StatusArgs;
-use document::Document;
 
 /// A running node answers at once; the others must not delay the answer for long.
 const NODE_TIMEOUT: Duration = Duration::from_secs(3);
@@ -32,23 +35,29 @@ const CLEAR: &str = "\x1b[2J\x1b[3J\x1b[H";
 /// Stdout can't be written to.
 pub async fn run(args: &StatusArgs, global: &Global, output: Output) -> Result<Exit, Failure> {
     let client = sdk::client(global)?.with_timeout(global.timeout().min(NODE_TIMEOUT));
-    let Some(interval) = args.watch else { return once(&client, output, "").await };
+    let Some(interval) = args.watch else { return once(&client, args, output, "").await };
     let clear = std::io::stdout().is_terminal() && !output.is_json();
     loop {
-        once(&client, output, if clear { CLEAR } else { "" }).await?;
+        once(&client, args, output, if clear { CLEAR } else { "" }).await?;
         tokio::time::sleep(interval).await;
     }
 }
 
-async fn once(client: &Client, output: Output, before: &str) -> Result<Exit, Failure> {
+async fn once(
+    client: &Client,
+    args: &StatusArgs,
+    output: Output,
+    before: &str,
+) -> Result<Exit, Failure> {
     let answers = nodes::ask_all(client).await;
     let problems = problems(&answers);
     output.answer(&Document::of(&answers), || {
         let lines = problems.iter().map(|line| format!("! {line}\n"));
         let alarms = joined(answered(&answers));
         before.to_owned()
-            + &table::text(&answers, output.color)
-            + &lines.chain(alarms.iter().map(alarms::line)).collect::<String>()
+            + &groups::text(&answers)
+            + &table::text(&answers, args.all, output.color)
+            + &lines.chain(alarms::lines(&alarms)).collect::<String>()
     })?;
     Ok(if problems.is_empty() { Exit::Ok } else { Exit::Refused })
 }
@@ -60,6 +69,7 @@ fn problems(answers: &[NodeAnswer]) -> Vec<String> {
     let (refused, silent): (Vec<_>, Vec<_>) = failed.partition(|error| nodes::is_refusal(error));
     if !silent.is_empty() {
         lines.push(format!("{} of {} nodes did not answer", silent.len(), answers.len()));
+        lines.extend(nodes::stale_endpoints(answers).map(str::to_owned));
     }
     if !refused.is_empty() {
         lines.push(format!(
@@ -88,13 +98,12 @@ fn problems(answers: &[NodeAnswer]) -> Vec<String> {
     if clusters.len() > 1 {
         lines.push(format!("these nodes belong to {} different clusters", clusters.len()));
     }
-    for group in nodes::groups(answers) {
-        if !up.iter().flat_map(|s| &s.groups).any(|g| g.group == group && leads(g)) {
-            lines.push(format!("group {group} has no leader among the nodes that answered"));
-        }
-    }
+    lines.extend(groups::problems(answers));
+    // With placement, a node deletes a replica shortly after its group has removed it.
+    let is_moved = |group: &GroupStatus| group.group != 0 && nodes::placement(answers).is_some();
     for status in &up {
-        let outside = status.groups.iter().filter(|g| !is_member(status.node_id, g, answers));
+        let outside =
+            status.groups.iter().filter(|g| !is_moved(g) && !is_member(status.node_id, g, answers));
         let outside: Vec<String> = outside.map(|g| g.group.to_string()).collect();
         if !outside.is_empty() {
             lines.push(format!(

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use quorate_client::StatusResponse;
+use quorate_client::{GroupStatus, StatusResponse};
 use quorate_kit::{
     output::{Align, Cell, Style, Table, units},
     sdk,
@@ -11,19 +11,47 @@ use quorate_proto::v1::Role;
 
 use super::{
     super::{
-        nodes::{NodeAnswer, answered},
+        nodes::{NodeAnswer, answered, placement},
         read::role,
     },
+    groups::name_groups,
     is_member, lag, leads, links,
 };
 
+/// With placement, a replica is listed if it lacks entries and its state is older than this.
+const BEHIND_MS: u64 = 1000;
+
+/// Unless all replicas are listed, the tables have only this many.
+const MAX_ROWS: usize = 12;
+
+/// Replicas, each with its node.
+type Listed<'a> = [(u64, &'a GroupStatus)];
+
 /// Several tables, because one would be wider than a terminal: the progress of each replica, the
 /// freshness of its reads, the nodes, and the links to other sites.
-pub(super) fn text(answers: &[NodeAnswer], color: bool) -> String {
-    let tables = [replicas(answers), freshness(answers), nodes(answers), links::table(answers)];
+pub(super) fn text(answers: &[NodeAnswer], all: bool, color: bool) -> String {
+    let mut listed: Vec<_> =
+        answered(answers).flat_map(|s| s.groups.iter().map(|g| (s.node_id, g))).collect();
+    let mut more = String::new();
+    if !all && placement(answers).is_some() {
+        let is_behind =
+            |g: &GroupStatus| g.age_ms.is_none_or(|ms| ms > BEHIND_MS) && lag(g, answers) > 0;
+        listed.retain(|(node, g)| {
+            (g.leader.is_none() || is_behind(g)) && is_member(*node, g, answers)
+        });
+        if listed.len() > MAX_ROWS {
+            more = format!(
+                "{} replicas are behind or know no leader; --all lists them\n",
+                listed.len()
+            );
+            listed.truncate(MAX_ROWS);
+        }
+    }
+    let tables =
+        [replicas(answers, &listed), freshness(&listed), nodes(answers), links::table(answers)];
     let tables = tables.iter().filter(|table| !table.is_empty());
     let tables = tables.map(|table| table.render(color)).collect::<Vec<_>>().join("\n");
-    tables + &links::problems(answers) + &levels(answers) + &open_ports(answers)
+    tables + &more + &links::problems(answers) + &levels(answers) + &open_ports(answers)
 }
 
 /// A line for the ports that everyone can use who reaches them. Ports of several nodes that are open
@@ -50,11 +78,12 @@ fn open_ports(answers: &[NodeAnswer]) -> String {
         .collect()
 }
 
-/// A line for each group whose format level could be higher, and what it waits for.
+/// The groups whose format level could be higher, and what they wait for.
 fn levels(answers: &[NodeAnswer]) -> String {
     let led = answered(answers).flat_map(|s| s.groups.iter().map(move |g| (s.supported_level, g)));
     let led = led.filter(|(supported, g)| leads(g) && g.level < *supported);
-    led.map(|(supported, group)| {
+    let mut waiting: BTreeMap<String, Vec<u32>> = BTreeMap::new();
+    for (supported, group) in led {
         let held = group.held_back_by.iter().map(|by| match (&*by.version, by.hold) {
             ("", _) => format!("node {} does not answer", by.node_id),
             (version, false) => format!("node {} runs {version}", by.node_id),
@@ -62,14 +91,17 @@ fn levels(answers: &[NodeAnswer]) -> String {
         });
         let held: Vec<_> = held.collect();
         let why = if held.is_empty() { "it will rise soon".to_owned() } else { held.join(", ") };
-        format!("group {}: format level {} of {supported}: {why}\n", group.group, group.level)
-    })
-    .collect()
+        waiting
+            .entry(format!("format level {} of {supported}: {why}", group.level))
+            .or_default()
+            .push(group.group);
+    }
+    waiting.into_iter().map(|(why, groups)| format!("{}: {why}\n", name_groups(groups))).collect()
 }
 
 /// Scripts find the leader by the word `leader` in the third column, so no other table may have it
 /// there.
-fn replicas(answers: &[NodeAnswer]) -> Table {
+fn replicas(answers: &[NodeAnswer], listed: &Listed<'_>) -> Table {
     let mut table = Table::new(&[
         ("NODE", Align::Right),
         ("GROUP", Align::Right),
@@ -83,7 +115,7 @@ fn replicas(answers: &[NodeAnswer]) -> Table {
     ]);
     for answer in answers {
         match &answer.status {
-            Ok(status) => rows(status, answers, &mut table),
+            Ok(status) => rows(status, answers, listed, &mut table),
             Err(error) => {
                 let text = format!(
                     "{}: {}",
@@ -95,7 +127,12 @@ fn replicas(answers: &[NodeAnswer]) -> Table {
         }
     }
     for id in not_asked(answers) {
-        let text = "not asked: its address is not in --endpoints";
+        let first = answered(answers).flat_map(|s| &s.groups).filter(|g| g.group == 0);
+        let is_member = first.flat_map(|g| g.voters.iter().chain(&g.learners)).any(|n| *n == id);
+        let text = match is_member || placement(answers).is_none() {
+            true => "not asked: its address is not in --endpoints",
+            false => "has left the cluster; quorate placement shows what replaces its replicas",
+        };
         table.spanning(vec![id.into()], Cell::styled(text, Style::Warn));
     }
     table
@@ -115,11 +152,11 @@ fn not_asked(answers: &[NodeAnswer]) -> Vec<u64> {
     members
 }
 
-fn rows(status: &StatusResponse, answers: &[NodeAnswer], table: &mut Table) {
+fn rows(status: &StatusResponse, answers: &[NodeAnswer], listed: &Listed<'_>, table: &mut Table) {
     if status.groups.is_empty() {
         table.spanning(vec![status.node_id.into()], Cell::styled("serves no group", Style::Warn));
     }
-    for group in &status.groups {
+    for (_, group) in listed.iter().filter(|(node, _)| *node == status.node_id) {
         let role_style = match group.role() {
             Role::Leader => Style::Good,
             Role::Candidate | Role::Unspecified => Style::Warn,
@@ -149,7 +186,7 @@ fn rows(status: &StatusResponse, answers: &[NodeAnswer], table: &mut Table) {
     }
 }
 
-fn freshness(answers: &[NodeAnswer]) -> Table {
+fn freshness(listed: &Listed<'_>) -> Table {
     let mut table = Table::new(&[
         ("NODE", Align::Right),
         ("GROUP", Align::Right),
@@ -159,22 +196,20 @@ fn freshness(answers: &[NodeAnswer]) -> Table {
         ("SNAPSHOT", Align::Right),
         ("LEVEL", Align::Right),
     ]);
-    for status in answered(answers) {
-        for group in &status.groups {
-            table.row(vec![
-                Cell::styled(status.node_id.to_string(), Style::Bold),
-                group.group.into(),
-                age(group.age_ms.map(Duration::from_millis)),
-                age(group.worst_age_ms.map(Duration::from_millis)),
-                age(group.probe_us.map(Duration::from_micros)),
-                match group.snapshot_index {
-                    0 => "-".into(),
-                    n => n.into(),
-                },
-                // 0 comes from a release without levels, which is at the first.
-                group.level.max(1).into(),
-            ]);
-        }
+    for (node, group) in listed {
+        table.row(vec![
+            Cell::styled(node.to_string(), Style::Bold),
+            group.group.into(),
+            age(group.age_ms.map(Duration::from_millis)),
+            age(group.worst_age_ms.map(Duration::from_millis)),
+            age(group.probe_us.map(Duration::from_micros)),
+            match group.snapshot_index {
+                0 => "-".into(),
+                n => n.into(),
+            },
+            // 0 comes from a release without levels, which is at the first.
+            group.level.max(1).into(),
+        ]);
     }
     table
 }
@@ -252,8 +287,15 @@ NODE  VERSION      UP      DISK  ADDRESS
    1  0.1.0    1m 40s  2.00 MiB  127.0.0.1:7101
    2  0.1.0    1m 40s  2.00 MiB  127.0.0.1:7102
 ";
-        assert_eq!(text(&answers, false), want);
+        assert_eq!(text(&answers, false, false), want);
         assert_eq!(problems(&answers), ["1 of 3 nodes did not answer"]);
+    }
+
+    #[test]
+    fn the_address_of_a_former_node_gets_advice() {
+        let (leads, follows) = ([(Role::Leader, 7, 7)], [(Role::Follower, 7, 7)]);
+        let answers = [up(1, &leads), up(2, &follows), up(3, &follows), down(4)];
+        assert!(problems(&answers)[1].starts_with("all members answered"));
     }
 
     #[test]
@@ -266,7 +308,7 @@ NODE  VERSION      UP      DISK  ZONE           ADDRESS
    1  0.1.0    1m 40s  2.00 MiB  eu-central-1a  127.0.0.1:7101
    2  0.1.0    1m 40s  2.00 MiB  -              127.0.0.1:7102
 ";
-        let text = text(&answers, false);
+        let text = text(&answers, false, false);
         assert!(text.ends_with(want), "{text}");
     }
 
@@ -288,7 +330,7 @@ NODE  VERSION      UP      DISK  ZONE           ADDRESS
                 group.voters = (1..=5).collect();
             }
         }
-        let text = text(&answers, false);
+        let text = text(&answers, false, false);
         let widest = text.lines().map(|line| line.chars().count()).max();
         assert!(widest <= Some(80), "{widest:?}\n{text}");
         // As scripts do.
@@ -312,7 +354,7 @@ NODE  VERSION      UP      DISK  ZONE           ADDRESS
             group.held_back_by =
                 vec![held(2, "0.1.0", false), held(3, "", false), held(4, "0.2.0", true)];
         }
-        let text = text(&answers, false);
+        let text = text(&answers, false, false);
         let want = "\ngroup 0: format level 1 of 2: node 2 runs 0.1.0, node 3 does not answer, \
                     node 4 runs 0.2.0 and has upgrade.hold\n";
         assert!(text.ends_with(want), "{text}");
@@ -340,14 +382,14 @@ client port of node 3: open to everyone who can reach it (no TLS)
 client port of nodes 1, 2: open to everyone who can reach it (no TLS, no principals)
 peer port of node 1: open to everyone who can reach it (no TLS)
 ";
-        let text = text(&answers, false);
+        let text = text(&answers, false, false);
         assert!(text.ends_with(want), "{text}");
     }
 
     #[test]
     fn a_removed_node_is_not_a_follower() {
         let answers = [up(1, &[(Role::Leader, 5, 5)]), up(4, &[(Role::Follower, 5, 5)])];
-        let text = text(&answers, false);
+        let text = text(&answers, false, false);
         assert!(text.contains("non-member") && !text.contains("follower"), "{text}");
     }
 

@@ -6,19 +6,20 @@ use std::{
 };
 
 use futures::future::join_all;
-use quorate_client::{Client, DigestAtResponse, LogDigest, MarkDigestResponse};
+use quorate_client::{Client, DigestAtResponse, Error, LogDigest, MarkDigestResponse};
 use quorate_kit::exit::Failure;
 
 use super::{classes, name_nodes, odd_ones};
-use crate::commands::nodes::Node;
+use crate::commands::nodes::{Node, is_refusal};
 
 /// Between two tries to write a marker, which fail during an election.
-const PAUSE: Duration = Duration::from_millis(200);
+pub const PAUSE: Duration = Duration::from_millis(200);
 
 /// The most logs that a digest lists, ordered by name. The digest itself covers all logs.
 pub const LISTED: usize = 10_000;
 
 /// The digests of one group at one marker.
+#[derive(Default)]
 pub struct Group {
     pub number: u32,
     /// The marker's log index.
@@ -44,9 +45,20 @@ pub struct LogRange {
 /// answers when it has applied the marker, or the client's timeout ends.
 ///
 /// # Errors
-/// The group has no leader.
+/// The caller is not allowed to write a marker.
 pub async fn collect(client: &Client, nodes: &[Node], group: u32) -> Result<Group, Failure> {
-    let mark = mark(client, nodes, group).await?;
+    let mark = match mark(client, nodes, group).await {
+        Ok(mark) => mark,
+        Err(Some(error)) if is_refusal(&error) => return Err(error.into()),
+        Err(error) => {
+            let why = error.map_or("no replica answered".to_owned(), |error| error.to_string());
+            return Ok(Group {
+                number: group,
+                unanswered: vec![format!("group {group}: {why}")],
+                ..Group::default()
+            });
+        }
+    };
     let asked = nodes
         .iter()
         .map(|node| async move { (node, node.admin.digest_at(group, mark.log_index).await) });
@@ -61,8 +73,12 @@ pub async fn collect(client: &Client, nodes: &[Node], group: u32) -> Result<Grou
     Ok(Group { number: group, log_index: mark.log_index, digests, unanswered })
 }
 
-/// Tries the nodes in turn until the leader has accepted the marker.
-async fn mark(client: &Client, nodes: &[Node], group: u32) -> Result<MarkDigestResponse, Failure> {
+/// Tries the nodes in turn until the leader has accepted the marker. Fails with the last error.
+async fn mark(
+    client: &Client,
+    nodes: &[Node],
+    group: u32,
+) -> Result<MarkDigestResponse, Option<Error>> {
     let deadline = tokio::time::Instant::now() + client.timeout();
     loop {
         let mut last = None;
@@ -72,12 +88,10 @@ async fn mark(client: &Client, nodes: &[Node], group: u32) -> Result<MarkDigestR
                 Err(error) => last = Some(error),
             }
         }
-        let Some(error) = last else { return Err(Failure::refused("no node answered")) };
-        if !error.is_retryable() || tokio::time::Instant::now() + PAUSE > deadline {
-            // Even if the effect is unknown: a marker changes nothing.
-            return Err(Failure::refused(format!("group {group} can't be compared: {error}"))
-                .because(Some(&error))
-                .advise("quorate status shows whether it has a leader"));
+        if !last.as_ref().is_some_and(Error::is_retryable)
+            || tokio::time::Instant::now() + PAUSE > deadline
+        {
+            return Err(last);
         }
         tokio::time::sleep(PAUSE).await;
     }

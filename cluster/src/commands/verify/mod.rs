@@ -3,11 +3,14 @@
 //! [`digests`] compares digests that every replica computed at the same log index. That is cheap and
 //! covers everything that was applied. [`batches`] compares the stored batches, read back from the
 //! disks: it also finds later damage, and the first batch that differs. [`rest`] finds the logs that
-//! the digests don't list.
+//! the digests don't list. [`replicas`] knows which nodes have each group.
 
 mod batches;
 mod digests;
+mod replicas;
 mod rest;
+
+use std::{collections::BTreeMap, time::Instant};
 
 use quorate_kit::{
     exit::{Exit, Failure},
@@ -20,8 +23,12 @@ use serde::Serialize;
 use self::{
     batches::Scan,
     digests::{Group, LogRange},
+    replicas::Replicas,
 };
-use super::nodes::{self, Node, NodeAnswer};
+use super::{
+    nodes::{self, Node, NodeAnswer},
+    status::groups::name_groups,
+};
 use crate::args::VerifyArgs;
 
 /// The result, with the field names of `--output json`.
@@ -38,11 +45,15 @@ struct Report {
     read_back: Option<ReadBack>,
 }
 
-#[derive(Debug, Serialize)]
+#[derive(Debug, Default, Serialize)]
 struct GroupReport {
     group: u32,
     log_index: u64,
     nodes: Vec<u64>,
+    /// The members that were not compared.
+    missing: Vec<u64>,
+    /// The node to which a replica is being copied. It has nothing to compare yet.
+    arriving: Option<u64>,
     logs: u64,
     /// How many logs were compared one by one; the group's digest covers all.
     logs_compared: u64,
@@ -58,20 +69,27 @@ struct ReadBack {
     records: u64,
 }
 
+impl Report {
+    fn add(&mut self, part: Self) {
+        self.groups.extend(part.groups);
+        self.differences.extend(part.differences);
+        self.unanswered.extend(part.unanswered);
+        if let Some(read) = part.read_back {
+            let sum = self.read_back.get_or_insert_default();
+            sum.logs += read.logs;
+            sum.batches += read.batches;
+            sum.records += read.records;
+        }
+    }
+}
+
 /// Runs `quorate verify`.
 ///
 /// # Errors
-/// A group has no leader, or stdout can't be written to.
+/// No node answers, the caller is not allowed to compare, or stdout can't be written to.
 pub async fn run(args: &VerifyArgs, global: &Global, output: Output) -> Result<Exit, Failure> {
     let client = sdk::client(global)?;
-    let answers = nodes::ask_all(&client).await;
-    let mut report = Report::default();
-    for answer in &answers {
-        if let Err(error) = &answer.status {
-            let endpoint = sdk::short(answer.endpoint.as_str());
-            report.unanswered.push(format!("{endpoint}: {}", sdk::plain(error.message())));
-        }
-    }
+    let mut answers = nodes::ask_all(&client).await;
     let mut groups = nodes::groups(&answers);
     if groups.is_empty() {
         return Err(nodes::no_answer(&answers));
@@ -79,18 +97,46 @@ pub async fn run(args: &VerifyArgs, global: &Global, output: Output) -> Result<E
     if let Some(only) = args.group {
         if !groups.contains(&only) {
             return Err(Failure::usage(format!(
-                "there is no group {only}; the groups are {groups:?}"
+                "there is no group {only}; the cluster has {}",
+                name_groups(groups)
             )));
         }
         groups = vec![only];
     }
-    let replicas = nodes::answering(&client, &answers);
-    let check = Check { client: &client, answers: &answers, replicas: &replicas, deep: args.deep };
-    for group in groups {
-        check.group(group, &mut report).await?;
+    let mut report = Report::default();
+    while !groups.is_empty() {
+        for group in groups.drain(..) {
+            report.add(compare(&client, &mut answers, group, args.deep).await?);
+        }
+        if args.group.is_none() {
+            // A split may have moved logs to a new group before their old one was compared.
+            answers = nodes::ask_all(&client).await;
+            groups = nodes::groups(&answers);
+            groups.retain(|number| report.groups.iter().all(|done| done.group != *number));
+            let next = report.groups.iter().map(|done| done.group + 1).fold(0, u32::max);
+            if groups.is_empty() && replicas::exists(&client, &answers, next).await {
+                groups.push(next);
+            }
+        }
     }
+    let mut missing: BTreeMap<u64, Vec<u32>> = BTreeMap::new();
+    for group in &report.groups {
+        group.missing.iter().for_each(|node| missing.entry(*node).or_default().push(group.group));
+    }
+    for answer in answers.iter().filter(|_| args.group.is_none() || !missing.is_empty()) {
+        if let Err(error) = &answer.status {
+            let endpoint = sdk::short(answer.endpoint.as_str());
+            report.unanswered.push(format!("{endpoint}: {}", sdk::plain(error.message())));
+        }
+    }
+    report.unanswered.extend(
+        missing.into_iter().map(|(node, groups)| format!("node {node} in {}", name_groups(groups))),
+    );
     report.identical = report.differences.is_empty() && report.unanswered.is_empty();
     output.answer(&report, || text(&report, output.color))?;
+    if let Some(advice) = nodes::stale_endpoints(&answers) {
+        output.note(advice);
+    }
     Ok(match (report.differences.is_empty(), report.unanswered.is_empty()) {
         (false, _) => Exit::Differs,
         (true, false) => Exit::Refused,
@@ -98,30 +144,71 @@ pub async fn run(args: &VerifyArgs, global: &Global, output: Output) -> Result<E
     })
 }
 
+/// Compares one group, and again if a move or a split has interfered. Renews `answers` to find that out.
+async fn compare(
+    client: &quorate_client::Client,
+    answers: &mut Vec<NodeAnswer>,
+    group: u32,
+    deep: bool,
+) -> Result<Report, Failure> {
+    let deadline = Instant::now() + client.timeout();
+    loop {
+        let replicas = Replicas::of(client, answers, group);
+        let mut report = Report::default();
+        Check { client, replicas: &replicas, deep }.group(group, &mut report).await?;
+        if report.unanswered.is_empty() || !report.differences.is_empty() {
+            return Ok(report);
+        }
+        tokio::time::sleep(digests::PAUSE).await;
+        let groups = nodes::groups(answers).len();
+        let renewed = nodes::ask_all(client).await;
+        if nodes::groups(&renewed).is_empty() {
+            return Ok(report);
+        }
+        *answers = renewed;
+        let now = Replicas::of(client, answers, group);
+        let has_changed = now.members != replicas.members || nodes::groups(answers).len() > groups;
+        let may_settle = replicas.is_starting && Instant::now() < deadline;
+        if !has_changed && !may_settle {
+            return Ok(report);
+        }
+    }
+}
+
 struct Check<'a> {
     client: &'a quorate_client::Client,
-    answers: &'a [NodeAnswer],
-    replicas: &'a [Node],
+    replicas: &'a Replicas,
     deep: bool,
 }
 
 impl Check<'_> {
     async fn group(&self, number: u32, report: &mut Report) -> Result<(), Failure> {
-        let group = digests::collect(self.client, self.replicas, number).await?;
+        let group = match self.replicas.is_lost {
+            true => Group { number, ..Group::default() },
+            false => digests::collect(self.client, &self.replicas.up, number).await?,
+        };
         report.unanswered.extend(group.unanswered.iter().cloned());
         let identical = group.is_identical();
         let logs_compared = group.majority().map_or(0, |d| d.logs.len() as u64);
         report.groups.push(GroupReport {
             group: number,
             log_index: group.log_index,
+            missing: self
+                .replicas
+                .members
+                .iter()
+                .copied()
+                .filter(|id| group.digests.iter().all(|(node, _)| node.id != *id))
+                .collect(),
+            arriving: self.replicas.arriving,
             nodes: group.digests.iter().map(|(node, _)| node.id).collect(),
             logs: match group.is_cut_off() {
-                true => self.logs_of(number).max(logs_compared),
+                true => self.replicas.logs.max(logs_compared),
                 false => logs_compared,
             },
             logs_compared,
             digest: group.majority().map_or(String::new(), |d| units::hex(&d.digest)),
-            identical,
+            identical: identical && !group.digests.is_empty(),
         });
         if !identical {
             self.narrow_down(&group, report).await?;
@@ -134,19 +221,12 @@ impl Check<'_> {
         Ok(())
     }
 
-    /// How many logs a group has, according to the nodes' status.
-    fn logs_of(&self, group: u32) -> u64 {
-        let statuses = nodes::answered(self.answers);
-        let replicas = statuses.flat_map(|s| &s.groups).filter(|g| g.group == group);
-        replicas.map(|g| g.logs).max().unwrap_or(0)
-    }
-
     /// Reads back the logs that the digests don't list, if the group has very many.
     async fn read_back_the_rest(&self, group: &Group, report: &mut Report) -> Result<(), Failure> {
         if !group.is_cut_off() {
             return Ok(());
         }
-        let rest = rest::find(self.client, self.replicas, group).await?;
+        let rest = rest::find(self.client, &self.replicas.up, group).await?;
         report.unanswered.extend(rest.replicas.unanswered.iter().cloned());
         for log in &rest.logs {
             self.read_back(&rest.replicas, log, report).await?;
@@ -219,6 +299,13 @@ fn text(report: &Report, color: bool) -> String {
             units::grouped(group.logs)
         );
     }
+    for (group, node) in
+        report.groups.iter().filter_map(|group| Some((group.group, group.arriving?)))
+    {
+        text += &format!(
+            "group {group}: the replica that is being moved to node {node} has nothing to compare yet\n"
+        );
+    }
     if let Some(sum) = &report.read_back {
         text += &format!(
             "read back from every replica: {} logs, {} batches, {} records\n",
@@ -243,7 +330,11 @@ fn table(report: &Report) -> Table {
     ]);
     for group in &report.groups {
         let verdict = match (group.identical, group.nodes.len()) {
-            (true, 0 | 1) => Cell::styled("nothing to compare", Style::Warn),
+            (_, 0) => Cell::styled("NOT COMPARED", Style::Bad),
+            (true, _) if !group.missing.is_empty() => {
+                Cell::styled(format!("without {}", name_nodes(&group.missing)), Style::Warn)
+            }
+            (true, 1) => Cell::styled("nothing to compare", Style::Warn),
             (true, _) => Cell::styled("identical", Style::Good),
             (false, _) => Cell::styled("DIFFERENT", Style::Bad),
         };
@@ -251,7 +342,7 @@ fn table(report: &Report) -> Table {
         table.row(vec![
             group.group.into(),
             group.log_index.into(),
-            nodes.join(",").into(),
+            if nodes.is_empty() { "-".into() } else { nodes.join(",").into() },
             group.logs.into(),
             // JSON has the whole digest.
             group.digest.chars().take(16).collect::<String>().into(),
@@ -334,6 +425,7 @@ mod tests {
             logs_compared: 2,
             digest: "0123456789abcdef0123".into(),
             identical,
+            ..GroupReport::default()
         };
         let mut groups =
             vec![group(0, &[1, 2, 3], true), group(1, &[1, 2, 3], false), group(2, &[1], true)];

@@ -19,7 +19,7 @@ pub struct Rest {
 /// Finds the logs of `group` that its digests don't list.
 ///
 /// # Errors
-/// The group has no leader, or the logs can't be listed.
+/// The logs can't be listed.
 pub async fn find(client: &Client, nodes: &[Node], group: &Group) -> Result<Rest, Failure> {
     let listed = group.incarnations();
     let logs = unlisted(&logs::all(client, "").await?, group.number, &listed).collect();

@@ -7,6 +7,7 @@ mod bookmarks;
 mod client;
 mod description;
 mod pages;
+mod placed;
 mod table_reads;
 mod tables;
 mod tails;

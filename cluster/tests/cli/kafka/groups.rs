@@ -14,7 +14,10 @@ use super::{
     harness::{Gateway, text},
     security::log_in,
 };
-use crate::cluster::Cluster;
+use crate::{
+    cluster::Cluster,
+    placement_services::{move_leader, scale_out},
+};
 
 /// The log of the group `123456789`.
 const LOG: &str = "_kafka/groups/3";
@@ -204,4 +207,26 @@ fn a_group_belongs_to_its_principal_and_an_outage_never_looks_like_a_missing_off
     assert!(billing.is_listed(4) && !other.is_listed(4));
     assert_eq!(billing.delete(2), Ok(()));
     assert_eq!(billing.offset(), -1);
+}
+
+#[test]
+fn a_group_and_its_offsets_outlast_splits_and_moves() {
+    let cluster = Cluster::of(4);
+    let gateway = Gateway::start(&cluster, &[]);
+    gateway.connect().create_topic(TOPIC, 8, &[]);
+    let mut member = Member::new(gateway.connect(), GROUP);
+    member.join(7, SUBSCRIPTION).unwrap();
+    member.sync(5, b"all").unwrap();
+    let all = |offset| (0..8).map(|partition| (partition, offset, "")).collect::<Vec<_>>();
+    let offsets = |member: &mut Member| {
+        member.fetch(7, None).unwrap().iter().map(|found| found.1).collect::<Vec<_>>()
+    };
+    member.commit(7, &all(1)).unwrap();
+
+    // Without --force: a commit is no atomic step across logs.
+    scale_out(&cluster, 4);
+    move_leader(&cluster, LOG);
+    assert_eq!(offsets(&mut member), [1; 8]);
+    member.commit(7, &all(2)).unwrap();
+    assert_eq!(offsets(&mut member), [2; 8]);
 }

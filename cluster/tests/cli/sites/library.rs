@@ -245,7 +245,7 @@ fn an_interrupted_switch_catches_up_on_a_large_backlog_and_ends() {
             eu.append("wal", [vec![n; 512 << 10]]).await.unwrap();
         }
         let link = quorate_mirror::status(&eu).await.unwrap().links.remove(0);
-        let key = LinkKey { name: link.name, id: link.id, patterns: link.patterns };
+        let key = LinkKey { name: link.name, id: link.id, patterns: link.patterns, splits: 0 };
         let before = contents(&eu, "wal").await;
 
         // It was interrupted while it sealed the source.

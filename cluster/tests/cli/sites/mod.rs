@@ -7,6 +7,7 @@ mod feed;
 mod fixture;
 mod library;
 mod payments;
+mod placed;
 mod profile;
 mod tables;
 

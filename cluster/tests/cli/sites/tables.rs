@@ -87,7 +87,7 @@ fn copy_first_piece(source: &Site, copy: &Site) {
     block_on(async {
         let (source, copy) = (source.client(), copy.client());
         let link = quorate_mirror::status(&copy).await.unwrap().links.remove(0);
-        let key = LinkKey { name: link.name, id: link.id, patterns: link.patterns };
+        let key = LinkKey { name: link.name, id: link.id, patterns: link.patterns, splits: 0 };
         let started = copy.change_link(0, &key, Change::StartRun(StartRun {})).await.unwrap();
         let group = quorate_proto::route::group_of("t", 2);
         let open = Open { group, patterns: key.patterns, ..Open::default() };

@@ -20,6 +20,13 @@ pub fn die(id: HostId) {
     DYING.with_borrow_mut(|dying| dying.insert(id));
 }
 
+/// A node has met an error at which the server exits. Only a crash point may cause that.
+pub fn exits(id: HostId, why: &str) {
+    if !DYING.with_borrow(|dying| dying.contains(&id)) {
+        super::FAILED.set(Some(format!("n{id} exits: {why}")));
+    }
+}
+
 /// The payload that unwinds the tasks of a dying node.
 struct Died;
 

@@ -5,6 +5,12 @@ mod nodes;
 
 use std::{cell::RefCell, collections::BTreeMap, path::Path, rc::Rc, time::Duration};
 
+use crash_points::{ARMED, DYING};
+pub use crash_points::{die, exits, passed};
+use nodes::{IN_SERVICE, NODES, RETIRING};
+pub use nodes::{
+    at_site, group, group_number, in_service, leader, node, retire, several_sites, stopped,
+};
 use quorate_jepsen_core::seed::Seed;
 use quorate_raft_node::{
     crash,
@@ -18,12 +24,6 @@ use crate::{
     sites, transport,
     world::{self, CLIENTS, HostId, PER_SITE, site_of},
 };
-use crash_points::{ARMED, DYING};
-pub use crash_points::{die, passed};
-use nodes::{IN_SERVICE, NODES, RETIRING};
-pub use nodes::{
-    at_site, group, group_number, in_service, leader, node, retire, several_sites, stopped,
-};
 
 /// A cluster's shape.
 #[derive(Clone, Copy, Debug)]
@@ -34,8 +34,15 @@ pub struct Shape {
     pub nodes: u64,
     /// Nodes that can be switched on later; their numbers follow.
     pub spares: u64,
-    /// Groups of the first site.
+    /// Groups of the first site, in the end.
     pub groups: u32,
+    /// How many of them are added by splits.
+    pub splits: u32,
+    /// Placement is enabled when there are this many groups, which adds one more; 0: never.
+    pub heir: u32,
+    /// With placement: the voters of each group, and the number of zones.
+    pub replicas: u32,
+    pub zones: u64,
     /// Heartbeats and elections.
     pub timing: Timing,
     /// Bytes of Raft log kept for slow followers.
@@ -55,6 +62,17 @@ pub struct Shape {
 }
 
 impl Shape {
+    /// The groups that the run adds, including the heir of group 0.
+    #[must_use]
+    pub fn added_groups(&self) -> u32 {
+        self.splits + u32::from(self.heir > 0)
+    }
+
+    #[must_use]
+    pub fn zone(&self, id: HostId) -> u64 {
+        id % self.zones
+    }
+
     /// The nodes at the beginning.
     pub fn ids(&self) -> impl Iterator<Item = HostId> + use<> {
         self.numbered(self.nodes)
@@ -72,7 +90,7 @@ impl Shape {
     /// The number of a site's groups. It differs between sites, so that logs change their group.
     #[must_use]
     pub fn groups_at(&self, site: u64) -> u32 {
-        [self.groups, 1 + self.groups % 2, 1][site as usize]
+        [self.groups + u32::from(self.heir > 0), 1 + self.groups % 2, 1][site as usize]
     }
 
     /// The [`group_number`] of every group.
@@ -200,16 +218,18 @@ impl Cluster {
         // builds. Principals need a level that the first release does not have.
         let older = self.seed.fork(&format!("build-{id}")).one_in(3)
             && !self.shape.principals
-            && !self.shape.pipes;
+            && !self.shape.pipes
+            && self.shape.added_groups() == 0;
         host.first_release = older && life == 1 && id <= self.shape.nodes;
         self.hosts.insert(id, host);
         let setup = Setup {
             id,
             first_members: self.shape.ids().filter(|n| site_of(*n) == site_of(id)).collect(),
-            groups: self.shape.groups_at(site_of(id)),
+            groups: (self.shape.groups_at(site_of(id)) - self.shape.added_groups()).max(1),
             dir,
             timing: self.shape.timing,
-            tail_cache_bytes: self.shape.tail_cache_bytes,
+            zone: format!("z{}", self.shape.zone(id)),
+            tail_cache_bytes: self.shape.tail_cache_bytes * self.shape.groups as usize,
             compaction: Rule {
                 retain_bytes: self.shape.retain_bytes,
                 flush_interval: self.shape.flush_interval,

@@ -173,7 +173,8 @@ impl<'a> Places<'a> {
         let offset = self.stored.get(&(log, *records.first()?))?;
         let known = self.known.get(log)?;
         let (_, (group, from)) = known.range(..offset).next_back()?;
-        let (_, (_, to)) = known.range(offset..).next()?;
-        Some((*group, *from, *to))
+        let (_, (later_group, to)) = known.range(offset..).next()?;
+        // After a split in between, the batch may be in either group.
+        (group == later_group).then_some((*group, *from, *to))
     }
 }

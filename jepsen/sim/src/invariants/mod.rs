@@ -3,6 +3,7 @@
 pub mod access;
 pub mod agreement;
 pub mod leaders;
+pub mod ownership;
 pub mod pipes;
 pub mod retention;
 

@@ -44,7 +44,12 @@ pub fn look(groups: u32, found: &mut Vec<Violation>) {
                 found.push(Violation::new(LOST, what));
             }
         }
-        let replica = cluster::in_service().into_iter().find_map(|id| cluster::group(id, group));
+        let replica = cluster::in_service().into_iter().find_map(|id| {
+            cluster::group(
+                id,
+                cluster::node(id)?.logs.context.replicas.layout().group_of(&pipes::output(group)),
+            )
+        });
         if let Some((value, place)) = replica.and_then(|of| misplaced(&of, &pipes::output(group))) {
             let what = format!("group {group}: record {value} is at place {place}");
             found.push(Violation::new(NOT_ONCE, what));

@@ -54,6 +54,9 @@ pub enum Fault {
     BadNetwork { most: u64, loss_per_mille: u64, twice_per_mille: u64, ticks: u64 },
     /// Messages from and to one node are late.
     SlowLink { who: Who, most: u64, ticks: u64 },
+
+    /// Messages from its peers to one node wait, and then arrive all at once.
+    Stall { who: Who, ticks: u64 },
     /// Syncs of its disk take long.
     SlowDisk { who: Who, most: u64, ticks: u64 },
     /// What it reads of its state has flipped bits.
@@ -68,6 +71,16 @@ pub enum Fault {
     SnapshotAndPurge { who: Who },
     /// The node stops one group, and starts it again later. Only in schedules that are written by hand.
     StopGroup { who: Who, group: u32, ticks: u64 },
+    /// The next group is split.
+    SplitGroup,
+    /// Another fault, which begins when the first replica has applied the next division.
+    AtDivision(Box<Fault>),
+    /// A replica is moved, chosen by a number. The node that passes this crash point dies there.
+    Move { number: u64, point: Option<&'static str> },
+    /// A replica moves away and returns while another voter is isolated. Then those two reach only each other.
+    Return { number: u64 },
+    /// All nodes of a zone lose their power, or with `cut` their links to the other zones.
+    ZoneLoss { zone: u64, cut: bool, ticks: u64 },
     /// A new node becomes a learner, then a voter.
     AddNode,
     /// A node is removed from all groups, then permanently stopped.
@@ -108,6 +121,7 @@ impl fmt::Display for Fault {
                 "bad network for {ticks}: up to {most} late, {loss_per_mille}/1000 lost, \
                  {twice_per_mille}/1000 twice"
             ),
+            Self::Stall { who, ticks } => write!(f, "stall the messages to {who} for {ticks}"),
             Self::SlowLink { who, most, ticks } => {
                 write!(f, "slow link of {who} for {ticks}: up to {most}")
             }
@@ -121,6 +135,19 @@ impl fmt::Display for Fault {
             Self::SnapshotAndPurge { who } => write!(f, "snapshot and purge on {who}"),
             Self::StopGroup { who, group, ticks } => {
                 write!(f, "stop group {group} on {who} for {ticks}")
+            }
+            Self::SplitGroup => write!(f, "split a group"),
+            Self::AtDivision(fault) => write!(f, "at the next division: {fault}"),
+            Self::Move { number, point: None } => write!(f, "move replica {number}"),
+            Self::Move { number, point: Some(point) } => {
+                write!(f, "move replica {number}, and die at {point}")
+            }
+            Self::Return { number } => write!(f, "move replica {number} away and back"),
+            Self::ZoneLoss { zone, cut: true, ticks } => {
+                write!(f, "cut off zone {zone} for {ticks}")
+            }
+            Self::ZoneLoss { zone, ticks, .. } => {
+                write!(f, "power loss of zone {zone} for {ticks}")
             }
             Self::AddNode => write!(f, "add a node"),
             Self::RemoveNode { who } => write!(f, "remove {who}"),
@@ -154,6 +181,7 @@ impl Fault {
             Self::ReplyLoss { .. } => "reply-loss",
             Self::BadNetwork { .. } => "bad-network",
             Self::SlowLink { .. } => "slow-link",
+            Self::Stall { .. } => "stall",
             Self::SlowDisk { .. } => "slow-disk",
             Self::ReadFlips { .. } => "read-flips",
             Self::Drift { .. } => "drift",
@@ -161,6 +189,11 @@ impl Fault {
             Self::Transfer { .. } => "transfer",
             Self::SnapshotAndPurge { .. } => "snapshot",
             Self::StopGroup { .. } => "stop-group",
+            Self::SplitGroup => "split-group",
+            Self::AtDivision(_) => "at-division",
+            Self::Move { .. } => "move",
+            Self::Return { .. } => "return",
+            Self::ZoneLoss { .. } => "zone-loss",
             Self::AddNode => "add-node",
             Self::RemoveNode { .. } => "remove-node",
             Self::LoseDisk { .. } => "lose-disk",

@@ -2,29 +2,36 @@
 //! run can be tried again with fewer.
 
 mod fault;
+mod moves;
 mod sites;
+mod splits;
 mod theme;
 
 use std::fmt;
 
+pub use fault::{Fault, Who};
 use quorate_jepsen_core::seed::Seed;
 use quorate_raft_node::crash;
+use theme::KINDS;
+pub use theme::Theme;
 
 use crate::{
     cluster::Shape,
     world::{HostId, PER_SITE},
 };
-pub use fault::{Fault, Who};
-use theme::KINDS;
-pub use theme::Theme;
 
 /// Crash points in the log store's own files and threads, which the simulated disk replaces.
 const OF_LOG_STORE: [&str; 2] = ["log.append.synced", "log.segment.rolled"];
 
-/// The crash points that a simulated node can reach.
+/// The crash points that a simulated node can reach in any run.
 #[must_use]
 pub fn points() -> Vec<&'static str> {
-    crash::POINTS.iter().copied().filter(|point| !OF_LOG_STORE.contains(point)).collect()
+    let is_common = |point: &&str| {
+        !OF_LOG_STORE.contains(point)
+            && !point.starts_with(splits::POINTS)
+            && !point.starts_with(moves::POINTS)
+    };
+    crash::POINTS.iter().copied().filter(is_common).collect()
 }
 
 /// A fault and its time.
@@ -57,6 +64,10 @@ pub fn draw(seed: &Seed, shape: &Shape, theme: Option<Theme>, from: u64, to: u64
     loop {
         at += 20 + seed.below(600);
         if at >= to {
+            if shape.heir > 0 {
+                moves::add(&mut seed, shape, from..to, &mut planned);
+            }
+            splits::add(&mut seed, shape, from..to, &mut planned);
             return planned;
         }
         let kind = *seed.pick(&kinds);

@@ -35,6 +35,9 @@ pub(super) fn draw(
         at += 20 + seed.below(900);
     }
     let mut at = during.start + 500 + seed.below((during.end - during.start) / 3 + 1);
+    if shape.splits > 0 {
+        plan(at - 300 + seed.below(600), Fault::SplitGroup);
+    }
     let mut next = match theme {
         Theme::Switch => Some(Fault::Switch),
         Theme::Promotion => Some(Fault::Promote),

@@ -52,6 +52,10 @@ pub enum Theme {
     Flips,
     /// Changes of members, with crashes, partitions and changes of leader meanwhile.
     Members,
+    /// Groups are split, with the faults of a mixed run and more at the steps of each split.
+    Splits,
+    /// Five to nine nodes with placement: the same, with moves and lost zones.
+    Placement,
     /// Three chained sites, with one of the next four themes.
     Sites,
     /// Faults within and between sites, and of runners. The next three have these, too.
@@ -76,6 +80,8 @@ impl Theme {
         ("snapshot", Self::Snapshot),
         ("flips", Self::Flips),
         ("members", Self::Members),
+        ("splits", Self::Splits),
+        ("placement", Self::Placement),
         ("sites", Self::Sites),
         ("mirror", Self::Mirror),
         ("switch", Self::Switch),
@@ -99,7 +105,8 @@ impl Theme {
 
     pub(super) fn draw(seed: &mut Seed) -> Self {
         // Half of the runs are mixed.
-        let one_site: Vec<_> = Self::ALL.iter().filter(|(_, theme)| !theme.has_sites()).collect();
+        let one_site: Vec<_> =
+            Self::ALL.iter().filter(|(_, theme)| *theme < Self::Splits).collect();
         if seed.one_in(2) { Self::Mixed } else { seed.pick(&one_site).1 }
     }
 
@@ -117,7 +124,7 @@ impl Theme {
     /// The kinds of one run: a third of all kinds in a mixed one.
     pub(super) fn draw_kinds(self, seed: &mut Seed) -> Vec<usize> {
         let all = self.kinds();
-        if self != Self::Mixed {
+        if !matches!(self, Self::Mixed | Self::Splits | Self::Placement) {
             return all;
         }
         let some: Vec<usize> = all.iter().copied().filter(|_| seed.one_in(3)).collect();
@@ -127,7 +134,7 @@ impl Theme {
     /// Places in [`KINDS`].
     fn kinds(self) -> Vec<usize> {
         match self {
-            Self::Mixed => (0..KINDS.len()).collect(),
+            Self::Mixed | Self::Splits | Self::Placement => (0..KINDS.len()).collect(),
             Self::Power => vec![0, 1, 2, 2, 3, 11],
             Self::Partition => vec![5, 5, 6, 7, 17],
             Self::Vote => vec![16],

@@ -112,6 +112,7 @@ fn kind(frame: &pb::ControlFrame) -> &'static str {
         Some(R::PreVote(_)) => "pre-vote",
         Some(R::TransferLeader(_)) => "transfer",
         Some(R::ReadProbe(_)) => "probe",
+        Some(R::Placement(_)) => "placement",
         None => "nothing",
     }
 }

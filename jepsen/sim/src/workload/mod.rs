@@ -7,6 +7,7 @@
 //! gives writers principals, and changes what those may do ([`principals`]). In others, workers move records
 //! from one log to another ([`pipes`]).
 
+mod across_splits;
 pub mod pipes;
 pub mod principals;
 mod readers;
@@ -22,7 +23,7 @@ use quorate_jepsen_core::{
     payload,
     seed::Seed,
 };
-use quorate_proto::v1 as wire;
+use quorate_proto::{route::Layout, v1 as wire};
 use quorate_raft_node::runtime;
 
 use crate::{
@@ -86,28 +87,23 @@ pub fn logs_of(group: u32) -> [String; 3] {
     [tagged(KEPT, group), tagged("fenced", group), recreated::log_of(group)]
 }
 
-/// A name that belongs to `group`.
+/// A name that belongs to `group` after all splits.
 fn tagged(what: &str, group: u32) -> String {
     GROUPS.with(|groups| {
-        let groups = groups.get();
-        let fits = |tag: &u32| {
-            let name = quorate_state_machine::types::LogName::new(&format!("{what}-{{{tag}}}"));
-            let name = name.expect("a plain name");
-            quorate_raft_node::api::route::group_of(&name, groups).0 == group
-        };
+        let fits = |tag: &u32| groups.get().group_of(&format!("{what}-{{{tag}}}")) == group;
         let tag = (0..).find(fits).expect("every group has names");
         format!("{what}-{{{tag}}}")
     })
 }
 
 thread_local! {
-    static GROUPS: Cell<u32> = const { Cell::new(1) };
+    static GROUPS: Cell<Layout> = Cell::new(Layout::new(1, 0));
 }
 
 /// All logs.
 #[must_use]
 pub fn logs(shape: &Shape) -> Vec<String> {
-    GROUPS.set(shape.groups);
+    GROUPS.set(Layout::new(shape.groups, shape.splits));
     let all = (0..shape.groups).flat_map(logs_of);
     all.filter(|log| shape.recreated || !recreated::is(log)).collect()
 }
@@ -139,6 +135,9 @@ pub fn start(shape: &Shape, mix: &Mix, seed: &Seed) {
     for group in 0..shape.groups {
         let [shared, fenced, reborn] = logs_of(group);
         let number = |n: u64| u64::from(group) * 100 + n;
+        if shape.added_groups() > 0 && shape.sites == 1 {
+            run(client("session", number(0)).read_across_splits(shared.clone()));
+        }
         for n in 0..mix.producers {
             run(client("producer", number(n)).produce(shared.clone()));
         }

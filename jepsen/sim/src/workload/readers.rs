@@ -21,7 +21,7 @@ impl Client {
     pub(super) async fn read(mut self, logs: Vec<String>) {
         while !stopped() {
             let log = self.seed.pick(&logs).clone();
-            let node = *self.seed.pick(&cluster::in_service());
+            let node = *self.seed.pick(&crate::placement::holders(&log));
             self.read_once(log, node).await;
             self.pause().await;
         }
@@ -67,7 +67,16 @@ impl Client {
     }
 
     pub(super) async fn read_once(&mut self, log: String, node: HostId) {
-        let (request, bound, token) = self.draw_read(&log);
+        let drawn = self.draw_read(&log);
+        self.read_drawn(log, node, drawn).await;
+    }
+
+    pub(super) async fn read_drawn(
+        &mut self,
+        log: String,
+        node: HostId,
+        (request, bound, token): (wire::ReadRequest, Option<u64>, Option<Token>),
+    ) {
         let consistency = request.consistency.clone().unwrap_or_default();
         let marked = consistency.on_unmet() == wire::OnUnmet::ServeAndMark;
         let linearizable = consistency.level() == wire::Level::Linearizable && !marked;

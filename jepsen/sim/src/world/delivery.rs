@@ -12,7 +12,7 @@ pub fn deliver() {
             }
             let ((_, number), packet) = w.queue.pop_first().expect("looked at above");
             let presence = w.hosts.get(&packet.to).cloned().unwrap_or_default();
-            if presence.paused_until.is_some() {
+            if presence.paused_until.is_some() || w.link(packet.from, packet.to).stalled {
                 // Its number keeps it before whatever was sent later on the same connection, whenever the
                 // process goes on.
                 w.queue.insert((w.tick + 1, number), packet);

@@ -14,12 +14,12 @@ use std::{
     fmt,
 };
 
-use quorate_jepsen_core::{ids::Moment, seed::Seed};
-
-use crate::trace::Trace;
 use conn::Conn;
 pub use conn::{ConnId, close, lost_host, on_break, open, send};
 pub use delivery::deliver;
+use quorate_jepsen_core::{ids::Moment, seed::Seed};
+
+use crate::trace::Trace;
 
 /// A host: 0 has the clients, the others are nodes, or programs that work between sites.
 pub type HostId = u64;
@@ -44,6 +44,9 @@ pub type Deliver = Box<dyn FnOnce()>;
 pub struct Link {
     /// Nothing gets through.
     pub cut: bool,
+
+    /// Messages wait, and none is lost.
+    pub stalled: bool,
     /// How many of a thousand messages are lost.
     pub loss_per_mille: u64,
     /// How many of a thousand requests arrive twice.
@@ -57,7 +60,7 @@ impl Link {
     fn healthy(from: HostId, to: HostId) -> Self {
         let far = site_of(from) != site_of(to) && from != CLIENTS && to != CLIENTS;
         let delay = if far { (10, 30) } else { (1, 2) };
-        Self { cut: false, loss_per_mille: 0, twice_per_mille: 0, delay }
+        Self { cut: false, stalled: false, loss_per_mille: 0, twice_per_mille: 0, delay }
     }
 }
 

@@ -6,7 +6,7 @@ use sha2::{Digest, Sha256};
 use tonic::Request;
 
 use super::{super::errors::ApiError, table::Table};
-use crate::connections::ClientInfo;
+use crate::{api::relay::Relayed, connections::ClientInfo};
 
 /// Credentials that are not checked yet. A stream keeps them, and authorizes each request separately.
 #[derive(Clone, Debug, Default)]
@@ -17,6 +17,7 @@ pub struct Credentials {
     token: Option<Result<[u8; 32], ()>>,
     /// The principal for which the caller wants to act. `Err`: the header names none.
     acting_for: Option<Result<PrincipalName, ()>>,
+    pub(super) relayed: Option<Relayed>,
 }
 
 fn not_authenticated(why: &str) -> ApiError {
@@ -39,7 +40,7 @@ impl Credentials {
             .metadata()
             .get(ACTING_FOR)
             .map(|header| PrincipalName::new(header.to_str().map_err(drop)?).map_err(drop));
-        Self { certificate, token, acting_for }
+        Self { certificate, token, acting_for, relayed: Relayed::of(request.metadata()) }
     }
 
     /// The principal for which the caller wants to act, if any.
@@ -47,6 +48,11 @@ impl Credentials {
         let wrong =
             |()| not_authenticated(&format!("the header `{ACTING_FOR}` names no principal"));
         self.acting_for.clone().transpose().map_err(wrong)
+    }
+
+    /// The principal whose call another node relays.
+    pub(super) fn relayed_for(&self, table: &Table) -> Result<Option<PrincipalName>, ApiError> {
+        if self.relayed.is_some() && self.is_node(table) { self.acting_for() } else { Ok(None) }
     }
 
     /// Whether it presents the token with this hash.

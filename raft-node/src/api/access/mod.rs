@@ -33,15 +33,13 @@ use std::{
     time::Duration,
 };
 
+use parking_lot::RwLock;
 use quorate_proto::v1::ErrorKind;
 use quorate_state_machine::{
     access::{Action, Principal, PrincipalName},
     command::{self, Command},
     outcome::Accepted,
 };
-
-use self::{quota::Spent, table::Table};
-use parking_lot::RwLock;
 use tonic::Request;
 
 pub(super) use self::needs::needs;
@@ -51,7 +49,8 @@ pub use self::{
     needs::{Need, Needs},
     ports::{Port, report as report_open_ports},
 };
-use super::{context::Context, errors::ApiError};
+use self::{quota::Spent, table::Table};
+use super::{context::Context, errors::ApiError, relay::Relayed};
 use crate::{
     clock::{BootInstant, Clock},
     observe::metrics::Name,
@@ -89,6 +88,8 @@ pub struct Caller {
     principal: Option<PrincipalName>,
     /// The name that it presented although none was required, for the audit log.
     shown: Option<PrincipalName>,
+    /// Set if another node has relayed the call.
+    pub(super) relayed: Option<Relayed>,
 }
 
 /// A command from an authorized caller.
@@ -101,13 +102,17 @@ pub struct Authorized<A> {
 
 impl Caller {
     fn unrestricted(shown: Option<PrincipalName>) -> Self {
-        Self { principal: None, shown }
+        Self { principal: None, shown, relayed: None }
     }
 
     /// The author of a change.
     fn author(&self) -> &str {
-        let name = self.principal.as_ref().or(self.shown.as_ref());
-        name.map_or("an anonymous caller", PrincipalName::as_str)
+        self.known_as().unwrap_or("an anonymous caller")
+    }
+
+    /// The name that it has presented, whether or not one was required.
+    pub(super) fn known_as(&self) -> Option<&str> {
+        self.principal.as_ref().or(self.shown.as_ref()).map(PrincipalName::as_str)
     }
 
     /// The command on behalf of this caller.
@@ -217,14 +222,17 @@ impl Access {
         credentials: &Credentials,
         request: &(impl Needs + ?Sized),
     ) -> Result<Caller, ApiError> {
-        self.caller(context, credentials, request).inspect_err(|error| {
-            let why = match error.0.kind() {
-                ErrorKind::NotAuthenticated => "not_authenticated",
-                ErrorKind::NotAllowed => "not_allowed",
-                _ => return,
-            };
-            context.metrics.add(Name::AccessRefused, why, 1);
-        })
+        let caller = self.caller(context, credentials, request);
+        caller.map(|caller| Caller { relayed: credentials.relayed.clone(), ..caller }).inspect_err(
+            |error| {
+                let why = match error.0.kind() {
+                    ErrorKind::NotAuthenticated => "not_authenticated",
+                    ErrorKind::NotAllowed => "not_allowed",
+                    _ => return,
+                };
+                context.metrics.add(Name::AccessRefused, why, 1);
+            },
+        )
     }
 
     fn caller(
@@ -246,7 +254,8 @@ impl Access {
         request.needs(&mut needs);
         // Nodes compare their replicas.
         let of_nodes = |(action, _): &Need<'_>| matches!(action, Action::Observe | Action::Operate);
-        if credentials.is_node(&table) && needs.iter().all(of_nodes) {
+        let relayed_for = credentials.relayed_for(&table)?.filter(|_| request.is_relayed());
+        if relayed_for.is_none() && credentials.is_node(&table) && needs.iter().all(of_nodes) {
             return Ok(Caller::unrestricted(None));
         }
         let only_reads = request.only_reads();
@@ -258,11 +267,16 @@ impl Access {
         if granted.is_some_and(|grant| grant.is_waiting()) {
             return Ok(Caller::unrestricted(None));
         }
-        let mut name = credentials.principal(&table, self.clock.wall_ms())?;
-        if let Some(other) = credentials.acting_for()? {
-            check_delegate(&table, &name, &needs)?;
-            name = other;
-        }
+        let name = match relayed_for {
+            Some(name) => name,
+            None => {
+                let own = credentials.principal(&table, self.clock.wall_ms())?;
+                match credentials.acting_for()? {
+                    Some(other) => check_delegate(&table, &own, &needs).map(|()| other)?,
+                    None => own,
+                }
+            }
+        };
         if !table.enforced {
             // The first administrators prepare the cluster, or the table is about to be made.
             let first = self.settings.administrators.contains(&name);
@@ -297,7 +311,7 @@ impl Access {
         };
         match needs.iter().find(|need| !may(need)) {
             Some(need) => Err(not_allowed(name.as_str(), need)),
-            None => Ok(Caller { principal: Some(name), shown: None }),
+            None => Ok(Caller { principal: Some(name), shown: None, relayed: None }),
         }
     }
 

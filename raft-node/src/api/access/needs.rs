@@ -24,6 +24,11 @@ pub trait Needs {
         false
     }
 
+    /// Whether a node may send it for a principal. It must change nothing.
+    fn is_relayed(&self) -> bool {
+        self.only_reads()
+    }
+
     /// Whether it only shows what this node has.
     fn only_reads(&self) -> bool {
         false

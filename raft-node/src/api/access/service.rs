@@ -12,6 +12,7 @@ use quorate_state_machine::{
     command::AccessChange,
     level::FormatLevel,
     limits::{MAX_RULES, MAX_TOKENS},
+    planted,
     types::{AccessRevision, GroupId, TimestampMs},
 };
 
@@ -20,6 +21,7 @@ use super::{
     Caller, Table, audit,
 };
 use crate::{
+    api::{context::Context, relay::Errand},
     peer::transport::PeerAddress,
     raft::group::{Group, Role},
     runtime,
@@ -149,18 +151,65 @@ fn check_giver(
     Ok(())
 }
 
+/// Whether the leader of every group has applied this revision of the table.
+async fn is_in_placed_groups(context: &Context, revision: AccessRevision) -> bool {
+    if planted::is("revocation_waits_for_local_groups") {
+        return context
+            .replicas
+            .local_groups()
+            .iter()
+            .all(|group| group.state().access_revision() >= revision);
+    }
+    let groups = context.replicas.group_count();
+    let survey = context.placement.survey(|survey| survey.has_all_groups(groups)).await;
+    survey.has_all_groups(groups)
+        && survey.groups.values().all(|(_, group)| group.access_revision >= revision.0)
+}
+
 impl Admin {
-    pub(in crate::api) fn get_access(
+    pub(in crate::api) async fn get_access(
         &self,
-        caller: &Caller,
-        request: &wire::GetAccessRequest,
+        caller: Caller,
+        request: wire::GetAccessRequest,
+        deadline: Deadline,
     ) -> Result<wire::GetAccessResponse, ApiError> {
+        let errand = Errand::new(
+            &self.context,
+            &caller,
+            Deadline::within(ANSWER_WITHIN.min(deadline.left() / 2)),
+        );
+        let ask = |channel, request| async move {
+            wire::admin_service_client::AdminServiceClient::new(channel)
+                .max_decoding_message_size(usize::MAX)
+                .get_access(request)
+                .await
+        };
+        let (groups, others) = match errand.gather(&request, ask).await {
+            Ok((local, others)) => {
+                (local.into_iter().map(|id| self.group(id.0)).collect::<Result<_, _>>()?, others)
+            }
+            Err(error) if caller.relayed.is_some() => return Err(error),
+            // A revocation begins with this call, and must not depend on every group.
+            Err(error) => {
+                tracing::warn!(
+                    "stored bytes are counted in this node's groups only: {}",
+                    error.0.message
+                );
+                (self.context.replicas.local_groups(), Vec::new())
+            }
+        };
         let table = self.context.access.table(&self.context)?;
         let wanted = |name: &str| request.name.is_empty() || request.name == name;
         let found = table.principals.iter().filter(|(name, _)| wanted(name.as_str()));
         let principals = found.map(|(name, principal)| {
-            let mut stored = 0;
-            for group in self.context.replicas.all_groups()? {
+            let stored_at = |other: &wire::GetAccessResponse| {
+                let at = other
+                    .principals
+                    .binary_search_by(|listed| listed.name.as_str().cmp(name.as_str()));
+                at.map_or(0, |at| other.principals[at].stored_bytes_now)
+            };
+            let mut stored = others.iter().map(stored_at).sum();
+            for group in &groups {
                 stored += group.view()?.stored_by(name)?;
             }
             Ok(wire::Principal { stored_bytes_now: stored, ..wire_principal(name, principal) })
@@ -258,7 +307,8 @@ impl Admin {
         for (_, level, what) in used.into_iter().filter(|(used, ..)| *used) {
             // All groups get the table, and none may find something in it that it does not know.
             levels::needs(context, GroupId(0), level, what).await?;
-            for group in context.replicas.all_groups()? {
+            // Placement needs a higher level than these in all groups.
+            for group in context.replicas.local_groups() {
                 if group.state().level() < level {
                     return Err(ApiError::unsupported(format!(
                         "group {} has format level {}, and {what} needs level {level}",
@@ -309,12 +359,21 @@ impl Admin {
         deadline: Deadline,
     ) -> Result<Vec<u64>, ApiError> {
         let context = &*self.context;
-        let applied = || {
+        let applied = async || {
+            if context.replicas.placement().is_some() {
+                return is_in_placed_groups(context, revision).await;
+            }
             let has = |group: &Group| group.state().access_revision() >= revision;
-            context.replicas.all_groups().is_ok_and(|groups| groups.iter().all(has))
+            // A group may be split just before it gets the change, and its child then lacks it.
+            let are_all =
+                |groups: &[Group]| groups.len() == context.replicas.group_count() as usize;
+            context
+                .replicas
+                .all_groups()
+                .is_ok_and(|groups| groups.iter().all(has) && are_all(&groups))
         };
         let everywhere = async {
-            while !applied() {
+            while !applied().await {
                 runtime::sleep(POLL).await;
             }
             Ok(())

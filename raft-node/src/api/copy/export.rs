@@ -30,6 +30,7 @@ use crate::{
         errors::{self, ApiError},
         levels, links, read,
     },
+    layout::covers,
     runtime,
 };
 
@@ -113,17 +114,31 @@ impl Export {
         let Some(Step::Open(open)) = first else { return Err(out_of_order()) };
         self.authorize(&open)?;
         let (group, link) = (links::group(&self.context, open.group)?, link(&open)?);
-        let journal = self.context.replicas.get(group)?.group().recent().journal();
+        let replica = self.context.replicas.get(group)?;
+        let journal = replica.group().recent().journal();
         let mut known = Known::new(group, patterns(&open)?, link.is_some(), journal);
-        let opened = Some(self.open(&open, link.as_ref()).await?);
-        self.send(&open, ExportResponse { opened, ..Default::default() }).await?;
+        let opened = self.open(&open, link.as_ref()).await?;
+        let layout = opened.layout();
+        self.send(&open, ExportResponse { opened: Some(opened), ..Default::default() }).await?;
         let mut has_cut = false;
-        while let Some(step) = next(&mut requests).await? {
+        // The journal ends with its replica, even if the group returns to this node.
+        while let Some(step) = replica.while_present(next(&mut requests)).await?? {
             match step {
-                Step::Known(logs) if !has_cut => known.add(logs.logs)?,
+                Step::Known(mut logs) if !has_cut => {
+                    // A log that has moved must not be reported as deleted. A salvaged replica may still have it.
+                    if layout.splits() > 0 && self.context.salvaged.get().is_none() {
+                        logs.logs.retain(|log| layout.group_of(&log.name) == group.0);
+                    }
+                    known.add(logs.logs)?;
+                }
                 Step::Cut(asked) => {
                     has_cut = true;
                     let view = self.view(group).await?;
+                    replica.check_present()?;
+                    links::check_splits(&self.context, &view, open.link.as_ref())?;
+                    if !covers(layout, view.share()) {
+                        return Err(ApiError::was_split(group));
+                    }
                     let end = self.end(&open, link.as_ref(), &view)?;
                     let mut cut =
                         runtime::in_place(|| known.cut(&view, !asked.without_batches, end))?;
@@ -181,9 +196,15 @@ impl Export {
         }
         let view = self.view(group).await?;
         link.map(|link| check_source(&view, link, open.link_term)).transpose()?;
+        let layout = context.replicas.layout();
+        if !covers(layout, view.share()) {
+            return Err(ApiError::was_split(group));
+        }
         Ok(Opened {
             cluster_id: context.cluster.to_vec().into(),
-            groups: context.replicas.group_count(),
+            groups: layout.groups(),
+            splits: layout.splits(),
+            heir: layout.heir(),
             node_id: context.node_id,
             term_at_index: view.term_at(LogIndex(open.log_index))?.map(|t| t.0),
             salvaged: salvaged.and_then(|groups| groups.get(&group)).cloned(),

@@ -1,12 +1,16 @@
 //! Failures of the layers below the edge, as callers see them.
 
-use quorate_proto::v1::{Effect, ErrorKind};
-use quorate_state_machine::{batch::BatchError, limits::LimitExceeded, view::ViewError};
+use prost::Message;
+use quorate_proto::v1::{Effect, ErrorDetail, ErrorKind};
+use quorate_state_machine::{
+    batch::BatchError, limits::LimitExceeded, types::GroupId, view::ViewError,
+};
+use tonic::Status;
 
 use super::{ApiError, NO_LEADER_RETRY_MS};
 use crate::{
-    disk::full::DisksFull, raft::group::WriteFailure, read::ReadFailure, replicas::NoReplica,
-    write::admission::Overloaded,
+    disk::full::DisksFull, member::NodeId, raft::group::WriteFailure, read::ReadFailure,
+    replicas::NoReplica, write::admission::Overloaded,
 };
 
 impl From<LimitExceeded> for ApiError {
@@ -34,6 +38,45 @@ impl From<NoReplica> for ApiError {
     /// Every SDK goes to another node after `NOT_LEADER` without a hint.
     fn from(why: NoReplica) -> Self {
         let mut error = Self::of(ErrorKind::NotLeader, format!("{why}. Ask another node"));
+        match why.1 {
+            Some(holder) => error.0.leader = Some(super::hint(holder)),
+            None => error.0.retry_after_ms = NO_LEADER_RETRY_MS,
+        }
+        error
+    }
+}
+
+impl ApiError {
+    /// What another node has answered to a relayed read, or why it has not.
+    pub(in crate::api) fn of_replica(node: NodeId, status: &Status) -> Self {
+        let packed = tonic_types::pb::Status::decode(status.details()).unwrap_or_default();
+        let detail = packed.details.first().and_then(|any| ErrorDetail::decode(&*any.value).ok());
+        // Those two would be taken as statements about this node, and about the caller's credentials.
+        match detail.filter(|detail| {
+            !matches!(detail.kind(), ErrorKind::ShuttingDown | ErrorKind::NotAuthenticated)
+        }) {
+            Some(detail) => Self(Box::new(detail)),
+            None => Self::of(
+                ErrorKind::Unavailable,
+                format!(
+                    "the read was relayed to node {node}, which did not serve it: {}",
+                    status.message()
+                ),
+            ),
+        }
+    }
+
+    /// The last refusal, when no replica of a group has served a relayed read.
+    pub(in crate::api) fn about_group(mut self, group: GroupId) -> Self {
+        self.0.message = format!("no replica of group {group} is available; {}", self.0.message);
+        self
+    }
+
+    /// A split has changed what a group holds since the request was routed. The request had no effect.
+    pub(in crate::api) fn was_split(group: GroupId) -> Self {
+        let why =
+            format!("group {group} has just been split. The request had no effect; send it again");
+        let mut error = Self::of(ErrorKind::NotLeader, why);
         error.0.retry_after_ms = NO_LEADER_RETRY_MS;
         error
     }
@@ -112,7 +155,7 @@ mod tests {
 
     #[test]
     fn a_node_that_lacks_the_group_sends_the_caller_elsewhere() {
-        let refusal = ApiError::from(NoReplica(quorate_state_machine::types::GroupId(2)));
+        let refusal = ApiError::from(NoReplica(quorate_state_machine::types::GroupId(2), None));
         assert_eq!((refusal.0.kind(), refusal.0.effect()), (ErrorKind::NotLeader, Effect::None));
         assert!(refusal.0.retryable && refusal.0.message.contains("no replica of group 2"));
         assert_eq!(Status::from(refusal).code(), Code::Unavailable);

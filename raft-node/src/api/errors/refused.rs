@@ -38,6 +38,9 @@ impl ApiError {
 #[must_use]
 pub fn refused(group: GroupId, outcome: &Outcome, refused: &Refused) -> ApiError {
     let kind = match refused {
+        // Without a stamp: this group knows nothing about the log, and the child decides.
+        Refused::Moved(_) => return ApiError::was_split(group),
+        Refused::SplitOutOfTurn | Refused::PlacementChanged => ErrorKind::Unavailable,
         Refused::LogNotFound(_) => ErrorKind::LogNotFound,
         Refused::LogExists(_) => ErrorKind::LogExists,
         Refused::LogRecreated { .. } => ErrorKind::LogRecreated,
@@ -67,6 +70,7 @@ pub fn refused(group: GroupId, outcome: &Outcome, refused: &Refused) -> ApiError
         Refused::NotAllowed { .. } | Refused::Protected { .. } => ErrorKind::NotAllowed,
         Refused::AccessChanged { .. }
         | Refused::AttributesChanged { .. }
+        | Refused::JointLogs(..)
         | Refused::LinkState { .. } => ErrorKind::Conflict,
         Refused::ReadOnly(_) | Refused::Mirrored { .. } | Refused::CursorMirrored { .. } => {
             ErrorKind::ReadOnly

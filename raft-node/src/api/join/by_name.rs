@@ -160,7 +160,7 @@ impl Joining {
         let place = NodePlace {
             cluster_id: self.context.cluster.to_vec().into(),
             node_id: node,
-            groups: self.context.replicas.group_count(),
+            groups: self.context.replicas.layout().initial(),
             nodes,
             past_members,
             ..NodePlace::default()
@@ -229,8 +229,18 @@ impl Joining {
     async fn give_id(&self, newcomer: &Newcomer) -> Result<NodeId, ApiError> {
         let _one = self.rules.deciding.lock().await;
         let group = self.first_group();
-        let groups: Vec<Members> =
-            self.context.replicas.all_groups()?.iter().map(Group::members).collect();
+        let groups: Vec<Members> = match self.context.replicas.placement() {
+            None => self.context.replicas.all_groups()?.iter().map(Group::members).collect(),
+            Some(_) => {
+                // Few nodes have a vote in group 0, so one has arrived as soon as it runs.
+                let mut first = group.members();
+                first
+                    .nodes
+                    .iter_mut()
+                    .for_each(|(id, member)| member.voter |= self.rules.has_run(*id, group));
+                vec![first]
+            }
+        };
         let witness = Seen { joining: self, group, members: &groups[0] };
         let instead_of = match decide(newcomer, &groups, &witness, self.rules.replace_after)? {
             Decision::Same(node) if group.has_member(node) == Some(true) => return Ok(node),
@@ -293,7 +303,9 @@ impl Joining {
                 // Notes since when it is silent.
                 let silence = witness.silence(*node);
                 let Some(joined) = &member.joined else { continue };
-                if !is_arriving(&groups, *node, joined) {
+                if self.context.replicas.placement().is_some()
+                    || !is_arriving(&groups, *node, joined)
+                {
                     continue;
                 }
                 let target = Target { id: *node, address: member.address.clone() };

@@ -49,6 +49,9 @@ impl Joining {
     /// without `old`. Its leader knows the replicas' progress, and this node knows which are alive
     /// (`heard`).
     pub(super) async fn go_on_without(&self, old: NodeId, heard: &Members) -> Result<(), ApiError> {
+        if self.context.replicas.placement().is_some() {
+            return self.context.placement.can_lose(old).await.map_err(not_now);
+        }
         for group in &self.context.replicas.all_groups()?[1..] {
             let no_leader = || not_now(format!("group {} has no leader right now", group.id));
             let leader = group.leader().filter(|leader| leader.id != old).ok_or_else(no_leader)?;

@@ -3,7 +3,9 @@
 
 use quorate_proto::v1::{self as wire, Consistency, ReadHeader, ReadMethod};
 use quorate_state_machine::{
+    limits::MAX_GROUPS,
     outcome::LogDescription,
+    planted,
     types::{GroupId, LogName, ReadLevel},
 };
 
@@ -18,10 +20,11 @@ use crate::{
     read::consistency::{
         Evidence, OnUnmet, Provenance, RequestedConsistency, RequiredPosition, stricter,
     },
+    replicas::Replica,
 };
 
-/// Position tokens in one read: enough for a session over every group of a large cluster.
-const MAX_TOKENS: usize = 256;
+/// Position tokens in one read: enough for a session over every group.
+const MAX_TOKENS: usize = MAX_GROUPS as usize;
 
 /// A level that a caller names; `None`: it names none.
 fn named_level(level: i32, bound: Option<u64>) -> Result<Option<ReadLevel>, ApiError> {
@@ -77,9 +80,18 @@ pub(super) fn label(level: ReadLevel) -> &'static str {
 /// What a request asks for. Without a level of its own, the log's still has to be looked up.
 pub(super) fn requested(
     context: &Context,
-    group: GroupId,
+    replica: &Replica,
+    log: Option<&LogName>,
     consistency: Option<Consistency>,
 ) -> Result<RequestedConsistency, ApiError> {
+    let (group, initial) = (replica.group().id, context.replicas.layout().initial());
+    // An empty child is not an earlier state of its logs.
+    if group.0 >= initial
+        && replica.group().state().share().is_none()
+        && context.salvaged.get().is_none()
+    {
+        return Err(context.replicas.absent(group).into());
+    }
     let consistency = consistency.unwrap_or_default();
     let on_unmet = match wire::OnUnmet::try_from(consistency.on_unmet) {
         Ok(wire::OnUnmet::Unspecified | wire::OnUnmet::Wait) => OnUnmet::Wait,
@@ -94,45 +106,83 @@ pub(super) fn requested(
             )));
         }
     };
-    let (positions, positions_elsewhere) = positions(context, group, &consistency)?;
+    let Positions { here, elsewhere, crosses_split } =
+        positions(context, replica.group(), log, &consistency)?;
     let level = named_level(consistency.level, consistency.max_staleness_ms)?;
+    let level = if crosses_split { Some(ReadLevel::Linearizable) } else { level };
     let requested = RequestedConsistency {
         level: stricter(level.unwrap_or(ReadLevel::Linearizable), context.floor),
         names_level: level.is_some(),
         floor: context.floor,
-        positions,
-        positions_elsewhere,
+        positions: here,
+        positions_elsewhere: elsewhere,
+        crosses_split,
         on_unmet,
         arrived: context.replicas.first().reader.freshness().now(),
     };
     salvage::consistency(context, group, requested)
 }
 
-/// The positions that lie in this group, and how many lie in others.
+/// A request's positions, as they relate to one group.
+#[derive(Default)]
+struct Positions {
+    /// Those in its history, which includes that of its ancestors up to each split.
+    here: Vec<RequiredPosition>,
+    /// The number of others.
+    elsewhere: u32,
+    /// The caller may have seen more of this log than its positions say. A session sends only those of the group in which
+    /// it last saw the log, and that may be the parent or the child.
+    crosses_split: bool,
+}
+
 fn positions(
     context: &Context,
-    group: GroupId,
+    group: &Group,
+    log: Option<&LogName>,
     consistency: &Consistency,
-) -> Result<(Vec<RequiredPosition>, u32), ApiError> {
+) -> Result<Positions, ApiError> {
+    let mut found = Positions::default();
+    if consistency.at_least.is_empty() {
+        return Ok(found);
+    }
     if consistency.at_least.len() > MAX_TOKENS {
         return Err(ApiError::invalid(format!(
             "{} position tokens in one read; at most {MAX_TOKENS} are allowed",
             consistency.at_least.len()
         )));
     }
-    let (mut here, mut elsewhere) = (Vec::new(), 0);
+    let share = group.state().share();
+    let layout = context.replicas.layout();
+    let modulus = share.as_ref().map_or(layout.initial(), |share| share.modulus);
+    let residue = share
+        .as_ref()
+        .map_or(Some(group.id.0), |share| (!share.is_emptied()).then(|| share.residue()));
+    let is_moving =
+        log.zip(share.as_ref()).is_some_and(|(log, share)| share.is_about_to_move(log.as_str()));
     for token in &consistency.at_least {
         let position = Position::decode(token, context.cluster)
             .map_err(|e| ApiError::bad_position(&e.to_string()))?;
-        if position.group == group {
-            here.push(RequiredPosition { at: position.at, incarnation: position.incarnation });
-        } else if position.group.0 >= context.replicas.group_count() {
+        let common = share.as_ref().and_then(|share| share.last_common_entry(position.group));
+        let is_inherited = common.is_some_and(|last| position.at.index <= last);
+        if position.group == group.id || is_inherited {
+            found
+                .here
+                .push(RequiredPosition { at: position.at, incarnation: position.incarnation });
+            found.crosses_split |= is_inherited || is_moving;
+        } else if position.group.0 >= MAX_GROUPS {
             return Err(ApiError::bad_position("it names a group that this cluster does not have"));
         } else {
-            elsewhere += 1;
+            found.elsewhere += 1;
+            // A descendant, by a split that this replica has not applied yet.
+            found.crosses_split |= position.group.0 >= layout.groups()
+                || layout
+                    .residue(position.group.0)
+                    .is_some_and(|other| Some(other % modulus) == residue);
         }
     }
-    Ok((here, elsewhere))
+    found.crosses_split &=
+        context.salvaged.get().is_none() && !planted::is("position_across_split_ignored");
+    Ok(found)
 }
 
 /// The log's own level, as far as this replica knows. Also `None` if it does not know the log: the
@@ -184,6 +234,7 @@ pub(in crate::api) fn header(
         position_unmet: grant.position_unmet,
         positions_of_other_groups: grant.positions_elsewhere,
         zone: context.zone.clone(),
+        replicas: Vec::new(),
         drained: context.drained.until_ms().is_some(),
     }
 }

@@ -120,6 +120,9 @@ impl Granted<'_> {
     /// A view with the log in it, if there is one, and the link that copies it.
     fn look(&self) -> Result<(Seen, Option<LinkName>), ApiError> {
         let mut view = self.replica.reader.view(self.requested, self.grant)?;
+        if !view.state.owns(self.name) {
+            return Err(ApiError::was_split(self.replica.group().id));
+        }
         let log = view.state.log(self.name)?;
         let at = (self.context, self.replica.group().id);
         let (origin, link) = origin_in(at, &view.state, self.name, log.as_ref())?;

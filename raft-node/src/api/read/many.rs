@@ -30,7 +30,7 @@ use crate::{
         access::Credentials,
         context::{Context, Deadline, LastCall},
         errors::ApiError,
-        forward,
+        forward, relay,
         request_stream::RequestStream,
     },
     connections::Backlog,
@@ -158,6 +158,9 @@ async fn read_one(
     deadline: Deadline,
 ) -> Result<Answer, ApiError> {
     context.access.authorize(context, credentials, &request)?;
+    if relay::reads::elsewhere(context, &request).is_some() {
+        return Ok(Answer::CallRead(CallRead::Forward.into()));
+    }
     Ok(match serve::read_at_once(context, &request, deadline).await? {
         Ok(whole) => Answer::Ok(whole),
         Err(instead) => Answer::CallRead(instead.into()),
@@ -171,6 +174,9 @@ async fn get_one(
     deadline: Deadline,
 ) -> Result<Answer, ApiError> {
     context.access.authorize(context, credentials, &request)?;
+    if relay::reads::elsewhere(context, &request).is_some() {
+        return Ok(Answer::CallRead(CallRead::Forward.into()));
+    }
     match table::get(context, &request, deadline).await {
         Err(error) if forward::applies(request.consistency.as_ref(), &error) => {
             Ok(Answer::CallRead(CallRead::Forward.into()))

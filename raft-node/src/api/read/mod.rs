@@ -112,7 +112,7 @@ pub(super) async fn view(
     deadline: Deadline,
 ) -> Result<ConsistentView, ApiError> {
     let replica = context.replicas.get(group)?;
-    let requested = consistency::requested(context, group, consistency)?;
+    let requested = consistency::requested(context, &replica, None, consistency)?;
     let grant = grant(context, &replica, &requested, deadline).await?;
     Ok(replica.reader.view(&requested, grant)?)
 }
@@ -147,7 +147,7 @@ pub(super) async fn find<T>(
     let replica = context.replicas.get(group)?;
     let reader = &replica.reader;
     let bookmark = consistency.as_ref().and_then(|consistency| consistency.bookmark);
-    let mut requested = consistency::requested(context, group, consistency)?;
+    let mut requested = consistency::requested(context, &replica, Some(&name), consistency)?;
     if !requested.names_level {
         requested.level = requested.level_for(consistency::own_level(replica.group(), &name)?);
     }

@@ -273,14 +273,12 @@ fn what_is_probably_not_intended_is_a_warning() {
 }
 
 #[test]
-fn consensus_has_at_most_one_thread_for_each_group() {
+fn consensus_has_threads_for_the_groups_of_later_splits_too() {
     let threads = |groups, threads| {
         let loaded = try_load(GOOD, &[], &[("groups", groups), ("raft.threads", threads)]);
         loaded.map(|loaded| loaded.config.consensus_threads())
     };
-    for (groups, configured, expected) in
-        [("1", "0", 1), ("1", "8", 1), ("3", "8", 3), ("64", "8", 8)]
-    {
+    for (groups, configured, expected) in [("1", "1", 1), ("1", "8", 8), ("64", "8", 8)] {
         assert_eq!(threads(groups, configured).unwrap(), expected);
     }
     assert_eq!(threads("64", "0").unwrap(), good().edge_threads().min(16));

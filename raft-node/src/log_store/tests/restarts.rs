@@ -102,3 +102,31 @@ fn the_probe_of_a_killed_start_does_no_harm() {
         open_with(dir.path(), Options { durability, ..options() });
     }
 }
+
+#[test]
+fn a_cleared_group_frees_its_segments_and_can_begin_again() {
+    for is_pinned in [false, true] {
+        let dir = scratch();
+        let store = open(dir.path());
+        // Another group's entry keeps the old frames, so that recovery reads them.
+        append(&store.group(0), Vec::from_iter(is_pinned.then(|| entry(1, 0, 20_000)))).unwrap();
+        let log = store.group(1);
+        run(log.save_vote(VoteRecord { term: 5, node: 2, committed: true })).unwrap();
+        (0..40).for_each(|index| append(&log, vec![entry(5, index, 3000)]).unwrap());
+        run(log.purge(5, 3)).unwrap();
+        log.save_committed(Some((5, 30)));
+        run(log.clear()).unwrap();
+        assert_eq!((log.state(), store.segments() > 1), (GroupLogState::default(), is_pinned));
+        append(&log, vec![entry(1, 0, 10)]).unwrap();
+        store.close();
+
+        let store = open(dir.path());
+        assert_eq!(
+            store.group(1).state(),
+            GroupLogState { last: Some((1, 0)), ..Default::default() }
+        );
+        assert_eq!(all(&store.group(1)), [(1, 0, 10)]);
+        (0..2).for_each(|group| run(store.group(group).purge(1, 0)).unwrap());
+        assert_eq!(store.segments(), 1);
+    }
+}

@@ -14,6 +14,7 @@ use super::{
 use crate::{
     disk::{GROUPS_DIR, LOG_DIR, volume::is_lost_and_found},
     durable::sync_dir,
+    member::ReplicaId,
 };
 
 /// Contains the join tokens that this node accepts, and the ids that it gave to new nodes.
@@ -26,6 +27,25 @@ pub const NEWCOMERS: &str = "newcomers.json";
 #[must_use]
 pub fn group_dir(group: u32) -> PathBuf {
     Path::new(GROUPS_DIR).join(group.to_string())
+}
+
+/// The directory of a replica's state inside the data directory.
+#[must_use]
+pub fn replica_dir(replica: ReplicaId) -> PathBuf {
+    Path::new(GROUPS_DIR).join(replica.dir_name())
+}
+
+/// The replicas that have a directory, which may be empty, in order.
+///
+/// # Errors
+/// The directory of the groups can't be read.
+pub fn replicas_on_disk(data_dir: &Path) -> io::Result<Vec<ReplicaId>> {
+    let mut found = Vec::new();
+    for entry in fs::read_dir(data_dir.join(GROUPS_DIR))? {
+        found.extend(ReplicaId::of_dir(&entry?.path()));
+    }
+    found.sort_unstable();
+    Ok(found)
 }
 
 /// The directories that every data directory has.

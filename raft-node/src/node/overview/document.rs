@@ -1,10 +1,11 @@
 //! What the status page shows.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::collections::BTreeMap;
 
 use quorate_proto::{
-    admin::v1::{GroupStatus, LeaderChange, StatusResponse},
+    admin::v1::{GroupStatus, LeaderChange, PlacementMap, StatusResponse},
     alarms::NODE_DOWN,
+    groups,
     v1::Role,
 };
 use serde::Serialize;
@@ -15,6 +16,7 @@ use super::{
     cursors::Cursors,
     history::{History, Size},
     logs::Logs,
+    placement::{Placement, is_behind},
     verdict::{self, Missing, Verdict},
 };
 use crate::{
@@ -23,7 +25,6 @@ use crate::{
         links::{self, Link},
     },
     member::NodeId,
-    membership::caught_up,
     observe::health::ShownAlarm,
 };
 
@@ -40,6 +41,7 @@ pub(super) struct Document {
     verdict: Verdict,
     pub alarms: Vec<ShownAlarm>,
     nodes: Vec<Node>,
+    placement: Option<Placement>,
     history: History,
     leader_changes: Vec<Change>,
     cursors: Cursors,
@@ -135,9 +137,13 @@ fn statuses(answers: &[Answer]) -> impl Iterator<Item = (NodeId, &StatusResponse
     answers.iter().filter_map(|answer| Some((answer.id, answer.status.as_ref()?)))
 }
 
-fn node(answer: &Answer, committed: impl Fn(u32) -> u64) -> Node {
+fn node(answer: &Answer, map: Option<&PlacementMap>, committed: impl Fn(u32) -> u64) -> Node {
     let (id, client) = (answer.id, answer.client.clone());
-    let Some(status) = &answer.status else { return Node { id, client, ..Node::default() } };
+    let Some(status) = &answer.status else {
+        let placed = map.and_then(|map| map.nodes.iter().find(|node| node.node_id == id));
+        let zone = placed.map(|node| node.zone.clone()).filter(|zone| !zone.is_empty());
+        return Node { id, client, zone, ..Node::default() };
+    };
     let known = |bytes: u64| Some(bytes).filter(|bytes| *bytes != 0);
     let disk = status.disk.as_ref();
     Node {
@@ -164,40 +170,29 @@ fn node(answer: &Answer, committed: impl Fn(u32) -> u64) -> Node {
     }
 }
 
-/// The groups as far as their members answer, by the newest list of members that anybody knows.
-fn groups(answers: &[Answer], alarms: &[ShownAlarm]) -> Vec<verdict::Group> {
+/// The groups that have members, for the verdict.
+fn standings(
+    groups: &[groups::Group<'_>],
+    is_placed: bool,
+    alarms: &[ShownAlarm],
+) -> Vec<verdict::Group> {
     let full = verdict::full_nodes(alarms);
-    let of = |id| {
-        let seen = move |(node, status): (NodeId, &'_ StatusResponse)| {
-            let group = status.groups.iter().find(|group| group.group == id)?.clone();
-            Some((node, group))
-        };
-        statuses(answers).filter_map(seen).collect::<Vec<_>>()
-    };
-    let numbers = statuses(answers).flat_map(|(_, status)| &status.groups).map(|g| g.group);
-    let numbers: std::collections::BTreeSet<u32> = numbers.collect();
-    let groups = numbers.into_iter().filter_map(|id| {
-        let seen = of(id);
-        let index = |group: &GroupStatus| group.members.as_ref().map_or(0, |list| list.log_index);
-        let (_, newest) = seen.iter().max_by_key(|(_, group)| index(group))?;
-        let up = seen.iter().filter(|(node, _)| newest.voters.contains(node)).count();
-        let leader = seen.iter().find(|(_, group)| group.role() == Role::Leader);
-        let is_behind = |(node, group): &&(NodeId, GroupStatus)| {
-            let age = group.age_ms.map(Duration::from_millis);
-            newest.voters.contains(node) && caught_up::by_age(age).is_err()
-        };
-        let behind: Vec<NodeId> = seen.iter().filter(is_behind).map(|(node, _)| *node).collect();
-        Some(verdict::Group {
-            behind: behind.len(),
-            first_behind: behind.first().copied(),
-            voters: newest.voters.len(),
-            up,
-            has_leader: leader.is_some(),
-            full: newest.voters.iter().filter(|node| full.contains(node)).count(),
-            leader_is_full: leader.is_some_and(|(node, _)| full.contains(node)),
-        })
+    let standings = groups.iter().filter(|group| !group.voters.is_empty()).map(|group| {
+        let mut behind = group.voters.iter().copied().filter(|node| is_behind(group, *node));
+        verdict::Group {
+            number: group.number,
+            has_logs: !is_placed || group.number != 0,
+            behind: behind.clone().count(),
+            first_behind: behind.next(),
+            voters: group.voters.len(),
+            wanted: group.wanted_voters,
+            up: group.live_voters(),
+            has_leader: group.leader.is_some(),
+            full: group.voters.iter().filter(|node| full.contains(node)).count(),
+            leader_is_full: group.leader.is_some_and(|node| full.contains(&node)),
+        }
     });
-    groups.filter(|group| group.voters > 0).collect()
+    standings.collect()
 }
 
 impl Document {
@@ -217,13 +212,18 @@ impl Document {
         };
         let missing = answers.iter().filter(|answer| answer.status.is_none());
         let missing: Vec<Missing> = missing.map(|answer| (answer.id, since(answer.id))).collect();
+        let answered = answers.iter().filter_map(|answer| answer.status.as_ref());
+        let (map, groups) = (groups::newest_map(answered.clone()), groups::joined(answered));
         let committed = |id: u32| {
-            let groups = statuses(answers).flat_map(|(_, status)| &status.groups);
-            groups.filter(|g| g.group == id).map(|g| g.commit_index).max().unwrap_or_default()
+            let reports = groups
+                .iter()
+                .filter(|group| group.number == id)
+                .flat_map(|group| group.reports.values());
+            reports.map(|report| report.commit_index).max().unwrap_or_default()
         };
         let recent = answers.iter().filter_map(|answer| answer.recent.as_ref());
-        let group_count = statuses(answers).map(|(_, status)| status.groups.len()).max();
-        let size = Size { nodes: answers.len(), groups: group_count.unwrap_or_default() };
+        let size = Size { nodes: answers.len(), groups: groups.len() };
+        let standings = standings(&groups, map.is_some(), &alarms);
         let mut links = links::summarize(statuses(answers).flat_map(|(_, status)| &status.links));
         // A runner's text may name logs and addresses.
         for link in links.iter_mut().filter(|_| !logs.shown) {
@@ -233,8 +233,9 @@ impl Document {
             now_ms,
             cluster: Uuid::from_bytes(cluster),
             node: node_id,
-            verdict: verdict::summarize(now_ms, &groups(answers, &alarms), &missing, &alarms),
-            nodes: answers.iter().map(|answer| node(answer, committed)).collect(),
+            verdict: verdict::summarize(now_ms, &standings, &missing, &alarms),
+            nodes: answers.iter().map(|answer| node(answer, map, committed)).collect(),
+            placement: map.map(|map| Placement::of(map, &groups)),
             leader_changes: changes
                 .update(recent.clone().flat_map(|recent| &recent.leader_changes)),
             cursors: Cursors::of(recent.clone(), size.groups, logs.shown),

@@ -21,6 +21,8 @@ const BASELINE_KEPT: Duration = Duration::from_secs(60);
 pub(super) struct Logs {
     /// How many there are.
     pub count: u64,
+    /// Groups whose logs are not counted, because none of their replicas answers.
+    pub unknown_groups: usize,
     /// Whether names may be shown.
     pub shown: bool,
     pub top: Vec<Log>,
@@ -51,16 +53,19 @@ pub(super) struct Rates {
 
 impl Rates {
     pub(super) fn shown(&mut self, answers: &[Answer], now: Instant, names: bool) -> Logs {
-        let groups =
-            answers.iter().filter_map(|answer| answer.status.as_ref()).flat_map(|s| &s.groups);
-        let mut counts = HashMap::new();
-        for group in groups {
-            let count: &mut u64 = counts.entry(group.group).or_default();
-            *count = group.logs.max(*count);
-        }
-        let count = counts.into_values().sum();
+        let statuses = answers.iter().filter_map(|answer| answer.status.as_ref());
+        let counts: Vec<Option<u64>> = quorate_proto::groups::joined(statuses)
+            .iter()
+            .map(|group| {
+                // A replica that lags may still count the logs that a split has moved away.
+                let newest = group.reports.values().max_by_key(|report| report.applied_index);
+                newest.map(|report| report.logs).or(group.voters.is_empty().then_some(0))
+            })
+            .collect();
+        let count = counts.iter().flatten().sum();
+        let unknown_groups = counts.iter().filter(|count| count.is_none()).count();
         if !names {
-            return Logs { count, ..Logs::default() };
+            return Logs { count, unknown_groups, ..Logs::default() };
         }
         let logs: Vec<&LogActivity> = answers
             .iter()
@@ -101,7 +106,7 @@ impl Rates {
         let rate = |log: &Log| log.bytes_per_s.unwrap_or_default();
         top.sort_by(|a, b| rate(b).total_cmp(&rate(a)).then(b.bytes.cmp(&a.bytes)));
         top.truncate(SHOWN);
-        Logs { count, shown: true, top }
+        Logs { count, unknown_groups, shown: true, top }
     }
 }
 
@@ -153,7 +158,7 @@ mod tests {
             cursors: 2,
         };
         let logs = vec![log("large", 1, 10, 9_000), log("busy", 2, next, next * 10)];
-        let group = GroupStatus { logs: 7, ..GroupStatus::default() };
+        let group = GroupStatus { logs: 7, voters: vec![0], ..GroupStatus::default() };
         let status = StatusResponse { groups: vec![group], ..StatusResponse::default() };
         let recent = RecentResponse { logs, ..RecentResponse::default() };
         vec![Answer { id: 1, client: String::new(), status: Some(status), recent: Some(recent) }]
@@ -173,7 +178,7 @@ mod tests {
             (Some(100.0), Some(1000.0))
         );
         let hidden = rates.shown(&answers(500), start, false);
-        assert_eq!(hidden, Logs { count: 7, shown: false, top: Vec::new() });
+        assert_eq!(hidden, Logs { count: 7, unknown_groups: 0, shown: false, top: Vec::new() });
     }
 
     #[test]

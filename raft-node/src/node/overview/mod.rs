@@ -4,6 +4,7 @@
 //! - `history`: joins the last 15 minutes of all nodes.
 //! - `logs`: the busiest and the largest logs.
 //! - `cursors`: the cursors that lag most.
+//! - `placement`: which nodes have each group, and the moves.
 //! - `document`: what the page shows, as JSON.
 //!
 //! Each node is asked through its port for clients, as an operator would ask it. The page of a
@@ -12,6 +13,7 @@ mod cursors;
 mod document;
 mod history;
 mod logs;
+mod placement;
 mod verdict;
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
@@ -116,7 +118,9 @@ impl Overview {
 
     async fn ask(&self, nodes: &mut Nodes) -> Vec<Answer> {
         let mut members = BTreeMap::new();
-        for group in self.context.replicas.local_groups() {
+        // With placement, another group may still list a node that has left the cluster.
+        let lists = if self.context.replicas.placement().is_some() { 1 } else { usize::MAX };
+        for group in self.context.replicas.local_groups().into_iter().take(lists) {
             let listed = group.members().nodes.into_iter();
             members.extend(listed.map(|(id, member)| (id, member.address.client)));
         }

@@ -16,7 +16,12 @@ pub(super) struct Verdict {
 /// A group, as far as its members answer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Group {
+    pub number: u32,
+    /// False for group 0 of a cluster with placement.
+    pub has_logs: bool,
     pub voters: usize,
+    /// The voters that it should have.
+    pub wanted: usize,
     /// Voters that answer.
     pub up: usize,
     /// Those of them that have not caught up, and the first of these.
@@ -30,7 +35,7 @@ pub(super) struct Group {
 
 impl Group {
     fn lacks_space(self) -> bool {
-        full::refuses_appends(self.leader_is_full, self.full, self.voters)
+        self.has_logs && full::refuses_appends(self.leader_is_full, self.full, self.voters)
     }
 
     /// Voters that may still fail; `None`: too many are already down.
@@ -53,6 +58,9 @@ fn since(now_ms: u64, at_ms: u64) -> String {
 }
 
 fn down(now_ms: u64, missing: &[Missing]) -> String {
+    if missing.len() > 2 {
+        return format!("{} nodes are down", missing.len());
+    }
     let each = missing.iter().map(|(node, at)| match at {
         Some(at) => format!("node {node} has been down {}", since(now_ms, *at)),
         None => format!("node {node} does not answer"),
@@ -104,18 +112,28 @@ pub(super) fn summarize(
         let text = "This node is in no cluster yet. It is waiting for all initial nodes to be up.";
         return say("warning", text.to_owned());
     };
-    let failed =
-        groups.iter().filter(|g| g.spare().is_none() || !g.has_leader || g.lacks_space()).count();
-    let appends_fail = match (failed, groups.len()) {
-        (failed, all) if failed < all => format!(", so appends to {failed} of {all} groups fail."),
+    let is_failing =
+        |group: &Group| group.spare().is_none() || !group.has_leader || group.lacks_space();
+    let with_logs = || groups.iter().filter(|group| group.has_logs);
+    let failed = with_logs().filter(|group| is_failing(group)).count();
+    let appends_fail = match with_logs().count() {
+        all if failed < all => format!(", so appends to {failed} of {all} groups fail."),
         _ => ", so appends fail.".to_owned(),
     };
-    let Some(spare) = worst.spare() else {
-        let gone = worst.voters - worst.up;
+    if let Some(lost) =
+        with_logs().filter(|group| group.spare().is_none()).min_by_key(|group| group.up)
+    {
+        let gone = lost.voters - lost.up;
         let verb = if gone == 1 { "is" } else { "are" };
-        let cause = format!("{gone} of {} nodes {verb} down", worst.voters);
+        let cause = match missing {
+            _ if groups.iter().all(|group| group.has_logs) => {
+                format!("{gone} of {} nodes {verb} down", lost.voters)
+            }
+            [] => format!("group {} has no majority", lost.number),
+            _ => down(now_ms, missing),
+        };
         return because("critical", &cause, &appends_fail);
-    };
+    }
     if groups.iter().any(|group| group.lacks_space()) {
         return because("critical", &full_disks(alarms), &appends_fail);
     }
@@ -127,6 +145,15 @@ pub(super) fn summarize(
         let cause = and_down("no leader has been elected yet".to_owned());
         return because("critical", &cause, &appends_fail);
     }
+    if let Some(first) = groups.iter().find(|group| is_failing(group)) {
+        let cause = and_down(format!("group {} has no leader", first.number));
+        return because(
+            "critical",
+            &cause,
+            ", so no replica can move, and calls that need a principal may fail.",
+        );
+    }
+    let spare = worst.spare().expect("invariant: a group without a majority is failing");
     // The majority needs a full follower, which stores entries only until its reserve is used up.
     if groups.iter().any(|group| group.spare() < Some(group.full)) && !missing.is_empty() {
         return degraded(&and_down(full_disks(alarms)), None);
@@ -140,6 +167,13 @@ pub(super) fn summarize(
     }
     if !missing.is_empty() {
         return degraded(&down(now_ms, missing), Some(spare));
+    }
+    if let Some(short) =
+        groups.iter().filter(|group| group.up < group.wanted).min_by_key(|group| group.up)
+    {
+        let cause =
+            format!("group {} has only {} of {} voters up", short.number, short.up, short.wanted);
+        return degraded(&cause, Some(spare));
     }
     let rest = match (worst.voters, spare) {
         (1, _) => "There is only one node: if it fails, appends stop.".to_owned(),
@@ -169,6 +203,9 @@ mod tests {
 
     fn group(voters: usize, up: usize) -> Group {
         Group {
+            number: 1,
+            has_logs: true,
+            wanted: voters,
             voters,
             up,
             behind: 0,
@@ -300,5 +337,31 @@ mod tests {
             let verdict = summarize(NOW, groups, missing, alarms);
             assert_eq!((verdict.level, verdict.text.as_str()), (*level, *text));
         }
+    }
+
+    #[test]
+    fn with_placement_the_worst_group_decides() {
+        let first = |up| Group { number: 0, has_logs: false, wanted: 3, ..group(5, up) };
+        let text = |first, second, down| {
+            let missing: Vec<Missing> = (1..=down).map(|node| (node, None)).collect();
+            summarize(0, &[first, second, group(3, 3)], &missing, &[]).text
+        };
+        let of_three = |voters| Group { wanted: 3, ..group(voters, voters) };
+        assert_eq!(
+            text(first(5), of_three(4), 0),
+            "All is well. The cluster can survive the loss of one node."
+        );
+        assert_eq!(
+            text(first(5), of_three(2), 0),
+            "Group 1 has only 2 of 3 voters up. Appends work, but one more loss stops them."
+        );
+        assert_eq!(
+            text(first(5), group(3, 0), 3),
+            "3 nodes are down, so appends to 1 of 2 groups fail."
+        );
+        assert!(
+            text(first(2), group(3, 3), 3)
+                .starts_with("3 nodes are down and group 0 has no leader")
+        );
     }
 }

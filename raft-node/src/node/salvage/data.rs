@@ -11,14 +11,17 @@ use std::{
 use quorate_proto::copy::v1::Salvaged;
 use quorate_state_machine::{
     store::{Store, StoreOptions},
-    types::{AccessRevision, GroupId},
+    types::{AccessRevision, GroupId, LogIndex},
 };
 
 use super::Progress;
 use crate::{
+    api::salvage::is_elsewhere,
     config::Config,
     disk::volume,
+    layout::KnownLayout,
     log_store::{FrozenLog, GroupLog, OpenError},
+    member::ReplicaId,
     membership::identity,
     node::assembly::storage,
     observe::{
@@ -39,6 +42,8 @@ pub(super) struct Data {
     pub states: BTreeMap<GroupId, Arc<GroupState>>,
     /// For the same groups.
     pub salvaged: BTreeMap<GroupId, Salvaged>,
+    /// The groups that placement has left to other nodes.
+    pub absent: Vec<GroupId>,
     /// The other groups, each with the cause.
     pub damaged: BTreeMap<GroupId, String>,
     /// Why the Raft log can't be read. The states are then served as they were last flushed.
@@ -69,16 +74,43 @@ impl Data {
         };
         let (mut this, metrics) =
             (Self { log_damage, ..Self::default() }, Arc::new(Metrics::new()));
-        for id in (0..config.groups).map(GroupId) {
-            let dirs = [&*config.data_dir, scratch].map(|dir| dir.join(identity::group_dir(id.0)));
-            let [original, copy] = &dirs;
-            let replayed = group(id, (original, copy), options, &log.group(id.0), progress).await;
+        let on_disk = identity::replicas_on_disk(&config.data_dir);
+        let on_disk = on_disk.map_err(|e| storage("the data directory", e))?;
+        // The Raft log of a group is that of its latest generation, which is listed last.
+        let latest: BTreeMap<_, _> =
+            on_disk.into_iter().map(|replica| (replica.group, replica)).collect();
+        let layout = KnownLayout::new(config.groups);
+        let exists =
+            |id: &GroupId| id.0 < layout.get().groups() || latest.range(id..).next().is_some();
+        for id in (0..).map(GroupId).take_while(exists) {
+            let map = this.states.get(&FIRST).and_then(|first| first.placement());
+            let (source, divided_at) = this.source_of(id, &layout, &latest);
+            let placed = map.as_ref().and_then(|map| map.group(id.0));
+            let original = config.data_dir.join(identity::replica_dir(source));
+            let copy = scratch.join(identity::group_dir(id.0));
+            let entries = (&log.group(source.group.0), divided_at);
+            // A replica that the map has dropped may be half deleted.
+            let is_dropped = placed.is_some_and(|placed| {
+                placed.generation_on(config.node_id) != Some(source.generation)
+            });
+            let replayed = match is_dropped {
+                true => Err(io::Error::other("its directory is missing")),
+                false => group(id, (&original, &copy), options, entries, progress).await,
+            };
             let opened = replayed.and_then(|salvaged| {
                 let recent = TailCache::new(0);
-                Ok((
-                    GroupState::open(id, copy, options.clone(), metrics.clone(), recent)?,
-                    salvaged,
-                ))
+                let state = GroupState::open(id, &copy, options.clone(), metrics.clone(), recent)?;
+                match state.share().filter(|share| share.group == id) {
+                    Some(share) => {
+                        layout.learn(&share);
+                        state
+                            .placement()
+                            .inspect(|map| layout.extend(map.group_count(), share.heir));
+                    }
+                    None if id.0 < config.groups && state.store().applied().is_some() => {}
+                    None => return Err(io::Error::other("this node had not received it yet")),
+                }
+                Ok((state, salvaged))
             });
             match opened {
                 Ok((state, mut salvaged)) => {
@@ -90,6 +122,7 @@ impl Data {
                 Err(error) if volume::reports_full_disk(&error.to_string()) => {
                     return Err(storage(&format!("group {id}"), error));
                 }
+                Err(_) if is_elsewhere(map.as_deref(), id, config.node_id) => this.absent.push(id),
                 Err(error) => drop(this.damaged.insert(id, error.to_string())),
             }
         }
@@ -98,6 +131,23 @@ impl Data {
                 Err(storage(&format!("nothing can be salvaged; group {id}"), why))
             }
             _ => Ok(this),
+        }
+    }
+
+    /// The replica whose files have the data of group `id`. That is its parent if the node stopped before it had applied
+    /// the split, and then the entry that divides the parent is given too.
+    fn source_of(
+        &self,
+        id: GroupId,
+        layout: &KnownLayout,
+        on_disk: &BTreeMap<GroupId, ReplicaId>,
+    ) -> (ReplicaId, Option<LogIndex>) {
+        let parent = layout.parent_of(id).and_then(|(parent, _)| self.states.get(&parent)?.share());
+        let replica_of = |group| on_disk.get(&group).copied().unwrap_or(ReplicaId::from(group));
+        match parent.filter(|share| !on_disk.contains_key(&id) && share.latest_child() == Some(id))
+        {
+            Some(share) => (replica_of(share.group), Some(share.divided_at)),
+            None => (replica_of(id), None),
         }
     }
 
@@ -132,14 +182,14 @@ async fn group(
     id: GroupId,
     (original, copy): (&Path, &Path),
     options: &StoreOptions,
-    log: &GroupLog,
+    (log, divided_at): (&GroupLog, Option<LogIndex>),
     progress: Progress<'_>,
 ) -> io::Result<Salvaged> {
     progress(&format!("group {id}: applying the Raft log to a copy of the state"));
     let dir = generations::shadow(original, copy)?;
     let store = Store::open(&dir, options).map_err(io::Error::other)?;
     let mut reported = runtime::now();
-    let salvaged = replay::whole_log(&store, log, |applied, last| {
+    let salvaged = replay::whole_log(&store, log, divided_at, |applied, last| {
         if reported.elapsed() >= PROGRESS_EVERY {
             progress(&format!("group {id}: entry {applied} of {last}"));
             reported = runtime::now();

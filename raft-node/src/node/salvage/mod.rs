@@ -100,6 +100,7 @@ pub async fn run(
             endpoint: port.endpoint.clone(),
             profile: profile.map_err(|e| storage("the profile", e))?.display().to_string(),
             groups: report::groups(&data),
+            absent: data.absent.iter().map(|id| id.0).collect(),
             damaged: report::damaged(&data),
             warnings: warnings(&config, &data),
         });
@@ -153,7 +154,10 @@ async fn blank_node(
         archive: running_node::archive(&config, &identity, &edge),
         consensus: Consensus::default(),
         edge,
-        logs: (0..config.groups).map(|id| log.group(id)).collect(),
+        log_of: Box::new({
+            let store = log.clone();
+            move |id| store.group(id.0)
+        }),
         handler: |handler| handler,
     };
     let mut settings = running_node::settings(&config, &identity, &log, peer_options);

@@ -19,6 +19,7 @@ pub struct Report {
     pub(super) endpoint: String,
     pub(super) profile: String,
     pub(super) groups: Vec<Group>,
+    pub(super) absent: Vec<u32>,
     pub(super) damaged: Vec<Damaged>,
     pub(super) warnings: Vec<String>,
 }
@@ -66,7 +67,7 @@ pub(super) fn groups(data: &Data) -> Vec<Group> {
     groups.collect()
 }
 
-/// The other groups.
+/// The groups that can't be read.
 pub(super) fn damaged(data: &Data) -> Vec<Damaged> {
     data.damaged.iter().map(|(id, why)| Damaged { group: id.0, error: why.clone() }).collect()
 }
@@ -89,10 +90,17 @@ impl fmt::Display for Report {
         }
         self.warnings.iter().try_for_each(|warning| writeln!(f, "warning: {warning}"))?;
         let profile = shell_word(&self.profile);
+        if self.absent.is_empty() {
+            writeln!(f, "\nTo see the logs:")?;
+            writeln!(f, "  quorate --profile {profile} log list --consistency eventual")?;
+        } else {
+            let absent: Vec<_> = self.absent.iter().map(u32::to_string).collect();
+            writeln!(f, "\nGroups that are only on other nodes: {}.", absent.join(", "))?;
+            writeln!(f, "Salvage those nodes too, and name all profiles, separated by commas.")?;
+        }
         write!(
             f,
-            "\nTo see the logs:\n  quorate --profile {profile} log list --consistency eventual\n\
-             To copy them, run this with the profile or the --endpoints of a new cluster:\n  \
+            "To copy the logs, run this with the profile or the --endpoints of a new cluster:\n  \
              quorate restore --survivors {profile}\n\n\
              For another machine, copy the profile's folder. Press Ctrl-C when you are done."
         )
@@ -148,6 +156,7 @@ mod tests {
             endpoint: "http://a:1".to_owned(),
             profile: "/it's here/profile.toml".to_owned(),
             groups: vec![group],
+            absent: Vec::new(),
             damaged: vec![Damaged { group: 1, error: "a file is missing".to_owned() }],
             warnings: Vec::new(),
         };

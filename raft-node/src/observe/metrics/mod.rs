@@ -123,7 +123,7 @@ impl Metrics {
     #[must_use]
     pub fn text(&self, node: &dyn Collect) -> String {
         let mut scrape = Scrape::default();
-        for (name, labels, value) in self.series.iter() {
+        for (name, labels, value) in self.series.iter(|group| node.runs(group)) {
             scrape.push(name, labels, value);
         }
         node.collect(&mut scrape);

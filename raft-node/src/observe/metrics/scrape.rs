@@ -12,6 +12,7 @@ use prometheus_client::{
     metrics::MetricType,
     registry::{Registry, Unit as TextUnit},
 };
+use quorate_state_machine::types::GroupId;
 
 use super::{
     histogram::HistogramSample,
@@ -59,6 +60,11 @@ pub trait Collect: Send + Sync + 'static {
     /// Sets them. Called off the event loop: an implementation may block for a moment, never for
     /// the network.
     fn collect(&self, scrape: &mut Scrape);
+
+    /// Whether a group runs on this node. The counted series of other groups are left out.
+    fn runs(&self, _group: GroupId) -> bool {
+        true
+    }
 }
 
 #[derive(Debug)]

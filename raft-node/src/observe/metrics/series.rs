@@ -6,7 +6,7 @@ use std::sync::{
     atomic::{AtomicU64, Ordering},
 };
 
-use quorate_state_machine::types::GroupId;
+use quorate_state_machine::{limits::MAX_GROUPS, types::GroupId};
 
 use super::{
     histogram::Histogram,
@@ -17,11 +17,7 @@ use super::{
 /// Series of one metric, within one group. Far more than the code has label values.
 const MAX_SERIES: usize = 32;
 
-/// Groups with their own series. More would make a scrape unreadable long before they make it slow;
-/// they share one set of series.
-const MAX_GROUPS: usize = 128;
-
-/// The label's value for everything beyond these bounds.
+/// The label's value for everything beyond that bound.
 const OTHER: &str = "other";
 
 /// Values of labels that are words; a metric has at most two of them.
@@ -136,13 +132,16 @@ fn no_series() -> Rows {
 #[derive(Debug)]
 pub(super) struct AllSeries {
     without_group: Rows,
-    /// By number; the last one is shared by all groups beyond it.
-    groups: [OnceLock<Box<Rows>>; MAX_GROUPS + 1],
+    /// By number.
+    groups: Box<[OnceLock<Box<Rows>>]>,
 }
 
 impl Default for AllSeries {
     fn default() -> Self {
-        Self { without_group: no_series(), groups: [const { OnceLock::new() }; MAX_GROUPS + 1] }
+        Self {
+            without_group: no_series(),
+            groups: (0..MAX_GROUPS).map(|_| OnceLock::new()).collect(),
+        }
     }
 }
 
@@ -150,10 +149,7 @@ impl AllSeries {
     pub(super) fn get(&self, name: Name, labels: Labels) -> &Cell {
         let rows = match labels.group {
             None => &self.without_group,
-            Some(group) => {
-                let slot = (group.0 as usize).min(MAX_GROUPS);
-                self.groups[slot].get_or_init(|| Box::new(no_series()))
-            }
+            Some(group) => self.groups[group.0 as usize].get_or_init(|| Box::new(no_series())),
         };
         rows[name as usize].get(name, labels)
     }
@@ -163,11 +159,14 @@ impl AllSeries {
         self.without_group[name as usize].iter().map(|series| (series.words, &series.cell))
     }
 
-    /// Every series that was used, with the values of its labels.
-    pub(super) fn iter(&self) -> impl Iterator<Item = (Name, Vec<String>, Value)> {
-        let numbered = self.groups.iter().enumerate().filter_map(|(number, rows)| {
-            let label = if number < MAX_GROUPS { number.to_string() } else { OTHER.to_owned() };
-            Some((Some(label), &**rows.get()?))
+    /// Every series that was used, with the values of its labels. Of the groups, only those that run here.
+    pub(super) fn iter(
+        &self,
+        runs: impl Fn(GroupId) -> bool,
+    ) -> impl Iterator<Item = (Name, Vec<String>, Value)> {
+        let numbered = (0..).zip(&self.groups).filter_map(move |(number, rows)| {
+            let rows = rows.get().filter(|_| runs(GroupId(number)))?;
+            Some((Some(number.to_string()), &**rows))
         });
         std::iter::once((None, &self.without_group)).chain(numbered).flat_map(|(group, rows)| {
             let each = Name::ALL.iter().zip(rows);
@@ -195,7 +194,7 @@ mod tests {
     }
 
     fn counted(series: &AllSeries) -> Vec<(String, u64)> {
-        let each = series.iter().map(|(_, labels, value)| match value {
+        let each = series.iter(|group| group != GroupId(7)).map(|(_, labels, value)| match value {
             Value::Whole(n) => (labels.join(" "), n),
             other => panic!("no counter: {other:?}"),
         });
@@ -236,12 +235,12 @@ mod tests {
     }
 
     #[test]
-    fn groups_are_named_by_their_number() {
+    fn groups_are_named_by_their_number_until_they_leave() {
         let series = AllSeries::default();
-        for id in [0, 2, 2, 5_000, 6_000] {
+        for id in [0, 2, 2, 7, MAX_GROUPS - 1] {
             count(&series, Name::SnapshotBytes, (GroupId(id), "built"));
         }
-        let want = [("0 built", 1), ("2 built", 2), ("other built", 2)];
+        let want = [("0 built", 1), ("2 built", 2), ("1023 built", 1)];
         assert_eq!(counted(&series), want.map(|(labels, n)| (labels.to_owned(), n)));
     }
 }

@@ -214,6 +214,8 @@ table! {
         "Time to build a snapshot, or to install one from a leader; action is built or installed";
     SnapshotBytes: Counter "quorate_snapshot" Bytes ["group" "action"]
         "Bytes of snapshots; action is built or installed";
+    Groups: Gauge "quorate_groups" None []
+        "Groups of the cluster, including those that don't run on this node";
     RaftTerm: Gauge "quorate_raft_term" None ["group"]
         "Current term";
     RaftRole: Gauge "quorate_raft_role" None ["group" "role"]
@@ -236,6 +238,8 @@ table! {
         "Log index of the newest local snapshot; 0 if there is none";
     RaftMatchedIndex: Gauge "quorate_raft_matched_index" None ["group" "node"]
         "Log index up to which another replica's log is known to match; only on a node that considers itself the leader";
+    RaftVoter: Gauge "quorate_raft_voter" None ["group" "node"]
+        "1 if a replica votes, 0 for a learner or a replica that is being copied; only on a node that considers itself the leader";
     LogStoreSyncDuration: Histogram "quorate_log_store_sync_duration" Seconds []
         "Time to make one batch of Raft log writes durable; _count is the number of syncs";
     LogStoreWritten: Counter "quorate_log_store_written" Bytes []

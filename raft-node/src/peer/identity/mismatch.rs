@@ -98,14 +98,10 @@ pub enum Mismatch {
     )]
     Removed(NodeId),
     /// No such group.
-    #[error("there is no group {group}: node {me} has {groups}")]
+    #[error("there is no group {group}: no cluster has that many")]
     UnknownGroup {
         /// In the frame.
         group: u32,
-        /// How many there are here.
-        groups: u32,
-        /// The node that refuses.
-        me: NodeId,
     },
     /// Set up with different numbers of groups.
     #[error(

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use quorate_state_machine::types::Term;
+
 use super::{Group, Role};
 use crate::{member::NodeId, runtime};
 
@@ -54,6 +56,17 @@ impl Group {
             }
         }
         false
+    }
+
+    /// Stands for election until a term after `term` has begun, for a short time. For a new group, whose
+    /// other replicas start at about the same time. Pre-votes don't disturb one that has a leader.
+    pub async fn campaign(&self, term: Term) {
+        for _ in 0..CHECKS {
+            if self.term() > term || self.raft.trigger().elect(true).await.is_err() {
+                return;
+            }
+            runtime::sleep(POLL * 4).await;
+        }
     }
 
     /// Whether this node may start elections. It votes for others either way.

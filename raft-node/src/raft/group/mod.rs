@@ -4,10 +4,15 @@
 
 mod changes;
 mod hand_over;
+mod placed;
 mod standing;
 mod timers;
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, atomic::Ordering},
+    time::Duration,
+};
 
 use bytes::Bytes;
 use openraft::{
@@ -288,6 +293,7 @@ impl Group {
         if let Err(error) = self.raft.shutdown().await {
             tracing::error!(group = self.id.0, %error, "the core did not stop cleanly");
         }
+        self.state.stopped.store(true, Ordering::Relaxed);
     }
 }
 

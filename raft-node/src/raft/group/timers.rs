@@ -20,13 +20,14 @@ impl Group {
         loop {
             let state = changes.borrow_and_update().state;
             let nothing_due_for = match state {
-                ServerState::Leader => Some(heartbeat),
+                // The heartbeats of all groups go out together, and share their system calls.
+                ServerState::Leader => Some(runtime::until_beat(heartbeat)),
                 ServerState::Follower | ServerState::Learner => silence()
                     .filter(|silence| *silence < earliest_election)
                     .map(|silence| earliest_election - silence),
                 ServerState::Candidate | ServerState::Shutdown => None,
             };
-            self.raft.runtime_config().tick(nothing_due_for.is_none());
+            self.raft.runtime_config().tick(nothing_due_for.is_none() && !self.may_be_mistaken());
             if state == ServerState::Leader && self.raft.trigger().heartbeat().await.is_err() {
                 return;
             }

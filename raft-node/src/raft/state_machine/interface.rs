@@ -14,8 +14,11 @@ use openraft::{
 };
 use quorate_state_machine::{
     apply::ApplyItem,
+    entry::EntryView,
     level::FormatLevel,
     outcome::{Accepted, Outcome},
+    planted,
+    split::Phase,
     types::{LogIndex, LogPoint, Term},
 };
 
@@ -41,7 +44,7 @@ const MAX_APPLY_BYTES: usize = 4 * 1024 * 1024;
 /// Pause between attempts to apply entries on a full disk.
 const FULL_DISK_RETRY: Duration = Duration::from_millis(200);
 
-/// Pause between attempts to build a snapshot on a full disk.
+/// Pause between attempts to build a snapshot on a full disk, or during a split.
 const POSTPONE: Duration = Duration::from_secs(2);
 
 fn to_point(id: &RaftLogId) -> LogPoint {
@@ -67,13 +70,15 @@ pub(in crate::raft) fn apply_item(entry: &Entry) -> io::Result<ApplyItem> {
 pub struct StateMachine {
     state: Arc<GroupState>,
     locator: Option<Locator>,
+    /// As a snapshot builder: the core can't start without the snapshot.
+    forced: bool,
 }
 
 impl StateMachine {
     /// Wraps the group's state.
     #[must_use]
     pub fn new(state: Arc<GroupState>) -> Self {
-        Self { state, locator: None }
+        Self { state, locator: None, forced: false }
     }
 
     /// Leaves large batches in the segments of `log`, instead of writing them again.
@@ -100,7 +105,8 @@ impl StateMachine {
         let logged = match &mut self.locator {
             // Builds that know only earlier levels may get this state as a snapshot, and can't follow pointers.
             Some(locator) if self.state.level() >= FormatLevel::SEALS => {
-                locator.locate(&store, &items).await
+                let is_placed = self.state.layout.get().is_some_and(|known| known.get().heir() > 0);
+                locator.locate(&store, &items, is_placed).await
             }
             _ => Vec::new(),
         };
@@ -127,6 +133,7 @@ impl StateMachine {
         };
         while let Err(error) = &result
             && volume::reports_full_disk(&error.to_string())
+            && !self.state.stopped.load(Ordering::Relaxed)
         {
             // Nothing was written. The store accepts writes again when there is space.
             tracing::error!(group = self.state.group.0, %error, "the state is waiting for disk space");
@@ -136,7 +143,15 @@ impl StateMachine {
         let outcomes = result.map_err(|error| self.state.failed(error))?;
         assert_eq!(outcomes.len(), count, "each entry has its outcomes");
         self.raised(outcomes.iter().flatten()).await?;
+        self.split(outcomes.iter().flatten()).await?;
         self.access_set(outcomes.iter().flatten());
+        if outcomes
+            .iter()
+            .flatten()
+            .any(|outcome| matches!(outcome.result, Ok(Accepted::PlacementSet(_))))
+        {
+            self.state.publish_placement(super::placement::read(&store)?);
+        }
         crate::crash_point!("apply.written");
         self.state.applied.send_replace(last);
         self.state.metrics.applied(self.state.group, count, started.elapsed());
@@ -158,6 +173,54 @@ impl StateMachine {
         }
     }
 
+    /// Does what the steps of a split ask of this replica.
+    async fn split(&self, outcomes: impl Iterator<Item = &Outcome>) -> io::Result<()> {
+        let shares = outcomes.filter_map(|outcome| match &outcome.result {
+            Ok(Accepted::Split(share)) => Some(share),
+            _ => None,
+        });
+        let Some(share) = shares.last() else { return Ok(()) };
+        let (group, store) = (self.state.group.0, self.state.store());
+        match share.phase {
+            // Appends wait for the flush in the fork, which is short after this one.
+            Phase::Announced(_) => drop(runtime::spawn(runtime::blocking(move || {
+                if let Err(error) = store.flush() {
+                    tracing::warn!(group, %error, "can't flush the state before a split");
+                }
+            }))),
+            Phase::Divided => {
+                let started = Instant::now();
+                self.until_space(GroupState::fork).await?;
+                let elapsed_ms = started.elapsed().as_millis() as u64;
+                tracing::info!(
+                    group,
+                    index = share.divided_at.0,
+                    elapsed_ms,
+                    "the group was split"
+                );
+            }
+            Phase::Whole | Phase::Releasing => {}
+        }
+        self.state.publish_share(Some(Arc::new((**share).clone())));
+        Ok(())
+    }
+
+    /// Runs `work` on another thread, again and again while the disk is full.
+    async fn until_space(&self, work: fn(&GroupState) -> io::Result<()>) -> io::Result<()> {
+        loop {
+            let state = self.state.clone();
+            match runtime::blocking(move || work(&state)).await {
+                // Deleting this replica may be what frees the space.
+                done if self.state.stopped.load(Ordering::Relaxed) => return done,
+                Err(error) if volume::reports_full_disk(&error.to_string()) => {
+                    tracing::error!(group = self.state.group.0, %error, "the state is waiting for disk space");
+                    runtime::sleep(FULL_DISK_RETRY).await;
+                }
+                done => return done,
+            }
+        }
+    }
+
     /// Makes a new level durable before anything uses it. Otherwise an older build could open the
     /// state at the previous level, and apply entries from the log that it doesn't know.
     async fn raised(&self, outcomes: impl Iterator<Item = &Outcome>) -> io::Result<()> {
@@ -166,17 +229,8 @@ impl StateMachine {
             _ => None,
         });
         if let Some(level) = raised.max().filter(|level| *level > self.state.level()) {
-            let flush = || {
-                let store = self.state.store();
-                runtime::blocking(move || store.flush())
-            };
-            while let Err(error) = flush().await {
-                if !volume::reports_full_disk(&error.to_string()) {
-                    return Err(io::Error::other(error));
-                }
-                tracing::error!(group = self.state.group.0, %error, "the state is waiting for disk space");
-                runtime::sleep(FULL_DISK_RETRY).await;
-            }
+            self.until_space(|state| state.store().flush().map(drop).map_err(io::Error::other))
+                .await?;
             self.state.level.store(level.0, Ordering::Release);
         }
         Ok(())
@@ -200,11 +254,15 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         let mut bytes = 0;
         while let Some(item) = entries.next().await {
             let (entry, responder) = item?;
+            // The child is a copy of the state at exactly that entry.
+            let mut may_divide = false;
             if let EntryPayload::Normal(data) = &entry.payload {
                 bytes += data.0.len();
+                may_divide = EntryView::parse(&data.0).is_ok_and(|entry| entry.may_divide())
+                    && !planted::is("fork_after_division");
             }
             chunk.push((entry, responder));
-            if bytes >= MAX_APPLY_BYTES {
+            if bytes >= MAX_APPLY_BYTES || may_divide {
                 self.apply_chunk(&mut chunk).await?;
                 bytes = 0;
             }
@@ -214,6 +272,10 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
 
     async fn get_snapshot_builder(&mut self) -> Self::SnapshotBuilder {
         self.clone()
+    }
+
+    async fn try_create_snapshot_builder(&mut self, forced: bool) -> Option<Self> {
+        (forced || !self.state.is_divided()).then(|| Self { forced, ..self.clone() })
     }
 
     async fn install_snapshot(
@@ -241,10 +303,17 @@ impl RaftSnapshotBuilder<TypeConfig> for StateMachine {
         &mut self,
     ) -> io::Result<openraft::alias::SnapshotOf<TypeConfig, SnapshotDir>> {
         loop {
-            let state = self.state.clone();
-            match runtime::blocking(move || state.build_snapshot()).await {
+            // This task outlives the core, and would keep the files of a replica that has moved away.
+            if self.state.stopped.load(Ordering::Relaxed) {
+                return Err(io::Error::other("the group was stopped"));
+            }
+            let (state, forced) = (self.state.clone(), self.forced);
+            match runtime::blocking(move || state.build_snapshot(forced)).await {
                 Ok(built) => {
                     return Ok(openraft::Snapshot { meta: built.meta, snapshot: built.dir });
+                }
+                Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
+                    runtime::sleep(POSTPONE).await;
                 }
                 // An error would stop the core, and entries are applied meanwhile.
                 Err(error) if volume::reports_full_disk(&error.to_string()) => {

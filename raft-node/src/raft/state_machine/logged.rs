@@ -16,6 +16,10 @@ use crate::{log_store::GroupLog, runtime};
 /// disk stays behind, a leader must acknowledge at the pace of its followers.
 const LOCAL_WRITE: Duration = Duration::from_millis(50);
 
+/// With placement, every node leads some groups and follows others. A saturated disk that had to write its own groups'
+/// batches twice would stay behind, and slow down all of them.
+const PLACED_LOCAL_WRITE: Duration = Duration::from_secs(2);
+
 #[derive(Clone)]
 pub(super) struct Locator {
     log: GroupLog,
@@ -39,7 +43,9 @@ impl Locator {
         &mut self,
         store: &Arc<OpenState>,
         items: &[ApplyItem],
+        is_placed: bool,
     ) -> Vec<Logged> {
+        let within = if is_placed { PLACED_LOCAL_WRITE } else { LOCAL_WRITE };
         let mut found = Vec::new();
         for item in items {
             let Some(payload) = &item.payload else { continue };
@@ -52,7 +58,7 @@ impl Locator {
             let mut logged = self.log.locate(point, payload);
             if logged.is_none() && !self.disk_is_behind && self.last.is_none_or(|last| last.1) {
                 // After a timeout, the entry is not found either.
-                let _late = runtime::timeout(LOCAL_WRITE, self.log.durable(point.1)).await;
+                let _late = runtime::timeout(within, self.log.durable(point.1)).await;
                 logged = self.log.locate(point, payload);
             }
             self.disk_is_behind = logged.is_none();

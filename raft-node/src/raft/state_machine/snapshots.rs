@@ -7,9 +7,9 @@ use std::{
     time::Instant,
 };
 
-use quorate_state_machine::store::Store;
+use quorate_state_machine::{split::Phase, store::Store};
 
-use super::{GroupState, OpenState, access_revision_of, last_term, level_of, to_log_id};
+use super::{GroupState, OpenState, access_revision_of, last_term, level_of, share_of, to_log_id};
 use crate::{
     disk::remove,
     raft::{
@@ -52,14 +52,17 @@ impl GroupState {
     }
 
     /// Makes a checkpoint of the applied state, and makes that the current snapshot.
-    pub(super) fn build_snapshot(&self) -> io::Result<Snapshot> {
+    ///
+    /// Unless `forced`, it fails with `WouldBlock` while the group's child may lack a quorum: a replica that gets such a
+    /// snapshot skips the division, and has to get the child from another node.
+    pub(super) fn build_snapshot(&self, forced: bool) -> io::Result<Snapshot> {
         let _alone = self.one_at_a_time.lock();
         let target = generations::new_snapshot_dir(&self.dir)?;
         // Its hard links would keep files that the state deletes.
-        self.build_in(&target).inspect_err(|_| remove::at_once(&target))
+        self.build_in(&target, forced).inspect_err(|_| remove::at_once(&target))
     }
 
-    fn build_in(&self, target: &Path) -> io::Result<Snapshot> {
+    fn build_in(&self, target: &Path, forced: bool) -> io::Result<Snapshot> {
         let (started, store) = (Instant::now(), self.store());
         crate::crash_point!("snapshot.build.begin");
         store.checkpoint(target).map_err(io::Error::other)?;
@@ -67,6 +70,9 @@ impl GroupState {
         // The checkpoint may contain entries that were applied while it was made. So its metadata
         // has to come from the checkpoint itself.
         let frozen = Store::open_read_only(target, &self.options).map_err(io::Error::other)?;
+        if !forced && share_of(&frozen)?.is_some_and(|share| share.phase == Phase::Divided) {
+            return Err(io::ErrorKind::WouldBlock.into());
+        }
         let meta = SnapshotMeta {
             last_log_id: frozen.applied().map(to_log_id),
             last_membership: self.membership(&frozen)?,
@@ -112,11 +118,13 @@ impl GroupState {
         generations::switch_to(&self.dir, &next)?;
         crate::crash_point!("snapshot.install.switched");
         let applied = store.applied().unwrap_or_default();
-        let term = last_term(&store)?;
+        let (term, share) = (last_term(&store)?, share_of(&store)?);
         let old =
             std::mem::replace(&mut *self.store.write(), Arc::new(OpenState::new(store, next)));
         // Removed when the last read of the old state is done.
         old.dir.retire();
+        self.publish_share(share);
+        self.publish_placement(super::placement::read(&self.store())?);
         self.level.store(level.0, Ordering::Release);
         self.access_revision.store(access_revision.0, Ordering::Release);
         self.replace_snapshot(Snapshot { meta: meta.clone(), dir });

@@ -6,7 +6,7 @@ use futures::future::try_join_all;
 use quorate_client::{Client, Result, copy::Copier};
 use quorate_proto::{
     copy::v1::{CopyRequest, LogCopy},
-    route::group_of,
+    route::Layout,
 };
 
 use super::label::Label;
@@ -26,7 +26,7 @@ const FRAMING_BYTES: usize = 16;
 
 pub(super) struct Packer<'a> {
     client: &'a Client,
-    groups: u32,
+    layout: Layout,
     label: Label,
     lanes: BTreeMap<u32, Lane>,
     unflushed_bytes: usize,
@@ -42,8 +42,8 @@ struct Lane {
 }
 
 impl<'a> Packer<'a> {
-    pub fn new(client: &'a Client, groups: u32, label: Label) -> Self {
-        Self { client, groups, label, lanes: BTreeMap::new(), unflushed_bytes: 0 }
+    pub fn new(client: &'a Client, layout: Layout, label: Label) -> Self {
+        Self { client, layout, label, lanes: BTreeMap::new(), unflushed_bytes: 0 }
     }
 
     /// Returns the part of a request to which the caller adds a step of this size. A log's steps must be
@@ -52,7 +52,7 @@ impl<'a> Packer<'a> {
         if self.unflushed_bytes >= FLUSH_BYTES {
             self.flush().await?;
         }
-        let lane = self.lanes.entry(group_of(log, self.groups)).or_insert_with(|| Lane {
+        let lane = self.lanes.entry(self.layout.group_of(log)).or_insert_with(|| Lane {
             copier: self.client.copier(),
             logs: Vec::new(),
             places: HashMap::new(),

@@ -149,7 +149,7 @@ impl Plan {
         }
 
         let mut logs: Vec<Log> = logs.into_values().collect();
-        names::assign(&mut logs, args.prefix(), target.groups, &mut notes)?;
+        names::assign(&mut logs, args.prefix(), target.layout.groups(), &mut notes)?;
         names::compare(&mut logs, &target.logs, &label, &mut notes)?;
         let mut principals = Vec::new();
         if let Some(archived) = &mut archived {

@@ -5,7 +5,10 @@ use std::collections::BTreeMap;
 use futures::future::try_join_all;
 use quorate_client::{Client, Consistency, ErrorKind, LogInfo};
 use quorate_kit::{exit::Failure, options::Global, sdk};
-use quorate_proto::{copy::v1 as copy, route::AUDIT_LOG};
+use quorate_proto::{
+    copy::v1 as copy,
+    route::{AUDIT_LOG, Layout},
+};
 
 use super::{RestoreArgs, label::Label, names};
 
@@ -13,7 +16,7 @@ pub(super) struct Target {
     /// With the timeout of appends.
     pub client: Client,
     pub cluster_id: Vec<u8>,
-    pub groups: u32,
+    pub layout: Layout,
     /// At least those whose names the restore may want.
     pub logs: BTreeMap<String, LogInfo>,
 }
@@ -43,7 +46,8 @@ impl Target {
             list(&client, &stem, &mut logs).await.map_err(failure)?;
         }
         let client = client.with_timeout(global.append_timeout());
-        Ok(Self { client, cluster_id: first.cluster_id.to_vec(), groups: first.groups, logs })
+        let layout = first.layout();
+        Ok(Self { client, cluster_id: first.cluster_id.to_vec(), layout, logs })
     }
 
     /// The label of an unfinished restore with these options from this archive.

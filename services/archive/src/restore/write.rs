@@ -61,7 +61,7 @@ pub(super) async fn run(plan: &Plan, target: &Target, output: Output) -> Result<
     }
     let progress = Progress::bytes(output, Some(plan.bytes()));
     progress.skipped(earlier_bytes);
-    let packer = Packer::new(&target.client, target.groups, plan.label);
+    let packer = Packer::new(&target.client, target.layout, plan.label);
     let mut writer =
         Writer { packer, logs, progress, earlier_bytes, copied: Copied::default(), rows: 0 };
 
@@ -162,7 +162,9 @@ impl Writer<'_> {
         let known =
             supplier.known.iter().filter_map(|all| match self.logs.get(all.name.as_str()) {
                 Some(&(log, next_offset))
-                    if log.salvaged && (next_offset < log.offsets.end || log.needs_rows()) =>
+                    if log.salvaged
+                        && log.info.group == group
+                        && (next_offset < log.offsets.end || log.needs_rows()) =>
                 {
                     // Nothing in the target shows how many rows an earlier run has written.
                     let lacks_rows = log.needs_rows();
@@ -266,6 +268,9 @@ fn lacking(log: &Log, offset: u64) -> Failure {
 
 /// The target has failed.
 fn refused(error: quorate_client::Error) -> Failure {
+    if error.kind() == ErrorKind::CrossGroup {
+        return unfinished(Failure::refused("a group of the target cluster has just been split"));
+    }
     // Every request may be repeated, so an unknown effect needs no check.
     let unknown = error.effect() == Effect::Unknown;
     // Somebody has deleted or replaced one of the logs.

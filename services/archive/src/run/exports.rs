@@ -12,6 +12,7 @@ use quorate_client::{Client, copy::Export};
 use quorate_kit::{exit::Failure, output::units};
 use quorate_proto::{
     copy::v1::{Cut, CutEnd, ExportResponse, KnownLog, Open, Opened},
+    route::Layout,
     v1::LogInfo,
 };
 
@@ -36,23 +37,28 @@ pub struct Changes {
 
 impl Exports {
     /// `positions` are those of the last round, by group, or none. `known` returns the logs of a
-    /// group that the caller has.
+    /// group that the caller has. Group 0 is opened before the layout is known; splits only take logs
+    /// away from it, and the node ignores those.
     pub async fn open(
         client: &Client,
         patterns: &[String],
         positions: &[CutEnd],
-        known: impl Fn(u32) -> Vec<KnownLog>,
+        known: impl Fn(u32, Option<Layout>) -> Vec<KnownLog>,
     ) -> Result<Self, Problem> {
-        let open = |group: u32| {
+        let open = |group: u32, layout| {
             let log_index = positions.get(group as usize).map_or(0, |end| end.log_index);
             client.export(
                 Open { group, patterns: patterns.to_vec(), log_index, ..Open::default() },
-                known(group),
+                known(group, layout),
             )
         };
-        let mut streams = vec![open(0).await?];
-        let groups = streams[0].opened().groups;
-        streams.extend(try_join_all((1..groups).map(open)).await?);
+        let mut streams = vec![open(0, None).await?];
+        let layout = streams[0].opened().layout();
+        let others = (1..layout.groups()).map(|group| open(group, Some(layout)));
+        streams.extend(try_join_all(others).await?);
+        if streams.iter().any(|export| export.opened().groups != layout.groups()) {
+            return Err(Problem::Split);
+        }
         if streams.iter().any(|export| export.opened().salvaged.is_some()) {
             let what = "the node is being salvaged, and may have records that were never committed";
             let advice = "restore from it with quorate restore --survivors";
@@ -77,7 +83,9 @@ impl Exports {
                     cluster: units::hex(&opened.cluster_id),
                 }));
             }
-            if opened.groups != manifest.groups {
+            if opened.groups.saturating_sub(opened.splits) != manifest.groups
+                || (opened.groups as usize) < positions.len()
+            {
                 return Err(other_history(archive, "the number of groups differs"));
             }
             let terms = opened.term_at_index.zip(positions.get(group).map(|end| end.term));

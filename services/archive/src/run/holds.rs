@@ -149,7 +149,7 @@ impl Watcher {
         let mut exports = match self.exports.take() {
             Some(exports) => exports,
             None => {
-                Exports::open(&archiver.client, &archiver.args.logs, &[], |_| Vec::new()).await?
+                Exports::open(&archiver.client, &archiver.args.logs, &[], |_, _| Vec::new()).await?
             }
         };
         exports.check(&archiver.archive, &[])?;

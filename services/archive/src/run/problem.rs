@@ -18,6 +18,8 @@ pub enum Problem {
     Store(StoreError),
     /// A node has sent nothing for this long during a cut.
     Stalled(Duration),
+    /// A group was split while the exports were opened.
+    Split,
     /// The archiver must not continue.
     Fatal(Failure),
 }
@@ -31,7 +33,7 @@ impl Problem {
                     || matches!(error.kind(), ErrorKind::Unavailable | ErrorKind::Deadline)
             }
             Self::Store(error) => error.is_retryable(),
-            Self::Stalled(_) => true,
+            Self::Stalled(_) | Self::Split => true,
             Self::Fatal(_) => false,
         }
     }
@@ -48,8 +50,16 @@ impl Problem {
                     | StoreError::Rewound { .. }
                     | StoreError::NewerFormat { .. }
             ),
-            Self::Stalled(_) => false,
+            Self::Stalled(_) | Self::Split => false,
             Self::Fatal(_) => true,
+        }
+    }
+
+    /// Whether the logs are elsewhere after a split or a move. The next attempt finds them.
+    fn is_relocation(&self) -> bool {
+        match self {
+            Self::Cluster(error) => error.kind() == ErrorKind::NotLeader,
+            other => matches!(other, Self::Split),
         }
     }
 
@@ -57,7 +67,7 @@ impl Problem {
     fn class(&self) -> &'static str {
         match self {
             Self::Cluster(error) if !self.is_transient() => error.kind().name(),
-            Self::Cluster(_) | Self::Stalled(_) => "cluster",
+            Self::Cluster(_) | Self::Stalled(_) | Self::Split => "cluster",
             Self::Store(StoreError::Full { .. }) => "full",
             Self::Store(StoreError::Denied { .. }) => "denied",
             Self::Store(_) | Self::Fatal(_) => "store",
@@ -90,6 +100,7 @@ impl From<Problem> for Failure {
                 .advise("keep this archive, and archive this cluster to an empty folder or prefix"),
             Problem::Cluster(error) => error.into(),
             Problem::Store(error) => failure(error),
+            Problem::Split => Self::refused("a group has just been split").advise("try again"),
             Problem::Stalled(time) => {
                 Self::refused(format!("a node has sent nothing for {}", units::duration(time)))
                     .advise("quorate status shows which nodes answer; --timeout allows more time")
@@ -125,7 +136,8 @@ impl Trouble {
 
     pub fn failed(&mut self, problem: Problem) {
         self.failures = self.failures.saturating_add(1);
-        if !self.reported.contains(&problem.class()) {
+        let is_expected = self.failures == 1 && problem.is_relocation();
+        if !is_expected && !self.reported.contains(&problem.class()) {
             self.reported.push(problem.class());
             warn(self.output, &format!("can't {}: {}", self.step, Failure::from(problem)));
         }
@@ -147,7 +159,7 @@ impl Trouble {
     }
 
     pub fn succeeded(&mut self) {
-        if self.failures > 0 {
+        if !self.reported.is_empty() {
             self.output.note(&format!("The archiver can {} again.", self.step));
         }
         self.failures = 0;

@@ -138,6 +138,7 @@ impl<'a> Rounds<'a> {
             false => Progress::none(),
         };
         let mut requested = (Instant::now(), units::now_ms());
+        writer.set_groups(exports.cluster().groups);
         let mut draft = writer.begin(requested.1);
         fill(archiver, self.chain, &mut draft, &mut exports, &progress).await?;
         // Rounded up: the round has nothing from after this time.
@@ -192,7 +193,9 @@ async fn open_exports(
     writer: &Writer,
 ) -> Result<Exports, Problem> {
     let (patterns, positions) = (&archiver.args.logs, &writer.point().header().positions);
-    let exports = Exports::open(client, patterns, positions, |group| writer.known(group)).await?;
+    let exports =
+        Exports::open(client, patterns, positions, |group, layout| writer.known(group, layout))
+            .await?;
     exports.check(&archiver.archive, positions)?;
     Ok(exports)
 }

@@ -53,7 +53,7 @@ pub async fn start(
 
     let client = sdk::listening_client(global, |_| {})?;
     let positions = past.point.as_ref().map_or(&[][..], |point| &point.header().positions[..]);
-    let mut exports = Exports::open(&client, &args.logs, positions, |_| Vec::new()).await?;
+    let mut exports = Exports::open(&client, &args.logs, positions, |_, _| Vec::new()).await?;
     let asked_ms = units::now_ms();
     let present = exports.changes().await?;
     if let Some(archive) = &existing {
@@ -61,8 +61,9 @@ pub async fn start(
         past.point.iter().try_for_each(|point| check_history(archive, point, &present))?;
     }
     let cluster = exports.cluster();
+    let initial_groups = cluster.groups.saturating_sub(cluster.splits);
     let archive =
-        Archive::open_or_create(store.clone(), &cluster.cluster_id, cluster.groups, &args.logs)
+        Archive::open_or_create(store.clone(), &cluster.cluster_id, initial_groups, &args.logs)
             .await?;
 
     for chain in past.chains.iter().rev().take_while(|chain| !chains::is_sound(chain)) {

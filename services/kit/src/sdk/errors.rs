@@ -147,7 +147,7 @@ fn advice(error: &Error) -> Option<String> {
         | ErrorKind::Deadline
         | ErrorKind::NotLeader
         | ErrorKind::ShuttingDown => {
-            "quorate status shows which nodes answer; check the addresses in --endpoints".into()
+            "quorate status shows which nodes answer, and any group without a majority; if no node answers, check the addresses in --endpoints".into()
         }
         ErrorKind::ResourceExhausted => "the node is busy; try again later, or append more slowly (--rate)".into(),
         ErrorKind::TooStale => match error.age() {

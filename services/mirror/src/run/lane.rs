@@ -26,7 +26,7 @@ struct Lane<'a> {
 
 impl Run<'_> {
     pub(super) async fn lane(&self, group: u32, known: Vec<KnownLog>) -> Result<Infallible> {
-        let packer = Packer::new(self.target.groups, known);
+        let packer = Packer::new(self.target.layout, known);
         let writer = Writer::new(self.target, &self.runs, group);
         let (backoff, late_cursors) = Default::default();
         let mut lane = Lane { run: self, group, packer, writer, backoff, late_cursors };
@@ -50,7 +50,7 @@ impl Run<'_> {
 
     /// Tells the source which cut is copied, often enough that its bound on loss refuses no append.
     pub(super) async fn confirm(&self, group: u32) -> Result<Infallible> {
-        let (mut confirmed, mut failing) = (None, false);
+        let (key, mut confirmed, mut failing) = (self.source.key(), None, false);
         loop {
             let (copied, max_loss_ms) = {
                 let progress = self.progress.borrow();
@@ -62,10 +62,10 @@ impl Run<'_> {
                 continue;
             };
             let next = Instant::now() + Duration::from_millis((max_loss_ms / 4).clamp(25, 1000));
-            let answer = self.source.client.change_link(group, &self.key, Change::Confirm(confirm));
+            let answer = self.source.client.change_link(group, &key, Change::Confirm(confirm));
             match answer.await.map_err(Error::from) {
                 Ok(_) => (confirmed, failing) = (due, false),
-                // The group was sealed, and needs no confirmation.
+                // The group was sealed and needs no confirmation, or was split and gets it from the next run.
                 Err(error) if error.is_outdated() => confirmed = due,
                 Err(error) if !failing => {
                     failing = true;
@@ -86,12 +86,12 @@ impl Lane<'_> {
     }
 
     async fn open(&mut self) -> Result<Export> {
-        let (source, key, group) = (self.run.source, &self.run.key, self.group);
+        let (source, key, group) = (self.run.source, self.run.source.key(), self.group);
         // A cut doesn't say in advance how large it is.
         let (logs, _) = source.list_group(group, &key.patterns).await?;
         let behind = logs.iter().map(|log| self.packer.lacks(log)).sum();
         self.update(|lane| lane.behind_records = Some(behind));
-        let (patterns, link, link_term) = (key.patterns.clone(), Some(key.clone()), self.run.term);
+        let (patterns, link, link_term) = (key.patterns.clone(), Some(key), self.run.term);
         let open = Open { group, patterns, link, link_term, log_index: 0 };
         Ok(source.client.export(open, self.packer.restart()).await?)
     }

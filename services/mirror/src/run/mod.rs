@@ -16,7 +16,6 @@ use futures::{
 use quorate_client::copy::{
     Change, Confirm, KnownLog, LinkKey, LinkStatus, ProvenGroup, RunnerStatus, StartRun,
 };
-use quorate_proto::route::group_of;
 use tokio::{
     sync::watch,
     time::{Instant, sleep},
@@ -152,7 +151,7 @@ impl<'a> Run<'a> {
         self.advance(listing.ends.iter().map(|end| end.log_index), |_| {});
         let mut known: Vec<Vec<KnownLog>> = vec![Vec::new(); self.source.groups as usize];
         for (name, log) in listing.logs {
-            known[group_of(&name, self.source.groups) as usize].push(known_log(&log));
+            known[self.source.layout.group_of(&name) as usize].push(known_log(&log));
         }
         let mut loops: Vec<BoxFuture<'_, Result<Infallible>>> = Vec::new();
         for (group, known) in (0..self.source.groups).zip(known) {
@@ -239,7 +238,7 @@ impl<'a> Run<'a> {
         }
     }
 
-    /// Fails if these rows of the target show a later term or run. Those of a lagging node show an earlier one.
+    /// Fails if these rows of the target show a later term or run, or a new group. A lagging node shows earlier ones.
     pub fn check(&self, rows: &[LinkStatus]) -> Result<()> {
         let later = |row: &LinkStatus| {
             let ours = self.runs.get(&row.group).map(|ours| (self.term, ours.run));

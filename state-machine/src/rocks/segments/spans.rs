@@ -15,7 +15,7 @@ use crate::{
     keys::{self, BATCH, BatchKey, Key},
     store::{Logged, Pointer},
     types::{Incarnation, Offset},
-    values::LogMeta,
+    values::{GroupMeta, LogMeta},
     view::{View, ViewError},
 };
 
@@ -132,11 +132,20 @@ fn try_scan(
     visited
 }
 
-/// The start offset and the trimmed bytes of a log; `None` if it was deleted.
+/// The start offset and the trimmed bytes of a log; `None` if it was deleted, or released after a split.
 fn start_of(view: &impl View, log: Incarnation) -> Result<Option<(Offset, u64)>, ViewError> {
     let Some(name) = view.get(&keys::name(log))? else { return Ok(None) };
     let what = format!("the row of log {log}");
-    let row = view.get(&keys::log(&String::from_utf8_lossy(&name)))?;
+    let name = String::from_utf8_lossy(&name);
+    let row = view.get(&keys::log(&name))?;
+    // A released log keeps the row with its name.
+    if row.is_none()
+        && let Some(group) = view.get(&keys::group())?
+        && let Some(share) = GroupMeta::decode(&group).map_err(ViewError::group)?.share
+        && !share.owns(&name)
+    {
+        return Ok(None);
+    }
     let row = row.ok_or_else(|| ViewError::corrupt(&what, "it is missing"))?;
     let meta = LogMeta::decode(&row).map_err(ViewError::damaged(&what))?;
     Ok(Some((meta.start_offset, meta.trimmed_bytes)))

@@ -18,13 +18,14 @@ use tempfile::TempDir;
 use crate::{
     apply::ApplyItem,
     batch::{RecordRef, encode},
-    command::{AppendPart, Command, CreateLog, DeleteLog, TrimLog},
+    command::{AppendPart, Command, CreateLog, DeleteLog, RaiseLevel, Split, SplitStep, TrimLog},
     entry::EntryBuilder,
+    level::FormatLevel,
     memory::Memory,
     read::{Reader, StoredBatch},
     rocks::{Store, StoreError, StoreOptions},
     store::{Compression, Load, LogSegment, Logged, segment_files::path_in, segment_named},
-    types::{Batch, Digest, LogIndex, LogName, LogPoint, Offset, Term, TimestampMs},
+    types::{Batch, Digest, GroupId, LogIndex, LogName, LogPoint, Offset, Term, TimestampMs},
     view::{View, ViewError},
 };
 
@@ -197,6 +198,25 @@ fn append(log: &str, seed: u64, bytes: usize) -> Command {
         keys: None,
         counting: None,
     }])
+}
+
+#[test]
+fn a_log_that_a_split_has_released_keeps_no_segment() {
+    let mut node = Node::new();
+    let mut group = node.group("state");
+    node.fill(&mut group, "ab");
+    node.roll();
+    let raise = RaiseLevel { level: FormatLevel::SPLITS, version: "0.8.0".to_owned() };
+    node.run(&mut group, &[raise.into()]);
+    for step in [
+        SplitStep::Announce { force: true, heir: 1 },
+        SplitStep::Divide(LogIndex(group.index + 1)),
+        SplitStep::Release { logs: vec![name("a"), name("b")], is_last: true },
+    ] {
+        node.run(&mut group, &[Split { group: GroupId(0), modulus: 1, step }.into()]);
+    }
+    group.reclaim_all();
+    assert!(!group.segments().contains(&1));
 }
 
 #[test]

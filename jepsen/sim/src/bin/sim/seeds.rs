@@ -94,6 +94,18 @@ fn not_covered(total: &BTreeMap<&'static str, u64>, theme: Option<Theme>) -> Opt
         wanted.extend(["lost log entries", "lost votes"]);
         wanted.extend(schedule::points());
     }
+    if theme == Some(Theme::Splits) {
+        wanted.extend(["splits made", "at-division", "split.forked"]);
+    }
+    if theme == Some(Theme::Placement) {
+        wanted.extend([
+            "move",
+            "zone-loss",
+            "returns to an outdated voter",
+            "move.added",
+            "move.cleared",
+        ]);
+    }
     wanted.extend(faults);
     let never: Vec<_> =
         wanted.into_iter().filter(|what| total.get(what).is_none_or(|n| *n == 0)).collect();

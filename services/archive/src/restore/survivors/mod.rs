@@ -6,9 +6,9 @@ use std::collections::BTreeMap;
 
 use futures::future::try_join_all;
 use quorate_kit::{exit::Failure, options::Global};
-use quorate_proto::copy::v1 as copy;
+use quorate_proto::{copy::v1 as copy, route::Layout};
 
-use self::node::{Node, View};
+use self::node::{Lack, Node, View};
 use super::{
     RestoreArgs,
     archived::Archived,
@@ -54,16 +54,19 @@ impl Survivors {
     ) -> Result<Self, Failure> {
         let connecting = args.survivors.iter().map(|name| Node::connect(name, global, &args.logs));
         let nodes = try_join_all(connecting).await?;
-        let Some(first) = nodes.first() else { return Ok(Self::default()) };
+        let Some(newest) = nodes.iter().max_by_key(|node| node.layout.groups()) else {
+            return Ok(Self::default());
+        };
         check_identities(&nodes, target, archived)?;
+        let layout = last_layout(newest, &nodes, archived)?;
 
         let covered = |log: &str| archived.is_some_and(|a| a.archive.manifest().covers(log));
         let partial =
             archived.is_some_and(|a| !a.archive.manifest().patterns.iter().any(|p| p == "*"));
         let (mut groups, mut salvaged, mut lost) = (Vec::new(), Vec::new(), Vec::new());
         let (mut majority, mut doubtful) = (true, Vec::new());
-        for number in 0..first.groups {
-            let archive = archived.and_then(|archived| position(archived, number));
+        for number in 0..layout.groups() {
+            let archive = archived.and_then(|archived| position(archived, layout, number));
             let (offers, mut views) = offers(&nodes, number, archive, notes).await?;
             majority &= choice::are_a_majority(&offers);
             let source = choice::choose(&offers, archive);
@@ -81,7 +84,8 @@ impl Survivors {
                     doubtful.push(number.to_string());
                 }
                 for (name, log) in logs {
-                    if others.is_none() || !covered(&name) {
+                    // A replica from before a split also has the logs of the child.
+                    if layout.group_of(&name) == number && (others.is_none() || !covered(&name)) {
                         let unconfirmed_from = log.unconfirmed_from.filter(|_| !confirmed);
                         salvaged.push((name, Log { unconfirmed_from, ..log }));
                     }
@@ -97,7 +101,7 @@ impl Survivors {
             .advise("stop salvage and start these nodes; if they can't be started, add --force"));
         }
         if !lost.is_empty() {
-            let lost = format!("no survivor has the logs of group {}", names::some_of(&lost));
+            let lost = format!("no survivor has the logs of group {}", lost.join(", "));
             if !args.force {
                 return Err(Failure::refused(lost).advise(
                     "add another survivor or an archive, or restore the rest with --force",
@@ -121,7 +125,7 @@ impl Survivors {
         }
         let replaced = groups.iter().filter(|group| group.source.node.is_some());
         let replaced: Vec<u32> = replaced.map(|group| group.number).collect();
-        logs.retain(|_, log| replaced.binary_search(&log.info.group).is_err());
+        logs.retain(|name, _| replaced.binary_search(&layout.group_of(name)).is_err());
         logs.extend(salvaged);
         Ok(Self { groups })
     }
@@ -142,14 +146,17 @@ fn check_identities(
     archived: Option<&Archived>,
 ) -> Result<(), Failure> {
     for (at, node) in nodes.iter().enumerate() {
-        if node.cluster_id != nodes[0].cluster_id || node.groups != nodes[0].groups {
+        if node.cluster_id != nodes[0].cluster_id
+            || node.layout.initial() != nodes[0].layout.initial()
+        {
             return Err(Failure::refused("the survivors belong to different clusters"));
         }
         if nodes[..at].iter().any(|other| other.id == node.id) {
             return Err(Failure::usage(format!("--survivors names node {} twice", node.id)));
         }
         let manifest = archived.map(|archived| archived.archive.manifest());
-        if manifest.is_some_and(|m| !m.is_of(&node.cluster_id) || m.groups != node.groups) {
+        if manifest.is_some_and(|m| !m.is_of(&node.cluster_id) || m.groups != node.layout.initial())
+        {
             return Err(Failure::refused("the archive is of another cluster than the survivors"));
         }
         if node.cluster_id == target.cluster_id {
@@ -162,9 +169,34 @@ fn check_identities(
     Ok(())
 }
 
-/// The archive as a source of a group.
-fn position(archived: &Archived, group: u32) -> Option<Source> {
+/// The groups after all splits that any source knows of.
+fn last_layout(
+    newest: &Node,
+    nodes: &[Node],
+    archived: Option<&Archived>,
+) -> Result<Layout, Failure> {
+    let in_archive =
+        archived.map_or(0, |archived| archived.point().header().positions.len() as u32);
+    let layout = newest.layout.with_groups(in_archive.max(newest.layout.groups()));
+    // An archive does not say whether one of its further groups is the heir of group 0.
+    let is_unknown = layout != newest.layout && layout.heir() == 0;
+    let differs =
+        |node: &&Node| is_unknown || layout.with_groups(node.layout.groups()) != node.layout;
+    match nodes.iter().find(differs) {
+        None => Ok(layout),
+        Some(Node { id, .. }) => {
+            let what = format!("node {id} stopped before a split that the other sources have");
+            Err(Failure::refused(what).advise("restore without it"))
+        }
+    }
+}
+
+/// The archive as a source of a group. The history of a group that was added later begins with that of its parent.
+fn position(archived: &Archived, layout: Layout, mut group: u32) -> Option<Source> {
     let header = archived.point().header();
+    while group >= layout.initial().max(header.positions.len() as u32) {
+        group = layout.with_groups(group).next_to_split();
+    }
     let copy::CutEnd { term, log_index, .. } = *header.positions.get(group as usize)?;
     Some(Source { node: None, term, log_index, missing_after_ms: header.requested_ms })
 }
@@ -180,9 +212,13 @@ async fn offers<'a>(
     let all = try_join_all(nodes.iter().map(|node| node.view(group, index))).await?;
     let (mut offers, mut views) = (Vec::new(), BTreeMap::new());
     for (node, view) in nodes.iter().zip(all) {
-        let Some(mut view) = view else {
-            notes.push(format!("group {group} is damaged on node {}", node.id));
-            continue;
+        let mut view = match view {
+            Ok(view) => view,
+            Err(Lack::Absent) => continue,
+            Err(Lack::Damaged) => {
+                notes.push(format!("group {group} is damaged on node {}", node.id));
+                continue;
+            }
         };
         let salvaged = view.opened.salvaged.take().unwrap_or_default();
         let offer = Offer {

@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, path::Path};
 
 use quorate_client::{Client, ErrorKind, copy::Export};
 use quorate_kit::{exit::Failure, options::Global, profile, sdk};
-use quorate_proto::copy::v1 as copy;
+use quorate_proto::{copy::v1 as copy, route::Layout};
 
 use crate::{restore::plan::Log, store_args::printable};
 
@@ -12,7 +12,7 @@ use crate::{restore::plan::Log, store_args::printable};
 pub(in crate::restore) struct Node {
     pub id: u64,
     pub cluster_id: Vec<u8>,
-    pub groups: u32,
+    pub layout: Layout,
     /// As the user has named it.
     name: String,
     client: Client,
@@ -28,6 +28,13 @@ pub(super) struct View {
     pub known: Vec<copy::KnownLog>,
 }
 
+/// Why a survivor can't supply a group.
+pub(super) enum Lack {
+    /// The group was on other nodes, or was added after this one had stopped.
+    Absent,
+    Damaged,
+}
+
 impl Node {
     /// Contacts the survivor that `name` names: a profile, or an address.
     pub(super) async fn connect(
@@ -37,13 +44,20 @@ impl Node {
     ) -> Result<Self, Failure> {
         let client = sdk::client(&options(name, global)?)?;
         let (name, patterns) = (printable(name), patterns.to_vec());
-        let node = Self { id: 0, cluster_id: Vec::new(), groups: 0, name, client, patterns };
-        // Any group that is not damaged will do. A group that doesn't exist ends the search.
+        let node = Self {
+            id: 0,
+            cluster_id: Vec::new(),
+            layout: Layout::new(1, 0),
+            name,
+            client,
+            patterns,
+        };
+        // Any group that is served will do. A group that doesn't exist ends the search.
         let mut group = 0;
         let opened = loop {
             match node.open(group, 0).await? {
-                Some(export) => break export.opened().clone(),
-                None => group += 1,
+                Ok(export) => break export.opened().clone(),
+                Err(_) => group += 1,
             }
         };
         if opened.salvaged.is_none() {
@@ -51,7 +65,7 @@ impl Node {
                 .advise("stop it, and run quorate-node salvage with its configuration"));
         }
         let cluster_id = opened.cluster_id.to_vec();
-        Ok(Self { id: opened.node_id, cluster_id, groups: opened.groups, ..node })
+        Ok(Self { id: opened.node_id, cluster_id, layout: opened.layout(), ..node })
     }
 
     pub fn failure(&self, error: quorate_client::Error) -> Failure {
@@ -61,25 +75,38 @@ impl Node {
         Failure::from(error).at(format!("the survivor {}", self.name)).advise(advice)
     }
 
-    /// `None` if the group is damaged.
-    async fn open(&self, group: u32, log_index: u64) -> Result<Option<Export>, Failure> {
+    async fn open(&self, group: u32, log_index: u64) -> Result<Result<Export, Lack>, Failure> {
         let open =
             copy::Open { group, patterns: self.patterns.clone(), log_index, ..Default::default() };
         match self.client.export(open, Vec::new()).await {
-            Ok(export) => Ok(Some(export)),
-            Err(error) if error.kind() == ErrorKind::Corrupt => Ok(None),
+            Ok(export) => Ok(Ok(export)),
+            Err(error) if error.kind() == ErrorKind::Corrupt => Ok(Err(Lack::Damaged)),
+            // Every node has group 0.
+            Err(error) if error.kind() == ErrorKind::Unsupported && group > 0 => {
+                Ok(Err(Lack::Absent))
+            }
             Err(error) => Err(self.failure(error)),
         }
     }
 
     /// The term of its entry at `log_index`, if it has one.
     pub(super) async fn term_at(&self, group: u32, log_index: u64) -> Result<Option<u64>, Failure> {
-        Ok(self.open(group, log_index).await?.and_then(|export| export.opened().term_at_index))
+        Ok(self.open(group, log_index).await?.ok().and_then(|export| export.opened().term_at_index))
     }
 
-    /// Its view of a group, with the term at `log_index`. `None` if the group is damaged.
-    pub(super) async fn view(&self, group: u32, log_index: u64) -> Result<Option<View>, Failure> {
-        let Some(mut export) = self.open(group, log_index).await? else { return Ok(None) };
+    /// Its view of a group, with the term at `log_index`.
+    pub(super) async fn view(
+        &self,
+        group: u32,
+        log_index: u64,
+    ) -> Result<Result<View, Lack>, Failure> {
+        if group >= self.layout.groups() {
+            return Ok(Err(Lack::Absent));
+        }
+        let mut export = match self.open(group, log_index).await? {
+            Ok(export) => export,
+            Err(lack) => return Ok(Err(lack)),
+        };
         export.request(copy::Cut { without_batches: true });
         let (mut logs, mut known) = (BTreeMap::new(), Vec::new());
         let end = loop {
@@ -119,7 +146,7 @@ impl Node {
             }
         }
         logs.values_mut().for_each(|log| log.epoch_floor = end.epoch_floor);
-        Ok(Some(View { opened, end, logs, known }))
+        Ok(Ok(View { opened, end, logs, known }))
     }
 
     /// Asks for the batches and rows of a group that are not `known`.

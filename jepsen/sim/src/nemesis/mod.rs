@@ -19,13 +19,17 @@ use crate::{
     record,
     schedule::{Fault, Planned, Who, YEAR_MS},
     sites::{self, Order, programs},
+    splits,
     world::{self, CLIENTS, HostId},
 };
+
+mod moves;
 
 /// A fault that lasts for a while.
 #[derive(Clone, Debug)]
 enum Effect {
     Cut(Vec<(HostId, HostId)>),
+    Stalled(HostId),
     Late { of: Vec<(HostId, HostId)>, most: u64 },
     Lossy { loss_per_mille: u64, twice_per_mille: u64, most: u64 },
     Disk(HostId),
@@ -37,6 +41,11 @@ pub struct Nemesis {
     planned: VecDeque<Planned>,
     /// With the tick at which each ends.
     lasting: Vec<(u64, Effect)>,
+    /// Faults that wait for the next division.
+    at_division: Vec<Fault>,
+    /// Splits that wait for the one before them.
+    splits_due: u32,
+    returning: Option<moves::Returning>,
     done: BTreeMap<&'static str, u64>,
     seed: Seed,
 }
@@ -68,7 +77,15 @@ impl Nemesis {
     pub fn new(planned: &[Planned], seed: &Seed) -> Self {
         let planned = planned.iter().cloned().collect();
         let seed = seed.fork("nemesis");
-        Self { planned, lasting: Vec::new(), done: BTreeMap::new(), seed }
+        Self {
+            planned,
+            lasting: Vec::new(),
+            at_division: Vec::new(),
+            splits_due: 0,
+            returning: None,
+            done: BTreeMap::new(),
+            seed,
+        }
     }
 
     /// How often each fault was carried out.
@@ -92,6 +109,15 @@ impl Nemesis {
             }
         }
         let mut changed = self.lasting.len() != before;
+        changed |= self.follow_return(now);
+        if self.splits_due > 0 && splits::start(&cluster.shape(), &self.seed).is_some() {
+            self.splits_due -= 1;
+        }
+        if !self.at_division.is_empty() && splits::is_dividing() {
+            for fault in self.at_division.drain(..).rev() {
+                self.planned.push_front(Planned { at: now, fault });
+            }
+        }
         while self.planned.front().is_some_and(|planned| planned.at <= now) {
             let planned = self.planned.pop_front().expect("looked at above");
             if self.carry_out(cluster, &planned.fault, now) {
@@ -124,6 +150,11 @@ impl Nemesis {
                 Effect::Cut(pairs) => {
                     for (from, to) in pairs {
                         world::set_link(*from, *to, |link| link.cut = true);
+                    }
+                }
+                Effect::Stalled(to) => {
+                    for from in others_than(*to) {
+                        world::set_link(from, *to, |link| link.stalled = true);
                     }
                 }
                 Effect::Late { of, most } => {
@@ -169,6 +200,24 @@ impl Nemesis {
 
     fn try_carry_out(&mut self, cluster: &mut Cluster, fault: &Fault, now: u64) -> Option<()> {
         match fault {
+            Fault::AddNode
+            | Fault::RemoveNode { .. }
+            | Fault::LoseDisk { .. }
+            | Fault::RemoveAfterLoss { .. }
+                if !moves::may_change_members(&cluster.shape()) =>
+            {
+                return None;
+            }
+            Fault::Move { number, point } => moves::begin(cluster, *number, *point)?,
+            Fault::Return { number } => self.begin_return(&cluster.shape(), *number)?,
+            Fault::ZoneLoss { zone, cut, ticks } => {
+                let mut nodes = cluster::in_service();
+                nodes.retain(|id| cluster.shape().zone(*id) == *zone);
+                match cut {
+                    true => self.cut_off(&nodes, now + ticks),
+                    false => nodes.iter().for_each(|id| cluster.crash(*id, false, *ticks)),
+                }
+            }
             Fault::Kill { who, down } => {
                 let id = Self::up(cluster, *who)?;
                 cluster.crash(id, true, *down);
@@ -200,13 +249,7 @@ impl Nemesis {
                 let pairs = others.flat_map(|other| both_ways(id, other)).collect();
                 self.lasting.push((now + ticks, Effect::Cut(pairs)));
             }
-            Fault::Split { minority, ticks } => {
-                let mut rest = cluster::in_service();
-                rest.retain(|id| !minority.contains(id));
-                let pairs = minority.iter().flat_map(|a| rest.iter().map(move |b| (*a, *b)));
-                let pairs = pairs.flat_map(|(a, b)| both_ways(a, b)).collect();
-                self.lasting.push((now + ticks, Effect::Cut(pairs)));
-            }
+            Fault::Split { minority, ticks } => self.cut_off(minority, now + ticks),
             Fault::Bridge { middle, ticks } => {
                 let id = Self::who(*middle)?;
                 let others: Vec<HostId> = others_than(id).collect();
@@ -233,6 +276,9 @@ impl Nemesis {
                     most: *most,
                 };
                 self.lasting.push((now + ticks, effect));
+            }
+            Fault::Stall { who, ticks } => {
+                self.lasting.push((now + ticks, Effect::Stalled(Self::who(*who)?)));
             }
             Fault::SlowLink { who, most, ticks } => {
                 let id = Self::who(*who)?;
@@ -277,6 +323,8 @@ impl Nemesis {
                     let _ = group.transfer_leadership(to).await;
                 });
             }
+            Fault::SplitGroup => self.splits_due += 1,
+            Fault::AtDivision(fault) => self.at_division.push((**fault).clone()),
             Fault::AddNode => {
                 let by = Self::spare_for_a_change(cluster, 0)?;
                 self.change(cluster, Job::Add(by))?;
@@ -324,7 +372,7 @@ impl Nemesis {
                 host::spawn(id, async move {
                     control.stop(group).await.expect("a group stops");
                     quorate_raft_node::runtime::sleep(down).await;
-                    control.start(group).await.expect("a group starts again");
+                    control.start(group.into()).await.expect("a group starts again");
                 });
             }
             Fault::SnapshotAndPurge { who } => {
@@ -346,6 +394,14 @@ impl Nemesis {
         Some(())
     }
 
+    /// Cuts the links between these nodes and the others.
+    fn cut_off(&mut self, nodes: &[HostId], until: u64) {
+        let mut rest = cluster::in_service();
+        rest.retain(|id| !nodes.contains(id));
+        let pairs = nodes.iter().flat_map(|a| rest.iter().flat_map(|b| both_ways(*a, *b)));
+        self.lasting.push((until, Effect::Cut(pairs.collect())));
+    }
+
     /// A new node, if no change of members is under way and this many nodes may be lost.
     fn spare_for_a_change(cluster: &Cluster, lost: usize) -> Option<HostId> {
         let free = operator::at_work().is_none() && (lost == 0 || may_go(lost));
@@ -357,7 +413,7 @@ impl Nemesis {
             // Without its directory it could not start, and the change would never end.
             cluster.switch_on(by).ok()?;
         }
-        operator::start(job, cluster.shape().groups, self.seed.fork(&world::tick().to_string()));
+        operator::start(job, cluster.shape().heir > 0, self.seed.fork(&world::tick().to_string()));
         Some(())
     }
 

@@ -1,0 +1,256 @@
+//! `GetPlacement` and `ChangePlacement`.
+
+use std::time::Duration;
+
+use quorate_proto::{
+    admin::v1::{
+        ChangePlacementRequest, ChangePlacementResponse, GetPlacementResponse, Move, MoveReason,
+        MoveReplica, NodeDuty, PlacedNode, PlacementMap, SetDuty, change_placement_request::Change,
+    },
+    v1::{Effect, ErrorKind},
+};
+
+use super::{
+    access::Caller,
+    context::{Context, Deadline},
+    errors::ApiError,
+    read, splits,
+};
+use crate::{
+    member::NodeId,
+    membership::change::Members,
+    placement::{begin_move, next_revision},
+    raft::group::Role,
+    replicas::FIRST,
+    runtime,
+};
+
+const POLL: Duration = Duration::from_millis(10);
+
+/// Read replicas can be declared before they exist, so their number needs a bound.
+const MAX_NODES: usize = 1024;
+
+fn conflict(why: impl Into<String>) -> ApiError {
+    ApiError::of(ErrorKind::Conflict, why)
+}
+
+fn check_leader(context: &Context) -> Result<(), ApiError> {
+    let standing = context.replicas.first().group().standing();
+    match standing.role {
+        Role::Leader => Ok(()),
+        _ => Err(ApiError::not_leader(standing.leader, Effect::None)),
+    }
+}
+
+/// Refuses a change of members that placement makes itself.
+pub(super) fn check_disabled(context: &Context) -> Result<(), ApiError> {
+    match context.replicas.placement() {
+        None => Ok(()),
+        Some(_) => Err(conflict(
+            "placement manages the members of this cluster's groups. Use `quorate member` or `quorate group move`, \
+             of release 0.8.0 or later",
+        )),
+    }
+}
+
+/// The result of a round that begins after this call.
+pub(super) async fn get(
+    context: &Context,
+    deadline: Deadline,
+) -> Result<GetPlacementResponse, ApiError> {
+    let asked = runtime::now();
+    check_leader(context)?;
+    read::view(context, FIRST, None, deadline).await?;
+    if context.replicas.placement().is_none() {
+        return Ok(GetPlacementResponse::default());
+    }
+    context.placement.wake.notify_one();
+    let next = async {
+        loop {
+            runtime::sleep(POLL).await;
+            if let Some((_, status)) =
+                context.placement.status.lock().as_ref().filter(|(began, _)| *began >= asked)
+            {
+                return Ok(status.clone());
+            }
+            check_leader(context)?;
+        }
+    };
+    deadline.run(next, Effect::None).await
+}
+
+pub(super) async fn change(
+    context: &Context,
+    caller: Caller,
+    request: ChangePlacementRequest,
+    deadline: Deadline,
+) -> Result<ChangePlacementResponse, ApiError> {
+    let change = request
+        .change
+        .ok_or_else(|| ApiError::invalid("the request has no change that this release knows"))?;
+    check_leader(context)?;
+    read::view(context, FIRST, None, deadline).await?;
+    let (stored, mut members) =
+        (context.replicas.placement(), context.replicas.first().group().members());
+    members.nodes.entry(context.node_id).and_modify(|me| me.heard = Some(Duration::ZERO));
+    let mut map = match (&stored, change) {
+        (Some(stored), _) => (**stored).clone(),
+        (None, Change::Replicas(_)) => first_map(context, &members)?,
+        (None, _) => {
+            return Err(conflict(
+                "this cluster has no placement; `quorate placement enable` turns it on",
+            ));
+        }
+    };
+    edit(&mut map, &members, change)?;
+    if stored.is_none() {
+        splits::add_heir(context, &caller, deadline).await?;
+    }
+    if stored.as_deref() != Some(&map) {
+        context.execute(FIRST, caller.asks(next_revision(&mut map)), deadline).await?;
+        tracing::info!(by = caller.name(), ?change, "the placement was changed");
+        context.placement.wake.notify_one();
+    }
+    Ok(ChangePlacementResponse { map: Some(map) })
+}
+
+/// The leader of group 0 adds the groups, as their leaders report them.
+fn first_map(context: &Context, members: &Members) -> Result<PlacementMap, ApiError> {
+    let mut map = PlacementMap::default();
+    for (&node_id, member) in &members.nodes {
+        if !member.voter && member.joined.is_some() {
+            return Err(conflict(format!(
+                "node {node_id} is still joining. Wait until it has its vote"
+            )));
+        }
+        let duty = if member.voter { NodeDuty::Store } else { NodeDuty::Read };
+        map.nodes.push(PlacedNode { node_id, zone: context.zone_of(node_id), duty: duty.into() });
+    }
+    Ok(map)
+}
+
+fn edit(map: &mut PlacementMap, members: &Members, change: Change) -> Result<(), ApiError> {
+    let stores = members.nodes.keys().filter(|node| map.duty(**node) == NodeDuty::Store).count();
+    match change {
+        Change::Replicas(replicas @ (3 | 5)) if stores < replicas as usize => {
+            return Err(conflict(format!(
+                "{replicas} replicas need {replicas} nodes, and the cluster has {stores}. Add nodes first"
+            )));
+        }
+        Change::Replicas(replicas @ (3 | 5)) => map.replicas = replicas,
+        Change::Replicas(other) => {
+            return Err(ApiError::invalid(format!("a group has 3 or 5 replicas, not {other}")));
+        }
+        Change::Paused(paused) => map.paused = paused,
+        Change::MoveReplica(request) => move_replica(map, members, request)?,
+        Change::Duty(request) => set_duty(map, members, stores, request)?,
+        Change::Cancel(group) => {
+            check_group(map, group)?;
+            map.groups[group as usize - 1]
+                .moving
+                .iter_mut()
+                .for_each(|moving| moving.cancelled = true);
+        }
+    }
+    Ok(())
+}
+
+fn check_group(map: &PlacementMap, group: u32) -> Result<(), ApiError> {
+    match map.group(group) {
+        Some(_) => Ok(()),
+        None if group == 0 => Err(ApiError::invalid("group 0 is on every node, and is not moved")),
+        None => Err(ApiError::invalid(format!(
+            "there is no group {group}; the last one is {}",
+            map.groups.len()
+        ))),
+    }
+}
+
+fn move_replica(
+    map: &mut PlacementMap,
+    members: &Members,
+    MoveReplica { group, from, to }: MoveReplica,
+) -> Result<(), ApiError> {
+    check_group(map, group)?;
+    let placed = &map.groups[group as usize - 1];
+    let votes = |node: NodeId| placed.voters().any(|voter| voter == node);
+    let zone = |node: NodeId| {
+        map.nodes.iter().find(|listed| listed.node_id == node).map(|listed| &listed.zone)
+    };
+    let neighbours = |node: NodeId| {
+        placed.voters().filter(|voter| *voter != from && zone(*voter) == zone(node)).count()
+    };
+    let unknown = [from, to].into_iter().find(|node| !members.nodes.contains_key(node));
+    let why = match (placed.moving, unknown) {
+        (_, Some(node)) => format!("the cluster has no node {node}"),
+        (Some(moving), _) if (moving.from, moving.to, moving.cancelled) == (from, to, false) => {
+            return Ok(());
+        }
+        (Some(_), _) => format!("group {group} is being moved already. Wait, or cancel that move"),
+        _ if votes(to) && !votes(from) => return Ok(()),
+        _ if !votes(from) => format!("node {from} is not a voter of group {group}"),
+        _ if placed.replica_on(to).is_some() => {
+            format!("node {to} has a replica of group {group} already")
+        }
+        _ if map.duty(to) != NodeDuty::Store => {
+            format!("node {to} is a read replica, or is being removed")
+        }
+        _ if neighbours(to) > neighbours(from) => {
+            format!(
+                "the zone of node {to} has a voter of group {group} already, so the group would be spread worse"
+            )
+        }
+        _ if map.groups.iter().any(|other| other.moving.is_some_and(|moving| moving.to == to)) => {
+            format!("node {to} is receiving another replica, and takes one at a time")
+        }
+        _ => {
+            begin_move(
+                map,
+                group,
+                Move { from, to, reason: MoveReason::Requested.into(), ..Move::default() },
+            );
+            return Ok(());
+        }
+    };
+    Err(conflict(format!(
+        "{why}. Nothing was changed; `quorate placement` shows the replicas and moves"
+    )))
+}
+
+fn set_duty(
+    map: &mut PlacementMap,
+    members: &Members,
+    stores: usize,
+    SetDuty { node_id, duty }: SetDuty,
+) -> Result<(), ApiError> {
+    let wanted = NodeDuty::try_from(duty)
+        .map_err(|_| ApiError::unsupported(format!("this node does not know duty {duty}")))?;
+    let (member, now, replicas) =
+        (members.nodes.get(&node_id), map.duty(node_id), map.replicas as usize);
+    if wanted == now || (member.is_none() && wanted == NodeDuty::Leave) {
+        return Ok(());
+    } else if let Some(member) = member.filter(|_| now == NodeDuty::Store) {
+        // A node that is down may have to go first, so that its successor can have its address.
+        let is_down = member.heard.is_none_or(|age| age > crate::membership::caught_up::WITHIN);
+        if wanted == NodeDuty::Read {
+            return Err(conflict(format!(
+                "node {node_id} is a member already, and can't become a read replica"
+            )));
+        } else if stores + usize::from(is_down) <= replicas {
+            return Err(conflict(format!(
+                "each group has {replicas} replicas, and only {} nodes would be left for them. Add a node first",
+                stores - 1
+            )));
+        }
+    }
+    match map.nodes.binary_search_by_key(&node_id, |node| node.node_id) {
+        Ok(at) => map.nodes[at].duty = duty,
+        Err(at) if map.nodes.len() < MAX_NODES => {
+            map.nodes.insert(at, PlacedNode { node_id, zone: String::new(), duty })
+        }
+        Err(_) => {
+            return Err(ApiError::invalid(format!("at most {MAX_NODES} nodes can be declared")));
+        }
+    }
+    Ok(())
+}

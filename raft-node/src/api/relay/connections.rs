@@ -1,0 +1,80 @@
+//! A relay's connections to the other nodes.
+
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
+
+use parking_lot::Mutex;
+use tonic::transport::Channel;
+
+use crate::{
+    api::errors::ApiError,
+    connections::dial::Dialer,
+    member::NodeId,
+    runtime::{self, Instant},
+};
+
+const CONNECT: Duration = Duration::from_secs(1);
+
+/// While calls are open, a node that does not answer a ping is noticed within the sum of these.
+const PING_EVERY: Duration = Duration::from_secs(1);
+const PING_WITHIN: Duration = Duration::from_secs(2);
+
+/// How long a node that has failed is asked last.
+const AVOID_FOR: Duration = Duration::from_secs(5);
+
+/// A connection's window covers those of all its streams, so a reader that stalls holds up no other.
+const STREAMS: u32 = 64;
+const STREAM_WINDOW_BYTES: u32 = 1 << 20;
+
+/// One per node.
+pub struct Relay {
+    dialer: Option<Dialer>,
+    /// By address. Each call holds a reference.
+    open: Mutex<BTreeMap<String, Vec<Arc<Channel>>>>,
+    failed: Mutex<BTreeMap<NodeId, Instant>>,
+}
+
+impl Relay {
+    /// Without a dialer, callers are redirected instead.
+    #[must_use]
+    pub fn new(dialer: Option<Dialer>) -> Self {
+        Self { dialer, open: Mutex::default(), failed: Mutex::default() }
+    }
+
+    pub(super) fn is_enabled(&self) -> bool {
+        self.dialer.is_some()
+    }
+
+    pub(super) fn avoid(&self, node: NodeId) {
+        self.failed.lock().insert(node, runtime::now());
+    }
+
+    pub(super) fn avoids(&self, node: NodeId) -> bool {
+        self.failed.lock().get(&node).is_some_and(|at| at.elapsed() < AVOID_FOR)
+    }
+
+    /// A connection with capacity for one more stream.
+    pub(super) fn connect(&self, address: &str) -> Result<Arc<Channel>, ApiError> {
+        let dialer =
+            self.dialer.as_ref().expect("invariant: only an enabled relay has nodes to ask");
+        let mut open = self.open.lock();
+        let all = open.entry(address.to_owned()).or_default();
+        if let Some(free) =
+            all.iter().find(|channel| Arc::strong_count(channel) <= STREAMS as usize)
+        {
+            return Ok(free.clone());
+        }
+        let endpoint = dialer
+            .endpoint(address)
+            .map_err(|why| ApiError::internal(format!("address {address:?}: {why}")))?;
+        let channel = endpoint
+            .connect_timeout(CONNECT)
+            .http2_keep_alive_interval(PING_EVERY)
+            .keep_alive_timeout(PING_WITHIN)
+            .initial_stream_window_size(STREAM_WINDOW_BYTES)
+            .initial_connection_window_size(2 * STREAMS * STREAM_WINDOW_BYTES)
+            .connect_with_connector_lazy(dialer.connector(None));
+        let channel = Arc::new(channel);
+        all.push(channel.clone());
+        Ok(channel)
+    }
+}

@@ -1,0 +1,227 @@
+//! Runs the replicas that this node should have, and deletes the others.
+//!
+//! The placement map decides about the groups that it lists. Of the others, a node runs those that the cluster was created
+//! with, and the children of its replicas. A replica that applies a division has made the child's first state by then. One
+//! that skips it with a snapshot starts an empty child, which is safe because that child has never voted.
+//!
+//! A deleted replica must never start again. So the map is flushed before it is acted on, and a restart can't go back to
+//! an earlier one.
+
+use std::{
+    collections::BTreeSet,
+    fs, io,
+    path::Path,
+    sync::{Arc, Weak},
+    time::Duration,
+};
+
+use quorate_proto::admin::v1::PlacementMap;
+use quorate_state_machine::types::GroupId;
+
+use super::{
+    assembly::storage,
+    groups::{GroupError, Groups},
+};
+use crate::{
+    disk::{remove, volume},
+    durable::sync_dir,
+    log_store::GroupLogState,
+    member::ReplicaId,
+    membership::identity::{GROUPS_DIR, replica_dir, replicas_on_disk},
+    raft::{compaction::LogSize, group::Role, log_storage::RaftLog},
+    runtime,
+};
+
+/// With placement, the time between checks for files that can be deleted.
+const CHECK_EVERY: Duration = Duration::from_secs(1);
+
+/// The number of replicas that have a directory, and at least `initial`. For budgets, before the states are open.
+pub(super) fn groups_on_disk(data_dir: &Path, initial: u32) -> u32 {
+    // A new node has no directories yet.
+    replicas_on_disk(data_dir).map_or(initial, |found| initial.max(found.len() as u32))
+}
+
+/// Creates a replica's directory durably, unless it exists.
+pub(super) fn make_directory(data_dir: &Path, replica: ReplicaId) -> io::Result<()> {
+    fs::create_dir_all(data_dir.join(replica_dir(replica)))?;
+    sync_dir(&data_dir.join(GROUPS_DIR))
+}
+
+/// Deletes what is in a directory. Those of the first groups have to stay, and may be mount points.
+fn empty(dir: &Path) -> io::Result<()> {
+    for entry in fs::read_dir(dir)? {
+        let entry = entry?;
+        match entry.file_type()?.is_dir() {
+            true if volume::is_lost_and_found(&entry)? => {}
+            true => remove::directory(entry.path()),
+            false => fs::remove_file(entry.path())?,
+        }
+    }
+    Ok(())
+}
+
+impl<L: RaftLog + LogSize> Groups<L> {
+    /// The newest map, or an older one that says the same about this node. Its effects on this node are durable.
+    async fn durable_map(&self) -> Result<Option<Arc<PlacementMap>>, String> {
+        let (context, me) = (&self.context, self.context.node_id);
+        let Some(map) = context.replicas.placement() else { return Ok(None) };
+        let mine = |map: &PlacementMap| -> Vec<_> {
+            map.groups.iter().map(|group| (group.generation_on(me), group.is_leaving(me))).collect()
+        };
+        let durable = context.placement.durable.lock().clone();
+        if durable.is_none_or(|durable| mine(&durable) != mine(&map)) {
+            let store = context.replicas.first().group().store();
+            runtime::blocking(move || store.flush()).await.map_err(|why| why.to_string())?;
+            *context.placement.durable.lock() = Some(map.clone());
+        }
+        Ok(Some(map))
+    }
+
+    /// Starts and stops replicas. Returns the map that it has followed.
+    pub(super) async fn host(&self) -> Result<Option<Arc<PlacementMap>>, GroupError> {
+        let map = match self.durable_map().await {
+            Ok(map) => map,
+            Err(why) if volume::reports_full_disk(&why) => {
+                tracing::warn!("replicas start and stop when there is disk space: {why}");
+                return Ok(None);
+            }
+            Err(why) => return Err(storage("the state of group 0", why).into()),
+        };
+        let mut id = GroupId(1);
+        // A replica that is started may know of more groups.
+        while id.0 < self.context.replicas.group_count() && !self.context.stop.is_cancelled() {
+            self.host_group(id, map.as_deref()).await?;
+            id.0 += 1;
+        }
+        Ok(map)
+    }
+
+    async fn host_group(
+        &self,
+        group: GroupId,
+        map: Option<&PlacementMap>,
+    ) -> Result<(), GroupError> {
+        let (context, replicas) = (&self.context, &self.context.replicas);
+        let descent = replicas.known.parent_of(group);
+        let parent =
+            descent.and_then(|(parent, _)| Some(replicas.running_one(parent)?.group().clone()));
+        let inherited = parent.as_ref().map(|parent| parent.state().replica().generation);
+        let is_divided = parent
+            .as_ref()
+            .and_then(|parent| parent.state().share())
+            .is_some_and(|share| share.has_added(group));
+        let wanted = match map.and_then(|map| map.group(group.0)) {
+            Some(placed) => placed.generation_on(context.node_id),
+            None if descent.is_none() => Some(0),
+            None if is_divided => inherited,
+            None => return Ok(()),
+        };
+        match replicas
+            .running_one(group)
+            .map(|replica| replica.group().state().replica().generation)
+        {
+            running if running == wanted => return Ok(()),
+            Some(_) => {
+                self.stop(group).await?;
+                crate::crash_point!("move.stopped");
+            }
+            None => {}
+        }
+        let Some(replica) = wanted.map(|generation| ReplicaId { group, generation }) else {
+            return Ok(());
+        };
+        // The parent is about to make its first state.
+        if (wanted == inherited && !is_divided) || self.was_stopped(replica).await {
+            return Ok(());
+        }
+        let is_moved_here = map
+            .and_then(|map| map.group(group.0)?.moving)
+            .is_some_and(|moving| moving.to == context.node_id);
+        let dir = self.data_dir().join(replica_dir(replica));
+        if is_moved_here && !dir.try_exists().map_err(|e| storage("the data directory", e))? {
+            if context.disk.reserve.is_full() {
+                return Ok(());
+            }
+            self.clear_log(group).await?;
+        }
+        self.start(replica).await?;
+        if is_moved_here {
+            crate::crash_point!("move.created");
+        } else if let (Some(parent), Some(child)) = (parent, replicas.running_one(group)) {
+            crate::crash_point!("split.started");
+            if parent.role() == Role::Leader && child.group().state().share().is_some() {
+                let (group, first) =
+                    (child.group().clone(), *child.group().watch_applied().borrow());
+                child.own([runtime::spawn(async move { group.campaign(first.term).await })]);
+            }
+        }
+        Ok(())
+    }
+
+    /// All generations of a group use the same Raft log.
+    async fn clear_log(&self, group: GroupId) -> Result<(), GroupError> {
+        let log = self.log(group);
+        if log.state() != GroupLogState::default() {
+            log.clear().await.map_err(|e| storage("the Raft log", e))?;
+            crate::crash_point!("move.cleared");
+        }
+        Ok(())
+    }
+
+    /// Deletes the replicas that a durable map has dropped. `deleted`: those whose deletion has begun.
+    async fn delete(
+        &self,
+        map: &PlacementMap,
+        deleted: &mut BTreeSet<ReplicaId>,
+    ) -> Result<(), GroupError> {
+        let (data_dir, initial) =
+            (self.data_dir().to_owned(), self.context.replicas.layout().initial());
+        let found = runtime::blocking(move || replicas_on_disk(&data_dir)).await;
+        let found = found.map_err(|e| storage("the data directory", e))?;
+        deleted.retain(|replica| found.contains(replica));
+        for replica in found {
+            let Some(placed) = map.group(replica.group.0) else { continue };
+            let wanted = placed.generation_on(self.context.node_id);
+            if wanted == Some(replica.generation) || self.context.stop.is_cancelled() {
+                continue;
+            } else if wanted.is_none() {
+                self.clear_log(replica.group).await?;
+            }
+            if !self.forget(replica).await || !deleted.insert(replica) {
+                continue;
+            }
+            let dir = self.data_dir().join(replica_dir(replica));
+            if replica.generation > 0 || replica.group.0 >= initial {
+                remove::directory(dir);
+            } else if let Err(error) = runtime::blocking(move || empty(&dir)).await {
+                tracing::warn!(group = replica.group.0, %error, "can't delete a replica until the next start");
+            }
+        }
+        Ok(())
+    }
+
+    /// Follows splits and the map, until the node stops.
+    pub(super) async fn keep_hosting(this: Weak<Self>) {
+        let Some(replicas) = this.upgrade().map(|this| this.context.replicas.clone()) else {
+            return;
+        };
+        let (mut maps, mut deleted) =
+            (replicas.first().group().state().watch_placement(), BTreeSet::new());
+        loop {
+            tokio::select! {
+                biased;
+                () = replicas.known.changed() => {}
+                _ = maps.changed() => {}
+                () = runtime::next_beat(CHECK_EVERY), if replicas.placement().is_some() => {}
+            }
+            let Some(this) = this.upgrade() else { return };
+            let done = match this.host().await {
+                Ok(Some(map)) => this.delete(&map, &mut deleted).await,
+                other => other.map(drop),
+            };
+            if let Err(error) = done {
+                return this.fail(error.into());
+            }
+        }
+    }
+}

@@ -1,0 +1,204 @@
+//! What every node does for placement: it reports, takes the steps of the groups that it leads, and tells the other
+//! nodes which those are.
+
+use std::{sync::Arc, time::Duration};
+
+use futures::future::join_all;
+use quorate_proto::raft::v1::{GroupReport, MoveStep, NodeReport, PlacementCall, ReplicaReport};
+use quorate_state_machine::{
+    command::SplitStep,
+    split::Phase,
+    types::{GroupId, LogIndex},
+};
+
+use super::Placement;
+use crate::{
+    disk::volume,
+    member::{Listed, NodeId, Placed},
+    membership::change::Change,
+    peer::transport::PeerAddress,
+    raft::group::{Group, Role},
+    replicas::{FIRST, Replica},
+    runtime,
+    write::{admission::Admission, splits},
+};
+
+/// A group that takes longer is left out, so that the report of the others arrives in time.
+const CONFIRM_WITHIN: Duration = Duration::from_millis(600);
+
+const HELLO_WITHIN: Duration = Duration::from_secs(1);
+
+/// Elections within this time share their Hellos.
+const ANNOUNCE_PAUSE: Duration = Duration::from_millis(50);
+
+/// Waits until this leader has applied everything that was committed before the call. `None`: it can't confirm that.
+pub(super) async fn confirm(group: &Group) -> Option<()> {
+    let confirmed = async {
+        let point = group.read_index(CONFIRM_WITHIN).await.ok()?;
+        group.wait_applied(point.index).await.then_some(())
+    };
+    runtime::timeout(CONFIRM_WITHIN, confirmed).await.ok()?
+}
+
+async fn report_of(group: Group) -> Option<GroupReport> {
+    confirm(&group).await?;
+    // Members that were applied before they were read can't be from an entry that is truncated later.
+    let applied = group.vitals().applied_index;
+    let members = group.members();
+    let replicas = members.nodes.iter().map(|(node, member)| ReplicaReport {
+        node_id: *node,
+        generation: Placed::generation(member.placed),
+        voter: member.voter,
+        matched_index: member.matched.unwrap_or_default().0,
+        answers: *node == group.node_id()
+            || member.heard.is_some_and(|age| age <= group.leader_lease()),
+    });
+    Some(GroupReport {
+        group: group.id.0,
+        members_index: members.log_index.0,
+        changing: members.changing || members.log_index > applied,
+        replicas: replicas.collect(),
+        commit_index: applied.0,
+        access_revision: group.state().access_revision().0,
+        bytes: group.store().approximate_disk_bytes(),
+        latest_child: group
+            .state()
+            .share()
+            .and_then(|share| share.latest_child())
+            .map_or(0, |child| child.0),
+    })
+}
+
+/// A change with at most one node of each kind; 0 is none.
+pub(super) fn change(promote: NodeId, remove: NodeId, members: LogIndex) -> Change {
+    let set = |node: NodeId| (node != 0).then_some(node).into_iter().collect();
+    Change { promote: set(promote), remove: set(remove), if_log_index: Some(members) }
+}
+
+/// Keeps a division away from a change of voters: the child would count on a voter that never applies it.
+///
+/// An announced split gives way, because it may be waiting for the dead member that this move replaces.
+async fn exclude_split(replica: &Replica, admission: &Admission) -> anyhow::Result<()> {
+    let share = || replica.group().state().share();
+    if let Some(share) = share()
+        && let Phase::Announced(index) = share.phase
+    {
+        splits::propose(&replica.proposer, admission, &share, SplitStep::Withdraw(index)).await;
+    }
+    let is_splitting =
+        share().is_some_and(|share| matches!(share.phase, Phase::Announced(_) | Phase::Divided));
+    anyhow::ensure!(!is_splitting, "the group is being split");
+    Ok(())
+}
+
+async fn take(
+    first: Group,
+    replica: Arc<Replica>,
+    admission: Admission,
+    step: MoveStep,
+) -> anyhow::Result<()> {
+    let group = replica.group();
+    if step.hand_over_to != 0 {
+        let can_lead =
+            group.members().nodes.get(&step.hand_over_to).is_some_and(|member| member.voter);
+        anyhow::ensure!(can_lead, "node {} has no vote", step.hand_over_to);
+        group.hand_over_to(step.hand_over_to).await;
+        return Ok(());
+    }
+    let plan =
+        group.plan_change(&change(step.promote, step.remove, LogIndex(step.members_index))).await?;
+    let Some(ReplicaReport { node_id, generation, voter, .. }) = step.add else {
+        if step.promote != 0 || step.remove != 0 {
+            exclude_split(&replica, &admission).await?;
+        }
+        group.change_members(plan).await?;
+        crate::crash_point!("move.exchanged");
+        return Ok(());
+    };
+    let Some(member) = first.members().nodes.remove(&node_id) else {
+        anyhow::bail!("the group's leader does not know node {node_id} yet")
+    };
+    group.compact().await.map_err(anyhow::Error::msg)?;
+    let listed =
+        Listed { placed: Some(Placed { generation, as_voter: voter }), ..member.address.into() };
+    group.change_and_add(plan, node_id, listed).await?;
+    crate::crash_point!("move.added");
+    Ok(())
+}
+
+impl Placement {
+    /// Answers a call from the leader of group 0.
+    pub async fn answer(&self, call: PlacementCall) -> NodeReport {
+        let Some(step) = call.step else { return self.report().await };
+        let taken = async {
+            anyhow::ensure!(step.group != FIRST.0, "group 0 is not moved");
+            let replica = self.replicas.get(GroupId(step.group))?;
+            let first = self.replicas.first().group().clone();
+            // In a task, so that a caller that goes away leaves nothing half done.
+            runtime::spawn(take(first, replica, self.admission.clone(), step)).await?
+        };
+        NodeReport {
+            refused: taken.await.err().map(|why| why.to_string()).unwrap_or_default(),
+            ..NodeReport::default()
+        }
+    }
+
+    async fn report(&self) -> NodeReport {
+        let mut led = self.replicas.local_groups();
+        led.retain(|group| group.role() == Role::Leader);
+        let led = join_all(led.into_iter().map(report_of)).await.into_iter().flatten().collect();
+        let usage = self.settings.disk.as_deref().map(volume::usage).transpose();
+        let storage_full = self.reserve.is_full() || usage.is_err();
+        let (disk_used_bytes, disk_total_bytes) = usage.ok().flatten().unwrap_or_default();
+        let (build, durable) = (self.builds.mine(), self.durable.lock().clone());
+        let leaving = durable
+            .iter()
+            .flat_map(|map| &map.groups)
+            .filter(|group| group.is_leaving(self.client.me().node_id));
+        NodeReport {
+            refused: String::new(),
+            zone: build.zone,
+            drained: build.drained,
+            storage_full,
+            disk_used_bytes,
+            disk_total_bytes,
+            max_disk_percent: self.settings.max_disk_percent,
+            led,
+            leaving: leaving.map(|group| group.group).collect(),
+            snapshots: self.endpoint.snapshots(),
+        }
+    }
+
+    /// Notes each leader of a local group. Ends with its core.
+    pub async fn follow_leaders(self: Arc<Self>, group: Group) {
+        let mut leaders = group.leaders();
+        while let Some((term, node)) = leaders.next().await {
+            self.builds.leaders.note(group.id, (term, node));
+            if node == group.node_id() {
+                self.elected.notify_one();
+            }
+        }
+    }
+
+    /// Sends a Hello to all nodes whenever this one was elected. Never ends.
+    pub async fn announce(self: Arc<Self>) {
+        loop {
+            self.elected.notified().await;
+            if self.replicas.placement().is_none() {
+                continue;
+            }
+            let mut others = self.replicas.first().group().members().nodes;
+            others.remove(&self.client.me().node_id);
+            for (node_id, member) in others {
+                let client = self.client.clone();
+                runtime::spawn(async move {
+                    let to = client.route(&PeerAddress { node_id, address: member.address.peer });
+                    if let Err(error) = client.hello(&to, HELLO_WITHIN).await {
+                        tracing::debug!(node_id, %error, "it learns of this leader with the next Hello");
+                    }
+                });
+            }
+            runtime::sleep(ANNOUNCE_PAUSE).await;
+        }
+    }
+}

@@ -1,0 +1,72 @@
+//! The members of group 0 in a cluster with placement: every node is one, and three or five of them vote.
+
+use std::collections::BTreeMap;
+
+use quorate_proto::admin::v1::{MoveReason, MoveStatus, NodeDuty, PlacementMap};
+use quorate_state_machine::split::Phase;
+
+use super::{
+    agent::change,
+    plan::{self, Cluster, Node},
+};
+use crate::{member::NodeId, membership::change::Members, raft::group::Group};
+
+/// Five, unless that would put a majority into one zone where three voters need not.
+fn voters_wanted(map: &PlacementMap, nodes: &BTreeMap<NodeId, Node>) -> usize {
+    let mut zones: BTreeMap<&str, usize> = BTreeMap::new();
+    for node in nodes.values().filter(|node| node.duty == NodeDuty::Store) {
+        *zones.entry(&node.zone).or_default() += 1;
+    }
+    let most = if zones.len() >= 3 { 2 } else { 5 };
+    if zones.values().map(|count| most.min(*count)).sum::<usize>() >= 5 {
+        5
+    } else {
+        map.replicas as usize
+    }
+}
+
+/// The changes of votes that group 0 needs. They copy nothing.
+pub(super) fn plan(
+    (map, members, me): (&PlacementMap, &Members, NodeId),
+    mut nodes: BTreeMap<NodeId, Node>,
+    hold: impl Fn(MoveReason) -> Option<String>,
+) -> Vec<MoveStatus> {
+    nodes.retain(|_, node| node.duty != NodeDuty::Read);
+    nodes.values_mut().for_each(|node| node.total_bytes = 0);
+    let voters =
+        members.nodes.iter().filter(|(_, member)| member.voter).map(|(id, _)| *id).collect();
+    let group = plan::Group { voters, leader: Some(me), ..plan::Group::default() };
+    Cluster::new(voters_wanted(map, &nodes), nodes, vec![group]).plan(hold)
+}
+
+/// Takes the next step, if there is one. `removable` is a node that leaves, and has no other replica.
+pub(super) async fn step(
+    group: Group,
+    members: Members,
+    votes: Option<(NodeId, NodeId)>,
+    removable: Option<NodeId>,
+) -> anyhow::Result<bool> {
+    let plan = async |promote, remove| {
+        group.plan_change(&change(promote, remove, members.log_index)).await
+    };
+    let plan = match (votes, removable) {
+        _ if members.changing => plan(0, 0).await?.demoting(),
+        (_, Some(node)) => plan(0, node).await?,
+        (Some((from, _)), _) if from == group.node_id() => {
+            group.hand_over().await;
+            return Ok(true);
+        }
+        (Some((from, to)), _) => plan(to, from).await?.demoting(),
+        (None, None) => return Ok(false),
+    };
+    group.change_members(plan).await?;
+    Ok(true)
+}
+
+/// Whether a new node would get the logs that group 0 has given to its heir, from the Raft log.
+pub(super) fn needs_compaction(group: &Group) -> bool {
+    let share = group.state().share();
+    share.is_some_and(|share| {
+        share.phase == Phase::Whole && group.vitals().purged_index < share.divided_at
+    })
+}

@@ -1,0 +1,86 @@
+//! Placement: each group runs on a few of the nodes (docs/adr/0027).
+//!
+//! Group 0 stores the map. Its leader asks all nodes for reports, plans moves, records them in the map, and has the
+//! groups' leaders take their steps. Each node runs the replicas that the map gives it (`node::hosting`).
+//!
+//! - `plan`: which moves are needed. Pure.
+//! - `steps`: the next step of one group. Pure.
+//! - `controller`: the rounds of the leader of group 0; `first_group`: the members of that group.
+//! - `map`: what a round reads from the map, and writes to it.
+//! - `freeing`: the space of replicas that have just left a node.
+//! - `survey`: collects reports; `agent`: answers, on every node.
+//! - `spare`: whether the groups can do without a node.
+
+mod agent;
+mod controller;
+mod first_group;
+mod freeing;
+mod map;
+pub mod plan;
+mod spare;
+mod steps;
+mod survey;
+
+use std::{path::PathBuf, sync::Arc, time::Duration};
+
+use parking_lot::Mutex;
+use prost::Message;
+use quorate_proto::admin::v1::{GetPlacementResponse, PlacementMap};
+use quorate_state_machine::command::SetPlacement;
+use tokio::sync::Notify;
+
+pub use self::survey::Survey;
+use crate::{
+    disk::reserve::Reserve,
+    peer::{builds::Builds, client::PeerClient, endpoint::PeerEndpoint},
+    replicas::Replicas,
+    runtime::Instant,
+    write::admission::Admission,
+};
+
+/// A node's settings for placement.
+#[derive(Clone, Debug)]
+pub struct PlacementSettings {
+    /// How long a node is silent before its replicas are rebuilt elsewhere; zero: never.
+    pub replace_after: Duration,
+    /// How long the nodes and the number of groups stay the same before replicas are balanced.
+    pub calm: Duration,
+    pub max_disk_percent: u32,
+    /// A directory on the disk whose usage counts; `None`: it has no limit.
+    pub disk: Option<PathBuf>,
+}
+
+/// One per node.
+pub struct Placement {
+    pub(crate) settings: PlacementSettings,
+    pub(crate) replicas: Arc<Replicas>,
+    pub(crate) client: Arc<PeerClient>,
+    pub(crate) endpoint: PeerEndpoint,
+    pub(crate) builds: Arc<Builds>,
+    pub(crate) reserve: Arc<Reserve>,
+    pub(crate) admission: Admission,
+    /// A map that this node has flushed. After a restart it has this one or a later one.
+    pub(crate) durable: Mutex<Option<Arc<PlacementMap>>>,
+    /// The result of the controller's latest round, and when that began.
+    pub(crate) status: Mutex<Option<(Instant, GetPlacementResponse)>>,
+    /// Starts the next round early.
+    pub(crate) wake: Notify,
+    /// This node has become the leader of a group.
+    pub(crate) elected: Notify,
+}
+
+/// Gives an edited map the next revision, and returns the command that stores it.
+pub fn next_revision(map: &mut PlacementMap) -> SetPlacement {
+    map.revision += 1;
+    SetPlacement { revision: map.revision, map: map.encode_to_vec().into() }
+}
+
+/// Records a move of a group that has none. A new replica gets a generation that no other has had.
+pub fn begin_move(map: &mut PlacementMap, group: u32, mut moving: quorate_proto::admin::v1::Move) {
+    if moving.to != 0 {
+        map.last_generation += 1;
+        moving.generation = map.last_generation;
+    }
+    let previous = map.groups[group as usize - 1].moving.replace(moving);
+    assert!(previous.is_none(), "invariant: a group has one move at a time");
+}

@@ -1,0 +1,435 @@
+//! Which replicas and leaderships should move. Pure.
+//!
+//! A move begins only if it lowers [`Cluster::score`], in which moves in progress count as done. So no sequence of moves
+//! returns to an earlier state, unless nodes or disks change.
+
+use std::{
+    cmp::Reverse,
+    collections::{BTreeMap, BTreeSet},
+};
+
+use quorate_proto::admin::v1::{Move, MoveReason, MoveStatus, NodeDuty};
+
+use super::steps::NO_LEADER;
+use crate::member::NodeId;
+
+/// An optional move leaves its target this many points below its limit, so that a replica which has relieved a disk
+/// is not moved back.
+const DISK_MARGIN_PERCENT: u32 = 10;
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Health {
+    #[default]
+    Up,
+    Drained,
+    Down,
+    /// It has been down for so long that its replicas are rebuilt elsewhere.
+    Lost,
+}
+
+#[derive(Clone, Debug, Default)]
+pub struct Node {
+    pub zone: String,
+    pub duty: NodeDuty,
+    pub health: Health,
+    pub is_full: bool,
+    pub used_bytes: u64,
+    /// The part of those that is about to be freed.
+    pub freeing_bytes: u64,
+    /// 0: there is no limit.
+    pub total_bytes: u64,
+    pub max_disk_percent: u32,
+    /// Its voters; [`Cluster::new`] counts them.
+    pub load: usize,
+}
+
+impl Node {
+    /// By how much its disk would be above `percent` with `more` bytes.
+    fn excess(&self, more: u64, percent: u32) -> u64 {
+        match self.total_bytes {
+            0 => 0,
+            total => (self.used_bytes + more).saturating_sub(total / 100 * u64::from(percent)),
+        }
+    }
+
+    /// The bytes that have to move away.
+    fn to_relieve(&self) -> u64 {
+        self.excess(0, self.max_disk_percent).saturating_sub(self.freeing_bytes)
+    }
+
+    fn keeps_voters(&self) -> bool {
+        self.duty == NodeDuty::Store && self.health != Health::Lost
+    }
+
+    fn can_take(&self, bytes: u64) -> bool {
+        self.keeps_voters() && !self.is_full && self.excess(bytes, 100) == 0
+    }
+
+    fn has_space_for(&self, bytes: u64) -> bool {
+        self.excess(bytes, self.max_disk_percent.saturating_sub(DISK_MARGIN_PERCENT)) == 0
+    }
+
+    /// Whether it is a target for a move that the group could do without.
+    fn welcomes(&self, bytes: u64) -> bool {
+        self.health == Health::Up && self.can_take(bytes) && self.has_space_for(bytes)
+    }
+}
+
+#[derive(Clone, Debug, Default)]
+pub struct Group {
+    pub id: u32,
+    pub voters: Vec<NodeId>,
+    pub learners: Vec<NodeId>,
+    pub leader: Option<NodeId>,
+    pub bytes: u64,
+    pub moving: Option<Move>,
+}
+
+impl Group {
+    fn is_on(&self, node: NodeId) -> bool {
+        self.voters.contains(&node) || self.learners.contains(&node)
+    }
+}
+
+/// The cluster as it will be after the moves in progress.
+#[derive(Clone, Debug)]
+pub struct Cluster {
+    replicas: usize,
+    /// The members. A group may also name nodes that were removed.
+    nodes: BTreeMap<NodeId, Node>,
+    /// Balancing moves earlier ones first.
+    groups: Vec<Group>,
+}
+
+/// A move, or what prevents it.
+type Proposal = Result<Move, (Move, String)>;
+
+fn moving(from: NodeId, to: NodeId, reason: MoveReason) -> Move {
+    Move { from, to, reason: reason.into(), ..Move::default() }
+}
+
+impl Cluster {
+    /// Each group should have this many `replicas`.
+    #[must_use]
+    pub fn new(replicas: usize, mut nodes: BTreeMap<NodeId, Node>, groups: Vec<Group>) -> Self {
+        for (id, node) in &mut nodes {
+            node.load = groups.iter().filter(|group| group.voters.contains(id)).count();
+        }
+        let mut this = Self { replicas, nodes, groups };
+        for at in 0..this.groups.len() {
+            if let Some(running) = this.groups[at].moving.filter(|running| !running.cancelled) {
+                this.apply(at, running);
+            }
+        }
+        this
+    }
+
+    fn apply(&mut self, at: usize, step: Move) {
+        let group = &mut self.groups[at];
+        if let Some(from) = self.nodes.get_mut(&step.from) {
+            from.load -= usize::from(group.voters.contains(&step.from));
+            from.used_bytes = from.used_bytes.saturating_sub(group.bytes);
+        }
+        group.voters.retain(|node| *node != step.from);
+        group.learners.retain(|node| *node != step.from);
+        if let Some(to) = self.nodes.get_mut(&step.to) {
+            to.load += usize::from(step.adds_voter());
+            to.used_bytes += group.bytes;
+            if step.adds_voter() { &mut group.voters } else { &mut group.learners }.push(step.to);
+        }
+    }
+
+    fn is(&self, node: NodeId, wanted: impl Fn(&Node) -> bool) -> bool {
+        self.nodes.get(&node).is_some_and(wanted)
+    }
+
+    /// The voters of a group in the zone of `node`, apart from `except`.
+    fn neighbours(&self, group: &Group, node: NodeId, except: NodeId) -> usize {
+        let Some(Node { zone, .. }) = self.nodes.get(&node) else { return 0 };
+        group
+            .voters
+            .iter()
+            .filter(|voter| **voter != except && self.is(**voter, |other| other.zone == *zone))
+            .count()
+    }
+
+    /// Whether a move leaves the group spread over the zones at least as well.
+    fn keeps_spread(&self, group: &Group, from: NodeId, to: NodeId) -> bool {
+        self.neighbours(group, to, from) <= self.neighbours(group, from, from)
+    }
+
+    /// Lower is better. In order of priority: wrong and missing replicas, voters that share a zone, bytes above the
+    /// disks' limits, and the imbalance of voters.
+    #[must_use]
+    pub fn score(&self) -> (usize, usize, u64, usize) {
+        let readers = self.nodes.values().filter(|node| node.duty == NodeDuty::Read).count();
+        let (mut wrong, mut crowding) = (0, 0);
+        for group in &self.groups {
+            let misplaced =
+                group.voters.iter().filter(|voter| !self.is(**voter, Node::keeps_voters)).count();
+            let read = group
+                .learners
+                .iter()
+                .filter(|id| self.is(**id, |node| node.duty == NodeDuty::Read))
+                .count();
+            wrong += 2 * misplaced
+                + group.voters.len().abs_diff(self.replicas)
+                + readers
+                + group.learners.len()
+                - 2 * read;
+            crowding += group
+                .voters
+                .iter()
+                .map(|voter| self.neighbours(group, *voter, *voter))
+                .sum::<usize>();
+        }
+        let excess = self.nodes.values().map(Node::to_relieve).sum();
+        (wrong, crowding, excess, self.nodes.values().map(|node| node.load.pow(2)).sum())
+    }
+
+    /// The best of the `suitable` nodes for the voter on `from`.
+    fn target(
+        &self,
+        group: &Group,
+        from: NodeId,
+        suitable: fn(&Node, u64) -> bool,
+    ) -> Option<NodeId> {
+        let free = self
+            .nodes
+            .iter()
+            .filter(|(id, node)| !group.is_on(**id) && suitable(node, group.bytes));
+        let best = free.min_by_key(|(id, node)| {
+            (
+                self.neighbours(group, **id, from),
+                !node.has_space_for(group.bytes),
+                node.health,
+                node.load,
+            )
+        });
+        best.map(|(id, _)| *id)
+    }
+
+    /// Replaces the voter on `from`, or adds one if that is 0.
+    fn replacement(&self, group: &Group, from: NodeId) -> Proposal {
+        let leaves = self.is(from, |node| node.duty != NodeDuty::Store);
+        let reason = if leaves { MoveReason::Removal } else { MoveReason::Repair };
+        let nowhere = moving(from, 0, reason);
+        match self.target(group, from, Node::can_take) {
+            // It is of no use, and its successor may need its address.
+            None if leaves && self.nodes[&from].health >= Health::Down => Ok(nowhere),
+            None => Err((
+                nowhere,
+                "no other node can take the replica; add one, or free disk space".to_owned(),
+            )),
+            Some(to) if from != 0 && !leaves && !self.keeps_spread(group, from, to) => {
+                let zone = &self.nodes[&from].zone;
+                Err((
+                    nowhere,
+                    format!(
+                        "no other node in zone {zone:?} can take the replica; add one, or remove node {from} to accept a worse spread"
+                    ),
+                ))
+            }
+            Some(to) if self.nodes[&to].health != Health::Up => {
+                Err((moving(from, to, reason), format!("node {to} is down or drained")))
+            }
+            Some(to) => Ok(moving(from, to, reason)),
+        }
+    }
+
+    /// Gives a group the right number of voters, on nodes that stay.
+    fn repair(&self, group: &Group) -> Option<Proposal> {
+        let voters = || group.voters.iter().copied();
+        let removed = voters().find(|voter| !self.nodes.contains_key(voter));
+        let unwanted =
+            group.learners.iter().find(|id| !self.is(**id, |node| node.duty == NodeDuty::Read));
+        if let Some(from) = removed.or(unwanted.copied()) {
+            return Some(Ok(moving(from, 0, MoveReason::Removal)));
+        } else if group.voters.len() > self.replicas {
+            let worst = voters().max_by_key(|id| {
+                let node = &self.nodes[id];
+                (
+                    node.duty != NodeDuty::Store,
+                    self.neighbours(group, *id, *id),
+                    node.health,
+                    node.load,
+                    Some(*id) != group.leader,
+                )
+            });
+            return Some(Ok(moving(worst?, 0, MoveReason::Surplus)));
+        }
+        let missing = (group.voters.len() < self.replicas).then_some(0);
+        let sources =
+            missing.into_iter().chain(voters().filter(|voter| !self.nodes[voter].keeps_voters()));
+        sources.map(|from| self.replacement(group, from)).min_by_key(Result::is_err)
+    }
+
+    /// Whether a group can afford a move that it could do without.
+    fn is_sound(&self, group: &Group) -> bool {
+        let is_up = |node: &Node| node.keeps_voters() && node.health == Health::Up;
+        group.leader.is_some()
+            && group.voters.len() == self.replicas
+            && group.voters.iter().all(|voter| self.is(*voter, is_up))
+    }
+
+    fn spread(&self, group: &Group) -> Option<Proposal> {
+        let voters = self.is_sound(group).then_some(&group.voters)?.iter();
+        let (crowd, _, from) =
+            voters.map(|id| (self.neighbours(group, *id, *id), self.nodes[id].load, *id)).max()?;
+        let to = (crowd > 0).then(|| self.target(group, from, Node::welcomes))??;
+        (self.neighbours(group, to, from) < crowd).then(|| Ok(moving(from, to, MoveReason::Zones)))
+    }
+
+    fn relieve(&self, group: &Group) -> Option<Proposal> {
+        let voters =
+            (self.is_sound(group) && group.bytes > 0).then_some(&group.voters)?.iter().copied();
+        voters.filter(|id| self.is(*id, |node| node.to_relieve() > 0)).find_map(|from| {
+            let to = self.target(group, from, Node::welcomes)?;
+            self.keeps_spread(group, from, to).then(|| Ok(moving(from, to, MoveReason::Disk)))
+        })
+    }
+
+    fn supply_reader(&self, group: &Group) -> Option<Proposal> {
+        let is_reader =
+            |node: &Node| node.duty == NodeDuty::Read && node.health == Health::Up && !node.is_full;
+        let (to, _) = self.nodes.iter().find(|(id, node)| is_reader(node) && !group.is_on(**id))?;
+        Some(Ok(moving(0, *to, MoveReason::ReadReplica)))
+    }
+
+    /// The move from the busiest possible node to the idlest possible one. `taken`: groups that have a move already.
+    fn balance(&self, taken: &BTreeSet<usize>) -> Option<(usize, Move)> {
+        let mut targets: Vec<_> = self.nodes.iter().filter(|(_, node)| node.welcomes(0)).collect();
+        targets.sort_by_key(|(_, node)| node.load);
+        let sound = self.groups.iter().enumerate().filter(|(_, group)| self.is_sound(group));
+        let mut sources: Vec<_> = sound
+            .flat_map(|(at, group)| {
+                group.voters.iter().map(move |from| {
+                    (
+                        Reverse(self.nodes[from].load),
+                        taken.contains(&at) || group.moving.is_some(),
+                        at,
+                        *from,
+                    )
+                })
+            })
+            .collect();
+        sources.sort_unstable();
+        targets.into_iter().find_map(|(to, target)| {
+            let mut busier =
+                sources.iter().take_while(|(Reverse(load), ..)| *load >= target.load + 2);
+            let (.., at, from) = busier.find(|(.., at, from)| {
+                let group = &self.groups[*at];
+                !group.is_on(*to)
+                    && target.welcomes(group.bytes)
+                    && self.keeps_spread(group, *from, *to)
+            })?;
+            Some((*at, moving(*from, *to, MoveReason::Balance)))
+        })
+    }
+
+    /// All moves that are needed, the most urgent first, each with its place in `groups`.
+    fn proposals(mut self) -> Vec<(usize, Proposal)> {
+        let mut found = Vec::new();
+        for rule in [Self::repair, Self::spread, Self::relieve, Self::supply_reader] {
+            // The groups take turns, which keeps the nodes balanced.
+            let mut open: Vec<usize> = (0..self.groups.len()).collect();
+            while !open.is_empty() {
+                open.retain(|at| {
+                    let Some(proposal) = rule(&self, &self.groups[*at]) else { return false };
+                    let is_possible =
+                        proposal.as_ref().inspect(|step| self.apply(*at, **step)).is_ok();
+                    found.push((*at, proposal));
+                    is_possible
+                });
+            }
+        }
+        let mut taken: BTreeSet<usize> = found.iter().map(|(at, _)| *at).collect();
+        while let Some((at, step)) = self.balance(&taken) {
+            self.apply(at, step);
+            taken.insert(at);
+            found.push((at, Ok(step)));
+        }
+        found
+    }
+
+    /// The moves that are needed. Those that are marked as started can begin now. `hold` may give a reason to wait.
+    #[must_use]
+    pub fn plan(&self, hold: impl Fn(MoveReason) -> Option<String>) -> Vec<MoveStatus> {
+        let (mut now, mut earlier) = (self.clone(), BTreeSet::new());
+        let mut receiving: BTreeSet<NodeId> =
+            self.groups.iter().filter_map(|group| Some(group.moving?.to)).collect();
+        let mut start = |at: usize, step: Move| {
+            let group = &self.groups[at];
+            if group.leader.is_none() {
+                return Some(NO_LEADER.to_owned());
+            } else if let Some(why) = hold(step.reason()) {
+                return Some(why);
+            } else if !earlier.insert(at) || group.moving.is_some() {
+                return Some("another move of this group comes first".to_owned());
+            } else if step.to != 0 && receiving.contains(&step.to) {
+                return Some(format!("node {} receives one replica at a time", step.to));
+            }
+            let mut after = now.clone();
+            after.apply(at, step);
+            if after.score() >= now.score() {
+                return Some("other moves come first".to_owned());
+            }
+            now = after;
+            receiving.insert(step.to);
+            None
+        };
+        let status = |(at, proposal): (usize, Proposal)| {
+            let (step, obstacle) = match proposal {
+                Ok(step) => (step, start(at, step)),
+                Err((step, why)) => (step, Some(why)),
+            };
+            let (group, total_bytes) =
+                (self.groups[at].id, if step.to == 0 { 0 } else { self.groups[at].bytes });
+            MoveStatus {
+                group,
+                moving: Some(step),
+                started: obstacle.is_none(),
+                copied_bytes: 0,
+                total_bytes,
+                obstacle: obstacle.unwrap_or_default(),
+            }
+        };
+        self.clone().proposals().into_iter().map(status).collect()
+    }
+
+    /// Groups with the voters that should lead them instead, at most one group for each leader. A leadership keeps its
+    /// rank among the `preferred` zones.
+    #[must_use]
+    pub fn hand_overs(&self, preferred: &[String]) -> Vec<(u32, NodeId)> {
+        let count = |id: &NodeId| {
+            (*id, self.groups.iter().filter(|group| group.leader == Some(*id)).count())
+        };
+        let mut led: BTreeMap<NodeId, usize> = self.nodes.keys().map(count).collect();
+        let rank = |id: &NodeId| preferred.iter().position(|zone| *zone == self.nodes[id].zone);
+        let mut found = BTreeMap::new();
+        for group in
+            self.groups.iter().filter(|group| group.moving.is_none() && self.is_sound(group))
+        {
+            let Some(from) = group
+                .leader
+                .filter(|from| group.voters.contains(from) && !found.contains_key(from))
+            else {
+                continue;
+            };
+            let able = group
+                .voters
+                .iter()
+                .filter(|id| rank(id) == rank(&from) && !self.nodes[*id].is_full);
+            if let Some(to) = able.min_by_key(|id| led[*id]).filter(|to| led[*to] + 2 <= led[&from])
+            {
+                led.extend([(from, led[&from] - 1), (*to, led[to] + 1)]);
+                found.insert(from, (group.id, *to));
+            }
+        }
+        found.into_values().collect()
+    }
+}
+
+#[cfg(test)]
+#[path = "plan_tests.rs"]
+mod tests;

@@ -1,0 +1,71 @@
+//! Asks all nodes about themselves and the groups that they lead.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use futures::{StreamExt, stream::FuturesUnordered};
+use quorate_proto::raft::v1::{GroupReport, MoveStep, NodeReport, PlacementCall};
+
+use super::Placement;
+use crate::{member::NodeId, membership::change::Members, peer::transport::PeerAddress, runtime};
+
+const REPORT_WITHIN: Duration = Duration::from_secs(1);
+
+/// A step that takes longer continues, and a later report shows its result.
+const STEP_WITHIN: Duration = Duration::from_secs(3);
+
+/// The answers.
+#[derive(Debug, Default)]
+pub struct Survey {
+    /// Without their groups.
+    pub nodes: BTreeMap<NodeId, NodeReport>,
+    /// Each with its leader. A report reflects everything that was committed before the survey began.
+    pub groups: BTreeMap<u32, (NodeId, GroupReport)>,
+}
+
+impl Survey {
+    /// Whether it has the first `known` groups, and all that those know of.
+    #[must_use]
+    pub fn has_all_groups(&self, known: u32) -> bool {
+        let count =
+            self.groups.values().map(|(_, group)| group.latest_child + 1).fold(known, u32::max);
+        (0..count).all(|group| self.groups.contains_key(&group))
+    }
+}
+
+impl Placement {
+    pub(super) async fn call(
+        &self,
+        members: &Members,
+        node_id: NodeId,
+        step: Option<MoveStep>,
+    ) -> Result<NodeReport, String> {
+        let (call, timeout) = (PlacementCall { step }, step.map_or(REPORT_WITHIN, |_| STEP_WITHIN));
+        let report = if node_id == self.client.me().node_id {
+            runtime::timeout(timeout, self.answer(call)).await.map_err(|_| "the step takes long")?
+        } else {
+            let member = members.nodes.get(&node_id).ok_or("its leader is not a member")?;
+            let to = PeerAddress { node_id, address: member.address.peer.clone() };
+            self.client
+                .placement(&to, call, timeout)
+                .await
+                .map_err(|why| format!("node {node_id}: {why}"))?
+        };
+        if report.refused.is_empty() { Ok(report) } else { Err(report.refused) }
+    }
+
+    /// Collects reports until they are `enough`, or all nodes have answered or failed.
+    pub async fn survey(&self, enough: impl Fn(&Survey) -> bool) -> Survey {
+        let (members, mut survey) = (&self.replicas.first().group().members(), Survey::default());
+        let ask = |node: NodeId| async move { (node, self.call(members, node, None).await) };
+        let mut answers: FuturesUnordered<_> = members.nodes.keys().copied().map(ask).collect();
+        while !enough(&survey)
+            && let Some((node, answer)) = answers.next().await
+        {
+            // The peer client logs nodes that don't answer.
+            let Ok(mut report) = answer else { continue };
+            survey.groups.extend(report.led.drain(..).map(|group| (group.group, (node, group))));
+            survey.nodes.insert(node, report);
+        }
+        survey
+    }
+}
