@@ -221,6 +221,7 @@ async fn tail(
             runtime::sleep(EVERY).await;
             continue;
         };
+        let mut waiting_since = Instant::now();
         while !stop.load(Ordering::Relaxed) {
             let event = match runtime::timeout(EVERY * 4, tailer.next()).await {
                 Ok(Ok(event)) => event,
@@ -230,12 +231,16 @@ async fn tail(
             let TailEvent::Header(header) = event else { continue };
             // The clock is read first, so that a delay in between only makes the claim weaker.
             let now = Instant::now();
-            // The age does not include the time in transit, as with any network delay.
-            let moment = tailer.age().and_then(|age| now.checked_sub(age + TRANSIT));
+            // The age does not include the time in transit, as with any network delay. A node may be
+            // stopped between writing a header and sending it, so the first header after a silence
+            // may have been in transit all that time.
+            let transit = TRANSIT + (now - waiting_since);
+            let moment = tailer.age().and_then(|age| now.checked_sub(age + transit));
             let claims = moment.map(|moment| ("the age of the tail", moment)).into_iter().collect();
             let what = format!("a tail whose reader is busy for {busy:?}");
             answers.answers.lock().unwrap().push(Answer { node, what, header, claims });
             runtime::sleep(busy).await;
+            waiting_since = Instant::now();
         }
     }
 }
