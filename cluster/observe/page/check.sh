@@ -36,10 +36,10 @@ while (($#)); do
   shift
 done
 
-chromium() { "$ROOT/cluster/chromium.sh" --find >/dev/null; }
+has_chromium() { "$ROOT/cluster/chromium.sh" --find >/dev/null; }
 
-chromium || [[ $install == no ]] || apt_install chromium:chromium || true
-if ! chromium; then
+has_chromium || [[ $install == no ]] || apt_install chromium:chromium || true
+if ! has_chromium; then
   [[ $optional == yes ]] || die "Chromium is missing, so the pages can't be tested" \
     "apt-get install --no-install-recommends chromium, or --install as root"
   skipped chromium "it is missing, so the status page and the console were not tested"
