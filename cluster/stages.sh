@@ -21,6 +21,8 @@ LONG_TESTS=(
   commands::a_comparison
   join::what_is_refused_says_what_to_do
   kill_points::death_at_every_step
+  large::a_million_operations
+  placement::plan::tests::a_hundred_nodes
   placement_status::the_checks_follow_a_group
   sdk::copies::cuts_add_up
   service::identity::a_backup_of_a_node_that_ran
@@ -30,6 +32,7 @@ LONG_TESTS=(
   service::splits::a_split_ends_whichever_step
   service::zones::leaderships_go_to_the_preferred_zone
   sites::placed::both_sites_scale_out
+  the_protocol_holds
 )
 # This test writes gigabytes, which can stall a slow disk for the tests next to it.
 DISK_HEAVY_TEST=catch_up::by_snapshot_under_load
@@ -126,12 +129,15 @@ build_sdks() {
   fi
 }
 
+# Here and for Kafka, -race lets Go reuse the packages that earlier stages have compiled.
 stage_conformance() {
   build_sdks
-  with_programs client/conformance/check.sh
+  GOFLAGS="${GOFLAGS:-} -race" with_programs client/conformance/check.sh
 }
 
-stage_kafka() { with_programs services/kafka/clients/check.sh --against quorate kcat franz-go; }
+stage_kafka() {
+  GOFLAGS="${GOFLAGS:-} -race" with_programs services/kafka/clients/check.sh --against quorate kcat franz-go
+}
 
 stage_manual() {
   apt_install python3:python3 curl:curl openssl:openssl kcat:kcat ||

@@ -55,6 +55,7 @@ fi
 "$ROOT/cluster/setup.sh"
 need_cargo
 use_test_flags
+export RUSTC_WRAPPER=${RUSTC_WRAPPER:-$ROOT/.cargo/rustc-for-tests}
 # Help texts show the variable, and a test compares them with the manual.
 unset QUORATE_PROFILE
 cd "$ROOT"
