@@ -40,7 +40,7 @@ DISK_HEAVY_TEST=catch_up::by_snapshot_under_load
 # Earlier versions let several conditional creations of one object succeed.
 SEAWEEDFS_VERSION=4.18
 
-RELEASES=(bcff238 09aeacc)
+RELEASES=(bcff238 09aeacc 2c8b9e49)
 WORKSPACES=(. jepsen/sim client/python)
 
 # Tests of real nodes mostly wait, so more of them run at once than there are cores.
