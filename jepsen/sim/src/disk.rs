@@ -350,6 +350,13 @@ impl RaftLog for DiskLog {
         answer.await.map_err(|_| gone())?
     }
 
+    fn outline(&self, from: u64, to: u64) -> Vec<RawEntry> {
+        self.image(|image| {
+            let entries = image.entries.range(from..to.max(from));
+            entries.map(|(_, entry)| RawEntry { payload: bytes::Bytes::new(), ..*entry }).collect()
+        })
+    }
+
     async fn read(&self, from: u64, to: u64, max_bytes: u64) -> io::Result<Vec<RawEntry>> {
         Ok(self.image(|image| {
             let mut bytes = 0;

@@ -50,24 +50,11 @@ pub const ALL: &[Mutant] = &[
     Mutant { name: "stale_leader_read", breaks: "P6", theme: Theme::Partition, caught_as: STALE },
     Mutant { name: "lease_ignores_pause", breaks: "P6", theme: Theme::Time, caught_as: STALE },
     Mutant {
-        // What openraft does with late answers that it receives.
-        name: "old_answer_counts_as_new",
-        breaks: "P6, P10",
-        theme: Theme::Time,
-        caught_as: &["stale-read", "position-backwards", "stale-beyond-bound"],
-    },
-    Mutant {
         // A replica that lacks purged entries never catches up.
         name: "snapshots_never_arrive",
         breaks: "P15",
         theme: Theme::Snapshot,
         caught_as: &[settle::NO_PROGRESS],
-    },
-    Mutant {
-        name: "leader_restore",
-        breaks: "P6",
-        theme: Theme::Power,
-        caught_as: &["stale-read", "position-backwards", "lost-append", "moved-append"],
     },
     Mutant {
         name: "no_dedupe",

@@ -23,7 +23,6 @@ const LOST_REPLIES: Fault = Fault::ReplyLoss { target: Target::Leader, clients: 
 const POWER_LOSS: Fault = Fault::PowerAll;
 const KILLED_LEADER: Fault = Fault::Kill { target: Target::Leader };
 const DAMAGED_FOLLOWER: Fault = Fault::BitRot { target: Target::Follower(0) };
-const RESTARTED_LEADER: Fault = Fault::QuickRestart { target: Target::Leader, stall_ms: 300 };
 const SLOW_FOLLOWER: Fault = Fault::SlowDisk { target: Target::Follower(0), stall_ms: 300 };
 
 /// An acknowledged append is missing, or is elsewhere.
@@ -58,27 +57,6 @@ pub const ALL: &[Mutant] = &[
         caught_as: &[
             Anomaly::ReplicasDiffer,
             Anomaly::DigestsDiffer,
-            Anomaly::LostAppend,
-            Anomaly::MovedAppend,
-        ],
-    },
-    Mutant {
-        name: "leader_restore",
-        what: "a leader that restarts goes on leading without an election",
-        breaks: "P6",
-        workload: Workload::Append,
-        concurrency: 24,
-        rate: 1000,
-        windows: &[
-            window(2_500, 1_500, RESTARTED_LEADER),
-            window(6_000, 1_500, RESTARTED_LEADER),
-            window(9_500, 1_500, RESTARTED_LEADER),
-            window(13_000, 1_500, RESTARTED_LEADER),
-        ],
-        time_limit: 17,
-        caught_as: &[
-            Anomaly::StaleRead,
-            Anomaly::PositionBackwards,
             Anomaly::LostAppend,
             Anomaly::MovedAppend,
         ],

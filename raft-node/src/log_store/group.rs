@@ -221,6 +221,17 @@ impl GroupLog {
         self.find(from, to, max_bytes).read()
     }
 
+    /// The entries from `from` (inclusive) to `to` (exclusive), with empty payloads. Never reads from the disk.
+    #[must_use]
+    pub fn outline(&self, from: u64, to: u64) -> Vec<RawEntry> {
+        let table = self.group.table();
+        let entry = |index| {
+            let slot = table.slot(index).expect("within the table");
+            RawEntry { term: slot.term, index, kind: slot.kind, payload: Bytes::new() }
+        };
+        (from.max(table.first())..to.min(table.end())).map(entry).collect()
+    }
+
     /// Looks up the entries of [`Self::read`] without reading from the disk.
     #[must_use]
     pub fn find(&self, from: u64, to: u64, max_bytes: u64) -> Found {

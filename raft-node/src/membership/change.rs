@@ -1,6 +1,6 @@
 //! Decides whether a change of a group's members is safe. A pure function of what the leader knows.
 //!
-//! openraft carries the change out with joint consensus, which preserves a single history in any
+//! openraft carries the change out in a way that preserves a single history in any
 //! case. But it does not check whether the new voters can form a majority. A voter that is dead or
 //! has an empty log counts from the moment the change is appended, and a group without a majority
 //! can't undo the change. So only voters that are up to date and responding count here.

@@ -125,7 +125,7 @@ impl<L: RaftLog + LogSize> Parts<L> {
 
         let (reserve, rule) = (settings.reserve.clone(), settings.compaction);
         let groups = self.layout.clone();
-        let (heard, silence) = (contact.clone(), contact.clone());
+        let heard = contact.clone();
         let heard = move || heard.age().is_some();
         let tasks = [
             runtime::spawn(space::run(
@@ -137,7 +137,7 @@ impl<L: RaftLog + LogSize> Parts<L> {
             )),
             runtime::spawn(compaction::run(group.clone(), log, rule, catching_up)),
             runtime::spawn(group.clone().watch(heard, self.past_members.clone())),
-            runtime::spawn(group.clone().keep_time(settings.timing, move || silence.age())),
+            runtime::spawn(group.clone().keep_time(settings.timing)),
             runtime::spawn(report_failure(group.clone(), self.failed.clone())),
         ];
         // A leader that can't confirm itself within an election has lost its followers.
@@ -200,13 +200,15 @@ impl<L: RaftLog + LogSize> Parts<L> {
         let name = format!("{}/{id}", Uuid::from_bytes(settings.me.cluster_id));
         let mut raft_config = settings::openraft_config(&name, settings.timing)
             .map_err(|e| Fatal::new(ExitCode::Config, format!("[raft]: {e}")))?;
-        // `Group::keep_time` turns them on when this replica may stand for election.
-        raft_config.enable_tick = replica.generation == 0;
+        // `Group::keep_time` sends the heartbeats, and turns elections on when this replica may stand.
+        raft_config.enable_tick = false;
+        raft_config.enable_elect = replica.generation == 0;
         let appended = log.clone();
         let last_index = move || appended.state().last.map_or(0, |(_, index)| index);
         let network = NetworkFactory::new(self.peer_client.clone(), id.0, last_index);
         let catching_up = network.catching_up().clone();
-        let machine = StateMachine::new(state.clone()).sharing(log.in_segments());
+        let machine =
+            StateMachine::new(state.clone()).reading(log.clone()).sharing(log.in_segments());
         let raft = RaftHandle::new(
             settings.me.node_id,
             Arc::new(raft_config),

@@ -3,14 +3,6 @@
 //!
 //! openraft enforces no deadline here, so this does: a request without a reply within the deadline
 //! ends the stream with `Unreachable`, and openraft backs off and starts another.
-//!
-//! A result is withheld while openraft could mistake it for the answer to a later request. openraft
-//! counts a result for every request up to its log id, so the answer to an old request would also
-//! count for a later empty one (a new commit index, no entries) with the same last log id. Suppose
-//! that a leader is suspended for a while and then finds an old answer in its socket. It would
-//! count it as the answer to what it has just sent, confirm its leadership with it, and serve a
-//! stale linearizable read ([`InFlight::answered`]; the simulation plants this fault as
-//! `old_answer_counts_as_new`).
 
 use std::{
     collections::VecDeque,
@@ -51,6 +43,8 @@ use crate::{
 struct Sent {
     /// When it was taken from openraft.
     at: Instant,
+    /// The term in which this node sent it.
+    term: u64,
     /// The peer's log reaches at least this log id once it has stored this frame.
     last: Option<RaftLogId>,
 }
@@ -66,26 +60,17 @@ impl InFlight {
     }
 
     fn push(&self, part: &AppendRequest) {
-        let last = part.entries.last().map(|entry| entry.log_id).or(part.prev_log_id);
-        self.lock().push_back(Sent { at: runtime::now(), last });
+        let term = part.vote.leader_id.term;
+        self.lock().push_back(Sent { at: runtime::now(), term, last: part.last_log_id() });
     }
 
     fn oldest(&self) -> Option<Instant> {
         self.lock().front().map(|sent| sent.at)
     }
 
-    /// Removes the oldest frame, which was answered with `result`. Returns false if openraft must
-    /// not see this result, because it would count for the next frame as well. The answer to that
-    /// one includes it.
-    fn answered(&self, result: &AppendResult) -> bool {
-        let mut all = self.lock();
-        all.pop_front();
-        match (result, all.front()) {
-            (Ok(matched), Some(next)) => {
-                next.last > *matched || planted::is("old_answer_counts_as_new")
-            }
-            _ => true,
-        }
+    /// Removes the oldest frame, which was answered.
+    fn answered(&self) -> Option<Sent> {
+        self.lock().pop_front()
     }
 
     /// A planted fault: what was sent counts as stored, once a reply has shown that the logs match.
@@ -153,7 +138,7 @@ impl AppendStream {
         }
     }
 
-    /// The result for openraft; `None` if it must not see this one.
+    /// The result for openraft; `None` if a planted fault has already reported it.
     fn result(
         &self,
         reply: Result<pb::AppendReplyFrame, TransportError>,
@@ -162,15 +147,16 @@ impl AppendStream {
         self.client.check_reply(&self.to, reply.identity.as_ref())?;
         match append_result(&reply) {
             Ok(Ok(result)) => {
-                let result = self.check_confirmed(result)?;
-                let counts = self.in_flight.answered(&result);
+                if let Some(sent) = self.in_flight.answered() {
+                    self.check_confirmed(sent.term, &result)?;
+                }
                 if let Ok(matched) = &result
                     && self.reported.is_some()
                     && *matched <= self.reported
                 {
                     return Ok(None);
                 }
-                Ok(counts.then_some(result))
+                Ok(Some(result))
             }
             Ok(Err(error)) => Err(self.client.remote(&self.to, error)),
             Err(source) => Err(self.client.malformed(&self.to, source)),
@@ -178,17 +164,17 @@ impl AppendStream {
     }
 
     /// Checks that the peer still has what it has confirmed.
-    fn check_confirmed(&self, result: AppendResult) -> Result<AppendResult, CallError> {
-        match &result {
-            Ok(Some(matched)) => self.confirmed.matches(matched.index),
-            Err(AppendRefusal::Conflict(at)) => {
-                if let Err(lost) = self.confirmed.conflicts(at.index) {
+    fn check_confirmed(&self, term: u64, result: &AppendResult) -> Result<(), CallError> {
+        match result {
+            Ok(Some(matched)) => self.confirmed.matches(term, matched.index),
+            Err(AppendRefusal::Conflict { log_id: at, .. }) => {
+                if let Err(lost) = self.confirmed.conflicts(term, at.index) {
                     return Err(self.lost_entries(lost, at.index));
                 }
             }
             Ok(None) | Err(AppendRefusal::HigherVote(_)) => {}
         }
-        Ok(result)
+        Ok(())
     }
 
     fn lost_entries(&self, lost: Lost, conflict: u64) -> CallError {
@@ -264,60 +250,5 @@ impl Stream for AppendStream {
         // The session ends with the first result that is not a success, on both sides.
         self.done = !matches!(result, Ok(Ok(_)));
         Poll::Ready(Some(result.map_err(|e| rpc_error(&e))))
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::raft::log_storage::log_id;
-
-    fn request(prev: u64, entries: std::ops::RangeInclusive<u64>) -> AppendRequest {
-        let entry = |index| {
-            <openraft::alias::EntryOf<TypeConfig> as openraft::entry::RaftEntry>::new_blank(log_id(
-                1, index,
-            ))
-        };
-        AppendRequest {
-            vote: openraft::impls::Vote::new_committed(1, 1),
-            prev_log_id: Some(log_id(1, prev)),
-            entries: entries.map(entry).collect(),
-            leader_commit: None,
-        }
-    }
-
-    #[expect(clippy::reversed_empty_ranges, reason = "no entries")]
-    fn empty(prev: u64) -> AppendRequest {
-        request(prev, 1..=0)
-    }
-
-    fn matched(index: u64) -> AppendResult {
-        Ok(Some(log_id(1, index)))
-    }
-
-    #[test]
-    fn an_old_answer_never_counts_for_a_later_request() {
-        let in_flight = InFlight::default();
-        in_flight.push(&request(4, 5..=7));
-        in_flight.push(&empty(7));
-        in_flight.push(&empty(7));
-        in_flight.push(&request(7, 8..=9));
-        assert!(!in_flight.answered(&matched(7)), "it would count for the empty one after it");
-        assert!(!in_flight.answered(&matched(7)), "and so would this one");
-        assert!(in_flight.answered(&matched(7)), "no later request ends there");
-        assert!(in_flight.answered(&matched(9)));
-        assert_eq!(in_flight.oldest(), None);
-    }
-
-    #[test]
-    fn a_result_that_ends_the_session_is_never_withheld() {
-        let in_flight = InFlight::default();
-        in_flight.push(&request(4, 5..=7));
-        in_flight.push(&empty(7));
-        in_flight.push(&empty(7));
-        assert!(!in_flight.answered(&matched(7)));
-        let vote = openraft::impls::Vote::new_committed(2, 2);
-        assert!(in_flight.answered(&Err(AppendRefusal::HigherVote(vote))));
-        assert!(in_flight.answered(&Err(AppendRefusal::Conflict(log_id(1, 7)))));
     }
 }

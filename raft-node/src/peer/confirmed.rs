@@ -11,7 +11,7 @@ use parking_lot::{Mutex, MutexGuard};
 
 #[derive(Debug, Default)]
 struct State {
-    /// The leader's term in the last request.
+    /// The highest term of a request.
     term: u64,
     /// The highest index confirmed in that term.
     index: Option<u64>,
@@ -41,25 +41,28 @@ impl Confirmed {
     /// leader, so what it confirmed in an earlier one may legitimately be gone.
     pub fn request(&self, term: u64) {
         let mut state = self.state();
-        if state.term != term {
+        if state.term < term {
             *state = State { term, ..State::default() };
         }
     }
 
-    /// The peer has confirmed everything up to `index`.
-    pub fn matches(&self, index: u64) {
+    /// The peer has confirmed everything up to `index`, in reply to a request of `term`. Replies of
+    /// earlier terms don't count. They can still arrive, because openraft reads a closed session to its end.
+    pub fn matches(&self, term: u64, index: u64) {
         let mut state = self.state();
-        state.index = state.index.max(Some(index));
+        if state.term == term {
+            state.index = state.index.max(Some(index));
+        }
     }
 
-    /// The peer has reported a conflict at `index`.
+    /// The peer has reported a conflict at `index`, in reply to a request of `term`.
     ///
     /// # Errors
     /// [`Lost`] if it had confirmed this entry.
-    pub fn conflicts(&self, index: u64) -> Result<(), Lost> {
+    pub fn conflicts(&self, term: u64, index: u64) -> Result<(), Lost> {
         let mut state = self.state();
         match state.index {
-            Some(confirmed) if index <= confirmed => {
+            Some(confirmed) if state.term == term && index <= confirmed => {
                 let first = !std::mem::replace(&mut state.reported, true);
                 Err(Lost { confirmed, first })
             }
@@ -77,18 +80,29 @@ mod tests {
         let confirmed = Confirmed::default();
         confirmed.request(3);
         // openraft looks for the last entry that both logs have.
-        assert_eq!(confirmed.conflicts(50), Ok(()));
-        confirmed.matches(20);
-        assert_eq!(confirmed.conflicts(35), Ok(()));
-        confirmed.matches(30);
-        confirmed.matches(25);
-        assert_eq!(confirmed.conflicts(31), Ok(()));
-        assert_eq!(confirmed.conflicts(30), Err(Lost { confirmed: 30, first: true }));
-        assert_eq!(confirmed.conflicts(7), Err(Lost { confirmed: 30, first: false }));
+        assert_eq!(confirmed.conflicts(3, 50), Ok(()));
+        confirmed.matches(3, 20);
+        assert_eq!(confirmed.conflicts(3, 35), Ok(()));
+        confirmed.matches(3, 30);
+        confirmed.matches(3, 25);
+        assert_eq!(confirmed.conflicts(3, 31), Ok(()));
+        assert_eq!(confirmed.conflicts(3, 30), Err(Lost { confirmed: 30, first: true }));
+        assert_eq!(confirmed.conflicts(3, 7), Err(Lost { confirmed: 30, first: false }));
         confirmed.request(3);
-        assert_eq!(confirmed.conflicts(30), Err(Lost { confirmed: 30, first: false }));
+        assert_eq!(confirmed.conflicts(3, 30), Err(Lost { confirmed: 30, first: false }));
         // It may have followed another leader with other entries.
         confirmed.request(5);
-        assert_eq!(confirmed.conflicts(30), Ok(()));
+        assert_eq!(confirmed.conflicts(5, 30), Ok(()));
+    }
+
+    #[test]
+    fn a_late_reply_of_an_earlier_term_does_not_count() {
+        let confirmed = Confirmed::default();
+        confirmed.request(3);
+        confirmed.request(5);
+        confirmed.matches(3, 50);
+        assert_eq!(confirmed.conflicts(5, 40), Ok(()));
+        confirmed.matches(5, 60);
+        assert_eq!(confirmed.conflicts(3, 55), Ok(()));
     }
 }

@@ -1,4 +1,4 @@
-//! Records when a group last heard from its leader: a hint for readiness checks and timers. It is
+//! Records when a group last heard from its leader: a hint for readiness checks and the log. It is
 //! not evidence of freshness (`crate::read::proofs` says why).
 
 use std::{

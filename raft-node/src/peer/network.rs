@@ -3,11 +3,7 @@
 
 use std::{collections::BTreeMap, future::Future, sync::Arc, time::Duration};
 
-use futures::{
-    Stream, StreamExt,
-    future::BoxFuture,
-    stream::{self, BoxStream},
-};
+use futures::{Stream, StreamExt, future::BoxFuture, stream::BoxStream};
 use openraft::{
     OptionalSend, RPCTypes,
     errors::{RPCError, ReplicationClosed, StreamingError, Timeout, Unreachable},
@@ -200,8 +196,8 @@ impl NetStreamAppend<TypeConfig> for Network {
         S: Stream<Item = AppendRequest> + OptionalSend + Unpin + 'static,
     {
         if self.heartbeats {
-            // One at a time. openraft's hard limit applies: an acknowledgement within it still
-            // counts.
+            // One at a time. openraft waits for as long as the call takes, so its limit is
+            // enforced here.
             let (this, timeout) = (&*self, option.hard_ttl());
             let beats = input.then(move |request| async move {
                 this.heartbeat(request, timeout).await.map_err(|e| rpc_error(&e))
@@ -210,13 +206,9 @@ impl NetStreamAppend<TypeConfig> for Network {
         }
         Box::pin(async move {
             let (client, to) = (self.client.clone(), self.to.clone());
-            let mut requests = CoalescedCommits::new(input, self.last_appended.clone());
-            // openraft applies its backoff to the first request, not to the opening of a stream.
-            // Without a request, a peer that refuses a Hello would be called in a busy loop.
-            let first = requests.next().await;
+            let requests = CoalescedCommits::new(input, self.last_appended.clone());
             let timeout = client.options().connect_timeout;
             client.greet(&to, timeout).await.map_err(|e| rpc_error(&e))?;
-            let requests = stream::iter(first).chain(requests);
             Ok(AppendStream::new(client, to, self.replica, self.confirmed.clone(), requests)
                 .boxed())
         })
@@ -243,7 +235,7 @@ impl NetVote<TypeConfig> for Network {
     ) -> Result<VoteResponse, RPCError<TypeConfig>> {
         let request = Request::PreVote(wire::vote_frame(&rpc));
         let answer = self.ask_vote(request, option.soft_ttl()).await;
-        answer.map_err(|e| self.timed_out(RPCTypes::Vote, &e))
+        answer.map_err(|e| self.timed_out(RPCTypes::PreVote, &e))
     }
 }
 

@@ -12,7 +12,7 @@ use openraft::{
     Raft, ReadPolicy, Snapshot,
     async_runtime::WatchReceiver as _,
     errors::{Fatal, LinearizableReadError, RaftError},
-    raft::{AppendEntriesResponse, linearizable_read::LinearizerOption},
+    raft::linearizable_read::LinearizerOption,
     storage::RaftStateMachine,
 };
 
@@ -21,7 +21,7 @@ use quorate_state_machine::planted;
 use super::{
     handler::{HandlerError, PeerHandler, ReadIndex, ReadRefusal, SnapshotVerdict},
     wire::{
-        AppendRefusal, AppendRequest, AppendResult, TransferRequest, TransferResponse, VoteRequest,
+        self, AppendRequest, AppendResult, TransferRequest, TransferResponse, VoteRequest,
         VoteResponse,
     },
 };
@@ -60,14 +60,14 @@ where
         Raft::stream_append(self, requests).map(|r| r.map_err(HandlerError::from)).boxed()
     }
 
-    /// openraft answers a heartbeat only when everything before it is durable. While the disk is
-    /// busy with the leader's own entries, the leader would lose its lease, and the group would
-    /// hold a useless election. But a heartbeat only has to confirm the leader. That is done as
-    /// soon as the core has processed it, provided that an entry from this leader, and so the vote
-    /// for it, is durable here.
+    /// openraft queues its answer after the core's other work, which may wait for the disk for long,
+    /// as during the install of a snapshot. A leader that needs this follower for its quorum would
+    /// lose its lease. But a heartbeat only has to confirm the leader. That is done as soon as the
+    /// core has processed it, provided that an entry from this leader, and so the vote for it, is
+    /// durable here.
     async fn heartbeat(&self, request: AppendRequest) -> Result<AppendResult, HandlerError> {
         let (vote, prev) = (request.vote, request.prev_log_id);
-        let last = request.entries.last().map(|e| e.log_id).or(prev);
+        let last = request.last_log_id();
         let durable = || self.watch_log_progress().get().is_some_and(|done| done.vote == vote);
         let early = request.entries.is_empty() && durable();
         let answer = self.append_entries(request);
@@ -89,17 +89,15 @@ where
         } else {
             answer.await?
         };
-        Ok(match answer {
-            AppendEntriesResponse::Success => Ok(last),
-            AppendEntriesResponse::PartialSuccess(matched) => Ok(matched),
-            AppendEntriesResponse::HigherVote(vote) => Err(AppendRefusal::HigherVote(vote)),
-            AppendEntriesResponse::Conflict => Err(AppendRefusal::Conflict(
-                prev.expect("invariant: only a request with a previous log id can conflict"),
-            )),
-        })
+        Ok(answer)
     }
 
-    async fn vote(&self, request: VoteRequest) -> Result<VoteResponse, HandlerError> {
+    async fn vote(&self, mut request: VoteRequest) -> Result<VoteResponse, HandlerError> {
+        if request.leadership_transfer_from.is_some() {
+            // The core compares the votes again, so a change in between does no harm.
+            let own = self.with_raft_state(|state| *state.vote_ref()).await?;
+            wire::resolve_transfer(&mut request, own);
+        }
         Ok(Raft::vote(self, request).await?)
     }
 
@@ -126,7 +124,7 @@ where
             .with_wait_timeout(Duration::from_millis(self.config().election_timeout_max));
         Ok(match self.get_read_linearizer(option).await {
             Ok(linearizer) => {
-                let id = linearizer.read_log_id().log_id();
+                let id = *linearizer.read_log_id().log_id();
                 Ok(ReadIndex { term: id.committed_leader_id().term, read_index: id.index() })
             }
             Err(RaftError::APIError(LinearizableReadError::ForwardToLeader(f))) => {

@@ -56,16 +56,13 @@ struct Plan {
 
 /// - Take a snapshot when half of [`Rule::retain_bytes`] was written since the last one, so that
 ///   there is always one that allows a purge.
-/// - Also take one if the log doesn't continue the last one, or a follower would get that one again and again. A start
-///   purges the whole log if a power loss has left it behind the state.
 /// - Never purge entries that are not in the snapshot.
 /// - Always keep a quarter of [`Rule::retain_bytes`], for replicas that restart. Of older entries,
 ///   purge those that every replica has. Beyond [`Rule::retain_bytes`], purge entries even if a
 ///   slow follower needs them: it will get the snapshot. For a replica that is catching up
 ///   ([`super::catching_up`]), keep up to [`CATCH_UP_FACTOR`] times as much.
 fn plan(rule: &Rule, input: &Input) -> Plan {
-    let snapshot = input.bytes_since_snapshot >= rule.retain_bytes / 2
-        || input.snapshot_index < input.purged_index;
+    let snapshot = input.bytes_since_snapshot >= rule.retain_bytes / 2;
     let held_by_all = match input.matched_by_all {
         Some(matched) => input.beyond_short_tail.min(matched),
         None => 0,
@@ -170,13 +167,6 @@ mod tests {
     use super::*;
 
     const RULE: Rule = Rule { retain_bytes: 1000, flush_interval: Duration::from_secs(10) };
-
-    #[test]
-    fn a_snapshot_if_the_log_does_not_continue_the_last_one() {
-        let input = |purged_index| Input { snapshot_index: 12, purged_index, ..Input::default() };
-        assert!(!plan(&RULE, &input(12)).snapshot);
-        assert!(plan(&RULE, &input(13)).snapshot);
-    }
 
     #[test]
     fn a_snapshot_after_half_the_retention() {

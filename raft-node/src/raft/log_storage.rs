@@ -10,6 +10,8 @@
 //!   includes it.
 //! - `limited_get_log_entries`: the only place where the size of an AppendEntries message can be
 //!   bounded.
+//! - `entries_stream`: openraft collects it in memory, so it leaves the commands out
+//!   (`state_machine::payloads`).
 //! - Any error is final for the group's core. The node stops, because it watches
 //!   `LogStore::failed`.
 
@@ -19,7 +21,7 @@ use std::{
     ops::{Bound, RangeBounds},
 };
 
-use futures::{Stream, StreamExt as _, stream};
+use futures::{Stream, stream};
 use openraft::{
     Membership, OptionalSend,
     entry::RaftEntry,
@@ -82,6 +84,8 @@ pub trait RaftLog: Clone + Send + Sync + 'static {
         to: u64,
         max_bytes: u64,
     ) -> impl Future<Output = io::Result<Vec<RawEntry>>> + Send;
+    /// The entries from `from` (inclusive) to `to` (exclusive), with empty payloads.
+    fn outline(&self, from: u64, to: u64) -> Vec<RawEntry>;
     /// The log, if it is in segment files that the state can share.
     fn in_segments(&self) -> Option<GroupLog> {
         None
@@ -122,6 +126,10 @@ impl RaftLog for GroupLog {
     async fn read(&self, from: u64, to: u64, max_bytes: u64) -> io::Result<Vec<RawEntry>> {
         let found = self.find(from, to, max_bytes);
         if found.on_disk() { runtime::blocking(|| found.read()).await } else { found.read() }
+    }
+
+    fn outline(&self, from: u64, to: u64) -> Vec<RawEntry> {
+        Self::outline(self, from, to)
     }
 
     fn in_segments(&self) -> Option<GroupLog> {
@@ -242,8 +250,7 @@ impl<L: RaftLog> RaftLogReader<TypeConfig> for LogStorage<L> {
         self.log.read(from, to, u64::MAX).await?.into_iter().map(decode).collect()
     }
 
-    /// Streams the range in bounded pieces. After a restart, the range to apply can be the whole
-    /// retained log, which must not be in memory at once.
+    /// The entries to apply. Normal entries are empty: the state machine reads their payloads itself.
     async fn entries_stream<RB>(
         &mut self,
         range: RB,
@@ -252,17 +259,19 @@ impl<L: RaftLog> RaftLogReader<TypeConfig> for LogStorage<L> {
         RB: RangeBounds<u64> + Clone + Debug + OptionalSend,
     {
         let (from, to) = bounds(&range);
-        // An error is the last item.
-        let piece = move |(log, next): (L, u64)| async move {
-            let read =
-                if next < to { log.read(next, to, MAX_APPEND_BYTES).await } else { Ok(vec![]) };
-            let (next, entries) = match read {
-                Ok(piece) => (piece.last()?.index + 1, piece.into_iter().map(decode).collect()),
-                Err(error) => (to, vec![Err(error)]),
-            };
-            Some((stream::iter::<Vec<_>>(entries), (log, next)))
-        };
-        stream::unfold((self.log.clone(), from), piece).flatten().boxed()
+        let mut entries = Vec::new();
+        for raw in self.log.outline(from, to) {
+            if raw.kind != KIND_MEMBERSHIP {
+                entries.push(decode(raw));
+                continue;
+            }
+            // openraft answers a change of members with the entry's content.
+            match self.log.read(raw.index, raw.index + 1, u64::MAX).await {
+                Ok(whole) => entries.extend(whole.into_iter().map(decode)),
+                Err(error) => entries.push(Err(error)),
+            }
+        }
+        stream::iter(entries)
     }
 
     async fn read_vote(&mut self) -> io::Result<Option<Vote>> {

@@ -1,4 +1,5 @@
-//! Changes a group's members, with openraft's joint consensus (Raft dissertation, 4.3).
+//! Changes a group's members, with openraft's joint consensus (Raft dissertation, 4.3). If every old
+//! majority overlaps every new one, as when one voter is added or removed, a single entry is enough (4.1).
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -172,7 +173,7 @@ impl Group {
         self.result_of(written, &before)
     }
 
-    /// Changes voters and learners in one step, with a joint configuration if voters change. Fails
+    /// Changes voters and learners in one step, with a joint configuration if it needs one. Fails
     /// if the members are not those of the plan any more. Returns the members when the change is
     /// committed.
     pub async fn change_members(&self, plan: Plan) -> Result<Members, ChangeFailure> {

@@ -1,7 +1,6 @@
-//! openraft's settings, each with its reason. Two of its defaults are unsafe here.
+//! openraft's settings, each with its reason.
 
 use openraft::{Config, SnapshotPolicy, StepDownPolicy};
-use quorate_state_machine::planted;
 
 /// Timing of heartbeats and elections.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -34,12 +33,9 @@ pub fn openraft_config(
         election_timeout_min: election_min_ms,
         election_timeout_max: election_max_ms,
 
-        // UNSAFE DEFAULT A. The quorum that commits an entry need not include the leader. If a
-        // leader lost the unsynced end of its log in a crash, and led again in the same term, it
-        // would use an index twice. So it must win an election first (raft_settings test
-        // `restarted_leader_...`).
-        enable_leader_restore: Some(planted::is("leader_restore")),
-        // UNSAFE DEFAULT B is not a setting: reads use only ReadPolicy::ReadIndex (see `group`).
+        // By default a leader that restarts begins an election at once, without a pre-vote and even
+        // if elections are turned off. That would disturb the election of its successor.
+        enable_leader_restore: Some(false),
 
         // Off by default. Without it an isolated node raises its term again and again, and deposes
         // a healthy leader when it returns.
@@ -65,7 +61,7 @@ pub fn openraft_config(
         // This counts messages. Their bytes are bounded by admission (`write::admission`).
         api_channel_size: Some(4096),
         // The first retry is early, because a restarting peer is back within tens of milliseconds.
-        backoff: "20ms 50ms 100ms ...500ms".to_owned(),
+        backoff: Some("20ms 50ms 100ms ...500ms".to_owned()),
         ..Config::default()
     }
     .validate()
@@ -76,7 +72,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn unsafe_defaults_are_off() {
+    fn unsuitable_defaults_are_replaced() {
         let timing = Timing { heartbeat_ms: 100, election_min_ms: 500, election_max_ms: 1000 };
         let config = openraft_config("c", timing).unwrap();
         assert_eq!(config.enable_leader_restore, Some(false));

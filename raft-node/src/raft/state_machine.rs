@@ -7,6 +7,7 @@
 
 mod interface;
 mod logged;
+mod payloads;
 mod placement;
 mod reads;
 mod snapshots;

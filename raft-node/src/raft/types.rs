@@ -56,7 +56,9 @@ impl openraft::RaftTypeConfig for TypeConfig {
     /// `leader_id_adv`, allows two.
     type LeaderId = openraft::impls::leader_id_std::LeaderId<u64, NodeId>;
     type Vote = openraft::impls::Vote<Self::LeaderId>;
-    type Payload = openraft::EntryPayload<EntryData, NodeId, Listed>;
+    type Membership = openraft::Membership<NodeId, Listed>;
+    type MembershipEdit = openraft::ChangeMembers<NodeId, Listed>;
+    type Payload = openraft::EntryPayload<EntryData, Self::Membership>;
     type Entry = openraft::Entry<openraft::alias::CommittedLeaderIdOf<Self>, Self::Payload>;
     type Responder<T>
         = Completion<T>

@@ -58,8 +58,7 @@ impl Reader {
     /// The same core, with the state of the group `id` instead of its own.
     #[must_use]
     pub fn showing(&self, id: GroupId, state: Arc<GroupState>) -> Self {
-        let group = Group::new(id, self.group.raft().clone(), state, self.group.leader_lease());
-        Self { group, ..self.clone() }
+        Self { group: self.group.showing(id, state), ..self.clone() }
     }
 
     /// Where proofs come from.

@@ -13,9 +13,9 @@ const TIMING: Timing = Timing { heartbeat_ms: 100, election_min_ms: 1500, electi
 
 /// The leader's disk stalls, and the followers commit a write without it. The leader crashes, loses
 /// what it had not written, and is back before the followers elect another one.
-async fn scenario(change: impl Fn(&mut openraft::Config)) -> Damage {
+async fn scenario() -> Damage {
     for _ in 0..ATTEMPTS {
-        let mut cluster = Cluster::start(TIMING, &change).await;
+        let mut cluster = Cluster::start(TIMING, |_| {}).await;
         let at = cluster.write(1, "written").await.expect("a healthy cluster");
         for id in NODES {
             cluster.applied(id, at).await;
@@ -36,16 +36,5 @@ async fn scenario(change: impl Fn(&mut openraft::Config)) -> Damage {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn restarted_leader_gives_no_index_to_two_writes() {
-    assert_eq!(scenario(|_| {}).await, Damage::default());
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn restored_leader_gives_one_index_to_two_writes() {
-    let damage = scenario(|config| config.enable_leader_restore = Some(true)).await;
-    // Both writes were acknowledged with the same index, and each replica permanently has one of
-    // them.
-    let (lost, kept) = ("not-written-by-the-leader".to_owned(), "after".to_owned());
-    assert_eq!(damage.lost, [(1, lost.clone()), (2, kept.clone()), (3, kept.clone())]);
-    assert_eq!(damage.replaced, [(lost, kept)]);
-    assert!(!damage.digests.is_empty(), "the digests show the difference");
+    assert_eq!(scenario().await, Damage::default());
 }

@@ -203,8 +203,8 @@ async fn open(
         id,
         raft_config,
         NetworkFactory::new(client, GROUP, move || appended.last_index()),
-        LogStorage::new(log),
-        StateMachine::new(state.clone()),
+        LogStorage::new(log.clone()),
+        StateMachine::new(state.clone()).reading(log),
     )
     .await
     .expect("the core");

@@ -53,7 +53,7 @@ async fn two_candidates_in_one_term(lying_disk: bool) -> (bool, Vec<NodeId>) {
         cluster.applied(id, at).await;
     }
     let term = at.term.0 + 1;
-    // After a restart there is no lease, so node 1 may vote at once.
+    // A leader has no lease after a restart, so node 1 may vote at once.
     cluster.isolate(1);
     cluster.network.set_both(2, 3, Passes::Nothing);
     cluster.crash(1).await;

@@ -1,20 +1,17 @@
-//! A node that restarts has forgotten its promise to wait for the old leader's lease. So a lease
+//! A lease holds only if the followers wait for it to end, which depends on their clocks. So a lease
 //! proves nothing, and a read index needs a quorum that answers *now*.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use openraft::{ReadPolicy, errors::RaftError, raft::linearizable_read::LinearizerOption};
 use quorate_raft_node::{
     member::NodeId,
-    raft::{group::ReadIndexFailure, settings::Timing},
-    runtime,
+    peer::wire::TransferRequest,
+    raft::{group::ReadIndexFailure, settings::Timing, types::alias::Vote},
 };
 use quorate_state_machine::types::LogPoint;
 
-use crate::raft_settings::{
-    cluster::{Cluster, NODES, PAUSE, TIMEOUT},
-    network::Passes,
-};
+use crate::raft_settings::cluster::{Cluster, NODES};
 
 /// The lease is long enough for everything that has to happen in it.
 const TIMING: Timing = Timing { heartbeat_ms: 100, election_min_ms: 500, election_max_ms: 3000 };
@@ -32,37 +29,19 @@ async fn lease_read(cluster: &Cluster) -> Option<u64> {
     }
 }
 
-/// Node 1 leads with node 2 only, because node 3 can't reach it. Then node 1 is cut off, node 2
-/// restarts and elects another leader together with node 3. Returns that leader and a write that it
-/// acknowledged.
+/// Node 1 is cut off, and the others elect a leader at once, as if their clocks had jumped. A
+/// hand-over of which node 1 knows nothing has that effect. Returns the new leader and a write that
+/// it acknowledged.
 async fn a_leader_is_replaced_within_its_lease(cluster: &mut Cluster) -> (NodeId, LogPoint) {
-    cluster.network.set_both(1, 3, Passes::Nothing);
-    // Until node 3's own promise has expired.
-    let refused = || {
-        let ballots = cluster.network.ballots();
-        ballots.iter().any(|b| (b.candidate, b.voter) == (3, 2) && b.granted == Some(false))
-    };
-    stand_until(cluster, 3, refused).await;
-    cluster.network.set_both(1, 2, Passes::Nothing);
-    cluster.crash(2).await;
-    cluster.restart(2).await;
-    stand_until(cluster, 3, || cluster.led_by(&[2, 3]).is_some()).await;
+    cluster.isolate(1);
+    let request = TransferRequest::new(Vote::new_committed(cluster.term(1), 1), 3, None);
+    let answer = cluster.group(3).raft().handle_transfer_leader(request).await;
+    answer.expect("the core runs").expect("node 3 follows node 1");
     cluster.write_by(&[2, 3], "new").await.expect("nodes 2 and 3 are a quorum")
 }
 
-/// Node `id` keeps asking whether it would be elected. Its timer does the same, but less often.
-async fn stand_until(cluster: &Cluster, id: NodeId, over: impl Fn() -> bool) {
-    let started = Instant::now();
-    while !over() {
-        let ballots = || cluster.network.ballots();
-        assert!(started.elapsed() < TIMEOUT, "it was not elected: {:?}", ballots());
-        cluster.group(id).raft().trigger().elect(true).await.expect("the core runs");
-        runtime::sleep(PAUSE).await;
-    }
-}
-
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn lease_read_is_stale_after_a_followers_restart_and_read_index_is_not() {
+async fn lease_read_is_stale_after_an_early_election_and_read_index_is_not() {
     for _ in 0..ATTEMPTS {
         let mut cluster = Cluster::start(TIMING, |_| {}).await;
         let old = cluster.write(1, "old").await.expect("a healthy cluster");

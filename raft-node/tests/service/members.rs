@@ -67,8 +67,8 @@ async fn each_node_logs_each_change_of_leader_once() {
     }
 }
 
-/// The others have never reached this member since they started. In that case openraft makes no
-/// pauses by itself.
+/// The others have never reached this member since they started. So each attempt fails before
+/// its first request.
 #[tokio::test]
 async fn a_member_that_never_answers_costs_few_attempts_and_lines() {
     /// The time of the measurement, and the most attempts in it. openraft's pauses grow to 500 ms.

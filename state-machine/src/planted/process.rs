@@ -13,7 +13,6 @@ pub const FAULTS: &[(&str, &str)] = &[
     ),
     ("skip_log_fsync", "the Raft log calls entries durable that are only written"),
     ("skip_vote_fsync", "a node reports its vote before the vote is on the disk"),
-    ("leader_restore", "a leader that restarts still leads, without an election"),
     ("ack_on_send", "a leader counts an entry as stored by a follower once it is sent"),
     ("stale_leader_read", "a leader answers linearizable reads without asking whether it leads"),
     ("lease_ignores_pause", "a leader's lease doesn't count the time its process was stopped"),

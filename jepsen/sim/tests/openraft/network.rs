@@ -18,10 +18,7 @@ use openraft::{
     errors::{RPCError, ReplicationClosed, StreamingError, Unreachable},
     impls::BasicNode,
     network::RPCOption,
-    raft::{
-        AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult,
-        VoteRequest, VoteResponse,
-    },
+    raft::{AppendEntriesRequest, AppendResult, SnapshotResponse, VoteRequest, VoteResponse},
 };
 use tokio::sync::{mpsc, watch};
 use tokio_stream::wrappers::UnboundedReceiverStream;
@@ -155,7 +152,7 @@ impl Calls {
     }
 }
 
-type Answer = Result<StreamAppendResult<Plain>, RPCError<Plain>>;
+type Answer = Result<AppendResult<Plain>, RPCError<Plain>>;
 
 impl RaftNetworkV2<Plain> for Calls {
     type SnapshotData = ();
@@ -164,7 +161,7 @@ impl RaftNetworkV2<Plain> for Calls {
         &mut self,
         _: AppendEntriesRequest<Plain>,
         _: RPCOption,
-    ) -> Result<AppendEntriesResponse<Plain>, RPCError<Plain>> {
+    ) -> Result<AppendResult<Plain>, RPCError<Plain>> {
         Err(unreachable(&"appends are sent on streams"))
     }
 

@@ -1,21 +1,15 @@
-//! A leader counts a late answer to an old append as the answer to a request that it has only just sent,
-//! confirms its leadership with it, and serves a stale linearizable read.
+//! A leader must not count a late answer to an old append as the answer to a request that it has only
+//! just sent. It would confirm its leadership with it, and serve a stale linearizable read.
 //!
-//! openraft keeps the requests in flight in a queue, and counts a success up to log id X as the answer to
-//! every request that ends at or below X. A request that carries only a new commit index ends at X as
-//! well, however much later it was sent (`replication/inflight_append_queue.rs`, `drain_acked`). If it used
-//! the time of the first request that an answer drains, not of the last, the read would fail as it should.
+//! The answers are easy to confuse: a request that carries only a new commit index ends at the same log
+//! id as the append before it, however much later it was sent.
 
 use openraft::{LinearizerOption, ReadPolicy};
 
 use crate::openraft::cluster::{Cluster, LEASE, until};
 
-const FIXED: &str = "openraft does not confirm leadership by an old answer: remove \
-                     `InFlight::answered` in raft-node/src/peer/append_stream.rs, the mutant \
-                     `old_answer_counts_as_new`, and this test";
-
 #[tokio::test(start_paused = true)]
-async fn an_old_answer_confirms_leadership() {
+async fn an_old_answer_never_counts_for_a_later_request() {
     let cluster = Cluster::start(|_| ()).await;
     let network = &cluster.network;
     cluster.write(1, "one").await;
@@ -58,8 +52,6 @@ async fn an_old_answer_confirms_leadership() {
     network.deliver_answers((3, 1));
 
     let read = read.await.expect("no panic");
-    assert!(read.is_ok(), "{FIXED} ({read:?})");
-    let shown = cluster.values(1);
-    assert_eq!(shown, ["one", "two"], "stale: \"three\" had been acknowledged. If not: {FIXED}");
+    assert!(read.is_err(), "the read lacks \"three\", which had been acknowledged: {read:?}");
     two.await.expect("no panic").expect("it was committed");
 }

@@ -147,7 +147,8 @@ pub fn append_result_frame(
 ) -> pb::AppendReplyFrame {
     let result = match result {
         Ok(matched) => Reply::Ok(pb::AppendOk { matched: matched.as_ref().map(log_id_frame) }),
-        Err(AppendRefusal::Conflict(at)) => Reply::Conflict(log_id_frame(at)),
+        // The frame has no field for openraft's hint. Without one, the leader does a binary search.
+        Err(AppendRefusal::Conflict { log_id: at, .. }) => Reply::Conflict(log_id_frame(at)),
         Err(AppendRefusal::HigherVote(vote)) => Reply::HigherVote(vote_to_frame(vote)),
     };
     pb::AppendReplyFrame { identity, seq, result: Some(result) }
@@ -162,7 +163,9 @@ pub fn append_result(
 ) -> Result<Result<AppendResult, pb::PeerError>, WireError> {
     match frame.result.as_ref().ok_or(WireError::Missing("AppendReplyFrame.result"))? {
         Reply::Ok(ok) => Ok(Ok(Ok(ok.matched.as_ref().map(log_id).transpose()?))),
-        Reply::Conflict(at) => Ok(Ok(Err(AppendRefusal::Conflict(log_id(at)?)))),
+        Reply::Conflict(at) => {
+            Ok(Ok(Err(AppendRefusal::Conflict { log_id: log_id(at)?, hint: None })))
+        }
         Reply::HigherVote(v) => {
             Ok(Ok(Err(AppendRefusal::HigherVote(vote(Some(v), "AppendReplyFrame.higher_vote")?))))
         }

@@ -1,4 +1,8 @@
 //! Votes, pre-votes and leadership transfer.
+//!
+//! A voter ignores its leader's lease if that leader has asked for the election. openraft names the
+//! leader in the request, while the frame has only a flag, which all releases understand. The flag
+//! is enough: such a candidate stands in the term after that leader's, and a term has one leader.
 
 use quorate_proto::raft::v1::{self as pb, transfer_leader_reply::Result as Reply};
 
@@ -7,6 +11,10 @@ use super::{
     ids::{log_id, log_id_frame, vote, vote_to_frame},
     inconsistent,
 };
+use crate::{member::NodeId, raft::types::alias::Vote};
+
+/// Stands for the leader that has asked for an election, until [`resolve_transfer`]. No node has this id.
+const UNNAMED: NodeId = 0;
 
 /// A vote request as a frame.
 #[must_use]
@@ -14,7 +22,7 @@ pub fn vote_frame(request: &VoteRequest) -> pb::VoteRequest {
     pb::VoteRequest {
         vote: Some(vote_to_frame(&request.vote)),
         last_log: request.last_log_id.as_ref().map(log_id_frame),
-        leadership_transfer: request.leadership_transfer,
+        leadership_transfer: request.leadership_transfer_from.is_some(),
     }
 }
 
@@ -32,7 +40,19 @@ pub fn vote_request(frame: &pb::VoteRequest) -> Result<VoteRequest, WireError> {
     if last_log_id.is_some_and(|last| last.leader_id.term > vote.leader_id.term) {
         return inconsistent("a candidate whose log is of a later term than its vote");
     }
-    Ok(VoteRequest { vote, last_log_id, leadership_transfer: frame.leadership_transfer })
+    let from_term = vote.leader_id.term.checked_sub(1).filter(|_| frame.leadership_transfer);
+    let leadership_transfer_from = from_term.map(|term| Vote::new_committed(term, UNNAMED));
+    Ok(VoteRequest { vote, last_log_id, leadership_transfer_from })
+}
+
+/// Names the leader that has asked for this election, if it is the one in the voter's `own` vote.
+pub fn resolve_transfer(request: &mut VoteRequest, own: Vote) {
+    if let Some(from) = &mut request.leadership_transfer_from
+        && own.committed
+        && own.leader_id.term == from.leader_id.term
+    {
+        *from = own;
+    }
 }
 
 /// A vote reply as a frame.

@@ -18,15 +18,12 @@ pub(super) fn decode(bytes: &[u8]) -> Result<Membership<NodeId, Listed>, WireErr
     Ok(membership)
 }
 
-/// Deserializing accepts any shape, and openraft does not check it. Without a voter set, any set of
-/// nodes would be a quorum.
+/// Deserializing checks only that each voter has an address. Without a voter set, any set of nodes
+/// would be a quorum.
 pub(super) fn check(membership: &Membership<NodeId, Listed>) -> Result<(), WireError> {
     let configs = membership.get_joint_config();
     if configs.is_empty() || configs.iter().any(|voters| voters.is_empty()) {
         return inconsistent("the membership has an empty voter set");
     }
-    match membership.voter_ids().find(|id| membership.get_node(id).is_none()) {
-        Some(id) => inconsistent(format!("the membership has no address of voter {id}")),
-        None => Ok(()),
-    }
+    Ok(())
 }

@@ -17,8 +17,8 @@ pub use append::{
     append_frame, append_request, append_result, append_result_frame, frame_bytes, split_request,
 };
 pub use election::{
-    transfer_frame, transfer_reply, transfer_reply_frame, transfer_request, vote_frame, vote_reply,
-    vote_reply_frame, vote_request,
+    resolve_transfer, transfer_frame, transfer_reply, transfer_reply_frame, transfer_request,
+    vote_frame, vote_reply, vote_reply_frame, vote_request,
 };
 pub use ids::{log_id, log_id_frame, vote, vote_to_frame};
 pub use snapshot::{snapshot_meta, snapshot_meta_bytes};
@@ -29,9 +29,9 @@ use crate::raft::types::TypeConfig;
 pub type AppendRequest = openraft::raft::AppendEntriesRequest<TypeConfig>;
 /// A follower's answer to an [`AppendRequest`]: the last log id that matches and is durable, or why
 /// the request was refused.
-pub type AppendResult = openraft::raft::StreamAppendResult<TypeConfig>;
+pub type AppendResult = openraft::raft::AppendResult<TypeConfig>;
 /// Why a follower refused an [`AppendRequest`].
-pub type AppendRefusal = openraft::raft::StreamAppendError<TypeConfig>;
+pub type AppendRefusal = openraft::raft::AppendError<TypeConfig>;
 /// A candidate's request, real or pre-vote.
 pub type VoteRequest = openraft::raft::VoteRequest<TypeConfig>;
 pub type VoteResponse = openraft::raft::VoteResponse<TypeConfig>;

@@ -208,7 +208,7 @@ fn results_arrive_as_sent() {
     let table: [AppendResult; 5] = [
         Ok(None),
         Ok(Some(id(3, 9))),
-        Err(AppendRefusal::Conflict(id(2, 0))),
+        Err(AppendRefusal::Conflict { log_id: id(2, 0), hint: None }),
         Err(AppendRefusal::HigherVote(a_vote(8, 2, false))),
         Err(AppendRefusal::HigherVote(a_vote(8, 2, true))),
     ];
@@ -222,13 +222,41 @@ fn results_arrive_as_sent() {
     assert_eq!(append_result(&frame), Ok(Err(error)));
 }
 
+/// Node 2 stands in term 4, and its log ends with index 9 of term 3. Votes and pre-votes share this frame.
+const RELEASED_VOTE: &[u8] = b"\x0a\x04\x08\x04\x10\x02\x12\x04\x08\x03\x10\x09";
+/// The same after a leadership transfer.
+const RELEASED_TRANSFER_VOTE: &[u8] = b"\x0a\x04\x08\x04\x10\x02\x12\x04\x08\x03\x10\x09\x18\x01";
+
+fn received_by(voter: Vote, bytes: &[u8]) -> VoteRequest {
+    let mut request = vote_request(&pb::VoteRequest::decode(bytes).unwrap()).unwrap();
+    resolve_transfer(&mut request, voter);
+    request
+}
+
+#[test]
+fn vote_requests_have_the_bytes_of_every_release_in_both_directions() {
+    let leader = a_vote(3, 1, true);
+    for (leadership_transfer_from, bytes) in
+        [(None, RELEASED_VOTE), (Some(leader), RELEASED_TRANSFER_VOTE)]
+    {
+        let last_log_id = Some(id(3, 9));
+        let request =
+            VoteRequest { vote: a_vote(4, 2, false), last_log_id, leadership_transfer_from };
+        assert_eq!(vote_frame(&request).encode_to_vec(), bytes);
+        assert_eq!(received_by(leader, bytes), request);
+    }
+}
+
+#[test]
+fn a_transfer_is_attributed_only_to_the_leader_of_the_term_before() {
+    for voter in [a_vote(2, 1, true), a_vote(4, 3, true), a_vote(3, 3, false)] {
+        let request = received_by(voter, RELEASED_TRANSFER_VOTE);
+        assert_ne!(request.leadership_transfer_from, Some(voter));
+    }
+}
+
 #[test]
 fn elections_arrive_as_sent() {
-    for leadership_transfer in [false, true] {
-        let last_log_id = Some(id(3, 4));
-        let request = VoteRequest { vote: a_vote(4, 2, false), last_log_id, leadership_transfer };
-        assert_eq!(vote_request(&over_the_wire(&vote_frame(&request))), Ok(request));
-    }
     for vote_granted in [false, true] {
         let last_log_id = None;
         let reply = VoteResponse { vote: a_vote(4, 2, false), vote_granted, last_log_id };

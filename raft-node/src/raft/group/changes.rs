@@ -2,16 +2,34 @@
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
-use openraft::{ServerState, async_runtime::WatchReceiver, type_config::alias::WatchReceiverOf};
+use openraft::{ServerState, async_runtime::WatchReceiver};
 use quorate_state_machine::types::Term;
+use tokio::sync::watch;
 
-use super::Group;
+use super::{Group, RaftHandle};
 use crate::{member::NodeId, membership::past::PastMembers, raft::types::TypeConfig, runtime};
 
-type Metrics = openraft::metrics::RaftServerMetrics<TypeConfig>;
+pub(super) type Metrics = openraft::metrics::RaftServerMetrics<TypeConfig>;
 
 /// Time between two checks whether the leader that the disk remembers still leads.
 const POLL: Duration = Duration::from_millis(200);
+
+/// Follows the core's server metrics, without the time of the leader's last message. That time changes
+/// with every append, and would wake every watcher of a follower. The channel closes with the core.
+pub(super) fn follow(raft: &RaftHandle) -> watch::Receiver<Metrics> {
+    let without_contact = |all: &Metrics| Metrics { last_leader_contact: None, ..all.clone() };
+    let mut source = raft.server_metrics();
+    let (sender, receiver) = watch::channel(without_contact(&source.borrow_and_update()));
+    runtime::spawn(async move {
+        while source.changed().await.is_ok() {
+            let latest = without_contact(&source.borrow_and_update());
+            if *sender.borrow() != latest {
+                sender.send_replace(latest);
+            }
+        }
+    });
+    receiver
+}
 
 struct KnownLeader {
     term: Term,
@@ -36,7 +54,7 @@ fn known_leader(metrics: &Metrics) -> Option<KnownLeader> {
 
 /// The successive leaders of a group.
 pub struct LeaderWatch {
-    changes: WatchReceiverOf<TypeConfig, Metrics>,
+    changes: watch::Receiver<Metrics>,
     last: Option<(Term, NodeId)>,
 }
 
@@ -59,7 +77,7 @@ impl Group {
     /// Yields each new leader, starting with the current one.
     #[must_use]
     pub fn leaders(&self) -> LeaderWatch {
-        LeaderWatch { changes: self.raft.server_metrics(), last: None }
+        LeaderWatch { changes: self.changes.clone(), last: None }
     }
 
     /// Waits for the next change of the vital signs after this call, which may be a replica's progress. Under load
@@ -76,7 +94,7 @@ impl Group {
 
     /// Waits for the next change of the members, the leader or the term after this call.
     pub fn next_standing(&self) -> impl Future<Output = ()> + use<> {
-        let mut changes = self.raft.server_metrics();
+        let mut changes = self.changes.clone();
         changes.borrow_and_update();
         async move {
             if changes.changed().await.is_err() {
@@ -88,7 +106,7 @@ impl Group {
     /// Logs each new leader and term, and adds committed members to `past`. `heard` returns whether
     /// any leader has called since the start. Ends with the core.
     pub async fn watch(self, heard: impl Fn() -> bool, past: Arc<PastMembers>) {
-        let mut changes = self.raft.server_metrics();
+        let mut changes = self.changes.clone();
         let (mut logged, mut known) = (None, BTreeSet::new());
         loop {
             let (leader, members) = {

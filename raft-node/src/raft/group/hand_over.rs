@@ -19,6 +19,7 @@ impl Group {
     /// Hands the leadership to the most advanced other voter, and waits until that leads. Does nothing if this
     /// node does not lead, or if nobody else can.
     pub async fn hand_over(&self) {
+        let _handing_over = self.handing_over();
         loop {
             let vitals = self.vitals();
             if vitals.role != Role::Leader {
@@ -35,6 +36,7 @@ impl Group {
     /// Hands the leadership to this voter. A leader that has requested that proposes nothing more, so any
     /// other voter gets it if this one does not take it soon.
     pub async fn hand_over_to(&self, to: NodeId) {
+        let _handing_over = self.handing_over();
         for _ in 0..REQUESTS {
             if self.request(to).await {
                 return;
@@ -67,10 +69,5 @@ impl Group {
             }
             runtime::sleep(POLL * 4).await;
         }
-    }
-
-    /// Whether this node may start elections. It votes for others either way.
-    pub fn stand_for_election(&self, may: bool) {
-        self.raft.runtime_config().elect(may);
     }
 }

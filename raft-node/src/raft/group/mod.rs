@@ -1,6 +1,6 @@
 //! One Raft group of this node, without openraft's types: only `raft` and `peer` use those. This
 //! file has the calls to the group's core. `standing` reads the core's metrics, `changes`
-//! watches for new leaders and members, and `timers` wakes the core.
+//! watches for new leaders and members, and `timers` controls heartbeats and elections.
 
 mod changes;
 mod hand_over;
@@ -16,11 +16,12 @@ use std::{
 
 use bytes::Bytes;
 use openraft::{
-    Raft, ReadPolicy,
+    ConfigError, Raft, ReadPolicy,
     async_runtime::WatchReceiver,
     errors::{ClientWriteError, Fatal, ForwardToLeader, LinearizableReadError, RaftError},
     raft::linearizable_read::LinearizerOption,
 };
+use parking_lot::Mutex;
 use quorate_state_machine::{
     outcome::Outcome,
     store::ReadView,
@@ -87,6 +88,15 @@ impl From<&Fatal<TypeConfig>> for Stopped {
     }
 }
 
+impl From<&RaftError<TypeConfig, ConfigError>> for Stopped {
+    fn from(at_start: &RaftError<TypeConfig, ConfigError>) -> Self {
+        match at_start {
+            RaftError::Fatal(fatal) => fatal.into(),
+            RaftError::APIError(setting) => Self::Other(setting.to_string()),
+        }
+    }
+}
+
 /// One group on this node.
 #[derive(Clone)]
 pub struct Group {
@@ -94,10 +104,14 @@ pub struct Group {
     raft: RaftHandle,
     state: Arc<GroupState>,
     leader_lease: Duration,
+    /// The vote, the role, the leader and the members. Closes with the core.
+    changes: watch::Receiver<changes::Metrics>,
+    restraints: Arc<Mutex<timers::Restraints>>,
 }
 
 impl Group {
     /// A group with a running core and its state. `leader_lease` is the upper election timeout.
+    /// Starts a task, so it is to be called on the group's thread.
     #[must_use]
     pub fn new(
         id: GroupId,
@@ -105,7 +119,14 @@ impl Group {
         state: Arc<GroupState>,
         leader_lease: Duration,
     ) -> Self {
-        Self { id, raft, state, leader_lease }
+        let changes = changes::follow(&raft);
+        Self { id, raft, state, leader_lease, changes, restraints: Arc::default() }
+    }
+
+    /// The same core, with the state of the group `id` instead of its own.
+    #[must_use]
+    pub fn showing(&self, id: GroupId, state: Arc<GroupState>) -> Self {
+        Self { id, state, ..self.clone() }
     }
 
     /// The upper election timeout.
@@ -177,8 +198,8 @@ impl Group {
         let option = LinearizerOption::from(ReadPolicy::ReadIndex).with_wait_timeout(timeout);
         match self.raft.get_read_linearizer(option).await {
             Ok(linearizer) => {
-                let id = linearizer.read_log_id().log_id();
-                Ok(LogPoint { term: Term(term_of(id)), index: LogIndex(id.index()) })
+                let id = *linearizer.read_log_id().log_id();
+                Ok(LogPoint { term: Term(term_of(&id)), index: LogIndex(id.index()) })
             }
             Err(RaftError::APIError(LinearizableReadError::ForwardToLeader(f))) => {
                 Err(ReadIndexFailure::NotLeader(self.forwarded(f)))
@@ -280,7 +301,7 @@ impl Group {
     pub async fn stopped(&self) -> Stopped {
         // This channel closes with the core, and seldom changes. The one with the reason changes several
         // times per entry.
-        let mut changes = self.raft.server_metrics();
+        let mut changes = self.changes.clone();
         while changes.changed().await.is_ok() {}
         match &self.raft.metrics().borrow_watched().running_state {
             Err(fatal) => fatal.into(),
@@ -290,7 +311,7 @@ impl Group {
 
     /// Stops the core.
     pub async fn shutdown(&self) {
-        if let Err(error) = self.raft.shutdown().await {
+        if let Err(error) = self.raft.try_shutdown().await {
             tracing::error!(group = self.id.0, %error, "the core did not stop cleanly");
         }
         self.state.stopped.store(true, Ordering::Relaxed);

@@ -17,8 +17,7 @@ impl Group {
     pub(super) fn may_be_mistaken(&self) -> bool {
         let generation = self.state.replica().generation;
         generation > 0 && {
-            let metrics = self.raft.server_metrics();
-            let metrics = metrics.borrow_watched();
+            let metrics = self.changes.borrow();
             let listed = metrics.membership_config.membership().get_node(&metrics.id);
             listed.is_none_or(|listed| Placed::generation(listed.placed) != generation)
         }

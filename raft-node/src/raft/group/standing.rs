@@ -154,7 +154,7 @@ impl Group {
                 .map(|(id, matched)| (*id, index(matched)))
                 .collect(),
             voters: membership.voter_ids().collect(),
-            learners: membership.learner_ids().collect(),
+            learners: membership.non_write_voter_ids().collect(),
             stopped: metrics.running_state.err().map(|fatal| fatal.to_string()),
         }
     }

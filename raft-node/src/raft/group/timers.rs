@@ -1,40 +1,78 @@
-//! Wakes the core only when one of its timers can be due.
+//! Sends a leader's heartbeats, and decides whether the core's election timer runs.
 //!
-//! openraft ticks several times per heartbeat, which would be most of the work of an idle node. A tick does two
-//! things: a leader sends heartbeats, and other nodes check their election timeout. Neither affects safety.
+//! openraft would time the heartbeats of each group separately. Here those of all groups go out together, and share
+//! their system calls, which are most of the work of an idle node.
 
 use std::time::Duration;
 
-use openraft::{ServerState, async_runtime::WatchReceiver};
+use openraft::ServerState;
 
 use super::Group;
 use crate::{raft::settings::Timing, runtime};
 
+/// Reasons for this node not to start elections.
+#[derive(Default)]
+pub(super) struct Restraints {
+    stands_back: bool,
+    /// The number of [`HandingOver`] guards.
+    hand_overs: u32,
+}
+
+/// Keeps this node from starting elections until it is dropped.
+pub(super) struct HandingOver<'a>(&'a Group);
+
+impl Drop for HandingOver<'_> {
+    fn drop(&mut self) {
+        self.0.restraints.lock().hand_overs -= 1;
+        self.0.switch_elections();
+    }
+}
+
 impl Group {
-    /// Sends heartbeats while this node leads, and turns ticks on while it hears no leader. `silence` returns the
-    /// time since the leader's last message. Ends with the core.
-    pub async fn keep_time(self, timing: Timing, silence: impl Fn() -> Option<Duration>) {
+    /// Sends heartbeats while this node leads, and lets it start elections while it may. The core has to be started
+    /// without `enable_tick`. Ends with the core.
+    pub async fn keep_time(self, timing: Timing) {
         let heartbeat = Duration::from_millis(timing.heartbeat_ms);
-        let earliest_election = Duration::from_millis(timing.election_min_ms);
-        let mut changes = self.raft.server_metrics();
+        let mut changes = self.changes.clone();
         loop {
-            let state = changes.borrow_and_update().state;
-            let nothing_due_for = match state {
-                // The heartbeats of all groups go out together, and share their system calls.
-                ServerState::Leader => Some(runtime::until_beat(heartbeat)),
-                ServerState::Follower | ServerState::Learner => silence()
-                    .filter(|silence| *silence < earliest_election)
-                    .map(|silence| earliest_election - silence),
-                ServerState::Candidate | ServerState::Shutdown => None,
+            let leads = changes.borrow_and_update().state == ServerState::Leader;
+            self.switch_elections();
+            let has_stopped = if leads {
+                let sent = self.raft.trigger().heartbeat().await;
+                let changed = runtime::timeout(runtime::until_beat(heartbeat), changes.changed());
+                sent.is_err() || matches!(changed.await, Ok(Err(_)))
+            } else {
+                changes.changed().await.is_err()
             };
-            self.raft.runtime_config().tick(nothing_due_for.is_none() && !self.may_be_mistaken());
-            if state == ServerState::Leader && self.raft.trigger().heartbeat().await.is_err() {
+            if has_stopped {
                 return;
             }
-            let pause = nothing_due_for.unwrap_or(heartbeat);
-            if let Ok(Err(_)) = runtime::timeout(pause, changes.changed()).await {
-                return;
-            }
+        }
+    }
+
+    /// Whether this node may start elections. It votes for others either way.
+    pub fn stand_for_election(&self, may: bool) {
+        self.restraints.lock().stands_back = !may;
+        self.switch_elections();
+    }
+
+    /// A leader whose transfer takes longer than an election timeout stands for election again. That is wrong while
+    /// the caller keeps trying to hand the group over, because this node may be about to stop.
+    pub(super) fn handing_over(&self) -> HandingOver<'_> {
+        self.restraints.lock().hand_overs += 1;
+        self.switch_elections();
+        HandingOver(self)
+    }
+
+    fn switch_elections(&self) {
+        // The lock is held to the end, so that an older decision never overwrites a newer one.
+        let restraints = self.restraints.lock();
+        let enabled =
+            !restraints.stands_back && restraints.hand_overs == 0 && !self.may_be_mistaken();
+        let switches = self.raft.runtime_config();
+        // Setting the switch wakes the core.
+        if switches.is_elect_enabled() != enabled {
+            switches.elect(enabled);
         }
     }
 }

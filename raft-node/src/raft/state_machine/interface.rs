@@ -6,7 +6,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use futures::{Stream, StreamExt};
+use futures::{Stream, TryStreamExt};
 use openraft::{
     EntryPayload, OptionalSend, RaftSnapshotBuilder,
     entry::RaftEntry,
@@ -22,12 +22,18 @@ use quorate_state_machine::{
     types::{LogIndex, LogPoint, Term},
 };
 
-use super::{GroupState, logged::Locator, reads::Reads, to_log_id};
+use super::{
+    GroupState,
+    logged::Locator,
+    payloads::{self, Payloads, ReadPiece},
+    reads::Reads,
+    to_log_id,
+};
 use crate::{
     disk::volume,
     log_store::GroupLog,
     raft::{
-        log_storage::term_of,
+        log_storage::{RaftLog, term_of},
         snapshot_data::SnapshotDir,
         types::{
             EntryOutcomes, TypeConfig,
@@ -69,6 +75,7 @@ pub(in crate::raft) fn apply_item(entry: &Entry) -> io::Result<ApplyItem> {
 #[derive(Clone)]
 pub struct StateMachine {
     state: Arc<GroupState>,
+    read_piece: Option<ReadPiece>,
     locator: Option<Locator>,
     /// As a snapshot builder: the core can't start without the snapshot.
     forced: bool,
@@ -78,7 +85,13 @@ impl StateMachine {
     /// Wraps the group's state.
     #[must_use]
     pub fn new(state: Arc<GroupState>) -> Self {
-        Self { state, locator: None, forced: false }
+        Self { state, read_piece: None, locator: None, forced: false }
+    }
+
+    /// Reads the payloads of entries from `log`. A core needs this, because it passes entries without them.
+    #[must_use]
+    pub fn reading(self, log: impl RaftLog) -> Self {
+        Self { read_piece: Some(payloads::from_log(log)), ..self }
     }
 
     /// Leaves large batches in the segments of `log`, instead of writing them again.
@@ -246,17 +259,23 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         Ok((store.applied().map(to_log_id), self.state.membership(&store)?))
     }
 
-    async fn apply<Strm>(&mut self, mut entries: Strm) -> io::Result<()>
+    async fn apply<Strm>(&mut self, entries: Strm) -> io::Result<()>
     where
         Strm: Stream<Item = io::Result<EntryResponder<TypeConfig>>> + Unpin + OptionalSend,
     {
+        let entries: Vec<EntryResponder<TypeConfig>> = entries.try_collect().await?;
+        let end = entries.last().map_or(0, |(entry, _)| entry.log_id.index + 1);
+        let mut payloads = Payloads::new(self.read_piece.clone(), end);
         let mut chunk = Vec::new();
         let mut bytes = 0;
-        while let Some(item) = entries.next().await {
-            let (entry, responder) = item?;
+        for (mut entry, responder) in entries {
             // The child is a copy of the state at exactly that entry.
             let mut may_divide = false;
-            if let EntryPayload::Normal(data) = &entry.payload {
+            if let EntryPayload::Normal(data) = &mut entry.payload {
+                // The entries that openraft applies at a start are complete.
+                if data.0.is_empty() {
+                    data.0 = payloads.take(entry.log_id).await?;
+                }
                 bytes += data.0.len();
                 may_divide = EntryView::parse(&data.0).is_ok_and(|entry| entry.may_divide())
                     && !planted::is("fork_after_division");
