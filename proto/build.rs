@@ -26,5 +26,33 @@ fn main() -> Result<(), Box<dyn Error>> {
         .bytes(".")
         .codec_path("crate::codec::Presized")
         .compile_fds(descriptors)?;
+    for file in FILES {
+        let (package, _) = file.rsplit_once('/').expect("each file is in its package's folder");
+        let generated = out.join(format!("{}.rs", package.replace('/', ".")));
+        fs::write(&generated, share_unary_code(&fs::read_to_string(&generated)?))?;
+    }
     Ok(())
+}
+
+/// Routes the unary RPCs through `src/unary.rs`. The generator has no option for this.
+///
+/// If another version of it writes other text, its code stays as it is. That code works too, and
+/// the compiler then warns that the module is unused.
+fn share_unary_code(generated: &str) -> String {
+    // Each RPC has this line once in the client and once in the server, before its call.
+    const CODEC: &str = "let codec = crate::codec::Presized::default();";
+    const CLIENT_CALL: &str = "self.inner.unary(req, path, codec)";
+    const SERVER_CALL: &str = "grpc.unary(method, req)";
+
+    let mut pieces = generated.split(CODEC);
+    let mut code = pieces.next().unwrap_or_default().to_owned();
+    for piece in pieces {
+        if piece.contains(SERVER_CALL) {
+            code += "let (method, codec) = crate::unary::handler(method);";
+        } else if !piece.contains(CLIENT_CALL) {
+            code += CODEC;
+        }
+        code += &piece.replace(CLIENT_CALL, "crate::unary::call(&mut self.inner, req, path)");
+    }
+    code
 }

@@ -12,6 +12,7 @@ pub mod groups;
 mod placement;
 pub mod refusals;
 pub mod route;
+mod unary;
 
 /// `quorate.v1`: the client API.
 #[allow(missing_docs, reason = "generated")]
