@@ -3,6 +3,7 @@
 
 use std::sync::atomic::{AtomicU32, Ordering};
 
+use futures::future::BoxFuture;
 use quorate_proto::v1 as wire;
 
 use crate::{
@@ -219,28 +220,30 @@ impl Client {
     }
 
     /// [`Self::append_with`], counting the attempts. The receipt is empty unless it is requested.
-    pub(crate) async fn append_counted(
-        &self,
-        log: &str,
+    pub(crate) fn append_counted<'a>(
+        &'a self,
+        log: &'a str,
         batch: Batch,
-        options: &AppendOptions,
+        options: &'a AppendOptions,
         receipt: bool,
-        copies: &AtomicU32,
-    ) -> Result<(Appended, Receipt)> {
-        let part = batch.into_part(log, options.to_wire());
-        let ack = self.acknowledgement().to_wire();
-        let request = wire::AppendRequest { part: Some(part), ack, receipt, timeout_ms: 0 };
-        let call = append_call("Append", log, options.producer.is_some());
-        let (answer, endpoint) = self
-            .call(call, |transport, to, timeout| {
-                copies.fetch_add(1, Ordering::Relaxed);
-                let request = request.clone();
-                async move { transport.append(&to, request, timeout).await }
-            })
-            .await?;
-        self.confirm(log, &endpoint, answer.stamp.as_ref());
-        let receipt = Receipt { durable_on: answer.durable_on.clone() };
-        Ok((Appended::from_wire(answer)?, receipt))
+        copies: &'a AtomicU32,
+    ) -> BoxFuture<'a, Result<(Appended, Receipt)>> {
+        Box::pin(async move {
+            let part = batch.into_part(log, options.to_wire());
+            let ack = self.acknowledgement().to_wire();
+            let request = wire::AppendRequest { part: Some(part), ack, receipt, timeout_ms: 0 };
+            let call = append_call("Append", log, options.producer.is_some());
+            let (answer, endpoint) = self
+                .call(call, |transport, to, timeout| {
+                    copies.fetch_add(1, Ordering::Relaxed);
+                    let request = request.clone();
+                    async move { transport.append(&to, request, timeout).await }
+                })
+                .await?;
+            self.confirm(log, &endpoint, answer.stamp.as_ref());
+            let receipt = Receipt { durable_on: answer.durable_on.clone() };
+            Ok((Appended::from_wire(answer)?, receipt))
+        })
     }
 
     /// Appends to several logs in one atomic step: to all of them, or to none. Returns one result
@@ -280,45 +283,50 @@ impl Client {
     }
 
     /// [`Self::append_step`], counting the attempts that may have reached the logs.
-    pub(crate) async fn append_parts(
-        &self,
+    pub(crate) fn append_parts<'a>(
+        &'a self,
         parts: Vec<wire::AppendPart>,
         acknowledgements: Vec<wire::Acknowledgement>,
         receipt: bool,
-        copies: &AtomicU32,
-    ) -> Result<(Vec<Appended>, Receipt)> {
-        let Some(log) = parts.first().map(|part| part.log.clone()) else {
-            return Err(crate::Error::invalid("an atomic append needs at least one part"));
-        };
-        let repeatable =
-            parts.iter().all(|part| part.conditions.as_ref().is_some_and(|c| c.producer.is_some()));
-        let requested = parts.len();
-        let request = wire::AppendMultiRequest {
-            parts,
-            ack: self.acknowledgement().to_wire(),
-            acknowledgements,
-            receipt,
-        };
-        let call = append_call("AppendMulti", &log, repeatable);
-        let (answer, endpoint) = self
-            .call(call, |transport, to, timeout| {
-                let request = request.clone();
-                async move { count_copy(copies, transport.append_multi(&to, request, timeout).await) }
-            })
-            .await?;
-        self.confirm(&log, &endpoint, answer.stamp.as_ref());
-        present((answer.parts.len() == requested).then_some(()), "answer to every part")?;
-        let (position, stamp) = (answer.position, answer.stamp);
-        let each = |part| {
-            Appended::from_wire(wire::AppendResponse {
-                part: Some(part),
-                position: position.clone(),
-                stamp,
-                durable_on: Vec::new(),
-            })
-        };
-        let appended = answer.parts.into_iter().map(each).collect::<Result<_>>()?;
-        Ok((appended, Receipt { durable_on: answer.durable_on }))
+        copies: &'a AtomicU32,
+    ) -> BoxFuture<'a, Result<(Vec<Appended>, Receipt)>> {
+        Box::pin(async move {
+            let Some(log) = parts.first().map(|part| part.log.clone()) else {
+                return Err(crate::Error::invalid("an atomic append needs at least one part"));
+            };
+            let repeatable = parts
+                .iter()
+                .all(|part| part.conditions.as_ref().is_some_and(|c| c.producer.is_some()));
+            let requested = parts.len();
+            let request = wire::AppendMultiRequest {
+                parts,
+                ack: self.acknowledgement().to_wire(),
+                acknowledgements,
+                receipt,
+            };
+            let call = append_call("AppendMulti", &log, repeatable);
+            let (answer, endpoint) = self
+                .call(call, |transport, to, timeout| {
+                    let request = request.clone();
+                    async move {
+                        count_copy(copies, transport.append_multi(&to, request, timeout).await)
+                    }
+                })
+                .await?;
+            self.confirm(&log, &endpoint, answer.stamp.as_ref());
+            present((answer.parts.len() == requested).then_some(()), "answer to every part")?;
+            let (position, stamp) = (answer.position, answer.stamp);
+            let each = |part| {
+                Appended::from_wire(wire::AppendResponse {
+                    part: Some(part),
+                    position: position.clone(),
+                    stamp,
+                    durable_on: Vec::new(),
+                })
+            };
+            let appended = answer.parts.into_iter().map(each).collect::<Result<_>>()?;
+            Ok((appended, Receipt { durable_on: answer.durable_on }))
+        })
     }
 }
 

@@ -1,8 +1,12 @@
 //! The loop of attempts behind every call: where each attempt goes, and what the client learns from
 //! it. Reads and tails use it to open their streams. Only producers have a loop of their own.
+//!
+//! An `async fn` is compiled again in every crate and codegen unit that awaits it. So the large
+//! futures of this crate, such as this loop, are boxed by functions that are not generic.
 
-use std::{sync::Arc, time::Duration};
+use std::{any::Any, sync::Arc, time::Duration};
 
+use futures::future::BoxFuture;
 use quorate_proto::v1 as wire;
 
 use crate::{
@@ -103,10 +107,48 @@ impl Drop for Load {
     }
 }
 
+/// The answer to any call.
+type AnyAnswer = Box<dyn Any + Send>;
+
+/// Makes one attempt of any call.
+type AnyAttempt<'a> = dyn Fn(Arc<dyn Transport>, Endpoint, Duration) -> BoxFuture<'a, Result<AnyAnswer>>
+    + Send
+    + Sync
+    + 'a;
+
 impl Client {
     /// Repeats `attempt` until it succeeds, until its error is final, or until the time is up.
     /// Returns the answer and the node that sent it.
     pub(crate) async fn call<T, F, Fut>(&self, call: Call<'_>, attempt: F) -> Result<(T, Endpoint)>
+    where
+        F: Fn(Arc<dyn Transport>, Endpoint, Duration) -> Fut + Send + Sync,
+        Fut: Future<Output = Result<T>> + Send,
+        T: Send + 'static,
+    {
+        let attempt = |transport, to, timeout| -> BoxFuture<'_, Result<AnyAnswer>> {
+            let answer = attempt(transport, to, timeout);
+            Box::pin(async move { Ok(Box::new(answer.await?) as AnyAnswer) })
+        };
+        let (answer, endpoint) = self.call_any(call, &attempt).await?;
+        Ok((*answer.downcast().expect("the answer comes from `attempt`"), endpoint))
+    }
+
+    /// The copy of the loop that all types of calls share.
+    fn call_any<'a, 'b: 'a>(
+        &'a self,
+        call: Call<'a>,
+        attempt: &'a AnyAttempt<'b>,
+    ) -> BoxFuture<'a, Result<(AnyAnswer, Endpoint)>> {
+        Box::pin(self.call_unboxed(call, attempt))
+    }
+
+    /// Like [`Self::call`], but allocates nothing. Each use compiles the loop again, so this is only
+    /// for calls that share a stream, which are cheap enough for allocations to matter.
+    pub(crate) async fn call_unboxed<T, F, Fut>(
+        &self,
+        call: Call<'_>,
+        attempt: F,
+    ) -> Result<(T, Endpoint)>
     where
         F: Fn(Arc<dyn Transport>, Endpoint, Duration) -> Fut + Send + Sync,
         Fut: Future<Output = Result<T>> + Send,

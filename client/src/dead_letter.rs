@@ -1,6 +1,7 @@
 //! Dead letters: records that failed too often, and are moved to another log.
 //! [`Consume::dead_letter`](crate::Consume::dead_letter) uses these calls for you.
 
+use futures::future::BoxFuture;
 use quorate_proto::v1 as wire;
 use sha2::{Digest as _, Sha256};
 
@@ -98,45 +99,57 @@ impl Client {
         })
     }
 
-    async fn try_dead_letter_log(&self, log: &str, cursor: &str, target: &str) -> Result<()> {
-        if target == log {
-            return Err(Error::invalid("it is the log that the records come from"));
-        }
-        // No log ends at this offset, and the cluster checks permissions, groups and fencing before it.
-        let options = AppendOptions {
-            expected_offset: Some(u64::MAX),
-            producer: Some((ProducerId::random(), 0)),
-            ..AppendOptions::default()
-        };
-        let part = AppendPart { log: target.to_owned(), batch: Batch::of([""])?, options };
-        let (log, cursor) = (log.to_owned(), cursor.to_owned());
-        let ack = Acknowledgement { log, cursor, ..Acknowledgement::default() };
-        match self.append_and_acknowledge(vec![part], &[ack]).await {
-            // Full disks say nothing about the log, and a worker may be what frees space.
-            Err(error)
-                if !matches!(error.kind(), ErrorKind::OffsetMismatch | ErrorKind::StorageFull) =>
-            {
-                return Err(error);
+    fn try_dead_letter_log<'a>(
+        &'a self,
+        log: &'a str,
+        cursor: &'a str,
+        target: &'a str,
+    ) -> BoxFuture<'a, Result<()>> {
+        Box::pin(async move {
+            if target == log {
+                return Err(Error::invalid("it is the log that the records come from"));
             }
-            _ => {}
-        }
-        let target = match self.describe_log(target, &Consistency::linearizable()).await {
-            Ok((target, _)) => target,
-            // A worker needs only the permission to append.
-            Err(error) if error.kind() == ErrorKind::NotAllowed => return Ok(()),
-            Err(error) => return Err(error),
-        };
-        let limits = Retention::of(&target).unwrap_or_default();
-        let records = target.next_offset.saturating_sub(target.start_offset);
-        let is_full = limits.max_records.is_some_and(|max| records >= max)
-            || limits.max_bytes.is_some_and(|max| target.stored_bytes >= max);
-        if is_full && limits.on_full == OnFull::RefuseAppends {
-            return Err(Error::of(ErrorKind::LogFull, "it is full, and refuses appends"));
-        }
-        match limits.delete_idle {
-            Some(_) => Err(Error::invalid("its retention deletes it when it is empty and idle")),
-            None => Ok(()),
-        }
+            // No log ends at this offset, and the cluster checks permissions, groups and fencing before it.
+            let options = AppendOptions {
+                expected_offset: Some(u64::MAX),
+                producer: Some((ProducerId::random(), 0)),
+                ..AppendOptions::default()
+            };
+            let part = AppendPart { log: target.to_owned(), batch: Batch::of([""])?, options };
+            let (log, cursor) = (log.to_owned(), cursor.to_owned());
+            let ack = Acknowledgement { log, cursor, ..Acknowledgement::default() };
+            match self.append_and_acknowledge(vec![part], &[ack]).await {
+                // Full disks say nothing about the log, and a worker may be what frees space.
+                Err(error)
+                    if !matches!(
+                        error.kind(),
+                        ErrorKind::OffsetMismatch | ErrorKind::StorageFull
+                    ) =>
+                {
+                    return Err(error);
+                }
+                _ => {}
+            }
+            let target = match self.describe_log(target, &Consistency::linearizable()).await {
+                Ok((target, _)) => target,
+                // A worker needs only the permission to append.
+                Err(error) if error.kind() == ErrorKind::NotAllowed => return Ok(()),
+                Err(error) => return Err(error),
+            };
+            let limits = Retention::of(&target).unwrap_or_default();
+            let records = target.next_offset.saturating_sub(target.start_offset);
+            let is_full = limits.max_records.is_some_and(|max| records >= max)
+                || limits.max_bytes.is_some_and(|max| target.stored_bytes >= max);
+            if is_full && limits.on_full == OnFull::RefuseAppends {
+                return Err(Error::of(ErrorKind::LogFull, "it is full, and refuses appends"));
+            }
+            match limits.delete_idle {
+                Some(_) => {
+                    Err(Error::invalid("its retention deletes it when it is empty and idle"))
+                }
+                None => Ok(()),
+            }
+        })
     }
 
     /// Appends the record at `letter.offset` of `batch` to the dead-letter log, with [`DeadLetter::HEADERS`], and

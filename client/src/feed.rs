@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use futures::StreamExt;
+use futures::{StreamExt, future::BoxFuture};
 use quorate_proto::v1::{self as wire, ReadResponse};
 
 use crate::{
@@ -82,41 +82,43 @@ pub(crate) struct Feed {
 
 impl Feed {
     /// Opens the stream and waits for its first message, which has a header.
-    pub(crate) async fn open(
-        client: &Client,
-        log: &str,
-        requested: &Consistency,
-        request: &StreamRequest,
+    pub(crate) fn open<'a>(
+        client: &'a Client,
+        log: &'a str,
+        requested: &'a Consistency,
+        request: &'a StreamRequest,
         idle: Duration,
         resume_timeout: Option<Duration>,
-    ) -> Result<(Self, wire::ReadHeader, ReadResponse)> {
-        let call = Call::read(request.rpc(), log, requested);
-        let (Began { stream, header, first, requested_at: since }, endpoint) = client
-            .call(call, |transport, to, timeout| {
-                let request = request.clone();
-                async move { begin(&*transport, &to, request, timeout).await }
-            })
-            .await?;
-        let feed = Self {
-            load: Some(Load::at(client, &endpoint)),
-            client: client.clone(),
-            rpc: request.rpc(),
-            log: log.to_owned(),
-            endpoint,
-            stream: Some(Owned::new(stream)),
-            arrival: Arrival::new(since),
-            came_after: since,
-            idle,
-            requested: client.routed(log, requested).into_owned(),
-            resume_timeout,
-            failure: None,
-            failed_attempts: FailedAttempts::default(),
-            attempt: 0,
-            hints: Hints::default(),
-        };
-        feed.client.learn(log, &feed.endpoint, &header);
-        feed.client.learn_level(log, requested, &header);
-        Ok((feed, header, first))
+    ) -> BoxFuture<'a, Result<(Self, wire::ReadHeader, ReadResponse)>> {
+        Box::pin(async move {
+            let call = Call::read(request.rpc(), log, requested);
+            let (Began { stream, header, first, requested_at: since }, endpoint) = client
+                .call_unboxed(call, |transport, to, timeout| {
+                    let request = request.clone();
+                    async move { begin(&*transport, &to, request, timeout).await }
+                })
+                .await?;
+            let feed = Self {
+                load: Some(Load::at(client, &endpoint)),
+                client: client.clone(),
+                rpc: request.rpc(),
+                log: log.to_owned(),
+                endpoint,
+                stream: Some(Owned::new(stream)),
+                arrival: Arrival::new(since),
+                came_after: since,
+                idle,
+                requested: client.routed(log, requested).into_owned(),
+                resume_timeout,
+                failure: None,
+                failed_attempts: FailedAttempts::default(),
+                attempt: 0,
+                hints: Hints::default(),
+            };
+            feed.client.learn(log, &feed.endpoint, &header);
+            feed.client.learn_level(log, requested, &header);
+            Ok((feed, header, first))
+        })
     }
 
     /// The node that the stream comes from, or came from last.
@@ -216,27 +218,30 @@ impl Feed {
         Ok(())
     }
 
-    async fn reopen(&mut self, request: StreamRequest) -> Result<ReadResponse> {
-        if let Some(error) = self.failure.clone() {
-            let pause = self.client.pause(self.attempt, self.hints.is_new_leader(&error), &error);
-            runtime::sleep(pause).await;
-            // Only after the pause: if the caller drops this future during the pause, the next one
-            // has to find the failure again.
-            let failed = &self.endpoint;
-            self.endpoint = self.client.next_reader(&self.log, &self.requested, failed, &error);
-            self.failure = None;
-            self.attempt += 1;
-        }
-        let transport = self.client.shared.transport.clone();
-        let timeout = self.client.timeout().min(self.idle);
-        let began = begin(&*transport, &self.endpoint, request, timeout).await?;
-        let Began { stream, header, first, requested_at } = began;
-        (self.arrival, self.came_after) = (Arrival::new(requested_at), requested_at);
-        tracing::debug!(log = self.log, endpoint = %self.endpoint, "a read stream is resumed");
-        self.client.learn(&self.log, &self.endpoint, &header);
-        self.stream = Some(Owned::new(stream));
-        self.load = Some(Load::at(&self.client, &self.endpoint));
-        Ok(first)
+    fn reopen(&mut self, request: StreamRequest) -> BoxFuture<'_, Result<ReadResponse>> {
+        Box::pin(async move {
+            if let Some(error) = self.failure.clone() {
+                let pause =
+                    self.client.pause(self.attempt, self.hints.is_new_leader(&error), &error);
+                runtime::sleep(pause).await;
+                // Only after the pause: if the caller drops this future during the pause, the next one
+                // has to find the failure again.
+                let failed = &self.endpoint;
+                self.endpoint = self.client.next_reader(&self.log, &self.requested, failed, &error);
+                self.failure = None;
+                self.attempt += 1;
+            }
+            let transport = self.client.shared.transport.clone();
+            let timeout = self.client.timeout().min(self.idle);
+            let began = begin(&*transport, &self.endpoint, request, timeout).await?;
+            let Began { stream, header, first, requested_at } = began;
+            (self.arrival, self.came_after) = (Arrival::new(requested_at), requested_at);
+            tracing::debug!(log = self.log, endpoint = %self.endpoint, "a read stream is resumed");
+            self.client.learn(&self.log, &self.endpoint, &header);
+            self.stream = Some(Owned::new(stream));
+            self.load = Some(Load::at(&self.client, &self.endpoint));
+            Ok(first)
+        })
     }
 }
 

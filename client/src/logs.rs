@@ -2,6 +2,7 @@
 
 use std::borrow::Cow;
 
+use futures::future::BoxFuture;
 use quorate_proto::v1 as wire;
 pub use quorate_proto::v1::{LogInfo, ReadHeader};
 
@@ -146,36 +147,38 @@ impl Client {
         self.create(name, options, policy, None, &Attributes::new()).await
     }
 
-    pub(crate) async fn create(
-        &self,
-        name: &str,
-        options: &LogOptions,
-        policy: Option<&RetentionPolicy>,
+    pub(crate) fn create<'a>(
+        &'a self,
+        name: &'a str,
+        options: &'a LogOptions,
+        policy: Option<&'a RetentionPolicy>,
         table: Option<wire::TableLimits>,
-        attributes: &Attributes,
-    ) -> Result<CreatedLog> {
-        let safety = if options.if_absent { Safety::Repeatable } else { Safety::Once };
-        let request = wire::CreateLogRequest {
-            name: name.to_owned(),
-            if_absent: options.if_absent,
-            read_level: options.read_level.to_log(),
-            retention: policy.map(|policy| policy.to_wire()),
-            table,
-            attributes: attributes::to_wire(attributes),
-        };
-        let call = Call::write("CreateLog", name, safety);
-        let (answer, endpoint) = self.call(call, rpc!(create_log, request)).await?;
-        self.confirm(name, &endpoint, answer.stamp.as_ref());
-        let log = present(answer.log, "log")?;
-        // A table that became a plain log is the greater problem, which the caller reports.
-        if answer.created && table.is_some() == log.table.is_some() {
-            understood(policy.copied(), &log)?;
-            attributes::understood(attributes, &log)?;
-        }
-        Ok(CreatedLog {
-            log,
-            created: answer.created,
-            position: Position::from_bytes(answer.position),
+        attributes: &'a Attributes,
+    ) -> BoxFuture<'a, Result<CreatedLog>> {
+        Box::pin(async move {
+            let safety = if options.if_absent { Safety::Repeatable } else { Safety::Once };
+            let request = wire::CreateLogRequest {
+                name: name.to_owned(),
+                if_absent: options.if_absent,
+                read_level: options.read_level.to_log(),
+                retention: policy.map(|policy| policy.to_wire()),
+                table,
+                attributes: attributes::to_wire(attributes),
+            };
+            let call = Call::write("CreateLog", name, safety);
+            let (answer, endpoint) = self.call(call, rpc!(create_log, request)).await?;
+            self.confirm(name, &endpoint, answer.stamp.as_ref());
+            let log = present(answer.log, "log")?;
+            // A table that became a plain log is the greater problem, which the caller reports.
+            if answer.created && table.is_some() == log.table.is_some() {
+                understood(policy.copied(), &log)?;
+                attributes::understood(attributes, &log)?;
+            }
+            Ok(CreatedLog {
+                log,
+                created: answer.created,
+                position: Position::from_bytes(answer.position),
+            })
         })
     }
 

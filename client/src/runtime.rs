@@ -6,10 +6,16 @@ use std::{
     time::{Duration, SystemTime},
 };
 
+use futures::future::BoxFuture;
 pub use tokio::time::Instant;
 
 /// Starts a task in the background.
 pub fn spawn<F: Future<Output = ()> + Send + 'static>(future: F) {
+    spawn_boxed(Box::pin(future));
+}
+
+/// Tokio's code for a task is compiled for each type of future, so all tasks have the same type.
+fn spawn_boxed(future: BoxFuture<'static, ()>) {
     drop(tokio::spawn(future));
 }
 

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use quorate_proto::v1::{self as wire, ReadHeader, ReadResponse};
 
 use crate::{
@@ -188,63 +189,69 @@ impl Tail {
     /// - [`OutOfRange`](crate::ErrorKind::OutOfRange) if it is beyond the end of the log
     /// - [`Deadline`](crate::ErrorKind::Deadline) or [`TooStale`](crate::ErrorKind::TooStale) if
     ///   the consistency could not be met
-    pub async fn open(mut self) -> Result<Tailer> {
-        let interval_ms = u64::try_from(self.header_interval.as_millis()).unwrap_or(u64::MAX);
-        let idle = self.header_interval.saturating_mul(MISSED_HEADERS).max(MIN_IDLE);
-        let mut gap = None;
-        let mut request = wire::TailRequest {
-            log: self.log.clone(),
-            from: self.start.to_wire(),
-            consistency: None,
-            incarnation: self.incarnation,
-            // 0 would mean the node's default.
-            header_interval_ms: interval_ms.max(1),
-            filter: self.filter.take().map(KeyFilter::into_wire),
-            offsets_only: self.offsets_only,
-        };
-        let mut reading = Reading::new(self.session.as_ref(), &self.log, &self.consistency);
-        let (feed, header, first) = loop {
-            let required = reading.required();
-            let requested = Some(required.to_wire());
-            let ask = StreamRequest::Tail(wire::TailRequest {
-                consistency: requested,
-                ..request.clone()
-            });
-            let (client, log) = (&self.client, &self.log);
-            match Feed::open(client, log, required, &ask, idle, self.resume_timeout).await {
-                Ok(began) => break began,
-                Err(error) => match (self.start, error.first_left(self.on_trimmed)) {
-                    (Start::Offset(offset), Some(first)) => {
-                        let missed = gap.map_or(offset, |gap: std::ops::Range<u64>| gap.start);
-                        gap = Some(missed..first);
-                        self.start = Start::Offset(first);
-                        request.from = self.start.to_wire();
-                    }
-                    _ => reading.refused(error).await?,
-                },
-            }
-        };
-        reading.answered(&header);
-        let progress =
-            ReadProgress::new(self.start.resolve(&header, header.next_offset), self.verify);
-        let mut tailer = Tailer {
-            header_since: feed.came_after(),
-            feed,
-            progress,
-            request,
-            consistency: self.consistency,
-            session: self.session,
-            on_trimmed: self.on_trimmed,
-            gap,
-            reached: Position::from_bytes(header.position.clone()),
-            unread_header: Some(header.clone()),
-            header,
-            failed: None,
-            unread_rows: None,
-            unread_end: None,
-        };
-        tailer.receive(first)?;
-        Ok(tailer)
+    pub async fn open(self) -> Result<Tailer> {
+        self.open_boxed().await
+    }
+
+    fn open_boxed(mut self) -> BoxFuture<'static, Result<Tailer>> {
+        Box::pin(async move {
+            let interval_ms = u64::try_from(self.header_interval.as_millis()).unwrap_or(u64::MAX);
+            let idle = self.header_interval.saturating_mul(MISSED_HEADERS).max(MIN_IDLE);
+            let mut gap = None;
+            let mut request = wire::TailRequest {
+                log: self.log.clone(),
+                from: self.start.to_wire(),
+                consistency: None,
+                incarnation: self.incarnation,
+                // 0 would mean the node's default.
+                header_interval_ms: interval_ms.max(1),
+                filter: self.filter.take().map(KeyFilter::into_wire),
+                offsets_only: self.offsets_only,
+            };
+            let mut reading = Reading::new(self.session.as_ref(), &self.log, &self.consistency);
+            let (feed, header, first) = loop {
+                let required = reading.required();
+                let requested = Some(required.to_wire());
+                let ask = StreamRequest::Tail(wire::TailRequest {
+                    consistency: requested,
+                    ..request.clone()
+                });
+                let (client, log) = (&self.client, &self.log);
+                match Feed::open(client, log, required, &ask, idle, self.resume_timeout).await {
+                    Ok(began) => break began,
+                    Err(error) => match (self.start, error.first_left(self.on_trimmed)) {
+                        (Start::Offset(offset), Some(first)) => {
+                            let missed = gap.map_or(offset, |gap: std::ops::Range<u64>| gap.start);
+                            gap = Some(missed..first);
+                            self.start = Start::Offset(first);
+                            request.from = self.start.to_wire();
+                        }
+                        _ => reading.refused(error).await?,
+                    },
+                }
+            };
+            reading.answered(&header);
+            let progress =
+                ReadProgress::new(self.start.resolve(&header, header.next_offset), self.verify);
+            let mut tailer = Tailer {
+                header_since: feed.came_after(),
+                feed,
+                progress,
+                request,
+                consistency: self.consistency,
+                session: self.session,
+                on_trimmed: self.on_trimmed,
+                gap,
+                reached: Position::from_bytes(header.position.clone()),
+                unread_header: Some(header.clone()),
+                header,
+                failed: None,
+                unread_rows: None,
+                unread_end: None,
+            };
+            tailer.receive(first)?;
+            Ok(tailer)
+        })
     }
 }
 

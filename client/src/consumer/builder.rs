@@ -3,6 +3,7 @@
 use std::{collections::HashMap, sync::Arc, time::Duration};
 
 use bytes::Bytes;
+use futures::future::BoxFuture;
 
 use super::{
     Consumer,
@@ -168,35 +169,42 @@ impl Consume {
     /// - [`Invalid`](crate::ErrorKind::Invalid) if the cursor has the other mode
     /// - [`Unsupported`](crate::ErrorKind::Unsupported) while a node of the cluster runs an older release
     /// - any error of [`Client::check_dead_letter_log`]
-    pub async fn open(mut self) -> Result<Consumer> {
-        if let Some((after, target)) = &self.dead_letter {
-            if *after == 0 {
-                return Err(Error::invalid(
-                    "a record needs at least 1 attempt before it is a dead letter",
-                ));
+    pub async fn open(self) -> Result<Consumer> {
+        self.open_boxed().await
+    }
+
+    fn open_boxed(mut self) -> BoxFuture<'static, Result<Consumer>> {
+        Box::pin(async move {
+            if let Some((after, target)) = &self.dead_letter {
+                if *after == 0 {
+                    return Err(Error::invalid(
+                        "a record needs at least 1 attempt before it is a dead letter",
+                    ));
+                }
+                self.client.check_dead_letter_log(&self.log, &self.cursor, target).await?;
             }
-            self.client.check_dead_letter_log(&self.log, &self.cursor, target).await?;
-        }
-        self.claim.create = Some((self.mode, self.start));
-        let outage = Outage::new(self.on_outage.clone());
-        let keeper = Keeper::start(&self.client, &self.log, &self.cursor, self.claim.lease, outage);
-        let mut consumer = Consumer {
-            keeper,
-            work: Work::None,
-            missed: MissedRecords::new(self.on_missed.clone()),
-            claiming: false,
-            state: Bytes::new(),
-            incarnation: 0,
-            burying: None,
-            dead_letters: 0,
-            size: ClaimSize::default(),
-            producers: HashMap::new(),
-            settings: self,
-        };
-        let claimed = consumer.claim().await?;
-        // A cursor that is deleted later must not come back and repeat all records.
-        consumer.settings.claim.create = None;
-        consumer.begin(claimed).await?;
-        Ok(consumer)
+            self.claim.create = Some((self.mode, self.start));
+            let outage = Outage::new(self.on_outage.clone());
+            let keeper =
+                Keeper::start(&self.client, &self.log, &self.cursor, self.claim.lease, outage);
+            let mut consumer = Consumer {
+                keeper,
+                work: Work::None,
+                missed: MissedRecords::new(self.on_missed.clone()),
+                claiming: false,
+                state: Bytes::new(),
+                incarnation: 0,
+                burying: None,
+                dead_letters: 0,
+                size: ClaimSize::default(),
+                producers: HashMap::new(),
+                settings: self,
+            };
+            let claimed = consumer.claim().await?;
+            // A cursor that is deleted later must not come back and repeat all records.
+            consumer.settings.claim.create = None;
+            consumer.begin(claimed).await?;
+            Ok(consumer)
+        })
     }
 }

@@ -2,6 +2,8 @@
 
 use std::{ops::Range, time::Duration};
 
+use futures::future::BoxFuture;
+
 use super::{Consume, Consumer, Delivery, builder::Callback};
 use crate::{
     append::{AppendPart, Appended},
@@ -55,50 +57,55 @@ impl Consumer {
         }
     }
 
-    async fn try_append(
+    fn try_append(
         &mut self,
         claim: u64,
         done: Range<u64>,
         mut parts: Vec<AppendPart>,
-    ) -> Result<Vec<Appended>> {
-        if self.keeper.come_again(claim, &done) {
-            let message = "these records come again, because they or earlier ones were given back";
-            return Err(Error::of(ErrorKind::ClaimLost, message));
-        }
-        self.keeper.outage.wait_out(|| self.keeper.flush_states()).await?;
-        // They are put back only if it is certain which sequence is next, which it is not if this future is dropped.
-        let mut producers = Vec::with_capacity(parts.len());
-        for part in &mut parts {
-            let producer = self.producers.remove(&part.log).unwrap_or((ProducerId::random(), 0));
-            part.options.producer = Some(producer);
-            producers.push((part.log.clone(), producer));
-        }
-        let acknowledgement = [Acknowledgement {
-            done: vec![done.clone()],
-            state: self.keeper.next_state(claim),
-            ..self.acknowledgement(claim)
-        }];
-        let send = || self.settings.client.append_and_acknowledge(parts.clone(), &acknowledgement);
-        let appended = self.keeper.outage.wait_out(send).await;
-        self.keeper.outage.note(None);
-        for (log, (id, sequence)) in producers {
-            match &appended {
-                Ok(_) => self.producers.insert(log, (id, sequence + 1)),
-                Err(error) if error.effect() == Effect::None => {
-                    self.producers.insert(log, (id, sequence))
-                }
-                Err(_) => continue,
-            };
-        }
-        match &appended {
-            Ok(_) => self.keeper.was_done(claim, &done),
-            Err(error) if error.is_lost_claim() => {
-                self.keeper.forget(claim, error);
-                self.stop(claim);
+    ) -> BoxFuture<'_, Result<Vec<Appended>>> {
+        Box::pin(async move {
+            if self.keeper.come_again(claim, &done) {
+                let message =
+                    "these records come again, because they or earlier ones were given back";
+                return Err(Error::of(ErrorKind::ClaimLost, message));
             }
-            Err(_) => {}
-        }
-        appended
+            self.keeper.outage.wait_out(|| self.keeper.flush_states()).await?;
+            // They are put back only if it is certain which sequence is next, which it is not if this future is dropped.
+            let mut producers = Vec::with_capacity(parts.len());
+            for part in &mut parts {
+                let producer =
+                    self.producers.remove(&part.log).unwrap_or((ProducerId::random(), 0));
+                part.options.producer = Some(producer);
+                producers.push((part.log.clone(), producer));
+            }
+            let acknowledgement = [Acknowledgement {
+                done: vec![done.clone()],
+                state: self.keeper.next_state(claim),
+                ..self.acknowledgement(claim)
+            }];
+            let send =
+                || self.settings.client.append_and_acknowledge(parts.clone(), &acknowledgement);
+            let appended = self.keeper.outage.wait_out(send).await;
+            self.keeper.outage.note(None);
+            for (log, (id, sequence)) in producers {
+                match &appended {
+                    Ok(_) => self.producers.insert(log, (id, sequence + 1)),
+                    Err(error) if error.effect() == Effect::None => {
+                        self.producers.insert(log, (id, sequence))
+                    }
+                    Err(_) => continue,
+                };
+            }
+            match &appended {
+                Ok(_) => self.keeper.was_done(claim, &done),
+                Err(error) if error.is_lost_claim() => {
+                    self.keeper.forget(claim, error);
+                    self.stop(claim);
+                }
+                Err(_) => {}
+            }
+            appended
+        })
     }
 
     /// An acknowledgement that only renews the lease.

@@ -2,6 +2,7 @@
 
 use std::{collections::VecDeque, fmt, sync::Arc, time::Duration};
 
+use futures::future::BoxFuture;
 use prost::Message;
 use quorate_proto::copy::v1::CopyResponse;
 use tokio::sync::mpsc;
@@ -104,38 +105,40 @@ impl Copier {
     }
 
     /// Gets the answer to the oldest request, on a new stream if necessary.
-    async fn settle_oldest(&mut self) -> Result<()> {
-        if let Some(mut stream) = self.stream.take() {
-            match answer(stream.answers.get_mut(), &stream.to, SILENCE, Effect::Unknown).await {
-                Ok(CopyResponse { log_index }) => {
-                    self.log_index = self.log_index.max(log_index);
-                    self.pending.pop_front();
-                    self.stream = Some(stream);
-                    return Ok(());
+    fn settle_oldest(&mut self) -> BoxFuture<'_, Result<()>> {
+        Box::pin(async move {
+            if let Some(mut stream) = self.stream.take() {
+                match answer(stream.answers.get_mut(), &stream.to, SILENCE, Effect::Unknown).await {
+                    Ok(CopyResponse { log_index }) => {
+                        self.log_index = self.log_index.max(log_index);
+                        self.pending.pop_front();
+                        self.stream = Some(stream);
+                        return Ok(());
+                    }
+                    Err(error) if !error.is_retryable() => return Err(error),
+                    Err(error) => tracing::debug!(%error, "a stream of copies broke"),
                 }
-                Err(error) if !error.is_retryable() => return Err(error),
-                Err(error) => tracing::debug!(%error, "a stream of copies broke"),
             }
-        }
-        let (oldest, _) = self.pending.front().expect("a request is unanswered");
-        let attempt = |transport: Arc<dyn Transport>, to: Endpoint, timeout| {
-            let oldest = oldest.clone();
-            async move {
-                let (requests, receiver) = mpsc::unbounded_channel();
-                requests.send(oldest).expect("the receiver is here");
-                let mut answers = transport.copy(&to, receiver, timeout).await?;
-                let first = answer(&mut answers, &to, timeout, Effect::Unknown).await?;
-                Ok((Stream { to, requests, answers: answers.into() }, first.log_index))
-            }
-        };
-        let route = self.route.as_deref().expect("a request was sent");
-        let call = Call::write("Copy", route, Safety::Repeatable);
-        let ((stream, log_index), _) = self.client.call(call, attempt).await?;
-        self.log_index = self.log_index.max(log_index);
-        self.pending.pop_front();
-        self.pending.iter().for_each(|(request, _)| stream.send(request));
-        self.stream = Some(stream);
-        Ok(())
+            let (oldest, _) = self.pending.front().expect("a request is unanswered");
+            let attempt = |transport: Arc<dyn Transport>, to: Endpoint, timeout| {
+                let oldest = oldest.clone();
+                async move {
+                    let (requests, receiver) = mpsc::unbounded_channel();
+                    requests.send(oldest).expect("the receiver is here");
+                    let mut answers = transport.copy(&to, receiver, timeout).await?;
+                    let first = answer(&mut answers, &to, timeout, Effect::Unknown).await?;
+                    Ok((Stream { to, requests, answers: answers.into() }, first.log_index))
+                }
+            };
+            let route = self.route.as_deref().expect("a request was sent");
+            let call = Call::write("Copy", route, Safety::Repeatable);
+            let ((stream, log_index), _) = self.client.call(call, attempt).await?;
+            self.log_index = self.log_index.max(log_index);
+            self.pending.pop_front();
+            self.pending.iter().for_each(|(request, _)| stream.send(request));
+            self.stream = Some(stream);
+            Ok(())
+        })
     }
 }
 

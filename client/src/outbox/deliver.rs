@@ -6,6 +6,8 @@
 
 use std::{sync::Arc, time::Duration};
 
+use futures::future::BoxFuture;
+
 use super::{
     Shared,
     error::{OutboxError, Result},
@@ -104,53 +106,55 @@ impl Deliverer {
         runtime::sleep(pause).await;
     }
 
-    async fn step(&mut self) -> Result<()> {
-        let id = self.shared.disk(|open| Ok(open.store.manifest.id)).await?;
-        #[cfg(feature = "planted")]
-        if self.shared.settings.is_planted("outbox_relies_on_producer") {
-            return self.step_without_cursor(id).await;
-        }
-        let cursor = format!("_progress.{id:032x}");
-        let claimed = self.take_claim(&cursor).await?;
-        let (Some(claim), incarnation) = (claimed.claim, claimed.incarnation) else {
-            return Err(Error::of(
-                ErrorKind::ClaimLost,
-                "another claim on the outbox's cursor is running",
-            )
-            .into());
-        };
-        let (client, log) = self.target();
-        let is_empty = claimed.state.is_empty()
-            && client.describe_log(log, &Consistency::linearizable()).await?.0.next_offset == 0;
-        let (state, recover) = (claimed.state.clone(), self.recover);
-        let found = self
-            .shared
-            .disk(move |open| locate(&mut open.store, &state, (incarnation, is_empty), recover));
-        // Recovery has given the outbox another cursor.
-        let Some(from) = found.await? else { return Ok(()) };
-        let mut acknowledgement = Acknowledgement {
-            log: log.to_owned(),
-            cursor,
-            claim,
-            incarnation: Some(incarnation),
-            state: Some(from.to_state()),
-            ..Acknowledgement::default()
-        };
-        if claimed.state.is_empty() {
-            // From here on, a cursor without a state is one that was deleted.
-            client.acknowledge(&acknowledgement).await?;
-        }
-        self.recover = false;
-        let max_bytes = self.append_bytes;
-        let next = self.shared.disk(move |open| {
-            open.confirm(from, incarnation, None)?;
-            open.store.undelivered(max_bytes)
-        });
-        let next = next.await?;
-        self.shared.status.send_modify(|status| status.verified = true);
-        let Some(frame) = next else { return Ok(()) };
-        (acknowledgement.state, acknowledgement.release) = (Some(frame.after.to_state()), true);
-        self.send(frame, &[acknowledgement]).await
+    fn step(&mut self) -> BoxFuture<'_, Result<()>> {
+        Box::pin(async move {
+            let id = self.shared.disk(|open| Ok(open.store.manifest.id)).await?;
+            #[cfg(feature = "planted")]
+            if self.shared.settings.is_planted("outbox_relies_on_producer") {
+                return self.step_without_cursor(id).await;
+            }
+            let cursor = format!("_progress.{id:032x}");
+            let claimed = self.take_claim(&cursor).await?;
+            let (Some(claim), incarnation) = (claimed.claim, claimed.incarnation) else {
+                return Err(Error::of(
+                    ErrorKind::ClaimLost,
+                    "another claim on the outbox's cursor is running",
+                )
+                .into());
+            };
+            let (client, log) = self.target();
+            let is_empty = claimed.state.is_empty()
+                && client.describe_log(log, &Consistency::linearizable()).await?.0.next_offset == 0;
+            let (state, recover) = (claimed.state.clone(), self.recover);
+            let found = self.shared.disk(move |open| {
+                locate(&mut open.store, &state, (incarnation, is_empty), recover)
+            });
+            // Recovery has given the outbox another cursor.
+            let Some(from) = found.await? else { return Ok(()) };
+            let mut acknowledgement = Acknowledgement {
+                log: log.to_owned(),
+                cursor,
+                claim,
+                incarnation: Some(incarnation),
+                state: Some(from.to_state()),
+                ..Acknowledgement::default()
+            };
+            if claimed.state.is_empty() {
+                // From here on, a cursor without a state is one that was deleted.
+                client.acknowledge(&acknowledgement).await?;
+            }
+            self.recover = false;
+            let max_bytes = self.append_bytes;
+            let next = self.shared.disk(move |open| {
+                open.confirm(from, incarnation, None)?;
+                open.store.undelivered(max_bytes)
+            });
+            let next = next.await?;
+            self.shared.status.send_modify(|status| status.verified = true);
+            let Some(frame) = next else { return Ok(()) };
+            (acknowledgement.state, acknowledgement.release) = (Some(frame.after.to_state()), true);
+            self.send(frame, &[acknowledgement]).await
+        })
     }
 
     async fn take_claim(&self, cursor: &str) -> Result<Claimed, Error> {

@@ -5,6 +5,7 @@ use std::{
     time::Duration,
 };
 
+use futures::future::BoxFuture;
 use tokio::sync::{Semaphore, mpsc, watch};
 
 use super::{
@@ -130,63 +131,69 @@ impl ProducerBuilder {
     /// - [`Invalid`](crate::ErrorKind::Invalid) if a setting is out of range
     /// - another kind if no node answers in time
     pub async fn open(self) -> Result<Producer> {
-        if !(1..=MAX_BATCHES_IN_FLIGHT).contains(&self.max_batches) {
-            let message =
-                format!("max_batches_in_flight must be from 1 to {MAX_BATCHES_IN_FLIGHT}");
-            return Err(Error::invalid(message));
-        }
-        if self.max_bytes == 0 || u32::try_from(self.max_bytes).is_err() {
-            return Err(Error::invalid(
-                "max_bytes_in_flight must be at least 1 and less than 4 GiB",
-            ));
-        }
-        if !(1..=MAX_BATCH_BYTES).contains(&self.target_batch_bytes) {
-            let message = format!("target_batch_bytes must be from 1 to {MAX_BATCH_BYTES}");
-            return Err(Error::invalid(message));
-        }
-        let (incarnation, found, table) = match self.incarnation {
-            Some(incarnation) => (incarnation, None, false),
-            None => {
-                let log = describe_unless_cut_off(&self.client, &self.log).await?;
-                (log.incarnation, Some(log.next_offset), log.table.is_some())
+        self.open_boxed().await
+    }
+
+    fn open_boxed(self) -> BoxFuture<'static, Result<Producer>> {
+        Box::pin(async move {
+            if !(1..=MAX_BATCHES_IN_FLIGHT).contains(&self.max_batches) {
+                let message =
+                    format!("max_batches_in_flight must be from 1 to {MAX_BATCHES_IN_FLIGHT}");
+                return Err(Error::invalid(message));
             }
-        };
-        let id = self.id.unwrap_or_else(ProducerId::random);
-        let (sender, commands) = mpsc::unbounded_channel();
-        let (running, ended) = watch::channel(());
-        let shared = Arc::new(Shared {
-            log: self.log.clone(),
-            incarnation,
-            found: if self.id.is_some() { found } else { Some(0) },
-            table,
-            bytes: Arc::new(Semaphore::new(self.max_bytes)),
-            max_bytes: self.max_bytes,
-            acknowledged: Arc::new(AtomicU64::new(self.next_sequence)),
-            failure: Failure::default(),
-            failed_attempts: Arc::default(),
-            commands: sender,
-            ended,
-        });
-        let driver = Driver {
-            client: self.client.detached(),
-            log: self.log,
-            id,
-            renewable: self.id.is_none(),
-            options: AppendOptions {
-                writer_epoch: self.writer_epoch,
-                incarnation: Some(incarnation),
-                ..AppendOptions::default()
-            },
-            delivery_timeout: self.delivery_timeout.unwrap_or(MAX_AGE).min(MAX_AGE),
-            window: Window::new(self.next_sequence, self.max_batches, self.target_batch_bytes),
-            commands,
-            acknowledged: shared.acknowledged.clone(),
-            failure: shared.failure.clone(),
-            failed_attempts: shared.failed_attempts.clone(),
-            _running: running,
-        };
-        runtime::spawn(driver.run());
-        Ok(Producer { id, shared })
+            if self.max_bytes == 0 || u32::try_from(self.max_bytes).is_err() {
+                return Err(Error::invalid(
+                    "max_bytes_in_flight must be at least 1 and less than 4 GiB",
+                ));
+            }
+            if !(1..=MAX_BATCH_BYTES).contains(&self.target_batch_bytes) {
+                let message = format!("target_batch_bytes must be from 1 to {MAX_BATCH_BYTES}");
+                return Err(Error::invalid(message));
+            }
+            let (incarnation, found, table) = match self.incarnation {
+                Some(incarnation) => (incarnation, None, false),
+                None => {
+                    let log = describe_unless_cut_off(&self.client, &self.log).await?;
+                    (log.incarnation, Some(log.next_offset), log.table.is_some())
+                }
+            };
+            let id = self.id.unwrap_or_else(ProducerId::random);
+            let (sender, commands) = mpsc::unbounded_channel();
+            let (running, ended) = watch::channel(());
+            let shared = Arc::new(Shared {
+                log: self.log.clone(),
+                incarnation,
+                found: if self.id.is_some() { found } else { Some(0) },
+                table,
+                bytes: Arc::new(Semaphore::new(self.max_bytes)),
+                max_bytes: self.max_bytes,
+                acknowledged: Arc::new(AtomicU64::new(self.next_sequence)),
+                failure: Failure::default(),
+                failed_attempts: Arc::default(),
+                commands: sender,
+                ended,
+            });
+            let driver = Driver {
+                client: self.client.detached(),
+                log: self.log,
+                id,
+                renewable: self.id.is_none(),
+                options: AppendOptions {
+                    writer_epoch: self.writer_epoch,
+                    incarnation: Some(incarnation),
+                    ..AppendOptions::default()
+                },
+                delivery_timeout: self.delivery_timeout.unwrap_or(MAX_AGE).min(MAX_AGE),
+                window: Window::new(self.next_sequence, self.max_batches, self.target_batch_bytes),
+                commands,
+                acknowledged: shared.acknowledged.clone(),
+                failure: shared.failure.clone(),
+                failed_attempts: shared.failed_attempts.clone(),
+                _running: running,
+            };
+            runtime::spawn(driver.run());
+            Ok(Producer { id, shared })
+        })
     }
 }
 

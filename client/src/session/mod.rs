@@ -14,6 +14,8 @@ use std::{
 
 pub use token::BadSession;
 
+use futures::future::BoxFuture;
+
 use crate::{
     append::{AppendOptions, Appended, IntoBatch},
     client::Client,
@@ -276,30 +278,32 @@ impl<'a> Reading<'a> {
 
     /// Handles a refusal: `Ok` if the read is worth another attempt with [`Self::required`], else the
     /// error.
-    pub(crate) async fn refused(&mut self, error: Error) -> Result<()> {
-        let foreign = std::mem::take(&mut self.foreign);
-        let Some(session) = self.session else { return Err(error) };
-        if let Some(header) = error.read_header() {
-            // The session has seen a state without the log, and must not go back from there either.
-            let (log_index, position) = (header.applied_index, header.position.clone());
-            let position = Position::from_bytes(position);
-            let (group, incarnation) = (header.group, header.incarnation);
-            session.seen().reached(self.log, Seen { group, log_index, incarnation, position });
-        }
-        if error.kind() != ErrorKind::BadPosition || foreign.is_empty() {
-            return Err(error);
-        }
-        // Another log that the session has seen may have been deleted. A linearizable read then
-        // does the same: it includes everything that was seen before, without naming a position.
-        let mut required = self.own.clone().with_level(Level::Linearizable);
-        for (log, seen) in foreign {
-            if session.is_deleted(&log, &seen).await? {
-                self.deleted.push((log, seen.group));
-            } else {
-                required = required.at_least(seen.position);
+    pub(crate) fn refused(&mut self, error: Error) -> BoxFuture<'_, Result<()>> {
+        Box::pin(async move {
+            let foreign = std::mem::take(&mut self.foreign);
+            let Some(session) = self.session else { return Err(error) };
+            if let Some(header) = error.read_header() {
+                // The session has seen a state without the log, and must not go back from there either.
+                let (log_index, position) = (header.applied_index, header.position.clone());
+                let position = Position::from_bytes(position);
+                let (group, incarnation) = (header.group, header.incarnation);
+                session.seen().reached(self.log, Seen { group, log_index, incarnation, position });
             }
-        }
-        self.required = required;
-        if self.deleted.is_empty() { Err(error) } else { Ok(()) }
+            if error.kind() != ErrorKind::BadPosition || foreign.is_empty() {
+                return Err(error);
+            }
+            // Another log that the session has seen may have been deleted. A linearizable read then
+            // does the same: it includes everything that was seen before, without naming a position.
+            let mut required = self.own.clone().with_level(Level::Linearizable);
+            for (log, seen) in foreign {
+                if session.is_deleted(&log, &seen).await? {
+                    self.deleted.push((log, seen.group));
+                } else {
+                    required = required.at_least(seen.position);
+                }
+            }
+            self.required = required;
+            if self.deleted.is_empty() { Err(error) } else { Ok(()) }
+        })
     }
 }

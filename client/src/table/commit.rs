@@ -5,6 +5,7 @@ use std::sync::{
     atomic::{AtomicBool, AtomicU32, Ordering},
 };
 
+use futures::future::BoxFuture;
 use quorate_proto::v1 as wire;
 
 use super::{Write, writers::Lease};
@@ -38,8 +39,8 @@ impl Client {
             let copies = AtomicU32::new(0);
             let result = match sent.len() {
                 1 => self.write_one(sent.remove(0), &copies).await.map(|one| vec![one]),
-                // On the heap, so that it does not enlarge the future of every write.
-                _ => Box::pin(self.append_parts(sent, Vec::new(), false, &copies))
+                _ => self
+                    .append_parts(sent, Vec::new(), false, &copies)
                     .await
                     .map(|(appended, _)| appended),
             };
@@ -133,7 +134,6 @@ impl Client {
         };
         match parts.iter().find(needs_table) {
             Some(part) if !self.shared.has_seen_table.load(Ordering::Relaxed) => {
-                // On the heap, so that it does not enlarge the future of every write.
                 Box::pin(self.find_table(&part.log)).await
             }
             _ => Ok(()),
@@ -163,33 +163,39 @@ impl Client {
     }
 
     /// `copies` counts the attempts that may have reached the table.
-    async fn write_one(&self, part: wire::AppendPart, copies: &AtomicU32) -> Result<Appended> {
-        let log = part.log.clone();
-        let ack = self.acknowledgement();
-        let request =
-            wire::AppendRequest { part: Some(part), ack: ack.to_wire(), ..Default::default() };
-        let (lanes, log) = (&self.shared.table_lanes, log.as_str());
-        // Answers on a stream keep their order, so a write that waits for copies would delay others.
-        let may_share = ack == AckLevel::Quorum && self.pinned().is_none();
-        let (_in_flight, concurrent) = lanes.enter(log);
-        let call = Call { producer: true, ..Call::write("Append", log, Safety::Repeatable) };
-        let first = AtomicBool::new(true);
-        let attempt = |transport: Arc<dyn Transport>, to: Endpoint, timeout| {
-            // A retry is a separate call, because the stream may be what failed.
-            let first = first.swap(false, Ordering::Relaxed);
-            let request = request.clone();
-            async move {
-                count_copy(
-                    copies,
-                    match first && may_share && concurrent {
-                        true => lanes.append(&transport, &to, log, request, timeout).await,
-                        false => transport.append(&to, request, timeout).await,
-                    },
-                )
-            }
-        };
-        let (answer, endpoint) = self.call(call, attempt).await?;
-        self.confirm(log, &endpoint, answer.stamp.as_ref());
-        Appended::from_wire(answer)
+    fn write_one<'a>(
+        &'a self,
+        part: wire::AppendPart,
+        copies: &'a AtomicU32,
+    ) -> BoxFuture<'a, Result<Appended>> {
+        Box::pin(async move {
+            let log = part.log.clone();
+            let ack = self.acknowledgement();
+            let request =
+                wire::AppendRequest { part: Some(part), ack: ack.to_wire(), ..Default::default() };
+            let (lanes, log) = (&self.shared.table_lanes, log.as_str());
+            // Answers on a stream keep their order, so a write that waits for copies would delay others.
+            let may_share = ack == AckLevel::Quorum && self.pinned().is_none();
+            let (_in_flight, concurrent) = lanes.enter(log);
+            let call = Call { producer: true, ..Call::write("Append", log, Safety::Repeatable) };
+            let first = AtomicBool::new(true);
+            let attempt = |transport: Arc<dyn Transport>, to: Endpoint, timeout| {
+                // A retry is a separate call, because the stream may be what failed.
+                let first = first.swap(false, Ordering::Relaxed);
+                let request = request.clone();
+                async move {
+                    count_copy(
+                        copies,
+                        match first && may_share && concurrent {
+                            true => lanes.append(&transport, &to, log, request, timeout).await,
+                            false => transport.append(&to, request, timeout).await,
+                        },
+                    )
+                }
+            };
+            let (answer, endpoint) = self.call_unboxed(call, attempt).await?;
+            self.confirm(log, &endpoint, answer.stamp.as_ref());
+            Appended::from_wire(answer)
+        })
     }
 }

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use quorate_proto::v1::{self as wire, ReadHeader};
 
 use super::{Row, Table};
@@ -116,31 +117,32 @@ impl Table {
     }
 
     /// Asks the cluster.
-    pub(super) async fn ask(
-        &self,
+    pub(super) fn ask<'a>(
+        &'a self,
         keys: Vec<Bytes>,
-        reading: &mut Reading<'_>,
-    ) -> Result<FoundMany> {
-        let (client, log, incarnation) = (&self.client, self.name(), self.incarnation);
-        let mut request =
-            wire::GetKeysRequest { log: log.to_owned(), keys, consistency: None, incarnation };
-        loop {
-            request.consistency = Some(reading.required().to_wire());
-            let call = Call::read("GetKeys", log, reading.required());
-            let answer = client.call(call, read_rpc!(get_keys, request)).await;
-            match answer {
-                Ok((answer, endpoint)) => {
-                    let header = present(answer.header, "header")?;
-                    client.saw_table();
-                    client.learn(log, &endpoint, &header);
-                    client.learn_level(log, reading.required(), &header);
-                    reading.answered(&header);
-                    let rows = Row::all_from_wire(answer.rows)?;
-                    return Ok(FoundMany { rows, header, local: false });
+        reading: &'a mut Reading<'_>,
+    ) -> BoxFuture<'a, Result<FoundMany>> {
+        Box::pin(async move {
+            let (client, log, incarnation) = (&self.client, self.name(), self.incarnation);
+            let mut request =
+                wire::GetKeysRequest { log: log.to_owned(), keys, consistency: None, incarnation };
+            loop {
+                request.consistency = Some(reading.required().to_wire());
+                let call = Call::read("GetKeys", log, reading.required());
+                let answer = client.call_unboxed(call, read_rpc!(get_keys, request)).await;
+                match answer {
+                    Ok((answer, endpoint)) => {
+                        let header = present(answer.header, "header")?;
+                        client.saw_table();
+                        client.learn(log, &endpoint, &header);
+                        client.learn_level(log, reading.required(), &header);
+                        reading.answered(&header);
+                        let rows = Row::all_from_wire(answer.rows)?;
+                        return Ok(FoundMany { rows, header, local: false });
+                    }
+                    Err(error) => reading.refused(error).await?,
                 }
-                // On the heap, so that it does not enlarge the future of every get.
-                Err(error) => Box::pin(reading.refused(error)).await?,
             }
-        }
+        })
     }
 }

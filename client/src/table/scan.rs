@@ -3,7 +3,7 @@
 use std::{fmt, sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use futures::StreamExt;
+use futures::{StreamExt, future::BoxFuture};
 use quorate_proto::v1::{self as wire, ReadHeader};
 
 use super::{Row, Table};
@@ -102,24 +102,31 @@ impl Scan {
     /// # Errors
     /// The same as [`Table::get`].
     pub async fn open(self) -> Result<Scanner> {
-        let (client, log) = (&self.table.client, self.table.name());
-        let mut reading = Reading::new(self.table.session.as_ref(), log, &self.consistency);
-        let ((answers, header, rows), endpoint) = loop {
-            let consistency = Some(reading.required().to_wire());
-            let request = wire::ScanTableRequest { consistency, ..self.request.clone() };
-            let call = Call::read("ScanTable", log, reading.required());
-            let attempt = |transport, to, timeout| begin(transport, to, request.clone(), timeout);
-            let began = client.call(call, attempt).await;
-            match began {
-                Ok(began) => break began,
-                Err(error) => reading.refused(error).await?,
-            }
-        };
-        client.learn(log, &endpoint, &header);
-        client.learn_level(log, reading.required(), &header);
-        reading.answered(&header);
-        let (answers, rows) = (Ok(Some(answers.into())), rows.into_iter());
-        Ok(Scanner { answers, rows, header, endpoint })
+        self.open_boxed().await
+    }
+
+    fn open_boxed(self) -> BoxFuture<'static, Result<Scanner>> {
+        Box::pin(async move {
+            let (client, log) = (&self.table.client, self.table.name());
+            let mut reading = Reading::new(self.table.session.as_ref(), log, &self.consistency);
+            let ((answers, header, rows), endpoint) = loop {
+                let consistency = Some(reading.required().to_wire());
+                let request = wire::ScanTableRequest { consistency, ..self.request.clone() };
+                let call = Call::read("ScanTable", log, reading.required());
+                let attempt =
+                    |transport, to, timeout| begin(transport, to, request.clone(), timeout);
+                let began = client.call(call, attempt).await;
+                match began {
+                    Ok(began) => break began,
+                    Err(error) => reading.refused(error).await?,
+                }
+            };
+            client.learn(log, &endpoint, &header);
+            client.learn_level(log, reading.required(), &header);
+            reading.answered(&header);
+            let (answers, rows) = (Ok(Some(answers.into())), rows.into_iter());
+            Ok(Scanner { answers, rows, header, endpoint })
+        })
     }
 }
 
