@@ -26,7 +26,7 @@ use crate::{
     peer::{builds::Builds, contact::Contact},
     raft::group::{Group, Leader, Role},
     read::reader::Reader,
-    runtime::Task,
+    runtime::{self, Task},
     write::proposer::Proposer,
 };
 
@@ -82,7 +82,7 @@ impl Replica {
         let tasks = std::mem::take(&mut *self.tasks.lock());
         tasks.iter().for_each(Task::abort);
         // The only error is the cancellation: a panic aborts the process.
-        futures::future::join_all(tasks).await;
+        runtime::join_all(tasks).await;
     }
 
     /// For requests that last, such as tails.

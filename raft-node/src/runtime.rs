@@ -1,19 +1,27 @@
 //! The seam to the async runtime. Only here does this crate create tasks, sleep or read the
 //! monotonic clock, except for the thread of `log_store` and openraft. So a simulation controls all
 //! of it.
+//!
+//! Tokio's code for a task is compiled for each type of future or closure. Tasks are boxed here so
+//! that they share that code.
 
 use std::{
+    any::Any,
     future::{Future, poll_fn},
     pin::{Pin, pin},
     task::{Context, Poll},
     time::Duration,
 };
 
+use futures::{FutureExt, future::BoxFuture};
 use quorate_state_machine::types::GroupId;
 pub use tokio::time::{Instant, error::Elapsed};
 
 /// Handle to a spawned task.
 pub type Task<T> = tokio::task::JoinHandle<T>;
+
+/// The result of any work.
+type AnyResult = Box<dyn Any + Send>;
 
 /// Starts a task.
 pub fn spawn<F>(future: F) -> Task<F::Output>
@@ -22,7 +30,7 @@ where
     F::Output: Send + 'static,
 {
     #[expect(clippy::disallowed_methods, reason = "this is the seam")]
-    tokio::spawn(future)
+    tokio::spawn(future.boxed())
 }
 
 /// The threads that serve clients. Consensus has its own threads, so that neither slow reads nor
@@ -43,7 +51,7 @@ impl Edge {
         F: Future + Send + 'static,
         F::Output: Send + 'static,
     {
-        self.0.spawn(future)
+        self.0.spawn(future.boxed())
     }
 }
 
@@ -142,13 +150,31 @@ impl Alarm {
     }
 }
 
-/// Waits for `future`, but at most for `limit`.
+/// Waits for `future`, but at most for `limit`, counted from this call.
 ///
 /// # Errors
 /// [`Elapsed`] after the limit; the future is dropped then.
-pub async fn timeout<F: Future>(limit: Duration, future: F) -> Result<F::Output, Elapsed> {
+pub fn timeout<F: Future>(limit: Duration, future: F) -> tokio::time::Timeout<F> {
     #[expect(clippy::disallowed_methods, reason = "this is the seam")]
-    tokio::time::timeout(limit, future).await
+    tokio::time::timeout(limit, future)
+}
+
+/// [`futures::future::join_all`], compiled once for all types of futures. It allocates for each
+/// future, so it is not for the path of appends and reads.
+pub(crate) fn join_all<'a, T: Send + 'static>(
+    futures: impl IntoIterator<Item: Future<Output = T> + Send + 'a>,
+) -> BoxFuture<'a, Vec<T>> {
+    let mut boxed = Vec::new();
+    for future in futures {
+        boxed.push(async move { Box::new(future.await) as AnyResult }.boxed());
+    }
+    let joined = join_boxed(boxed);
+    let unbox = |result: AnyResult| *result.downcast().expect("the result comes from `futures`");
+    Box::pin(async move { joined.await.into_iter().map(unbox).collect() })
+}
+
+fn join_boxed(futures: Vec<BoxFuture<'_, AnyResult>>) -> BoxFuture<'_, Vec<AnyResult>> {
+    Box::pin(futures::future::join_all(futures))
 }
 
 /// The runtime's monotonic clock. It proves no ages (see `clock`).
@@ -164,11 +190,17 @@ pub fn now() -> Instant {
 /// If the work panics, which also aborts the process.
 pub async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
     // On another thread it would finish at a random time.
-    #[cfg(feature = "simulation")]
-    return work();
-    #[cfg(not(feature = "simulation"))]
+    if cfg!(feature = "simulation") {
+        return work();
+    }
+    let task = spawn_blocking(Box::new(move || Box::new(work())));
+    let result = task.await.expect("blocking work does not panic");
+    *result.downcast().expect("the result comes from `work`")
+}
+
+fn spawn_blocking(work: Box<dyn FnOnce() -> AnyResult + Send>) -> Task<AnyResult> {
     #[expect(clippy::disallowed_methods, reason = "this is the seam")]
-    tokio::task::spawn_blocking(work).await.expect("blocking work does not panic")
+    tokio::task::spawn_blocking(work)
 }
 
 /// Runs blocking work that borrows from the calling task. The other tasks of this thread move to another one meanwhile.

@@ -160,7 +160,7 @@ async fn hello(facts: &Facts, me: NodeId) -> BTreeMap<NodeId, Answer> {
         let to = PeerAddress { node_id, address: address.peer };
         (node_id, understood(facts.client.hello(&to, HELLO_TIMEOUT).await))
     });
-    futures::future::join_all(calls).await.into_iter().collect()
+    runtime::join_all(calls).await.into_iter().collect()
 }
 
 fn understood(answer: Result<HelloAnswer, CallError>) -> Answer {

@@ -146,7 +146,7 @@ async fn round(context: &Context, known: &mut Nodes) -> Option<Difference> {
             .map(|node| async move { (node.id, digest_of(node, context, group, log_index).await) });
         let mut mine = None;
         let mut others = Vec::new();
-        for (id, digest) in futures::future::join_all(answers).await {
+        for (id, digest) in runtime::join_all(answers).await {
             match digest {
                 Ok(digest) if id == me => mine = Some(digest),
                 Ok(digest) => others.push((id, digest)),

@@ -174,7 +174,7 @@ impl Neighbours {
             (node, answer)
         });
         let mut round = Round::default();
-        for (node, answer) in futures::future::join_all(visits).await {
+        for (node, answer) in runtime::join_all(visits).await {
             match answer {
                 Some(answer) => drop(round.answers.insert(node, answer)),
                 None => round.missing = true,
@@ -215,7 +215,7 @@ impl Neighbours {
             let answer = self.client.hello(&at, CALL).await.ok()?;
             Some((at, answer))
         });
-        let found = futures::future::join_all(calls).await;
+        let found = runtime::join_all(calls).await;
         let (at, answer) = found.into_iter().flatten().next()?;
         tracing::info!(
             peer = node,

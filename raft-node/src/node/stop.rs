@@ -48,7 +48,7 @@ pub(super) async fn in_order(parts: RunningNode, servers: Servers) {
         })
         .then("hand over", HAND_OVER, || async {
             let all = groups.iter().map(Group::hand_over);
-            futures::future::join_all(all).await;
+            runtime::join_all(all).await;
         })
         .then("close clients", CLOSE_CLIENTS, || async move {
             stop_clients.cancel();
@@ -56,7 +56,7 @@ pub(super) async fn in_order(parts: RunningNode, servers: Servers) {
             let _ = clients.await;
         })
         .then("stop groups", CLOSE_PEERS, || async {
-            futures::future::join_all(groups.iter().map(Group::shutdown)).await;
+            runtime::join_all(groups.iter().map(Group::shutdown)).await;
         })
         .then("close peers", CLOSE_PEERS, || async move {
             stop_peers.cancel();

@@ -9,7 +9,6 @@ use std::{
     time::Duration,
 };
 
-use futures::future::join_all;
 use sd_notify::NotifyState;
 
 use super::running_node::RunningNode;
@@ -87,7 +86,9 @@ async fn feed_watchdog(running: Running) {
         if let Some((config, context)) = running.get() {
             let groups = context.replicas.local_groups();
             let cores = groups.iter().map(|group| runs(group, pause));
-            if join_all(cores).await.contains(&false) && !lacks_space(config, context).await {
+            if runtime::join_all(cores).await.contains(&false)
+                && !lacks_space(config, context).await
+            {
                 tracing::error!("consensus is stuck; systemd restarts this node if that persists");
                 continue;
             }

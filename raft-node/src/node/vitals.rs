@@ -25,6 +25,7 @@ use crate::{
     peer::stats::PeerStats,
     raft::group::Role,
     replicas::{FIRST, Replica},
+    runtime,
 };
 
 /// How long a probe waits for a fresh proof: well below what load balancers wait for their answer.
@@ -153,7 +154,7 @@ impl Health for NodeVitals {
                 why: self.counts(replica).await.err()?,
             })
         });
-        let found = futures::future::join_all(checks.collect::<Vec<_>>()).await;
+        let found = runtime::join_all(checks.collect::<Vec<_>>()).await;
         reasons.extend(found.into_iter().flatten());
         reasons
     }
@@ -167,7 +168,7 @@ impl Health for NodeVitals {
             let now = freshness.lag(bound, PROOF_TIMEOUT).await;
             GroupLag { group, now, worst: now }
         });
-        futures::future::join_all(checks).await
+        runtime::join_all(checks).await
     }
 
     async fn probation(&self, bound: Duration) -> Vec<GroupLag> {
@@ -179,7 +180,7 @@ impl Health for NodeVitals {
             let lag = freshness.lag_on_probation(bound, PROOF_TIMEOUT, self.probation).await;
             GroupLag { group, now: lag.now, worst: lag.worst }
         });
-        futures::future::join_all(checks).await
+        runtime::join_all(checks).await
     }
 
     fn leaders(&self) -> Vec<GroupLeader> {

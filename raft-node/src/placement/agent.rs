@@ -3,7 +3,6 @@
 
 use std::{sync::Arc, time::Duration};
 
-use futures::future::join_all;
 use quorate_proto::raft::v1::{GroupReport, MoveStep, NodeReport, PlacementCall, ReplicaReport};
 use quorate_state_machine::{
     command::SplitStep,
@@ -146,7 +145,8 @@ impl Placement {
     async fn report(&self) -> NodeReport {
         let mut led = self.replicas.local_groups();
         led.retain(|group| group.role() == Role::Leader);
-        let led = join_all(led.into_iter().map(report_of)).await.into_iter().flatten().collect();
+        let led =
+            runtime::join_all(led.into_iter().map(report_of)).await.into_iter().flatten().collect();
         let usage = self.settings.disk.as_deref().map(volume::usage).transpose();
         let storage_full = self.reserve.is_full() || usage.is_err();
         let (disk_used_bytes, disk_total_bytes) = usage.ok().flatten().unwrap_or_default();

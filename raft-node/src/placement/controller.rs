@@ -2,7 +2,6 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-use futures::future::join_all;
 use quorate_proto::{
     admin::v1::{
         GetPlacementResponse, GroupLoad, MoveReason, MoveStatus, NodeDuty, NodeLoad, PlacementMap,
@@ -122,7 +121,7 @@ impl Controller<'_> {
             let call = placement.call(&members, leader, Some(step));
             calls.push(async move { (step.group, call.await.map(|_| true)) });
         }
-        let mut results = join_all(calls).await;
+        let mut results = runtime::join_all(calls).await;
         results.push((0, self.change_first(&stored, &members, &survey, &votes).await));
         for (group, result) in results {
             match result {

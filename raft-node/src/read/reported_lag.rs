@@ -118,7 +118,7 @@ pub(super) async fn keep_checking(shared: Arc<NodeFreshness>) {
             let freshness = ReplicaFreshness { shared: shared.clone(), proofs: proofs.clone() };
             watched.push(async move { freshness.check(bound, CHECK_EVERY / 2).await });
         });
-        let checks = futures::future::join_all(watched).await;
+        let checks = runtime::join_all(watched).await;
         match checks.is_empty() {
             true => shared.check_lag.notified().await,
             false => runtime::sleep(CHECK_EVERY).await,

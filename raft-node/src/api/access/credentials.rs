@@ -3,7 +3,7 @@
 use quorate_proto::{ACTING_FOR, v1::ErrorKind};
 use quorate_state_machine::access::PrincipalName;
 use sha2::{Digest, Sha256};
-use tonic::Request;
+use tonic::{Extensions, Request, metadata::MetadataMap};
 
 use super::{super::errors::ApiError, table::Table};
 use crate::{api::relay::Relayed, connections::ClientInfo};
@@ -28,19 +28,23 @@ impl Credentials {
     /// The credentials of a request.
     #[must_use]
     pub fn of<T>(request: &Request<T>) -> Self {
-        let info = request.extensions().get::<ClientInfo>();
+        Self::of_parts(request.metadata(), request.extensions())
+    }
+
+    /// Not generic, so that it is compiled once for all types of requests.
+    fn of_parts(metadata: &MetadataMap, extensions: &Extensions) -> Self {
+        let info = extensions.get::<ClientInfo>();
         let certificate = info.and_then(|info| info.peer.principal());
-        let token = request.metadata().get("authorization").map(|header| {
+        let token = metadata.get("authorization").map(|header| {
             let header = header.to_str().map_err(drop)?;
             let (scheme, token) = header.split_once(' ').ok_or(())?;
             let bearer = scheme.eq_ignore_ascii_case("bearer");
             bearer.then(|| Sha256::digest(token.trim()).into()).ok_or(())
         });
-        let acting_for = request
-            .metadata()
+        let acting_for = metadata
             .get(ACTING_FOR)
             .map(|header| PrincipalName::new(header.to_str().map_err(drop)?).map_err(drop));
-        Self { certificate, token, acting_for, relayed: Relayed::of(request.metadata()) }
+        Self { certificate, token, acting_for, relayed: Relayed::of(metadata) }
     }
 
     /// The principal for which the caller wants to act, if any.

@@ -220,7 +220,7 @@ impl Access {
         &self,
         context: &Context,
         credentials: &Credentials,
-        request: &(impl Needs + ?Sized),
+        request: &dyn Needs,
     ) -> Result<Caller, ApiError> {
         let caller = self.caller(context, credentials, request);
         caller.map(|caller| Caller { relayed: credentials.relayed.clone(), ..caller }).inspect_err(
@@ -239,7 +239,7 @@ impl Access {
         &self,
         context: &Context,
         credentials: &Credentials,
-        request: &(impl Needs + ?Sized),
+        request: &dyn Needs,
     ) -> Result<Caller, ApiError> {
         if let Some(readers) = self.salvage.get() {
             return readers.caller(credentials, request.only_reads());

@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use futures::future::join_all;
 use quorate_proto::{
     admin::v1 as wire,
     v1::{Effect, ErrorKind},
@@ -396,7 +395,7 @@ impl Admin {
         // Answers need some time themselves.
         while !missing.is_empty() && deadline.left() > ANSWER_WITHIN {
             let asked = missing.iter().map(|node| self.has(*node, revision));
-            let has = join_all(asked).await;
+            let has = runtime::join_all(asked).await;
             let mut has = has.into_iter();
             missing.retain(|_| !has.next().unwrap_or_default());
             if !missing.is_empty() {

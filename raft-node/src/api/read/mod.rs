@@ -218,7 +218,7 @@ fn check_running(
     context: &Context,
     replica: &Replica,
     credentials: &Credentials,
-    request: &impl Needs,
+    request: &dyn Needs,
 ) -> Result<(), ApiError> {
     if context.stop.is_cancelled() {
         return Err(ApiError::shutting_down());

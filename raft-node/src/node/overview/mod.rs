@@ -134,7 +134,7 @@ impl Overview {
                 Answer { id, client, status, recent }
             }
         });
-        futures::future::join_all(asked).await
+        runtime::join_all(asked).await
     }
 
     async fn ask_one(&self, node: &Node) -> (Option<StatusResponse>, Option<RecentResponse>) {
