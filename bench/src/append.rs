@@ -1,6 +1,7 @@
 //! `quorate bench append`.
 
 use bytes::Bytes;
+use futures::future::LocalBoxFuture;
 use quorate_client::{AppendOptions, Batch, Client as Sdk};
 use quorate_kit::{exit::Failure, output::Output};
 use quorate_proto::v1::{AppendPart, AppendRequest};
@@ -44,39 +45,42 @@ pub async fn run(
 ///
 /// # Errors
 /// As [`run`].
-pub async fn measure(
-    plan: &Plan,
-    load: &Load,
-    shape: &AppendShape,
-    clients: &[Sdk],
-    logs: &[String],
-) -> Result<Measured, Failure> {
-    let run = plan.run();
-    let payload = Payload::new(plan.size);
-    let appender = |id: usize| {
-        let (client, log) = (clients[id % clients.len()].clone(), logs[id % logs.len()].clone());
-        Appender::new(client, log, payload.clone(), shape.batch)
-    };
-    let ids = 0..load.clients as usize;
-    match shape.mode {
-        AppendMode::Unary => {
-            let all = ids.map(|id| closed_loop(run.clone(), id, Unary(appender(id))));
-            drive(&run, load.warm_up, all.collect::<Vec<_>>()).await
+pub fn measure<'a>(
+    plan: &'a Plan,
+    load: &'a Load,
+    shape: &'a AppendShape,
+    clients: &'a [Sdk],
+    logs: &'a [String],
+) -> LocalBoxFuture<'a, Result<Measured, Failure>> {
+    Box::pin(async move {
+        let run = plan.run();
+        let payload = Payload::new(plan.size);
+        let appender = |id: usize| {
+            let (client, log) =
+                (clients[id % clients.len()].clone(), logs[id % logs.len()].clone());
+            Appender::new(client, log, payload.clone(), shape.batch)
+        };
+        let ids = 0..load.clients as usize;
+        match shape.mode {
+            AppendMode::Unary => {
+                let all = ids.map(|id| closed_loop(run.clone(), id, Unary(appender(id))));
+                drive(&run, load.warm_up, all.collect::<Vec<_>>()).await
+            }
+            AppendMode::Sdk => {
+                let all = ids.map(|id| closed_loop(run.clone(), id, Producing(appender(id))));
+                drive(&run, load.warm_up, all.collect::<Vec<_>>()).await
+            }
+            AppendMode::Stream => {
+                let in_flight = shape.in_flight as usize;
+                let transports = stream::transports(plan)?;
+                let all = ids.map(|id| {
+                    let transport = transports[id % transports.len()].clone();
+                    stream::pipelined(run.clone(), id, appender(id), transport, in_flight)
+                });
+                drive(&run, load.warm_up, all.collect::<Vec<_>>()).await
+            }
         }
-        AppendMode::Sdk => {
-            let all = ids.map(|id| closed_loop(run.clone(), id, Producing(appender(id))));
-            drive(&run, load.warm_up, all.collect::<Vec<_>>()).await
-        }
-        AppendMode::Stream => {
-            let in_flight = shape.in_flight as usize;
-            let transports = stream::transports(plan)?;
-            let all = ids.map(|id| {
-                let transport = transports[id % transports.len()].clone();
-                stream::pipelined(run.clone(), id, appender(id), transport, in_flight)
-            });
-            drive(&run, load.warm_up, all.collect::<Vec<_>>()).await
-        }
-    }
+    })
 }
 
 /// Makes the requests of one client.

@@ -51,6 +51,7 @@ mod turns;
 mod upkeep;
 mod workers;
 
+use futures::future::LocalBoxFuture;
 use quorate_kit::{exit::Failure, options::Global, output::Output, sdk};
 
 use self::{
@@ -59,47 +60,56 @@ use self::{
 };
 
 /// Runs `quorate bench ...`.
+/// The future is boxed so that its code is compiled in this crate, not in the caller's.
 ///
 /// # Errors
 /// The system can't be reached or keeps failing.
-pub async fn run(args: &BenchArgs, global: &Global, output: Output) -> Result<(), Failure> {
-    let plan = |load| Plan::new(load, global);
-    let endpoint = |node: &str| sdk::endpoint(&sdk::client(global)?, node);
-    match &args.command {
-        BenchCommand::Append { load, shape } => {
-            append::run(&plan(load)?, load, shape, output).await
+pub fn run<'a>(
+    args: &'a BenchArgs,
+    global: &'a Global,
+    output: Output,
+) -> LocalBoxFuture<'a, Result<(), Failure>> {
+    Box::pin(async move {
+        let plan = |load| Plan::new(load, global);
+        let endpoint = |node: &str| sdk::endpoint(&sdk::client(global)?, node);
+        match &args.command {
+            BenchCommand::Append { load, shape } => {
+                append::run(&plan(load)?, load, shape, output).await
+            }
+            BenchCommand::Read { load, shape } => {
+                let node = shape.node.as_deref().map(endpoint).transpose()?;
+                read::run(&plan(load)?, load, shape, node.as_ref(), output).await
+            }
+            BenchCommand::EtcdPut { load, keys } => {
+                etcd::put(&plan(load)?, load, keys, output).await
+            }
+            BenchCommand::EtcdRange { load, keys, serializable } => {
+                etcd::range(&plan(load)?, load, keys, *serializable, output).await
+            }
+            BenchCommand::NatsPublish { load, replicas } => {
+                nats::run(&plan(load)?, load, *replicas, output).await
+            }
+            BenchCommand::RedisXadd { load, wait } => {
+                redis::run(&plan(load)?, load, *wait, output).await
+            }
+            BenchCommand::Compare(args) => compare::run(args, output).await,
+            BenchCommand::Failover(args) => failover::run(args, output).await,
+            BenchCommand::Cost(args) => cost::run(args, output).await,
+            BenchCommand::Fanout(args) => fanout::run(args, output).await,
+            BenchCommand::Restart(args) => restart::run(args, output).await,
+            BenchCommand::Scale { command } => scale::run(command, output).await,
+            BenchCommand::Soak(args) => soak::run(args, output).await,
+            BenchCommand::Levels(args) => levels::run(args, output).await,
+            BenchCommand::Copies(args) => copies::run(args, output).await,
+            BenchCommand::Table(args) => table::run(args, output).await,
+            BenchCommand::Security(args) => security::run(args, output).await,
+            BenchCommand::Upkeep(args) => upkeep::run(args, output).await,
+            BenchCommand::Workers(args) => workers::run(args, output).await,
+            BenchCommand::Archive(args) => archive::run(args, output).await,
+            BenchCommand::Mirror(args) => mirror::run(args, output).await,
+            BenchCommand::Delay(args) => delay::run(args, output).await,
+            BenchCommand::Overload(args) => overload::run(args, output).await,
+            BenchCommand::Disk { load, dir } => disk::run(&plan(load)?, load, dir, output).await,
         }
-        BenchCommand::Read { load, shape } => {
-            let node = shape.node.as_deref().map(endpoint).transpose()?;
-            read::run(&plan(load)?, load, shape, node.as_ref(), output).await
-        }
-        BenchCommand::EtcdPut { load, keys } => etcd::put(&plan(load)?, load, keys, output).await,
-        BenchCommand::EtcdRange { load, keys, serializable } => {
-            etcd::range(&plan(load)?, load, keys, *serializable, output).await
-        }
-        BenchCommand::NatsPublish { load, replicas } => {
-            nats::run(&plan(load)?, load, *replicas, output).await
-        }
-        BenchCommand::RedisXadd { load, wait } => {
-            redis::run(&plan(load)?, load, *wait, output).await
-        }
-        BenchCommand::Compare(args) => compare::run(args, output).await,
-        BenchCommand::Failover(args) => failover::run(args, output).await,
-        BenchCommand::Cost(args) => cost::run(args, output).await,
-        BenchCommand::Fanout(args) => fanout::run(args, output).await,
-        BenchCommand::Restart(args) => restart::run(args, output).await,
-        BenchCommand::Scale { command } => scale::run(command, output).await,
-        BenchCommand::Soak(args) => soak::run(args, output).await,
-        BenchCommand::Levels(args) => levels::run(args, output).await,
-        BenchCommand::Copies(args) => copies::run(args, output).await,
-        BenchCommand::Table(args) => table::run(args, output).await,
-        BenchCommand::Security(args) => security::run(args, output).await,
-        BenchCommand::Upkeep(args) => upkeep::run(args, output).await,
-        BenchCommand::Workers(args) => workers::run(args, output).await,
-        BenchCommand::Archive(args) => archive::run(args, output).await,
-        BenchCommand::Mirror(args) => mirror::run(args, output).await,
-        BenchCommand::Delay(args) => delay::run(args, output).await,
-        BenchCommand::Overload(args) => overload::run(args, output).await,
-        BenchCommand::Disk { load, dir } => disk::run(&plan(load)?, load, dir, output).await,
-    }
+    })
 }

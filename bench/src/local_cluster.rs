@@ -7,6 +7,7 @@ use std::{
     time::Duration,
 };
 
+use futures::future::LocalBoxFuture;
 use quorate_client::{Client, Consistency};
 use quorate_kit::exit::Failure;
 use quorate_local::{
@@ -66,23 +67,25 @@ impl Cluster {
     ///
     /// # Errors
     /// They don't become ready.
-    pub async fn start_with(
-        args: &LocalClusterArgs,
-        name: &str,
+    pub fn start_with<'a>(
+        args: &'a LocalClusterArgs,
+        name: &'a str,
         shape: Shape,
-    ) -> Result<Self, Failure> {
-        let path = node_program(args.program.as_ref())?;
-        let data = Data::make(&args.data, name)?;
-        let cpus = args.cpus.as_ref().map(|cpus| cpus.0.clone()).unwrap_or_default();
-        let program = Program {
-            name: "Quorate",
-            path: &path,
-            dir: data.path().to_owned(),
-            cpus: cpus.clone(),
-        };
-        let shape = Shape { settings: args.settings.clone(), ..shape };
-        let (running, access) = quorate::start(&program, &shape).await?;
-        Ok(Self { running, access, path, cpus, data })
+    ) -> LocalBoxFuture<'a, Result<Self, Failure>> {
+        Box::pin(async move {
+            let path = node_program(args.program.as_ref())?;
+            let data = Data::make(&args.data, name)?;
+            let cpus = args.cpus.as_ref().map(|cpus| cpus.0.clone()).unwrap_or_default();
+            let program = Program {
+                name: "Quorate",
+                path: &path,
+                dir: data.path().to_owned(),
+                cpus: cpus.clone(),
+            };
+            let shape = Shape { settings: args.settings.clone(), ..shape };
+            let (running, access) = quorate::start(&program, &shape).await?;
+            Ok(Self { running, access, path, cpus, data })
+        })
     }
 
     /// The nodes' addresses for clients.

@@ -21,6 +21,7 @@ mod status;
 pub mod store_args;
 mod verify;
 
+use futures::future::LocalBoxFuture;
 #[cfg(feature = "planted")]
 pub use quorate_archive::planted::plant;
 use quorate_kit::{
@@ -33,15 +34,22 @@ pub use self::args::ArchiveArgs;
 use self::args::ArchiveCommand;
 
 /// Runs `quorate archive`.
+/// The future is boxed so that its code is compiled in this crate, not in the caller's.
 ///
 /// # Errors
 /// The command failed; the caller prints the error.
-pub async fn run(args: &ArchiveArgs, global: &Global, output: Output) -> Result<Exit, Failure> {
-    match &args.command {
-        ArchiveCommand::Run(args) => run::run(args, global, output).await,
-        ArchiveCommand::Status(args) => status::run(args, global, output).await,
-        ArchiveCommand::Verify(args) => verify::run(args, global, output).await,
-        ArchiveCommand::AcceptGap(args) => gaps::accept(args, global, output).await,
-        ArchiveCommand::Forget(args) => forget::run(args, global, output).await,
-    }
+pub fn run<'a>(
+    args: &'a ArchiveArgs,
+    global: &'a Global,
+    output: Output,
+) -> LocalBoxFuture<'a, Result<Exit, Failure>> {
+    Box::pin(async move {
+        match &args.command {
+            ArchiveCommand::Run(args) => run::run(args, global, output).await,
+            ArchiveCommand::Status(args) => status::run(args, global, output).await,
+            ArchiveCommand::Verify(args) => verify::run(args, global, output).await,
+            ArchiveCommand::AcceptGap(args) => gaps::accept(args, global, output).await,
+            ArchiveCommand::Forget(args) => forget::run(args, global, output).await,
+        }
+    })
 }

@@ -45,6 +45,7 @@ use axum::{
     http::{HeaderMap, HeaderValue, Request, header, request::Parts},
     response::Response,
 };
+use futures::future::LocalBoxFuture;
 use quorate_kit::{
     exit::{Failure, interrupt},
     options::Global,
@@ -93,35 +94,42 @@ struct App {
 }
 
 /// Serves until it is interrupted, and then ends the requests in progress.
+/// The future is boxed so that its code is compiled in this crate, not in the caller's.
 ///
 /// # Errors
 /// An option is invalid, or the address can't be listened on.
-pub async fn run(args: &GatewayArgs, global: &Global, output: Output) -> Result<(), Failure> {
-    let address = args.address();
-    check_exposure(address, args, global)?;
-    let app = Arc::new(App {
-        callers: Callers::new(global, args.require_token)?,
-        origins: Origins(args.allowed_origins.clone()),
-        budget: Budget::default(),
-        stopping: watch::Sender::new(false),
-    });
-    let cannot_listen = |why| Failure::refused(format!("can't listen on {address}: {why}"));
-    let listener = TcpListener::bind(address).await.map_err(cannot_listen)?;
-    announce(listener.local_addr().map_err(cannot_listen)?, args, global, output)?;
-    tokio::select! {
-        never = server::accept(&listener, &app) => match never {},
-        _ = interrupt() => drop(listener),
-    }
-    app.stopping.send_replace(true);
-    let ended = async {
-        // Returns when the last request has ended.
-        let _ = time::timeout(global.timeout() + GRACE, app.stopping.closed()).await;
-        app.callers.close().await;
-    };
-    tokio::select! {
-        () = ended => Ok(()),
-        again = interrupt() => Err(again),
-    }
+pub fn run<'a>(
+    args: &'a GatewayArgs,
+    global: &'a Global,
+    output: Output,
+) -> LocalBoxFuture<'a, Result<(), Failure>> {
+    Box::pin(async move {
+        let address = args.address();
+        check_exposure(address, args, global)?;
+        let app = Arc::new(App {
+            callers: Callers::new(global, args.require_token)?,
+            origins: Origins(args.allowed_origins.clone()),
+            budget: Budget::default(),
+            stopping: watch::Sender::new(false),
+        });
+        let cannot_listen = |why| Failure::refused(format!("can't listen on {address}: {why}"));
+        let listener = TcpListener::bind(address).await.map_err(cannot_listen)?;
+        announce(listener.local_addr().map_err(cannot_listen)?, args, global, output)?;
+        tokio::select! {
+            never = server::accept(&listener, &app) => match never {},
+            _ = interrupt() => drop(listener),
+        }
+        app.stopping.send_replace(true);
+        let ended = async {
+            // Returns when the last request has ended.
+            let _ = time::timeout(global.timeout() + GRACE, app.stopping.closed()).await;
+            app.callers.close().await;
+        };
+        tokio::select! {
+            () = ended => Ok(()),
+            again = interrupt() => Err(again),
+        }
+    })
 }
 
 /// The gateway's own credentials, for messages.

@@ -3,6 +3,7 @@
 use std::{convert::Infallible, net::SocketAddr, sync::Arc, time::Duration};
 
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
+use futures::future::LocalBoxFuture;
 use quorate_client::{Client, ErrorKind, WhoAmIResponse};
 use quorate_kit::{
     exit::{Failure, interrupt},
@@ -41,72 +42,76 @@ const GRACE: Duration = Duration::from_secs(2);
 
 /// Serves Kafka's protocol at `address` until it is interrupted. With `require_token`, clients need credentials of
 /// their own.
+/// The future is boxed so that its code is compiled in this crate, not in the caller's.
 ///
 /// # Errors
 /// An option is invalid, the address can't be listened on, or the cluster refuses the gateway.
-pub async fn run(
+pub fn run<'a>(
     address: SocketAddr,
-    args: &KafkaArgs,
+    args: &'a KafkaArgs,
     require_token: bool,
-    global: &Global,
+    global: &'a Global,
     output: Output,
-) -> Result<(), Failure> {
-    let cannot_listen = |why: std::io::Error| {
-        Failure::refused(format!("can't listen on {address}: {}", sdk::plain(&why.to_string())))
-    };
-    let listener = TcpListener::bind(address).await.map_err(cannot_listen)?;
-    let address = listener.local_addr().map_err(cannot_listen)?;
-    let advertised = args.advertise.clone().or_else(|| address.to_string().parse().ok());
-    let advertised = advertised.ok_or_else(|| {
-        Failure::usage(format!("Kafka clients can't connect to {address}"))
-            .advise("add --advertise HOST:PORT, with the address at which they reach this gateway")
-    })?;
-    let tls = Tls::open(args, global, &advertised.host)?.map(Arc::new);
-    let own = sdk::listening_client(global, |_| {})?;
-    let mut interrupted = std::pin::pin!(interrupt());
-    let (who, brokers) = tokio::select! {
-        joined = join(&own, (address, &advertised), args.broker_id, output) => joined?,
-        failure = &mut interrupted => return Err(failure),
-    };
-    let broker_id = brokers.me().id;
-    let gateway = Arc::new(Gateway {
-        own,
-        cluster_id: URL_SAFE_NO_PAD.encode(&who.cluster_id),
-        reporter: Reporter::new(output),
-        callers: Callers::new(global),
-        brokers,
-        topics: Default::default(),
-        producers: Default::default(),
-        fetcher: Default::default(),
-        groups: Default::default(),
-    });
-    output.note(&match (require_token, who.name.as_str()) {
-        (true, _) => "Kafka clients need a token or a certificate".to_owned(),
-        (false, "") => "Kafka clients without a token are anonymous".to_owned(),
-        (false, own) => format!("Kafka clients without a token or a certificate act as {own}"),
-    });
-    let document = serde_json::json!({ "kafka": address.to_string(), "broker_id": broker_id });
-    output.answer(&document, || format!("listening for Kafka clients on {address}\n"))?;
+) -> LocalBoxFuture<'a, Result<(), Failure>> {
+    Box::pin(async move {
+        let cannot_listen = |why: std::io::Error| {
+            Failure::refused(format!("can't listen on {address}: {}", sdk::plain(&why.to_string())))
+        };
+        let listener = TcpListener::bind(address).await.map_err(cannot_listen)?;
+        let address = listener.local_addr().map_err(cannot_listen)?;
+        let advertised = args.advertise.clone().or_else(|| address.to_string().parse().ok());
+        let advertised = advertised.ok_or_else(|| {
+            Failure::usage(format!("Kafka clients can't connect to {address}")).advise(
+                "add --advertise HOST:PORT, with the address at which they reach this gateway",
+            )
+        })?;
+        let tls = Tls::open(args, global, &advertised.host)?.map(Arc::new);
+        let own = sdk::listening_client(global, |_| {})?;
+        let mut interrupted = std::pin::pin!(interrupt());
+        let (who, brokers) = tokio::select! {
+            joined = join(&own, (address, &advertised), args.broker_id, output) => joined?,
+            failure = &mut interrupted => return Err(failure),
+        };
+        let broker_id = brokers.me().id;
+        let gateway = Arc::new(Gateway {
+            own,
+            cluster_id: URL_SAFE_NO_PAD.encode(&who.cluster_id),
+            reporter: Reporter::new(output),
+            callers: Callers::new(global),
+            brokers,
+            topics: Default::default(),
+            producers: Default::default(),
+            fetcher: Default::default(),
+            groups: Default::default(),
+        });
+        output.note(&match (require_token, who.name.as_str()) {
+            (true, _) => "Kafka clients need a token or a certificate".to_owned(),
+            (false, "") => "Kafka clients without a token are anonymous".to_owned(),
+            (false, own) => format!("Kafka clients without a token or a certificate act as {own}"),
+        });
+        let document = serde_json::json!({ "kafka": address.to_string(), "broker_id": broker_id });
+        output.answer(&document, || format!("listening for Kafka clients on {address}\n"))?;
 
-    let (budget, stopping) = (Budget::default(), watch::Sender::new(false));
-    let shared = Arc::new(Shared { gateway: gateway.clone(), budget, require_token, stopping });
-    let reloading = async {
-        match &tls {
-            Some(tls) => tls.reload(&gateway.reporter).await,
-            None => std::future::pending().await,
+        let (budget, stopping) = (Budget::default(), watch::Sender::new(false));
+        let shared = Arc::new(Shared { gateway: gateway.clone(), budget, require_token, stopping });
+        let reloading = async {
+            match &tls {
+                Some(tls) => tls.reload(&gateway.reporter).await,
+                None => std::future::pending().await,
+            }
+        };
+        tokio::select! {
+            never = accept(listener, tls.as_ref(), &shared) => match never {},
+            never = gateway.brokers.maintain(&gateway.reporter) => match never {},
+            never = reloading => match never {},
+            () = groups::run(gateway.clone()) => {}
+            _ = interrupted => {}
         }
-    };
-    tokio::select! {
-        never = accept(listener, tls.as_ref(), &shared) => match never {},
-        never = gateway.brokers.maintain(&gateway.reporter) => match never {},
-        never = reloading => match never {},
-        () = groups::run(gateway.clone()) => {}
-        _ = interrupted => {}
-    }
-    tokio::select! {
-        () = stop(&shared) => Ok(()),
-        again = interrupt() => Err(again),
-    }
+        tokio::select! {
+            () = stop(&shared) => Ok(()),
+            again = interrupt() => Err(again),
+        }
+    })
 }
 
 /// Registers the gateway as a broker. Waits for a cluster that is down or still being upgraded.

@@ -2,6 +2,8 @@
 
 use std::fmt;
 
+use futures::future::BoxFuture;
+
 use crate::detail::Detail;
 
 /// The exit codes. They are part of the interface (`quorate --help`).
@@ -118,18 +120,20 @@ impl Failure {
 }
 
 /// Returns after Ctrl-C or SIGTERM.
-pub async fn interrupt() -> Failure {
-    use tokio::signal::unix::{SignalKind, signal};
-    let mut signals = match (signal(SignalKind::interrupt()), signal(SignalKind::terminate())) {
-        (Ok(int), Ok(term)) => (int, term),
-        // The default handlers then end the program.
-        (Err(_), _) | (_, Err(_)) => return std::future::pending().await,
-    };
-    tokio::select! {
-        _ = signals.0.recv() => {}
-        _ = signals.1.recv() => {}
-    }
-    Failure::interrupted()
+pub fn interrupt() -> BoxFuture<'static, Failure> {
+    Box::pin(async move {
+        use tokio::signal::unix::{SignalKind, signal};
+        let mut signals = match (signal(SignalKind::interrupt()), signal(SignalKind::terminate())) {
+            (Ok(int), Ok(term)) => (int, term),
+            // The default handlers then end the program.
+            (Err(_), _) | (_, Err(_)) => return std::future::pending().await,
+        };
+        tokio::select! {
+            _ = signals.0.recv() => {}
+            _ = signals.1.recv() => {}
+        }
+        Failure::interrupted()
+    })
 }
 
 impl fmt::Display for Failure {

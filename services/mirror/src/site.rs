@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use futures::future::{join, join_all, try_join_all};
+use futures::future::{BoxFuture, join, join_all, try_join_all};
 use quorate_client::{
     Client, LogInfo,
     copy::{
@@ -52,21 +52,27 @@ fn covers(wider: &str, pattern: &str) -> bool {
 
 impl Site {
     /// Unless `linearizable`, the rows may be outdated, but no group needs a quorum.
-    pub async fn read(client: &Client, name: &str, linearizable: bool) -> Result<Self> {
-        let ListLinksResponse { cluster_id, groups, splits, heir, links, nodes, .. } =
-            client.list_links(linearizable).await?;
-        let (rows, others) = links.into_iter().partition(|row| row.name == name);
-        let nodes = nodes.into_iter().map(|node| node.address).collect();
-        let (client, name) = (client.clone(), name.to_owned());
-        Ok(Self {
-            client,
-            name,
-            cluster_id,
-            groups,
-            layout: Layout::new(groups, splits).with_heir(heir),
-            rows,
-            nodes,
-            others,
+    pub fn read<'a>(
+        client: &'a Client,
+        name: &'a str,
+        linearizable: bool,
+    ) -> BoxFuture<'a, Result<Self>> {
+        Box::pin(async move {
+            let ListLinksResponse { cluster_id, groups, splits, heir, links, nodes, .. } =
+                client.list_links(linearizable).await?;
+            let (rows, others) = links.into_iter().partition(|row| row.name == name);
+            let nodes = nodes.into_iter().map(|node| node.address).collect();
+            let (client, name) = (client.clone(), name.to_owned());
+            Ok(Self {
+                client,
+                name,
+                cluster_id,
+                groups,
+                layout: Layout::new(groups, splits).with_heir(heir),
+                rows,
+                nodes,
+                others,
+            })
         })
     }
 
@@ -193,11 +199,14 @@ impl Site {
         self.list_matching(&self.rows[0].patterns).await
     }
 
-    pub async fn list_matching(&self, patterns: &[String]) -> Result<Listing> {
-        let groups = try_join_all((0..self.groups).map(|group| self.list_group(group, patterns)));
-        let (logs, ends): (Vec<_>, _) = groups.await?.into_iter().unzip();
-        let logs = logs.into_iter().flatten().map(|log| (log.name.clone(), log)).collect();
-        Ok(Listing { logs, ends })
+    pub fn list_matching<'a>(&'a self, patterns: &'a [String]) -> BoxFuture<'a, Result<Listing>> {
+        Box::pin(async move {
+            let groups =
+                try_join_all((0..self.groups).map(|group| self.list_group(group, patterns)));
+            let (logs, ends): (Vec<_>, _) = groups.await?.into_iter().unzip();
+            let logs = logs.into_iter().flatten().map(|log| (log.name.clone(), log)).collect();
+            Ok(Listing { logs, ends })
+        })
     }
 }
 

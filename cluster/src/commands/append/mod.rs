@@ -143,7 +143,7 @@ impl Run<'_> {
             false => Text::new(source.reader, encoding, form.is_text()),
         };
         let notices = Notices::new(source.name, self.framing, encoding, args.key_separator.clone());
-        let batches = Batches::new(Splitter::new(text, self.framing), form, rule);
+        let batches = Batches::new(Splitter::new(text.boxed(), self.framing), form, rule);
         batches.checking_encoding(encoding).with_notices(notices)
     }
 

@@ -1,14 +1,11 @@
 //! Sends the batches of an input and waits for the answers.
 
-use std::{cell::RefCell, io::Read, time::Duration};
+use std::{cell::RefCell, time::Duration};
 
 use quorate_client::{AppendTicket, Error, ErrorKind, Producer};
 use quorate_kit::{
     exit::Failure,
-    input::{
-        batches::{Batches, InputBatch, InputError},
-        encoding::Text,
-    },
+    input::batches::{Batches, InputBatch, InputError},
     output::{progress::Progress, units},
 };
 use tokio::{
@@ -25,7 +22,7 @@ const READ_AHEAD: usize = 8;
 const UNANSWERED: usize = 256;
 
 /// The input, as batches.
-pub type Input = Batches<Text<Box<dyn Read + Send>>>;
+pub type Input = Batches<'static>;
 
 /// Why the input was not appended completely.
 #[derive(Debug)]

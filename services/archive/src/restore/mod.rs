@@ -32,6 +32,7 @@ use std::{
     sync::atomic::{AtomicBool, Ordering},
 };
 
+use futures::future::LocalBoxFuture;
 use quorate_kit::{
     exit::{Exit, Failure, interrupt},
     options::Global,
@@ -45,20 +46,27 @@ const UNFINISHED: &str = "the restore is unfinished, and its logs are read-only"
 const CONTINUE: &str = "run the same command again to continue";
 
 /// Runs `quorate restore`. It handles Ctrl-C itself.
+/// The future is boxed so that its code is compiled in this crate, not in the caller's.
 ///
 /// # Errors
 /// The restore was refused, and nothing was written; or it is unfinished, and the failure says how to
 /// continue.
-pub async fn run(global: &Global, output: Output, args: RestoreArgs) -> Result<Exit, Failure> {
-    let writing = AtomicBool::new(false);
-    tokio::select! {
-        biased;
-        ended = restore(global, output, &args, &writing) => ended.map(|()| Exit::Ok),
-        interrupted = interrupt() => Err(match writing.load(Ordering::Relaxed) {
-            true => Failure { what: UNFINISHED.into(), ..interrupted }.advise(CONTINUE),
-            false => interrupted,
-        }),
-    }
+pub fn run(
+    global: &Global,
+    output: Output,
+    args: RestoreArgs,
+) -> LocalBoxFuture<'_, Result<Exit, Failure>> {
+    Box::pin(async move {
+        let writing = AtomicBool::new(false);
+        tokio::select! {
+            biased;
+            ended = restore(global, output, &args, &writing) => ended.map(|()| Exit::Ok),
+            interrupted = interrupt() => Err(match writing.load(Ordering::Relaxed) {
+                true => Failure { what: UNFINISHED.into(), ..interrupted }.advise(CONTINUE),
+                false => interrupted,
+            }),
+        }
+    })
 }
 
 async fn restore(

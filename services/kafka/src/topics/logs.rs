@@ -1,9 +1,11 @@
 //! Finding, creating and removing the logs of a topic. Every step may be repeated, and may race with the same step at
 //! another gateway.
+//!
+//! The steps that many requests share return boxed futures, so that they are compiled only once.
 
 use std::ops::Range;
 
-use futures::{StreamExt, TryStreamExt, stream};
+use futures::{StreamExt, TryStreamExt, future::BoxFuture, stream};
 use kafka_protocol::ResponseError;
 use quorate_client::{
     Attributes, Client, Consistency, Error, ErrorKind, LogInfo, LogOptions, attributes_of,
@@ -25,12 +27,17 @@ fn is_gone(error: &Error) -> bool {
 }
 
 /// Linearizable, because clients give up on a topic that is reported as missing.
-pub(super) async fn describe(client: &Client, log: &str) -> Result<Option<LogInfo>, Error> {
-    match client.describe_log(log, &Consistency::linearizable()).await {
-        Ok((log, _)) => Ok(Some(log)),
-        Err(error) if is_gone(&error) => Ok(None),
-        Err(error) => Err(error),
-    }
+pub(super) fn describe<'a>(
+    client: &'a Client,
+    log: &'a str,
+) -> BoxFuture<'a, Result<Option<LogInfo>, Error>> {
+    Box::pin(async move {
+        match client.describe_log(log, &Consistency::linearizable()).await {
+            Ok((log, _)) => Ok(Some(log)),
+            Err(error) if is_gone(&error) => Ok(None),
+            Err(error) => Err(error),
+        }
+    })
 }
 
 /// Like [`describe`], for a log that the caller wants to create. That takes no permission to see it.
@@ -69,13 +76,19 @@ pub(super) async fn list(
 }
 
 /// Stores a changed topic. `None`: somebody else has changed or deleted it since it was read.
-pub(super) async fn store(client: &Client, topic: &Topic) -> Result<Option<Topic>, Refusal> {
-    let (incarnation, version) = (Some(topic.log.incarnation), Some(attributes_of(&topic.log).1));
-    match client.set_attributes(topic.name(), &topic.attributes(), incarnation, version).await {
-        Ok(log) => Topic::of(log).map(Some),
-        Err(error) if is_gone(&error) || error.kind() == ErrorKind::Conflict => Ok(None),
-        Err(error) => Err(error.into()),
-    }
+pub(super) fn store<'a>(
+    client: &'a Client,
+    topic: &'a Topic,
+) -> BoxFuture<'a, Result<Option<Topic>, Refusal>> {
+    Box::pin(async move {
+        let (incarnation, version) =
+            (Some(topic.log.incarnation), Some(attributes_of(&topic.log).1));
+        match client.set_attributes(topic.name(), &topic.attributes(), incarnation, version).await {
+            Ok(log) => Topic::of(log).map(Some),
+            Err(error) if is_gone(&error) || error.kind() == ErrorKind::Conflict => Ok(None),
+            Err(error) => Err(error.into()),
+        }
+    })
 }
 
 /// Takes `step` for each of the partitions, until one fails.
@@ -87,30 +100,35 @@ pub(super) async fn for_partitions<F: Future<Output = Result<(), Refusal>>>(
 }
 
 /// Creates a log with the topic's limits, or returns the one that has its name.
-pub(super) async fn create(
-    client: &Client,
-    topic: &Topic,
-    log: &str,
-    attributes: &Attributes,
-) -> Result<LogInfo, Error> {
-    let Limits { retention, table } = Limits::wanted(topic, &topic.log);
-    let created = match table {
-        Some(limits) => {
-            let options = TableOptions { if_absent: true, retention, limits, ..Default::default() };
-            client.create_table_with_attributes(log, &options, attributes).await
+pub(super) fn create<'a>(
+    client: &'a Client,
+    topic: &'a Topic,
+    log: &'a str,
+    attributes: &'a Attributes,
+) -> BoxFuture<'a, Result<LogInfo, Error>> {
+    Box::pin(async move {
+        let Limits { retention, table } = Limits::wanted(topic, &topic.log);
+        let created = match table {
+            Some(limits) => {
+                let options =
+                    TableOptions { if_absent: true, retention, limits, ..Default::default() };
+                client.create_table_with_attributes(log, &options, attributes).await
+            }
+            None => {
+                let retention = retention.map(|policy| policy.limits);
+                let options = LogOptions { if_absent: true, retention, ..Default::default() };
+                client.create_log_with_attributes(log, &options, attributes).await
+            }
+        };
+        match created {
+            Ok(created) => Ok(created.log),
+            // An ordinary log has the table's name.
+            Err(error) if error.kind() == ErrorKind::LogExists => {
+                peek(client, log).await?.ok_or(error)
+            }
+            Err(error) => Err(error),
         }
-        None => {
-            let retention = retention.map(|policy| policy.limits);
-            let options = LogOptions { if_absent: true, retention, ..Default::default() };
-            client.create_log_with_attributes(log, &options, attributes).await
-        }
-    };
-    match created {
-        Ok(created) => Ok(created.log),
-        // An ordinary log has the table's name.
-        Err(error) if error.kind() == ErrorKind::LogExists => peek(client, log).await?.ok_or(error),
-        Err(error) => Err(error),
-    }
+    })
 }
 
 /// Refuses a log that is not the topic's own, unless an earlier topic of that name left it behind empty.
@@ -169,23 +187,25 @@ pub(super) async fn create_partition(
 }
 
 /// Creates a partition that was found missing, because a creation was interrupted or is still under way.
-pub(super) async fn repair(
-    client: &Client,
-    name: &str,
+pub(super) fn repair<'a>(
+    client: &'a Client,
+    name: &'a str,
     id: Option<Uuid>,
     index: i32,
-) -> Result<LogInfo, Refusal> {
-    // A deletion marks the topic first. So if it is unmarked after the log was missing, no deletion removed the log.
-    let topic = find(client, name).await?;
-    if topic.id != id || index >= topic.partitions {
-        return Err(unknown(name));
-    }
-    if topic.is_copy() {
-        let message =
-            format!("partition {index} of {name:?} has not been copied to this cluster yet");
-        return Err(Refusal::new(ResponseError::NotLeaderOrFollower, message));
-    }
-    create_partition(client, &topic, index).await
+) -> BoxFuture<'a, Result<LogInfo, Refusal>> {
+    Box::pin(async move {
+        // A deletion marks the topic first. So if it is unmarked after the log was missing, no deletion removed the log.
+        let topic = find(client, name).await?;
+        if topic.id != id || index >= topic.partitions {
+            return Err(unknown(name));
+        }
+        if topic.is_copy() {
+            let message =
+                format!("partition {index} of {name:?} has not been copied to this cluster yet");
+            return Err(Refusal::new(ResponseError::NotLeaderOrFollower, message));
+        }
+        create_partition(client, &topic, index).await
+    })
 }
 
 /// The log of a partition, as it is now.
@@ -205,14 +225,19 @@ pub(super) async fn partition(
 }
 
 /// Creates the partitions that the topic lacks.
-pub(super) async fn complete(client: &Client, topic: &Topic) -> Result<(), Refusal> {
-    let complete = |index| async move {
-        match peek(client, &log_name(topic.name(), index)).await? {
-            Some(log) if topic.owns(&log) => Ok(()),
-            _ => create_partition(client, topic, index).await.map(drop),
-        }
-    };
-    for_partitions(1..topic.partitions, complete).await
+pub(super) fn complete<'a>(
+    client: &'a Client,
+    topic: &'a Topic,
+) -> BoxFuture<'a, Result<(), Refusal>> {
+    Box::pin(async move {
+        let complete = |index| async move {
+            match peek(client, &log_name(topic.name(), index)).await? {
+                Some(log) if topic.owns(&log) => Ok(()),
+                _ => create_partition(client, topic, index).await.map(drop),
+            }
+        };
+        for_partitions(1..topic.partitions, complete).await
+    })
 }
 
 /// Succeeds if that incarnation is gone afterwards, whoever deleted it.
@@ -224,15 +249,20 @@ pub(super) async fn delete(client: &Client, log: &str, incarnation: u64) -> Resu
 }
 
 /// Deletes the logs of a topic that is marked or has one partition, the first one last.
-pub(super) async fn remove(client: &Client, topic: &Topic) -> Result<(), Refusal> {
-    let remove = |index| async move {
-        match describe(client, &log_name(topic.name(), index)).await? {
-            Some(log) if topic.owns(&log) => delete(client, &log.name, log.incarnation).await,
-            _ => Ok(()),
-        }
-    };
-    for_partitions(1..topic.partitions, remove).await?;
-    delete(client, topic.name(), topic.log.incarnation).await
+pub(super) fn remove<'a>(
+    client: &'a Client,
+    topic: &'a Topic,
+) -> BoxFuture<'a, Result<(), Refusal>> {
+    Box::pin(async move {
+        let remove = |index| async move {
+            match describe(client, &log_name(topic.name(), index)).await? {
+                Some(log) if topic.owns(&log) => delete(client, &log.name, log.incarnation).await,
+                _ => Ok(()),
+            }
+        };
+        for_partitions(1..topic.partitions, remove).await?;
+        delete(client, topic.name(), topic.log.incarnation).await
+    })
 }
 
 /// Deletes the partitions that earlier topics of this name left behind, and returns whether there were any.

@@ -91,9 +91,13 @@ impl InputError {
     }
 }
 
+/// Any input. It is not a type parameter, so that the work for each record is compiled and optimized
+/// in this crate.
+type Reader<'a> = Box<dyn Read + Send + 'a>;
+
 /// Reads an input batch by batch.
-pub struct Batches<R> {
-    splitter: Splitter<R>,
+pub struct Batches<'a> {
+    splitter: Splitter<Reader<'a>>,
     form: Form,
     rule: BatchRule,
     /// Whether to check first that this is not UTF-16 without a byte order mark.
@@ -110,9 +114,9 @@ pub struct Batches<R> {
     failed: Option<InputError>,
 }
 
-impl<R: Read> Batches<R> {
+impl<'a> Batches<'a> {
     /// Starts where `splitter` is.
-    pub fn new(splitter: Splitter<R>, form: Form, rule: BatchRule) -> Self {
+    pub fn new(splitter: Splitter<Reader<'a>>, form: Form, rule: BatchRule) -> Self {
         assert!(rule.max_bytes > 0 && rule.max_records > 0, "a batch holds at least one record");
         Self {
             splitter,

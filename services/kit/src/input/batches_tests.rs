@@ -9,15 +9,22 @@ fn rule(max_bytes: usize, max_records: u32) -> BatchRule {
     BatchRule { max_bytes, max_records, eager: false }
 }
 
-fn lines<R: Read>(input: R, rule: &BatchRule) -> Batches<R> {
-    Batches::new(Splitter::new(input, Framing::Lines), Form::Value, rule.clone())
+fn split<'a>(
+    input: impl Read + Send + 'a,
+    framing: Framing,
+) -> Splitter<Box<dyn Read + Send + 'a>> {
+    Splitter::new(Box::new(input), framing)
 }
 
-fn batches(input: impl Read, rule: &BatchRule) -> Vec<InputBatch> {
+fn lines<'a>(input: impl Read + Send + 'a, rule: &BatchRule) -> Batches<'a> {
+    Batches::new(split(input, Framing::Lines), Form::Value, rule.clone())
+}
+
+fn batches(input: impl Read + Send, rule: &BatchRule) -> Vec<InputBatch> {
     all(lines(input, rule))
 }
 
-fn all(mut source: Batches<impl Read>) -> Vec<InputBatch> {
+fn all(mut source: Batches<'_>) -> Vec<InputBatch> {
     let mut all = Vec::new();
     while let Some(batch) = source.next_batch().unwrap() {
         all.push(batch);
@@ -49,8 +56,7 @@ fn the_rule_does_not_change() {
 fn the_rule_for_json_lines_does_not_change() {
     let input: String = (0..50).map(|i| format!("{{\"value\":\"{}\"}}\n", "x".repeat(i))).collect();
     let sizes = |batches: Vec<InputBatch>| batches.iter().map(|b| b.records).collect::<Vec<_>>();
-    let json =
-        Batches::new(Splitter::new(input.as_bytes(), Framing::Json), Form::Json, rule(200, 8));
+    let json = Batches::new(split(input.as_bytes(), Framing::Json), Form::Json, rule(200, 8));
     assert_eq!(sizes(all(json)), sizes(batches(input.as_bytes(), &rule(200, 8))));
 }
 
@@ -78,7 +84,7 @@ fn a_record_over_the_limit() {
 #[test]
 fn records_with_keys_are_counted() {
     let form = Form::new(Framing::Lines, Some(b"="), None);
-    let splitter = Splitter::new(&b"a=1\nb\nc=\n=d\n"[..], Framing::Lines);
+    let splitter = split(&b"a=1\nb\nc=\n=d\n"[..], Framing::Lines);
     let keyed: Vec<u64> =
         all(Batches::new(splitter, form, rule(1000, 2))).iter().map(|b| b.keyed).collect();
     assert_eq!(keyed, [1, 3]);
@@ -113,7 +119,7 @@ fn eager_does_not_wait_for_a_full_batch() {
     let mut source = lines(Pipe(vec![b"a\nb\nc"]), &eager);
     let batch = source.next_batch().unwrap().unwrap();
     assert_eq!(values(&[batch]), [b"a", b"b"]);
-    let splitter = Splitter::new(Pipe(vec![b"[\"a\",\n{\"value\":\"b\"},\n{"]), Framing::Json);
+    let splitter = split(Pipe(vec![b"[\"a\",\n{\"value\":\"b\"},\n{"]), Framing::Json);
     let batch = Batches::new(splitter, Form::Json, eager).next_batch().unwrap().unwrap();
     assert_eq!(values(&[batch]), [b"a", b"b"]);
 }

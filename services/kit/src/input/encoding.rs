@@ -122,6 +122,15 @@ impl<R: Read> Text<R> {
     }
 }
 
+impl Text<Box<dyn Read + Send>> {
+    /// Hides the type, so that decoding is compiled and optimized in this crate.
+    #[must_use]
+    #[inline(never)]
+    pub fn boxed(self) -> Box<dyn Read + Send> {
+        Box::new(self)
+    }
+}
+
 impl<R: Read> Read for Text<R> {
     fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
         match &mut self.state {

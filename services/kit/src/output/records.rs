@@ -39,6 +39,7 @@ pub struct RecordWriter<W: Write> {
     written: u64,
 }
 
+// Not generic, so that the work for each record is compiled and optimized in this crate.
 impl RecordWriter<File> {
     /// A writer to stdout, without the standard library's line buffering.
     ///
@@ -56,18 +57,6 @@ impl RecordWriter<File> {
         let mut stdout = [PollFd::new(self.out.get_ref(), PollFlags::empty())];
         poll(&mut stdout, Some(&Timespec { tv_sec: 0, tv_nsec: 0 })) == Ok(1)
             && stdout[0].revents().intersects(PollFlags::ERR | PollFlags::HUP)
-    }
-}
-
-impl<W: Write> RecordWriter<W> {
-    /// A writer to `out`.
-    pub fn new(out: W, show: Show) -> Self {
-        Self { out: BufWriter::with_capacity(BUFFER_BYTES, out), show, written: 0 }
-    }
-
-    /// Records written so far.
-    pub fn written(&self) -> u64 {
-        self.written
     }
 
     /// Writes the records of `batch` that were asked for, at most `limit` of them.
@@ -95,6 +84,18 @@ impl<W: Write> RecordWriter<W> {
         self.record(&read, &details).map_err(|e| stdout_failed(&e))?;
         self.written += 1;
         Ok(())
+    }
+}
+
+impl<W: Write> RecordWriter<W> {
+    /// A writer to `out`.
+    pub fn new(out: W, show: Show) -> Self {
+        Self { out: BufWriter::with_capacity(BUFFER_BYTES, out), show, written: 0 }
+    }
+
+    /// Records written so far.
+    pub fn written(&self) -> u64 {
+        self.written
     }
 
     /// Writes that a key has lost its row. There is no `offset` if a scan found that out.

@@ -8,6 +8,7 @@ mod serve;
 mod sites;
 mod status;
 
+use futures::future::LocalBoxFuture;
 use quorate_kit::{
     exit::{Exit, Failure},
     options::Global,
@@ -18,21 +19,28 @@ use self::args::Command;
 pub use self::args::MirrorArgs;
 
 /// Runs `quorate mirror`.
+/// The future is boxed so that its code is compiled in this crate, not in the caller's.
 ///
 /// # Errors
 /// The command failed; the caller prints the error.
-pub async fn run(args: &MirrorArgs, global: &Global, output: Output) -> Result<Exit, Failure> {
-    match &args.command {
-        Command::Create(args) => manage::create(args, global, output).await?,
-        Command::Run(args) => serve::run(args, global, output).await?,
-        Command::Set(args) => manage::set(args, global, output).await?,
-        Command::Switch(args) => manage::switch(args, global, output).await?,
-        Command::Rejoin(args) => failover::rejoin(args, global, output).await?,
-        Command::Delete(args) => manage::delete(args, global, output).await?,
-        Command::Status { name } => return status::run(name.as_deref(), global, output).await,
-        Command::Promote(args) => return failover::promote(args, global, output).await,
-    }
-    Ok(Exit::Ok)
+pub fn run<'a>(
+    args: &'a MirrorArgs,
+    global: &'a Global,
+    output: Output,
+) -> LocalBoxFuture<'a, Result<Exit, Failure>> {
+    Box::pin(async move {
+        match &args.command {
+            Command::Create(args) => manage::create(args, global, output).await?,
+            Command::Run(args) => serve::run(args, global, output).await?,
+            Command::Set(args) => manage::set(args, global, output).await?,
+            Command::Switch(args) => manage::switch(args, global, output).await?,
+            Command::Rejoin(args) => failover::rejoin(args, global, output).await?,
+            Command::Delete(args) => manage::delete(args, global, output).await?,
+            Command::Status { name } => return status::run(name.as_deref(), global, output).await,
+            Command::Promote(args) => return failover::promote(args, global, output).await,
+        }
+        Ok(Exit::Ok)
+    })
 }
 
 /// A number of milliseconds, for people.
