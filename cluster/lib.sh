@@ -57,6 +57,9 @@ wait_for() {
 
 # ---- building -----------------------------------------------------------------------------------
 
+# shellcheck source=cluster/prebuilt.sh
+source "$ROOT/cluster/prebuilt.sh"
+
 # Finds cargo also where rustup put it without a new login shell, or says how to get it.
 need_cargo() {
   if ! command -v cargo >/dev/null && [[ -x ${CARGO_HOME:-$HOME/.cargo}/bin/cargo ]]; then
@@ -68,7 +71,17 @@ need_cargo() {
 
 # Makes cargo compile with the flags of the simulation (jepsen/sim/.cargo/config.toml), so that all tests share
 # their compiled packages.
-use_test_flags() { export RUSTFLAGS='--cfg tokio_unstable --cfg getrandom_backend="linux_getrandom"'; }
+use_test_flags() {
+  export RUSTFLAGS='--cfg tokio_unstable --cfg getrandom_backend="linux_getrandom"'
+  # The variable overrides the profile, and many CI systems set it. A run must find what a developer has built.
+  [[ $PROFILE != quick ]] || export CARGO_INCREMENTAL=1
+}
+
+# Undoes the settings for tests, for a build as users make it.
+use_plain_build() {
+  unset RUSTFLAGS CARGO_INCREMENTAL CARGO_BUILD_BUILD_DIR
+  use_static_rocksdb
+}
 
 # apt_install COMMAND:PACKAGE...: installs the packages whose commands are missing. Fails unless all are there then.
 apt_install() {
@@ -77,7 +90,8 @@ apt_install() {
   ((${#missing[@]})) || return 0
   ((EUID == 0)) && command -v apt-get >/dev/null || return 1
   info "installing ${missing[*]}"
-  local apt=(env DEBIAN_FRONTEND=noninteractive apt-get -o Dpkg::Use-Pty=0 -o Acquire::Retries=3)
+  # Stages that run side by side take turns, because apt fails while another apt runs.
+  local apt=(flock --close /var/lib/apt env DEBIAN_FRONTEND=noninteractive apt-get -o Dpkg::Use-Pty=0 -o Acquire::Retries=3)
   log=$({ "${apt[@]}" update && "${apt[@]}" install -y --no-install-recommends "${missing[@]}"; } 2>&1 </dev/null) ||
     { tail -n 5 <<<"$log" >&2; return 1; }
 }
@@ -122,6 +136,7 @@ first_build() {
 
 build() {
   [[ -z ${QUORATE_BIN_DIR:-} ]] || return 0
+  use_prebuilt_rocksdb
   first_build
   (cd "$ROOT" && with_progress cargo build --profile "$PROFILE" --locked -p quorate-raft-node -p quorate-cluster --bins)
 }

@@ -49,6 +49,7 @@ fi
 build_programs() {
   "$ROOT/cluster/setup.sh"
   need_cargo
+  use_static_rocksdb
   title "Building (profile dist: it optimises everything as a whole, for many minutes)"
   (cd "$ROOT" && CXXSTDLIB_STATIC=1 with_progress \
     cargo build --profile dist --locked -p quorate-raft-node -p quorate-cluster --bins)
@@ -67,6 +68,8 @@ glibc() {
 version() {
   local cli node
   [[ -x $BIN_DIR/quorate && -x $BIN_DIR/quorate-node ]] || die "$BIN_DIR lacks quorate or quorate-node"
+  ! needs librocksdb || die "$BIN_DIR/quorate-node needs a prebuilt RocksDB, which packages don't contain" \
+    "build it with QUORATE_PREBUILT=no, or unset QUORATE_BIN_DIR"
   cli=$("$BIN_DIR/quorate" --version)
   node=$("$BIN_DIR/quorate-node" --version)
   [[ ${cli#* } == "${node#* }" ]] || die "$BIN_DIR has programs of two builds: $cli, $node" "build both anew"

@@ -9,6 +9,8 @@ source "$(dirname "${BASH_SOURCE[0]}")/../cluster/lib.sh"
 if [[ -z ${QUORATE_BIN_DIR:-} ]]; then
   "$ROOT/cluster/setup.sh" >&2
   need_cargo
+  # With --hosts, the node is copied to other machines.
+  if [[ " $* " == *" --hosts"* ]]; then use_static_rocksdb; else use_prebuilt_rocksdb; fi
   first_build >&2
   (cd "$ROOT" && with_progress \
     cargo build --profile "$PROFILE" --locked -p quorate-raft-node -p quorate-cluster -p quorate-jepsen --bins) >&2

@@ -46,7 +46,7 @@ build_released() {
   mkdir -p "$work/source" "$old_bin"
   git -C "$ROOT" archive "$commit" | tar x -C "$work/source"
   # The compiler wrapper of this version, which builds RocksDB faster.
-  (cd "$work/source" && unset RUSTFLAGS && CXX=$ROOT/.cargo/cxx CARGO_TARGET_DIR=$work/build with_progress \
+  (cd "$work/source" && use_plain_build && CXX=$ROOT/.cargo/cxx CARGO_TARGET_DIR=$work/build with_progress \
     cargo build --release --locked -p quorate-raft-node -p quorate-cluster --bins)
   cp "$work/build/release/"{quorate,quorate-node} "$old_bin/"
   rm -rf -- "$work"

@@ -1,8 +1,10 @@
-//! Gives RocksDB hardware checksums in builds that don't use `.cargo/cxx`, such as `cargo install`.
+//! Gives RocksDB hardware checksums where `.cargo/cxx` doesn't compile it: in `cargo install`, and
+//! when a prebuilt library is linked.
 //!
 //! RocksDB chooses its CRC-32C at compile time, and cargo offers no way to pass flags to the build of
 //! a dependency. So this compiles that one file again, for SSE 4.2. The linker takes it first, and
-//! then has no reason to take the slow one out of RocksDB's archive.
+//! then has no reason to take the slow one out of RocksDB's archive. A shared library calls
+//! ours too, because the dynamic linker looks in the program first.
 #![expect(clippy::disallowed_methods, reason = "the rule is for code that replicas run")]
 
 use std::{env, path::Path};
@@ -13,11 +15,15 @@ fn main() {
     // Not set without the feature `rocksdb`.
     let Some(package) = env::var_os("DEP_ROCKSDB_CARGO_MANIFEST_DIR") else { return };
     let is = |name: &str, value: &str| env::var(name).is_ok_and(|set| set == value);
+    println!("cargo:rerun-if-env-changed=ROCKSDB_LIB_DIR");
+    let prebuilt = env::var_os("ROCKSDB_LIB_DIR");
+    if let Some(folder) = &prebuilt {
+        println!("cargo:rustc-link-arg=-Wl,-rpath,{}", folder.display());
+    }
     // `.cargo/cxx` passes the flags itself, and puts the file into one object with others.
     let wrapped = env::var_os("CXX").is_some_and(|cxx| Path::new(&cxx).ends_with(".cargo/cxx"));
-    let prebuilt = env::var_os("ROCKSDB_LIB_DIR").is_some();
     let x86_linux = is("CARGO_CFG_TARGET_ARCH", "x86_64") && is("CARGO_CFG_TARGET_OS", "linux");
-    if wrapped || prebuilt || !x86_linux {
+    if (wrapped && prebuilt.is_none()) || !x86_linux {
         return;
     }
     let sources = Path::new(&package).join("rocksdb");
@@ -27,6 +33,7 @@ fn main() {
         .cpp_link_stdlib(None)
         .std("c++20")
         .flags(["-msse4.2", "-mpclmul"])
+        .opt_level(3)
         .warnings(false)
         .define("NDEBUG", "1")
         .define("OS_LINUX", None)
