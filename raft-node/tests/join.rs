@@ -16,7 +16,7 @@ use std::{
 };
 
 use quorate_client::{Client, ErrorKind};
-use quorate_local::{Ports, Process, program};
+use quorate_local::{Ports, Process, program, scratch};
 use quorate_proto::admin::v1::{JoinRequest, admin_service_client::AdminServiceClient};
 use quorate_raft_node::{join::token::JoinToken, runtime};
 use quorate_tls::{authority, connector::Connector, pinned};
@@ -34,7 +34,10 @@ struct Machines {
 impl Machines {
     fn new() -> Self {
         // Four nodes side by side: 0 to 3, and 100 and 200 after these.
-        Self { home: TempDir::new().unwrap(), ports: Ports::reserve(204).unwrap() }
+        Self {
+            home: TempDir::new_in(scratch::in_memory_or(env!("CARGO_TARGET_TMPDIR"))).unwrap(),
+            ports: Ports::reserve(204).unwrap(),
+        }
     }
 
     fn dir(&self, node: u16) -> PathBuf {
@@ -44,6 +47,8 @@ impl Machines {
     fn command(&self, words: &[&str], dir: &Path) -> Command {
         let mut command = program::command(env!("CARGO_BIN_EXE_quorate-node"));
         command.args(words).arg("--dir").arg(dir).env("HOME", self.home.path());
+        // A node fills three segments with zeros when it starts.
+        command.env("QUORATE_LOG_SEGMENT_MB", "16");
         command
     }
 

@@ -7,11 +7,12 @@
 //! - [`mod@ready`]: waits until servers that were started answer, or says why they don't.
 //! - [`Deadline`]: limits such a wait.
 //! - [`relay`]: delays or cuts the path to a cluster.
+//! - [`scratch`]: a folder in memory for the data of tests.
 //! - [`skip()`]: reports a test that this machine can't run.
 //! - [`usage`], [`metrics`]: what the kernel and the node itself report.
 //!
-//! Used by `quorate bench`, which starts other systems in the same way, by the tests of the server and
-//! of the command line, and by the fault suite. It knows nothing of gRPC.
+//! Used by `quorate dev`, by `quorate bench`, which starts other systems in the same way, by the tests of
+//! the server and of the command line, and by the fault suite. It knows nothing of gRPC.
 
 pub mod config;
 mod deadline;
@@ -21,6 +22,7 @@ pub mod process;
 pub mod program;
 pub mod ready;
 pub mod relay;
+pub mod scratch;
 mod skip;
 pub mod usage;
 

@@ -7,7 +7,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use quorate_local::{Ports, Process, config::Node, program, ready};
+use quorate_local::{Ports, Process, config::Node, program, ready, scratch};
 
 /// The limit for everything that should happen. It is long, because tests share busy machines.
 pub const TIMEOUT: Duration = Duration::from_secs(60);
@@ -152,7 +152,8 @@ impl Cluster {
     }
 
     fn prepare() -> Self {
-        let dir = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).expect("a directory");
+        let folder = scratch::in_memory_or(env!("CARGO_TARGET_TMPDIR"));
+        let dir = tempfile::tempdir_in(folder).expect("a directory");
         let ports = Ports::reserve(3 * MAX_NODES as u16).expect("free ports");
         let first = |id: u64| ports.first() + 3 * (id as u16 - 1);
         let address = |id| Node::on_loopback(id, [0, 1, 2].map(|n| first(id) + n));

@@ -5,7 +5,7 @@ use std::{
     process::Output,
 };
 
-use quorate_local::{Ports, program};
+use quorate_local::{Ports, program, scratch};
 
 use crate::cluster::text;
 
@@ -51,7 +51,8 @@ impl Drop for Scripts {
 #[test]
 fn quickstart_and_down() {
     program::node().expect("the server");
-    let dir = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).expect("a directory");
+    let dir = tempfile::tempdir_in(scratch::in_memory_or(env!("CARGO_TARGET_TMPDIR")))
+        .expect("a directory");
     let scripts = Scripts { dir, ports: Ports::reserve(203).expect("free ports") };
     let file = scripts.dir.path().join("a file");
     std::fs::write(&file, (0..3000).map(|i| format!("line {i}\r\n")).collect::<String>() + "end")
@@ -91,7 +92,8 @@ fn quickstart_and_down() {
 #[test]
 fn quickstart_with_two_sites() {
     program::node().expect("the server");
-    let dir = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).expect("a directory");
+    let dir = tempfile::tempdir_in(scratch::in_memory_or(env!("CARGO_TARGET_TMPDIR")))
+        .expect("a directory");
     let scripts = Scripts { dir, ports: Ports::reserve(261).expect("free ports") };
     let output = scripts.run("quickstart.sh", &[Path::new("--sites")]);
     let (message, errors) = (text(&output.stdout), text(&output.stderr));

@@ -8,7 +8,7 @@ use std::{
 };
 
 use quorate_client::{Client, StatusResponse};
-use quorate_local::{Ports, Process, program};
+use quorate_local::{Ports, Process, program, scratch};
 use quorate_raft_node::runtime;
 use tempfile::TempDir;
 
@@ -36,7 +36,10 @@ pub struct Nodes {
 impl Nodes {
     /// `join` names the first `listed` of them.
     pub fn new(listed: u16, hosts: fn(u16) -> String) -> Self {
-        let (dir, ports) = (TempDir::new().unwrap(), Ports::reserve(30).unwrap());
+        let (dir, ports) = (
+            TempDir::new_in(scratch::in_memory_or(env!("CARGO_TARGET_TMPDIR"))).unwrap(),
+            Ports::reserve(30).unwrap(),
+        );
         let (has_certificates, has_principals) = (false, false);
         let (join, first_line) = (Vec::new(), String::new());
         let mut this = Self {

@@ -6,7 +6,8 @@ use std::{
 };
 
 use quorate_local::{
-    Ports, Process, config::Node, metrics, metrics::Metrics, program::command, ready, until,
+    Ports, Process, config::Node, metrics, metrics::Metrics, program::command, ready, scratch,
+    until,
 };
 use quorate_proto::{
     admin::v1::{GroupStatus, StatusRequest, admin_service_client::AdminServiceClient},
@@ -36,7 +37,16 @@ fn free_addresses(id: u64) -> (Ports, Node) {
 
 impl Cluster {
     fn prepare(count: usize) -> Self {
-        let dir = TempDir::new_in(env!("CARGO_TARGET_TMPDIR")).expect("a directory");
+        Self::prepare_in(&scratch::in_memory_or(env!("CARGO_TARGET_TMPDIR")), count)
+    }
+
+    /// Nodes that don't run yet, with their data on a real disk.
+    pub fn on_disk(nodes: usize) -> Self {
+        Self::prepare_in(Path::new(env!("CARGO_TARGET_TMPDIR")), nodes)
+    }
+
+    fn prepare_in(folder: &Path, count: usize) -> Self {
+        let dir = TempDir::new_in(folder).expect("a directory");
         let (nodes, ports, addresses) = (Vec::new(), Vec::new(), Vec::new());
         let mut this = Self { nodes, ports, addresses, dir, open_files: None };
         (1..=count as u64).for_each(|id| this.add(id));
@@ -146,13 +156,15 @@ impl Cluster {
                        threads = 3";
         let raft = if settings.contains("[raft]") { "" } else { patient };
         let disk = if settings.contains("[disk]") { "" } else { "[disk]\nreserve_mb = 1" };
+        // A node fills three segments with zeros when it starts.
+        let log = if settings.contains("[log]") { "" } else { "[log]\nsegment_mb = 16" };
         let own = &self.addresses[n];
         let settings = settings.replace("{id}", &own.id.to_string());
         // In its own list a copy takes the place of the original.
         let originals = (1..).zip(&self.addresses).take_while(|(id, node)| node.id == *id);
         let all = originals.map(|(id, node)| if id == own.id { own } else { node }.clone());
-        let (id, settings) =
-            ("4c5d9f0e-6f3a-4e0e-9a51-1d2f0b3c7a10", format!("{settings}\n{raft}\n{disk}"));
+        let id = "4c5d9f0e-6f3a-4e0e-9a51-1d2f0b3c7a10";
+        let settings = format!("{settings}\n{raft}\n{log}\n{disk}");
         let text = own.config(id, &self.data_dir(n), &settings, &all.collect::<Vec<_>>());
         std::fs::write(self.config(n), text).expect("writing the configuration");
     }

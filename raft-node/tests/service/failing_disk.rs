@@ -29,7 +29,7 @@ fn blob_file(group: &Path) -> PathBuf {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_failed_read_is_not_reported_as_damage() {
-    let mut cluster = Cluster::start(1, "").await;
+    let mut cluster = Cluster::on_disk(1).started("").await;
     create(&mut cluster.logs(0), "a").await;
     // Large enough for a blob file, and too small to stay in the Raft log's segment.
     let large = "x".repeat(10_000);

@@ -30,7 +30,7 @@ fn options(dir: &Path) -> Vec<PathBuf> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn flushes_write_in_the_same_way_as_the_log() {
     for extra in ["", "[log]\ndurability = \"fdatasync\""] {
-        let mut cluster = Cluster::start(1, extra).await;
+        let mut cluster = Cluster::on_disk(1).started(extra).await;
         let dir = cluster.data_dir(0);
         let said = fs::read_to_string(dir.with_extension("log")).expect("its log");
         let direct = said.contains("durability=\"direct+dsync\"");

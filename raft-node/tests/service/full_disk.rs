@@ -71,7 +71,7 @@ impl Drop for SmallDisk {
 
 /// Three nodes on small disks.
 async fn cluster() -> Option<(Cluster, Vec<SmallDisk>)> {
-    let cluster = Cluster::prepared(3);
+    let cluster = Cluster::on_disk(3);
     let disks: Option<Vec<_>> = (0..3).map(|n| SmallDisk::at(&cluster.data_dir(n))).collect();
     let disks = disks?;
     let cluster = cluster.started(SETTINGS).await;
@@ -222,7 +222,7 @@ async fn elections_and_deletes_go_on_while_all_disks_are_full() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_starts_on_a_full_disk() {
-    let cluster = Cluster::prepared(1);
+    let cluster = Cluster::on_disk(1);
     let Some(disk) = SmallDisk::at(&cluster.data_dir(0)) else { return };
     let mut cluster = cluster.started(&SETTINGS.replace("memtable_mb = 4", "")).await;
     cluster.wait_for(0, "has the highest level", |group| group.level == HIGHEST).await;
@@ -242,7 +242,7 @@ async fn a_node_starts_on_a_full_disk() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_upgrade_that_finishes_on_a_full_disk_waits_for_space() {
-    let cluster = Cluster::prepared(1);
+    let cluster = Cluster::on_disk(1);
     let Some(disk) = SmallDisk::at(&cluster.data_dir(0)) else { return };
     let settings = SETTINGS.replace("reserve_mb = 32", "reserve_mb = 0");
     let cluster = cluster.started(&format!("{settings}[upgrade]\nhold = true\n")).await;
@@ -267,7 +267,7 @@ async fn append_megabyte(cluster: &Cluster, log: &str) -> Result<(), tonic::Stat
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_delete_frees_a_full_disk_although_the_snapshot_has_its_files() {
-    let cluster = Cluster::prepared(1);
+    let cluster = Cluster::on_disk(1);
     let Some(_disk) = SmallDisk::at(&cluster.data_dir(0)) else { return };
     // The usual memtables would not fit into the reserve.
     let cluster = cluster.started(&SETTINGS.replace("memtable_mb = 4", "")).await;
@@ -291,7 +291,7 @@ async fn a_delete_frees_a_full_disk_although_the_snapshot_has_its_files() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_snapshot_without_space_is_postponed() {
-    let cluster = Cluster::prepared(1);
+    let cluster = Cluster::on_disk(1);
     let Some(disk) = SmallDisk::at(&cluster.data_dir(0)) else { return };
     let cluster = cluster.started(&SETTINGS.replace("reserve_mb = 32", "reserve_mb = 0")).await;
     cluster.wait_for(0, "has the highest level", |group| group.level == HIGHEST).await;

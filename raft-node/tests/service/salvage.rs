@@ -140,7 +140,7 @@ const SMALL: &str = "[log]\nsegment_mb = 16\nretain_mb = 16\n";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_whole_log_is_served_and_its_uncommitted_end_is_named() {
-    let mut cluster = Cluster::start(3, SMALL).await;
+    let mut cluster = Cluster::on_disk(3).started(SMALL).await;
     let leader = cluster.leader().await;
     cluster.wait_for(leader, "shares segments", |group| group.level >= FormatLevel::SEALS.0).await;
     let mut logs = cluster.logs(leader);
@@ -197,7 +197,7 @@ async fn the_whole_log_is_served_and_its_uncommitted_end_is_named() {
 
 /// A single voter, which would lead at once if it could campaign. Returns the name of a log in each of its two groups.
 async fn lone_node() -> (Cluster, [String; 2]) {
-    let cluster = Cluster::start(1, &format!("groups = 2\n{SMALL}")).await;
+    let cluster = Cluster::on_disk(1).started(&format!("groups = 2\n{SMALL}")).await;
     let in_group = |group| (0..).map(|n| format!("log{n}")).find(|log| group_of(log, 2) == group);
     let names = [0, 1].map(|group| in_group(group).expect("a name"));
     for name in &names {

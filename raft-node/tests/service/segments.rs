@@ -46,7 +46,7 @@ async fn status(cluster: &Cluster, n: usize, group: u32) -> GroupStatus {
 
 /// A cluster at the highest level, and the name of a log in each of its two groups.
 async fn start(nodes: usize) -> (Cluster, Vec<String>) {
-    let cluster = Cluster::start(nodes, SETTINGS).await;
+    let cluster = Cluster::on_disk(nodes).started(SETTINGS).await;
     let leader = cluster.leader().await;
     let mut logs = BTreeMap::new();
     for name in (0..16).map(|n| format!("log-{n}")) {
@@ -330,7 +330,7 @@ async fn a_stalled_read_keeps_only_what_it_needs() {
 /// Older builds must be able to install its snapshots.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_state_has_no_segments_while_its_level_is_held() {
-    let cluster = Cluster::start(1, "[upgrade]\nhold = true\n").await;
+    let cluster = Cluster::on_disk(1).started("[upgrade]\nhold = true\n").await;
     let logs = &mut cluster.logs(cluster.leader().await);
     create(logs, "a").await;
     append(logs, "a", &[&value("a", 0)]).await;
