@@ -8,7 +8,7 @@ changes that:
     <!-- given: COMMAND -->    runs first, to create what the page assumes
     <!-- not run: REASON -->   skips the block
 
-QUORATE_BIN_DIR names the programs. The clusters use the 500 ports from QUORATE_BASE_PORT (17000), on loopback.
+QUORATE_BIN_DIR names the programs. The clusters use the 500 ports from QUORATE_BASE_PORT (10000), on loopback.
 """
 
 import argparse
@@ -242,7 +242,7 @@ def main() -> int:
     programs = Path(os.environ.get("QUORATE_BIN_DIR", ROOT / "target/release")).resolve()
     if not all((programs / program).exists() for program in ("quorate", "quorate-node")):
         parser.error(f"{programs} lacks quorate or quorate-node; set QUORATE_BIN_DIR")
-    port = int(os.environ.get("QUORATE_BASE_PORT", "17000"))
+    port = int(os.environ.get("QUORATE_BASE_PORT", "10000"))
 
     pages = [parse(path) for path in paths]
     for skipped in (skipped for page in pages for skipped in page.skipped):

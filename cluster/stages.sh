@@ -1,17 +1,22 @@
 # The stages of cluster/test.sh; sourced, not run. Stage NAME is the function stage_NAME.
 # shellcheck shell=bash
 #
-# Stages run one after another, so nothing is compiled while tests that depend on time run. A check that this
-# machine can't run calls `skipped`. A download that fails is a failure.
+# The stage `build` compiles everything first, so nothing is compiled while tests that depend on time run. A check
+# that this machine can't run calls `skipped`. A download that fails is a failure.
+
+# shellcheck source=cluster/rust-tests.sh
+source "$ROOT/cluster/rust-tests.sh"
 
 # The quickest failure first.
-SHORT=(format python-lints alerts lints build rust go python typescript conformance kafka manual faults installed
-  archive sites)
-LONG=(rustdoc long-rust simulation benchmarks cross sdk-faults kafka-faults kafka-clients browser packages ssh
+SHORT=(format scripts python-lints alerts lints build rust go python typescript conformance kafka manual faults
+  installed archive sites simulation)
+LONG=(rustdoc long-rust benchmarks cross sdk-faults kafka-faults kafka-clients browser packages ssh
   long-installed long-archive long-sites long-scale long-simulation mutants upgrades dist install)
 ON_REQUEST=(repeat)
 # If one of these fails, the run ends.
 BLOCKING=(format lints build)
+# These lanes run side by side. The first two mostly wait, and the simulation takes the processor time that they leave.
+LANES=('faults installed archive sites' 'go python typescript conformance kafka manual' simulation)
 
 # Skips that no machine can avoid.
 DECLARED_SKIPS=()
@@ -32,7 +37,6 @@ LONG_TESTS=(
   service::splits::a_split_ends_whichever_step
   service::zones::leaderships_go_to_the_preferred_zone
   sites::placed::both_sites_scale_out
-  the_protocol_holds
 )
 # This test writes gigabytes, which can stall a slow disk for the tests next to it.
 DISK_HEAVY_TEST=catch_up::by_snapshot_under_load
@@ -43,21 +47,20 @@ SEAWEEDFS_VERSION=4.18
 RELEASES=(bcff238 09aeacc 2c8b9e49)
 WORKSPACES=(. jepsen/sim client/python)
 
-# Tests of real nodes mostly wait, so more of them run at once than there are cores.
-export RUST_TEST_THREADS=${RUST_TEST_THREADS:-4}
-
-# Every command selects the whole workspace. Otherwise libraries get other features, and are compiled again.
-workspace() { cargo "$1" --profile quick --locked --workspace "${@:2}"; }
-
-build_tests() {
-  first_build
-  with_progress workspace build --bins --tests --example conformance "$@"
-}
-
 # with_programs COMMAND...: runs a script on the programs that the tests are built with.
 with_programs() {
   build_tests
   QUORATE_BIN_DIR=$BIN_DIR timeout -k 10 3600 "$@"
+}
+
+# in_memory COMMAND...: keeps its temporary folders in memory, if programs may be started from there.
+in_memory() {
+  local folder=${QUORATE_TEST_MEMORY_DIR:-}
+  if [[ -n $folder && $(findmnt --noheadings --output OPTIONS --target "$folder") != *noexec* ]]; then
+    TMPDIR=$folder "$@"
+  else
+    "$@"
+  fi
 }
 
 # A crate with tests/main.rs has one test program, so a file that it doesn't name would never run.
@@ -82,48 +85,67 @@ stage_format() {
   all_tests_are_modules
 }
 
+stage_scripts() {
+  if apt_install shellcheck:shellcheck; then
+    shellcheck --external-sources .ci/run .ci/*.sh cluster/{lanes,prebuilt,rust-tests}.sh cluster/test-deps/check.sh \
+      cluster/tests/scripts/*.sh
+  else
+    skipped shellcheck 'it is not installed (Debian: shellcheck)'
+  fi
+  local script
+  for script in cluster/tests/scripts/*.sh; do [[ ! -x $script ]] || "$script"; done
+}
+
 stage_python_lints() { client/python/lint.sh; }
 
 stage_alerts() { cluster/observe/check.sh --optional; }
 
 stage_lints() {
   cargo clippy --version >/dev/null 2>&1 || rustup component add clippy
+  cluster/test-deps/check.sh
   first_build
   with_progress workspace clippy --all-targets --features quorate-jepsen/ssh-hosts -- -D warnings
   (cd jepsen/sim && with_progress cargo clippy --profile quick --locked --all-targets -- -D warnings)
+  client/python/check.sh --lint
   bench/kafka/check.sh
   services/kafka/clients/check.sh --lint
 }
 
-stage_build() { build_tests; }
+stage_build() {
+  build_tests
+  jepsen/sim.sh build
+  client/python/check.sh --build
+  PATH=$PATH:/usr/local/go/bin
+  # The stages that need Go report it if it is missing.
+  command -v go >/dev/null || return 0
+  go -C client/go build -race ./...
+  go -C services/kafka/clients/go build -race ./adapter ./franz
+}
 
 stage_rust() {
   apt_install ip:iproute2 nft:nftables iptables:iptables ||
     warn "tests of network faults need iproute2, nftables and iptables"
-  build_tests
   if ((${#cargo_arguments[@]})); then
-    local packages=(--workspace)
-    [[ " ${cargo_arguments[*]} " != *" -p "* ]] || packages=()
-    cargo test --profile quick --locked --no-fail-fast --tests "${packages[@]}" "${cargo_arguments[@]}"
+    run_filtered "${cargo_arguments[@]}"
     return
   fi
-  local code=0 elsewhere=(benchmarks:: "${LONG_TESTS[@]}" "$DISK_HEAVY_TEST")
-  workspace test --no-fail-fast --tests -- "${elsewhere[@]/#/--skip=}" || code=$?
+  build_tests
+  local code=0 filter skips=()
+  for filter in benchmarks:: "${LONG_TESTS[@]}" "$DISK_HEAVY_TEST"; do skips+=(--skip "$filter"); done
+  run_tests --tests -- "${skips[@]}" || code=$?
   workspace test --no-fail-fast --doc || code=$?
   return "$code"
 }
 
-stage_go() { with_programs client/go/check.sh; }
+stage_go() { in_memory with_programs client/go/check.sh; }
 
-stage_python() { with_programs client/python/check.sh; }
+stage_python() { in_memory with_programs client/python/check.sh; }
 
-stage_typescript() { with_programs client/typescript/check.sh; }
+stage_typescript() { in_memory with_programs client/typescript/check.sh; }
 
 # The scenarios need the Python binding and the compiled TypeScript client.
 build_sdks() {
-  if command -v python3 >/dev/null && [[ ! -e $BIN_DIR/lib_native.so || " ${stages[*]} " != *" python "* ]]; then
-    (cd client/python && with_progress cargo build --profile quick --locked --features shared)
-  fi
+  client/python/check.sh --build
   if command -v npm >/dev/null && [[ " ${stages[*]} " != *" typescript "* ]]; then
     (cd client/typescript && npm ci --ignore-scripts --no-audit --no-fund && npm run --silent build)
   fi
@@ -132,17 +154,17 @@ build_sdks() {
 # Here and for Kafka, -race lets Go reuse the packages that earlier stages have compiled.
 stage_conformance() {
   build_sdks
-  GOFLAGS="${GOFLAGS:-} -race" with_programs client/conformance/check.sh
+  GOFLAGS="${GOFLAGS:-} -race" in_memory with_programs client/conformance/check.sh
 }
 
 stage_kafka() {
-  GOFLAGS="${GOFLAGS:-} -race" with_programs services/kafka/clients/check.sh --against quorate kcat franz-go
+  GOFLAGS="${GOFLAGS:-} -race" in_memory with_programs services/kafka/clients/check.sh --against quorate kcat franz-go
 }
 
 stage_manual() {
   apt_install python3:python3 curl:curl openssl:openssl kcat:kcat ||
     { skipped manual "it needs python3, curl, openssl and kcat"; return; }
-  with_programs cluster/manual.py
+  in_memory with_programs cluster/manual.py
 }
 
 # fault_suite ARGUMENTS...: its exit code 254 means that a fault is impossible here, or that the arguments are wrong.
@@ -174,6 +196,9 @@ stage_sites() {
   fault_suite sites --faults cut,kill-nodes,killed-switch,outbox,max-loss
 }
 
+# Its time is simulated, so it can yield to every other test.
+stage_simulation() { nice -n 19 jepsen/sim.sh ci; }
+
 # ---- the long tier ------------------------------------------------------------------------------
 
 stage_rustdoc() {
@@ -185,13 +210,10 @@ stage_rustdoc() {
 stage_long_rust() {
   build_tests
   local code=0
-  workspace test --no-fail-fast --tests -- "${LONG_TESTS[@]}" || code=$?
+  run_tests --tests -- "${LONG_TESTS[@]}" || code=$?
   workspace test --test all -- "$DISK_HEAVY_TEST" || code=$?
   return "$code"
 }
-
-# It compiles the node a second time, which takes longer than the simulation runs.
-stage_simulation() { jepsen/sim.sh ci; }
 
 stage_benchmarks() {
   bench/kafka/check.sh --test
@@ -218,11 +240,15 @@ stage_browser() {
 # The script exits with 77 after it has reported a skip.
 check_packages() { "$@" deploy/packages/check.sh --full || (($? == 77)); }
 
-stage_packages() { check_packages with_programs; }
+stage_packages() {
+  use_static_rocksdb
+  check_packages with_programs
+}
 
 stage_ssh() {
   apt_install sshd:openssh-server ip:iproute2 nft:nftables ||
     { skipped ssh "the tests need root and openssh-server"; return; }
+  use_static_rocksdb
   build_tests --features quorate-raft-node/planted,quorate-jepsen/ssh-hosts
   workspace test --features quorate-raft-node/planted,quorate-jepsen/ssh-hosts --test ssh -- --test-threads 2
 }
@@ -293,7 +319,7 @@ stage_upgrades() {
 
 # The programs of the packages, under faults and as packages.
 stage_dist() {
-  (unset RUSTFLAGS && deploy/package.sh --fast tarball)
+  (use_plain_build && deploy/package.sh --fast tarball)
   build_tests
   QUORATE_NODE_BIN=$TARGET_DIR/dist/quorate-node fault_suite ci
   check_packages env QUORATE_BIN_DIR="$TARGET_DIR/dist"
@@ -305,7 +331,7 @@ stage_install() {
   work=$(mktemp -d)
   # shellcheck disable=SC2064  # the variable is local
   trap "QUORATE_RUN_DIR='$work/run' '$ROOT/cluster/down.sh' >/dev/null; rm -rf '$work'" EXIT
-  (cd "$work" && unset RUSTFLAGS CARGO_TARGET_DIR &&
+  (cd "$work" && use_plain_build && unset CARGO_TARGET_DIR &&
     with_progress cargo install --locked --git "file://$ROOT" --root "$work" quorate-raft-node quorate-cluster)
   QUORATE_BIN_DIR=$work/bin QUORATE_RUN_DIR=$work/run QUORATE_BASE_PORT=11501 cluster/quickstart.sh
   [[ $(uname -m) != x86_64 ]] || grep -qa crc32c_3way "$work/bin/quorate-node" ||
@@ -327,7 +353,7 @@ stage_repeat() {
   trap "kill ${loops[*]}" EXIT
   for ((round = 1; round <= ${QUORATE_REPEAT:-20}; round++)); do
     title "Round $round"
-    QUORATE_SEED=$((QUORATE_SEED + round)) workspace test --no-fail-fast --test all --test cli -- --skip benchmarks:: ||
+    QUORATE_SEED=$((QUORATE_SEED + round)) run_tests --test all --test cli -- --skip benchmarks:: ||
       failures=$((failures + 1))
   done
   ((failures == 0)) || die "$failures rounds failed"

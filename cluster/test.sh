@@ -7,6 +7,8 @@ unset QUORATE_BIN_DIR
 source "$(dirname "${BASH_SOURCE[0]}")/lib.sh"
 # shellcheck source=cluster/stages.sh
 source "$ROOT/cluster/stages.sh"
+# shellcheck source=cluster/lanes.sh
+source "$ROOT/cluster/lanes.sh"
 
 usage() {
   cat <<TEXT
@@ -14,7 +16,8 @@ Usage: cluster/test.sh [STAGE...]           the short tier, which CI runs; fixed
        cluster/test.sh --full [STAGE...]    the short and the long tier; fresh seeds
        cluster/test.sh FILTER               the Rust tests whose names contain FILTER; takes cargo test's options
 
-Each stage can run alone, and installs and builds what it needs. Nothing is retried.
+Each stage can run alone, and installs and builds what it needs. Nothing is retried. With a FILTER, only the test
+programs that have such a test are built.
 
   short tier   ${SHORT[*]}
   long tier    ${LONG[*]}
@@ -27,6 +30,7 @@ Environment:
   QUORATE_SEED         the seed of all tests [1; with --full a fresh one]
   QUORATE_ALLOW_SKIPS  more declared skips: their names, separated by commas
   QUORATE_REPEAT       rounds of the stage "repeat" [20]
+  QUORATE_PREBUILT     "no" compiles RocksDB and does without nextest, even where micromamba is installed [yes]
 
 Examples:
   cluster/test.sh lints rust
@@ -39,6 +43,14 @@ TEXT
 }
 
 is_stage() { [[ " ${SHORT[*]} ${LONG[*]} ${ON_REQUEST[*]} " == *" $1 "* ]]; }
+
+# Whether the data of all test clusters that run at once fits into /dev/shm.
+has_memory_for_data() {
+  local needed_kb=$((6 << 20))
+  [[ -w /dev/shm ]] || return 1
+  (($(df -k --output=avail /dev/shm | tail -n 1) >= needed_kb)) &&
+    (($(awk '$1 == "MemAvailable:" { print $2 }' /proc/meminfo) >= needed_kb))
+}
 
 full=no stages=("${SHORT[@]}") seed=${QUORATE_SEED:-1} cargo_arguments=()
 case ${1:-} in
@@ -55,6 +67,7 @@ fi
 "$ROOT/cluster/setup.sh"
 need_cargo
 use_test_flags
+use_prebuilt_rocksdb
 export RUSTC_WRAPPER=${RUSTC_WRAPPER:-$ROOT/.cargo/rustc-for-tests}
 # Help texts show the variable, and a test compares them with the manual.
 unset QUORATE_PROFILE
@@ -65,43 +78,44 @@ export CARGO_TERM_PROGRESS_WHEN=never CARGO_TARGET_DIR=$TARGET_DIR
 export QUORATE_SEED=$seed PROPTEST_RNG_SEED=${PROPTEST_RNG_SEED:-$seed}
 info "QUORATE_SEED=$seed"
 
-log=$(mktemp)
-trap 'rm -f "$log"' EXIT
-plain_log() { sed 's/\x1b\[[0-9;]*m//g' "$log"; }
+RESULTS=$(mktemp -d)
+unset QUORATE_TEST_MEMORY_DIR
+trap 'rm -rf --one-file-system -- "$RESULTS" "${QUORATE_TEST_MEMORY_DIR:-$RESULTS}"' EXIT
+if has_memory_for_data; then
+  QUORATE_TEST_MEMORY_DIR=$(mktemp -d /dev/shm/quorate-tests.XXXXXX)
+  export QUORATE_TEST_MEMORY_DIR
+fi
 
-report=() failed=no last_lines=()
-for stage in "${stages[@]}"; do
-  title "Stage $stage"
-  began=$SECONDS
-  # Not in a condition, where bash would ignore `set -e` inside the stage.
-  set +e
-  (set -e; "stage_${stage//-/_}") 2>&1 | tee -a "$log"
-  code=${PIPESTATUS[0]}
-  set -e
-  line=$(printf '%-16s %4d s' "$stage" $((SECONDS - began)))
-  if ((code == 0)); then
-    report+=("$(good "$line")")
-    continue
-  fi
-  report+=("$(bad "$line  failed")") failed=yes
-  last_lines+=("$(title "The end of stage $stage"; plain_log | tail -n 25 | cut -c -400)")
-  if [[ " ${BLOCKING[*]} " == *" $stage "* ]]; then
-    report+=("$(info "later stages did not run")")
-    break
-  fi
-done
+run_stages "${stages[@]}"
+
+plain() { sed 's/\x1b\[[0-9;]*m//g' "$@"; }
+plain_log() { plain "$RESULTS"/*.log; }
 
 # CI may keep only the end of the output.
-[[ $failed == no ]] || printf '%s\n' "${last_lines[@]}"
+failed=no
+for stage in "${stages[@]}"; do
+  passed "$stage" && continue
+  failed=yes
+  [[ -e $RESULTS/$stage.log ]] || continue
+  title "The end of stage $stage"
+  plain "$RESULTS/$stage.log" | tail -n 25 | cut -c -400
+done
 
 title "Rust tests"
-plain_log | awk '
+totals=$(plain_log | awk '
   /^test .* \.\.\. FAILED$/ { print }
   /^test result: / { passed += $4; failed += $6; ignored += $8 }
-  END { printf "total: %d passed, %d failed, %d skipped\n", passed, failed, ignored }'
+  # From nextest: "Summary [ 1.5s] 12 tests run: 11 passed, 1 failed".
+  /^ +Summary \[.* run: / { sub(/.*\] /, ""); passed += $4; failed += $1 - $4 }
+  /^SKIPPED ignored: / { ignored++ }
+  END { printf "total: %d passed, %d failed, %d skipped\n", passed, failed, ignored }')
+echo "$totals"
+if ((${#cargo_arguments[@]})) && [[ $failed == no && $totals == 'total: 0 passed, 0 failed, 0 skipped' ]]; then
+  warn "no test ran: check the filter, or see --help for the names of the stages"
+fi
 
 title "Stages (QUORATE_SEED=$seed)"
-printf '%s\n' "${report[@]}"
+for stage in "${stages[@]}"; do report_stage "$stage"; done
 
 title "Skipped"
 mapfile -t skips < <(plain_log | sed -nE \

@@ -10,6 +10,7 @@ Usage: jepsen/sim.sh ARGUMENTS      runs `sim` with these arguments, such as
          jepsen/sim.sh run --seeds 1000
          jepsen/sim.sh replay 17 --trace
          jepsen/sim.sh mutants
+       jepsen/sim.sh build          only compiles it and its tests
        jepsen/sim.sh ci             its tests, determinism, and some seeds
        jepsen/sim.sh nightly        determinism and planted faults, and many new seeds
 
@@ -52,6 +53,7 @@ no_faults_in_servers() {
 }
 
 case $1 in
+  build) build_sim --tests ;;
   ci)
     step "no planted faults in servers" no_faults_in_servers
     build_sim --tests

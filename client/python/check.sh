@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # Tests the Python SDK: builds the wheel, installs it into an empty environment, and tests it there. With
-# QUORATE_BIN_DIR, the folder with `quorate-node` and `quorate`, it also tests with real nodes. lint.sh has the lints.
+# QUORATE_BIN_DIR, the folder with `quorate-node` and `quorate`, it also tests with real nodes. lint.sh has the lints
+# of the Python code. With --lint, this only lints the binding, and with --build, it only compiles it.
 #
 # With --install, it follows the manual instead: it installs a release wheel, and the last commit from a git URL.
 # That takes ten minutes or more.
@@ -30,19 +31,23 @@ if [[ $* == --install ]]; then
   install git "git+file://$ROOT#subdirectory=client/python"
   exit
 fi
-(($# == 0)) || die 'usage: check.sh [--install]'
-use_test_flags
+[[ $* =~ ^(--lint|--build)?$ ]] || die 'usage: check.sh [--lint | --build | --install]'
+PROFILE=quick use_test_flags
 
-title 'the binding'
-cargo metadata --locked --format-version 1 >/dev/null ||
-  { echo 'run in client/python: cargo update --workspace' >&2; exit 1; }
-version() { sed -n 's/^version = //p' "$1" | head -1; }
-[[ $(version Cargo.toml) == $(version ../../Cargo.toml) ]] ||
-  { echo "give client/python/Cargo.toml the version $(version ../../Cargo.toml)" >&2; exit 1; }
-cargo clippy --profile quick --locked --quiet --features shared -- -D warnings
+if [[ $* == --lint ]]; then
+  cargo metadata --locked --format-version 1 >/dev/null ||
+    { echo 'run in client/python: cargo update --workspace' >&2; exit 1; }
+  version() { sed -n 's/^version = //p' "$1" | head -1; }
+  [[ $(version Cargo.toml) == $(version ../../Cargo.toml) ]] ||
+    { echo "give client/python/Cargo.toml the version $(version ../../Cargo.toml)" >&2; exit 1; }
+  with_progress cargo clippy --profile quick --locked --features shared -- -D warnings
+  exit
+fi
+
+with_progress maturin build --profile quick --locked --features shared --out "$work"
+[[ $* != --build ]] || exit 0
 
 title 'wheel'
-maturin build --profile quick --locked --quiet --features shared --out "$work"
 wheel=$(echo "$work"/*.whl)
 echo "$(basename "$wheel"), $(du -h "$wheel" | cut -f1)"
 "$python" -m venv --without-pip "$work/empty"

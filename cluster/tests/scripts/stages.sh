@@ -1,0 +1,52 @@
+#!/usr/bin/env bash
+# cluster/test.sh misses no failure and no skip, and a filter selects the right test programs.
+set -euo pipefail
+# shellcheck source=cluster/tests/scripts/expect.sh
+source "$(dirname "${BASH_SOURCE[0]}")/expect.sh"
+# shellcheck source=cluster/rust-tests.sh
+source "$ROOT/cluster/rust-tests.sh"
+need_cargo
+export QUORATE_PREBUILT=no CI=true
+
+mkdir "$WORK/cluster"
+cp "$ROOT"/cluster/{lanes,lib,prebuilt,test}.sh "$ROOT/cluster/prebuilt.txt" "$WORK/cluster"
+ln -s /bin/true "$WORK/cluster/setup.sh"
+mkfifo "$WORK/meeting"
+cat >"$WORK/cluster/stages.sh" <<'SCRIPT'
+SHORT=(build left last right) LONG=() ON_REQUEST=() BLOCKING=(build) DECLARED_SKIPS=()
+LANES=('left last' right)
+step() { [[ ${FAIL:-} != "$1" ]]; [[ ${SKIP:-} != "$1" ]] || skipped "$1" why; echo "the end of $1"; }
+stage_build() { step build; }
+# Each of these two waits for the other.
+stage_left() { timeout 60 sh -c 'echo >meeting'; step left; }
+stage_right() { timeout 60 cat meeting; step right; }
+stage_last() { step last; exit 0; }
+SCRIPT
+script=$WORK/cluster/test.sh
+
+run 0 "$script"
+for stage in build left last right; do prints "the end of $stage"; done
+good "lanes run side by side"
+
+for stage in left right; do
+  run 1 env FAIL=$stage "$script"
+  does_not_print "the end of $stage"
+  prints "✗ $stage"
+  prints '✓ last'
+  run 1 env SKIP=$stage "$script"
+  prints '1 checks were skipped'
+done
+good "a failed command or a skip in any lane fails the run"
+
+run 1 env FAIL=build "$script"
+prints 'left did not run'
+good "a failed build ends the run"
+
+cd "$ROOT"
+selects() { run 0 test "$(programs_with "$1")" = "$2"; }
+selects service::drain 'quorate-raft-node --test=all'
+selects ports::tests::no_port_is 'quorate-local --lib'
+selects scripts::quickstart 'quorate-cluster --test=cli'
+selects everything_released $'quorate-client --test=all\nquorate-proto --test=released'
+selects 'no such test' ''
+good "a filter selects only the programs that have such a test"
