@@ -2,6 +2,7 @@
 //!
 //! They are one program, because linking takes longer than most of them do.
 
+mod checksums;
 mod conformance;
 mod join;
 mod no_planted_faults;

@@ -7,7 +7,6 @@ mod append_limit;
 mod appends;
 mod attributes;
 mod callers;
-mod checksums;
 pub mod cluster;
 mod commits;
 mod connections;

@@ -19,7 +19,6 @@ Clients: ${ALL[*]}
 
 Environment:
   QUORATE_BIN_DIR     the folder with quorate and quorate-node [target/release]
-  QUORATE_BASE_PORT   the first of 104 ports on loopback [18000]
 TEXT
 }
 
