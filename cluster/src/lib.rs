@@ -23,11 +23,19 @@ use quorate_kit::{
     output::{Color, Format, Output},
 };
 
-use crate::args::Cli;
+use crate::{
+    args::{Cli, Command},
+    commands::dev::cleaner,
+};
 
 /// Parses the command line, runs the command, and returns the exit code.
 pub fn run(args: impl IntoIterator<Item = OsString>) -> Exit {
     let args: Vec<OsString> = args.into_iter().collect();
+    if args.first().is_some_and(|name| name == cleaner::NAME) {
+        let Err(failure) = cleaner::run(&args[1..]) else { return Exit::Ok };
+        Output::new(Format::Table, Color::Never).fail(&failure);
+        return failure.exit;
+    }
     if args.len() <= 1 {
         // clap has an option for this, which QUORATE_ENDPOINTS in the environment would defeat.
         let _ = Cli::command().print_help();
@@ -75,11 +83,21 @@ fn without_empty_variables(command: clap::Command) -> clap::Command {
 }
 
 fn parse(args: &[OsString]) -> Result<Cli, clap::Error> {
+    // `quorate dev` ignores the settings in the environment, even invalid ones.
+    if args.iter().any(|arg| arg == "dev") {
+        let command = Cli::command().mut_args(|arg| arg.env(None::<&'static str>));
+        if let Ok(cli @ Cli { command: Command::Dev(_), .. }) = parse_with(command, args) {
+            return Ok(cli);
+        }
+    }
     let key_file = |arg: clap::Arg| match arg.get_id() == "key" {
         true => arg.env(commands::consume::key_file_variable()),
         false => arg,
     };
-    let mut command = without_empty_variables(Cli::command().mut_args(key_file));
+    parse_with(without_empty_variables(Cli::command().mut_args(key_file)), args)
+}
+
+fn parse_with(mut command: clap::Command, args: &[OsString]) -> Result<Cli, clap::Error> {
     command.build();
     fix_usage(&mut command);
     let mut matches = command.try_get_matches_from_mut(args)?;

@@ -8,6 +8,7 @@ mod cert;
 mod config;
 mod consume;
 mod cursor;
+mod dev;
 mod gateway;
 mod group;
 mod leaders;
@@ -34,6 +35,7 @@ pub use self::{
     config::{ConfigArgs, ConfigCommand},
     consume::{ConsumeArgs, RedriveArgs},
     cursor::{CursorArgs, CursorCommand},
+    dev::DevArgs,
     gateway::GatewayArgs,
     group::{GroupArgs, GroupCommand, MoveArgs, SplitArgs},
     leaders::{LeadersArgs, LeadersCommand, PreferArgs, ShowLeadersArgs},
@@ -58,8 +60,8 @@ Examples:
   quorate tail orders
   quorate status
 
-`quorate COMMAND --help` has examples for each command. To start three nodes on this machine, run \
-cluster/quickstart.sh.
+`quorate COMMAND --help` has examples for each command. To start a cluster on this machine, run \
+`quorate dev`.
 
 Exit codes:
   0    success
@@ -89,6 +91,8 @@ pub struct Cli {
 /// The commands.
 #[derive(Debug, Subcommand)]
 pub enum Command {
+    /// Run a complete Quorate on this machine, for development and tests
+    Dev(DevArgs),
     /// Create, list, describe, trim and delete logs
     Log(LogArgs),
     /// Append records to a log: each line of a file or of stdin
@@ -249,6 +253,11 @@ mod tests {
             "quorate --endpoints nonsense status",
             "quorate bench append --clients 0",
             "quorate config local --nodes 0 --dir d",
+            "quorate dev --nodes 0",
+            "quorate dev pytest",
+            "quorate dev --advertise quorate",
+            "quorate dev --listen 0.0.0.0 --advertise quorate:9092",
+            "quorate dev --listen 0.0.0.0 --advertise 0.0.0.0",
         ] {
             assert!(parse(line).is_err(), "{line}");
         }

@@ -5,6 +5,7 @@ pub mod append;
 pub mod cert;
 pub mod consume;
 pub mod cursors;
+pub mod dev;
 pub mod fence;
 mod gateway;
 pub mod group;
@@ -47,6 +48,7 @@ pub fn run(cli: Cli, output: Output) -> Result<Exit, Failure> {
         Command::Config(args) => match args.command {
             ConfigCommand::Local(args) => local_config::run(&args, output)?,
         },
+        Command::Dev(args) => dev::run(&args, &cli.global, output)?,
         Command::Cert(args) => return cert::run(&args.command, output),
         Command::Completions { shell } => completions(shell, output)?,
         Command::Manual { dir } => clap_mangen::generate_to(Cli::command(), &dir)
@@ -137,6 +139,7 @@ async fn route(command: Command, global: &Global, output: Output) -> Result<Exit
         Command::Bench(args) => quorate_bench::run(&args, global, output).await?,
         Command::Cert(_)
         | Command::Config(_)
+        | Command::Dev(_)
         | Command::Completions { .. }
         | Command::Manual { .. } => {
             unreachable!("run() handles commands that need no node")

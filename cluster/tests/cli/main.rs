@@ -11,6 +11,7 @@ mod consume;
 mod copies;
 mod cursors;
 mod dead_letters;
+mod dev;
 mod docs;
 mod endings;
 mod examples;

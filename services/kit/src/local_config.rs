@@ -12,9 +12,10 @@ use uuid::Uuid;
 
 use crate::{exit::Failure, output::Output, shell};
 
-/// A node's other two ports, relative to its client port. The distance leaves room for 100 nodes.
-const PEER_PORT_ABOVE: u16 = 100;
-const HTTP_PORT_ABOVE: u16 = 200;
+/// A node's port for other nodes, relative to its client port. The distance leaves room for 100 nodes.
+pub const PEER_PORT_ABOVE: u16 = 100;
+/// A node's port for HTTP, relative to its client port.
+pub const HTTP_PORT_ABOVE: u16 = 200;
 
 /// `quorate config local`.
 #[derive(Clone, Debug, Args)]
@@ -25,7 +26,7 @@ pub struct LocalArgs {
     /// The directory for the configuration files and the nodes' data
     #[arg(long, value_name = "DIR")]
     pub dir: PathBuf,
-    /// Raft groups: more of them use more processors; can't be changed later
+    /// Raft groups: more of them use more processors; `quorate group split` adds more later
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = value_parser!(u32).range(1..=1024))]
     pub groups: u32,
     /// The first node's port for clients
@@ -173,7 +174,9 @@ fn render(node: &WrittenNode, all: &[WrittenNode], cluster_id: Uuid, groups: u32
          # `quorate-node --config FILE --print-config` shows all settings, with their defaults.\n",
         id = node.id
     );
-    let groups = format!("groups = {groups}  # can't be changed after the first start");
+    let groups = format!(
+        "groups = {groups}  # at the first start; leave it as it is, and add groups with `quorate group split`"
+    );
     let all: Vec<Node> = all.iter().map(WrittenNode::addresses).collect();
     heading + &node.addresses().config(cluster_id, &node.data_dir, &groups, &all)
 }
@@ -191,7 +194,7 @@ mod tests {
 cluster_id = "00000000-0000-0000-0000-000000000000"  # the same on every node
 node_id = 2  # unique; never use it again if this disk is lost
 data_dir = "/run/q\"x/node2"
-groups = 4  # can't be changed after the first start
+groups = 4  # at the first start; leave it as it is, and add groups with `quorate group split`
 
 [listen]
 client = "127.0.0.1:9001"

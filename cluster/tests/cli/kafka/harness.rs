@@ -58,10 +58,7 @@ impl Gateway {
     }
 
     pub fn connect(&self) -> Connection {
-        let stream = TcpStream::connect(&self.address).expect("the gateway listens");
-        stream.set_nodelay(true).expect("a socket");
-        stream.set_read_timeout(Some(TIMEOUT)).expect("a socket");
-        Connection { stream, sent: 0, unanswered: VecDeque::new() }
+        Connection::to(&self.address)
     }
 
     /// The ids and ports of the brokers that it reports.
@@ -80,6 +77,13 @@ pub struct Connection {
 }
 
 impl Connection {
+    pub fn to(address: &str) -> Self {
+        let stream = TcpStream::connect(address).expect("the gateway listens");
+        stream.set_nodelay(true).expect("a socket");
+        stream.set_read_timeout(Some(TIMEOUT)).expect("a socket");
+        Self { stream, sent: 0, unanswered: VecDeque::new() }
+    }
+
     #[track_caller]
     pub fn call<R: Request>(&mut self, version: i16, request: &R) -> R::Response {
         self.send(version, request);

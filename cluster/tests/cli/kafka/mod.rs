@@ -3,7 +3,7 @@
 mod connections;
 mod fetch;
 mod groups;
-mod harness;
+pub mod harness;
 mod produce;
 mod security;
 mod topics;
