@@ -14,7 +14,7 @@ from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from pathlib import Path
 
-from harness.cluster import PORTS, Cluster
+from harness.cluster import Cluster
 from harness.play import Sdk, play
 from harness.runner import Silent
 from harness.scenario import Scenario, load
@@ -33,7 +33,6 @@ def main() -> int:
         "--sdk", action="append", default=[], metavar="NAME=COMMAND", help="an SDK, and its runner; can be repeated"
     )
     parser.add_argument("--self-test", action="store_true", help="show that a careless client is caught")
-    parser.add_argument("--base-port", type=int, default=int(os.environ.get("QUORATE_BASE_PORT", "23900")))
     arguments = parser.parse_args()
     programs = os.environ.get("QUORATE_BIN_DIR")
     if not programs:
@@ -47,9 +46,9 @@ def main() -> int:
     # All clusters take their tests from here.
     left = iter(tests)
 
-    def work(number: int) -> bool:
+    def work() -> bool:
         folder = Path(tempfile.mkdtemp(prefix="quorate-conformance-"))
-        cluster = Cluster(Path(programs).resolve(), folder, arguments.base_port + number * PORTS)
+        cluster = Cluster(Path(programs).resolve(), folder)
         good = False
         try:
             cluster.start()
@@ -65,7 +64,8 @@ def main() -> int:
         return good
 
     with ThreadPoolExecutor() as pool:
-        return 0 if all(list(pool.map(work, range(clusters)))) else 1
+        running = [pool.submit(work) for _ in range(clusters)]
+        return 0 if all([one.result() for one in running]) else 1
 
 
 def _sdk(given: str) -> Sdk:

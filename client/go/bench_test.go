@@ -14,7 +14,7 @@ import (
 //
 //	QUORATE_BIN_DIR=… go test -run '^$' -bench Append -benchtime 5s
 func BenchmarkAppend(b *testing.B) {
-	cluster := startNodes(b, 23121)
+	cluster := startNodes(b)
 	client := cluster.client()
 	ctx := context.Background()
 	if _, err := client.CreateLog(ctx, "l", quorate.CreateOptions{IfAbsent: true}); err != nil {

@@ -2,7 +2,7 @@ package quorate_test
 
 import (
 	"context"
-	"errors"
+	"encoding/json"
 	"fmt"
 	"os"
 	"os/exec"
@@ -30,14 +30,42 @@ type realCluster struct {
 
 const clusterID = "6a5f0c44-93a1-4a5e-9d5a-0a2b3c4d5e6f"
 
-// Starts three nodes that listen from basePort on, and ends them with the test. prepare may change their configuration.
-func startNodes(t testing.TB, basePort int, prepare ...func(*realCluster)) *realCluster {
+// `quorate config local` spreads three nodes over this many ports.
+const localPorts = 203
+
+func newRealCluster(t testing.TB) *realCluster {
 	t.Helper()
 	binaries := os.Getenv("QUORATE_BIN_DIR")
 	if binaries == "" {
 		t.Skip("QUORATE_BIN_DIR is not set, so there are no real nodes to test with")
 	}
-	c := &realCluster{t: t, binaries: binaries, dir: t.TempDir()}
+	return &realCluster{t: t, binaries: binaries, dir: t.TempDir()}
+}
+
+// Starts three nodes with `quorate dev`. They stay up until the test ends.
+func startDev(t testing.TB) *realCluster {
+	t.Helper()
+	c := newRealCluster(t)
+	dev := exec.Command(filepath.Join(c.binaries, "quorate"), "dev", "--nodes", "3", "--free-ports", "--output", "json")
+	dev.Stderr = os.Stderr
+	output, err := dev.StdoutPipe()
+	check(t, err)
+	check(t, dev.Start())
+	t.Cleanup(func() {
+		check(t, dev.Process.Signal(syscall.SIGTERM))
+		check(t, dev.Wait())
+	})
+	var addresses struct{ Endpoints []string }
+	check(t, json.NewDecoder(output).Decode(&addresses))
+	c.endpoints = addresses.Endpoints
+	return c
+}
+
+// Starts three nodes that the test may kill, and stops them with the test. prepare may change their configuration.
+func startNodes(t testing.TB, prepare ...func(*realCluster)) *realCluster {
+	t.Helper()
+	c := newRealCluster(t)
+	basePort := reservePorts(t, localPorts)
 	c.quorate("config", "local", "--nodes", "3", "--dir", c.dir, "--base-port", strconv.Itoa(basePort),
 		"--cluster-id", clusterID)
 	for _, prepare := range prepare {
@@ -72,6 +100,10 @@ func (c *realCluster) start(at int) {
 	c.t.Helper()
 	name := filepath.Join(c.dir, fmt.Sprint("node", at+1))
 	node := exec.Command(filepath.Join(c.binaries, "quorate-node"), "--config", name+".toml")
+	// Tests need little disk space, but benchmarks measure the default settings.
+	if _, isBenchmark := c.t.(*testing.B); !isBenchmark {
+		node.Args = append(node.Args, "--set", "log.segment_mb=16", "--set", "disk.reserve_mb=0")
+	}
 	log, err := os.OpenFile(name+".log", os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
 	check(c.t, err)
 	defer log.Close()
@@ -124,7 +156,7 @@ func (c *realCluster) replaceLeader(ctx context.Context, client *quorate.Client,
 }
 
 func TestRealNodesAppendOnceAndTailInOrderWhileLeadersDie(t *testing.T) {
-	cluster := startNodes(t, 23101)
+	cluster := startNodes(t)
 	client := cluster.client()
 	ctx, cancel := context.WithTimeout(t.Context(), 100*time.Second)
 	defer cancel()
@@ -238,7 +270,7 @@ func TestRealNodesAppendOnceAndTailInOrderWhileLeadersDie(t *testing.T) {
 }
 
 func TestRealNodesServeEveryCall(t *testing.T) {
-	cluster := startNodes(t, 23111)
+	cluster := startDev(t)
 	client := cluster.client()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
@@ -261,16 +293,9 @@ func TestRealNodesServeEveryCall(t *testing.T) {
 	if both[0].NextOffset != 2 || both[1].NextOffset != 1 {
 		t.Errorf("%+v", both)
 	}
-	// A cluster that has just started does not know deletions yet.
 	deletion := quorate.Record{Key: []byte("k"), Deleted: true}
-	for {
-		_, err := client.AppendWith(ctx, "{t}/b", []quorate.Record{deletion}, quorate.AppendOptions{})
-		if !errors.Is(err, quorate.ErrUnsupported) {
-			check(t, err)
-			break
-		}
-		time.Sleep(50 * time.Millisecond)
-	}
+	_, err = client.AppendWith(ctx, "{t}/b", []quorate.Record{deletion}, quorate.AppendOptions{})
+	check(t, err)
 	full := quorate.Record{
 		Value: []byte("2"), Key: []byte("k"), Headers: []quorate.Header{{Name: "trace", Value: []byte("7")}},
 	}
@@ -360,7 +385,7 @@ func TestRealNodesServeEveryCall(t *testing.T) {
 func TestRealNodesKnowTheirCallers(t *testing.T) {
 	var certificates string
 	file := func(name string) string { return filepath.Join(certificates, name) }
-	cluster := startNodes(t, 23131, func(c *realCluster) {
+	cluster := startNodes(t, func(c *realCluster) {
 		certificates = filepath.Join(c.dir, "certs")
 		c.quorate("cert", "init", "--dir", certificates, "--cluster-id", clusterID)
 		c.quorate("cert", "client", "root", "--dir", certificates)

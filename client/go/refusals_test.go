@@ -33,7 +33,7 @@ func TestScriptedNodes(t *testing.T) {
 
 // One cluster for all, because it takes seconds to start one.
 func TestRealNodes(t *testing.T) {
-	cluster := startNodes(t, 23151)
+	cluster := startNodes(t)
 	client := cluster.client()
 	for name, same := range sameOnAllNodes {
 		t.Run(name, func(t *testing.T) { same(t, client) })

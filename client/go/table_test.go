@@ -31,7 +31,7 @@ type tableTest struct {
 }
 
 func TestRealNodesKeepTables(t *testing.T) {
-	cluster := startNodes(t, 23161)
+	cluster := startDev(t)
 	client := cluster.client()
 	for name, test := range map[string]func(tableTest){
 		"rows": checkRows, "conditions": checkKeyConditions, "atomic": checkAtomicWrites, "limits": checkTableLimits,

@@ -13,6 +13,7 @@ from itertools import cycle
 from pathlib import Path
 
 from .faults import Faults
+from .ports import reserve
 from .proxy import Proxy
 from .scenario import Json
 
@@ -25,9 +26,10 @@ _TIMEOUT = 120.0
 
 
 class Cluster:
-    """Listens on 127.0.0.1 only, on ports from `base_port` on."""
+    """Listens on 127.0.0.1 only, on free ports."""
 
-    def __init__(self, programs: Path, folder: Path, base_port: int) -> None:
+    def __init__(self, programs: Path, folder: Path) -> None:
+        base_port = reserve(PORTS)
         self._programs = programs
         self._folder = folder
         self._base = base_port
@@ -84,6 +86,8 @@ class Cluster:
             # Little space, which is also faster to reserve.
             "[log]",
             "segment_mb = 16",
+            "[disk]",
+            "reserve_mb = 0",
         ]
         for other in _NODES:
             lines += ["[[nodes]]", f"id = {other}", f"peer = {address(3 + other)}", f"client = {address(10 + other)}"]

@@ -12,8 +12,14 @@ from pathlib import Path
 import pytest
 
 import quorate
+from ports import reserve
 
 CLUSTER_ID = "6a5f0c44-93a1-4a5e-9d5a-0a2b3c4d5e6f"
+# `quorate config local` spreads three nodes over this many ports.
+LOCAL_PORTS = 203
+SMALL_FILES = ("--set", "log.segment_mb=16", "--set", "disk.reserve_mb=0")
+# The port is reserved, so no other test listens on it.
+NOWHERE = f"127.0.0.1:{reserve(1)}"
 
 
 def until(condition: Callable[[], bool]) -> None:
@@ -24,16 +30,32 @@ def until(condition: Callable[[], bool]) -> None:
         time.sleep(0.02)
 
 
-class Cluster:
-    """Three nodes that listen from `base_port` on."""
+def program(name: str) -> str:
+    """Returns the path of a program, or skips the test."""
+    binaries = os.environ.get("QUORATE_BIN_DIR")
+    if not binaries:
+        pytest.skip("QUORATE_BIN_DIR is not set, so there are no real nodes to test with")
+    return str(Path(binaries).resolve() / name)
 
-    def __init__(self, folder: Path, base_port: int) -> None:
-        binaries = os.environ.get("QUORATE_BIN_DIR")
-        if not binaries:
-            pytest.skip("QUORATE_BIN_DIR is not set, so there are no real nodes to test with")
-        self.binaries = Path(binaries).resolve()
+
+class Cluster:
+    """The addresses of three nodes, each as HOST:PORT."""
+
+    def __init__(self, endpoints: list[str]) -> None:
+        self.endpoints = endpoints
+
+    def connect(self) -> quorate.sync.Client:
+        """Returns a client."""
+        return quorate.sync.connect(*self.endpoints, timeout=60)
+
+
+class MortalCluster(Cluster):
+    """Three nodes that a test configures, starts and kills itself."""
+
+    def __init__(self, folder: Path) -> None:
+        base_port = reserve(LOCAL_PORTS)
+        super().__init__([f"127.0.0.1:{base_port + node}" for node in range(3)])
         self.folder = folder
-        self.endpoints = [f"127.0.0.1:{base_port + node}" for node in range(3)]
         self.nodes: dict[int, subprocess.Popen[bytes]] = {}
         self.run(
             *("config", "local", "--nodes", "3", "--dir", str(folder)),
@@ -42,13 +64,13 @@ class Cluster:
 
     def run(self, *arguments: str) -> str:
         """Runs the command line and returns what it prints."""
-        command = [str(self.binaries / "quorate"), *arguments]
+        command = [program("quorate"), *arguments]
         return subprocess.run(command, check=True, stdout=subprocess.PIPE, text=True).stdout
 
     def start(self, *nodes: int) -> None:
         """Starts nodes, 1 to 3."""
         for node in nodes:
-            command = [str(self.binaries / "quorate-node"), "--config", str(self.folder / f"node{node}.toml")]
+            command = [program("quorate-node"), "--config", str(self.folder / f"node{node}.toml"), *SMALL_FILES]
             with (self.folder / f"node{node}.log").open("ab") as log:
                 self.nodes[node] = subprocess.Popen(command, stdout=log, stderr=log)
 
@@ -72,10 +94,6 @@ class Cluster:
                 except quorate.Error as error:
                     assert error.kind == "UNSUPPORTED"
                     time.sleep(0.05)
-
-    def connect(self) -> quorate.sync.Client:
-        """Returns a client."""
-        return quorate.sync.connect(*self.endpoints, timeout=60)
 
     def leader(self, log: str) -> int:
         """Returns the node that leads the group of a log."""

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import json
 import os
 import socket
+import subprocess
 from collections.abc import Iterator
 from itertools import count
 from pathlib import Path
@@ -11,23 +13,27 @@ from pathlib import Path
 import pytest
 
 import quorate
-from cluster import Cluster
+from cluster import Cluster, MortalCluster, program
 
 
 @pytest.fixture(scope="session")
-def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
+def cluster() -> Iterator[Cluster]:
     """A cluster that stays up."""
-    cluster = Cluster(tmp_path_factory.mktemp("nodes"), base_port=23041)
-    cluster.start(1, 2, 3)
-    cluster.wait_for_features()
-    yield cluster
-    cluster.end(*cluster.nodes)
+    command = [program("quorate"), "dev", "--nodes", "3", "--free-ports", "--output", "json"]
+    with subprocess.Popen(command, stdout=subprocess.PIPE) as dev:
+        try:
+            assert dev.stdout is not None
+            endpoints = json.loads(dev.stdout.readline())["endpoints"]
+            yield Cluster([endpoint.removeprefix("http://") for endpoint in endpoints])
+        finally:
+            dev.terminate()
+    assert dev.returncode == 0
 
 
 @pytest.fixture
-def mortal(tmp_path: Path) -> Iterator[Cluster]:
+def mortal(tmp_path: Path) -> Iterator[MortalCluster]:
     """A cluster whose nodes the test may end."""
-    cluster = Cluster(tmp_path, base_port=23051)
+    cluster = MortalCluster(tmp_path)
     cluster.start(1, 2, 3)
     yield cluster
     cluster.end(*cluster.nodes)
@@ -43,8 +49,8 @@ def client(cluster: Cluster) -> Iterator[quorate.sync.Client]:
 @pytest.fixture(scope="session")
 def silent() -> Iterator[str]:
     """The address of a node that accepts connections and never answers."""
-    with socket.create_server(("127.0.0.1", 23499), backlog=128):
-        yield "127.0.0.1:23499"
+    with socket.create_server(("127.0.0.1", 0), backlog=128) as server:
+        yield f"127.0.0.1:{server.getsockname()[1]}"
 
 
 _numbers = count()

@@ -8,7 +8,7 @@ import signal
 import pytest
 
 import quorate
-from cluster import Cluster
+from cluster import Cluster, MortalCluster
 
 
 async def append_until(stop: asyncio.Event, client: quorate.Client, name: str) -> dict[bytes, int]:
@@ -44,7 +44,7 @@ async def follow(client: quorate.Client) -> list[bytes]:
     return seen
 
 
-def test_every_record_is_there_once_and_in_order_while_leaders_die(mortal: Cluster) -> None:
+def test_every_record_is_there_once_and_in_order_while_leaders_die(mortal: MortalCluster) -> None:
     async def run() -> None:
         async with quorate.connect(*mortal.endpoints, timeout=60) as client:
             await client.create_log("l")
@@ -113,7 +113,7 @@ def test_only_the_last_writer_that_fenced_a_log_can_append(client: quorate.sync.
     assert [record.value for record in client.read(log)] == [b"by the new one"]
 
 
-def test_an_append_waits_for_every_copy_if_told_so(mortal: Cluster) -> None:
+def test_an_append_waits_for_every_copy_if_told_so(mortal: MortalCluster) -> None:
     with quorate.sync.connect(*mortal.endpoints, timeout=60, ack="all") as client:
         client.create_log("l")
         client.append("l", "everywhere")

@@ -10,9 +10,11 @@ from typing import Any
 import pytest
 
 import quorate
+from cluster import NOWHERE
+from ports import reserve
 from quorate.sync import connect
 
-NOWHERE = "127.0.0.1:23498"
+ELSEWHERE = f"127.0.0.1:{reserve(1)}"
 
 # What is called, the class of the error, and a part of its message. `Any`: a type checker would refuse these calls.
 CASES: dict[str, tuple[Callable[[Any], object], type[Exception], str]] = {
@@ -81,7 +83,7 @@ def test_bad_input(call: Callable[[Any], object], error: type[Exception], messag
 
 
 def test_addresses_may_be_in_a_list() -> None:
-    with connect(["127.0.0.1:23497", NOWHERE]) as listed, connect("127.0.0.1:23497", NOWHERE) as separate:
+    with connect([ELSEWHERE, NOWHERE]) as listed, connect(ELSEWHERE, NOWHERE) as separate:
         assert listed.endpoints == separate.endpoints
         assert len(listed.endpoints) == 2
 

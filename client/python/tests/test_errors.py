@@ -10,6 +10,7 @@ from typing import get_args
 import pytest
 
 import quorate
+from cluster import NOWHERE
 from quorate import errors
 
 PROTOCOL = Path(__file__).parents[3] / "proto" / "proto" / "quorate" / "v1" / "log.proto"
@@ -29,10 +30,10 @@ def test_no_node_answers(silent: str) -> None:
 
 
 def test_nothing_listens() -> None:
-    with quorate.sync.connect("127.0.0.1:23498", timeout=0.3) as client, pytest.raises(quorate.Error) as raised:
+    with quorate.sync.connect(NOWHERE, timeout=0.3) as client, pytest.raises(quorate.Error) as raised:
         client.describe_log("l")
     assert raised.value.kind in ("UNAVAILABLE", "DEADLINE")
-    assert "127.0.0.1:23498" in str(raised.value)
+    assert NOWHERE in str(raised.value)
 
 
 @pytest.mark.parametrize("kind", get_args(errors.Kind))

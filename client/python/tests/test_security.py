@@ -7,11 +7,11 @@ from pathlib import Path
 import pytest
 
 import quorate
-from cluster import CLUSTER_ID, Cluster
+from cluster import CLUSTER_ID, MortalCluster
 
 
 def test_nodes_know_their_callers(tmp_path: Path) -> None:
-    cluster = Cluster(tmp_path, base_port=23061)
+    cluster = MortalCluster(tmp_path)
     certificates = tmp_path / "certificates"
 
     def issue(*arguments: str) -> None:

@@ -10,7 +10,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 import quorate
-from cluster import Cluster, until
+from cluster import Cluster, MortalCluster, until
 from quorate.sync import Client
 
 both_modes = pytest.mark.parametrize("shared", [False, True], ids=["ordered", "shared"])
@@ -53,7 +53,7 @@ def test_a_worker_does_not_recreate_its_cursor(client: Client, log: str) -> None
     assert client.cursors(log) == []
 
 
-def test_a_worker_waits_out_an_outage_but_closing_does_not(mortal: Cluster) -> None:
+def test_a_worker_waits_out_an_outage_but_closing_does_not(mortal: MortalCluster) -> None:
     mortal.wait_for_features()
     outages: list[quorate.Error | None] = []
     with ThreadPoolExecutor() as threads, mortal.connect() as client:

@@ -6,14 +6,15 @@ import { createInterface } from "node:readline";
 
 import { Quorate, QuorateError } from "../src/index.js";
 import { until } from "./expect.js";
+import { reservePorts } from "./ports.js";
 
 /** The first node's port. Others are up to 202 higher. */
-const PORT = Number(process.env["QUORATE_BASE_PORT"] ?? 23_600);
+const PORT = await reservePorts(203);
 const GATEWAY = `127.0.0.1:${PORT + 90}`;
 /** Web pages from here may use the gateway. */
 export const ORIGIN = `http://127.0.0.1:${PORT + 91}`;
 
-/** Three nodes and a gateway on this machine. */
+/** Three nodes and a gateway on this machine. The tests kill both, which `quorate dev` does not survive. */
 export class RealGateway {
   readonly url = `http://${GATEWAY}`;
   readonly #dir = mkdtempSync(join(tmpdir(), "quorate-typescript-"));
@@ -67,7 +68,7 @@ export class RealGateway {
   startNode(node: number): void {
     const log = openSync(join(this.#dir, `node${node}.log`), "a");
     const config = join(this.#dir, `node${node}.toml`);
-    const words = ["--config", config];
+    const words = ["--config", config, "--set", "log.segment_mb=16", "--set", "disk.reserve_mb=0"];
     this.#nodes.set(node, spawn(join(this.programs, "quorate-node"), words, { stdio: ["ignore", log, log] }));
   }
 

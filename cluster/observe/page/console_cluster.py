@@ -15,17 +15,10 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import quote
 
+from ports import reserve
+
 CLUSTER_ID = "4c5d9f0e-6f3a-4e0e-9a51-1d2f0b3c7a10"
-PORTS = iter(range(13000, 13400))
 TIMEOUT_S = 120
-
-
-def free_port() -> int:
-    for port in PORTS:
-        with socket.socket() as probe, contextlib.suppress(OSError):
-            probe.bind(("127.0.0.1", port))
-            return port
-    raise RuntimeError("no port is free")
 
 
 def until(done: Callable[[], bool], otherwise: str) -> None:
@@ -43,8 +36,8 @@ class Cluster:
         self.secured = secured
         self.programs = Path(os.environ["QUORATE_BIN_DIR"]).resolve()
         self.processes: dict[str, subprocess.Popen[bytes]] = {}
-        self.ports = {id: {use: free_port() for use in ["client", "peer", "http"]} for id in range(1, nodes + 1)}
-        self.port = free_port()
+        self.ports = {id: {use: reserve(1) for use in ["client", "peer", "http"]} for id in range(1, nodes + 1)}
+        self.port = reserve(1)
         self.url = f"http://127.0.0.1:{self.port}/"
         self.token: str | None = None
         endpoints = ",".join(f"127.0.0.1:{ports['client']}" for ports in self.ports.values())
@@ -71,7 +64,7 @@ class Cluster:
 
     def settings(self, id: int) -> str:
         lines = [f'cluster_id = "{CLUSTER_ID}"', f"node_id = {id}", f'data_dir = "{self.folder}/node{id}"']
-        lines += ["[log]", "segment_mb = 16", "[listen]"]
+        lines += ["[log]", "segment_mb = 16", "[disk]", "reserve_mb = 0", "[listen]"]
         lines += [f'{use} = "127.0.0.1:{port}"' for use, port in self.ports[id].items()]
         if self.secured:
             certs = self.folder / "certs"
@@ -167,7 +160,7 @@ def proxy(cluster: Cluster, prefix: str) -> Iterator[str]:
         def log_message(self, *_: object) -> None:
             pass
 
-    with ThreadingHTTPServer(("127.0.0.1", free_port()), Forward) as server:
+    with ThreadingHTTPServer(("127.0.0.1", reserve(1)), Forward) as server:
         threading.Thread(target=server.serve_forever, kwargs={"poll_interval": 0.05}, daemon=True).start()
         try:
             yield f"http://127.0.0.1:{server.server_port}{prefix}/"

@@ -21,11 +21,11 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import parse_qs, urlsplit
 
+from ports import reserve
+
 HERE = Path(__file__).resolve().parent
 PAGE = HERE.parents[2] / "raft-node/src/observe/http/page/index.html"
 VERDICTS = HERE / "verdicts"
-# Each port is used once, because a tab that is closing may still send a request.
-PORTS = iter(range(13400, 13500))
 # As the node sends it.
 POLICY = "default-src 'none'; style-src 'unsafe-inline'; script-src 'unsafe-inline'; connect-src 'self'; img-src data:"
 MOMENT = r"[+-]\d+(?:\.\d+)?[smhd]"
@@ -116,14 +116,8 @@ class Mock(ThreadingHTTPServer):
     def __init__(self, overview: Overview, port: int | None = None) -> None:
         self.overview = overview
         self.asked: list[str] = []
-        for candidate in PORTS if port is None else [port]:
-            try:
-                super().__init__(("127.0.0.1", candidate), Answer)
-                break
-            except OSError as error:
-                failure = error
-        else:
-            raise failure
+        # Each port is used once, because a tab that is closing may still send a request.
+        super().__init__(("127.0.0.1", port or reserve(1)), Answer)
         self.url = f"http://127.0.0.1:{self.server_port}/"
 
     def start(self) -> "Mock":

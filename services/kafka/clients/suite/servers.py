@@ -8,11 +8,12 @@ import urllib.request
 from contextlib import ExitStack
 from pathlib import Path
 
+from .ports import reserve
 from .processes import Process, attempt, run, until
 from .tap import Tap
 
 ROOT = Path(__file__).resolve().parents[4]
-PORT = int(os.environ.get("QUORATE_BASE_PORT", "18000"))
+PORT = reserve(104)
 
 
 def address(offset: int) -> str:
@@ -115,8 +116,8 @@ class Quorate(Server):
         self.secure_address = address(22)
 
     def _start_node(self, offset: int, config: Path) -> Process:
-        # Small segments are faster to reserve.
-        settings = ("--set", f"listen.http={address(10 + offset)}", "--set", "log.segment_mb=16")
+        small_files = ("--set", "log.segment_mb=16", "--set", "disk.reserve_mb=0")
+        settings = ("--set", f"listen.http={address(10 + offset)}", *small_files)
         return self._start(f"node{offset + 1}", "quorate-node", "--config", str(config), *settings)
 
     def _start_gateway(self, offset: int, *options: str) -> Process:
