@@ -12,7 +12,8 @@ Usage: deploy/packages/check.sh [--full]
 Packs quorate and quorate-node from target/release, or from QUORATE_BIN_DIR; target/dist has those of a release.
 Boots a bare Debian in a folder, installs the Debian packages there, runs a node, the gateway, the archiver and a
 mirror, upgrades, purges and installs them again. Runs the container image as the pods of the Helm chart and as the
-services of the Compose file. Checks the chart, the systemd units and what the programs need of a system.
+services of the Compose file. Runs quorate dev from the tarball, the Debian packages and the image. Checks the chart,
+the systemd units and what the programs need of a system.
 
 Needs root on Debian. Installs the tools that are missing, changes nothing else on this machine, and says what could
 not be tested.
@@ -144,6 +145,7 @@ check_tarball() {
   elif [[ $(printf '%s\n' "$newest" "$OLDEST_GLIBC" | sort -V | tail -n 1) != "$OLDEST_GLIBC" ]]; then
     die "the programs need glibc $newest, and should run with $OLDEST_GLIBC" "build them on an older system"
   fi
+  quietly "$work/tarball/bin/quorate" dev -- "$work/tarball/bin/quorate" log create users --table
   good "tarball: its programs need glibc $newest"
 }
 
@@ -234,6 +236,8 @@ check_image() {
   good "container image, as the chart runs it with TLS"
   with_image compose.py "$work/tarball/compose/compose.yaml"
   good "container image, as the Compose file runs it"
+  with_image dev.py
+  good "container image, with quorate dev"
 }
 
 check_chart_and_image() {

@@ -52,6 +52,12 @@ done
 [[ $(systemctl is-enabled quorate-gateway) == disabled ]] || fail "the gateway was enabled"
 [[ $(systemctl is-enabled quorate-archive) == disabled ]] || fail "the archiver was enabled"
 
+step "quorate dev works for any user, and leaves nothing behind"
+# shellcheck disable=SC2016  # The inner shell expands the variable.
+apply runuser -u nobody -- quorate dev -- \
+  sh -ec 'quorate log create users --table; curl -fsS "$QUORATE_URL/v1/logs/users"'
+! compgen -G '/tmp/quorate-dev-*' || fail "its directory is left"
+
 step "first node, first record"
 quorate-node init --address 127.0.0.1 --no-start >/tmp/init.log
 chown -R quorate: /etc/quorate /var/lib/quorate

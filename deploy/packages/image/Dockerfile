@@ -14,6 +14,8 @@ COPY --from=files --chown=10001:10001 /data /var/lib/quorate
 USER 10001:10001
 WORKDIR /var/lib/quorate
 VOLUME /var/lib/quorate
+# `quorate dev` keeps its temporary data in the volume, because the root file system may be read-only.
+ENV TMPDIR=/var/lib/quorate
 # Clients, other nodes, and metrics with probes.
 EXPOSE 7101 7201 7301
 ENTRYPOINT ["/usr/bin/quorate-node"]

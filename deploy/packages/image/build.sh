@@ -53,9 +53,11 @@ umoci init --layout "$layout"
 umoci new --image "$layout:$version"
 created=$(date -u -d "@$SOURCE_DATE_EPOCH" +%FT%TZ)
 umoci raw add-layer --image "$layout:$version" --history.created "$created" "$work/layer.tar"
+# `quorate dev` keeps its temporary data in the volume, because the root file system may be read-only.
 umoci config --image "$layout:$version" --history.created "$created" --created "$created" \
   --config.user "$USER_ID:$USER_ID" --config.entrypoint /usr/bin/quorate-node \
-  --config.env PATH=/usr/bin --config.workingdir /var/lib/quorate --config.volume /var/lib/quorate \
+  --config.env PATH=/usr/bin --config.env TMPDIR=/var/lib/quorate \
+  --config.workingdir /var/lib/quorate --config.volume /var/lib/quorate \
   --config.exposedports 7101/tcp --config.exposedports 7201/tcp --config.exposedports 7301/tcp \
   --config.label org.opencontainers.image.title=Quorate --config.label "org.opencontainers.image.version=$version" \
   --config.label org.opencontainers.image.licenses=Apache-2.0
