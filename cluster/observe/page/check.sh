@@ -14,7 +14,7 @@ shows, at 320 px, in light and dark, when the node falls silent, and by keyboard
 on this machine is called. Prints where the pictures are that it took.
 
 With QUORATE_BIN_DIR, the folder with quorate and quorate-node, it also tests the console, with real gateways
-and nodes. It uses ports from 13000 to 13499.
+and nodes.
 
   --install       install Chromium with apt-get if it is missing (as root)
   --optional      without Chromium, say so and succeed
