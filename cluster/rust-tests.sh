@@ -37,31 +37,10 @@ nextest() {
 
 # ---- the edit loop ------------------------------------------------------------------------------
 
-# test_names FOLDER [FILE]: the names of the tests in these sources. It relies on rustfmt's indentation, and can't see
-# the tests that a macro names.
+# test_names FOLDER [FILE]: the names of the tests in a crate's folder, or in a crate of one file.
 test_names() (
   cd "$1" || exit
-  # shellcheck disable=SC2016  # the variables are awk's
-  find "${2:-.}" -name '*.rs' -exec awk -v single="${2:-}" '
-    FNR == 1 {
-      module = single ? "" : substr(FILENAME, 2)
-      sub(/(\/(lib|main|mod))?\.rs$/, "", module)
-      gsub(/\//, "::", module)
-      depth = 0
-      path[0] = module
-    }
-    /^ *(pub[^ ]* )?mod [a-z0-9_]+ \{$/ {
-      depth++
-      path[depth] = path[depth - 1] "::" $(NF - 1)
-      closing[depth] = $0
-      sub(/[^ ].*/, "}", closing[depth])
-    }
-    depth && $0 == closing[depth] { depth-- }
-    /^ *#\[(tokio::)?test[](]/ { is_test = 1 }
-    is_test && match($0, /fn [a-z0-9_]+/) {
-      print substr(path[depth] "::" substr($0, RSTART + 3, RLENGTH - 3), 3)
-      is_test = 0
-    }' {} +
+  find "${2:-.}" -name '*.rs' -exec awk -v single="${2:-}" -f "$ROOT/cluster/test-names.awk" {} +
 )
 
 # Prints a line "PACKAGE CARGO_OPTION NAME" for each test of the workspace, without compiling anything.

@@ -46,6 +46,7 @@ cd "$ROOT"
 selects() { run 0 test "$(programs_with "$1")" = "$2"; }
 selects service::drain 'quorate-raft-node --test=all'
 selects ports::tests::no_port_is 'quorate-local --lib'
+selects producer::window::tests 'quorate-client --lib'
 selects scripts::quickstart 'quorate-cluster --test=cli'
 selects everything_released $'quorate-client --test=all\nquorate-proto --test=released'
 selects 'no such test' ''
