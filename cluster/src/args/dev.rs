@@ -7,6 +7,7 @@ use std::{
 };
 
 use clap::{Args, value_parser};
+use quorate_gateway::{Origin, parse_origin};
 
 /// Run a complete Quorate on this machine, for development and tests.
 #[derive(Clone, Debug, Args)]
@@ -51,8 +52,8 @@ pub struct DevArgs {
     #[arg(long, value_name = "HOST", requires = "listen", value_parser = parse_host)]
     pub advertise: Option<String>,
     /// Accept HTTP requests from web pages from this origin; can be repeated
-    #[arg(long = "allow-origin", value_name = "ORIGIN")]
-    pub allowed_origins: Vec<String>,
+    #[arg(long = "allow-origin", value_name = "ORIGIN", value_parser = parse_origin)]
+    pub allowed_origins: Vec<Origin>,
     /// Run this command when the cluster is ready, then stop and exit with the command's exit code
     #[arg(last = true, value_name = "COMMAND")]
     pub command: Vec<OsString>,

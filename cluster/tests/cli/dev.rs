@@ -150,6 +150,11 @@ fn the_settings_of_the_user_reach_neither_the_servers_nor_the_command() {
 }
 
 #[test]
+fn a_malformed_origin_is_a_usage_error() {
+    Sandbox::new().fails(&["--allow-origin", "app", "--", "true"], 2, "an origin is http://");
+}
+
+#[test]
 fn clients_are_sent_to_the_advertised_host() {
     let sandbox = Sandbox::new();
     let mut dev = sandbox.start(&["--listen", "127.0.0.1", "--advertise", "localhost"]);

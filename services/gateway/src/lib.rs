@@ -53,7 +53,10 @@ use quorate_kit::{
 };
 use tokio::{net::TcpListener, sync::watch, time};
 
-pub use self::args::GatewayArgs;
+pub use self::{
+    args::GatewayArgs,
+    origins::{Origin, parse as parse_origin},
+};
 use self::{
     call::Call,
     callers::Callers,

@@ -4,6 +4,7 @@ use std::{env, fs, io, path::PathBuf, process::Command, time::Duration};
 
 use futures::future::try_join_all;
 use quorate_client::Client;
+use quorate_gateway::Origin;
 use quorate_kit::exit::Failure;
 use quorate_local::{Process, config::Node, program, until};
 
@@ -89,7 +90,7 @@ impl<'a> Servers<'a> {
     }
 
     /// Returns when all are ready. The gateway comes last, as it pauses for a second if the nodes are not ready.
-    pub async fn start(&mut self, origins: &[String], timeout: Duration) -> Result<(), Failure> {
+    pub async fn start(&mut self, origins: &[Origin], timeout: Duration) -> Result<(), Failure> {
         let nodes: Vec<Node> =
             (1..).zip(&self.addresses.nodes).map(|(id, at)| self.describe(id, at)).collect();
         for node in &nodes {
@@ -131,7 +132,7 @@ impl<'a> Servers<'a> {
         self.spawn(name, command)
     }
 
-    fn start_gateway(&self, origins: &[String]) -> Result<Server, Failure> {
+    fn start_gateway(&self, origins: &[Origin]) -> Result<Server, Failure> {
         let addresses = self.addresses;
         let mut command = program::command(&self.programs.quorate);
         command.args(["gateway", "--profile", NO_PROFILE]);
