@@ -128,10 +128,10 @@ progress_line() {
   info "$(($2 / 60)) min $(($2 % 60)) s: $packages packages${all:+, RocksDB $parts of $all parts}"
 }
 
-# Before the first build, says how long it will take.
+# Before the first build, warns that it takes long.
 first_build() {
-  [[ ! -e $BIN_DIR/quorate-node ]] || return 0
-  info "the first build compiles RocksDB and some 300 packages: 10 to 20 minutes on two cores"
+  ! compgen -G "$BIN_DIR/deps/quorate_node-*" >/dev/null || return 0
+  info "the first build compiles over 300 packages; docs/building.md says how long that takes"
 }
 
 build() {
