@@ -124,6 +124,9 @@ pub(super) struct Session {
     reply_to: mpsc::UnboundedSender<AppendAnswer>,
     replies: mpsc::UnboundedReceiver<AppendAnswer>,
     in_flight: usize,
+    /// The follower has once accepted everything that was sent. The planted fault waits for that,
+    /// because a follower whose first conflict is hidden never gets a log that could differ.
+    logs_matched: bool,
     done: bool,
 }
 
@@ -136,7 +139,7 @@ impl Session {
     ) -> Self {
         let (reply_to, replies) = mpsc::unbounded_channel();
         let frames = Some(frames);
-        Self { me, to, lane, frames, reply_to, replies, in_flight: 0, done: false }
+        Self { me, to, lane, frames, reply_to, replies, in_flight: 0, logs_matched: false, done: false }
     }
 
     /// A planted fault: the leader counts its own log as the follower's.
@@ -181,7 +184,7 @@ impl Session {
                 state.waiters.insert(frame.seq, self.reply_to.clone());
             }
             self.in_flight += 1;
-            if planted::is("apply_before_commit") {
+            if self.logs_matched && planted::is("apply_before_commit") {
                 self.answer_for_the_follower(&frame);
             }
             let conn = self.lane.conn;
@@ -220,6 +223,10 @@ impl Stream for Session {
         match self.replies.poll_recv(cx) {
             Poll::Ready(Some(answer)) => {
                 self.in_flight -= 1;
+                let accepted = answer.as_ref().is_ok_and(|reply| {
+                    matches!(reply.result, Some(pb::append_reply_frame::Result::Ok(_)))
+                });
+                self.logs_matched |= accepted && self.in_flight == 0;
                 self.done = answer.is_err();
                 Poll::Ready(Some(answer))
             }
