@@ -139,7 +139,17 @@ impl Session {
     ) -> Self {
         let (reply_to, replies) = mpsc::unbounded_channel();
         let frames = Some(frames);
-        Self { me, to, lane, frames, reply_to, replies, in_flight: 0, logs_matched: false, done: false }
+        Self {
+            me,
+            to,
+            lane,
+            frames,
+            reply_to,
+            replies,
+            in_flight: 0,
+            logs_matched: false,
+            done: false,
+        }
     }
 
     /// A planted fault: the leader counts its own log as the follower's.
