@@ -196,6 +196,11 @@ fn a_server_that_exits_is_named_and_stops_the_rest() {
     assert_eq!(dev.exit_code(), Some(1));
     let message = dev.stderr();
     assert!(message.contains("node1 exited with signal: 9"), "{message}");
-    sandbox.fails(&["--allow-origin", "nonsense", "--", "true"], 1, "an origin is http://");
+
+    // In place of a node, the command line refuses the node's options and exits at once.
+    let mut command = sandbox.command(&["--", "true"]);
+    let output = command.env("QUORATE_NODE_BIN", QUORATE).output().unwrap();
+    assert_eq!(output.status.code(), Some(1), "{output:?}");
+    assert!(text(&output.stderr).contains("its last output: Usage: quorate"), "{output:?}");
     sandbox.wait_until_clean();
 }
