@@ -42,6 +42,10 @@ pub(super) const RUN_VARIABLE: &str = "QUORATE_DEV_RUN";
 const EXIT_TIMEOUT: Duration = Duration::from_secs(1);
 const EXIT_INTERVAL: Duration = Duration::from_millis(20);
 
+/// One search can miss a process that forks meanwhile, or whose environment is empty because it is in `exec`.
+/// So this many searches in a row must find nothing.
+const EMPTY_SEARCHES: u32 = 10;
+
 /// The running cleaner, as `quorate dev` sees it.
 pub(super) struct Cleaner {
     process: Child,
@@ -120,13 +124,15 @@ fn delete(dir: &Path) -> Result<(), Failure> {
 }
 
 fn stop_processes(run_id: Uuid) -> io::Result<()> {
+    let mut empty_searches = 0;
     for signal in [Signal::TERM, Signal::KILL] {
         let start = Instant::now();
         let mut signalled: Vec<Pid> = Vec::new();
         // The search is repeated, because a process may have started another one meanwhile.
         while start.elapsed() < EXIT_TIMEOUT {
             let running = processes_of(run_id)?;
-            if running.is_empty() {
+            empty_searches = if running.is_empty() { empty_searches + 1 } else { 0 };
+            if empty_searches == EMPTY_SEARCHES {
                 return Ok(());
             }
             for pid in running.iter().filter(|pid| !signalled.contains(pid)) {
