@@ -36,10 +36,8 @@ pub struct Nodes {
 impl Nodes {
     /// `join` names the first `listed` of them.
     pub fn new(listed: u16, hosts: fn(u16) -> String) -> Self {
-        let (dir, ports) = (
-            TempDir::new_in(scratch::in_memory_or(env!("CARGO_TARGET_TMPDIR"))).unwrap(),
-            Ports::reserve(30).unwrap(),
-        );
+        let dir = TempDir::new_in(scratch::in_memory_or(env!("CARGO_TARGET_TMPDIR"))).unwrap();
+        let ports = Ports::reserve(30).unwrap();
         let (has_certificates, has_principals) = (false, false);
         let (join, first_line) = (Vec::new(), String::new());
         let mut this = Self {
