@@ -52,8 +52,10 @@ impl FormatLevel {
     pub const KAFKA: Self = Self(12);
     /// Groups can be split, and placed on some of the nodes.
     pub const SPLITS: Self = Self(13);
+    /// Everything that version 0.9.0 adds; `docs/reference/format-levels.md` lists it.
+    pub const SAFEGUARDS: Self = Self(14);
     /// The highest that this build can apply.
-    pub const HIGHEST: Self = Self::SPLITS;
+    pub const HIGHEST: Self = Self::SAFEGUARDS;
 
     /// The first version that can apply it; `None` if this build does not know the level.
     #[must_use]
@@ -72,6 +74,7 @@ impl FormatLevel {
             | Self::TABLES
             | Self::KAFKA
             | Self::SPLITS => Some("0.8.0"),
+            Self::SAFEGUARDS => Some("0.9.0"),
             _ => None,
         }
     }
