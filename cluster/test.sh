@@ -99,6 +99,8 @@ for stage in "${stages[@]}"; do
   [[ -e $RESULTS/$stage.log ]] || continue
   title "The end of stage $stage"
   plain "$RESULTS/$stage.log" | tail -n 25 | cut -c -400
+  # The message of a failed Rust test can be far from the end.
+  plain "$RESULTS/$stage.log" | awk '/ panicked at / { lines = 4 } lines-- > 0' | tail -n 40 | cut -c -400
 done
 
 title "Rust tests"

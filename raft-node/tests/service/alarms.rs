@@ -68,6 +68,9 @@ async fn a_lost_node_is_an_alarm_until_it_is_back() {
     until(&cluster, leader, "is well again", |page| is(page, well)).await;
     // The history goes on, and only new values are sent.
     let since = page["history"]["until_ms"].as_u64().expect("a time");
+    // The node can be back before the history has its next second.
+    let goes_on = |page: &Value| page["history"]["until_ms"].as_u64() > Some(since + 1000);
+    until(&cluster, leader, "has newer values", goes_on).await;
     let (_, newer) = cluster.get(leader, &format!("/overview?since={since}")).await;
     let newer: Value = serde_json::from_str(&newer).expect("JSON");
     let values = newer["history"]["series"]["appends"].as_array().expect("values").len();
