@@ -28,8 +28,10 @@ pub const ENVIRONMENT: &str = "QUORATE_LOG";
 /// The most detailed level of each library, unless the level names the library. openraft's
 /// heartbeats and replication warn at every attempt to reach a peer that is down, many times a
 /// second; `crate::peer` logs that once.
-const CAPPED: [(&str, LevelFilter); 9] = [
+const CAPPED: [(&str, LevelFilter); 10] = [
     ("openraft", LevelFilter::WARN),
+    // It logs each call that arrives during a clean stop as an error, which the caller also gets.
+    ("openraft::raft::raft_inner", LevelFilter::OFF),
     ("openraft::core::heartbeat", LevelFilter::ERROR),
     ("openraft::engine::handler::replication_handler", LevelFilter::ERROR),
     ("openraft::replication", LevelFilter::ERROR),
@@ -189,7 +191,7 @@ mod tests {
 
     #[test]
     fn libraries_log_little_unless_named() {
-        let repeated = "openraft::core::heartbeat=error,\
+        let repeated = "openraft::raft::raft_inner=off,openraft::core::heartbeat=error,\
             openraft::engine::handler::replication_handler=error,openraft::replication=error,";
         let others = "h2=warn,hyper=warn,hyper_util=warn,tonic=warn,tower=warn,";
         assert_eq!(capped("info"), Ok(format!("openraft=warn,{repeated}{others}info")));
@@ -198,10 +200,11 @@ mod tests {
         assert_eq!(capped(all_of_it), Ok(format!("openraft=warn,{others}{all_of_it}")));
         let one = "info,openraft::replication=warn";
         assert_eq!(capped(one), Ok(format!("openraft=warn,{repeated}{others}{one}")));
-        for quiet in ["error", "off", "ERROR,quorate_raft_node=info"] {
+        assert_eq!(capped("off"), Ok("off".to_owned()));
+        for quiet in ["error", "ERROR,quorate_raft_node=info"] {
             assert_eq!(
                 capped(quiet),
-                Ok(quiet.to_owned()),
+                Ok(format!("openraft::raft::raft_inner=off,{quiet}")),
                 "libraries never log more than asked for"
             );
         }
