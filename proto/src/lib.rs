@@ -13,6 +13,7 @@ mod placement;
 pub mod refusals;
 pub mod route;
 mod unary;
+pub mod zones;
 
 /// `quorate.v1`: the client API.
 #[allow(missing_docs, reason = "generated")]

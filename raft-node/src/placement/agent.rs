@@ -156,7 +156,6 @@ impl Placement {
             .flat_map(|map| &map.groups)
             .filter(|group| group.is_leaving(self.client.me().node_id));
         NodeReport {
-            refused: String::new(),
             zone: build.zone,
             drained: build.drained,
             storage_full,
@@ -166,6 +165,7 @@ impl Placement {
             led,
             leaving: leaving.map(|group| group.group).collect(),
             snapshots: self.endpoint.snapshots(),
+            ..NodeReport::default()
         }
     }
 

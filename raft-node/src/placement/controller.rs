@@ -362,6 +362,7 @@ impl Controller<'_> {
             groups: groups.collect(),
             moves,
             map: Some(map),
+            obstacles: Vec::new(),
         }
     }
 }

@@ -39,7 +39,10 @@ impl Placement {
         node_id: NodeId,
         step: Option<MoveStep>,
     ) -> Result<NodeReport, String> {
-        let (call, timeout) = (PlacementCall { step }, step.map_or(REPORT_WITHIN, |_| STEP_WITHIN));
+        let (call, timeout) = (
+            PlacementCall { step, ..PlacementCall::default() },
+            step.map_or(REPORT_WITHIN, |_| STEP_WITHIN),
+        );
         let report = if node_id == self.client.me().node_id {
             runtime::timeout(timeout, self.answer(call)).await.map_err(|_| "the step takes long")?
         } else {
