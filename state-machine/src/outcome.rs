@@ -347,7 +347,7 @@ pub enum Refused {
     /// The log is a copy that is not finished.
     #[error(
         "log {0:?} is being restored, and is read-only until that is finished. If the restore was interrupted, \
-         run it again, or delete the log"
+         run it again"
     )]
     ReadOnly(LogName),
     /// The steps of a copy contradict each other, or the log.
@@ -355,7 +355,7 @@ pub enum Refused {
     BadCopy { log: LogName, why: &'static str },
     /// As many archives report to the cluster as it can know.
     #[error(
-        "{limit} archives report to this cluster, which is the limit: remove one with `quorate archive forget`"
+        "{limit} archives report to this cluster, which is the limit: if one is retired, remove it with `quorate archive forget`"
     )]
     TooManyArchives { limit: u64 },
     /// The name belongs to a link whose other site writes.

@@ -100,7 +100,7 @@ impl Client {
         };
         let message = format!(
             "{name:?} {found}, because tables need version 0.8.0 on all nodes; upgrade them, \
-             delete the log, and create the table again"
+             and create the table under another name"
         );
         Err(Error::of(ErrorKind::Unsupported, message).with_effect(effect))
     }

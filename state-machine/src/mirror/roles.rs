@@ -96,9 +96,7 @@ pub(super) fn apply<V: View>(
         (LinkChange::Confirm { index, at }, _) => loss::confirm(session, key.id, index, at)?,
         (LinkChange::Delete, role) => {
             if role == Role::Copy && !copies(session, key)?.is_empty() {
-                return refuse(
-                    "it still has copies here: promote it, or delete them too".to_owned(),
-                );
+                return refuse("it still has copies here: --keep-copies keeps them".to_owned());
             }
             if others.iter().all(|other| !overlap(other, key)) {
                 forget_forks(session, key)?;
@@ -112,8 +110,8 @@ pub(super) fn apply<V: View>(
             let role = if role == Role::Copy { "the copy" } else { "the source" };
             let term = link.term;
             return refuse(format!(
-                "the change doesn't fit its state: this site is {role} in term {term}. See \
-                 `quorate mirror status` at both sites"
+                "the change doesn't fit its state: this site is {role} in term {term}. Compare \
+                 `quorate mirror status` with the other site's"
             ));
         }
     }
@@ -146,7 +144,7 @@ fn obstacle_to_creation<V: View>(
     }
     let existing = session.logs_of(&link.key)?.into_iter().next();
     Ok(existing.map(|(name, _)| {
-        format!("log {name:?} exists here, and a mirror overwrites nothing. Delete it, or choose other logs")
+        format!("log {name:?} exists here, and a mirror overwrites nothing. Choose other logs, or another cluster")
     }))
 }
 
