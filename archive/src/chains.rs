@@ -33,6 +33,7 @@ pub struct Chain {
     /// When the last readable round was completed, or 0.
     pub last_ms: u64,
     /// Everything that was acknowledged before this time is in the chain, or in one of its gaps.
+    /// 0 until the chain has a cut of every group.
     pub current_ms: u64,
     /// The gaps of the rounds up to this one are accepted.
     pub accepted_through: u64,

@@ -9,11 +9,14 @@ use bytes::Bytes;
 use quorate_proto::{
     admin::v1::Principal,
     copy::v1::{CutEnd, ExportResponse, LogChange, LogState, Rows},
+    route::Layout,
 };
 
 use crate::{
     Committed, Error, Log, Outcome, Point, Result, Writer, codec,
-    format::{Block, Gap, Header, LogBlocks, LogDelta, Principals, Round, StoredRows},
+    format::{
+        Block, Gap, Header, LogBlocks, LogDelta, MissingGroup, Principals, Round, StoredRows,
+    },
     packer::Packer,
 };
 
@@ -28,6 +31,7 @@ pub struct Draft<'a> {
     writer: &'a mut Writer,
     requested_ms: u64,
     ends: Vec<Option<CutEnd>>,
+    missing: Vec<MissingGroup>,
     deleted: BTreeSet<String>,
     logs: BTreeMap<String, Changed>,
     principals: Option<Principals>,
@@ -82,8 +86,9 @@ impl<'a> Draft<'a> {
     pub(crate) fn new(writer: &'a mut Writer, requested_ms: u64) -> Self {
         let (archive, round) = (&writer.archive, writer.point().header().round + 1);
         Self {
-            requested_ms: requested_ms.max(writer.point().header().requested_ms),
+            requested_ms: requested_ms.max(writer.point().header().cuts_requested_ms()),
             ends: vec![None; writer.groups as usize],
+            missing: Vec::new(),
             deleted: BTreeSet::new(),
             logs: BTreeMap::new(),
             principals: None,
@@ -92,6 +97,26 @@ impl<'a> Draft<'a> {
             failure: None,
             writer,
         }
+    }
+
+    /// Leaves the logs of these groups as they are, and records that the round has no cut of them.
+    /// Call it before any response is added.
+    pub async fn skip(&mut self, layout: Layout, groups: &[u32]) -> Result<()> {
+        assert!(self.logs.is_empty() && self.deleted.is_empty(), "no cut is stored in part");
+        let last = self.writer.point().header();
+        for &group in groups {
+            let ancestor = last.ancestor(layout, group);
+            let was_missing = last.missing.iter().any(|missing| missing.group == ancestor);
+            let current_ms = match last.current_ms_of(ancestor) {
+                Some(ms) if !was_missing => ms.max(self.writer.idle_until_ms().await?),
+                ms => ms.unwrap_or(0),
+            };
+            let patterns = &self.writer.archive.manifest().patterns;
+            let unselected = !patterns.iter().any(|pattern| layout.may_hold(group, pattern));
+            self.missing.push(MissingGroup { group, current_ms, unselected });
+            self.ends[group as usize] = Some(last.kept_position(layout, group));
+        }
+        Ok(())
     }
 
     /// Adds the next response of a group's cut. Waits while the uploads are behind.
@@ -236,24 +261,36 @@ impl<'a> Draft<'a> {
 
         let deleted_logs = self.deleted.into_iter().collect();
         let mut round = Round { deleted_logs, principals: self.principals, ..Round::default() };
-        let before = if last.round == 0 { self.writer.predecessor().await? } else { None };
+        let is_first_cut = |log: &Changed| {
+            log.delta.info().is_some_and(|info| last.current_ms_of(info.group).is_none())
+        };
+        let needs_predecessor = last.round == 0 || self.logs.values().any(is_first_cut);
+        let before = if needs_predecessor { self.writer.predecessor().await? } else { None };
         for (name, log) in self.logs {
-            add_log(&mut round, point, before.as_ref(), name, log);
+            let is_first_cut = is_first_cut(&log);
+            let before = before.as_ref().filter(|_| is_first_cut);
+            add_log(&mut round, point, before, is_first_cut, name, log);
         }
         let same_floor = |(a, b): (&CutEnd, &CutEnd)| a.epoch_floor == b.epoch_floor;
         if last.round > 0
             && round == Round::default()
+            && self.missing == last.missing
             && positions.iter().zip(&last.positions).all(same_floor)
         {
             return self.writer.confirm(self.requested_ms).await;
         }
+        let lacking = self.missing.iter().filter(|missing| !missing.unselected);
+        let requested_ms =
+            lacking.map(|missing| missing.current_ms).fold(self.requested_ms, u64::min);
         round.header = Some(Header {
             chain: last.chain,
             round: summary.round,
             previous_hash: point.hash.clone(),
             period: last.next_period(),
             ends_period: point.period_ends_with(&round),
-            requested_ms: self.requested_ms,
+            requested_ms,
+            others_requested_ms: if self.missing.is_empty() { 0 } else { self.requested_ms },
+            missing: self.missing,
             completed_ms: completed_ms.max(self.requested_ms).max(last.completed_ms),
             positions,
         });
@@ -267,15 +304,22 @@ impl<'a> Draft<'a> {
 }
 
 /// Adds a log to the round, with the gap before its new records, unless it is unchanged. `before` is
-/// the end of the previous chain, if this round begins a new one.
-fn add_log(round: &mut Round, point: &Point, before: Option<&Point>, name: String, log: Changed) {
+/// the end of the previous chain, if this is the chain's first cut of the log's group.
+fn add_log(
+    round: &mut Round,
+    point: &Point,
+    before: Option<&Point>,
+    is_first_cut: bool,
+    name: String,
+    log: Changed,
+) {
     let Changed { incarnation, mut delta, next_offset, blocks, .. } = log;
     let known = point.incarnation(&name, incarnation);
     let resumes = blocks.first().map_or(next_offset, |block| block.first_offset);
     let archived = match known.or_else(|| before?.incarnation(&name, incarnation)) {
         Some(known) => known.info.next_offset,
         // What was trimmed before the archive began was never meant to be in it.
-        None if point.header().round == 0 && before.is_none() => resumes,
+        None if is_first_cut && before.is_none() => resumes,
         // A restored log never had records below its first start.
         None if incarnation >= FIRST_RESTORED_INCARNATION => {
             delta.state.as_ref().map_or(0, |state| state.trimmed_on_request)

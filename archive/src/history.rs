@@ -48,7 +48,7 @@ impl Archive {
             }
         }
         // A full copy is completed long after its cut, so an older chain may be more current.
-        candidates.sort_by_key(|header| std::cmp::Reverse(header.requested_ms));
+        candidates.sort_by_key(|header| std::cmp::Reverse(header.cuts_requested_ms()));
         for Header { chain, round, .. } in candidates {
             // Only a newer chain makes up for damage.
             if first_damage.as_ref().is_some_and(|damage: &Damage| damage.chain > chain) {

@@ -9,6 +9,7 @@
 //! | open an archive, and manage its chains | [`Archive`] | `archive`, `chains` |
 //! | add rounds | [`Writer`], [`Draft`] | `writer`, `draft`, `packer` |
 //! | get the state at a round | [`Point`] | `point`, `history`, `last_seen` |
+//! | see which groups a round lacks | [`format::Header`] | `missing` |
 //! | read the records up to a round | [`Archive::batches`] | `blocks` |
 //! | read the rows of tables | [`Archive::rows`] | `rows` |
 //! | read from an offset or a time | [`Lookup`] | `lookup`, `cache` |
@@ -29,6 +30,7 @@ mod history;
 mod last_seen;
 mod layout;
 mod lookup;
+mod missing;
 mod packer;
 pub mod planted;
 mod point;

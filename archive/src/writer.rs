@@ -5,7 +5,7 @@ use quorate_proto::{copy::v1::KnownLog, route::Layout, v1::LogInfo};
 
 use crate::{
     Archive, Damage, Draft, Error, Point, Result, codec,
-    format::{Gap, Heartbeat, Round},
+    format::{Gap, Header, Heartbeat, Round},
     history::{Indexes, bad_round},
     layout, planted, task,
 };
@@ -102,7 +102,7 @@ impl Writer {
         .collect()
     }
 
-    /// When the last committed or idle round was requested.
+    /// When the last committed or idle round with all groups was requested.
     #[must_use]
     pub fn current_ms(&self) -> u64 {
         self.current_ms
@@ -119,6 +119,14 @@ impl Writer {
         self.archive.save(layout::HEARTBEAT, &Heartbeat { chain, round, current_ms }).await?;
         self.published_ms = current_ms;
         Ok(())
+    }
+
+    /// Until when idle rounds, also those of an earlier writer, have found no change in any group.
+    pub(crate) async fn idle_until_ms(&self) -> Result<u64> {
+        let Header { chain, round, .. } = *self.point.header();
+        let heartbeat = self.archive.heartbeat().await?;
+        let heartbeat = heartbeat.filter(|beat| beat.chain == chain && beat.round == round);
+        Ok(self.current_ms.max(heartbeat.map_or(0, |beat| beat.current_ms)))
     }
 
     /// The end of the previous chain, if it can be read. Damage there has an alarm of its own.
@@ -166,6 +174,10 @@ impl Writer {
     pub(crate) async fn confirm(&mut self, requested_ms: u64) -> Result<Outcome> {
         if !self.is_at_end().await? {
             return Ok(Outcome::Lost);
+        }
+        if self.point.header().lacking().next().is_some() {
+            // A heartbeat speaks for all groups.
+            return Ok(Outcome::Idle);
         }
         self.current_ms = requested_ms;
         // A clock that was set back must not stop the heartbeat.

@@ -108,6 +108,7 @@ mod admin;
 mod append;
 mod arrival;
 mod attributes;
+mod available;
 mod batch;
 mod bookmark;
 mod borrowed;
@@ -155,6 +156,7 @@ pub use admin::{
 };
 pub use append::{AckLevel, AppendOptions, AppendPart, Appended, IntoBatch, Receipt};
 pub use attributes::{Attributes, attributes_of};
+pub use available::AvailableLogs;
 pub use batch::{
     Batch, BatchBuilder, MAX_BATCH_BYTES, MAX_BATCH_RECORDS, MAX_HEADER_BYTES, MAX_HEADERS,
     MAX_KEY_BYTES, MAX_RECORD_BYTES, Record, RecordDetails,

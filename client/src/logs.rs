@@ -247,7 +247,8 @@ impl Client {
     /// ```
     ///
     /// # Errors
-    /// The consistency could not be met in time.
+    /// The consistency could not be met in time in every group. [`Self::list_available_logs`] lists
+    /// the logs of the other groups then.
     pub async fn list_logs(
         &self,
         prefix: &str,
@@ -260,6 +261,7 @@ impl Client {
             page_size,
             page_token: page.unwrap_or_default().to_owned(),
             consistency: Some(consistency.to_wire()),
+            ..Default::default()
         };
         let call = Call::read("ListLogs", prefix, consistency);
         let (answer, _) = self.call(call, rpc!(list_logs, request)).await?;

@@ -49,6 +49,9 @@ pub(crate) struct FailedAttempts {
     began: Option<Instant>,
     /// One for each node, the newest last.
     failures: Vec<Error>,
+    /// The last refusal from a node, and if possible one that is more than a redirect. Unlike a
+    /// timeout or a failed connection, it names the group that is unavailable.
+    report: Option<Error>,
     /// Number of nodes that the client knows.
     nodes: usize,
 }
@@ -58,6 +61,10 @@ impl FailedAttempts {
     pub(crate) fn note(&mut self, error: &Error, nodes: usize) {
         self.nodes = nodes;
         self.began.get_or_insert_with(runtime::now);
+        let is_better = !is_redirect(error) || self.report.as_ref().is_none_or(is_redirect);
+        if error.is_from_node() && is_better {
+            self.report = Some(error.clone().with_attempts(Vec::new()));
+        }
         // The client's own timeout says less than the node's earlier answer.
         let explains = |old: &Error| old.endpoint() == error.endpoint() && is_stale(old);
         if is_own_timeout(error) && self.failures.iter().any(explains) {
@@ -75,6 +82,7 @@ impl FailedAttempts {
     /// Forgets the failures, because there was progress.
     pub(crate) fn clear(&mut self) {
         self.began = None;
+        self.report = None;
         self.failures.clear();
     }
 
@@ -87,10 +95,14 @@ impl FailedAttempts {
     pub(crate) fn explain(&self, error: Error) -> Error {
         let reason = self.failures.iter().rev().find(|failure| says_no_leader(failure));
         let reason = reason.or(self.failures.iter().rfind(|failure| is_stale(failure)));
-        let reason = reason.or(self.failures.last());
+        let reason = reason.or(self.report.as_ref()).or(self.failures.last());
+        let says_more = |reason: &Error| {
+            is_own_timeout(&error)
+                || error.is_unreached() && reason.is_from_node()
+                || is_redirect(&error) && reason.is_from_node() && !is_redirect(reason)
+        };
         let error = match reason {
-            // The client's own message says only that the time is up.
-            Some(reason) if is_own_timeout(&error) => {
+            Some(reason) if says_more(reason) => {
                 let at = reason.endpoint().map(|at| format!(" (from {at})")).unwrap_or_default();
                 let message = format!("{}; before that: {}{at}", error.message(), reason.message());
                 error.with_message(message)
@@ -112,6 +124,10 @@ impl FailedAttempts {
 
 fn is_own_timeout(error: &Error) -> bool {
     error.kind() == ErrorKind::Deadline && !error.is_from_node()
+}
+
+fn is_redirect(error: &Error) -> bool {
+    error.kind() == ErrorKind::NotLeader && error.leader().is_some()
 }
 
 fn is_stale(error: &Error) -> bool {

@@ -57,6 +57,12 @@ impl Group<'_> {
         self.voters.iter().filter(|node| !self.down.contains(node)).count()
     }
 
+    /// Whether too few of its voters are up to elect a leader.
+    #[must_use]
+    pub fn lacks_majority(&self) -> bool {
+        !self.voters.is_empty() && 2 * self.live_voters() <= self.voters.len()
+    }
+
     /// The node whose new replica is still incomplete.
     #[must_use]
     pub fn arriving(&self) -> Option<u64> {
@@ -76,6 +82,19 @@ impl Group<'_> {
             () => return None,
         })
     }
+}
+
+/// Names groups in a message: "group 3", or "groups 1-4, 7".
+#[must_use]
+pub fn name_groups(numbers: impl AsRef<[u32]>) -> String {
+    let mut numbers = numbers.as_ref().to_vec();
+    numbers.sort_unstable();
+    let runs = numbers.chunk_by(|a, b| a + 1 == *b).map(|run| match run {
+        [first, .., last] => format!("{first}-{last}"),
+        _ => run[0].to_string(),
+    });
+    let noun = if numbers.len() == 1 { "group" } else { "groups" };
+    format!("{noun} {}", runs.collect::<Vec<_>>().join(", "))
 }
 
 /// The newest map that these nodes have; `None` without placement.

@@ -42,9 +42,24 @@ impl Client {
     /// # Errors
     /// No node answers, or `linearizable` is set and a group has no quorum.
     pub async fn list_links(&self, linearizable: bool) -> Result<ListLinksResponse> {
-        let request = ListLinksRequest { linearizable };
-        let level =
-            if linearizable { Consistency::linearizable() } else { Consistency::eventual() };
+        self.links(ListLinksRequest { linearizable, allow_partial: false }).await
+    }
+
+    /// Like [`Self::list_links`], but leaves out the groups that don't answer that node in time, and
+    /// names them in `missing_groups`.
+    ///
+    /// # Errors
+    /// No node answers, or a group is unavailable and the nodes run a release before 0.9.0.
+    pub async fn list_available_links(&self, linearizable: bool) -> Result<ListLinksResponse> {
+        self.links(ListLinksRequest { linearizable, allow_partial: true }).await
+    }
+
+    async fn links(&self, request: ListLinksRequest) -> Result<ListLinksResponse> {
+        let level = if request.linearizable {
+            Consistency::linearizable()
+        } else {
+            Consistency::eventual()
+        };
         // No node is sure to lead all groups.
         let client = self.with_route(Route::Spread);
         let call = Call::read("ListLinks", AUDIT_LOG, &level);

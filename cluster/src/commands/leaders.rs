@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use quorate_kit::{
     exit::Failure,
+    listing::unavailable,
     options::Global,
     output::{Align, Cell, Output, Style, Table},
     sdk,
@@ -22,11 +23,14 @@ struct Leader {
     zone: Option<String>,
 }
 
-#[derive(Serialize)]
+#[derive(Default, Serialize)]
 struct Document {
     /// Zones where leaders should be, the best first.
     preferred: Vec<String>,
     leaders: Vec<Leader>,
+    /// The groups without a majority.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    missing_groups: Vec<u32>,
 }
 
 /// Runs the command.
@@ -41,7 +45,7 @@ pub async fn run(args: &LeadersArgs, global: &Global, output: Output) -> Result<
 }
 
 async fn show(global: &Global, output: Output) -> Result<(), Failure> {
-    let mut document = Document { preferred: Vec::new(), leaders: Vec::new() };
+    let mut document = Document::default();
     let answers = nodes::ask_all(&sdk::client(global)?).await;
     let known = joined(nodes::answered(&answers));
     for group in member::groups(global, output).await? {
@@ -52,6 +56,10 @@ async fn show(global: &Global, output: Output) -> Result<(), Failure> {
         // Waiting for a leader asks all nodes again, which is too slow for every group.
         let (node, members) = match led {
             Some(led) => led,
+            None if known.is_some_and(|known| known.lacks_majority()) => {
+                document.missing_groups.push(group.number);
+                continue;
+            }
             None => group.leader().await.map(|leader| (leader.id, leader.members))?,
         };
         // Only group 0 has them.
@@ -60,10 +68,14 @@ async fn show(global: &Global, output: Output) -> Result<(), Failure> {
         let zone = own.map(|member| member.zone).filter(|zone| !zone.is_empty());
         document.leaders.push(Leader { group: group.number, node, zone });
     }
-    output.answer(&document, || text(&document, output.color))
+    output.answer(&document, || text(&document, output.color))?;
+    match document.missing_groups.as_slice() {
+        [] => Ok(()),
+        missing => Err(unavailable(missing, "the list is incomplete")),
+    }
 }
 
-fn text(Document { preferred, leaders }: &Document, color: bool) -> String {
+fn text(Document { preferred, leaders, missing_groups }: &Document, color: bool) -> String {
     let mut table =
         Table::new(&[("GROUP", Align::Right), ("LEADER", Align::Right), ("ZONE", Align::Left)]);
     for Leader { group, node, zone } in leaders {
@@ -75,6 +87,7 @@ fn text(Document { preferred, leaders }: &Document, color: bool) -> String {
         table.row(vec![group.into(), node.into(), zone]);
     }
     let preferred = match preferred.is_empty() {
+        true if missing_groups.contains(&0) => String::new(),
         true => "leaders may be in any zone\n".to_owned(),
         false => format!("preferred zones: {}\n", preferred.join(", ")),
     };
@@ -112,6 +125,7 @@ mod tests {
         let mut document = Document {
             preferred: vec!["eu-1".to_owned(), "eu-2".to_owned()],
             leaders: vec![leader(0, 3, Some("eu-1")), leader(1, 12, None)],
+            missing_groups: Vec::new(),
         };
         let table = "GROUP  LEADER  ZONE\n    0       3  eu-1\n    1      12  -\n";
         assert_eq!(text(&document, false), format!("{table}preferred zones: eu-1, eu-2\n"));

@@ -14,6 +14,7 @@ use quorate_client::{
 use quorate_kit::{
     consistency::{self, parse_consistency},
     exit::Failure,
+    listing::{Listing, unavailable},
     options::Global,
     output::{Align, Cell, Output, Style, Table, records::escaped, units},
     sdk,
@@ -99,7 +100,8 @@ pub enum LogCommand {
     /// List logs
     #[command(
         after_help = "Examples:\n  quorate log list\n  quorate log list orders/ --output json\n  \
-        quorate log list --node 10.0.0.1:7101 --consistency eventual"
+        quorate log list --node 10.0.0.1:7101 --consistency eventual\n\n\
+        While a group is unavailable, it lists the other groups' logs, and exits with 1."
     )]
     List {
         /// List only logs whose names start with this
@@ -286,43 +288,23 @@ async fn set_archive_reads(
     })
 }
 
-/// Every log whose name starts with `prefix`.
-///
-/// # Errors
-/// The cluster refuses it.
-pub async fn all(client: &Client, prefix: &str) -> Result<Vec<LogInfo>, Failure> {
-    listed(client, prefix, &Consistency::linearizable()).await
-}
-
-async fn listed(
-    client: &Client,
-    prefix: &str,
-    consistency: &Consistency,
-) -> Result<Vec<LogInfo>, Failure> {
-    let mut logs = Vec::new();
-    let mut page = None;
-    loop {
-        let answer = client.list_logs(prefix, 0, page.as_deref(), consistency).await?;
-        logs.extend(answer.logs);
-        page = answer.next_page;
-        if page.is_none() {
-            return Ok(logs);
-        }
-    }
-}
-
 async fn list(
     client: &Client,
     prefix: &str,
     consistency: &Consistency,
     output: Output,
 ) -> Result<(), Failure> {
-    let logs = listed(client, prefix, consistency).await?;
+    let Listing { logs, missing_groups } = Listing::of(client, prefix, consistency).await?;
+    let views: Vec<_> = logs.iter().map(LogView::of).collect();
+    if !missing_groups.is_empty() {
+        let document = serde_json::json!({ "logs": views, "missing_groups": missing_groups });
+        output.answer(&document, || table(&logs).render(output.color))?;
+        return Err(unavailable(&missing_groups, "the list is incomplete"));
+    }
     if logs.is_empty() && !output.is_json() {
         output.note("there are no logs");
         return Ok(());
     }
-    let views: Vec<_> = logs.iter().map(LogView::of).collect();
     output.answer(&serde_json::json!({ "logs": views }), || table(&logs).render(output.color))
 }
 

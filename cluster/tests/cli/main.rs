@@ -18,6 +18,7 @@ mod examples;
 mod gateway;
 mod kafka;
 mod member;
+mod missing_group;
 mod no_planted_faults;
 mod outbox;
 mod placement_services;

@@ -369,7 +369,8 @@ pub async fn accept<A>(
     receiver: oneshot::Receiver<Answer>,
     answer: fn(Accepted) -> Option<A>,
 ) -> Result<(Outcome, A), ApiError> {
-    let outcome = receiver.await.map_err(|_| ApiError::write_lost("its core is gone"))??;
+    let outcome = receiver.await.map_err(|_| ApiError::write_lost("its core is gone"))?;
+    let outcome = outcome.map_err(|failure| ApiError::from(failure).in_group(group))?;
     match &outcome.result {
         Ok(accepted) => {
             let answer =

@@ -52,7 +52,7 @@ impl<V: health::Health> Checks<V> {
     async fn status(&self) -> ServingStatus {
         let reasons = self.vitals.check_ready().await;
         let of_the_node = reasons.iter().any(|reason| reason.group.is_none());
-        let groups = self.vitals.leaders().len();
+        let groups = self.vitals.own_groups();
         match of_the_node || reasons.len() >= groups {
             true => ServingStatus::NotServing,
             false => ServingStatus::Serving,

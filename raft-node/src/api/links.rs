@@ -23,7 +23,7 @@ use super::{
     cursors::at_most,
     errors::{self, ApiError},
     levels, read,
-    relay::Errand,
+    relay::{Errand, Gathered},
 };
 use crate::{layout::covers, raft::group::Leader, read::origin::RunnerReport};
 
@@ -212,14 +212,18 @@ pub(super) async fn list(
     let ask = |channel, request| async move {
         wire::copy_service_client::CopyServiceClient::new(channel).list_links(request).await
     };
-    let (local, others) = errand.gather(&request, ask).await?;
-    if request.linearizable {
-        let views = local.clone().into_iter().map(|id| read::view(context, id, None, deadline));
-        futures::future::try_join_all(views).await?;
-    }
+    let view = |id, deadline| async move {
+        match request.linearizable {
+            true => Ok(read::view(context, id, None, deadline).await?.state),
+            false => Ok(context.replicas.get(id)?.group().view()?),
+        }
+    };
+    let partial = request.allow_partial.then_some(&[][..]);
+    let whole = wire::ListLinksRequest { allow_partial: false, ..request };
+    let Gathered { local, relayed: others, missing } =
+        errand.gather_available(partial, &whole, ask, view).await?;
     let mut rows = Vec::new();
-    for id in local {
-        let view = context.replicas.get(id)?.group().view()?;
+    for (id, view) in local {
         if !covers(errand.layout, view.share()) {
             return Err(ApiError::was_split(id));
         }
@@ -251,6 +255,7 @@ pub(super) async fn list(
         heir: layout.heir(),
         node_id: context.node_id,
         nodes: nodes.collect(),
+        missing_groups: missing.into_keys().collect(),
         links,
     })
 }

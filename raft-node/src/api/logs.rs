@@ -1,7 +1,7 @@
 //! Logs as a whole: create, describe, list, trim, delete, fence, end a producer, set the read
 //! level.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use prost::Message;
 use quorate_proto::v1::{
@@ -25,7 +25,7 @@ use super::{
     context::{Context, Deadline},
     errors::ApiError,
     forward, levels, read,
-    relay::{Errand, MAX_ANSWER_BYTES},
+    relay::{Errand, Gathered, MAX_ANSWER_BYTES},
     retention, tables,
 };
 use crate::read::consistency::Provenance;
@@ -209,7 +209,7 @@ pub(super) async fn describe(
 pub(super) async fn list(
     context: &Context,
     caller: &Caller,
-    request: ListLogsRequest,
+    mut request: ListLogsRequest,
     deadline: Deadline,
 ) -> Result<ListLogsResponse, ApiError> {
     let page = limits::check_page_size(request.page_size as usize)?;
@@ -235,10 +235,25 @@ pub(super) async fn list(
             .list_logs(request)
             .await
     };
-    let (layout, (local, others)) = (errand.layout, errand.gather(&request, ask).await?);
+    let layout = errand.layout;
+    // Relayed calls have neither field.
+    let allow_partial = std::mem::take(&mut request.allow_partial);
+    let earlier: BTreeSet<u32> = std::mem::take(&mut request.skip_groups).into_iter().collect();
+    let pattern = format!("{}*", request.prefix);
+    let is_skipped = |group: &u32| earlier.contains(group) || !layout.may_hold(*group, &pattern);
+    let skipped: Option<Vec<u32>> =
+        allow_partial.then(|| (0..layout.groups()).filter(is_skipped).collect());
+    let view = |group, deadline| read::view(context, group, request.consistency.clone(), deadline);
+    let Gathered { local, relayed: others, mut missing } =
+        errand.gather_available(skipped.as_deref(), &request, ask, view).await?;
+    if local.is_empty()
+        && others.is_empty()
+        && let Some((_, error)) = missing.pop_first()
+    {
+        return Err(error);
+    }
     let mut headers = Vec::with_capacity(layout.groups() as usize);
-    for group in local {
-        let view = read::view(context, group, request.consistency.clone(), deadline).await?;
+    for (group, view) in local {
         if !crate::layout::covers(layout, view.state.share()) {
             return Err(ApiError::was_split(group));
         }
@@ -282,6 +297,10 @@ pub(super) async fn list(
         }
     }
     all.headers.sort_by_key(|header| header.group);
+    if allow_partial {
+        let is_missing = |group: &u32| earlier.contains(group) || missing.contains_key(group);
+        all.missing_groups = (0..layout.groups()).filter(is_missing).collect();
+    }
     Ok(all)
 }
 
@@ -304,5 +323,5 @@ fn first_page(
             break;
         }
     }
-    Ok(ListLogsResponse { logs, next_page, headers })
+    Ok(ListLogsResponse { logs, next_page, headers, missing_groups: Vec::new() })
 }

@@ -24,6 +24,7 @@ pub mod groups;
 mod hosting;
 mod leader_zones;
 mod metrics;
+mod missing_groups;
 mod neighbours;
 mod other_nodes;
 mod overview;

@@ -9,11 +9,14 @@ use std::{
 };
 
 use quorate_proto::admin::v1::PlacementMap;
-use quorate_state_machine::{planted, types::Term};
+use quorate_state_machine::{
+    planted,
+    types::{GroupId, Term},
+};
 
 use super::{
-    bootstrap::WaitsFor, metrics::LeaderChanges, overview::Overview, readiness,
-    running_node::RunningNode,
+    bootstrap::WaitsFor, metrics::LeaderChanges, missing_groups::MissingGroups, overview::Overview,
+    readiness, running_node::RunningNode,
 };
 use crate::{
     alarms::Monitor,
@@ -54,6 +57,7 @@ pub(super) struct NodeVitals {
     /// With placement: no group has lacked a voter at some time since this node started.
     was_complete: AtomicBool,
     began_empty: bool,
+    missing: MissingGroups,
 }
 
 impl NodeVitals {
@@ -74,6 +78,7 @@ impl NodeVitals {
             probation: Duration::from_secs(parts.config.reads.probation_s),
             gets_a_vote: founding::is_set_up(&parts.config),
             was_complete: AtomicBool::new(false),
+            missing: MissingGroups::default(),
             began_empty: !parts.groups.fresh().is_empty(),
         }
     }
@@ -89,13 +94,25 @@ impl NodeVitals {
         self.was_complete.fetch_or(is_complete, Ordering::AcqRel) || is_complete
     }
 
+    /// Whether the node is ready without this group. With placement, group 0 has no user's logs. A
+    /// node that has not caught up with it since its start is not ready, which halts a rolling
+    /// restart (G15).
+    fn is_ready_without(&self, group: GroupId) -> bool {
+        let first = self.context.replicas.first();
+        group == FIRST
+            && self.missing_groups().contains(&FIRST)
+            && first.reader.freshness().age(first.group().vitals().applied_index).is_some()
+    }
+
     /// Checks that the others can rely on this replica, so that the next node may be stopped.
     async fn counts(&self, replica: &Replica) -> Result<(), String> {
         if planted::is("ready_by_local_commit") {
             return Ok(());
         }
         let (group, freshness) = (replica.group(), replica.reader.freshness());
-        caught_up::by_age(freshness.lag(caught_up::WITHIN / 2, PROOF_WAIT).await)?;
+        if !self.is_ready_without(group.id) {
+            caught_up::by_age(freshness.lag(caught_up::WITHIN / 2, PROOF_WAIT).await)?;
+        }
         let me =
             self.context.replicas.first().group().members().nodes.remove(&self.context.node_id);
         let me = me.unwrap_or_default();
@@ -136,7 +153,8 @@ impl Health for NodeVitals {
                     let (vitals, contact) = (replica.group().vitals(), replica.contact.age());
                     readiness::check(&vitals, self.context.node_id, contact, self.max_contact_age)
                 });
-            Some(NotReady { group: Some(id), why: checked.err()? })
+            let why = checked.err().filter(|_| !self.is_ready_without(id))?;
+            Some(NotReady { group: Some(id), why })
         });
         reasons.collect()
     }
@@ -159,6 +177,14 @@ impl Health for NodeVitals {
         reasons
     }
 
+    fn own_groups(&self) -> usize {
+        self.context.replicas.expected().len()
+    }
+
+    fn missing_groups(&self) -> Vec<GroupId> {
+        self.missing.find(&self.context, &self.monitor.silent.nodes(), self.max_contact_age)
+    }
+
     async fn lags(&self, bound: Duration) -> Vec<GroupLag> {
         let checks = self.context.replicas.expected().into_iter().map(|group| async move {
             let Ok(replica) = self.context.replicas.get(group) else {
@@ -178,7 +204,9 @@ impl Health for NodeVitals {
             };
             let freshness = replica.reader.freshness();
             let lag = freshness.lag_on_probation(bound, PROOF_TIMEOUT, self.probation).await;
-            GroupLag { group, now: lag.now, worst: lag.worst }
+            // When a group returns, all its replicas would be on probation at once.
+            let has_returned = self.missing.was_missing(group, 3 * self.probation);
+            GroupLag { group, now: lag.now, worst: if has_returned { lag.now } else { lag.worst } }
         });
         runtime::join_all(checks).await
     }

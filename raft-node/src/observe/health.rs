@@ -17,6 +17,14 @@ pub trait Health: Send + Sync + 'static {
     fn check_ready(&self) -> impl Future<Output = Vec<NotReady>> + Send {
         std::future::ready(self.not_ready())
     }
+    /// The number of groups that this node has to serve.
+    fn own_groups(&self) -> usize {
+        self.leaders().len()
+    }
+    /// Its groups that have lost their majority, provided that it serves another group.
+    fn missing_groups(&self) -> Vec<GroupId> {
+        Vec::new()
+    }
     /// How far this replica lags in each group. Where the last proof is older than `bound`, it asks
     /// for a new one and waits for it briefly.
     fn lags(&self, bound: Duration) -> impl Future<Output = Vec<GroupLag>> + Send;

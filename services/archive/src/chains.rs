@@ -9,14 +9,19 @@ pub fn is_sound(chain: &Chain) -> bool {
     chain.last_round > 0 && chain.damaged.is_none()
 }
 
+/// Whether it is sound, and has a copy of every group.
+fn is_whole(chain: &Chain) -> bool {
+    is_sound(chain) && chain.current_ms > 0
+}
+
 /// Everything that was acknowledged before this time is in a sound chain.
 pub fn complete_until_ms(chains: &[Chain]) -> Option<u64> {
-    chains.iter().filter(|chain| is_sound(chain)).map(|chain| chain.current_ms).max()
+    chains.iter().filter(|chain| is_whole(chain)).map(|chain| chain.current_ms).max()
 }
 
 /// Whether there is damage that no newer chain makes up for.
 pub fn has_open_damage(chains: &[Chain]) -> bool {
-    chains.iter().rev().take_while(|chain| !is_sound(chain)).any(|chain| chain.damaged.is_some())
+    chains.iter().rev().take_while(|chain| !is_whole(chain)).any(|chain| chain.damaged.is_some())
 }
 
 /// The chains that get rounds: the newest, and its predecessor until the newest has its full copy.
@@ -45,7 +50,7 @@ pub fn expired(chains: &[Chain], keep: Option<Duration>, now_ms: u64) -> Vec<u64
 }
 
 fn covers(chain: &Chain, keep: Duration, now_ms: u64) -> bool {
-    is_sound(chain) && Duration::from_millis(now_ms.saturating_sub(chain.first_ms)) >= keep
+    is_whole(chain) && Duration::from_millis(now_ms.saturating_sub(chain.first_ms)) >= keep
 }
 
 #[cfg(test)]
@@ -96,6 +101,15 @@ mod tests {
             assert_eq!(has_open_damage(&chains), damage, "{text}");
             assert!(expired(&chains, None, 100).is_empty(), "{text}");
         }
+    }
+
+    #[test]
+    fn a_chain_that_lacks_a_group_replaces_no_other() {
+        let mut chains = chains("5! 50");
+        chains[1].current_ms = 0;
+        assert!(expired(&chains, Some(Duration::from_millis(10)), 100).is_empty());
+        assert!(has_open_damage(&chains));
+        assert_eq!(complete_until_ms(&chains), None);
     }
 
     #[test]

@@ -5,6 +5,7 @@ use quorate_archive::Archive;
 use quorate_client::{Client, Consistency, Error, ErrorKind};
 use quorate_kit::{
     exit::{Exit, Failure},
+    listing::unavailable,
     options::Global,
     output::{Output, progress::Progress},
     sdk,
@@ -30,8 +31,9 @@ pub async fn run(args: &ForgetArgs, global: &Global, output: Output) -> Result<E
     let client = sdk::client(global)?;
     let progress = Progress::counting(output, "logs");
     let (mut holds_removed, mut checked, mut token) = (0, 0, None::<String>);
-    loop {
-        let page = client.list_logs("", 0, token.as_deref(), &Consistency::linearizable()).await?;
+    let missing = loop {
+        let current = Consistency::linearizable();
+        let page = client.list_available_logs("", 0, token.as_deref(), &current).await?;
         progress.reached(checked, checked + page.logs.len() as u64);
         let removals = stream::iter(&page.logs).map(|log| remove_hold(&client, &log.name, &name));
         let removed: Vec<bool> = removals.buffer_unordered(CONCURRENCY).try_collect().await?;
@@ -39,10 +41,14 @@ pub async fn run(args: &ForgetArgs, global: &Global, output: Output) -> Result<E
         checked += page.logs.len() as u64;
         token = page.next_page;
         if token.is_none() {
-            break;
+            break page.missing_groups;
         }
-    }
+    };
     progress.done();
+    if !missing.is_empty() {
+        return Err(unavailable(&missing, "only the holds in the other groups are removed")
+            .advise("run this again when quorate status shows a leader in every group"));
+    }
     client.report_archive(&name, None).await.map_err(|error| {
         Failure::from(error).at("the holds are removed, but the archive's alarms are not")
     })?;

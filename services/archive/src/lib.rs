@@ -7,6 +7,7 @@
 //! | `status`, `verify`, `gaps` | the commands that need only the store |
 //! | [`restore`] | copies logs from an archive, or from salvaged nodes, into a cluster |
 //! | `forget` | removes an archiver's holds and report from a cluster |
+//! | `groups` | a cluster's groups, some of which may be unavailable |
 //! | `chains` | which chains to write, begin and delete |
 //!
 //! The format and the store are in the crate `quorate_archive`.
@@ -15,6 +16,7 @@ mod args;
 mod chains;
 mod forget;
 mod gaps;
+mod groups;
 pub mod restore;
 mod run;
 mod status;

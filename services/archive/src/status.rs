@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use quorate_archive::{Archive, Chain, Point};
+use quorate_archive::{Archive, Chain, Point, format::MissingGroup};
 use quorate_kit::{
     exit::{Exit, Failure},
     options::Global,
@@ -14,6 +14,7 @@ use crate::{
     args::StatusArgs,
     chains,
     gaps::{self, Gap},
+    groups,
     store_args::{failure, printable},
 };
 
@@ -32,6 +33,8 @@ struct Document {
     /// The logs of the newest readable round, and their size in the cluster.
     logs: usize,
     bytes: u64,
+    /// The groups that this round lacks.
+    missing_groups: Vec<u32>,
     chains: Vec<ChainView>,
     gaps: Vec<Gap>,
     damage: Vec<String>,
@@ -64,11 +67,13 @@ pub async fn run(args: &StatusArgs, global: &Global, output: Output) -> Result<E
     let archive = args.location.open(global).await?;
     let mut chains = archive.chains().await.map_err(failure)?;
     let (mut logs, mut bytes, mut gaps) = (0, 0, Vec::new());
+    let mut missing: Vec<MissingGroup> = Vec::new();
     for chain in &mut chains {
         let point = gaps::last_point(&archive, chain).await.map_err(failure)?;
         let found = point.iter().flat_map(Point::gaps);
         gaps.extend(found.map(|gap| Gap::new(gap, chain.accepted_through)));
         if let Some(point) = point {
+            missing = point.header().lacking().copied().collect();
             logs = point.logs().len();
             bytes = point.logs().map(|log| log.info.stored_bytes).sum();
         }
@@ -87,12 +92,16 @@ pub async fn run(args: &StatusArgs, global: &Global, output: Output) -> Result<E
         max_exposure_ms: u64::try_from(args.alarm_after.as_millis()).unwrap_or(u64::MAX),
         logs,
         bytes,
+        missing_groups: missing.iter().map(|missing| missing.group).collect(),
         chains: chains.iter().map(ChainView::from).collect(),
         gaps,
         damage: chains.iter().filter_map(damage).collect(),
         attention: Vec::new(),
     };
     document.attention = attention(&document, &chains, args, &archive);
+    document.attention.extend(missing.iter().map(|missing| {
+        format!("In the last round, {}. See quorate status.", groups::describe(missing))
+    }));
     output.answer(&document, || text(&document, output.color))?;
     Ok(if document.attention.is_empty() { Exit::Ok } else { Exit::Refused })
 }
@@ -105,16 +114,20 @@ fn attention(
 ) -> Vec<String> {
     let command = |subcommand| args.location.store.command(subcommand, archive);
     let mut found = Vec::new();
+    // A missing group explains the exposure, and has a line of its own.
+    let has_all_groups = document.missing_groups.is_empty();
     if chains::has_open_damage(chains) {
         found.push(format!(
             "The newest data is damaged. quorate archive run makes a new full copy; {} names the \
              affected records.",
             command("verify")
         ));
-    } else if document.exposure_ms.is_none() {
+    } else if has_all_groups && document.exposure_ms.is_none() {
         found.push("Nothing can be restored until quorate archive run completes a copy.".into());
     }
-    if document.exposure_ms.is_some_and(|exposure| exposure > document.max_exposure_ms) {
+    if has_all_groups
+        && document.exposure_ms.is_some_and(|exposure| exposure > document.max_exposure_ms)
+    {
         found.push(format!(
             "The archive is more than {} behind. Check that quorate archive run is running; if it \
              runs on a schedule, allow more with --alarm-after.",
@@ -140,6 +153,7 @@ fn text(document: &Document, color: bool) -> String {
             units::duration(Duration::from_millis(exposure)),
             units::timestamp(until)
         ),
+        None if !document.missing_groups.is_empty() => "all logs of the missing groups".to_owned(),
         None => "everything: there is no complete, undamaged copy".to_owned(),
     };
     let (logs, bytes) = (units::grouped(document.logs as u64), units::bytes(document.bytes));

@@ -53,7 +53,7 @@ impl Callers {
         if refused().is_some_and(|at| at.elapsed() < CHECK_AGAIN) {
             return Ok(true);
         }
-        match client.list_logs("", 1, None, &Consistency::eventual()).await {
+        match client.list_available_logs("", 1, None, &Consistency::eventual()).await {
             Ok(_) => Ok(false),
             Err(error) if error.is_retryable() => Err(error.into()),
             Err(_) => {

@@ -27,7 +27,12 @@ use super::{
 const LOG: &str = "/v1/logs/{name}";
 
 pub const OPERATIONS: &[Operation] = &[
-    Operation::new("GET", "/v1/logs", |i| Box::pin(list(i))).query(&["prefix", "limit", "page"]),
+    Operation::new("GET", "/v1/logs", |i| Box::pin(list(i))).query(&[
+        "prefix",
+        "limit",
+        "page",
+        "allow_partial",
+    ]),
     Operation::new("GET", LOG, |i| Box::pin(show(i)))
         .query(&["max_staleness", "bookmark"])
         .headers(&[POSITION]),
@@ -56,6 +61,13 @@ async fn list(Input { client, call, .. }: Input<'_>) -> Result<Response, Problem
     let limit = call.query("limit", number)?.unwrap_or(0);
     let page = call.query("page", text)?;
     let newest = Consistency::linearizable();
+    if call.query("allow_partial", str::parse::<bool>)?.unwrap_or(false) {
+        let page = client.list_available_logs(&prefix, limit, page.as_deref(), &newest).await?;
+        let logs: Vec<Value> = page.logs.iter().map(view).collect();
+        return Ok(answers::json(&json!({
+            "logs": logs, "next_page": page.next_page, "missing_groups": page.missing_groups,
+        })));
+    }
     let page = client.list_logs(&prefix, limit, page.as_deref(), &newest).await?;
     let logs: Vec<Value> = page.logs.iter().map(view).collect();
     Ok(answers::json(&json!({ "logs": logs, "next_page": page.next_page })))

@@ -5,6 +5,7 @@
 //! | [`options`], [`endpoints`], [`profile`] | which cluster to use, and with which credentials |
 //! | [`sdk`] | the client SDK, set up from those options |
 //! | [`exit`], [`detail`] | exit codes and error messages, for people and for programs |
+//! | [`listing`] | the logs of the groups that are available |
 //! | [`input`] | from bytes to batches of records |
 //! | [`output`] | tables, records, units, the progress bar |
 //! | [`views`] | logs, retention and cursors as JSON |
@@ -20,6 +21,7 @@ pub mod detail;
 pub mod endpoints;
 pub mod exit;
 pub mod input;
+pub mod listing;
 pub mod local_config;
 pub mod options;
 pub mod output;

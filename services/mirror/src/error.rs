@@ -26,6 +26,9 @@ pub enum Error {
     /// A site has more groups than when the operation began.
     #[error("a group of one of the sites has just been split; try again")]
     Split,
+    /// A run has left out a group that it could write to again.
+    #[error("a group of the copy is available again")]
+    GroupReturned,
     /// A switch can't copy a group of the source.
     #[error("the source can't be copied: {0}")]
     Stuck(String),

@@ -134,6 +134,11 @@ impl Packer {
         self.known.values().cloned().collect()
     }
 
+    /// Treats a source log as copied, so that an export doesn't send its records.
+    pub fn skip(&mut self, log: &LogInfo) {
+        self.known.insert(log.name.clone(), known_log(log));
+    }
+
     /// Whether the current cut is too large to be held.
     pub fn is_streaming(&self) -> bool {
         self.streaming

@@ -68,7 +68,7 @@ impl Mirror {
                 }
                 Err(error) => error,
             };
-            if !matches!(error, Error::Superseded) {
+            if !matches!(error, Error::Superseded | Error::GroupReturned) {
                 service.report(Event::Problem(error.to_string()));
             }
             tokio::select! {
@@ -118,7 +118,7 @@ impl Service<'_> {
     async fn check(&mut self) -> Result<Option<(Site, Site, bool)>> {
         let mirror = self.mirror;
         // Outdated rows are safe, because the nodes check terms and runs. A missing row may be outdated, too.
-        let (here, other) = match mirror.sites(false).await {
+        let (mut here, mut other) = match mirror.sites(false).await {
             Err(Error::NoLink(_) | Error::Mismatch(_)) => mirror.sites(true).await?,
             sites => sites?,
         };
@@ -143,7 +143,9 @@ impl Service<'_> {
                 mirror.name
             )));
         }
-        let target = if reversed { &other } else { &here };
+        let target = if reversed { &mut other } else { &mut here };
+        // This may take seconds, so it precedes the check for another runner.
+        target.leave_out_missing().await?;
         let links = status(&target.client).await?.links;
         let heard = links.into_iter().find(|link| link.name == mirror.name).and_then(|l| l.runner);
         match heard.filter(|other| Duration::from_millis(other.silent_ms) < mirror.timing.takeover)

@@ -24,6 +24,8 @@ pub(crate) struct Site {
     pub layout: Layout,
     /// Sorted by group. Some are missing while the link is half created or half deleted.
     pub rows: Vec<LinkStatus>,
+    /// The unavailable groups, which have no rows here. Empty after a linearizable read.
+    pub missing_groups: Vec<u32>,
     pub nodes: Vec<String>,
     /// The rows of the site's other links, as far as the caller may see them.
     pub others: Vec<LinkStatus>,
@@ -32,7 +34,7 @@ pub(crate) struct Site {
 /// A site's logs of a link, without their records.
 pub(crate) struct Listing {
     pub logs: BTreeMap<String, LogInfo>,
-    /// For each group.
+    /// For each available group, in order.
     pub ends: Vec<CutEnd>,
 }
 
@@ -51,15 +53,26 @@ fn covers(wider: &str, pattern: &str) -> bool {
 }
 
 impl Site {
-    /// Unless `linearizable`, the rows may be outdated, but no group needs a quorum.
+    /// Unless `linearizable`, the rows may be outdated, and groups may be missing.
     pub fn read<'a>(
         client: &'a Client,
         name: &'a str,
         linearizable: bool,
     ) -> BoxFuture<'a, Result<Self>> {
         Box::pin(async move {
-            let ListLinksResponse { cluster_id, groups, splits, heir, links, nodes, .. } =
-                client.list_links(linearizable).await?;
+            let ListLinksResponse {
+                cluster_id,
+                groups,
+                splits,
+                heir,
+                links,
+                nodes,
+                missing_groups,
+                ..
+            } = match linearizable {
+                true => client.list_links(true).await?,
+                false => client.list_available_links(false).await?,
+            };
             let (rows, others) = links.into_iter().partition(|row| row.name == name);
             let nodes = nodes.into_iter().map(|node| node.address).collect();
             let (client, name) = (client.clone(), name.to_owned());
@@ -70,10 +83,27 @@ impl Site {
                 groups,
                 layout: Layout::new(groups, splits).with_heir(heir),
                 rows,
+                missing_groups,
                 nodes,
                 others,
             })
         })
+    }
+
+    /// Leaves out the groups that have no majority, so that a run can write to the others.
+    pub async fn leave_out_missing(&mut self) -> Result<()> {
+        // Without placement, all groups have the same voters.
+        if self.layout.heir() == 0 {
+            return Ok(());
+        }
+        let missing = crate::status::missing_groups(&self.client).await?;
+        self.rows.retain(|row| !missing.contains(&row.group));
+        if self.rows.is_empty() {
+            return Err(Error::State("no group of the copy has a majority".to_owned()));
+        }
+        let has_no_row = |group: &u32| self.rows.iter().all(|row| row.group != *group);
+        self.missing_groups = (0..self.groups).filter(has_no_row).collect();
+        Ok(())
     }
 
     /// Another link that has this role here, for some of the logs that match `patterns`.
@@ -89,7 +119,7 @@ impl Site {
         patterns.iter().all(|pattern| copied().any(|copied| covers(copied, pattern)))
     }
 
-    /// Fails unless every group has the link.
+    /// Fails unless every available group has the link.
     pub fn complete(self) -> Result<Self> {
         let (name, node) = (&self.name, &self.client.endpoints()[0]);
         if self.rows.is_empty() {
@@ -98,7 +128,7 @@ impl Site {
                  its logs"
             )));
         }
-        if self.rows.len() != self.groups as usize {
+        if self.rows.len() + self.missing_groups.len() != self.groups as usize {
             return Err(Error::State(format!(
                 "only some groups of the cluster at {node} have link {name:?}: repeat the \
                  interrupted create or delete"
@@ -201,8 +231,8 @@ impl Site {
 
     pub fn list_matching<'a>(&'a self, patterns: &'a [String]) -> BoxFuture<'a, Result<Listing>> {
         Box::pin(async move {
-            let groups =
-                try_join_all((0..self.groups).map(|group| self.list_group(group, patterns)));
+            let available = (0..self.groups).filter(|group| !self.missing_groups.contains(group));
+            let groups = try_join_all(available.map(|group| self.list_group(group, patterns)));
             let (logs, ends): (Vec<_>, _) = groups.await?.into_iter().unzip();
             let logs = logs.into_iter().flatten().map(|log| (log.name.clone(), log)).collect();
             Ok(Listing { logs, ends })

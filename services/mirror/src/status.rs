@@ -83,13 +83,13 @@ impl Role {
 
 /// Asks every node of a site. Needs no quorum.
 pub async fn status(site: &Client) -> Result<Status> {
-    let first = site.list_links(false).await?;
+    let first = site.list_available_links(false).await?;
     let quick = site.with_timeout(NODE_TIMEOUT.min(site.timeout()));
     let (mut ids, mut calls) = (Vec::new(), Vec::new());
     for node in first.nodes.iter().filter(|node| node.node_id != first.node_id) {
         let client = quick.node_at(&node.address).map(|endpoint| quick.pinned_to(&endpoint));
         ids.push(node.node_id);
-        calls.push(async move { client?.list_links(false).await });
+        calls.push(async move { client?.list_available_links(false).await });
     }
     let (cluster_id, groups) = (first.cluster_id.clone(), first.groups);
     let (mut answers, mut unreachable) = (vec![first], Vec::new());
@@ -105,7 +105,32 @@ pub async fn status(site: &Client) -> Result<Status> {
     Ok(Status { cluster_id, groups, links: merge(&answers, groups), unreachable })
 }
 
+/// The groups of a site for which no node finds a majority.
+pub(crate) async fn missing_groups(site: &Client) -> Result<Vec<u32>> {
+    let first = site.list_available_links(true).await?;
+    let mut missing = first.missing_groups;
+    if missing.is_empty() {
+        return Ok(missing);
+    }
+    // That node may be cut off, or the group may have been electing a leader.
+    let quick = site.with_timeout(NODE_TIMEOUT.min(site.timeout()));
+    let mut calls = Vec::new();
+    for node in &first.nodes {
+        let client = quick.pinned_to(&quick.node_at(&node.address)?);
+        calls.push(async move { client.list_available_links(true).await });
+    }
+    // A node that doesn't answer has found no majority either.
+    for answer in join_all(calls).await.into_iter().flatten() {
+        if answer.cluster_id == first.cluster_id {
+            missing.retain(|group| answer.missing_groups.contains(group));
+        }
+    }
+    Ok(missing)
+}
+
 fn merge(answers: &[ListLinksResponse], groups: u32) -> Vec<Link> {
+    let is_seen = |group: &u32| answers.iter().any(|answer| !answer.missing_groups.contains(group));
+    let seen = (0..groups).filter(is_seen).count();
     let mut links = BTreeMap::<&str, BTreeMap<u32, Vec<&LinkStatus>>>::new();
     for row in answers.iter().flat_map(|answer| &answer.links) {
         links.entry(&row.name).or_default().entry(row.group).or_default().push(row);
@@ -124,11 +149,7 @@ fn merge(answers: &[ListLinksResponse], groups: u32) -> Vec<Link> {
             id: first.id,
             patterns: first.patterns.clone(),
             peer_cluster_id: first.peer_cluster_id.clone(),
-            role: if alike && rows.len() == groups as usize {
-                Role::of(first)
-            } else {
-                Role::Mixed
-            },
+            role: if alike && rows.len() == seen { Role::of(first) } else { Role::Mixed },
             term,
             limits: limits_of(first),
             age_ms: worst_age(rows.iter(), groups),

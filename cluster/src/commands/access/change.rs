@@ -1,12 +1,15 @@
 //! Reads the table of principals and changes it, at the leader of group 0.
 
-use std::time::{Duration, Instant};
+use std::{
+    cell::Cell,
+    time::{Duration, Instant},
+};
 
 use quorate_client::{
     Admin, ChangeAccessRequest, ChangeAccessResponse, Client, Effect, Endpoint, Error, ErrorKind,
     GetAccessResponse, Principal,
 };
-use quorate_kit::{exit::Failure, options::Global, sdk};
+use quorate_kit::{exit::Failure, options::Global, output::Output, sdk};
 
 use super::PAUSE;
 
@@ -16,12 +19,15 @@ const FIRST_TABLE: Duration = Duration::from_secs(3);
 /// The table of principals of a cluster.
 pub struct Access {
     client: Client,
+    output: Output,
 }
 
 /// What becomes of a principal.
 pub enum Change {
     /// It is added, or replaced by this.
     Set(Principal),
+    /// The same, and it loses nothing, so no group or node has to confirm the change.
+    Extend(Principal),
     /// It is removed.
     Remove(Principal),
 }
@@ -34,6 +40,10 @@ pub struct Changed {
     pub revision: u64,
     /// Members that may not know of it yet.
     pub unconfirmed_nodes: Vec<u64>,
+    /// Groups that don't have it yet.
+    pub missing_groups: Vec<u32>,
+    /// It was a [`Change::Extend`].
+    pub is_extension: bool,
 }
 
 /// The nodes to ask, one after the other.
@@ -71,8 +81,8 @@ impl Access {
     ///
     /// # Errors
     /// They are invalid.
-    pub fn new(global: &Global) -> Result<Self, Failure> {
-        Ok(Self { client: sdk::client(global)? })
+    pub fn new(global: &Global, output: Output) -> Result<Self, Failure> {
+        Ok(Self { client: sdk::client(global)?, output })
     }
 
     fn nodes(&self) -> Nodes<'_> {
@@ -108,10 +118,16 @@ impl Access {
         name: &str,
         edit: impl Fn(Option<&Principal>) -> Result<Change, Failure>,
     ) -> Result<Changed, Failure> {
-        let edit = |table: &GetAccessResponse| Ok(request(edit(table.principals.first())?));
+        let is_extension = Cell::new(false);
+        let edit = |table: &GetAccessResponse| {
+            let change = edit(table.principals.first())?;
+            is_extension.set(matches!(change, Change::Extend(_)));
+            Ok(request(change))
+        };
         let (done, principal) = self.update(Some(name), edit).await?;
-        let ChangeAccessResponse { revision, unconfirmed_nodes } = done;
-        Ok(Changed { principal, revision, unconfirmed_nodes })
+        let ChangeAccessResponse { revision, unconfirmed_nodes, missing_groups } = done;
+        let is_extension = is_extension.get();
+        Ok(Changed { principal, revision, unconfirmed_nodes, missing_groups, is_extension })
     }
 
     /// Changes the table. `edit` gets it as it is, with all principals or only one.
@@ -142,7 +158,17 @@ impl Access {
                     request.expected_revision = Some(table.revision);
                     // Otherwise the first change would lock everybody out, also the caller.
                     request.enforced.get_or_insert(table.enforced);
+                    let allow_partial = request.allow_partial;
                     match admin.change_access(request).await {
+                        // A node before 0.9.0 reports a missing group like this.
+                        Err(error) if allow_partial && error.effect() == Effect::Applied => {
+                            self.output.note(&format!("! {}", error.message()));
+                            let revision = table.revision + 1;
+                            return Ok((
+                                ChangeAccessResponse { revision, ..Default::default() },
+                                result,
+                            ));
+                        }
                         Ok(done) => return Ok((done, result)),
                         Err(error) => error,
                     }
@@ -165,9 +191,10 @@ impl Access {
 }
 
 fn request(change: Change) -> (ChangeAccessRequest, Principal) {
-    let mut request = ChangeAccessRequest::default();
+    let allow_partial = matches!(change, Change::Extend(_));
+    let mut request = ChangeAccessRequest { allow_partial, ..Default::default() };
     let principal = match change {
-        Change::Set(principal) => {
+        Change::Set(principal) | Change::Extend(principal) => {
             request.set.push(principal.clone());
             principal
         }

@@ -18,9 +18,10 @@ use quorate_kit::{
     options::Global,
     output::{Output, units},
 };
+use quorate_proto::groups::name_groups;
 use serde_json::json;
 
-use self::change::{Access, Change};
+use self::change::{Access, Change, Changed};
 use crate::args::{
     AccessCommand, AddPrincipalArgs, EnforceArgs, ExplainArgs, RevokeArgs, TokenArgs,
 };
@@ -37,7 +38,7 @@ pub async fn run(
     global: &Global,
     output: Output,
 ) -> Result<Exit, Failure> {
-    let access = Access::new(global)?;
+    let access = Access::new(global, output)?;
     match command {
         AccessCommand::List => list(&access, output).await?,
         AccessCommand::Show { name } => show(&access, name, output).await?,
@@ -136,7 +137,9 @@ async fn add(access: &Access, args: &AddPrincipalArgs, output: Output) -> Result
         }
         // Here 0 is what takes the limit away.
         new.stored_bytes = args.stored_bytes.or(new.stored_bytes);
-        Ok(Change::Set(new))
+        let limit = args.appends_per_s.or(args.bytes_per_s).or(args.stored_bytes);
+        let may_restrict = old.is_some() && (args.only || limit.is_some());
+        Ok(if may_restrict { Change::Set(new) } else { Change::Extend(new) })
     };
     let changed = access.change(&args.name, edit).await?;
     match before.take() {
@@ -147,7 +150,7 @@ async fn add(access: &Access, args: &AddPrincipalArgs, output: Output) -> Result
         Some(_) => {}
     }
     let what = || format!("{} may {}\n", args.name, text::rules(&changed.principal.rules));
-    finish(&changed.unconfirmed_nodes, &text::document(&changed.principal), what, output)
+    finish_grant(&changed, text::document(&changed.principal), what, output)
 }
 
 async fn token(access: &Access, args: &TokenArgs, output: Output) -> Result<Exit, Failure> {
@@ -163,7 +166,7 @@ async fn token(access: &Access, args: &TokenArgs, output: Output) -> Result<Exit
         // A principal can hold only a few.
         new.tokens.retain(|token| token.expires_ms > now_ms && token.sha256 != stored.sha256);
         new.tokens.push(stored.clone());
-        Ok(Change::Set(new))
+        Ok(Change::Extend(new))
     };
     let changed = access.change(&args.name, edit).await?;
     let (id, until) = (text::id(&stored), units::timestamp(stored.expires_ms));
@@ -177,7 +180,7 @@ async fn token(access: &Access, args: &TokenArgs, output: Output) -> Result<Exit
         "id": id,
         "expires_ms": stored.expires_ms,
     });
-    finish(&changed.unconfirmed_nodes, &document, || format!("{}\n", token.secret()), output)
+    finish_grant(&changed, document, || format!("{}\n", token.secret()), output)
 }
 
 /// The token that `wanted` names: the beginning of its hash, or itself.
@@ -215,6 +218,34 @@ async fn revoke(access: &Access, args: &RevokeArgs, output: Output) -> Result<Ex
         "unconfirmed_nodes": changed.unconfirmed_nodes,
     });
     finish(&changed.unconfirmed_nodes, &document, || what, output)
+}
+
+/// Like [`finish`], but a change that takes nothing away has succeeded even if some lack it.
+fn finish_grant(
+    changed: &Changed,
+    mut document: serde_json::Value,
+    text: impl FnOnce() -> String,
+    output: Output,
+) -> Result<Exit, Failure> {
+    let Changed { unconfirmed_nodes, missing_groups, .. } = changed;
+    if !changed.is_extension {
+        return finish(unconfirmed_nodes, &document, text, output);
+    }
+    let mut absent = Vec::new();
+    if !missing_groups.is_empty() {
+        absent.push(name_groups(missing_groups));
+    }
+    absent.extend(unconfirmed_nodes.iter().map(|node| format!("node {node}")));
+    if !absent.is_empty() {
+        document["missing_groups"] = json!(missing_groups);
+        document["unconfirmed_nodes"] = json!(unconfirmed_nodes);
+        output.note(&format!(
+            "! {} did not confirm the change, and will get it on returning. It applies everywhere else",
+            absent.join(", ")
+        ));
+    }
+    output.answer(&document, text)?;
+    Ok(Exit::Ok)
 }
 
 /// Prints the answer, and names the nodes that may not know of the change.

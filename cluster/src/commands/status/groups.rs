@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+pub(in crate::commands) use quorate_proto::groups::name_groups;
 use quorate_proto::groups::{Group, ReplicaState, joined};
 use serde::Serialize;
 
@@ -46,17 +47,6 @@ pub(super) fn summaries(answers: &[NodeAnswer]) -> Vec<GroupSummary> {
     joined(answered(answers)).into_iter().map(summary).collect()
 }
 
-/// "group 3", "groups 1-4, 7".
-pub(in crate::commands) fn name_groups(mut numbers: Vec<u32>) -> String {
-    numbers.sort_unstable();
-    let runs = numbers.chunk_by(|a, b| a + 1 == *b).map(|run| match run {
-        [first, .., last] => format!("{first}-{last}"),
-        _ => run[0].to_string(),
-    });
-    let noun = if numbers.len() == 1 { "group" } else { "groups" };
-    format!("{noun} {}", runs.collect::<Vec<_>>().join(", "))
-}
-
 /// A line for each kind of problem.
 pub(super) fn problems(answers: &[NodeAnswer]) -> Vec<String> {
     let is_placed = nodes::placement(answers).is_some();
@@ -67,7 +57,9 @@ pub(super) fn problems(answers: &[NodeAnswer]) -> Vec<String> {
         let is_news =
             is_placed || answered(answers).any(|status| group.down.contains(&status.node_id));
         let problem = match group.leader {
-            None if is_placed && group.reports.is_empty() => "no replica that answered".to_owned(),
+            None if is_placed && (group.reports.is_empty() || group.lacks_majority()) => {
+                outage(&group)
+            }
             None => "no leader among the nodes that answered".to_owned(),
             Some(_) if is_news && live < group.wanted_voters => {
                 format!("only {live} of {} voters up", group.wanted_voters)
@@ -81,6 +73,18 @@ pub(super) fn problems(answers: &[NodeAnswer]) -> Vec<String> {
         format!("{} {verb} {problem}", name_groups(groups))
     });
     lines.collect()
+}
+
+/// Why a placed group can't have a leader, and what that stops.
+fn outage(group: &Group<'_>) -> String {
+    let what = if group.reports.is_empty() { "no replica that answered" } else { "no majority" };
+    let down = group.voters.iter().filter(|voter| group.down.contains(voter));
+    let down: Vec<String> = down.map(u64::to_string).collect();
+    let effect = match group.number {
+        0 => "members, principals and placement can't change",
+        _ => "the logs there are unavailable",
+    };
+    format!("{what} (voters down: {}), so {effect}", down.join(", "))
 }
 
 /// The grid and the moves. Empty without placement.
@@ -97,8 +101,12 @@ pub(super) fn text(answers: &[NodeAnswer]) -> String {
 }
 
 fn grid(groups: &[Group<'_>], nodes: &BTreeSet<u64>) -> String {
-    let numbers = groups.chunks(BLOCK).enumerate().map(|(i, block)| {
-        let title = format!("{}{}", if i == 0 { "GROUP " } else { "" }, block[0].number);
+    let numbers = groups.chunks(BLOCK).map(|block| {
+        let title = match block {
+            [first, .., last] if first.number == 0 => format!("GROUPS 0-{}", last.number),
+            [first, .., last] => format!("{}-{}", first.number, last.number),
+            _ => block[0].number.to_string(),
+        };
         format!("{title:BLOCK$}")
     });
     let mut text = format!("NODE  {}\n", numbers.collect::<Vec<_>>().join(" ").trim_end());

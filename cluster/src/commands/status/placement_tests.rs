@@ -71,8 +71,16 @@ fn a_group_that_lacks_replicas_is_a_problem() {
     let lacking = ["group 1 has only 2 of 3 voters up"];
     assert_eq!(problems(&cluster(None, |report| report.voters = vec![1, 2])), lacking);
     let mut answers = cluster(None, |_| {});
-    assert_eq!(problems(&answers[2..]), ["group 1 has no leader among the nodes that answered"]);
-    assert_eq!(problems(&answers[3..]), ["group 1 has no replica that answered"]);
+    assert_eq!(
+        problems(&answers[2..]),
+        ["group 1 has no majority (voters down: 1, 2), so the logs there are unavailable"]
+    );
+    assert_eq!(
+        problems(&answers[3..]),
+        [
+            "group 1 has no replica that answered (voters down: 1, 2, 3), so the logs there are unavailable"
+        ]
+    );
     answers[2].status.as_mut().unwrap().groups.pop();
     assert_eq!(problems(&answers), lacking);
 }

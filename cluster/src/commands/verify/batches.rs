@@ -97,7 +97,10 @@ async fn is_gone(
     offset: u64,
 ) -> Result<bool, Failure> {
     // A linearizable description of a mirror's copy would need its source. A list refers to this cluster.
-    let list = client.list_logs(&log.name, 1, None, &Consistency::linearizable()).await?;
+    let list = client.list_available_logs(&log.name, 1, None, &Consistency::linearizable()).await?;
+    if list.missing_groups.contains(&group) {
+        return Err(quorate_kit::listing::unavailable(&[group], "its replicas can't be compared"));
+    }
     let of_group = list.headers.into_iter().filter(|header| header.group == group);
     let positions = of_group.map(|header| Position::from_bytes(header.position));
     let newest = positions.fold(Consistency::eventual(), Consistency::at_least);

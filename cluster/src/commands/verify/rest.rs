@@ -2,11 +2,14 @@
 
 use std::collections::BTreeSet;
 
-use quorate_client::{Client, LogInfo};
-use quorate_kit::exit::Failure;
+use quorate_client::{Client, Consistency, LogInfo};
+use quorate_kit::{
+    exit::Failure,
+    listing::{Listing, unavailable},
+};
 
 use super::digests::{self, Group, LogRange};
-use crate::{commands::nodes::Node, logs};
+use crate::commands::nodes::Node;
 
 /// These logs, and the replicas that have all of their records.
 pub struct Rest {
@@ -22,7 +25,11 @@ pub struct Rest {
 /// The logs can't be listed.
 pub async fn find(client: &Client, nodes: &[Node], group: &Group) -> Result<Rest, Failure> {
     let listed = group.incarnations();
-    let logs = unlisted(&logs::all(client, "").await?, group.number, &listed).collect();
+    let all = Listing::of(client, "", &Consistency::linearizable()).await?;
+    if all.missing_groups.contains(&group.number) {
+        return Err(unavailable(&[group.number], "its logs can't be listed"));
+    }
+    let logs = unlisted(&all.logs, group.number, &listed).collect();
     // A replica that has applied this later marker has everything that the list shows.
     let replicas = digests::collect(client, nodes, group.number).await?;
     Ok(Rest { logs, replicas })

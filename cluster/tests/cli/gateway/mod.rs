@@ -4,7 +4,7 @@
 mod appends;
 mod archived;
 mod bookmarks;
-mod client;
+pub mod client;
 mod description;
 mod pages;
 mod placed;

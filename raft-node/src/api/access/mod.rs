@@ -212,6 +212,12 @@ impl Access {
         proven > Duration::ZERO && age <= self.settings.max_rules_age
     }
 
+    /// Whether this node's rules are recent enough for it to serve callers.
+    #[must_use]
+    pub fn has_usable_rules(&self, context: &Context) -> bool {
+        self.is_proven() || self.is_enforced(context).is_ok_and(|enforced| !enforced)
+    }
+
     /// Whether the caller may do all that its request needs.
     ///
     /// # Errors

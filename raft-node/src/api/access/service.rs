@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use quorate_proto::{
     admin::v1 as wire,
+    groups::name_groups,
     v1::{Effect, ErrorKind},
 };
 use quorate_state_machine::{
@@ -31,6 +32,9 @@ const POLL: Duration = Duration::from_millis(20);
 
 /// For the answer of one node.
 const ANSWER_WITHIN: Duration = Duration::from_secs(1);
+
+/// How long a change that forbids nothing waits for groups and members.
+const GRANT_WITHIN: Duration = Duration::from_secs(5);
 
 fn rule(rule: &wire::Rule) -> Result<Rule, ApiError> {
     let logs = Logs::parse(&rule.logs).map_err(|why| ApiError::invalid(why.to_string()))?;
@@ -150,19 +154,43 @@ fn check_giver(
     Ok(())
 }
 
-/// Whether the leader of every group has applied this revision of the table.
-async fn is_in_placed_groups(context: &Context, revision: AccessRevision) -> bool {
-    if planted::is("revocation_waits_for_local_groups") {
-        return context
-            .replicas
-            .local_groups()
-            .iter()
-            .all(|group| group.state().access_revision() >= revision);
+/// Whether a change only adds tokens, which the groups never check. It may drop expired ones.
+fn only_adds_tokens(
+    table: &Table,
+    changes: &[(PrincipalName, Option<Principal>)],
+    now: TimestampMs,
+) -> bool {
+    changes.iter().all(|(name, new)| {
+        table.principals.get(name).zip(new.as_ref()).is_some_and(|(old, new)| {
+            let is_kept = |token: &Token| token.expires <= now || new.tokens.contains(token);
+            old.rules == new.rules
+                && old.quotas == new.quotas
+                && old.tokens.iter().all(is_kept)
+                && new.tokens.iter().any(|token| !old.tokens.contains(token))
+        })
+    })
+}
+
+/// The groups that are not known to have this revision of the table. A group may be split just
+/// before it gets the change, and its child then lacks it, so the groups are counted last.
+async fn groups_without(context: &Context, revision: AccessRevision) -> Vec<u32> {
+    let replicas = &context.replicas;
+    let has = |group: &Group| group.state().access_revision() >= revision;
+    if replicas.placement().is_none() {
+        let current = replicas.local_groups().into_iter().filter(has);
+        let current: Vec<GroupId> = current.map(|group| group.id).collect();
+        return replicas.ids().filter(|id| !current.contains(id)).map(|id| id.0).collect();
     }
-    let groups = context.replicas.group_count();
-    let survey = context.placement.survey(|survey| survey.has_all_groups(groups)).await;
-    survey.has_all_groups(groups)
-        && survey.groups.values().all(|(_, group)| group.access_revision >= revision.0)
+    if planted::is("revocation_waits_for_local_groups") {
+        let behind = replicas.local_groups().into_iter().filter(|group| !has(group));
+        return behind.map(|group| group.id.0).collect();
+    }
+    let known = replicas.group_count();
+    let reports = context.placement.survey(|survey| survey.has_all_groups(known)).await.groups;
+    let count = reports.values().map(|(_, group)| group.latest_child + 1).fold(known, u32::max);
+    let lacks =
+        |id: &u32| reports.get(id).is_none_or(|(_, group)| group.access_revision < revision.0);
+    (0..count).filter(lacks).collect()
 }
 
 impl Admin {
@@ -336,6 +364,10 @@ impl Admin {
         check_giver((&table, configured), &caller, &changes, enforced)?;
         let now_ms = context.access.clock.wall_ms();
         let audit = audit::record(caller.author(), &table, &changes, enforced, now_ms);
+        let allow_partial = request.allow_partial
+            || enforced == table.enforced
+                && !changes.is_empty()
+                && only_adds_tokens(&table, &changes, TimestampMs(now_ms));
         let change = AccessChange {
             expected,
             revision: None,
@@ -346,45 +378,50 @@ impl Admin {
         };
         let command = caller.asks(change);
         let (_, (revision, _)) = context.execute(GroupId(0), command, deadline).await?;
-        let unconfirmed_nodes = self.spread(revision, deadline).await?;
-        Ok(wire::ChangeAccessResponse { revision: revision.0, unconfirmed_nodes })
+        let has_spare_time = allow_partial && deadline.left() > 2 * ANSWER_WITHIN;
+        let deadline = match allow_partial {
+            true => Deadline::within(GRANT_WITHIN.min(deadline.left() / 2)),
+            false => deadline,
+        };
+        let missing_groups = self.spread_to_groups(revision, deadline).await;
+        if !missing_groups.is_empty() && !allow_partial {
+            let mut error = ApiError::deadline(Effect::Applied);
+            error.0.set_effect(Effect::Applied);
+            error.0.message = format!(
+                "the change is made (revision {revision}), but {} did not have it before the \
+                 deadline; a group follows as soon as it has a leader",
+                name_groups(missing_groups)
+            );
+            return Err(error);
+        }
+        let unconfirmed_nodes = self.spread_to_members(revision, deadline, has_spare_time).await;
+        Ok(wire::ChangeAccessResponse { revision: revision.0, unconfirmed_nodes, missing_groups })
     }
 
-    /// Waits until all groups have committed the change, and then for the members' replicas. Returns
-    /// the members that did not confirm it.
-    async fn spread(
+    /// Waits until all groups have committed the change. Returns those that have not by the deadline.
+    async fn spread_to_groups(&self, revision: AccessRevision, deadline: Deadline) -> Vec<u32> {
+        let mut missing: Vec<u32> = (1..self.context.replicas.group_count()).collect();
+        while let Ok(found) =
+            runtime::timeout(deadline.left(), groups_without(&self.context, revision)).await
+        {
+            missing = found;
+            if missing.is_empty() || deadline.left() <= POLL {
+                break;
+            }
+            runtime::sleep(POLL).await;
+        }
+        missing
+    }
+
+    /// Waits for the members' replicas, and returns the members that did not confirm the change.
+    /// `has_spare_time`: the caller waits for longer than `deadline`, so they are asked at least once.
+    async fn spread_to_members(
         &self,
         revision: AccessRevision,
         deadline: Deadline,
-    ) -> Result<Vec<u64>, ApiError> {
+        mut has_spare_time: bool,
+    ) -> Vec<u64> {
         let context = &*self.context;
-        let applied = async || {
-            if context.replicas.placement().is_some() {
-                return is_in_placed_groups(context, revision).await;
-            }
-            let has = |group: &Group| group.state().access_revision() >= revision;
-            // A group may be split just before it gets the change, and its child then lacks it.
-            let are_all =
-                |groups: &[Group]| groups.len() == context.replicas.group_count() as usize;
-            context
-                .replicas
-                .all_groups()
-                .is_ok_and(|groups| groups.iter().all(has) && are_all(&groups))
-        };
-        let everywhere = async {
-            while !applied().await {
-                runtime::sleep(POLL).await;
-            }
-            Ok(())
-        };
-        deadline.run(everywhere, Effect::Applied).await.map_err(|mut error| {
-            error.0.set_effect(Effect::Applied);
-            error.0.message = format!(
-                "the change is made (revision {revision}), but not all groups had it before the \
-                 deadline; they follow as soon as they have a leader"
-            );
-            error
-        })?;
         let mut missing: Vec<u64> = Vec::new();
         for group in context.replicas.local_groups() {
             missing.extend(group.members().nodes.into_keys());
@@ -393,7 +430,8 @@ impl Admin {
         missing.dedup();
         missing.retain(|node| *node != context.node_id);
         // Answers need some time themselves.
-        while !missing.is_empty() && deadline.left() > ANSWER_WITHIN {
+        while !missing.is_empty() && (has_spare_time || deadline.left() > ANSWER_WITHIN) {
+            has_spare_time = false;
             let asked = missing.iter().map(|node| self.has(*node, revision));
             let has = runtime::join_all(asked).await;
             let mut has = has.into_iter();
@@ -402,7 +440,7 @@ impl Admin {
                 runtime::sleep(POLL).await;
             }
         }
-        Ok(missing)
+        missing
     }
 
     async fn has(&self, node: u64, revision: AccessRevision) -> bool {

@@ -68,7 +68,16 @@ impl ApiError {
 
     /// The last refusal, when no replica of a group has served a relayed read.
     pub(in crate::api) fn about_group(mut self, group: GroupId) -> Self {
-        self.0.message = format!("no replica of group {group} is available; {}", self.0.message);
+        self.0.message = format!("no replica of group {group} can serve this; {}", self.0.message);
+        self
+    }
+
+    /// Names the group in a refusal that is about its leader or its quorum.
+    pub(in crate::api) fn in_group(mut self, group: GroupId) -> Self {
+        use ErrorKind::{Deadline, NotLeader, Unavailable};
+        if matches!(self.0.kind(), Deadline | NotLeader | Unavailable) {
+            self.0.message = format!("group {group}: {}", self.0.message);
+        }
         self
     }
 

@@ -2,6 +2,7 @@
 //!
 //! - `consistency`: what a request requires, and what its answer reports about its freshness.
 //! - `elsewhere`: levels at a mirror, and bookmarks.
+//! - `leaderless`: how long a read waits for a leader.
 //! - `source`: where batches come from.
 //! - `cursor`: which batches go into the next message.
 //! - `serve`, `many`, `tail`: the RPCs.
@@ -13,6 +14,7 @@ mod consistency;
 mod cursor;
 mod elsewhere;
 mod filter;
+mod leaderless;
 mod many;
 mod serve;
 mod source;
@@ -23,7 +25,7 @@ mod verbatim;
 use std::pin::{Pin, pin};
 
 use futures::Stream;
-use quorate_proto::v1::{Consistency, Effect, ErrorKind, Level, ReadHeader, ReadResponse};
+use quorate_proto::v1::{Consistency, ErrorKind, Level, ReadHeader, ReadResponse};
 use quorate_state_machine::{
     outcome::LogDescription,
     types::{GroupId, LogName, ReadLevel},
@@ -52,7 +54,9 @@ use super::{
     errors::{self, ApiError},
 };
 use crate::{
-    read::consistency::{ConsistentView, Provenance, ReadGrant, RequestedConsistency, stricter},
+    read::consistency::{
+        ConsistentView, OnUnmet, Provenance, ReadGrant, RequestedConsistency, stricter,
+    },
     replicas::Replica,
     runtime,
 };
@@ -77,7 +81,12 @@ async fn grant(
     // Pinned here, because each wrapper that owned this large future would hold copies of it, and every read moves them.
     let grant = pin!(replica.reader.grant(requested));
     let grant = async { replica.while_present(grant).await?.map_err(ApiError::from) };
-    let grant = deadline.run(grant, Effect::None).await.map_err(|error| {
+    let grant = pin!(grant);
+    let needs_leader =
+        requested.level != ReadLevel::Eventual && requested.on_unmet == OnUnmet::Wait;
+    let may_give_up = needs_leader && context.replicas.layout().heir() > 0;
+    let grant = leaderless::wait(replica, grant, deadline, may_give_up).await.map_err(|error| {
+        let error = error.in_group(replica.group().id);
         let others = [ErrorKind::Deadline, ErrorKind::NotLeader, ErrorKind::Unavailable];
         match others.contains(&error.0.kind()) && requested.level != ReadLevel::Eventual {
             true => offering(context, replica.group().id, error),

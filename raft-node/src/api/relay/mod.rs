@@ -3,9 +3,11 @@
 //! It authorizes the caller itself, and then calls as a node that acts for the caller's principal. The replica checks that
 //! principal's rules too. A relayed call is never relayed again.
 //!
+//! - `available`: calls about all groups, which may leave out those that don't answer.
 //! - `connections`: to the other nodes.
 //! - `reads`: calls about one log.
 
+mod available;
 mod connections;
 pub(super) mod reads;
 
@@ -20,6 +22,7 @@ use quorate_proto::{
 use quorate_state_machine::{limits::MAX_GROUPS, types::GroupId};
 use tonic::{Request, Response, Status, metadata::MetadataMap, transport::Channel};
 
+pub(super) use self::available::Gathered;
 pub use self::connections::Relay;
 use super::{
     access::Caller,
@@ -139,8 +142,14 @@ impl<'a> Errand<'a> {
     where
         F: Future<Output = Result<Response<T>, Status>>,
     {
-        let (context, mut asked) =
-            (self.context, (0..self.layout.groups()).map(GroupId).collect::<Vec<_>>());
+        let asked = self.asked()?.into_iter();
+        let (remote, local): (Vec<_>, Vec<_>) = asked.partition(|id| is_needed(self.context, *id));
+        Ok((local, self.ask_about(&remote, message, &call).await?))
+    }
+
+    /// The groups that a request about all groups is for.
+    fn asked(&self) -> Result<Vec<GroupId>, ApiError> {
+        let mut asked: Vec<_> = (0..self.layout.groups()).map(GroupId).collect();
         if let Some(relayed) = &self.caller.relayed {
             if relayed.known_groups != self.layout.groups() {
                 return Err(ApiError::of(
@@ -150,10 +159,23 @@ impl<'a> Errand<'a> {
             }
             asked.retain(|group| relayed.groups.contains(group));
         }
-        let (remote, local): (Vec<_>, Vec<_>) =
-            asked.into_iter().partition(|group| is_needed(context, *group));
+        Ok(asked)
+    }
+
+    /// Gets answers for all these groups from other nodes, with as few calls as possible.
+    async fn ask_about<Q: Clone, T, F>(
+        &self,
+        remote: &[GroupId],
+        message: &Q,
+        call: &impl Fn(Channel, Request<Q>) -> F,
+    ) -> Result<Vec<T>, ApiError>
+    where
+        F: Future<Output = Result<Response<T>, Status>>,
+    {
+        let context = self.context;
         let mut open: BTreeMap<_, _> = remote
-            .into_iter()
+            .iter()
+            .copied()
             .map(|group| (group, (self.replicas(group, false).into_iter(), None)))
             .collect();
         let mut answers = Vec::new();
@@ -189,6 +211,6 @@ impl<'a> Errand<'a> {
                 }
             }
         }
-        Ok((local, answers))
+        Ok(answers)
     }
 }

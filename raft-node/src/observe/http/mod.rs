@@ -13,6 +13,10 @@
 //! | `GET /leader` | 200, the leader of each group (JSON) |
 //! | `GET /leader?local=1` | the same, but 503 unless this node leads every group |
 //!
+//! With placement, a group that has lost its majority doesn't count for `/replica` while the node serves
+//! another group. For `/readyz`, that applies only to group 0, and only if the node has caught up with it
+//! since its start. The answer has a further line for each such group.
+//!
 //! A path with parameters refuses unknown ones: a probe with a mistyped parameter would check less
 //! than intended.
 //!
@@ -32,6 +36,7 @@ use axum::{
     response::{IntoResponse, Response},
     routing::get,
 };
+use quorate_state_machine::types::GroupId;
 use serde::Serialize;
 use tokio::{net::TcpListener, sync::Semaphore};
 
@@ -180,9 +185,10 @@ impl MaxLag {
     }
 }
 
-fn verdict(good: &'static str, reasons: &[NotReady]) -> Response {
+fn verdict(good: &'static str, reasons: &[NotReady], missing: &[GroupId]) -> Response {
     if reasons.is_empty() {
-        return good.into_response();
+        let note = |group| format!("group {group} has no majority, and is left out\n");
+        return (good.to_owned() + &missing.iter().map(note).collect::<String>()).into_response();
     }
     let body: String = reasons.iter().map(|reason| format!("{reason}\n")).collect();
     (StatusCode::SERVICE_UNAVAILABLE, body).into_response()
@@ -194,13 +200,15 @@ async fn readyz<V: Health>(
 ) -> Result<Response, Refusal> {
     let max_lag = MaxLag::of(query)?;
     let mut reasons = app.vitals.check_ready().await;
+    let missing = app.vitals.missing_groups();
     if let Some(bound) = max_lag.bound {
-        let lags = app.vitals.lags(bound).await;
+        let mut lags = app.vitals.lags(bound).await;
+        lags.retain(|lag| !missing.contains(&lag.group));
         reasons.extend(lags.iter().filter_map(|lag| {
             Some(NotReady { group: Some(lag.group), why: lag.within(bound).err()? })
         }));
     }
-    Ok(max_lag.noted(verdict("ready\n", &reasons)))
+    Ok(max_lag.noted(verdict("ready\n", &reasons, &missing)))
 }
 
 /// For load balancers that distribute reads. A replica within its bound can serve them without a
@@ -213,11 +221,13 @@ async fn replica<V: Health>(
     let bound = max_lag.bound.unwrap_or(DEFAULT_MAX_LAG);
     let of_node = app.vitals.not_ready().into_iter().filter(|reason| reason.group.is_none());
     let mut reasons: Vec<NotReady> = of_node.collect();
-    let lags = app.vitals.probation(bound).await;
+    let mut lags = app.vitals.probation(bound).await;
+    let missing = app.vitals.missing_groups();
+    lags.retain(|lag| !missing.contains(&lag.group));
     reasons.extend(lags.iter().filter_map(|lag| {
         Some(NotReady { group: Some(lag.group), why: lag.proven(bound).err()? })
     }));
-    Ok(max_lag.noted(verdict("serve\n", &reasons)))
+    Ok(max_lag.noted(verdict("serve\n", &reasons, &missing)))
 }
 
 #[derive(Serialize)]

@@ -13,7 +13,10 @@ use super::{
     plan::{self, Log},
     point::{self, explained},
 };
-use crate::store_args::{failure, printable};
+use crate::{
+    groups,
+    store_args::{failure, printable},
+};
 
 /// A chain and one of its rounds. Later ones have later records.
 pub(super) type Round = (u64, u64);
@@ -63,6 +66,9 @@ impl Archived {
         };
         if let Some(time) = args.at.as_ref().and_then(|at| at.moment.interpreted_as.as_ref()) {
             notes.push(format!("--at is taken as {time}"));
+        }
+        for missing in point.header().lacking() {
+            notes.push(format!("in this round of the archive, {}", groups::describe(missing)));
         }
         let round = round_of(&point);
         let this =
@@ -125,6 +131,10 @@ impl Archived {
             take_cursors(&next, &mut logs);
         }
         if let Some(until_ms) = self.exact_ms {
+            for missing in next.header().lacking() {
+                let group = missing.group;
+                notes.push(format!("--exact adds nothing to group {group}, which was unavailable"));
+            }
             self.add_batches(&next, until_ms, args, &mut logs).await?;
             let cut_short = logs.values().filter(|log| {
                 let later = next.log(&log.info.name);

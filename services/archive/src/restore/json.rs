@@ -62,6 +62,7 @@ impl<'a> PlanView<'a> {
                 "requested_ms": header.requested_ms,
                 "completed_ms": header.completed_ms,
                 "complete_until_ms": archived.complete_until_ms(),
+                "missing_groups": header.lacking().map(|missing| missing.group).collect::<Vec<_>>(),
                 "newest": archived.is_newest(),
                 "exact_ms": archived.exact_ms,
             })

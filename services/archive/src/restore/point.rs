@@ -6,7 +6,10 @@ use quorate_archive::{Archive, Chain, Error, Point};
 use quorate_kit::{exit::Failure, output::units::timestamp, shell};
 
 use super::names;
-use crate::store_args::{failure, printable};
+use crate::{
+    groups,
+    store_args::{failure, printable},
+};
 
 /// A pause of this length between two chains is no more than a pause between two rounds.
 const SEAMLESS_MS: u64 = 60_000;
@@ -119,13 +122,17 @@ pub(super) async fn missing(
         let patterns = printable(&manifest.patterns.join(", "));
         return Failure::refused(format!("the archive has only {patterns}, and not {pattern}"));
     }
+    let lacking: Vec<String> = point.header().lacking().map(groups::describe).collect();
+    let none = match lacking.is_empty() {
+        true => none,
+        false => format!("the round of {time} has no log {pattern} ({})", lacking.join("; ")),
+    };
+    let fate = if lacking.is_empty() { "it was deleted, and" } else { "it was" };
     let search = async {
         if let Some(ms) = last_seen(archive, chains, point, pattern).await? {
             let (time, word) = (timestamp(ms), shell::word(pattern));
-            return Ok(Failure::refused(format!(
-                "{none}: it was deleted, and last seen at {time}"
-            ))
-            .advise(format!("restore it with --logs {word} --at {time}")));
+            return Ok(Failure::refused(format!("{none}: {fate} last seen at {time}"))
+                .advise(format!("restore it with --logs {word} --at {time}")));
         }
         let later = match archive.point_at(u64::MAX).await? {
             Some(newest) if newest.header() != point.header() => {

@@ -77,7 +77,8 @@ pub(super) fn plan(plan: &Plan, color: bool) -> String {
 fn point(archived: &Archived) -> String {
     let since =
         |from: u64, to: u64| units::duration(Duration::from_millis(to.saturating_sub(from)));
-    let until_ms = archived.complete_until_ms();
+    let header = archived.point().header();
+    let until_ms = archived.complete_until_ms().max(header.cuts_requested_ms());
     let (time, age) = (units::timestamp(until_ms), since(until_ms, units::now_ms()));
     let mut text = format!("everything acknowledged before {time}, {age} ago");
     match (archived.exact_ms, archived.at_ms) {
@@ -86,6 +87,10 @@ fn point(archived: &Archived) -> String {
             text += &format!(" and {} before --at", since(until_ms, ms));
         }
         _ => {}
+    }
+    let missing: Vec<u32> = header.lacking().map(|missing| missing.group).collect();
+    if !missing.is_empty() {
+        text += &format!(", except in {}", quorate_proto::groups::name_groups(missing));
     }
     if archived.is_newest() {
         text += "; the archive has nothing newer";

@@ -4,13 +4,19 @@ use std::collections::BTreeMap;
 
 use futures::future::try_join_all;
 use quorate_client::{Client, Consistency, ErrorKind, LogInfo};
-use quorate_kit::{exit::Failure, options::Global, sdk};
+use quorate_kit::{
+    exit::Failure,
+    listing::{Listing, unavailable},
+    options::Global,
+    sdk,
+};
 use quorate_proto::{
     copy::v1 as copy,
     route::{AUDIT_LOG, Layout},
 };
 
 use super::{RestoreArgs, label::Label, names};
+use crate::groups;
 
 pub(super) struct Target {
     /// With the timeout of appends.
@@ -32,8 +38,14 @@ impl Target {
             names::check(&example)?;
             stems.push((format!("{}{}", args.prefix(), pattern.trim_end_matches('*')), example));
         }
-        let first = open(&client, 0, &stems[0].1).await?;
-        try_join_all((1..first.groups).map(|group| open(&client, group, &stems[0].1))).await?;
+        let example = &stems[0].1;
+        let layout =
+            groups::layout(&client, std::slice::from_ref(example)).await.map_err(failure)?;
+        let needed: Vec<u32> =
+            (0..layout.groups()).filter(|group| is_needed(layout, *group, args)).collect();
+        let opened =
+            try_join_all(needed.iter().map(|group| open(&client, *group, example))).await?;
+        let first = opened.first().expect("every pattern can match in some group");
 
         let mut stems: Vec<String> = stems.into_iter().map(|(stem, _)| stem).collect();
         if args.prefix().is_empty() && args.selects(AUDIT_LOG) {
@@ -43,7 +55,14 @@ impl Target {
         stems.dedup_by(|stem, shorter| stem.starts_with(shorter.as_str()));
         let mut logs = BTreeMap::new();
         for stem in stems {
-            list(&client, &stem, &mut logs).await.map_err(failure)?;
+            let listed = Listing::of(&client, &stem, &Consistency::linearizable()).await;
+            let mut listed = listed.map_err(failure)?;
+            listed.missing_groups.retain(|group| is_needed(first.layout(), *group, args));
+            if !listed.missing_groups.is_empty() {
+                let failure = unavailable(&listed.missing_groups, "nothing was restored");
+                return Err(failure.at("the target cluster"));
+            }
+            logs.extend(listed.logs.into_iter().map(|log| (log.name.clone(), log)));
         }
         let client = client.with_timeout(global.append_timeout());
         let layout = first.layout();
@@ -68,20 +87,10 @@ async fn open(client: &Client, group: u32, log: &str) -> Result<copy::Opened, Fa
     Ok(export.opened().clone())
 }
 
-async fn list(
-    client: &Client,
-    prefix: &str,
-    logs: &mut BTreeMap<String, LogInfo>,
-) -> quorate_client::Result<()> {
-    let (consistency, mut page) = (Consistency::linearizable(), None);
-    loop {
-        let answer = client.list_logs(prefix, 0, page.as_deref(), &consistency).await?;
-        logs.extend(answer.logs.into_iter().map(|log| (log.name.clone(), log)));
-        page = answer.next_page;
-        if page.is_none() {
-            return Ok(());
-        }
-    }
+/// Whether the restore may write to this group. The audit log gets another name, in any group.
+fn is_needed(layout: Layout, group: u32, args: &RestoreArgs) -> bool {
+    let may_hold = |pattern| layout.may_hold(group, &format!("{}{pattern}", args.prefix()));
+    args.selects(AUDIT_LOG) || args.logs.iter().any(may_hold)
 }
 
 fn failure(error: quorate_client::Error) -> Failure {

@@ -40,6 +40,8 @@ pub struct Archiver {
     /// For each chain, the round of each gap, in ascending order.
     pub gaps: RefCell<BTreeMap<u64, Vec<u64>>>,
     pub exposure: Cell<Exposure>,
+    /// The groups that the last round lacked.
+    pub missing_groups: RefCell<Vec<u32>>,
     pub holds: RefCell<Holds>,
     pub principals: RefCell<Option<GetAccessResponse>>,
     pub holds_changed: Notify,
@@ -62,6 +64,7 @@ impl Archiver {
             if chain.last_round == 0 && header.round > 0 {
                 chain.first_ms = header.completed_ms;
             }
+            chain.current_ms = chain.current_ms.max(header.requested_ms);
             chain.last_round = chain.last_round.max(header.round);
         });
         let mut gaps = self.gaps.borrow_mut();

@@ -1,10 +1,12 @@
-//! One export for each group of the cluster, and their cuts.
+//! One export for each available group of the cluster, and their cuts.
+//!
+//! An export that can't be opened in time is tried again in the background, so that its group delays
+//! no cut of the others.
 
-use std::time::Duration;
+use std::{collections::BTreeMap, time::Duration};
 
 use futures::{
     StreamExt,
-    future::try_join_all,
     stream::{self, LocalBoxStream},
 };
 use quorate_archive::{Archive, Error};
@@ -15,14 +17,39 @@ use quorate_proto::{
     route::Layout,
     v1::LogInfo,
 };
+use tokio::{
+    task::JoinSet,
+    time::{Instant, sleep, timeout_at},
+};
 
 use super::problem::Problem;
+use crate::groups::{self, Missing};
+
+/// The pause before an export is tried again.
+const RETRY_AFTER: Duration = Duration::from_millis(200);
+
+/// What opens an export. It stays valid while its group is missing, because no round changes the
+/// group's logs.
+struct Request {
+    open: Open,
+    known: Vec<KnownLog>,
+}
+
+struct Attempt {
+    request: Request,
+    result: Result<Export, quorate_client::Error>,
+}
 
 /// After an error, or a cut that was not read to its end, it must be dropped.
 pub struct Exports {
-    /// By group.
-    streams: Vec<Export>,
-    timeout: Duration,
+    client: Client,
+    layout: Layout,
+    /// What the exports are opened with.
+    positions: Vec<CutEnd>,
+    /// By group. Never empty.
+    streams: BTreeMap<u32, Export>,
+    /// One for each of the other groups.
+    attempts: JoinSet<Attempt>,
 }
 
 /// What a cut without batches shows.
@@ -33,49 +60,95 @@ pub struct Changes {
     pub logs: Vec<LogInfo>,
     /// Each group's position.
     pub ends: Vec<(u32, CutEnd)>,
+    pub missing: Missing,
 }
 
 impl Exports {
     /// `positions` are those of the last round, by group, or none. `known` returns the logs of a
-    /// group that the caller has. Group 0 is opened before the layout is known; splits only take logs
-    /// away from it, and the node ignores those.
+    /// group that the caller has. Once a group has answered, it waits for the others for at most
+    /// half of the client's timeout.
     pub async fn open(
         client: &Client,
         patterns: &[String],
         positions: &[CutEnd],
         known: impl Fn(u32, Option<Layout>) -> Vec<KnownLog>,
     ) -> Result<Self, Problem> {
-        let open = |group: u32, layout| {
-            let log_index = positions.get(group as usize).map_or(0, |end| end.log_index);
-            client.export(
-                Open { group, patterns: patterns.to_vec(), log_index, ..Open::default() },
-                known(group, layout),
-            )
+        let layout = groups::layout(client, patterns).await?;
+        let mut this = Self {
+            client: client.clone(),
+            layout,
+            positions: positions.to_vec(),
+            streams: BTreeMap::new(),
+            attempts: JoinSet::new(),
         };
-        let mut streams = vec![open(0, None).await?];
-        let layout = streams[0].opened().layout();
-        let others = (1..layout.groups()).map(|group| open(group, Some(layout)));
-        streams.extend(try_join_all(others).await?);
-        if streams.iter().any(|export| export.opened().groups != layout.groups()) {
+        for group in 0..layout.groups() {
+            let log_index = positions.get(group as usize).map_or(0, |end| end.log_index);
+            let open = Open { group, patterns: patterns.to_vec(), log_index, ..Open::default() };
+            this.attempt(Request { open, known: known(group, Some(layout)) }, Duration::ZERO);
+        }
+        let first = this.attempts.join_next().await.expect("a cluster has a group");
+        this.settle(first.expect("opening an export doesn't panic"))?;
+        let deadline = Instant::now() + client.timeout() / 2;
+        while let Ok(Some(ended)) = timeout_at(deadline, this.attempts.join_next()).await {
+            this.settle(ended.expect("opening an export doesn't panic"))?;
+        }
+        Ok(this)
+    }
+
+    fn attempt(&mut self, request: Request, after: Duration) {
+        let client = self.client.clone();
+        self.attempts.spawn(async move {
+            sleep(after).await;
+            let result = client.export(request.open.clone(), request.known.clone()).await;
+            Attempt { request, result }
+        });
+    }
+
+    fn settle(&mut self, Attempt { request, result }: Attempt) -> Result<(), Problem> {
+        let export = match result.map_err(Problem::from) {
+            Ok(export) => export,
+            Err(problem) if problem.is_transient() && !self.streams.is_empty() => {
+                self.attempt(request, RETRY_AFTER);
+                return Ok(());
+            }
+            Err(problem) => return Err(problem),
+        };
+        if export.opened().groups != self.layout.groups() {
             return Err(Problem::Split);
         }
-        if streams.iter().any(|export| export.opened().salvaged.is_some()) {
+        if export.opened().salvaged.is_some() {
             let what = "the node is being salvaged, and may have records that were never committed";
             let advice = "restore from it with quorate restore --survivors";
             return Err(Failure::refused(what).advise(advice).into());
         }
-        // The node has the client's timeout to get a linearizable view, and then scans it.
-        Ok(Self { streams, timeout: client.timeout().saturating_mul(2) })
+        self.streams.insert(request.open.group, export);
+        Ok(())
+    }
+
+    /// Includes the groups that have returned, and checks all as [`Self::check`] does.
+    pub fn include_returned(&mut self, archive: &Archive) -> Result<(), Problem> {
+        while let Some(ended) = self.attempts.try_join_next() {
+            self.settle(ended.expect("opening an export doesn't panic"))?;
+        }
+        self.check(archive)
+    }
+
+    /// The groups that the next cut leaves out.
+    pub fn missing(&self) -> Missing {
+        let groups = (0..self.layout.groups()).filter(|group| !self.streams.contains_key(group));
+        Missing { layout: self.layout, groups: groups.collect() }
     }
 
     pub fn cluster(&self) -> &Opened {
-        self.streams[0].opened()
+        self.streams.values().next().expect("at least one export is open").opened()
     }
 
-    /// Checks that the nodes continue the archive's history. `positions` are as for [`Self::open`].
-    pub fn check(&self, archive: &Archive, positions: &[CutEnd]) -> Result<(), Problem> {
+    /// Checks that the nodes continue the archive's history.
+    pub fn check(&self, archive: &Archive) -> Result<(), Problem> {
+        let positions = &self.positions;
         let manifest = archive.manifest();
-        for (group, opened) in self.streams.iter().map(Export::opened).enumerate() {
+        for (&group, export) in &self.streams {
+            let opened = export.opened();
             if !manifest.is_of(&opened.cluster_id) {
                 return Err(Problem::Store(Error::OtherCluster {
                     location: archive.location().to_owned(),
@@ -88,7 +161,9 @@ impl Exports {
             {
                 return Err(other_history(archive, "the number of groups differs"));
             }
-            let terms = opened.term_at_index.zip(positions.get(group).map(|end| end.term));
+            // A group that was never archived has no position.
+            let position = positions.get(group as usize).filter(|end| end.log_index > 0);
+            let terms = opened.term_at_index.zip(position.map(|end| end.term));
             if terms.is_some_and(|(term, archived)| term != archived) {
                 return Err(other_history(archive, &format!("group {group} has other entries")));
             }
@@ -96,14 +171,15 @@ impl Exports {
         Ok(())
     }
 
-    /// Requests a cut of every group. The stream has the responses with their groups, and ends when
-    /// all cuts are complete.
+    /// Requests a cut of every available group. The stream has the responses with their groups, and
+    /// ends when all cuts are complete.
     pub fn cut(
         &mut self,
         without_batches: bool,
     ) -> LocalBoxStream<'_, Result<(u32, ExportResponse), Problem>> {
-        let timeout = self.timeout;
-        let cuts = self.streams.iter_mut().zip(0..).map(|(export, group)| {
+        // The node has the client's timeout to get a linearizable view, and then scans it.
+        let timeout = self.client.timeout().saturating_mul(2);
+        let cuts = self.streams.iter_mut().map(|(&group, export)| {
             export.request(Cut { without_batches });
             stream::try_unfold(Some(export), move |export| next(export, group, timeout))
                 .boxed_local()
@@ -113,7 +189,7 @@ impl Exports {
 
     /// Takes a cut without batches.
     pub async fn changes(&mut self) -> Result<Changes, Problem> {
-        let mut changes = Changes::default();
+        let mut changes = Changes { missing: self.missing(), ..Changes::default() };
         let mut cut = self.cut(true);
         while let Some((group, response)) = cut.next().await.transpose()? {
             for change in response.changes {

@@ -18,6 +18,7 @@ use super::{
     exports::{Changes, Exports},
     problem::{Problem, Trouble},
 };
+use crate::groups::Missing;
 
 /// Calls in flight. They share the leader's writes, so thousands of holds move in a second.
 const CONCURRENCY: usize = 64;
@@ -41,6 +42,8 @@ pub struct Holds {
     archived: BTreeMap<String, (u64, u64)>,
     /// The logs whose cursor may differ from that.
     due: BTreeSet<String>,
+    /// The groups that the watcher can't see. Their holds stay as they are.
+    unseen: Missing,
 }
 
 impl Holds {
@@ -152,7 +155,7 @@ impl Watcher {
                 Exports::open(&archiver.client, &archiver.args.logs, &[], |_, _| Vec::new()).await?
             }
         };
-        exports.check(&archiver.archive, &[])?;
+        exports.include_returned(&archiver.archive)?;
         let changes = exports.changes().await?;
         if is_new {
             archiver.holds.borrow_mut().retain(&changes.logs);
@@ -165,6 +168,7 @@ impl Watcher {
 
 fn note(archiver: &Archiver, changes: &Changes) {
     let mut holds = archiver.holds.borrow_mut();
+    holds.unseen = changes.missing.clone();
     changes.deleted.iter().for_each(|(name, incarnation)| holds.deleted(name, *incarnation));
     changes.logs.iter().for_each(|log| holds.seen(log));
     archiver.holds_changed.notify_one();
@@ -203,6 +207,9 @@ impl<'a> Placer<'a> {
 
 async fn place(archiver: &Archiver, log: &str) -> Result<(), Error> {
     let Archiver { client, name, args, .. } = archiver;
+    if archiver.holds.borrow().unseen.has_log(log) {
+        return Ok(());
+    }
     let hold = archiver.holds.borrow().hold(log);
     let placed = match hold {
         Some(Hold { incarnation, offset }) => {

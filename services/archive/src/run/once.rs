@@ -12,7 +12,7 @@ use super::{
     principals,
     problem::{Problem, warn},
     report::Reporter,
-    rounds::{Rounds, counted},
+    rounds::{Rounds, counted, incomplete},
     scrub::Scrub,
     upkeep,
 };
@@ -45,6 +45,10 @@ pub async fn run(archiver: &Archiver, mut watcher: Watcher) -> Result<Exit, Fail
         }
     }
     done?;
+    let missing = archiver.missing_groups.take();
+    if !missing.is_empty() {
+        return Err(incomplete(&missing));
+    }
     if chains::has_open_damage(&archiver.chains()) {
         warn(archiver.output, "the new copy is damaged; check the store");
         return Ok(Exit::Differs);

@@ -6,6 +6,7 @@ use quorate_archive::Error as StoreError;
 use quorate_client::{Error as ClusterError, ErrorKind};
 use quorate_kit::{
     exit::Failure,
+    listing::unavailable,
     output::{self, Output, units},
 };
 
@@ -20,6 +21,8 @@ pub enum Problem {
     Stalled(Duration),
     /// A group was split while the exports were opened.
     Split,
+    /// A full copy can't replace a sound chain without these groups.
+    Missing(Vec<u32>),
     /// The archiver must not continue.
     Fatal(Failure),
 }
@@ -33,7 +36,7 @@ impl Problem {
                     || matches!(error.kind(), ErrorKind::Unavailable | ErrorKind::Deadline)
             }
             Self::Store(error) => error.is_retryable(),
-            Self::Stalled(_) | Self::Split => true,
+            Self::Stalled(_) | Self::Split | Self::Missing(_) => true,
             Self::Fatal(_) => false,
         }
     }
@@ -50,7 +53,7 @@ impl Problem {
                     | StoreError::Rewound { .. }
                     | StoreError::NewerFormat { .. }
             ),
-            Self::Stalled(_) | Self::Split => false,
+            Self::Stalled(_) | Self::Split | Self::Missing(_) => false,
             Self::Fatal(_) => true,
         }
     }
@@ -68,6 +71,7 @@ impl Problem {
         match self {
             Self::Cluster(error) if !self.is_transient() => error.kind().name(),
             Self::Cluster(_) | Self::Stalled(_) | Self::Split => "cluster",
+            Self::Missing(_) => "missing",
             Self::Store(StoreError::Full { .. }) => "full",
             Self::Store(StoreError::Denied { .. }) => "denied",
             Self::Store(_) | Self::Fatal(_) => "store",
@@ -100,6 +104,7 @@ impl From<Problem> for Failure {
                 .advise("keep this archive, and archive this cluster to an empty folder or prefix"),
             Problem::Cluster(error) => error.into(),
             Problem::Store(error) => failure(error),
+            Problem::Missing(groups) => unavailable(&groups, "the new chain has to wait"),
             Problem::Split => Self::refused("a group has just been split").advise("try again"),
             Problem::Stalled(time) => {
                 Self::refused(format!("a node has sent nothing for {}", units::duration(time)))

@@ -1,4 +1,4 @@
-//! Rounds: a cut of every group, stored in a chain.
+//! Rounds: a cut of every available group, stored in a chain.
 
 use std::{
     collections::BTreeSet,
@@ -10,10 +10,11 @@ use quorate_archive::{Committed, Draft, Error, Outcome, Writer, planted};
 use quorate_client::Client;
 use quorate_kit::{
     exit::Failure,
+    listing::unavailable,
     output::{json_text, progress::Progress, units},
     sdk,
 };
-use quorate_proto::v1::LogInfo;
+use quorate_proto::{groups::name_groups, v1::LogInfo};
 use serde::Serialize;
 use tokio::time::MissedTickBehavior;
 
@@ -43,6 +44,8 @@ pub struct Round {
     logs: usize,
     new_gaps: usize,
     complete_until_ms: u64,
+    /// The groups whose logs this round has left as they were.
+    missing_groups: Vec<u32>,
 }
 
 /// Writes the chains that are due for rounds. Returns only after a fatal problem.
@@ -128,8 +131,16 @@ impl<'a> Rounds<'a> {
             Some(exports) => exports,
             None => open_exports(archiver, &self.client, writer).await?,
         };
+        exports.include_returned(&archiver.archive)?;
+        let missing = exports.missing();
+        let missing_groups = missing.selected_by(&archiver.args.logs);
 
         let is_full_copy = writer.point().header().round == 0;
+        let has_predecessor = chains::written(&archiver.chains()).len() > 1;
+        if is_full_copy && has_predecessor && !missing_groups.is_empty() {
+            self.exports = Some(exports);
+            return Err(Problem::Missing(missing_groups));
+        }
         let is_first = self.last_write.is_none();
         let progress = match is_first {
             true => {
@@ -140,6 +151,7 @@ impl<'a> Rounds<'a> {
         let mut requested = (Instant::now(), units::now_ms());
         writer.set_groups(exports.cluster().groups);
         let mut draft = writer.begin(requested.1);
+        draft.skip(missing.layout, &missing.groups).await?;
         fill(archiver, self.chain, &mut draft, &mut exports, &progress).await?;
         // Rounded up: the round has nothing from after this time.
         let committed = match draft.commit(units::now_ms() + 1).await? {
@@ -167,7 +179,11 @@ impl<'a> Rounds<'a> {
         }
         let point = writer.point();
         archiver.reached(self.chain, point);
-        archiver.exposure.set(archiver.exposure.get().after_round(requested.0));
+        let is_complete = missing_groups.is_empty();
+        if is_complete {
+            archiver.exposure.set(archiver.exposure.get().after_round(requested.0));
+        }
+        note_missing(archiver, &missing_groups, is_first);
         let changed = committed.iter().flat_map(|committed| &committed.changed_logs);
         let changed = changed.filter_map(|name| point.log(name)).map(|log| &log.info);
         move_holds(archiver, self.chain, changed);
@@ -180,7 +196,8 @@ impl<'a> Rounds<'a> {
             records: committed.as_ref().map_or(0, |committed| committed.records),
             logs: point.logs().len(),
             new_gaps: committed.as_ref().map_or(0, |committed| committed.gaps.len()),
-            complete_until_ms: requested.1,
+            complete_until_ms: if is_complete { requested.1 } else { point.header().requested_ms },
+            missing_groups,
         };
         announce(archiver, &round, committed.as_ref(), is_first)?;
         Ok(Some(round))
@@ -193,14 +210,27 @@ async fn open_exports(
     writer: &Writer,
 ) -> Result<Exports, Problem> {
     let (patterns, positions) = (&archiver.args.logs, &writer.point().header().positions);
-    let exports =
-        Exports::open(client, patterns, positions, |group, layout| writer.known(group, layout))
-            .await?;
-    exports.check(&archiver.archive, positions)?;
-    Ok(exports)
+    Exports::open(client, patterns, positions, |group, layout| writer.known(group, layout)).await
 }
 
-/// Adds a cut of every group to the draft.
+/// Reports when groups go missing, and when they return.
+fn note_missing(archiver: &Archiver, missing: &[u32], is_first: bool) {
+    let mut earlier = archiver.missing_groups.replace(missing.to_vec());
+    if !missing.is_empty() && (is_first || earlier != missing) && !archiver.args.once {
+        warn(archiver.output, &incomplete(missing).what);
+    }
+    earlier.retain(|group| !missing.contains(group));
+    if !earlier.is_empty() && !is_first {
+        archiver.output.note(&format!("The archiver copies {} again.", name_groups(earlier)));
+    }
+}
+
+/// The failure of a round that lacks these groups.
+pub fn incomplete(missing: &[u32]) -> Failure {
+    unavailable(missing, "only the logs of the other groups are archived")
+}
+
+/// Adds a cut of every available group to the draft.
 async fn fill(
     archiver: &Archiver,
     chain: u64,
@@ -275,6 +305,9 @@ fn announce(
         ),
         None => format!("Nothing has changed since round {} of chain {}", round.round, round.chain),
     };
+    if !round.missing_groups.is_empty() {
+        return output.print(&format!("{what}.\n"));
+    }
     let (location, time) = (archiver.archive.location(), units::timestamp(round.complete_until_ms));
     output.print(&format!("{what}.\n{location} is current as of {time}.\n"))
 }

@@ -57,7 +57,7 @@ pub async fn start(
     let asked_ms = units::now_ms();
     let present = exports.changes().await?;
     if let Some(archive) = &existing {
-        exports.check(archive, positions)?;
+        exports.check(archive)?;
         past.point.iter().try_for_each(|point| check_history(archive, point, &present))?;
     }
     let cluster = exports.cluster();
@@ -91,6 +91,7 @@ pub async fn start(
         chains: watch::Sender::new(past.chains),
         gaps: RefCell::new(past.gaps),
         holds: RefCell::new(Holds::after(past.point.iter().flat_map(Point::logs).map(|l| &l.info))),
+        missing_groups: RefCell::new(present.missing.selected_by(&args.logs)),
         principals: RefCell::default(),
         holds_changed: Notify::new(),
         damage_found: Notify::new(),

@@ -62,6 +62,7 @@ async fn refresh(archiver: &Archiver) -> Result<(), Problem> {
                 if chain.last_round == 0 {
                     chain.first_ms = known.first_ms;
                 }
+                chain.current_ms = chain.current_ms.max(known.current_ms);
                 chain.last_round = chain.last_round.max(known.last_round);
                 chain.damaged = chain.damaged.take().or_else(|| known.damaged.clone());
             }
@@ -74,7 +75,10 @@ async fn refresh(archiver: &Archiver) -> Result<(), Problem> {
 /// Returns the number of the new chain.
 pub async fn begin_if_due(archiver: &Archiver) -> Result<Option<u64>, Problem> {
     let chains = archiver.chains();
-    if !chains::needs_new(&chains, archiver.args.keep, units::now_ms()) {
+    // A sound chain is replaced only by one that can have all its logs.
+    let must_wait =
+        chains.last().is_some_and(chains::is_sound) && !archiver.missing_groups.borrow().is_empty();
+    if must_wait || !chains::needs_new(&chains, archiver.args.keep, units::now_ms()) {
         return Ok(None);
     }
     let after = chains.last().map_or(0, |newest| newest.number);

@@ -382,7 +382,7 @@ function askForToken(refusal) {
 
 const logLink = (name, tab = '', parameters = {}) => withQuery(`#/logs/${encodeURIComponent(name)}${tab && `/${tab}`}`, parameters);
 
-/** Yields [logs, whether more may follow]: first the names that begin with `text`, then those that contain it. */
+/** Yields [logs, whether more may follow, missing groups]: first the names that begin with `text`, then those that contain it. */
 async function* searchLogs(text, signal) {
   const contains = ({ name }) => !name.startsWith(text) && name.toLowerCase().includes(text.toLowerCase());
   const passes = [[{ prefix: text, limit: PAGE_LOGS }, () => true]];
@@ -391,9 +391,9 @@ async function* searchLogs(text, signal) {
   for (const [i, [parameters, matches]] of passes.entries()) {
     let page = null;
     do {
-      const answer = await getJson('v1/logs', { ...parameters, page }, signal);
+      const answer = await getJson('v1/logs', { ...parameters, page, allow_partial: true }, signal);
       page = answer.next_page;
-      yield [answer.logs.filter(matches), Boolean(page) || i < passes.length - 1];
+      yield [answer.logs.filter(matches), Boolean(page) || i < passes.length - 1, answer.missing_groups];
     } while (page);
   }
 }
@@ -407,6 +407,7 @@ const LOG_COLUMNS = [
 
 async function showMatches(text, results, status, signal) {
   const logs = [];
+  const missing = new Set();
   const search = searchLogs(text, signal);
   const byName = () => LOG_NAME.test(text) && !logs.some(log => log.name === text) &&
     h('p', null, h('a', { href: logLink(text) }, `Open the log "${text}" by name`));
@@ -416,8 +417,9 @@ async function showMatches(text, results, status, signal) {
     fill(status, 'Searching …');
     try {
       for (let pages = 0; more && pages < SEARCH_PAGES && logs.length < before + PAGE_LOGS; pages++) {
-        const [found, hasMore] = (await search.next()).value;
+        const [found, hasMore, groups] = (await search.next()).value;
         logs.push(...found);
+        groups.forEach(group => missing.add(group));
         more = hasMore;
       }
     } catch (error) {
@@ -434,8 +436,10 @@ async function showMatches(text, results, status, signal) {
     });
     fill(status, `${plural(logs.length, 'log')}${more ? ' so far' : ''}`);
     fill(results,
+      missing.size > 0 && h('p', { class: 'notice' },
+        `This list is incomplete: the logs of ${missing.size > 1 ? 'groups' : 'group'} ${[...missing].join(', ')} are unavailable.`),
       logs.length > 0 && table(LOG_COLUMNS, logs),
-      !logs.length && !more && (text
+      !logs.length && !more && !missing.size && (text
         ? empty('No log that you may read has this in its name.')
         : empty('There are no logs that you may read. To create one: ', command('quorate log create orders'))),
       next && h('p', null, next),

@@ -1,6 +1,9 @@
 //! Metadata: the brokers, and which of them has each partition.
 
-use std::{collections::HashSet, time::Duration};
+use std::{
+    collections::{BTreeMap, HashSet},
+    time::Duration,
+};
 
 use futures::{StreamExt, stream};
 use kafka_protocol::{
@@ -13,6 +16,8 @@ use kafka_protocol::{
     },
     protocol::StrBytes,
 };
+use quorate_client::{Client, Consistency};
+use quorate_proto::groups::name_groups;
 use tokio::time::Instant;
 
 use super::{
@@ -32,6 +37,8 @@ const MAX_ANSWERED_PARTITIONS: i64 = 200_000;
 const CONCURRENCY: usize = 64;
 /// Below the ten seconds after which several clients give up on the request.
 const TIMEOUT: Duration = Duration::from_secs(8);
+/// For one page of logs. A group is given up after half of it, and kcat waits for five seconds.
+const LIST_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// A topic and its number of partitions.
 type Counted = (TopicName, Result<i32, Refusal>);
@@ -81,20 +88,49 @@ pub(crate) async fn metadata(
         .with_topics(topics.into_iter().map(|topic| answer(&live, topic)).collect()))
 }
 
-/// The topics that the caller may read.
+/// The topics that the caller may read. Kafka's protocol has no partial list, so the topics of a
+/// group without a majority are those that a remaining replica knows.
 async fn all(call: &Call) -> Result<Vec<Counted>, Refusal> {
-    let mut topics = Vec::new();
-    logs::list(&call.caller.client, "", |log| {
-        if is_topic_name(&log.name) {
+    let client = call.caller.client.with_timeout(LIST_TIMEOUT);
+    let current = Consistency::linearizable();
+    let mut topics = BTreeMap::new();
+    let missing = add_topics(&client, &current, |_| true, &mut topics).await?;
+    if !missing.is_empty() {
+        let groups = name_groups(&missing);
+        let is_missing = |group| missing.contains(&group);
+        let lost = add_topics(&client, &Consistency::eventual(), is_missing, &mut topics).await?;
+        if lost.into_iter().any(is_missing) {
+            let message = format!("the topics of {groups} can't be listed; ask for topics by name");
+            return Err(Refusal::new(ResponseError::RequestTimedOut, message));
+        }
+        call.gateway.report(&format!("{groups} did not answer; listing the last known topics"));
+    }
+    Ok(topics.into_iter().collect())
+}
+
+/// Adds the topics whose first logs are in the `wanted` groups. Returns the unavailable groups.
+async fn add_topics(
+    client: &Client,
+    consistency: &Consistency,
+    wanted: impl Fn(u32) -> bool,
+    topics: &mut BTreeMap<TopicName, Result<i32, Refusal>>,
+) -> Result<Vec<u32>, Refusal> {
+    let mut token = None;
+    loop {
+        let page = client.list_available_logs("", 0, token.as_deref(), consistency).await?;
+        for log in page.logs.into_iter().filter(|log| wanted(log.group) && is_topic_name(&log.name))
+        {
             let name = TopicName(StrBytes::from_string(log.name.clone()));
             match Topic::of(log) {
                 Ok(topic) if topic.deleting => {}
-                topic => topics.push((name, topic.map(|topic| topic.partitions))),
+                topic => _ = topics.insert(name, topic.map(|topic| topic.partitions)),
             }
         }
-    })
-    .await?;
-    Ok(topics)
+        token = page.next_page;
+        if token.is_none() {
+            return Ok(page.missing_groups);
+        }
+    }
 }
 
 async fn count(call: &Call, name: &str, create: bool) -> Result<i32, Refusal> {

@@ -134,13 +134,13 @@ fn advice(error: &Error) -> Option<String> {
             "accept an older answer with --consistency; at a mirror, quorate mirror status shows why it is behind".into()
         }
         _ if error.no_leader() => {
-            "quorate status shows which nodes answer; more than half of the nodes must run"
+            "quorate status shows which nodes answer; a group needs more than half of its voters"
                 .into()
         }
         // The node is reachable but slow. If it is the leader, it may have lost contact with the
         // others.
         ErrorKind::Deadline if error.attempts().iter().all(|e| e.kind() == ErrorKind::Deadline) => {
-            "quorate status shows which nodes answer; if more than half do, allow more time with --timeout"
+            "quorate status shows which nodes answer; if more than half of each group's voters do, allow more time with --timeout"
                 .into()
         }
         ErrorKind::Unavailable

@@ -75,7 +75,9 @@ impl Explainer {
 }
 
 fn leader_report(failure: &Error) -> Option<String> {
-    match failure.leader() {
+    match failure.leader().filter(|_| !failure.no_leader()) {
+        // A hint without a term names just any replica.
+        Some(leader) if leader.term == 0 => None,
         Some(leader) => Some(format!(
             "node {} leads, but nothing answers at its address {}",
             leader.node_id,
@@ -83,7 +85,7 @@ fn leader_report(failure: &Error) -> Option<String> {
         )),
         None if failure.no_leader() => {
             let at = short(failure.endpoint().unwrap_or_default());
-            Some(format!("{at} knows no leader; more than half of the nodes must run"))
+            Some(format!("{at}: {}", plain(failure.message())))
         }
         None => None,
     }

@@ -6,16 +6,18 @@ use quorate_kit::{
     output::{Align, Output, Table, records::escaped, units},
     sdk, shell,
 };
+use quorate_proto::groups::name_groups;
 use serde_json::{Value, json};
 
 use super::time;
-use crate::{Link, Role};
+use crate::{Link, Role, run::OF_THE_SOURCE, status::missing_groups};
 
 /// A runner that works reports several times a second.
 const SILENT_MS: u64 = 3000;
 
 pub async fn run(name: Option<&str>, global: &Global, output: Output) -> Result<Exit, Failure> {
-    let mut status = crate::status(&sdk::client(global)?).await?;
+    let client = sdk::client(global)?;
+    let mut status = crate::status(&client).await?;
     if let Some(name) = name {
         status.links.retain(|link| link.name == name);
         if status.links.is_empty() {
@@ -26,9 +28,21 @@ pub async fn run(name: Option<&str>, global: &Global, output: Output) -> Result<
     for (node, why) in &status.unreachable {
         output.note(&format!("Node {node} did not answer: {}", escaped(why.as_bytes())));
     }
-    let links: Vec<_> = status.links.iter().map(|l| (l, attention(l, status.groups))).collect();
+    let missing = match status.links.is_empty() {
+        true => Vec::new(),
+        false => missing_groups(&client).await.unwrap_or_else(|error| {
+            output.note(&format!("Can't tell whether every group has a majority: {error}"));
+            Vec::new()
+        }),
+    };
+    let attention = |link| outage(link, &missing).or_else(|| attention(link, status.groups));
+    let links: Vec<_> = status.links.iter().map(|link| (link, attention(link))).collect();
     let documents: Vec<_> = links.iter().map(document).collect();
-    output.answer(&json!({ "links": documents }), || text(&links, output.color))?;
+    let mut answer = json!({ "links": documents });
+    if !missing.is_empty() {
+        answer["missing_groups"] = json!(missing);
+    }
+    output.answer(&answer, || text(&links, output.color))?;
     Ok(if links.iter().all(|(_, attention)| attention.is_none()) {
         Exit::Ok
     } else {
@@ -49,6 +63,24 @@ fn document((link, attention): &(&Link, Option<String>)) -> Value {
         "runner_silent_ms": runner.map(|runner| runner.silent_ms),
         "problem": runner.map(|runner| &runner.problem).filter(|text| !text.is_empty()),
     })
+}
+
+/// Names the groups of either site that hold up the link. The runner is not to blame then.
+fn outage(link: &Link, missing: &[u32]) -> Option<String> {
+    if !missing.is_empty() {
+        return Some(format!(
+            "This site has no majority in {}, whose logs can't be copied. quorate status shows \
+             which voters are down.",
+            name_groups(missing)
+        ));
+    }
+    let runner = link.runner.as_ref().filter(|runner| runner.silent_ms <= SILENT_MS)?;
+    let (group, _) =
+        runner.problem.split_once(OF_THE_SOURCE).filter(|_| link.role == Role::Copy)?;
+    Some(format!(
+        "The runner works, but can't read {group} of the source, so the copy's age grows. Check \
+         quorate status at the source."
+    ))
 }
 
 /// What is wrong with the link, and what to do.

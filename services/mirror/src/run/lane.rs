@@ -5,7 +5,7 @@ use std::{collections::VecDeque, convert::Infallible, time::Duration};
 use quorate_client::copy::{Change, Cut, Export, ExportResponse, KnownLog, LogUpdate, Open};
 use tokio::time::{Instant, sleep, sleep_until};
 
-use super::{Backoff, Copied, LaneProgress, Run, Writer};
+use super::{Backoff, Copied, LaneProgress, OF_THE_SOURCE, Run, Writer, omissions::Omissions};
 use crate::{
     Error, Event, Result,
     packer::{Packer, Request},
@@ -20,6 +20,7 @@ struct Lane<'a> {
     packer: Packer,
     writer: Writer,
     backoff: Backoff,
+    omitted: Omissions,
     /// Only with a planted fault.
     late_cursors: Vec<Request>,
 }
@@ -29,7 +30,8 @@ impl Run<'_> {
         let packer = Packer::new(self.target.layout, known);
         let writer = Writer::new(self.target, &self.runs, group);
         let (backoff, late_cursors) = Default::default();
-        let mut lane = Lane { run: self, group, packer, writer, backoff, late_cursors };
+        let omitted = Omissions::default();
+        let mut lane = Lane { run: self, group, packer, writer, backoff, omitted, late_cursors };
         loop {
             let error = match lane.open().await {
                 Ok(export) => lane.follow(export).await?,
@@ -40,7 +42,7 @@ impl Run<'_> {
             }
             lane.update(|lane| {
                 let since = lane.problem.take().map_or_else(Instant::now, |(since, _)| since);
-                lane.problem = Some((since, format!("group {group} of the source: {error}")));
+                lane.problem = Some((since, format!("group {group}{OF_THE_SOURCE}{error}")));
                 lane.behind_records = None;
             });
             lane.writer.flush().await?;
@@ -89,6 +91,12 @@ impl Lane<'_> {
         let (source, key, group) = (self.run.source, self.run.source.key(), self.group);
         // A cut doesn't say in advance how large it is.
         let (logs, _) = source.list_group(group, &key.patterns).await?;
+        let target = self.run.target;
+        for log in &logs {
+            if target.missing_groups.contains(&target.layout.group_of(&log.name)) {
+                self.packer.skip(log);
+            }
+        }
         let behind = logs.iter().map(|log| self.packer.lacks(log)).sum();
         self.update(|lane| lane.behind_records = Some(behind));
         let (patterns, link, link_term) = (key.patterns.clone(), Some(key), self.run.term);
@@ -129,7 +137,9 @@ impl Lane<'_> {
         let batches = response.changes.iter().flat_map(|change| &change.batches);
         let records: u64 = batches.map(|batch| u64::from(batch.count)).sum();
         let mut requests = self.packer.add(response.changes);
+        let missing = &self.run.target.missing_groups;
         let Some(end) = response.end else {
+            self.omitted.filter(missing, &mut [&mut requests]);
             self.writer.send(requests, 0).await?;
             self.update(|lane| {
                 let left = lane.behind_records.map(|behind| behind.saturating_sub(records));
@@ -141,6 +151,7 @@ impl Lane<'_> {
         };
         let [records, mut with_cursors] = self.packer.finish();
         requests.extend(records);
+        self.omitted.filter(missing, &mut [&mut requests, &mut with_cursors]);
         if self.run.mirror.faults.has("cursors_travel_separately") {
             requests.append(&mut with_cursors);
             requests = self.delay_cursors(requests);
@@ -152,11 +163,18 @@ impl Lane<'_> {
         }
         let indexes = self.writer.flush().await?;
         let requested = requested.pop_front().expect("only requested cuts are read");
-        let (age_ms, epoch_floor, confirm) = (end.age_ms, end.epoch_floor, end.confirm);
-        let copied = Some(Copied { requested, age_ms, epoch_floor, confirm });
-        self.run.advance(indexes.into_iter(), |progress| {
+        let copied = Some(Copied {
+            requested,
+            age_ms: end.age_ms.filter(|_| !self.omitted.cursors),
+            epoch_floor: end.epoch_floor,
+            confirm: end.confirm.filter(|_| !self.omitted.logs),
+        });
+        let behind_records = (!self.omitted.logs).then_some(0);
+        // The run has a part only in the available groups.
+        let indexes = self.run.runs.keys().map(|group| indexes[*group as usize]);
+        self.run.advance(indexes, |progress| {
             progress.lanes[self.group as usize] =
-                LaneProgress { copied, behind_records: Some(0), problem: None };
+                LaneProgress { copied, behind_records, problem: None };
         });
         Ok(())
     }

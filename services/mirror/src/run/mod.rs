@@ -2,8 +2,10 @@
 //!
 //! Each source group has a lane, which copies cuts, and each target node a prover. They share only [`Progress`], so a
 //! group without a quorum or a dead node delays nobody else.
+//! A run leaves out the target's groups that have no quorum, and ends when one of them returns.
 
 mod lane;
+mod omissions;
 mod prover;
 mod writer;
 
@@ -16,6 +18,7 @@ use futures::{
 use quorate_client::copy::{
     Change, Confirm, KnownLog, LinkKey, LinkStatus, ProvenGroup, RunnerStatus, StartRun,
 };
+use quorate_proto::groups::name_groups;
 use tokio::{
     sync::watch,
     time::{Instant, sleep},
@@ -31,6 +34,9 @@ use crate::{
 /// The limits of `RunnerStatus`.
 const NAME_BYTES: usize = 255;
 const PROBLEM_BYTES: usize = 1024;
+
+/// In a lane's problem, this follows the group and precedes the error.
+pub(crate) const OF_THE_SOURCE: &str = " of the source: ";
 
 const INTERRUPTED: &str = "a switch was interrupted after it sealed the source, so logs have no \
                            writing site: repeat `quorate mirror switch` at this site";
@@ -158,7 +164,31 @@ impl<'a> Run<'a> {
             loops.push(self.lane(group, known).boxed());
             loops.push(self.confirm(group).boxed());
         }
+        for group in &self.target.missing_groups {
+            loops.push(self.await_return(*group).boxed());
+        }
         select_all(loops).await.0
+    }
+
+    /// Ends the run when a missing group of the target answers, so that the next run includes it.
+    async fn await_return(&self, group: u32) -> Result<Infallible> {
+        let mut backoff = Backoff::default();
+        loop {
+            match self.target.list_group(group, &self.key.patterns).await {
+                Ok(_) => return Err(Error::GroupReturned),
+                Err(Error::Client(error)) if error.is_retryable() => backoff.pause().await,
+                Err(error) => return Err(error),
+            }
+        }
+    }
+
+    /// Why not everything is being copied.
+    fn problem(&self, progress: &Progress) -> Option<String> {
+        let missing = &self.target.missing_groups;
+        let of_target =
+            || format!("{} of the copy: no majority; the rest is copied", name_groups(missing));
+        let of_source = progress.problem().map(|(_, problem)| problem.clone());
+        of_source.or_else(|| (!missing.is_empty()).then(of_target))
     }
 
     /// Raises the target's entries in one step with the change that depends on them.
@@ -179,8 +209,8 @@ impl<'a> Run<'a> {
             let (event, behind) = {
                 let progress = self.progress.borrow();
                 let behind = progress.behind_records();
-                let event = match progress.problem() {
-                    Some((_, problem)) => Some(Event::Problem(problem.clone())),
+                let event = match self.problem(&progress) {
+                    Some(problem) => Some(Event::Problem(problem)),
                     None => progress
                         .copied_until()
                         .and(behind)
@@ -208,11 +238,11 @@ impl<'a> Run<'a> {
         // A switch takes over the run before it seals, so only a later run finds the source sealed.
         let sealed = self.source.rows.iter().any(|row| is_sealed(row, self.term));
         let otherwise = if sealed { INTERRUPTED } else { "" };
-        let problem = progress.problem().map_or(otherwise, |(_, problem)| problem.as_str());
+        let problem = self.problem(progress).unwrap_or_else(|| otherwise.to_owned());
         RunnerStatus {
             name: shortened(self.runner, NAME_BYTES),
             behind_records: progress.behind_records(),
-            problem: shortened(problem, PROBLEM_BYTES),
+            problem: shortened(&problem, PROBLEM_BYTES),
             silent_ms: 0,
         }
     }
@@ -242,7 +272,8 @@ impl<'a> Run<'a> {
     pub fn check(&self, rows: &[LinkStatus]) -> Result<()> {
         let later = |row: &LinkStatus| {
             let ours = self.runs.get(&row.group).map(|ours| (self.term, ours.run));
-            row.id == self.key.id && Some((row.term, row.run)) > ours
+            let is_left_out = self.target.missing_groups.contains(&row.group);
+            !is_left_out && row.id == self.key.id && Some((row.term, row.run)) > ours
         };
         if rows.iter().any(later) { Err(Error::Superseded) } else { Ok(()) }
     }

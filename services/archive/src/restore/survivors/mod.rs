@@ -192,13 +192,11 @@ fn last_layout(
 }
 
 /// The archive as a source of a group. The history of a group that was added later begins with that of its parent.
-fn position(archived: &Archived, layout: Layout, mut group: u32) -> Option<Source> {
+fn position(archived: &Archived, layout: Layout, group: u32) -> Option<Source> {
     let header = archived.point().header();
-    while group >= layout.initial().max(header.positions.len() as u32) {
-        group = layout.with_groups(group).next_to_split();
-    }
+    let group = header.ancestor(layout, group);
     let copy::CutEnd { term, log_index, .. } = *header.positions.get(group as usize)?;
-    Some(Source { node: None, term, log_index, missing_after_ms: header.requested_ms })
+    Some(Source { node: None, term, log_index, missing_after_ms: header.current_ms_of(group)? })
 }
 
 /// What the survivors that count have of a group, and their views by node id.

@@ -1,0 +1,61 @@
+//! Backups and restores.
+
+use quorate_kit::output::units::now_ms;
+use quorate_local::Process;
+use serde_json::json;
+
+use super::{append, fails_with, lose_group, with_logs};
+use crate::cluster::Cluster;
+
+#[test]
+fn the_other_groups_are_archived_and_the_missing_one_keeps_its_last_copy() {
+    let mut cluster = with_logs();
+    let target = Cluster::another(1);
+    let folder = cluster.path("archive").display().to_string();
+    let run = ["archive", "run", "--to", &folder, "--timeout", "3s"];
+    cluster.ok(&["archive", "run", "--to", &folder, "--once"]);
+    let mut archiver = Process::new(cluster.path("archiver.log"));
+    archiver.start(cluster.command(&[&run[..], &["--every", "200ms"]].concat())).unwrap();
+    cluster.wait("a round", |_| archiver.output().unwrap().contains("is current as of"));
+
+    lose_group(&mut cluster);
+    let lost_ms = now_ms();
+    cluster.wait("a warning", |_| archiver.output().unwrap().contains("group 2 is unavailable"));
+    archiver.kill().unwrap();
+    append(&cluster, "here", "during");
+    let once = [&run[..], &["--once", "--keep", "1s"]].concat();
+    fails_with(&cluster, &once, "group 2 is unavailable, so only");
+    let status = cluster.json(&["archive", "status", &folder]);
+    assert_eq!(status["missing_groups"], json!([2]));
+    assert_eq!(status["chains"].as_array().unwrap().len(), 1, "{status}");
+    assert!(status["complete_until_ms"].as_u64().unwrap() <= lost_ms, "{status}");
+    let plan = target.ok(&["restore", "--from", &folder, "--dry-run"]);
+    assert!(plan.contains("group 2 was unavailable, so its logs are as of"), "{plan}");
+    target.ok(&["restore", "--from", &folder, "--yes"]);
+    assert_eq!(target.ok(&["read", "here"]), "before\nduring\n");
+    assert_eq!(target.ok(&["read", "yonder"]), "before\n");
+    cluster.ok(&["restore", "--from", &folder, "--logs", "here", "--prefix", "{here}", "--yes"]);
+    assert_eq!(cluster.ok(&["read", "{here}here"]), "before\nduring\n");
+}
+
+#[test]
+fn an_archive_that_begins_without_a_group_gets_it_when_it_returns() {
+    let mut cluster = with_logs();
+    append(&cluster, "yonder", "kept");
+    cluster.ok(&["log", "trim", "yonder", "--before", "1"]);
+    lose_group(&mut cluster);
+    let folder = cluster.path("archive").display().to_string();
+    let run = ["archive", "run", "--to", &folder, "--every", "200ms", "--timeout", "3s"];
+    let mut archiver = Process::new(cluster.path("archiver.log"));
+    archiver.start(cluster.command(&run)).unwrap();
+    cluster.wait("a warning", |_| archiver.output().unwrap().contains("group 2 is unavailable"));
+    assert!(cluster.json(&["archive", "status", &folder])["complete_until_ms"].is_null());
+
+    cluster.start_node(4);
+    // The status also fails if the record that was trimmed beforehand counts as a gap.
+    cluster
+        .wait("a whole archive", |c| c.quorate(&["archive", "status", &folder]).status.success());
+    cluster.ok(&["archive", "verify", &folder]);
+    cluster.ok(&["restore", "--from", &folder, "--logs", "yonder", "--prefix", "old/", "--yes"]);
+    assert_eq!(cluster.ok(&["read", "old/yonder"]), "kept\n");
+}

@@ -1,0 +1,58 @@
+//! A group of either site of a mirror.
+
+use serde_json::json;
+
+use super::{apart, append, lose_group, with_logs};
+use crate::{cluster::text, sites::Site};
+
+#[track_caller]
+fn await_copy(copy: &Site, log: &str, records: &str) {
+    copy.wait(&format!("{records:?} in {log}"), |c| {
+        text(&c.quorate(&["read", log, "--consistency", "eventual"]).stdout) == records
+    });
+}
+
+#[track_caller]
+fn await_cause(site: &Site, cause: &str) {
+    site.wait(cause, |c| text(&c.quorate(&["mirror", "status"]).stdout).contains(cause));
+}
+
+#[test]
+fn a_runner_starts_although_a_group_of_the_source_has_no_replica() {
+    let mut source = Site::of(with_logs(), "");
+    let copy = Site::with_groups(1);
+    copy.mirror("dr", &source, "*").stop();
+    (3..=5).for_each(|node| source.cluster.kill_node(node));
+    append(&source, "here", "during");
+    let _runner = copy.run("dr", &source, &["--timeout", "3s"]);
+    await_copy(&copy, "here", "before\nduring\n");
+    await_cause(&copy, "The runner works, but can't read group");
+    await_cause(&source, "no majority in groups 0, 2");
+    assert_eq!(source.json(&["mirror", "status"])["links"][0]["role"], "source");
+    await_copy(&copy, "yonder", "before\n");
+}
+
+#[test]
+fn the_other_groups_of_a_copy_get_records_but_no_cursors_and_confirm_nothing() {
+    let source = Site::with_groups(1);
+    let mut copy = Site::of(apart(), "");
+    copy.mirror("dr", &source, "*").stop();
+    copy.ok(&["mirror", "set", "dr", "--from", &source.profile, "--max-loss", "10m"]);
+    let _runner = copy.run("dr", &source, &["--timeout", "3s"]);
+    lose_group(&mut copy.cluster);
+    append(&source, "yonder", "result");
+    append(&source, "here", "job");
+    source.ok(&["cursor", "move", "here", "worker", "--to", "end"]);
+    append(&source, "here", "next");
+    await_copy(&copy, "here", "job\nnext\n");
+    let describe = ["log", "describe", "here", "--consistency", "eventual"];
+    copy.wait("the mark", |c| c.json(&describe)["partial"] == json!(true));
+    await_cause(&copy, "no majority in group 2");
+    let unconfirmed = || source.json(&["mirror", "status"])["links"][0]["unconfirmed_ms"].is_u64();
+    assert!(unconfirmed());
+
+    copy.cluster.start_node(4);
+    await_copy(&copy, "yonder", "result\n");
+    copy.wait("a whole copy", |c| c.json(&describe)["partial"] != json!(true) && !unconfirmed());
+    assert!(copy.ok(&["cursor", "list", "here", "--timeout", "60s"]).contains("worker"));
+}

@@ -1,0 +1,106 @@
+//! Gathers what the groups answer to a request about all of them, and notes which are unavailable.
+//!
+//! Only the node that the caller has asked leaves groups out. Relayed calls succeed or fail as a
+//! whole, so their replicas may run an earlier release.
+
+use std::collections::BTreeMap;
+
+use futures::future::{join, join_all};
+use quorate_proto::v1::ErrorKind;
+use quorate_state_machine::types::GroupId;
+use tonic::{Request, Response, Status, transport::Channel};
+
+use super::{Errand, concerns_the_replica, is_needed};
+use crate::api::{context::Deadline, errors::ApiError};
+
+/// The answers of all groups that were asked.
+pub(in crate::api) struct Gathered<V, T> {
+    /// The views of the groups that run here, in order.
+    pub local: Vec<(GroupId, V)>,
+    /// The answers of other nodes.
+    pub relayed: Vec<T>,
+    /// Why each of the remaining groups has not answered.
+    pub missing: BTreeMap<u32, ApiError>,
+}
+
+/// Whether an error concerns a group, and not the request or its caller.
+fn is_outage(error: &ApiError) -> bool {
+    concerns_the_replica(error)
+        || matches!(error.0.kind(), ErrorKind::Deadline | ErrorKind::TooStale)
+}
+
+impl Errand<'_> {
+    /// Takes a `view` of each local group, and relays `message` for the others. `partial` has the
+    /// groups to skip, if the caller accepts a partial answer; otherwise every group has to answer.
+    pub(in crate::api) async fn gather_available<Q: Clone, T, F, V, G>(
+        &self,
+        partial: Option<&[u32]>,
+        message: &Q,
+        call: impl Fn(Channel, Request<Q>) -> F,
+        view: impl Fn(GroupId, Deadline) -> G,
+    ) -> Result<Gathered<V, T>, ApiError>
+    where
+        F: Future<Output = Result<Response<T>, Status>>,
+        G: Future<Output = Result<V, ApiError>>,
+    {
+        let mut asked = self.asked()?;
+        let mut errand = *self;
+        if let Some(skipped) = partial {
+            asked.retain(|group| !skipped.contains(&group.0));
+            // The rest of the time is for building the answer.
+            errand.deadline = Deadline::within(self.deadline.left() / 8 * 7);
+        }
+        let (remote, local): (Vec<_>, Vec<_>) =
+            asked.into_iter().partition(|group| is_needed(self.context, *group));
+        let views: Vec<G> = local.iter().map(|group| view(*group, errand.deadline)).collect();
+        let relayed = errand.ask_available(partial.is_some(), &remote, message, &call);
+        let (views, gathered) = join(join_all(views), relayed).await;
+        let mut gathered = gathered?;
+        for (group, view) in local.into_iter().zip(views) {
+            match view {
+                Ok(view) => gathered.local.push((group, view)),
+                Err(error) if partial.is_some() && is_outage(&error) => {
+                    gathered.missing.insert(group.0, error);
+                }
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(gathered)
+    }
+
+    /// Asks about all groups together. If that fails, a call for each group finds the missing ones.
+    async fn ask_available<Q: Clone, T, F, V>(
+        &self,
+        allow_partial: bool,
+        remote: &[GroupId],
+        message: &Q,
+        call: &impl Fn(Channel, Request<Q>) -> F,
+    ) -> Result<Gathered<V, T>, ApiError>
+    where
+        F: Future<Output = Result<Response<T>, Status>>,
+    {
+        let mut gathered =
+            Gathered { local: Vec::new(), relayed: Vec::new(), missing: BTreeMap::new() };
+        let mut together = *self;
+        if allow_partial {
+            together.deadline = Deadline::within(self.deadline.left() / 3);
+        }
+        match together.ask_about(remote, message, call).await {
+            Ok(relayed) => return Ok(Gathered { relayed, ..gathered }),
+            Err(error) if allow_partial && is_outage(&error) => {}
+            Err(error) => return Err(error),
+        }
+        let calls: Vec<_> =
+            remote.chunks(1).map(|one| self.ask_about(one, message, call)).collect();
+        for (answer, group) in join_all(calls).await.into_iter().zip(remote) {
+            match answer {
+                Ok(answers) => gathered.relayed.extend(answers),
+                Err(error) if is_outage(&error) => {
+                    gathered.missing.insert(group.0, error);
+                }
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(gathered)
+    }
+}
