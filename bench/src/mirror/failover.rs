@@ -12,6 +12,9 @@ use serde::Serialize;
 use super::pair::{FAR, NEAR, Pair, log};
 use crate::{args::MirrorArgs, local_cluster::REQUEST_TIMEOUT};
 
+/// A promotion waits until the source has been silent for this long, which an operator would too.
+const OUTAGE: Duration = Duration::from_secs(3);
+
 /// Between two attempts of the writer.
 const PAUSE: Duration = Duration::from_millis(2);
 
@@ -40,6 +43,7 @@ pub async fn measure(args: &MirrorArgs) -> Result<Failover, Failure> {
         pair.until_current(1 - site, &mut runner).await?;
     }
     drop(runner);
+    tokio::time::sleep(OUTAGE).await;
     let promote_s = pair.command(NEAR, "mirror promote", &["--force"])?.finish().await?;
     pair.leader(NEAR).await?.append_with(&log(0), ["promoted"], &AppendOptions::default()).await?;
     Ok(Failover { logs: args.logs, pause_s, promote_s })

@@ -45,6 +45,7 @@ Examples:
   quorate append orders events.json --key-field customer
   quorate append copy orders.jsonl --format json   # from quorate read orders --format json
   quorate append orders orders.txt --producer-id 3f0c9a52d1b84e6fa9c07b1d25e86f43
+  quorate append users lost.jsonl --format json --unchanged-since 120
   echo 'sale 17' | quorate append sales --outbox till   # also without a cluster
   quorate append sales --outbox till < /dev/null        # only deliver
 
@@ -67,6 +68,10 @@ again once the whole file is appended.
 
 A pipe is sent as it arrives and can't be resumed. To make it resumable, give it a --producer-id: \
 it is then sent in full batches.
+
+Old rows. With --unchanged-since, the last record of each key in a file is written, unless the key \
+was set or deleted at that offset or later. Skipped keys are listed. If records from that offset on \
+were trimmed, keys without a row are skipped too. It needs permission to read, and can be repeated.
 
 Offline. With --outbox, the input is first synced to a local folder, and then delivered exactly \
 once and in order, after whatever earlier runs have left there. If nothing is delivered for \
@@ -115,6 +120,13 @@ pub struct AppendArgs {
     /// Append only if the log ends at this offset; the whole input must fit in one batch (1MiB)
     #[arg(long, value_name = "OFFSET", conflicts_with_all = ["producer_id", "rate"])]
     pub expected_offset: Option<u64>,
+    /// For a table: write only the keys that have not changed from this offset on (see below)
+    #[arg(long, value_name = "OFFSET")]
+    #[arg(conflicts_with_all = ["create", "producer_id", "expected_offset", "rate", "outbox"])]
+    pub unchanged_since: Option<u64>,
+    /// With --unchanged-since: fail unless the table has this incarnation
+    #[arg(long, value_name = "NUMBER", requires = "unchanged_since")]
+    pub if_incarnation: Option<u64>,
     /// Append with this writer epoch, which quorate fence printed
     #[arg(long, value_name = "EPOCH")]
     pub writer_epoch: Option<u64>,

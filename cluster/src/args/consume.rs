@@ -99,7 +99,8 @@ pub struct ConsumeArgs {
     quorate redrive mails-failed --to mails --limit 10\n\n\
     Each dead letter is appended to its log as a new record, without the dead-letter headers, so \
     every cursor of that log gets it. A cursor named redrive on the dead-letter log tracks \
-    progress, so each record is sent once, even if this command is interrupted and run again.")]
+    progress, so each record is sent once, even if this command is interrupted and run again. Dead \
+    letters that were restored with --prefix go to the restored copy of their log.")]
 pub struct RedriveArgs {
     /// The dead-letter log
     pub log: String,

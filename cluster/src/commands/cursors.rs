@@ -120,7 +120,7 @@ async fn set(
     let mut answer = document(&cursor);
     answer["created"] = old.is_none().into();
     answer["removed_limits"] = removed.clone().into();
-    output.answer(&answer, || {
+    output.answer_verbatim(&answer, || {
         let change = match &old {
             None => format!("created the new cursor {name} of {log}\n"),
             Some(old) if to.is_some() && old.behind_records > cursor.behind_records => {
@@ -151,21 +151,21 @@ pub async fn run(command: &CursorCommand, global: &Global, output: Output) -> Re
         CursorCommand::List { log } => {
             let cursors = client.cursors(log).await?;
             let document = json!({ "cursors": cursors.iter().map(document).collect::<Vec<_>>() });
-            output.answer(&document, || match cursors.is_empty() {
+            output.answer_verbatim(&document, || match cursors.is_empty() {
                 true => format!("{log} has no cursors\n"),
                 false => table(&cursors, now, output.color),
             })
         }
         CursorCommand::Delete { log, cursor } => {
             let existed = client.delete_cursor(log, cursor).await?;
-            output.answer(&json!({ "existed": existed }), || match existed {
+            output.answer_verbatim(&json!({ "existed": existed }), || match existed {
                 true => format!("deleted cursor {cursor} of {log}\n"),
                 false => format!("{log} had no cursor {cursor}\n"),
             })
         }
         CursorCommand::Show { log, cursor } => {
             let cursor = client.cursor(log, cursor).await?;
-            output.answer(&document(&cursor), || details(&cursor, now))
+            output.answer_verbatim(&document(&cursor), || details(&cursor, now))
         }
         CursorCommand::Move { log, cursor, to, to_timestamp, shared } => {
             let to = match to_timestamp {

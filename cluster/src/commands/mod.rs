@@ -29,12 +29,26 @@ use quorate_kit::{
     options::Global,
     output::Output,
     profile::{self, Members},
+    target::{self, Target},
 };
 
 use crate::{
     args::{Cli, Command, ConfigCommand},
     logs,
 };
+
+/// The subcommands that are printed without the options of a cluster.
+const WITHOUT_CLUSTER: [&str; 9] = [
+    "archive accept-gap",
+    "archive status",
+    "archive verify",
+    "bench",
+    "cert",
+    "completions",
+    "config",
+    "dev",
+    "manual",
+];
 
 /// Runs the command.
 ///
@@ -57,9 +71,30 @@ pub fn run(cli: Cli, output: Output) -> Result<Exit, Failure> {
         Command::Archive(args) if !args.uses_cluster() => {
             return online(Command::Archive(args), (cli.global, None), output);
         }
-        command => return online(command, profile::complete(cli.global)?, output),
+        command => {
+            // Most benchmarks start their own clusters.
+            if !matches!(command, Command::Bench(_)) {
+                target::install(Target::of(&cli.global), subcommands_with_cluster);
+            }
+            return online(command, profile::complete(cli.global)?, output);
+        }
     }
     Ok(Exit::Ok)
+}
+
+/// The names of the subcommands that use the cluster in the global options, such as `log list`.
+fn subcommands_with_cluster() -> Vec<String> {
+    let mut names = Vec::new();
+    for command in Cli::command().get_subcommands() {
+        for name in command.get_name_and_visible_aliases() {
+            if !command.is_subcommand_required_set() {
+                names.push(name.to_owned());
+            }
+            names.extend(command.get_subcommands().map(|sub| format!("{name} {}", sub.get_name())));
+        }
+    }
+    names.retain(|name| !WITHOUT_CLUSTER.iter().any(|prefix| name.starts_with(prefix)));
+    names
 }
 
 /// Runs a command that uses nodes, until it ends or is interrupted.

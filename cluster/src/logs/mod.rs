@@ -151,6 +151,9 @@ pub enum LogCommand {
         /// Don't ask for confirmation; required in scripts
         #[arg(long)]
         yes: bool,
+        /// Delete it only if it belongs to a restore that has not finished
+        #[arg(long)]
+        if_unfinished: bool,
     },
 }
 
@@ -206,10 +209,12 @@ pub async fn run(command: &LogCommand, global: &Global, output: Output) -> Resul
         }
         LogCommand::Describe { name, consistency, bookmark } => {
             let (log, _) = client.describe_log(name, &required(*consistency, *bookmark)).await?;
-            output.answer(&LogView::of(&log), || text(&log))
+            output.answer_verbatim(&LogView::of(&log), || text(&log))
         }
         LogCommand::Trim { name, before } => trim(&client, name, *before, output).await,
-        LogCommand::Delete { name, yes } => delete(&client, name, *yes, output).await,
+        LogCommand::Delete { name, yes, if_unfinished } => {
+            delete(&client, name, *yes, *if_unfinished, output).await
+        }
     }
 }
 
@@ -391,8 +396,19 @@ async fn trim(client: &Client, name: &str, before: u64, output: Output) -> Resul
 
 /// Deletes exactly the log that was described, and shown to the user: not one that was created under
 /// the same name since.
-async fn delete(client: &Client, name: &str, yes: bool, output: Output) -> Result<(), Failure> {
+async fn delete(
+    client: &Client,
+    name: &str,
+    yes: bool,
+    if_unfinished: bool,
+    output: Output,
+) -> Result<(), Failure> {
     let (log, _) = client.describe_log(name, &Consistency::linearizable()).await?;
+    if if_unfinished && log.copying.is_empty() {
+        return Err(Failure::refused(format!(
+            "{name} is not being restored, and may have new records; it was not deleted"
+        )));
+    }
     if !yes {
         confirm(&log)?;
     }

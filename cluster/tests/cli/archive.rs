@@ -190,7 +190,10 @@ fn holds_keep_records_and_a_gap_is_named_beyond_them() {
     let cluster = Cluster::of(1);
     cluster.ok(&["log", "create", "l", "--max-records", "2"]);
     let first = cluster.quorate(&["archive", "run", "--to", &folder(&cluster), "--once"]);
-    assert!(text(&first.stderr).contains("quorate archive forget _archive."), "{first:?}");
+    assert!(
+        text(&first.stderr).contains(&format!("{} _archive.", cluster.printed("archive forget"))),
+        "{first:?}"
+    );
     append(&cluster, "l", 10);
     let (round, _) = once(&cluster, &[]);
     assert_eq!([&round["records"], &round["new_gaps"]], [10, 0]);

@@ -293,6 +293,27 @@ impl Cluster {
         command
     }
 
+    /// How `quorate` prints a subcommand for this cluster, if it is not secured.
+    pub fn printed(&self, subcommand: &str) -> String {
+        format!("quorate {subcommand} --profile /dev/null --endpoints {}", self.endpoints)
+    }
+
+    /// Runs printed commands in a shell whose environment selects this cluster.
+    pub fn paste(&self, commands: &str) -> Output {
+        let programs = Path::new(env!("CARGO_BIN_EXE_quorate")).parent().expect("a folder");
+        let mut shell = self.shell(&format!("PATH=$PROGRAMS\n{commands}"));
+        shell.env("PROGRAMS", programs).env("QUORATE_PROFILE", "/dev/null");
+        shell.output().expect("a shell")
+    }
+
+    /// The same for commands that must succeed. Returns their stdout.
+    #[track_caller]
+    pub fn paste_ok(&self, commands: &str) -> String {
+        let output = self.paste(commands);
+        assert!(output.status.success(), "{commands}\n{output:?}");
+        text(&output.stdout)
+    }
+
     /// The addresses of all nodes, separated by commas.
     pub fn endpoints(&self) -> &str {
         &self.endpoints

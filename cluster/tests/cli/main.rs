@@ -1,6 +1,7 @@
 //! The command line with real nodes. Each test has its own cluster, which is stopped at its end.
 
 mod access;
+mod advice;
 mod append;
 mod archive;
 mod archived_reads;

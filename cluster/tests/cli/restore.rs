@@ -1,5 +1,6 @@
 //! `quorate restore`, from an archive in a folder.
 
+mod advice;
 mod placed;
 mod resume;
 mod survivors;
@@ -262,7 +263,10 @@ fn principals_are_printed_and_the_audit_log_gets_another_name() {
     let restore = archive(&old);
 
     let shown = ok(&new, &restore);
-    assert!(shown.contains("  quorate access add billing '--allow="), "{shown}");
+    assert!(
+        shown.contains(&format!("  {} billing '--allow=", new.printed("access add"))),
+        "{shown}"
+    );
     assert_eq!(names(&new), ["l", "restored/_quorate/audit"]);
     assert_eq!(read(&new, "restored/_quorate/audit"), read(&old, "_quorate/audit"));
 

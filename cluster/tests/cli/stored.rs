@@ -74,7 +74,7 @@ fn data_of_earlier_releases_can_be_salvaged() {
         salvage.start(command).expect("it starts");
         cluster.wait("the salvaged node", |_| {
             assert_eq!(salvage.exited(), None, "{}", salvage.last_lines(5));
-            salvage.last_lines(9).contains("quorate restore --survivors")
+            salvage.last_lines(9).contains("quorate restore --profile NEW_CLUSTER --survivors")
         });
         let profile = cluster.path("node1/salvage/client/profile.toml");
         let expected = cluster.path("expected");
@@ -102,7 +102,7 @@ fn an_archive_of_release_0_8_is_restored() {
     assert_eq!(status["gaps"][0]["accepted"], true, "{status}");
 
     let printed = cluster.ok(&["restore", "--from", archive, "--yes"]);
-    assert!(printed.contains("quorate access add billing"), "{printed}");
+    assert!(printed.contains(&format!("{} billing", cluster.printed("access add"))), "{printed}");
     for log in logs(&expected) {
         let records = fs::read(expected.join(format!("{log}.records.json"))).expect("readable");
         assert!(cluster.ok_bytes(&["read", &log, "--output", "json"]) == records, "{log} differs");

@@ -201,7 +201,8 @@ impl Joining {
                 if [&address.peer, &address.client].contains(&taken) {
                     return Err(ApiError::invalid(format!(
                         "node {id} of the cluster has the address {taken} already. If this machine was that \
-                         node and has lost its files, run `quorate member remove {id}`, and join again. \
+                         node and has lost its files, run `quorate --profile FILE member remove {id}` \
+                         with this cluster's profile, and join again. \
                          Otherwise it needs its own (--address, --base-port)"
                     )));
                 }

@@ -21,6 +21,12 @@ impl Endpoints {
     }
 }
 
+impl std::fmt::Display for Endpoints {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(&self.0.join(","))
+    }
+}
+
 /// Why a list of endpoints is invalid.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BadEndpoint {

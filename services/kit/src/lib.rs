@@ -11,7 +11,7 @@
 //! | [`views`] | logs, retention and cursors as JSON |
 //! | [`consistency`] | read levels as text |
 //! | [`local_config`] | configuration files for a cluster on this machine |
-//! | [`shell`] | quoting, for commands that users copy |
+//! | [`shell`], [`target`] | quoting and the cluster's options, for commands that users copy |
 //!
 //! A service is a crate next to this one. It exports its arguments and a `run` function, which
 //! `quorate` calls, and reaches the cluster only through the SDK.
@@ -28,4 +28,5 @@ pub mod output;
 pub mod profile;
 pub mod sdk;
 pub mod shell;
+pub mod target;
 pub mod views;

@@ -163,7 +163,8 @@ fn refuse_existing_files(nodes: &[WrittenNode]) -> Result<(), Failure> {
     match existing {
         None => Ok(()),
         Some(path) => Err(Failure::refused(format!("{} already exists", path.display())).advise(
-            "choose another --dir, remove it, or add --force to overwrite the configuration",
+            "choose another --dir. --force overwrites the configuration; nodes that have data then \
+             start only if you also give their --cluster-id",
         )),
     }
 }

@@ -38,7 +38,7 @@ pub fn complete(mut global: Global) -> Result<(Global, Option<Members>), Failure
     let mut members = None;
     let file = match &global.profile {
         Some(file) => Some((file.clone(), true)),
-        None => env::var_os("HOME").map(|home| (Path::new(&home).join(DEFAULT), false)),
+        None => default_file().map(|file| (file, false)),
     };
     if let Some((file, required)) = file
         && let Some(profile) = read(&file, required)?
@@ -59,6 +59,11 @@ pub fn complete(mut global: Global) -> Result<(Global, Option<Members>), Failure
         }
         _ => Ok((global, members)),
     }
+}
+
+/// The profile that is used without `--profile`, if it exists.
+pub(crate) fn default_file() -> Option<PathBuf> {
+    env::var_os("HOME").map(|home| Path::new(&home).join(DEFAULT))
 }
 
 fn add(global: &mut Global, profile: Profile, file: &Path) -> Result<(), Failure> {

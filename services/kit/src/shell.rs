@@ -1,6 +1,6 @@
 //! Quoting, for commands that users copy into a shell.
 
-use std::borrow::Cow;
+use std::{borrow::Cow, path::Path};
 
 /// One word for a POSIX shell, quoted if necessary.
 #[must_use]
@@ -10,6 +10,20 @@ pub fn word(text: &str) -> Cow<'_, str> {
         return text.into();
     }
     format!("'{}'", text.replace('\'', r"'\''")).into()
+}
+
+/// A path as one word. It is absolute, so that the command works in any directory.
+#[must_use]
+pub fn path(path: &Path) -> String {
+    let absolute = std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
+    word(&absolute.to_string_lossy()).into_owned()
+}
+
+/// A name at the end of a command. It follows `--` if it would be taken for an option.
+#[must_use]
+pub fn operand(name: &str) -> String {
+    let separator = if name.starts_with('-') { "-- " } else { "" };
+    format!("{separator}{}", word(name))
 }
 
 /// A command line with these words.

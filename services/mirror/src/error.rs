@@ -20,6 +20,9 @@ pub enum Error {
     /// The operation doesn't fit the link's state.
     #[error("{0}")]
     State(String),
+    /// A link was not deleted, because of its copies. Keeping them would succeed.
+    #[error("{0}; nothing was changed")]
+    Copies(String),
     /// Another runner or command has taken over the link.
     #[error("another runner or command has taken over the link; check its status and try again")]
     Superseded,

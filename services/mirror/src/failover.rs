@@ -6,7 +6,7 @@ use quorate_client::{
     Client, LogInfo,
     copy::{Change, LinkRole, LinkStatus, OpenLink},
 };
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep};
 
 use crate::{
     Error, Event, Link, Mirror, Result,
@@ -23,6 +23,11 @@ const ROUNDS: usize = 5;
 
 /// A runner that starts at the same moment may take the run back. It yields when it is superseded.
 const ATTEMPTS: usize = 3;
+
+/// A source counts as silent once the copy's proven age exceeds this. A working link renews its
+/// proof many times a second.
+const SILENCE: Duration = Duration::from_secs(3);
+const POLL: Duration = Duration::from_millis(50);
 
 /// The result of a switch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -79,7 +84,7 @@ impl Mirror {
             // The limits may have been set at the source alone.
             let limits = limits_of(&old.rows[0]);
             new.change(Change::SetLimits(limits), |row| limits_of(row) != limits).await?;
-            let run = Run::start(self, &old, &new, "quorate mirror switch").await?;
+            let run = Run::start(self, &old, &new, "mirror switch").await?;
             let drained = tokio::select! {
                 biased;
                 drained = self.drain(&run, &old, &new) => drained,
@@ -155,7 +160,7 @@ impl Mirror {
 /// A site that is `forced` passes, so that a promotion can be repeated.
 fn check_promotable(site: &Site) -> Result<()> {
     if site.is_all(LinkRole::Source) && !site.is_forced() {
-        let why = format!("this site is the source of link {:?}; promote the copy", site.name);
+        let why = format!("this site is already the source of link {:?}", site.name);
         return Err(Error::State(why));
     }
     Ok(())
@@ -169,6 +174,22 @@ pub async fn preview(site: &Client, name: &str) -> Result<Preview> {
     let link = status(site).await?.links.into_iter().find(|link| link.name == name);
     let link = link.ok_or_else(|| Error::NoLink(format!("link {name:?} has been deleted")))?;
     Ok(Preview { link, logs: copy.list().await?.logs.into_values().collect() })
+}
+
+/// Whether all groups of the source answer a runner during this call. If the source has only just
+/// failed, it takes a few seconds to find that out.
+pub async fn source_answers(site: &Client, name: &str) -> Result<bool> {
+    let began = Instant::now();
+    loop {
+        let waited = began.elapsed();
+        let link = status(site).await?.links.into_iter().find(|link| link.name == name);
+        let age_ms = link.filter(|link| link.runner.is_some()).and_then(|link| link.age_ms);
+        match age_ms.map(Duration::from_millis) {
+            Some(age) if age < waited => return Ok(true),
+            Some(age) if age < SILENCE => sleep(POLL).await,
+            _ => return Ok(false),
+        }
+    }
 }
 
 /// Makes a copy the source without the other site, whose latest records may be lost. Returns the new term.

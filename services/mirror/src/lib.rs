@@ -7,7 +7,7 @@
 //! | module | content |
 //! |---|---|
 //! | `site` | one cluster's rows of a link, and what they allow |
-//! | `links`, `status` | creating, changing and deleting links; what all nodes know about them |
+//! | `links`, `ending`, `status` | creating, changing and deleting links; what all nodes know about them |
 //! | `packer` | turns cuts into requests, keeping atomic changes together; no I/O |
 //! | `run` | one runner's turn at a link: a lane for each source group, a prover for each target node |
 //! | `service` | the runner: standby, direction, outages |
@@ -17,6 +17,7 @@
 
 #[cfg(feature = "commands")]
 pub mod commands;
+mod ending;
 mod error;
 mod event;
 mod failover;
@@ -35,10 +36,11 @@ use quorate_client::Client;
 pub use quorate_client::copy::LinkLimits as Limits;
 
 pub use self::{
+    ending::{Copies, Deleted, delete},
     error::{Error, Result},
     event::Event,
-    failover::{Preview, Switched, preview, promote},
-    links::{Deleted, delete, set_limits},
+    failover::{Preview, Switched, preview, promote, source_answers},
+    links::set_limits,
     loss::{Loss, LostLog, Sink},
     status::{Link, Role, Status, status},
 };

@@ -1,26 +1,15 @@
-//! Creating a link, changing its limits, and deleting it.
+//! Creating a link, and changing its limits.
 
 use futures::future::try_join_all;
 use quorate_client::{
     Client,
-    copy::{Change, CreateLink, DeleteLink, LinkRole, LinkStatus, LogChange},
+    copy::{Change, CreateLink, LinkRole, LinkStatus},
 };
 
 use crate::{
     Error, Limits, Mirror, Result,
-    packer::Packer,
-    run::{Writer, start_run},
     site::{Site, is_copy},
 };
-
-/// What a deletion has removed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Deleted {
-    /// There was such a link.
-    pub existed: bool,
-    /// The number of deleted copies.
-    pub logs: u64,
-}
 
 pub(crate) fn limits_of(row: &LinkStatus) -> Limits {
     Limits { max_loss_ms: row.max_loss_ms, max_age_ms: row.max_age_ms }
@@ -43,7 +32,7 @@ impl Mirror {
         if !fits(&copy, LinkRole::Copy) || !fits(&source, LinkRole::Source) {
             return Err(Error::Mismatch(format!(
                 "link {:?} exists with other patterns or limits, or its writing site has changed; \
-                 set its limits, delete it, or choose another name",
+                 set its limits, or choose another name",
                 self.name
             )));
         }
@@ -89,21 +78,6 @@ impl Mirror {
         source.change(Change::SetLimits(limits), |_| true).await?;
         Ok(limits)
     }
-
-    /// Deletes the link at both sites. The copy must have no logs, unless `with_logs` deletes them.
-    pub async fn delete(&self, with_logs: bool) -> Result<Deleted> {
-        let (here, other) = self.peers(true).await?;
-        let (copy, source) = match [&here, &other].map(|site| site.rows.iter().any(is_copy)) {
-            [true, true] => return Err(interrupted(&self.name)),
-            [true, false] => (here, other),
-            [false, _] => (other, here),
-        };
-        check_deletion(&copy, with_logs).await?;
-        // The source is first, so that no runner copies the logs again.
-        let at_source = remove(&source, false).await?;
-        let at_copy = remove(&copy, with_logs).await?;
-        Ok(Deleted { existed: at_source.existed || at_copy.existed, ..at_copy })
-    }
 }
 
 /// Only the groups that have such logs would refuse, and the link would be left in the others.
@@ -111,8 +85,10 @@ async fn refuse_existing_logs(copy: &Site, patterns: &[String]) -> Result<()> {
     match copy.list_matching(patterns).await?.logs.keys().next() {
         None => Ok(()),
         Some(log) => Err(Error::State(format!(
-            "the future copy already has log {log:?}, which matches the link's patterns; delete \
-             such logs there, or choose other patterns"
+            "the future copy, at {}, already has log {log:?}, which matches the link's patterns. If \
+             that cluster is to be the source, name it with --from instead; otherwise choose other \
+             patterns",
+            copy.address()
         ))),
     }
 }
@@ -149,66 +125,4 @@ pub async fn set_limits(
     let limits = changed(&site, max_loss_ms, max_age_ms);
     site.change(Change::SetLimits(limits), |_| true).await?;
     Ok(limits)
-}
-
-/// Like [`Mirror::delete`], at one site alone.
-pub async fn delete(site: &Client, name: &str, with_logs: bool) -> Result<Deleted> {
-    let site = Site::read(site, name, true).await?;
-    check_deletion(&site, with_logs).await?;
-    remove(&site, with_logs).await
-}
-
-/// Either site may then have the only complete logs.
-fn interrupted(name: &str) -> Error {
-    Error::State(format!(
-        "a switch or promotion of link {name:?} was interrupted; repeat it before deleting the link"
-    ))
-}
-
-/// Makes the checks that single groups would make, before any group is changed.
-async fn check_deletion(site: &Site, with_logs: bool) -> Result<()> {
-    if !site.rows.iter().any(is_copy) {
-        return Ok(());
-    }
-    if !site.is_all(LinkRole::Copy) {
-        return Err(interrupted(&site.name));
-    }
-    if with_logs && let Some(next) = site.neighbour(LinkRole::Source, &site.rows[0].patterns) {
-        return Err(Error::State(format!(
-            "link {next:?} mirrors these copies to another site, which would lose its logs and \
-             cursors too; delete that link first"
-        )));
-    }
-    match if with_logs { 0 } else { copies(site).await?.len() } {
-        0 => Ok(()),
-        logs => Err(Error::State(format!(
-            "the copy of link {:?} still has logs ({logs}); delete them with the link \
-             (--delete-copies), or promote the copy to keep them",
-            site.name
-        ))),
-    }
-}
-
-/// In groups that don't have the link, logs that match are ordinary ones.
-async fn copies(site: &Site) -> Result<Vec<String>> {
-    let logs = site.list().await?.logs.into_values();
-    let linked = |group| site.rows.iter().any(|row| row.group == group);
-    Ok(logs.filter(|log| linked(log.group)).map(|log| log.name).collect())
-}
-
-async fn remove(site: &Site, with_logs: bool) -> Result<Deleted> {
-    let mut logs = 0;
-    if with_logs && site.rows.iter().any(is_copy) {
-        let (runs, mut packer) = (start_run(site).await?, Packer::new(site.layout, []));
-        let gone = |name| LogChange { name, deleted: true, ..LogChange::default() };
-        let changes: Vec<_> = copies(site).await?.into_iter().map(gone).collect();
-        logs = changes.len() as u64;
-        let mut requests = packer.add(changes);
-        requests.extend(packer.finish().into_iter().flatten());
-        let mut writer = Writer::new(site, &runs, 0);
-        writer.send(requests, 0).await?;
-        writer.flush().await?;
-    }
-    site.change(Change::Delete(DeleteLink {}), |_| true).await?;
-    Ok(Deleted { existed: !site.rows.is_empty(), logs })
 }

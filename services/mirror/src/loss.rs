@@ -42,6 +42,8 @@ pub struct LostLog {
     pub whole: bool,
     /// It is a table. Lost records that were trimmed are saved if they are still the latest of their key.
     pub table: bool,
+    /// The incarnation that continues the log at the promoted site. `None` if it was lost whole.
+    pub promoted_incarnation: Option<u64>,
 }
 
 impl Loss {
@@ -73,7 +75,7 @@ pub trait Sink: Send {
     fn flush(&mut self, loss: &Loss) -> io::Result<()>;
 }
 
-async fn forks(site: &Site) -> Result<Vec<Fork>> {
+pub(crate) async fn forks(site: &Site) -> Result<Vec<Fork>> {
     let key = site.key();
     let groups = try_join_all((0..site.groups).map(|group| site.client.list_forks(group, &key)));
     Ok(groups.await?.concat())
@@ -103,6 +105,7 @@ fn compare(
         let fork = if whole { None } else { forks.remove(name) };
         let table = log.table.is_some();
         let first = if table { 0 } else { start_offset };
+        let promoted_incarnation = fork.as_ref().map(|fork| fork.promoted_incarnation);
         let offsets = fork.map_or(first, |fork| fork.next_offset)..next_offset;
         if whole || !offsets.is_empty() {
             lost.push(LostLog {
@@ -112,6 +115,7 @@ fn compare(
                 start_offset,
                 whole,
                 table,
+                promoted_incarnation,
             });
         }
     }
@@ -140,6 +144,12 @@ impl Mirror {
         }
         new.change(Change::Rejoined(new.term()), |row| row.forced).await?;
         Ok(measured.map(|(loss, _)| loss))
+    }
+
+    /// Whether `here` was promoted by force, and `other` has yet to rejoin.
+    pub async fn is_promoted_here(&self) -> Result<bool> {
+        let (here, other) = self.sites(true).await?;
+        Ok(here.overrules(&other))
     }
 
     /// The promoted site and the old one.

@@ -106,6 +106,11 @@ impl Site {
         Ok(())
     }
 
+    /// Names the cluster in messages.
+    pub fn address(&self) -> String {
+        self.client.endpoints()[0].to_string()
+    }
+
     /// Another link that has this role here, for some of the logs that match `patterns`.
     pub fn neighbour(&self, role: LinkRole, patterns: &[String]) -> Option<&str> {
         let overlap = |a: &String| patterns.iter().any(|b| covers(a, b) || covers(b, a));

@@ -4,7 +4,7 @@
 //! producer, which numbers them, and waits for the answers; [`tally`] counts. Before that, [`resume`]
 //! asks the log which batches it has, and [`compare`] finds out by reading them if the input has
 //! changed, or if the producer has expired and only its [`checkpoint`] is left. [`work`] runs these steps.
-//! With [`outbox`], the batches go to a local folder instead.
+//! With [`outbox`], the batches go to a local folder instead. [`unchanged`] merges them into a table.
 
 mod checkpoint;
 mod compare;
@@ -13,6 +13,7 @@ mod outbox;
 mod pump;
 mod resume;
 mod tally;
+mod unchanged;
 mod work;
 
 use std::{
@@ -77,6 +78,9 @@ pub async fn run(args: &AppendArgs, global: &Global, output: Output) -> Result<(
     }
     let run =
         Run { args, framing, created, global, output, client, waits, notices: RefCell::default() };
+    if let Some(offset) = args.unchanged_since {
+        return run.unchanged_since(offset, source).await;
+    }
     match (args.expected_offset, &args.outbox) {
         (Some(expected), _) => run.at_offset(expected, source).await,
         (None, Some(dir)) => run.through_outbox(dir, source).await,

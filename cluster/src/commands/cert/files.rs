@@ -101,7 +101,7 @@ impl Pair {
 
 fn exists(path: &Path) -> Failure {
     Failure::refused(format!("{} exists already", path.display()))
-        .advise("choose another --dir, or add --force to overwrite it")
+        .advise("choose another --dir. --force overwrites it, and its key can't be recovered")
 }
 
 fn cannot_write(path: &Path, why: &io::Error) -> Failure {

@@ -1,6 +1,7 @@
 //! The alarms of the cluster.
 
 use jiff::Timestamp;
+use quorate_kit::target;
 use quorate_proto::admin::v1::Alarm;
 use serde::Serialize;
 
@@ -22,6 +23,7 @@ impl From<Alarm> for AlarmView {
     fn from(alarm: Alarm) -> Self {
         let Alarm { name, critical, since_ms, node_id, group, text, action } = alarm;
         let node_id = Some(node_id).filter(|id| *id != 0);
+        let action = target::qualify(&action);
         Self { name, critical, since_ms, node_id, group, text, action }
     }
 }

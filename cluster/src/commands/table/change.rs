@@ -94,7 +94,7 @@ async fn commit(
         "incarnation": appended.incarnation,
         "bookmark": appended.bookmark().to_string(),
     });
-    output.answer(&document, || format!("{done} at offset {}\n", appended.first_offset))
+    output.answer_verbatim(&document, || format!("{done} at offset {}\n", appended.first_offset))
 }
 
 fn failure(error: Error) -> Failure {

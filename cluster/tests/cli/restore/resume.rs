@@ -47,7 +47,8 @@ fn an_interrupted_restore_is_read_only_and_continues_at_the_same_point() {
     let error = cluster.quorate_with(&["append", "r/small", "--output", "json"], b"x\n");
     assert!(text(&error.stderr).contains("READ_ONLY"), "{error:?}");
     let other = format!("{restore} --all-history");
-    refused(&cluster, &other, &["different restore of r/big, r/small", "quorate log delete r/big"]);
+    let refusal = refused(&cluster, &other, &["different restore of r/big, r/small"]);
+    let abandon = crate::advice::quoted_command(&refusal);
 
     let mut interrupted = Guard(cluster.command(&words(&restore)).spawn().unwrap());
     let mut plan = BufReader::new(interrupted.0.stdout.take().unwrap()).lines();
@@ -66,6 +67,7 @@ fn an_interrupted_restore_is_read_only_and_continues_at_the_same_point() {
     let done = document(&cluster, &restore);
     assert_eq!(done["plan"]["resumed"], true);
     assert!(done["result"]["records"].as_u64().unwrap() < 700, "{}", done["result"]);
+    assert!(text(&cluster.paste(abandon).stderr).contains("r/big is not being restored"));
     assert!(read(&cluster, "r/big") == read(&cluster, "big"));
     append(&cluster, "r/small", "b");
     assert_eq!(read(&cluster, "r/small"), "a b");
@@ -93,7 +95,8 @@ fn damage_stops_a_restore_and_the_error_names_the_last_good_time() {
     let parts = ["is damaged", "affects l (offsets 2 to 4)", "last good round is 1", "read-only"];
     let message = refused(&cluster, &restore, &parts);
     let time = message.split_once("--at ").and_then(|(_, rest)| rest.split(' ').next());
-    ok(&cluster, "log delete l --yes");
+    let other = refused(&cluster, &format!("{restore} --all-history"), &["is unfinished"]);
+    cluster.paste_ok(crate::advice::quoted_command(&other));
     ok(&cluster, &format!("{restore} --at {}", time.expect(&message)));
     assert_eq!(read(&cluster, "l"), "a b");
 }

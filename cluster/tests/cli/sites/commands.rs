@@ -5,7 +5,10 @@ use std::fs;
 use serde_json::{Value, json};
 
 use super::{Site, block_on};
-use crate::cluster::{Cluster, TIMEOUT, program, text};
+use crate::{
+    advice::listed_commands,
+    cluster::{Cluster, TIMEOUT, program, text},
+};
 
 fn append(site: &Site, log: &str, lines: &str) {
     let output = site.quorate_with(&["append", log, "--format", "json"], lines.as_bytes());
@@ -38,7 +41,7 @@ fn a_link_is_created_run_changed_switched_and_deleted() {
     has(&us.fails(&line("create", &us, &["--logs", "a/*"]), 1), "same cluster");
 
     let create = line("create", &eu, &["--logs", "a/*", "--logs", "b"]);
-    has(&us.ok(&create), "\n  quorate mirror run dr --from ");
+    has(&us.ok(&create), &format!("\n  {} --from {} dr", us.printed("mirror run"), eu.profile));
     has(&us.ok(&create), "already exists");
     let status = us.quorate(&["mirror", "status"]);
     assert_eq!(status.status.code(), Some(1));
@@ -105,7 +108,7 @@ fn lost_records_are_named_saved_and_can_be_appended_again() {
     let promoted = us.ok(&["mirror", "promote", "dr", "--force"]);
     assert!(promoted.starts_with("Last proven age: "), "{promoted}");
     has(&promoted, "--max-loss (1h 00m) was switched off");
-    has(link(&us)["attention"].as_str().expect("a text"), "quorate mirror rejoin dr");
+    has(link(&us)["attention"].as_str().expect("a text"), &us.printed("mirror rejoin"));
 
     has(&us.ok(&line("rejoin", &eu, &["--dry-run"])), "a/1: offsets 1 to 2\n  a/2: offsets 0 to 0");
     has(&us.fails(&line("rejoin", &eu, &[]), 1), "--save-lost DIR, or --discard-lost");
@@ -130,11 +133,7 @@ fn lost_records_are_named_saved_and_can_be_appended_again() {
     let file = dir.join(format!("a%2F1.{}.1-3.jsonl", loss["lost"][0]["incarnation"]));
     let read = ["read", "a/1", "--from", "1", "--consistency", "eventual", "--output", "json"];
     assert_eq!(fs::read_to_string(file).expect("a file"), eu.ok(&read));
-    let commands = report.lines().filter(|line| line.starts_with("    quorate append "));
-    let commands = commands.collect::<Vec<_>>().join("\n");
-    let script = format!("quorate() {{ \"$PROGRAM\" --profile /dev/null \"$@\"; }}\n{commands}");
-    let output = us.shell(&script).env("PROGRAM", env!("CARGO_BIN_EXE_quorate")).output();
-    assert!(output.as_ref().expect("a shell").status.success(), "{script}\n{output:?}");
+    eu.paste_ok(&listed_commands(&report));
     assert_eq!(us.ok(&["read", "a/2"]), "never copied\n");
     assert_eq!(us.ok_bytes(&["read", "a/1"]), b"copied\n\xff\n\nlast\n");
 
@@ -149,13 +148,16 @@ fn a_mirror_of_the_old_source_keeps_its_own_cursors_after_a_promotion() {
     let ((eu, us), asia) = (Site::pair(), Site::with_groups(3));
     eu.ok(&["log", "create", "a/1"]);
     append(&eu, "a/1", "{\"value\":\"before\"}\n");
-    let _runners = (us.mirror("dr", &eu, "a/*"), asia.mirror("feed", &eu, "a/*"));
+    let mut runner = us.mirror("dr", &eu, "a/*");
+    let _feed = asia.mirror("feed", &eu, "a/*");
     for site in [&us, &asia] {
         assert_eq!(site.ok(&["read", "a/1"]), "before\n");
     }
     asia.ok(&["cursor", "move", "a/1", "local", "--to", "1"]);
 
+    runner.stop();
     us.ok(&["mirror", "promote", "dr", "--force"]);
+    let _runner = us.run("dr", &eu, &[]);
     us.ok(&line("rejoin", &eu, &["--discard-lost"]));
     append(&us, "a/1", "{\"value\":\"after\"}\n");
     asia.wait("the new source's record", |site| {
@@ -222,6 +224,8 @@ fn bad_input_is_refused_before_any_site_is_called() {
         ("create dr --from empty --logs a --max-loss soon", 2, "is not a duration"),
         ("run dr", 2, "--from"),
         ("run dr --from empty --runner-name=", 2, "1 to 255 bytes"),
+        ("delete dr --keep-copies --delete-copies", 2, "cannot be used with"),
+        ("delete dr --discard-lost", 2, "--delete-copies"),
         ("set dr", 2, "--max-loss"),
         ("rejoin dr --from empty --save-lost d --discard-lost", 2, "cannot be used with"),
         ("switch dr --from missing", 1, "--from: can't read the profile missing"),

@@ -11,7 +11,7 @@ use quorate_client::{
     ProducerId, ReadBatch, attributes_of,
     copy::{Change, LinkKey, OpenLink},
 };
-use quorate_mirror::{Error, Event, Limits, Loss, LostLog, Mirror, Role, Sink};
+use quorate_mirror::{Copies, Error, Event, Limits, Loss, LostLog, Mirror, Role, Sink};
 use tokio::{sync::oneshot, task::JoinHandle, time::Instant};
 
 use super::{Site, block_on};
@@ -163,9 +163,9 @@ fn a_copy_follows_every_change_and_a_switch_and_the_switch_back() {
         assert_eq!(contents(&eu, "orders").await.2, 2);
         assert_eq!(eu.cursor("wal", "kafka:g").await.unwrap().commit.unwrap().offset, 3);
         eu.commit_cursor("wal", "kafka:g", &commit(4, 1)).await.unwrap();
-        assert!(matches!(mirror(&eu, &us).delete(false).await, Err(Error::State(_))));
-        assert_eq!(mirror(&eu, &us).delete(true).await.unwrap().logs, 2);
-        assert!(!mirror(&eu, &us).delete(true).await.unwrap().existed);
+        assert!(matches!(mirror(&eu, &us).delete(Copies::Refuse).await, Err(Error::Copies(_))));
+        assert_eq!(mirror(&eu, &us).delete(Copies::Delete).await.unwrap().logs, 2);
+        assert!(!mirror(&eu, &us).delete(Copies::Delete).await.unwrap().existed);
         assert_eq!(contents(&eu, "wal").await.2, 4, "the source keeps its logs");
     });
 }
@@ -252,7 +252,7 @@ fn an_interrupted_switch_catches_up_on_a_large_backlog_and_ends() {
         eu.change_link(0, &key, Change::Seal(2)).await.unwrap();
         assert_eq!(role(&eu).await, (Role::Mixed, 2));
         assert!(matches!(mirror(&eu, &us).switch().await, Err(Error::State(_))));
-        assert!(matches!(mirror(&eu, &us).delete(true).await, Err(Error::State(_))));
+        assert!(matches!(mirror(&eu, &us).delete(Copies::Delete).await, Err(Error::Copies(_))));
         assert_eq!(mirror(&us, &eu).switch().await.unwrap().term, 2);
         assert!(contents(&us, "wal").await == before);
 

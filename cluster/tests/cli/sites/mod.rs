@@ -3,6 +3,7 @@
 mod clients;
 mod commands;
 mod document;
+mod ending;
 mod feed;
 mod fixture;
 mod library;

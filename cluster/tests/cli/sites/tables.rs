@@ -10,7 +10,10 @@ use quorate_client::{
 use serde_json::{Value, json};
 
 use super::{Site, block_on};
-use crate::cluster::{Cluster, TIMEOUT, text};
+use crate::{
+    advice::listed_commands,
+    cluster::{Cluster, TIMEOUT, text},
+};
 
 /// A table of a cluster that is not secured.
 pub struct TestTable<'a>(pub &'a Cluster, pub &'a str);
@@ -181,8 +184,39 @@ fn a_rejoin_saves_lost_rows_whose_records_were_trimmed() {
     assert_follows(&eu, &copy);
     assert_eq!(table.words(), "a=1 b=1");
 
-    for command in shown.lines().filter_map(|line| line.strip_prefix("    quorate ")) {
-        us.ok(&command.split(' ').map(|word| word.trim_matches('\'')).collect::<Vec<_>>());
-    }
+    us.paste_ok(&listed_commands(&shown));
     assert_eq!([copy.words(), TestTable(&us, "unknown").words()], ["a=1 c=2 d=1", "x=1"]);
+}
+
+#[test]
+fn the_commands_of_a_rejoin_undo_no_change_from_after_the_promotion() {
+    let (eu, us) = Site::pair();
+    let old = TestTable(&eu, "t").create();
+    old.write("set=1 deleted=1 late=1 kept=1 gone=1");
+    let mut runner = us.mirror("dr", &eu, "t");
+    assert_follows(&us, &old);
+    runner.stop();
+    old.write("set=2 deleted=2 late=2 kept gone new=1 new=2");
+    us.ok(&["mirror", "promote", "dr", "--force"]);
+    let new = TestTable(&us, "t");
+    new.write("set=3 deleted kept=3");
+    let dir = us.path("it's lost").display().to_string();
+    let report = us.ok(&["mirror", "rejoin", "dr", "--from", &eu.profile, "--save-lost", &dir]);
+    let commands = listed_commands(&report);
+    new.write("late=3");
+
+    let shown = us.paste_ok(&commands);
+    assert_eq!(new.words(), "kept=3 late=3 new=2 set=3");
+    assert!(shown.ends_with("\"set\"\n  \"deleted\"\n  \"late\"\n  \"kept\"\n"), "{shown}");
+
+    let end = us.next_offset("t");
+    new.trim(end);
+    us.paste_ok(&commands);
+    assert_eq!(us.next_offset("t"), end, "a trim hides no deletion, and nothing is repeated");
+
+    us.ok(&["log", "delete", "t", "--yes"]);
+    let recreated = new.create();
+    recreated.write("set=4 a a a a a");
+    assert_eq!(us.paste(&commands).status.code(), Some(1));
+    assert_eq!(recreated.words(), "set=4");
 }

@@ -100,8 +100,8 @@ impl fmt::Display for Report {
         }
         write!(
             f,
-            "To copy the logs, run this with the profile or the --endpoints of a new cluster:\n  \
-             quorate restore --survivors {profile}\n\n\
+            "To copy the logs, run this with the profile of a new cluster:\n  \
+             quorate restore --profile NEW_CLUSTER --survivors {profile}\n\n\
              For another machine, copy the profile's folder. Press Ctrl-C when you are done."
         )
     }
@@ -166,7 +166,7 @@ mod tests {
             "acknowledged before 2023-11-14T22:13:20.5Z\n",
             "\"log9\" from offset 9 on may never have been acknowledged\n  and 2 more logs",
             "group 1 is damaged, and is not served: a file is missing\n",
-            r"quorate restore --survivors '/it'\''s here/profile.toml'",
+            r"quorate restore --profile NEW_CLUSTER --survivors '/it'\''s here/profile.toml'",
         ] {
             assert!(text.contains(part), "{part}: {text}");
         }

@@ -7,8 +7,9 @@ use crate::member::NodeId;
 
 /// What to do about a copy.
 const COPIES: &str = "A copy lacks what its original has voted and acknowledged since, so it must \
-                      not run. If the other directory still exists, nothing is lost: delete this \
-                      data directory. If not, this replica is lost: `quorate-node rebuild` copies \
+                      not run. If the other directory still exists, nothing is lost: start the \
+                      node from it, and delete this data directory only when that node is ready. \
+                      If not, this replica is lost: `quorate-node rebuild` copies \
                       all data from the others";
 
 /// The text is for the operator of the refused node.
@@ -93,8 +94,8 @@ pub enum Mismatch {
     },
     /// Removed from the cluster.
     #[error(
-        "node {0} was removed from the cluster: delete its data directory, and don't use its id \
-         again"
+        "node {0} was removed from the cluster: don't use its id again, and keep its data \
+         directory until the cluster has all of its replicas and has passed a deep verification"
     )]
     Removed(NodeId),
     /// No such group.

@@ -1,6 +1,6 @@
 //! Commands for the settings that a restore leaves to the operator.
 
-use quorate_kit::shell;
+use quorate_kit::{shell, target};
 use quorate_proto::{
     admin::v1::Principal,
     v1::{OnFull, Retention},
@@ -41,7 +41,7 @@ fn command(subcommand: &str, name: &str, mut words: Vec<String>) -> Option<Strin
     } else {
         words.insert(0, name.to_owned());
     }
-    Some(format!("quorate {subcommand} {}", shell::command(words)))
+    Some(target::qualify(&format!("quorate {subcommand} {}", shell::command(words))))
 }
 
 /// In the largest unit that is exact.

@@ -139,8 +139,8 @@ pub(super) fn compare(
         ))
         .advise(format!(
             "to continue it, repeat its command with the same options; to abandon it, delete each of \
-             its logs, as with quorate log delete {} --yes",
-            shell::word(&first.name)
+             its unfinished logs, as with `quorate log delete --if-unfinished --yes {}`",
+            shell::operand(&first.name)
         )));
     }
     if !ordinary.is_empty() {

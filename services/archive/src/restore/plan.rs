@@ -15,8 +15,8 @@ use super::{
     target::Target,
 };
 
-const ABANDON: &str = "to start again, first delete all of its logs; quorate log list --output json \
-                       shows `copying` for those that are unfinished";
+const ABANDON: &str = "to start again, use another --prefix, because its logs may have records that \
+                       these survivors lack";
 
 pub(super) struct Plan {
     pub label: Label,
@@ -156,8 +156,9 @@ impl Plan {
             if args.all_history {
                 archived.add_history(&mut logs, &mut notes).await?;
             }
-            // A few logs that return to their own cluster find its principals there.
-            if args.selects("*") || !archived.archive.manifest().is_of(&target.cluster_id) {
+            // Logs that return to their own, living cluster find its current principals there.
+            let replaces_all = args.selects("*") && args.prefix().is_empty();
+            if replaces_all || !archived.archive.manifest().is_of(&target.cluster_id) {
                 principals = archived.point().principals().to_vec();
             }
             if !principals.is_empty() && !args.survivors.is_empty() {
@@ -168,7 +169,8 @@ impl Plan {
                 );
             }
         } else {
-            notes.push("survivors don't supply principals; add them with quorate access".into());
+            let note = "survivors don't supply principals; add them with quorate access add";
+            notes.push(quorate_kit::target::qualify(note));
         }
         logs.iter_mut().for_each(|log| log.lacks_rows &= log.needs_rows());
         let lacking = logs.iter().filter(|log| log.lacks_rows);

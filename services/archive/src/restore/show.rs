@@ -198,9 +198,14 @@ impl Done {
             units::duration(Duration::from_secs_f64(self.seconds)),
         );
         for (heading, commands) in [
-            ("Retention is off. To turn it on:", &self.retention_commands),
             (
-                "Principals and tokens are not restored. To add the principals:",
+                "Retention is off. These are the limits at the restored point, and they delete older \
+                 records at once; --dry-run shows how many. To turn it on:",
+                &self.retention_commands,
+            ),
+            (
+                "Principals and tokens are not restored. To add the principals of the restored \
+                 point, including any that were revoked later:",
                 &self.access_commands,
             ),
         ] {

@@ -149,8 +149,8 @@ impl Writer<'_> {
     async fn stop_at_damage(&mut self, failure: Failure) -> Failure {
         let advice = failure.advice.clone().unwrap_or_default();
         let mut failure = failure.advise(format!(
-            "{advice}; {UNFINISHED}: delete them before you use other options, or repair the object \
-             and {CONTINUE}"
+            "{advice}; {UNFINISHED}: repair the object and {CONTINUE}. For other options, use \
+             another --prefix, or first run quorate log delete --if-unfinished LOG for each"
         ));
         if let Err(error) = self.packer.flush().await {
             failure.what += &format!("; in addition, the target has failed: {}", error.message());

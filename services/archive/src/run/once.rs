@@ -37,7 +37,8 @@ pub async fn run(archiver: &Archiver, mut watcher: Watcher) -> Result<Exit, Fail
         if held > 0 && are_placed {
             archiver.output.note(&format!(
                 "Until the next run, new records of {} are held back from retention, up to {} for \
-                 each log. If there will be none, run quorate archive forget {}",
+                 each log. If there will be none, let them expire unarchived with \
+                 quorate archive forget {}",
                 counted(held, "log"),
                 units::bytes(archiver.args.hold_bytes),
                 archiver.name

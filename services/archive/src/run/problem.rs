@@ -117,7 +117,7 @@ impl From<Problem> for Failure {
 
 /// Writes a warning to stderr, also with `--output json`.
 pub fn warn(output: Output, text: &str) {
-    let text = output::without_error_numbers(text);
+    let text = quorate_kit::target::qualify(&output::without_error_numbers(text));
     output.remark(&match output.is_json() {
         true => serde_json::json!({ "warning": text }).to_string(),
         false => format!("warning: {}", printable(&text)),

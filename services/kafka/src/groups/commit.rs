@@ -150,7 +150,8 @@ async fn move_cursor(
     coordinator.confirm().await?;
     call.gateway.report(&format!(
         "the cursor {cursor} of {log} has an epoch that no coordinator of this cluster gave it; \
-         delete it with `quorate cursor delete`"
+         note its offset with `quorate cursor list LOG`, and stop the log's other consumers, so that \
+         they trim nothing; then run `quorate cursor delete LOG CURSOR`, and commit that offset again"
     ));
     Err(Error::UnknownServerError)
 }

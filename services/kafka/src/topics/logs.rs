@@ -138,9 +138,10 @@ fn check_replaceable(topic: &str, log: &LogInfo) -> Result<(), Refusal> {
     let why = match partition_of(topic, log) {
         Some(_) if is_empty => return Ok(()),
         Some(_) => {
-            "has records of an earlier topic of that name; delete the topic again to remove them"
+            "has records of an earlier topic of that name; use another name, or delete the topic \
+             again to delete them permanently"
         }
-        None => "is not one of its partitions; delete that log, or use another name for the topic",
+        None => "is not one of its partitions; use another name for the topic",
     };
     let message =
         format!("the topic {topic:?} needs the name of the log {:?}, which {why}", log.name);

@@ -119,8 +119,7 @@ impl Topic {
         let partitions = attributes.get(PARTITIONS).map_or(Some(1), |count| count.parse().ok());
         let partitions = partitions.filter(|count| (1..=most).contains(count)).ok_or_else(|| {
             let message = format!(
-                "the attributes {ID} and {PARTITIONS} of the log {:?} are invalid; correct them, or \
-                 delete the log",
+                "the attributes {ID} and {PARTITIONS} of the log {:?} are invalid; correct them",
                 log.name
             );
             Refusal::new(ResponseError::UnknownServerError, message)

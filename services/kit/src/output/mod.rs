@@ -3,6 +3,8 @@
 //! Data goes to stdout, and everything about it (progress, notes, errors) to stderr, so that stdout
 //! can be piped. [`table`] aligns columns, [`units`] formats and parses quantities, [`moment`] parses
 //! points in time, [`progress`] draws the progress bar, [`records`] prints records.
+//!
+//! Commands in answers for people, notes and errors get the options of their cluster ([`target`]).
 
 pub mod moment;
 pub mod progress;
@@ -16,7 +18,7 @@ use clap::ValueEnum;
 use serde::Serialize;
 
 pub use self::table::{Align, Cell, Style, Table};
-use crate::{detail, exit::Failure};
+use crate::{detail, exit::Failure, target};
 
 /// The format of the answer on stdout.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
@@ -115,19 +117,31 @@ impl Output {
         document: &impl Serialize,
         text: impl FnOnce() -> String,
     ) -> Result<(), Failure> {
+        self.answer_verbatim(document, || target::qualify(&text()))
+    }
+
+    /// Writes an answer whose text shows users' data without quotes, and advises no command.
+    ///
+    /// # Errors
+    /// As [`Output::print`].
+    pub fn answer_verbatim(
+        self,
+        document: &impl Serialize,
+        text: impl FnOnce() -> String,
+    ) -> Result<(), Failure> {
         if self.is_json() { self.json(document) } else { self.print(&text()) }
     }
 
     /// Writes a note for people to stderr; not with `--output json`.
     pub fn note(self, text: &str) {
         if !self.is_json() {
-            note(text);
+            self.remark(text);
         }
     }
 
     /// Writes something that the user asked for to stderr, because stdout has the records.
     pub fn remark(self, text: &str) {
-        note(text);
+        note(&target::qualify(text));
     }
 
     /// Writes the error of a failed command to stderr.
@@ -135,6 +149,11 @@ impl Output {
         if failure.is_quiet() {
             return;
         }
+        let failure = &Failure {
+            what: target::qualify(&failure.what),
+            advice: failure.advice.as_deref().map(target::qualify),
+            ..failure.clone()
+        };
         if self.is_json() {
             note(&json_text(&detail::document(failure), false));
             return;

@@ -115,8 +115,8 @@ fn advice(error: &Error) -> Option<String> {
             None => "the key has no row; to create one, use quorate put with --if-absent".into(),
         },
         ErrorKind::TableFull => {
-            "delete keys with quorate delete-key, or raise the limit of bytes with quorate log table-limits LOG \
-             --max-table-bytes SIZE"
+            "raise the limit of bytes with quorate log table-limits LOG --max-table-bytes SIZE, or delete \
+             keys that you don't need with quorate delete-key"
                 .into()
         }
         ErrorKind::OutOfRange => "to wait for new records, use quorate tail".into(),
@@ -162,7 +162,7 @@ fn advice(error: &Error) -> Option<String> {
         }
         ErrorKind::ReadOnly => {
             "if the log is a mirror's copy, write at the source site (quorate mirror status); if it is being \
-             restored, wait, or run the same quorate restore command again if it was interrupted"
+             restored, wait, or repeat the restore if it was interrupted"
                 .into()
         }
         ErrorKind::CursorNotFound => "quorate cursor list LOG shows the existing cursors".into(),

@@ -57,7 +57,7 @@ pub(super) enum Command {
     Promote(PromoteArgs),
     /// After a promotion, save what was lost and make the old source a copy
     Rejoin(RejoinArgs),
-    /// Delete a link
+    /// End a link, and keep or delete its copies
     Delete(DeleteArgs),
 }
 
@@ -137,7 +137,8 @@ pub(super) struct SetArgs {
     quorate mirror rejoin dr --from eu.toml --save-lost lost/\n\n\
     Runs at either site, and can be repeated. It makes the old source read-only, and saves the \
     records that only that site has. The running mirror then replaces the logs that diverged. \
-    quorate append LOG FILE --format json appends saved records again.")]
+    The printed commands append saved records at the new source; in tables, they skip the keys \
+    that have changed since the promotion.")]
 pub(super) struct RejoinArgs {
     #[command(flatten)]
     pub link: LinkArgs,
@@ -153,25 +154,34 @@ pub(super) struct RejoinArgs {
 }
 
 #[derive(Clone, Debug, Args)]
-#[command(after_help = "Example:\n  \
+#[command(after_help = "Examples:\n  \
+    quorate mirror delete dr --from eu.toml --keep-copies\n  \
     quorate mirror delete dr --from eu.toml --delete-copies\n\n\
-    The source keeps its logs. To keep the copy's logs too, promote it first. Without --from, only \
-    this site changes; use that if the other site is gone permanently.")]
+    The source keeps its logs, and stays writable. After a switch or a promotion, the copies are \
+    at the former source; quorate mirror status shows this site's role. Without --from, only this \
+    site changes; use that if the other site is gone permanently, and stop the runners first.")]
 pub(super) struct DeleteArgs {
     #[command(flatten)]
     pub link: OneOrBothSites,
-    /// Also delete the read-only copies of the logs
+    /// Keep the copies as ordinary, writable logs with new incarnations
+    #[arg(long, conflicts_with_all = ["delete_copies", "discard_lost"])]
+    pub keep_copies: bool,
+    /// Delete the copies, after checking that the source has their records
     #[arg(long)]
     pub delete_copies: bool,
+    /// Skip that check, and permanently delete records that may exist nowhere else
+    #[arg(long, requires = "delete_copies")]
+    pub discard_lost: bool,
 }
 
 #[derive(Clone, Debug, Args)]
 #[command(after_help = "Examples:\n  \
     quorate mirror promote dr\n  \
     quorate mirror promote dr --force\n\n\
-    Without --force, it only shows what this site has, and exits with 1. If the other site is \
-    reachable, use quorate mirror switch instead. The logs get new incarnations, so readers \
-    and writers must start again, and --max-loss is switched off.")]
+    Without --force, it only shows what this site has, and exits with 1. It is refused while the \
+    source answers a runner: use quorate mirror switch, or quorate mirror delete --keep-copies for \
+    a drill. A runner makes the old source read-only as soon as it reaches it. The logs get new \
+    incarnations, so readers and writers must start again, and --max-loss is switched off.")]
 pub(super) struct PromoteArgs {
     /// The link's name
     pub name: String,

@@ -8,6 +8,7 @@ use quorate_kit::{
     options::Global,
     output::{Align, Output, Table, progress::Progress, units},
     sdk, shell,
+    target::Target,
 };
 use serde_json::{Value, json};
 
@@ -23,11 +24,24 @@ use crate::{Loss, LostLog, Preview};
 const SHOWN_LOGS: usize = 50;
 const REJOINED: &str = "The old source is a copy again.\n";
 const CHECK_FIRST: &str = "Check saved records before you append them at the new source: outboxes, \
-                           resumed producers and workers may have repeated some there.\n";
+                           resumed producers and workers may have repeated some there. In tables, \
+                           the commands skip and list keys that changed after the promotion.\n";
 
 pub async fn promote(args: &PromoteArgs, global: &Global, output: Output) -> Result<Exit, Failure> {
     let (name, force) = (&args.name, args.force);
     let client = sdk::client(global)?;
+    let operand = shell::operand(name);
+    let alternatives = format!(
+        "`quorate mirror switch --from PROFILE {operand}` moves the writers here without loss, and \
+         `quorate mirror delete --keep-copies --from PROFILE {operand}` makes both sites writable"
+    );
+    if force && crate::source_answers(&client, name).await? {
+        return Err(Failure::refused(format!(
+            "the source of link {name:?} still answers the runner, and a promotion would make it \
+             read-only; nothing was changed"
+        ))
+        .advise(alternatives));
+    }
     let preview = crate::preview(&client, name).await?;
     // A closed pipe must not end the command as a success before it has promoted.
     if !output.is_json() {
@@ -49,11 +63,14 @@ pub async fn promote(args: &PromoteArgs, global: &Global, output: Output) -> Res
     let loss = link.limits.max_loss_ms;
     let bound = (loss > 0).then(|| format!("--max-loss ({}) was switched off.\n", time(loss)));
     output.answer(&document, || match force {
-        false => "\nNothing was changed. To accept the loss, add --force.\n".to_owned(),
+        false => format!(
+            "\nNothing was changed. If the source is lost, add --force to accept the loss.\n\
+             If it still works, {alternatives}.\n"
+        ),
         true => format!(
             "\nThis site is the source of {name}, in term {term}. Point the writers at it.\n{}\
              The other site may accept appends until a runner reaches it. When it is back, run:\n  \
-             quorate mirror rejoin {name} --from PROFILE --save-lost DIR\n\
+             quorate mirror rejoin --from PROFILE --save-lost DIR {operand}\n\
              If that site is a mirror too, stop the writers at its source, and delete this link instead.\n",
             bound.unwrap_or_default()
         ),
@@ -122,7 +139,24 @@ pub fn loss_document(loss: &Loss, dir: Option<&Path>) -> Value {
     })
 }
 
-fn loss_text(loss: &Loss, dir: Option<&Path>) -> String {
+/// The commands that append a saved file at the new source, each on a new line.
+fn append_commands(log: &LostLog, file: &Path) -> String {
+    let name = shell::word(&log.name);
+    let mut text = String::new();
+    let since = log.offsets.start;
+    let options = match log.promoted_incarnation {
+        _ if !log.table => "--create".to_owned(),
+        Some(incarnation) => format!("--unchanged-since {since} --if-incarnation {incarnation}"),
+        None => {
+            text += &format!("\n    quorate log create --table --if-absent -- {name}");
+            "--unchanged-since 0".to_owned()
+        }
+    };
+    text + &format!("\n    quorate append {options} --format json -- {name} {}", shell::path(file))
+}
+
+/// `elsewhere` is the new source, unless that is this site.
+fn loss_text(loss: &Loss, dir: Option<&Path>, elsewhere: Option<&Target>) -> String {
     let mut text = format!("Lost records: {}\n", units::grouped(loss.records()));
     for log in &loss.logs {
         text += &match log.offsets.clone().next_back() {
@@ -135,12 +169,9 @@ fn loss_text(loss: &Loss, dir: Option<&Path>) -> String {
                 &format!(" (those before {} were trimmed, and {fate} be saved)", log.start_offset);
         }
         if let Some(file) = saved_file(log, dir) {
-            let words = shell::command([&log.name, &file]);
-            text += "; saved for\n";
-            if log.table && log.whole {
-                text += &format!("    quorate log create --table -- {}\n", shell::word(&log.name));
-            }
-            text += &format!("    quorate append --create --format json -- {words}");
+            let commands = append_commands(log, Path::new(&file));
+            text += "; saved for";
+            text += &elsewhere.map(|target| target.qualify(&commands)).unwrap_or(commands);
         }
         text.push('\n');
     }
@@ -151,12 +182,14 @@ fn loss_text(loss: &Loss, dir: Option<&Path>) -> String {
 pub async fn rejoin(args: &RejoinArgs, global: &Global, output: Output) -> Result<(), Failure> {
     let name = &args.link.name;
     let sites = Sites::open(name, &args.link.from, global).await?;
+    let is_promoted_here = sites.mirror.is_promoted_here().await.map_err(|e| sites.failure(e))?;
+    let elsewhere = (!is_promoted_here).then_some(&sites.other_target);
     let answer = |loss: Option<&Loss>, rejoined: bool| {
         let dir = args.save_lost.as_deref().filter(|_| rejoined);
         let none = Loss { term: 0, sealed: true, logs: Vec::new(), deletions: Vec::new() };
         let mut document = loss_document(loss.unwrap_or(&none), dir);
         (document["name"], document["rejoined"]) = (json!(name), json!(rejoined));
-        output.answer(&document, || match loss.map(|loss| loss_text(loss, dir)) {
+        output.answer(&document, || match loss.map(|loss| loss_text(loss, dir, elsewhere)) {
             None => format!("{name} has no lost records that are waiting to be saved.\n"),
             Some(text) if dir.is_some() => text + REJOINED + CHECK_FIRST,
             Some(text) if rejoined => text + REJOINED,

@@ -13,7 +13,8 @@ use sha2::{Digest as _, Sha256};
 
 use crate::{Loss, LostLog, Sink};
 
-pub const UNDECIDED: &str = "records were lost; add --save-lost DIR, or --discard-lost";
+pub const UNDECIDED: &str =
+    "records were lost; add --save-lost DIR, or --discard-lost to delete their only copy";
 
 /// With a hash and three numbers, a file name then stays below 255 bytes.
 const MAX_STEM_BYTES: usize = 160;
@@ -161,6 +162,7 @@ mod tests {
             start_offset: 0,
             whole: false,
             table: false,
+            promoted_incarnation: None,
         })
     }
 

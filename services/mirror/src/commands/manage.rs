@@ -1,10 +1,10 @@
-//! `quorate mirror create`, `set`, `switch` and `delete`.
+//! `quorate mirror create`, `set` and `switch`.
 
 use quorate_kit::{exit::Failure, options::Global, output::Output, sdk, shell};
 use serde_json::json;
 
 use super::{
-    args::{CreateArgs, DeleteArgs, LinkArgs, SetArgs},
+    args::{CreateArgs, LinkArgs, SetArgs},
     sites::Sites,
     time,
 };
@@ -23,9 +23,9 @@ pub async fn create(args: &CreateArgs, global: &Global, output: Output) -> Resul
     let (logs, limits, profile) = (logs.join(", "), describe(limits), &sites.profile);
     let text = format!(
         "The link {name} {state}: this site is the copy of {logs}.\n{limits}\n\
-         To start copying, run this as a service, with the same global options:\n  \
-         quorate mirror run {} --from {profile}\n",
-        shell::word(name)
+         To start copying, run this as a service:\n  \
+         quorate mirror run --from {profile} {}\n",
+        shell::operand(name)
     );
     output.answer(&document, || text)
 }
@@ -75,20 +75,4 @@ pub async fn switch(args: &LinkArgs, global: &Global, output: Output) -> Result<
         Some(paused) => format!("{state}\nNothing was lost, and writes paused for {paused}.\n"),
     };
     output.answer(&json!({ "name": name, "term": term, "paused_ms": paused_ms }), || text)
-}
-
-pub async fn delete(args: &DeleteArgs, global: &Global, output: Output) -> Result<(), Failure> {
-    let (name, with_logs) = (&args.link.name, args.delete_copies);
-    let (deleted, scope) = match &args.link.from {
-        Some(from) => {
-            let sites = Sites::open(name, from, global).await?;
-            (sites.mirror.delete(with_logs).await.map_err(|e| sites.failure(e))?, "both sites")
-        }
-        None => (crate::delete(&sdk::client(global)?, name, with_logs).await?, "this site only"),
-    };
-    let document = json!({ "name": name, "deleted": deleted.existed, "logs": deleted.logs });
-    output.answer(&document, || match deleted.existed {
-        true => format!("Deleted {name} at {scope}. Copies of logs deleted: {}.\n", deleted.logs),
-        false => format!("There is no link {}.\n", shell::word(name)),
-    })
 }

@@ -1,6 +1,7 @@
 //! `quorate mirror`: the library's operations as commands. `sites` connects to the clusters, and `lost` writes files.
 
 mod args;
+mod delete;
 mod failover;
 mod lost;
 mod manage;
@@ -35,7 +36,7 @@ pub fn run<'a>(
             Command::Set(args) => manage::set(args, global, output).await?,
             Command::Switch(args) => manage::switch(args, global, output).await?,
             Command::Rejoin(args) => failover::rejoin(args, global, output).await?,
-            Command::Delete(args) => manage::delete(args, global, output).await?,
+            Command::Delete(args) => delete::run(args, global, output).await?,
             Command::Status { name } => return status::run(name.as_deref(), global, output).await,
             Command::Promote(args) => return failover::promote(args, global, output).await,
         }

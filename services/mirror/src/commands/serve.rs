@@ -6,7 +6,7 @@ use quorate_kit::{
     exit::{Failure, interrupt},
     options::Global,
     output::{Output, json_text, records::escaped, units},
-    sdk,
+    sdk, target,
 };
 use serde_json::json;
 
@@ -49,7 +49,7 @@ fn log(event: &Event, output: Output) {
     };
     line["event"] = kind.into();
     line["time_ms"] = units::now_ms().into();
-    line["message"] = event.to_string().into();
+    line["message"] = target::qualify(&event.to_string()).into();
     // Copying must continue if the reader of the events has gone.
     output.print(&(json_text(&line, false) + "\n")).unwrap_or_else(|failure| output.fail(&failure));
 }

@@ -8,6 +8,7 @@ use quorate_kit::{
     options::Global,
     output::{Output, records::escaped},
     profile, sdk, shell,
+    target::Target,
 };
 
 use crate::{Error, Mirror};
@@ -21,6 +22,8 @@ pub struct Sites {
     other: Client,
     /// The path of the other site's profile, as a word for a shell.
     pub profile: String,
+    /// For printed commands that must run at the other site.
+    pub other_target: Target,
 }
 
 impl Sites {
@@ -42,7 +45,12 @@ impl Sites {
         let other = other_site(from, global).await.and_then(|other| client(&other));
         let other = other.map_err(|failure| failure.at("--from").advise(PROFILE))?;
         let mirror = Mirror::new(name, client(global)?, other.clone());
-        Ok(Self { mirror, other, profile: shell::word(&from.to_string_lossy()).into_owned() })
+        Ok(Self {
+            mirror,
+            other,
+            profile: shell::path(from),
+            other_target: Target::of_profile(from),
+        })
     }
 
     /// The usual advice names options such as `--ca`, which don't apply to the other site.
@@ -52,7 +60,8 @@ impl Sites {
             Error::Client(error) if error.endpoint().is_some_and(is_other) => {
                 let advice =
                     format!("check that site, and its profile {}; then repeat", self.profile);
-                Failure::from(error).at("the other site").advise(advice)
+                let failure = Failure::from(error).at("the other site").advise(advice);
+                Failure { what: self.other_target.qualify(&failure.what), ..failure }
             }
             error => error.into(),
         }

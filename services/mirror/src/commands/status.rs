@@ -4,7 +4,7 @@ use quorate_kit::{
     exit::{Exit, Failure},
     options::Global,
     output::{Align, Output, Table, records::escaped, units},
-    sdk, shell,
+    sdk, shell, target,
 };
 use quorate_proto::groups::name_groups;
 use serde_json::{Value, json};
@@ -58,7 +58,8 @@ fn document((link, attention): &(&Link, Option<String>)) -> Value {
         "max_age_ms": link.limits.max_age_ms, "max_loss_ms": link.limits.max_loss_ms,
         "age_ms": link.age_ms, "unconfirmed_ms": link.unconfirmed_ms,
         "behind_records": runner.and_then(|runner| runner.behind_records),
-        "skipped_records": link.skipped_records, "attention": attention,
+        "skipped_records": link.skipped_records,
+        "attention": attention.as_deref().map(target::qualify),
         "runner": runner.map(|runner| &runner.name),
         "runner_silent_ms": runner.map(|runner| runner.silent_ms),
         "problem": runner.map(|runner| &runner.problem).filter(|text| !text.is_empty()),
@@ -91,15 +92,15 @@ fn attention(link: &Link, groups: u32) -> Option<String> {
         format!("Check that quorate mirror run {name} is running, and reaches both sites.");
     Some(match link.role {
         _ if link.groups.len() < groups as usize => {
-            "Only some groups have this link. Repeat quorate mirror create or delete.".to_owned()
+            "Only some groups have this link. Repeat the interrupted create or delete.".to_owned()
         }
         Role::Mixed if link.groups.iter().any(|group| group.forced) => format!(
             "A promotion or a rejoin was interrupted. Repeat quorate mirror promote {name} --force, \
              or quorate mirror rejoin."
         ),
         Role::Mixed => format!(
-            "A switch was interrupted, and some logs have no writing site. Repeat quorate mirror \
-             switch {name} at the new source."
+            "A switch was interrupted, and some logs have no writing site. Repeat quorate \
+             --profile NEW_SOURCE mirror switch {name} --from OLD_SOURCE."
         ),
         Role::Forced => format!(
             "This site was promoted by force, and has no mirror. When the other site is back, run \

@@ -62,7 +62,8 @@ impl Node {
         };
         if opened.salvaged.is_none() {
             return Err(Failure::refused(format!("{} is a node of a running cluster", node.name))
-                .advise("stop it, and run quorate-node salvage with its configuration"));
+                .advise("check the address; only if that cluster has lost its majority permanently, stop \
+                     the node, and run quorate-node salvage with its configuration"));
         }
         let cluster_id = opened.cluster_id.to_vec();
         Ok(Self { id: opened.node_id, cluster_id, layout: opened.layout(), ..node })

@@ -1,11 +1,13 @@
 //! `quorate redrive`: sends dead letters back. Each append also advances a cursor of the dead-letter log, so no
 //! record is sent twice.
 
+mod restored;
+
 use std::collections::BTreeMap;
 
 use quorate_client::{
     Acknowledgement, AppendOptions, AppendPart, BatchBuilder, ClaimOptions, Client, Consistency,
-    CursorMode, CursorPlace, DeadLetter, ProducerId, ReadRecord,
+    CursorMode, CursorPlace, DeadLetter, LogInfo, ProducerId, ReadRecord,
 };
 use quorate_kit::{
     exit::{Failure, interrupt},
@@ -38,6 +40,8 @@ struct Redrive<'a> {
     claim: Option<Acknowledgement>,
     /// For each log: the producer, its next sequence, and how many records were sent.
     sent: BTreeMap<String, (ProducerId, u64, u64)>,
+    /// For each log that a header has named, the log that gets its records.
+    queues: BTreeMap<String, String>,
 }
 
 /// Sends the dead letters that the log has now, and that were not sent before.
@@ -47,7 +51,8 @@ struct Redrive<'a> {
 pub async fn run(args: &RedriveArgs, global: &Global, output: Output) -> Result<(), Failure> {
     let client = sdk::client(global)?;
     let (from, claim) = begin(&client, args).await?;
-    let mut redrive = Redrive { args, client: &client, claim, sent: BTreeMap::new() };
+    let mut redrive =
+        Redrive { args, client: &client, claim, sent: BTreeMap::new(), queues: BTreeMap::new() };
     let progress = Progress::counting(output, "dead letters");
     let ended = tokio::select! {
         ended = redrive.send_all(from, &progress) => ended,
@@ -123,7 +128,7 @@ impl Redrive<'_> {
         while let Some(batch) = reader.next_batch().await? {
             for read in batch.detailed_records() {
                 let (mut read, mut details) = read?;
-                let to = self.target(&read);
+                let to = self.queue(&log, &read).await;
                 let ends = |step: &mut Step| {
                     to.as_ref() != Ok(&step.to)
                         || step.batch.len_bytes() > STEP_BYTES
@@ -147,6 +152,20 @@ impl Redrive<'_> {
             Some(step) => self.send(step).await,
             None => Ok(()),
         }
+    }
+
+    /// The log that gets this record of the log `dead`.
+    async fn queue(&mut self, dead: &LogInfo, read: &ReadRecord) -> Result<String, Failure> {
+        let named = self.target(read)?;
+        if self.args.to.is_some() {
+            return Ok(named);
+        }
+        if let Some(queue) = self.queues.get(&named) {
+            return Ok(queue.clone());
+        }
+        let queue = restored::queue(self.client, dead, &named).await?;
+        self.queues.insert(named, queue.clone());
+        Ok(queue)
     }
 
     fn target(&self, read: &ReadRecord) -> Result<String, Failure> {

@@ -1,0 +1,56 @@
+//! Printed commands act on the cluster that they were printed for, wherever they are pasted.
+
+use std::fs;
+
+use serde_json::Value;
+
+use crate::cluster::{Cluster, text};
+
+/// The commands that have lines of their own in `output`.
+#[track_caller]
+pub fn listed_commands(output: &str) -> String {
+    let indented = output.lines().filter_map(|line| Some(line.strip_prefix("  ")?.trim_start()));
+    let is_command = |line: &&str| line.starts_with("quorate ") || line.starts_with("QUORATE_");
+    let commands: Vec<_> = indented.filter(is_command).collect();
+    assert!(!commands.is_empty(), "no commands in:\n{output}");
+    commands.join("\n")
+}
+
+/// The first command between backticks in `message`.
+#[track_caller]
+pub fn quoted_command(message: &str) -> &str {
+    message.split('`').nth(1).unwrap_or_else(|| panic!("no command in:\n{message}"))
+}
+
+#[test]
+fn a_hint_names_the_files_of_its_credentials_but_no_secret() {
+    let secured = Cluster::secured_as("ac5d9f0e-6f3a-4e0e-9a51-1d2f0b3c7a10", 1);
+    let usual = Cluster::another(1);
+    secured.ok(&["log", "create", "guarded"]);
+    secured.ok(&["access", "add", "reader", "--allow", "read:*"]);
+    let token = secured.ok(&["access", "token", "reader"]);
+    let file = "it's a $token";
+    fs::write(secured.path(file), &token).unwrap();
+
+    let mut read = secured.command(&["read", "typo", "--token-file", file, "--output", "json"]);
+    read.env_remove("QUORATE_CERTIFICATE").env_remove("QUORATE_KEY");
+    let error = text(&read.current_dir(secured.path("")).output().unwrap().stderr);
+    assert!(!error.contains(token.trim()), "{error}");
+    let error: Value = serde_json::from_str(&error).unwrap();
+    let (command, _) = error["error"]["advice"].as_str().unwrap().split_once(" shows").unwrap();
+    assert!(usual.paste_ok(command).contains("guarded"), "{command}");
+}
+
+#[test]
+fn a_command_from_a_node_names_its_cluster_and_data_stays_as_it_is() {
+    let cluster = Cluster::of(1);
+    let usual = Cluster::another(1);
+    cluster.ok(&["log", "create", "plain"]);
+    let error = cluster.fails(&["put", "plain", "k", "v"], 1);
+    let command = error[error.find("quorate log create").expect(&error)..].lines().next().unwrap();
+    usual.paste_ok(&command.replace(" NAME ", " t "));
+
+    let shown = cluster.ok(&["put", "t", "quorate status", "quorate log list"]);
+    assert_eq!(shown, "put \"quorate status\" into t at offset 0\n");
+    assert_eq!(cluster.ok(&["read", "t"]), "quorate log list\n");
+}
