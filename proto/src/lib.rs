@@ -7,6 +7,7 @@
 #![allow(clippy::doc_lazy_continuation, clippy::large_enum_variant)]
 
 pub mod alarms;
+pub mod cluster;
 mod codec;
 pub mod groups;
 mod placement;
