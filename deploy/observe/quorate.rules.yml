@@ -59,7 +59,8 @@ groups:
           summary: A whole zone is down
           description: >-
             Its replicas are not rebuilt in other zones if that would spread their groups worse. `quorate
-            status` names the zone. Restore it, or remove its nodes. See docs/scaling.md#when-something-fails.
+            status` names the zone. Restore it. Replace its nodes only if their disks are lost permanently.
+            See docs/scaling.md#when-something-fails.
 
       # Waits for the repair, which begins after ten minutes. The range bridges a change of leader.
       - alert: QuorateVotersMissing
@@ -71,6 +72,26 @@ groups:
           description: >-
             Placement has not rebuilt their replicas yet. `quorate placement` shows the progress or the
             obstacle of each repair. See docs/scaling.md#watch-it.
+
+      # The range bridges the attempts of a move that keeps failing.
+      - alert: QuoratePlacementBlocked
+        expr: max by (cluster) (max_over_time(quorate_alarm{name="placement_blocked"}[5m])) == 1
+        for: 30m
+        labels: {severity: warn}
+        annotations:
+          summary: Replicas have been unable to move for half an hour
+          description: >-
+            `quorate placement` shows each obstacle. See docs/scaling.md#watch-it.
+
+      - alert: QuorateZoneMajority
+        expr: max by (cluster) (max_over_time(quorate_alarm{name="zone_majority"}[2m])) == 1
+        for: 30m
+        labels: {severity: warn}
+        annotations:
+          summary: The loss of one zone would stop groups
+          description: >-
+            `quorate status` names the zone and the groups. Add nodes until three zones are equally large. See
+            docs/members.md#zones.
 
       # The leader knows how far each replica's log matches its own, and which replicas vote.
       - alert: QuorateNoSpareNode

@@ -189,6 +189,18 @@ tests:
           - {labels: 'ALERTS{alertname="QuorateZoneDown",alertstate="firing",cluster="one",severity="page"}', value: 1}
           - {labels: 'ALERTS{alertname="QuorateVotersMissing",alertstate="firing",cluster="one",severity="warn"}', value: 1}
 
+  - name: a move keeps failing, and one zone has a majority
+    interval: 15s
+    input_series:
+      - {series: 'quorate_alarm{cluster="one",instance="a",name="placement_blocked"}', values: '1x60 0x8 1x70'}
+      - {series: 'quorate_alarm{cluster="one",instance="a",name="zone_majority"}', values: '1x140'}
+    promql_expr_test:
+      - expr: 'ALERTS{alertstate="firing"}'
+        eval_time: 32m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="QuoratePlacementBlocked",alertstate="firing",cluster="one",severity="warn"}', value: 1}
+          - {labels: 'ALERTS{alertname="QuorateZoneMajority",alertstate="firing",cluster="one",severity="warn"}', value: 1}
+
   - name: a cluster of one node never has a spare one, and that is no news
     interval: 15s
     input_series:

@@ -20,7 +20,7 @@ pub enum MemberCommand {
     List(ListArgs),
     /// Add a new node
     Add(AddArgs),
-    /// Remove a node permanently
+    /// Remove nodes permanently
     Remove(RemoveArgs),
     /// Replace a node, for instance one that was lost
     Replace(ReplaceArgs),
@@ -95,18 +95,23 @@ pub struct AddArgs {
     pub learner: bool,
 }
 
-/// Remove a node permanently.
+/// Remove nodes permanently.
 #[derive(Debug, Args)]
-#[command(after_help = "Example:\n  \
-    quorate member remove 3\n\n\
+#[command(after_help = "Examples:\n  \
+    quorate member remove 3\n  \
+    quorate member remove 3 6\n\n\
     Another node takes over first if this one leads. The removal is refused if too few of the \
     other nodes are running and up to date. The removed node then shuts down; never use its id \
     again.\n\n\
     With placement, the node hands its replicas on first. That continues if the command is \
-    interrupted; `quorate member add` with the node's id and addresses takes it back.")]
+    interrupted; `quorate member add` with the node's id and addresses takes it back. Name all \
+    nodes that leave in one command, so that no replica moves twice. While placement is paused, \
+    they are only marked, and the exit code is 3.\n\n\
+    The command warns if the loss of one zone would stop a group afterwards.")]
 pub struct RemoveArgs {
-    /// The node's id
-    pub id: u64,
+    /// The nodes' ids
+    #[arg(value_name = "ID", required = true)]
+    pub ids: Vec<u64>,
     /// With placement: how long to wait for its replicas to move
     #[arg(long, value_name = "TIME", default_value = "1h", value_parser = units::parse_duration)]
     pub catch_up_timeout: Duration,
@@ -143,7 +148,7 @@ pub struct ReplaceArgs {
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:\n  quorate member lead 2\n  quorate member lead 2 --group 0")]
 pub struct LeadArgs {
-    /// The id of a voter
+    /// The id of a voter that is not drained
     pub id: u64,
     /// Only for this group [default: all groups]
     #[arg(long, value_name = "GROUP")]

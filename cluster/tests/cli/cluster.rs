@@ -69,6 +69,18 @@ impl Cluster {
         cluster
     }
 
+    /// Starts this many nodes, after `edit` has changed the configuration of each.
+    pub fn edited(nodes: usize, edit: impl Fn(usize, String) -> String) -> Self {
+        let mut cluster = Self::prepare();
+        for node in 1..=nodes {
+            cluster.configure(node, nodes);
+            let text = std::fs::read_to_string(cluster.config(node)).expect("a file");
+            std::fs::write(cluster.config(node), edit(node, text)).expect("a file");
+        }
+        cluster.start_all();
+        cluster
+    }
+
     /// Starts one node with this many groups, in a cluster whose id no other kind of cluster has.
     pub fn another(groups: u32) -> Self {
         let mut cluster = Self::prepare();

@@ -22,6 +22,7 @@ mod member;
 mod missing_group;
 mod no_planted_faults;
 mod outbox;
+mod placement_faults;
 mod placement_services;
 mod placement_status;
 mod proxy;

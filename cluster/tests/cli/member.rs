@@ -24,12 +24,12 @@ fn members(cluster: &Cluster) -> (Vec<u64>, Vec<u64>) {
 }
 
 /// The arguments with the addresses of `node`.
-fn place(cluster: &Cluster, node: usize) -> [String; 4] {
+pub fn place(cluster: &Cluster, node: usize) -> [String; 4] {
     let (peer, client) = (cluster.peer_address(node), cluster.address(node));
     ["--peer".to_owned(), peer, "--client".to_owned(), client]
 }
 
-fn with_place<'a>(words: &[&'a str], place: &'a [String]) -> Vec<&'a str> {
+pub fn with_place<'a>(words: &[&'a str], place: &'a [String]) -> Vec<&'a str> {
     words.iter().copied().chain(place.iter().map(String::as_str)).collect()
 }
 
@@ -149,6 +149,17 @@ fn a_node_with_an_empty_disk_gets_the_place_of_the_lost_one() {
 }
 
 #[test]
+fn several_nodes_are_removed_together_or_not_at_all() {
+    let cluster = Cluster::start();
+    assert!(cluster.fails(&["member", "remove", "1", "9"], 1).contains("no node 9"));
+    assert!(cluster.fails(&["member", "remove", "1", "2", "3"], 1).contains("no other voter"));
+    assert_eq!(members(&cluster), (vec![1, 2, 3], vec![]));
+    let said = cluster.ok(&["member", "remove", "1", "2", "--timeout", "60s"]);
+    assert_eq!(said, "nodes 1, 2 were removed from group 0\n");
+    assert_eq!(members(&cluster), (vec![3], vec![]));
+}
+
+#[test]
 fn a_read_replica_gets_no_vote() {
     let mut cluster = Cluster::of(1);
     cluster.prepare_node(2);
@@ -169,6 +180,8 @@ fn one_node_is_drained_at_a_time() {
     assert!(cluster.ok(&["node", "drain", "1", "--for", "10m"]).contains("it can be stopped"));
     assert_ne!(cluster.leader_of_all(), 1);
     let message = cluster.fails(&["node", "drain", "2"], 1);
+    assert!(message.contains("node 1 is drained"), "{message}");
+    let message = cluster.fails(&["member", "lead", "1"], 1);
     assert!(message.contains("node 1 is drained"), "{message}");
     assert_eq!(cluster.ok(&["node", "drain", "1", "--end"]), "node 1 is back in service\n");
     assert_eq!(cluster.json(&["node", "drain", "2"])["drained"], true);

@@ -31,7 +31,7 @@ fn verify(cluster: &Cluster) -> Value {
 }
 
 /// Lines that take several seconds to move, even if they are compressed.
-fn noise() -> Vec<u8> {
+pub fn noise() -> Vec<u8> {
     let mut state = 1_u64;
     let byte = |n: u32| {
         state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);

@@ -56,19 +56,25 @@ alarms! {
         "Start the nodes that are down. A majority of the voters must be up and able to reach each other.";
     DiskFull: "disk_full" true 0
         "The data disk has less than `disk.reserve_mb` free, so this node refuses appends."
-        "Trim or delete logs, or enlarge the disk; appends resume as soon as there is space.";
+        "Trim or delete logs, or enlarge the disk; appends resume as soon as there is space. With placement, you can also add nodes.";
     CertificateEnded: "certificate_ended" true 0
         "The node's certificate or one of its issuers has expired, and clients refuse it."
         "Write a new certificate to the same files; the node reloads them automatically.";
     ZoneDown: "zone_down" false 10
         "With placement: no node of a zone answers."
-        "Check the zone's power and network. If it is lost, remove its nodes (`quorate member remove ID`).";
+        "Check the zone's power and network. Only if its disks are lost permanently, add new nodes and then remove the old ones, which can never return.";
     NodeDown: "node_down" false 3
         "A member does not answer."
         "Start it again. If its disk is lost, rebuild it (`quorate-node rebuild` on its machine).";
     VotersMissing: "voters_missing" false 60
         "With placement: a group has fewer voters up than it should have."
         "Start the nodes that are down, or add nodes. `quorate placement` shows what the repair waits for.";
+    PlacementBlocked: "placement_blocked" false 10
+        "With placement: a move is stuck or was given up, or a replica that has to move has no target."
+        "`quorate placement` shows each obstacle. Moves are planned again automatically.";
+    ZoneMajority: "zone_majority" false 3
+        "The voters are in several zones, but a group has no majority without one of those."
+        "To survive the loss of any zone, add nodes until three zones are equally large.";
     ReplicaBehind: "replica_behind" false 10
         "A replica is behind: it lacks entries that its leader committed a second ago."
         "If the lag is shrinking, wait. Otherwise check that node's disk and network.";
@@ -116,6 +122,8 @@ impl AlarmKind {
         matches!(
             self,
             Self::ZoneDown
+                | Self::PlacementBlocked
+                | Self::ZoneMajority
                 | Self::LinkBehind
                 | Self::ArchiveBehind
                 | Self::ArchiveGap

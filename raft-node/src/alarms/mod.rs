@@ -45,6 +45,7 @@ use crate::{
     membership::caught_up,
     observe::Metrics,
     peer::contact::Contact,
+    placement::Placement,
     raft::group::{Group, Role},
     runtime::{self, Task},
 };
@@ -71,6 +72,7 @@ pub struct Sources {
     pub groups: Box<dyn Fn() -> Vec<Watched> + Send + Sync>,
     /// Its replica of group 0.
     pub first: Group,
+    pub placement: Arc<Placement>,
     /// Its links to other sites.
     pub links: Box<dyn Fn() -> Vec<Link> + Send + Sync>,
     pub metrics: Arc<Metrics>,
@@ -160,6 +162,8 @@ impl Monitor {
                 map,
                 members: self.sources.first.members().nodes.into_keys().collect(),
             }),
+            placement_trouble: self.sources.placement.trouble(),
+            zones: self.sources.placement.critical_zones(),
             silent: self.silent.nodes(),
             is_drained: (self.sources.is_drained)(),
             is_rebuilt: self

@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
+use quorate_proto::zones::CriticalZones;
 use quorate_state_machine::types::GroupId;
 
 use super::{
@@ -37,6 +38,10 @@ pub struct Facts {
     pub groups: Vec<GroupFacts>,
     /// `None` without placement.
     pub placement: Option<PlacementFacts>,
+    /// What placement can't do, if this node leads group 0.
+    pub placement_trouble: Option<String>,
+    /// The zones that groups depend on, if this node leads group 0.
+    pub zones: CriticalZones,
     /// Members that don't answer.
     pub silent: Vec<NodeId>,
     /// The file system with its data; `None` if it can't be queried.
@@ -107,6 +112,13 @@ impl Facts {
             placement.into_iter().flat_map(|facts| facts.alarms(&self.groups, &self.silent)),
         );
         let here = |kind| (kind, None, None);
+        if let Some(text) = &self.placement_trouble {
+            found.push((here(AlarmKind::PlacementBlocked), text.clone()));
+        }
+        // A cluster in a single zone is not meant to survive its loss.
+        if self.zones.is_spread && !self.zones.groups.is_empty() {
+            found.push((here(AlarmKind::ZoneMajority), self.zones.sentences().join(" ")));
+        }
         if let Some(volume) = &self.volume {
             let filling =
                 volume.free_bytes < volume.total_bytes / 10 && volume.free_bytes < 20 * GIB;

@@ -88,18 +88,35 @@ impl Admin {
         if vitals.role != Role::Leader {
             return Err(ApiError::not_leader(vitals.leader, Effect::None));
         }
+        let is_drained =
+            |node: u64| self.context.disk.builds.of(node).is_some_and(|build| build.drained);
+        // The last Hello may be older than a drain or its end, so the nodes are asked if in doubt.
+        let first = self.context.replicas.first().group().members();
+        let is_recorded = |node: u64| first.nodes.get(&node).is_some_and(|member| member.drained);
+        if vitals.voters.iter().any(|node| is_drained(*node) || is_recorded(*node)) {
+            self.context.peer_facts.ask(std::slice::from_ref(&group)).await;
+        }
         let others = vitals.voters.iter().copied().filter(|id| *id != me);
         let to = match request.to {
             // The most advanced one has the least to catch up on.
-            0 => others.max_by_key(|id| vitals.matched.get(id).copied()).ok_or_else(|| {
-                ApiError::invalid(format!(
-                    "group {} has no other voter that could lead it; add one first",
-                    group.id
-                ))
-            })?,
+            0 => others
+                .max_by_key(|id| (!is_drained(*id), vitals.matched.get(id).copied()))
+                .ok_or_else(|| {
+                    ApiError::invalid(format!(
+                        "group {} has no other voter that could lead it; add one first",
+                        group.id
+                    ))
+                })?,
             to if to == me => {
                 return Err(ApiError::invalid(format!(
                     "node {to} already leads group {}",
+                    group.id
+                )));
+            }
+            to if is_drained(to) => {
+                return Err(ApiError::invalid(format!(
+                    "node {to} is drained and may be stopped at any time, so it does not get group \
+                     {}. End its drain first, or choose another node",
                     group.id
                 )));
             }

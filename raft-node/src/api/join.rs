@@ -280,6 +280,14 @@ impl Joining {
     /// Adds a new node to all groups, and promotes it to a voter in each.
     async fn add(self: Arc<Self>, newcomer: Newcomer) {
         let node = newcomer.id;
+        self.context.placement.joining.lock().insert(node);
+        self.clone().repeat_steps(newcomer).await;
+        self.context.placement.joining.lock().remove(&node);
+    }
+
+    /// Takes the steps for a new node until it has arrived, or is abandoned.
+    async fn repeat_steps(self: Arc<Self>, newcomer: Newcomer) {
+        let node = newcomer.id;
         let target = Target { id: node, address: newcomer.address.clone() };
         let mut logged = runtime::now();
         while !self.context.stop.is_cancelled() {

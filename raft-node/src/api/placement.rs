@@ -18,9 +18,12 @@ use super::{
 };
 use crate::{
     member::NodeId,
-    membership::change::Members,
+    membership::{
+        caught_up,
+        change::{self, Member, Members, Refusal},
+    },
     placement::{begin_move, next_revision},
-    raft::group::Role,
+    raft::{group::Role, members::ChangeFailure},
     replicas::FIRST,
     runtime,
 };
@@ -68,10 +71,10 @@ pub(super) async fn get(
     let next = async {
         loop {
             runtime::sleep(POLL).await;
-            if let Some((_, status)) =
-                context.placement.status.lock().as_ref().filter(|(began, _)| *began >= asked)
+            if let Some(status) =
+                context.placement.status.lock().as_ref().filter(|status| status.began >= asked)
             {
-                return Ok(status.clone());
+                return Ok(status.response.clone());
             }
             check_leader(context)?;
         }
@@ -90,12 +93,15 @@ pub(super) async fn change(
         .ok_or_else(|| ApiError::invalid("the request has no change that this release knows"))?;
     check_leader(context)?;
     read::view(context, FIRST, None, deadline).await?;
-    let (stored, mut members) =
-        (context.replicas.placement(), context.replicas.first().group().members());
+    let stored = context.replicas.placement();
+    let mut members = context.replicas.first().group().members();
     members.nodes.entry(context.node_id).and_modify(|me| me.heard = Some(Duration::ZERO));
     let mut map = match (&stored, change) {
         (Some(stored), _) => (**stored).clone(),
-        (None, Change::Replicas(_)) => first_map(context, &members)?,
+        (None, Change::Replicas(_)) => {
+            deadline.run(check_none_joins(context, &members), Effect::None).await?;
+            first_map(context, &members)
+        }
         (None, _) => {
             return Err(conflict(
                 "this cluster has no placement; `quorate placement enable` turns it on",
@@ -111,22 +117,54 @@ pub(super) async fn change(
         tracing::info!(by = caller.name(), ?change, "the placement was changed");
         context.placement.wake.notify_one();
     }
+    if let Change::Duty(SetDuty { node_id, .. }) = change
+        && map.duty(node_id) == NodeDuty::Leave
+        && members.nodes.get(&node_id).is_some_and(is_down)
+    {
+        context.placement.removed_while_down.lock().insert(node_id);
+    }
     Ok(ChangePlacementResponse { map: Some(map) })
 }
 
-/// The leader of group 0 adds the groups, as their leaders report them.
-fn first_map(context: &Context, members: &Members) -> Result<PlacementMap, ApiError> {
-    let mut map = PlacementMap::default();
-    for (&node_id, member) in &members.nodes {
-        if !member.voter && member.joined.is_some() {
+fn is_down(member: &Member) -> bool {
+    member.heard.is_none_or(|age| age > caught_up::WITHIN)
+}
+
+/// The first map makes every learner a read replica, so none may be on its way to a vote.
+async fn check_none_joins(context: &Context, members: &Members) -> Result<(), ApiError> {
+    if members.nodes.values().all(|member| member.voter) {
+        return Ok(());
+    }
+    let survey = context.placement.survey(|_| false).await;
+    for (node, member) in members.nodes.iter().filter(|(_, member)| !member.voter) {
+        let has_token = survey.nodes.values().any(|report| report.joining.contains(node));
+        // `quorate member add` leaves no record, but promotes its node once that is possible.
+        let promotion = change::Change { promote: [*node].into(), ..Default::default() };
+        let first = context.replicas.first().group();
+        let is_lagging = matches!(
+            first.plan_change(&promotion).await,
+            Err(ChangeFailure::Refused(Refusal::Lagging { .. }))
+        );
+        let was_promoted = first.members().nodes.get(node).is_some_and(|member| member.voter);
+        if member.joined.is_some() || has_token || is_lagging || was_promoted {
             return Err(conflict(format!(
-                "node {node_id} is still joining. Wait until it has its vote"
+                "node {node} is still joining or catching up, and would become a read replica. \
+                 Nothing was changed. Check that it runs, and wait until it has its vote; a read \
+                 replica only has to catch up"
             )));
         }
+    }
+    Ok(())
+}
+
+/// The leader of group 0 adds the groups, as their leaders report them.
+fn first_map(context: &Context, members: &Members) -> PlacementMap {
+    let mut map = PlacementMap::default();
+    for (&node_id, member) in &members.nodes {
         let duty = if member.voter { NodeDuty::Store } else { NodeDuty::Read };
         map.nodes.push(PlacedNode { node_id, zone: context.zone_of(node_id), duty: duty.into() });
     }
-    Ok(map)
+    map
 }
 
 fn edit(map: &mut PlacementMap, members: &Members, change: Change) -> Result<(), ApiError> {
@@ -231,7 +269,7 @@ fn set_duty(
         return Ok(());
     } else if let Some(member) = member.filter(|_| now == NodeDuty::Store) {
         // A node that is down may have to go first, so that its successor can have its address.
-        let is_down = member.heard.is_none_or(|age| age > crate::membership::caught_up::WITHIN);
+        let is_down = is_down(member);
         if wanted == NodeDuty::Read {
             return Err(conflict(format!(
                 "node {node_id} is a member already, and can't become a read replica"

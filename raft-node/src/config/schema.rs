@@ -304,7 +304,7 @@ pub const KEYS: &[Key] = &[
     optional(
         "placement.move_mb_per_s",
         number(0, 100_000, "MiB/s"),
-        "how fast this node receives a replica that is moved to it; 0: no limit",
+        "how fast this node receives a replica that is moved to it, unless the copy has to be faster to keep up with appends; 0: no limit",
     ),
     optional(
         "placement.max_disk_percent",

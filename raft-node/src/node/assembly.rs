@@ -232,6 +232,9 @@ pub(super) async fn assemble_showing<L: RaftLog + LogSize>(
         admission: Admission::new(settings.inflight_bytes),
         durable: Default::default(),
         status: Default::default(),
+        silences: Default::default(),
+        removed_while_down: Default::default(),
+        joining: Default::default(),
         wake: Default::default(),
         elected: Default::default(),
     });

@@ -201,6 +201,7 @@ fn watch(
             }
         }),
         first: context.replicas.first().group().clone(),
+        placement: context.placement.clone(),
         links: Box::new({
             let context = context.clone();
             move || match crate::api::links::statuses(&context) {

@@ -1,11 +1,12 @@
 //! Calls to peers: introduces this node, checks which node answers, and records which peers refuse
 //! this one. Everything that calls a peer goes through here.
 
+mod copies;
 mod error;
 mod hello;
 
 use std::{
-    collections::HashMap,
+    collections::{BTreeMap, HashMap},
     sync::{
         Arc,
         atomic::{AtomicBool, AtomicU64, Ordering},
@@ -35,6 +36,7 @@ use super::{
 };
 use crate::{
     member::{NodeId, ReplicaId},
+    raft::catching_up::CatchingUp,
     runtime,
 };
 
@@ -53,6 +55,8 @@ pub struct PeerClient {
     /// The number of the next append session. Starting from 1 in each process is enough, as numbers
     /// are compared only within one connection.
     sessions: AtomicU64,
+    /// The snapshots that are being sent, by group.
+    transfers: Mutex<BTreeMap<u32, CatchingUp>>,
 }
 
 /// The state of a peer at one address.
@@ -88,6 +92,7 @@ impl PeerClient {
             starts: tokio::sync::Notify::new(),
             peers: Mutex::default(),
             sessions: AtomicU64::new(1),
+            transfers: Mutex::default(),
         }
     }
 

@@ -175,6 +175,11 @@ impl PeerEndpoint {
         self.shared.snapshots.progress()
     }
 
+    /// Lets a group's snapshot exceed the rate of moves until this much of it has arrived.
+    pub fn set_snapshot_due(&self, group: u32, percent: u32) {
+        self.shared.snapshots.set_due(group, percent);
+    }
+
     /// Serves a snapshot transfer.
     pub fn snapshot(
         &self,

@@ -56,6 +56,7 @@ pub mod refusals;
 mod routes;
 pub mod service;
 pub mod snapshot_files;
+mod snapshot_pace;
 pub mod snapshot_receive;
 mod snapshot_send;
 mod snapshot_source;

@@ -59,9 +59,9 @@ impl NetworkFactory {
         last_appended: impl Fn() -> u64 + Send + Sync + 'static,
     ) -> Self {
         Self {
+            catching_up: client.transfers(group),
             client,
             group,
-            catching_up: CatchingUp::default(),
             confirmed: Arc::default(),
             last_appended: Arc::new(last_appended),
         }

@@ -18,6 +18,7 @@ use super::{
     endpoint::{Shared, check_own_vote, error},
     handler::{PeerHandler, SnapshotVerdict},
     snapshot_files::{IncomingSnapshot, ReceiveError},
+    snapshot_pace::Pace,
     stats::PeerStats,
     wire::{snapshot_meta, vote, vote_to_frame},
 };
@@ -52,6 +53,8 @@ struct Slot {
     /// Held by the transfer that uses the group's incoming directory.
     busy: Arc<tokio::sync::Mutex<()>>,
     progress: Mutex<pb::SnapshotProgress>,
+    /// How much of the snapshot should have arrived, according to its sender.
+    due_percent: Mutex<u32>,
 }
 
 impl SnapshotReceiver {
@@ -65,6 +68,12 @@ impl SnapshotReceiver {
         self.slots.lock().values().map(|slot| *slot.progress.lock()).collect()
     }
 
+    pub(super) fn set_due(&self, group: u32, percent: u32) {
+        if let Some(slot) = self.slots.lock().get(&group) {
+            *slot.due_percent.lock() = percent;
+        }
+    }
+
     fn incoming_dir(&self, offer: &Offer) -> PathBuf {
         let replica = ReplicaId { group: GroupId(offer.group), generation: offer.generation };
         self.data_dir.join(replica_dir(replica)).join("incoming")
@@ -76,6 +85,7 @@ impl SnapshotReceiver {
                 newest: watch::Sender::new(0),
                 busy: Arc::default(),
                 progress: Mutex::default(),
+                due_percent: Mutex::default(),
             })
         };
         let mut slots = self.slots.lock();
@@ -290,9 +300,11 @@ async fn copy(
 ) -> Result<IncomingSnapshot, Stop> {
     let stall = shared.options.snapshot_stall;
     let mut written = 0;
-    let (slot, began) = (shared.snapshots.slot(offer.group), runtime::now());
+    let slot = shared.snapshots.slot(offer.group);
+    *slot.due_percent.lock() = 0;
     let is_moved_here = shared.host.builds().is_receiving(shared.me.node_id, GroupId(offer.group));
     let limit = Some(shared.options.move_bytes_per_s).filter(|rate| *rate > 0 && is_moved_here);
+    let mut pace = limit.map(Pace::new);
     loop {
         let frame = tokio::select! {
             biased;
@@ -311,9 +323,9 @@ async fn copy(
                 files = blocking(move || files.chunk(&chunk).map(|()| files), out).await?;
                 written += length;
                 slot.progress.lock().received_bytes += length;
-                if let Some(rate) = limit {
-                    let due = Duration::from_secs_f64(written as f64 / rate as f64);
-                    runtime::sleep(due.saturating_sub(began.elapsed())).await;
+                if let Some(pace) = &mut pace {
+                    let pause = pace.pause(length, *slot.progress.lock(), *slot.due_percent.lock());
+                    runtime::sleep(pause).await;
                 }
                 PeerStats::add(&shared.stats.snapshot_bytes_received, length);
                 out.send(Reply::WrittenBytes(written)).await?;

@@ -63,6 +63,7 @@ pub(super) async fn send(
     match try_send(client, to, replica, vote, snapshot).await {
         Ok(vote) => Ok(vote),
         Err(SendError::Call(e)) => {
+            client.copy_failed(group, to.node_id, &e);
             if client.is_silent(to) {
                 // That is logged already, and the transfer is repeated often.
                 tracing::debug!(group, to = to.node_id, "snapshot transfer failed: {e}");

@@ -128,6 +128,12 @@ async fn take(
 impl Placement {
     /// Answers a call from the leader of group 0.
     pub async fn answer(&self, call: PlacementCall) -> NodeReport {
+        if let Some(silences) = call.silences {
+            *self.silences.lock() = Some((runtime::now(), silences));
+        }
+        for copy in &call.copies {
+            self.endpoint.set_snapshot_due(copy.group, copy.due_percent);
+        }
         let Some(step) = call.step else { return self.report().await };
         let taken = async {
             anyhow::ensure!(step.group != FIRST.0, "group 0 is not moved");
@@ -165,6 +171,10 @@ impl Placement {
             led,
             leaving: leaving.map(|group| group.group).collect(),
             snapshots: self.endpoint.snapshots(),
+            disk_reserve_bytes: self.client.options().snapshot_reserve_bytes,
+            copies: self.client.copies(),
+            silences: self.known_silences(),
+            joining: self.joining.lock().iter().copied().collect(),
             ..NodeReport::default()
         }
     }

@@ -2,20 +2,26 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
+use anyhow::{Context as _, anyhow, ensure};
 use quorate_proto::{
     admin::v1::{
-        GetPlacementResponse, GroupLoad, MoveReason, MoveStatus, NodeDuty, NodeLoad, PlacementMap,
+        GetPlacementResponse, Move, MoveReason, MoveStatus, NodeDuty, PlacedGroup, PlacementMap,
     },
-    raft::v1::MoveStep,
+    raft::v1::{CopyReport, MoveStep, PlacementCall},
 };
 use quorate_state_machine::command::Command;
 
 use super::{
     Placement, Survey, agent, first_group,
     freeing::Freeing,
-    map::{adopt, begin, departures, groups, in_progress, log_changes},
+    holds::Changes,
+    map::{adopt, begin, departures, groups, in_progress, log_changes, make_way},
     next_revision,
     plan::{Cluster, Health, Node},
+    progress::{GIVE_UP_AFTER, Progress},
+    setbacks::Setbacks,
+    silences::Silences,
+    status::{Status, group_loads, node_loads},
     steps::{self, Next},
 };
 use crate::{
@@ -30,8 +36,8 @@ const AFTER_CHANGE: Duration = Duration::from_millis(20);
 const WHILE_MOVING: Duration = Duration::from_millis(200);
 const IDLE: Duration = Duration::from_secs(1);
 
-/// A move is cancelled when its target has been silent for this long. A restart is shorter, and the copy resumes after it.
-const TARGET_SILENCE: Duration = Duration::from_secs(30);
+/// A round fails whenever an operator changes the map, so only lasting failures are warnings.
+const WARN_EVERY: Duration = Duration::from_secs(10);
 
 /// How long a round waits for an entry of group 0.
 const COMMIT_WITHIN: Duration = Duration::from_secs(3);
@@ -39,14 +45,26 @@ const COMMIT_WITHIN: Duration = Duration::from_secs(3);
 /// What a leader remembers between its rounds.
 struct Controller<'a> {
     placement: &'a Placement,
-    silent_since: BTreeMap<NodeId, Instant>,
+    silences: Silences,
     /// When a survey last waited for all nodes.
     waited: Instant,
-    /// The nodes that are up and the number of groups, and since when they have been the same.
-    shape: ((Vec<NodeId>, u32), Instant),
+    changes: Changes,
     /// The commit indexes in the previous round.
     committed: BTreeMap<u32, u64>,
+    /// The snapshots that were being sent in the previous round.
+    copies: Vec<CopyReport>,
     freeing: Freeing,
+    progress: Progress,
+    setbacks: Setbacks,
+}
+
+/// What a round has to do for the moves in the map.
+#[derive(Default)]
+struct Work {
+    /// Each step with the node that has to take it.
+    steps: Vec<(NodeId, MoveStep)>,
+    /// By group.
+    obstacles: BTreeMap<u32, String>,
 }
 
 impl Placement {
@@ -56,217 +74,291 @@ impl Placement {
         let enabled = first.state().watch_placement().wait_for(Option::is_some).await.is_ok();
         assert!(enabled, "invariant: group 0 keeps its state");
         loop {
-            let (silent_since, shape, committed) = Default::default();
-            let mut controller = Controller {
-                placement: &self,
-                silent_since,
-                waited: runtime::now(),
-                shape: (shape, runtime::now()),
-                committed,
-                freeing: Freeing::default(),
-            };
-            while first.role() == Role::Leader {
-                let pause = controller.round().await.unwrap_or(AFTER_CHANGE);
-                runtime::sleep(AFTER_CHANGE).await;
-                // Either is a reason for the next round.
-                let _ = runtime::timeout(pause - AFTER_CHANGE, self.wake.notified()).await;
+            if first.role() == Role::Leader {
+                Controller::new(&self).run().await;
             }
+            *self.status.lock() = None;
             runtime::next_beat(WHILE_MOVING).await;
         }
     }
 }
 
-impl Controller<'_> {
-    /// Returns the pause until the next round. `None`: the leadership or the map has changed meanwhile.
-    async fn round(&mut self) -> Option<Duration> {
-        let (placement, began) = (self.placement, runtime::now());
-        let (first, stored) = (placement.replicas.first().group(), placement.replicas.placement()?);
+impl<'a> Controller<'a> {
+    fn new(placement: &'a Placement) -> Self {
+        Self {
+            placement,
+            silences: Silences::default(),
+            waited: runtime::now(),
+            changes: Changes::default(),
+            committed: BTreeMap::new(),
+            copies: Vec::new(),
+            freeing: Freeing::default(),
+            progress: Progress::default(),
+            setbacks: Setbacks::default(),
+        }
+    }
+
+    /// Runs rounds until this node stops leading group 0.
+    async fn run(mut self) {
+        let placement = self.placement;
+        let mut warn_at = runtime::now() + WARN_EVERY;
+        while placement.replicas.first().group().role() == Role::Leader {
+            let mut pause = AFTER_CHANGE;
+            match self.round().await {
+                Ok(next) => {
+                    pause = next;
+                    warn_at = runtime::now() + WARN_EVERY;
+                }
+                Err(why) if runtime::now() >= warn_at => {
+                    tracing::warn!("placement can't complete a round: {why:#}");
+                    warn_at = runtime::now() + WARN_EVERY;
+                }
+                Err(why) => tracing::debug!("a round of placement is repeated: {why:#}"),
+            }
+            runtime::sleep(AFTER_CHANGE).await;
+            // The timeout and the notification both start the next round.
+            let _ = runtime::timeout(pause - AFTER_CHANGE, placement.wake.notified()).await;
+        }
+        placement.removed_while_down.lock().clear();
+    }
+
+    /// Returns the pause until the next round.
+    async fn round(&mut self) -> anyhow::Result<Duration> {
+        let placement = self.placement;
+        let began = runtime::now();
+        let first = placement.replicas.first().group();
+        let stored = placement.replicas.placement().context("group 0 has no map")?;
         let members = first.members();
-        let survey = self.survey(&members).await;
-        // Steps are conditional on the members in the reports. With a map that was still current after those were made,
-        // no step can promote the replica of a move that a later leader has cancelled.
-        agent::confirm(first).await?;
-        (placement.replicas.placement()?.revision == stored.revision).then_some(())?;
+        let survey = self.survey(&members, &stored).await?;
 
         let mut map = (*stored).clone();
         adopt(&mut map, &members, &survey);
         let mut nodes = self.nodes(&map, &members, &survey);
-        let (mut steps, mut obstacles) = self.follow(&mut map, &nodes, &survey);
+        let mut work = self.follow(&mut map, &nodes, &survey);
         self.freeing.credit(&mut nodes, &departures(&stored, &map, &survey), began);
-        let holds =
-            [MoveReason::Repair, MoveReason::Balance].map(|reason| self.hold(&map, &nodes, reason));
-        let hold = move |reason| {
-            holds[usize::from(matches!(reason, MoveReason::Balance | MoveReason::Zones))].clone()
-        };
-        let votes = first_group::plan((&map, &members, first.node_id()), nodes.clone(), &hold);
-        let (cluster, is_calm) = (
-            Cluster::new(map.replicas as usize, nodes, groups(&map, &survey)),
-            hold(MoveReason::Balance).is_none(),
-        );
-        let (mut planned, cluster) = runtime::blocking(move || (cluster.plan(hold), cluster)).await;
+        self.setbacks.expire(&map, began);
+        let holds = self.changes.holds(&map, &nodes, placement.settings.calm, runtime::now());
+        let hold = move |reason| holds.of(reason);
+        let mut votes = first_group::plan(&map, &members, first.node_id(), nodes.clone(), hold);
+        let groups = groups(&map, &survey, &self.setbacks, began);
+        let cluster = Arc::new(Cluster::new(map.replicas as usize, nodes, groups));
+        let planner = cluster.clone();
+        let mut planned = runtime::blocking(move || planner.plan(hold)).await;
         begin(&mut map, &planned);
-        if is_calm && map == *stored {
-            steps.extend(self.hand_overs(&cluster, &members, &survey));
+        make_way(&mut map, &planned, &cluster, &self.progress, &mut self.setbacks, began);
+        let mut changed = map != *stored;
+        if changed {
+            self.store(&mut map).await.context("the map may not have been stored")?;
+            log_changes(&stored, &map);
+        } else if holds.of(MoveReason::Balance).is_none() {
+            work.steps.extend(self.hand_overs(&cluster, &members, &survey));
         }
         self.committed =
             survey.groups.iter().map(|(id, (_, report))| (*id, report.commit_index)).collect();
-        let mut changed = map != *stored;
-        if changed {
-            self.store(&mut map).await?;
-            log_changes(&stored, &map);
-        }
 
-        let mut calls = Vec::new();
-        for (leader, step) in steps {
-            let call = placement.call(&members, leader, Some(step));
-            calls.push(async move { (step.group, call.await.map(|_| true)) });
+        changed |= self.take_steps(&members, &mut work).await;
+        match self.change_first(&stored, &members, &survey, &votes).await {
+            Ok(taken) => changed |= taken,
+            Err(why) => drop(work.obstacles.insert(0, why)),
         }
-        let mut results = runtime::join_all(calls).await;
-        results.push((0, self.change_first(&stored, &members, &survey, &votes).await));
-        for (group, result) in results {
-            match result {
-                Ok(taken) => changed |= taken,
-                Err(why) => drop(obstacles.insert(group, why)),
-            }
+        let mut running = in_progress(&map, &survey);
+        for status in running.iter_mut().chain(&mut votes).filter(|status| status.started) {
+            status.obstacle = work.obstacles.remove(&status.group).unwrap_or_default();
         }
+        for (group, why) in work.obstacles {
+            tracing::debug!(group, "a group without a move has an obstacle: {why}");
+        }
+        self.progress.observe(&mut running, &survey, &self.setbacks, runtime::now());
+
         planned.retain(|status| !status.started);
-        let mut moves = [in_progress(&map, &survey), votes, planned].concat();
-        for status in moves.iter_mut().filter(|status| status.started) {
-            status.obstacle = obstacles.remove(&status.group).unwrap_or_default();
-        }
-        let is_moving = moves.iter().any(|status| status.started)
-            || map.group_count() < placement.replicas.group_count();
-        *placement.status.lock() = Some((began, self.status(map, &members, &survey, moves)));
-        Some(match (changed, is_moving) {
+        let moves = [running, votes, planned].concat();
+        let group_count = placement.replicas.group_count();
+        let is_moving =
+            moves.iter().any(|status| status.started) || map.group_count() < group_count;
+        let response = GetPlacementResponse {
+            nodes: node_loads(&members, &survey, &self.silences),
+            groups: group_loads(group_count, &map, &survey),
+            obstacles: [self.setbacks.recent(began), cluster.unrelieved_disks(&moves)].concat(),
+            moves,
+            map: Some(map),
+        };
+        let blocked = self.blocked(&response, &cluster);
+        *placement.status.lock() = Some(Status { began, response, blocked });
+        Ok(match (changed, is_moving) {
             (true, _) => AFTER_CHANGE,
             (false, true) => WHILE_MOVING,
             (false, false) => IDLE,
         })
     }
 
-    /// Waits for silent nodes only now and then, so that they don't slow down the moves that replace them.
-    async fn survey(&mut self, members: &Members) -> Survey {
-        let is_full = self.waited.elapsed() >= 2 * IDLE;
-        let has_answered = |survey: &Survey, id| {
-            survey.nodes.contains_key(id) || self.silent_since.contains_key(id)
+    /// Collects reports, and notes which nodes are silent. It waits for those only now and then,
+    /// so that they don't slow down the moves that replace them.
+    async fn survey(&mut self, members: &Members, stored: &PlacementMap) -> anyhow::Result<Survey> {
+        let placement = self.placement;
+        let removed = placement.removed_while_down.lock().clone();
+        let is_full = self.waited.elapsed() >= 2 * IDLE || !removed.is_empty();
+        let enough = |survey: &Survey| {
+            let mut awaited = members.nodes.keys().filter(|id| self.silences.of(**id).is_none());
+            !is_full && awaited.all(|id| survey.nodes.contains_key(id))
         };
-        let survey = self
-            .placement
-            .survey(|survey| !is_full && members.nodes.keys().all(|id| has_answered(survey, id)))
-            .await;
+        let call = |node: NodeId| PlacementCall {
+            step: None,
+            silences: self.silences.to_wire(),
+            copies: self.copies.iter().filter(|copy| copy.to == node).cloned().collect(),
+        };
+        let survey = placement.survey_with(call, enough).await;
         if is_full {
             self.waited = runtime::now();
         }
-        survey
+        // Steps are conditional on the members in the reports. With a map that was still current
+        // after those were made, no step can promote the replica of a move that a later leader has
+        // cancelled.
+        let confirmed = agent::confirm(placement.replicas.first().group()).await;
+        confirmed.context("no majority of group 0 has confirmed this leader")?;
+        let revision = placement.replicas.placement().map(|map| map.revision);
+        ensure!(revision == Some(stored.revision), "the map was changed during the survey");
+
+        self.silences.update(members.nodes.keys().copied(), &survey);
+        for node in removed {
+            self.silences.give_up(node);
+            placement.removed_while_down.lock().remove(&node);
+        }
+        self.copies = survey.nodes.values().flat_map(|report| report.copies.clone()).collect();
+        Ok(survey)
     }
 
-    /// The members for the planner. Notes which are silent.
+    /// The members for the planner.
     fn nodes(
-        &mut self,
+        &self,
         map: &PlacementMap,
         members: &Members,
         survey: &Survey,
     ) -> BTreeMap<NodeId, Node> {
-        self.silent_since
-            .retain(|id, _| members.nodes.contains_key(id) && !survey.nodes.contains_key(id));
-        let shape = (survey.nodes.keys().copied().collect(), map.group_count());
-        if shape != self.shape.0 {
-            self.shape = (shape, runtime::now());
-        }
-        let (replace_after, mut nodes) = (self.placement.settings.replace_after, BTreeMap::new());
+        let replace_after = self.placement.settings.replace_after;
+        let mut nodes = BTreeMap::new();
         for placed in &map.nodes {
-            let Some(member) = members.nodes.get(&placed.node_id) else { continue };
+            let id = placed.node_id;
+            let Some(member) = members.nodes.get(&id) else { continue };
             let mut node =
                 Node { zone: placed.zone.clone(), duty: placed.duty(), ..Node::default() };
-            if let Some(report) = survey.nodes.get(&placed.node_id) {
+            if let Some(report) = survey.nodes.get(&id) {
                 node.health =
                     if report.drained || member.drained { Health::Drained } else { Health::Up };
-                (node.used_bytes, node.total_bytes) =
-                    (report.disk_used_bytes, report.disk_total_bytes);
-                (node.is_full, node.max_disk_percent) =
-                    (report.storage_full, report.max_disk_percent);
+                node.used_bytes = report.disk_used_bytes;
+                node.total_bytes = report.disk_total_bytes;
+                node.reserve_bytes = report.disk_reserve_bytes;
+                node.is_full = report.storage_full;
+                node.max_disk_percent = report.max_disk_percent;
             } else {
-                let silence =
-                    self.silent_since.entry(placed.node_id).or_insert_with(runtime::now).elapsed();
-                node.health = if replace_after.is_zero() || silence < replace_after {
-                    Health::Down
-                } else {
-                    Health::Lost
-                };
+                let is_overdue =
+                    !replace_after.is_zero() && self.silences.of(id) >= Some(replace_after);
+                let is_given_up = node.duty == NodeDuty::Leave && self.silences.is_given_up(id);
+                node.health = if is_overdue || is_given_up { Health::Lost } else { Health::Down };
             }
-            nodes.insert(placed.node_id, node);
+            nodes.insert(id, node);
         }
         nodes
     }
 
-    /// Ends and cancels moves in the map. Returns the steps to take, and the obstacles by group.
-    fn follow(
+    /// Whether the nodes have changed so that the planner would not choose this move again.
+    fn is_outdated(
         &self,
+        placed: &PlacedGroup,
+        step: Move,
+        nodes: &BTreeMap<NodeId, Node>,
+    ) -> bool {
+        if step.to == 0 {
+            // A lost voter was about to be dropped without a successor, and is back.
+            return step.reason() == MoveReason::Removal
+                && placed.voters().any(|voter| voter == step.from)
+                && nodes.get(&step.from).is_some_and(|node| node.health < Health::Down);
+        }
+        let Some(target) = nodes.get(&step.to) else { return true };
+        target.health == Health::Lost
+            || target.duty == NodeDuty::Leave
+            || self.silences.of(step.to) >= Some(GIVE_UP_AFTER)
+    }
+
+    /// Cancels a group's move if it is outdated or has failed. Returns whether it did.
+    fn cancel(&mut self, placed: &mut PlacedGroup, nodes: &BTreeMap<NodeId, Node>) -> bool {
+        let Some(step) = placed.moving.filter(|step| !step.cancelled) else { return false };
+        let group = placed.group;
+        let failure = match nodes.get(&step.to) {
+            Some(target) if target.is_full => Some("its disk is full".to_owned()),
+            _ => self.progress.failure(group, step),
+        };
+        if let Some(why) = failure {
+            tracing::warn!(group, from = step.from, to = step.to, "a move is given up: {why}");
+            if step.to != 0 {
+                self.setbacks.note(group, step.to, &why, runtime::now());
+            }
+        } else if !self.is_outdated(placed, step, nodes) {
+            return false;
+        }
+        placed.moving = Some(Move { cancelled: true, ..step });
+        true
+    }
+
+    /// Ends and cancels moves in the map, and finds the next steps of the others.
+    fn follow(
+        &mut self,
         map: &mut PlacementMap,
         nodes: &BTreeMap<NodeId, Node>,
         survey: &Survey,
-    ) -> (Vec<(NodeId, MoveStep)>, BTreeMap<u32, String>) {
-        let (mut steps, mut obstacles, groups) = (Vec::new(), BTreeMap::new(), map.group_count());
-        let has_failed = |id: NodeId| {
-            nodes.get(&id).is_none_or(|node| {
-                node.is_full || node.health == Health::Lost || node.duty == NodeDuty::Leave
-            }) || self.silent_since.get(&id).is_some_and(|since| since.elapsed() >= TARGET_SILENCE)
-        };
+    ) -> Work {
+        let mut work = Work::default();
+        let groups = map.group_count();
         for placed in &mut map.groups {
             // Nothing may follow from a cancellation until it is stored.
-            if let Some(step) = placed
-                .moving
-                .as_mut()
-                .filter(|step| step.to != 0 && !step.cancelled && has_failed(step.to))
-            {
-                step.cancelled = true;
+            if self.cancel(placed, nodes) {
                 continue;
             }
             match steps::next(placed, groups, survey) {
                 Next::Settled(settled) => *placed = settled,
-                Next::Step(leader, step) => steps.push((leader, step)),
+                Next::Step(leader, step) => work.steps.push((leader, step)),
                 Next::Copying => {}
-                Next::Blocked(why) => drop(obstacles.insert(placed.group, why)),
+                Next::Blocked(why) => drop(work.obstacles.insert(placed.group, why)),
             }
         }
         // A child inherits a change of members that is half done.
         if let Some((leader, child)) = survey.groups.get(&groups) {
-            steps.push((
-                *leader,
-                MoveStep {
-                    group: groups,
-                    members_index: child.members_index,
-                    ..MoveStep::default()
-                },
-            ));
+            let members_index = child.members_index;
+            let step = MoveStep { group: groups, members_index, ..MoveStep::default() };
+            work.steps.push((*leader, step));
         }
-        (steps, obstacles)
+        work
     }
 
-    /// Why moves for this reason have to wait.
-    fn hold(
-        &self,
-        map: &PlacementMap,
-        nodes: &BTreeMap<NodeId, Node>,
-        reason: MoveReason,
-    ) -> Option<String> {
-        let calm = self.placement.settings.calm;
-        let is_away = |node: &Node| {
-            node.duty == NodeDuty::Store && matches!(node.health, Health::Down | Health::Drained)
-        };
-        if map.paused {
-            Some("placement is paused".to_owned())
-        } else if reason != MoveReason::Balance {
-            None
-        } else if let Some((id, _)) = nodes.iter().find(|(_, node)| is_away(node)) {
-            Some(format!("nothing is balanced while node {id} is down or drained"))
-        } else {
-            let why = format!(
-                "balancing begins {} s after the last change of nodes or groups",
-                calm.as_secs()
-            );
-            (self.shape.1.elapsed() < calm).then_some(why)
+    /// Has the groups' leaders take the steps, and notes refusals. Returns whether any was taken.
+    async fn take_steps(&self, members: &Members, work: &mut Work) -> bool {
+        let mut calls = Vec::new();
+        for (leader, step) in work.steps.drain(..) {
+            let call = PlacementCall { step: Some(step), ..PlacementCall::default() };
+            let answer = self.placement.call(members, leader, call);
+            calls.push(async move { (step.group, answer.await) });
         }
+        let mut taken = false;
+        for (group, answer) in runtime::join_all(calls).await {
+            match answer {
+                Ok(_) => taken = true,
+                Err(why) => drop(work.obstacles.insert(group, why)),
+            }
+        }
+        taken
+    }
+
+    /// The obstacles that may need an operator.
+    fn blocked(&self, response: &GetPlacementResponse, cluster: &Cluster) -> Vec<String> {
+        let mut blocked = Vec::new();
+        for MoveStatus { group, moving, started, obstacle, .. } in &response.moves {
+            let Some(step) = *moving else { continue };
+            let has_failed_before = self.setbacks.failures(*group, step.to) > 0;
+            let is_troubled = has_failed_before || self.progress.stuck(*group, step).is_some();
+            if *started && is_troubled && !obstacle.is_empty() {
+                blocked.push(format!("group {group}: {obstacle}"));
+            }
+        }
+        [blocked, cluster.impossible_repairs(), response.obstacles.clone()].concat()
     }
 
     /// A leader that hands over accepts no appends, so its successor must have caught up.
@@ -277,8 +369,8 @@ impl Controller<'_> {
         survey: &Survey,
     ) -> Vec<(NodeId, MoveStep)> {
         let step = |(group, to): (u32, NodeId)| {
-            let ((leader, report), committed) =
-                (survey.groups.get(&group)?, self.committed.get(&group)?);
+            let (leader, report) = survey.groups.get(&group)?;
+            let committed = self.committed.get(&group)?;
             let next = report.replicas.iter().find(|replica| replica.node_id == to)?;
             (next.answers && next.matched_index >= *committed)
                 .then(|| (*leader, MoveStep { group, hand_over_to: to, ..MoveStep::default() }))
@@ -286,14 +378,20 @@ impl Controller<'_> {
         cluster.hand_overs(&members.leaders_in).into_iter().filter_map(step).collect()
     }
 
-    /// `None`: it may not be stored, and the next round starts from what is.
-    async fn store(&self, map: &mut PlacementMap) -> Option<()> {
+    /// After an error, the next round starts from whichever map is stored.
+    async fn store(&self, map: &mut PlacementMap) -> anyhow::Result<()> {
         let command = Command::from(next_revision(map));
-        let permit = self.placement.admission.admit(command.encoded_len()).ok()?;
+        let permit = self.placement.admission.admit(command.encoded_len());
+        let permit = permit.map_err(|_| anyhow!("too many earlier maps are in flight"))?;
         let answer = self.placement.replicas.first().proposer.submit(command, permit);
-        runtime::timeout(COMMIT_WITHIN, answer).await.ok()?.ok()?.ok()?.result.ok()?;
+        let answer = runtime::timeout(COMMIT_WITHIN, answer).await;
+        let answer =
+            answer.map_err(|_| anyhow!("it was not committed within {COMMIT_WITHIN:?}"))?;
+        let answer = answer.context("group 0 has stopped")?;
+        let applied = answer.map_err(|why| anyhow!("the proposal failed: {why:?}"))?;
+        applied.result.map_err(|why| anyhow!("it was refused: {why}"))?;
         crate::crash_point!("move.recorded");
-        Some(())
+        Ok(())
     }
 
     /// Returns whether the members of group 0 were changed.
@@ -305,7 +403,7 @@ impl Controller<'_> {
         votes: &[MoveStatus],
     ) -> Result<bool, String> {
         let first = self.placement.replicas.first().group();
-        if first_group::needs_compaction(first) && self.silent_since.is_empty() {
+        if first_group::needs_compaction(first) && self.silences.is_empty() {
             first.compact().await?;
         }
         let knows_all =
@@ -323,46 +421,5 @@ impl Controller<'_> {
         let done =
             runtime::timeout(COMMIT_WITHIN, step).await.map_err(|_| "the step takes long")?;
         done.map_err(|why| why.to_string())
-    }
-
-    fn status(
-        &self,
-        map: PlacementMap,
-        members: &Members,
-        survey: &Survey,
-        moves: Vec<MoveStatus>,
-    ) -> GetPlacementResponse {
-        let nodes = members.nodes.iter().map(|(id, member)| {
-            let report = survey.nodes.get(id).cloned().unwrap_or_default();
-            NodeLoad {
-                node_id: *id,
-                silent_ms: self
-                    .silent_since
-                    .get(id)
-                    .map(|since| since.elapsed().as_millis() as u64),
-                drained: report.drained || member.drained,
-                disk_used_bytes: report.disk_used_bytes,
-                disk_total_bytes: report.disk_total_bytes,
-            }
-        });
-        let groups = (0..self.placement.replicas.group_count()).map(|group| {
-            let led = survey.groups.get(&group);
-            let placed =
-                map.group(group).cloned().or_else(|| led.map(|(_, report)| steps::settled(report)));
-            let (leader, bytes) = led.map_or((0, 0), |(leader, report)| (*leader, report.bytes));
-            GroupLoad {
-                group,
-                leader,
-                bytes,
-                voters: placed.unwrap_or_default().voters().collect(),
-            }
-        });
-        GetPlacementResponse {
-            nodes: nodes.collect(),
-            groups: groups.collect(),
-            moves,
-            map: Some(map),
-            obstacles: Vec::new(),
-        }
     }
 }

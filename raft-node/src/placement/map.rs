@@ -6,8 +6,8 @@ use quorate_proto::admin::v1::{
     MoveReason, MoveStatus, NodeDuty, PlacedGroup, PlacedNode, PlacementMap,
 };
 
-use super::{Survey, begin_move, plan, steps};
-use crate::{member::NodeId, membership::change::Members};
+use super::{Survey, begin_move, plan, progress::Progress, setbacks::Setbacks, steps};
+use crate::{member::NodeId, membership::change::Members, runtime::Instant};
 
 /// Adds new members and the children of splits to the map, and drops nodes that have left.
 pub(super) fn adopt(map: &mut PlacementMap, members: &Members, survey: &Survey) {
@@ -28,11 +28,17 @@ pub(super) fn adopt(map: &mut PlacementMap, members: &Members, survey: &Survey) 
 }
 
 /// The groups for the planner. Those that were moved last are at the end, so balancing leaves them alone if it can.
-pub(super) fn groups(map: &PlacementMap, survey: &Survey) -> Vec<plan::Group> {
+pub(super) fn groups(
+    map: &PlacementMap,
+    survey: &Survey,
+    setbacks: &Setbacks,
+    now: Instant,
+) -> Vec<plan::Group> {
     let mut placed: Vec<&PlacedGroup> = map.groups.iter().collect();
     placed.sort_by_key(|group| group.replicas.iter().map(|replica| replica.generation).max());
     let group = |placed: &PlacedGroup| {
         let report = survey.groups.get(&placed.group);
+        let replicas = report.into_iter().flat_map(|(_, report)| &report.replicas);
         plan::Group {
             id: placed.group,
             voters: placed.voters().collect(),
@@ -45,28 +51,51 @@ pub(super) fn groups(map: &PlacementMap, survey: &Survey) -> Vec<plan::Group> {
             leader: report.map(|(leader, _)| *leader),
             bytes: report.map_or(0, |(_, report)| report.bytes),
             moving: placed.moving,
+            answering: replicas.filter(|one| one.answers).map(|one| one.node_id).collect(),
+            failed: setbacks.of_group(placed.group, now),
         }
     };
     placed.into_iter().map(group).collect()
 }
 
-/// Begins the moves that can, and cancels balancing that a repair waits for.
+/// Records the moves that can begin.
 pub(super) fn begin(map: &mut PlacementMap, planned: &[MoveStatus]) {
-    for (status, step) in planned.iter().filter_map(|status| Some((status, status.moving?))) {
-        if status.started {
-            begin_move(map, status.group, step);
-        } else if step.reason() == MoveReason::Repair
-            && step.to != 0
-            && !map.paused
-            && status.obstacle != steps::NO_LEADER
-        {
-            for PlacedGroup { group, moving, .. } in &mut map.groups {
-                let balancing =
-                    moving.iter_mut().filter(|other| other.reason() == MoveReason::Balance);
-                balancing.for_each(|other| {
-                    other.cancelled |= other.to == step.to || *group == status.group
-                });
-            }
+    for status in planned.iter().filter(|status| status.started) {
+        begin_move(map, status.group, status.moving.expect("invariant: a plan consists of moves"));
+    }
+}
+
+/// Cancels the moves that a repair waits for, if they are stuck or only balance the nodes.
+pub(super) fn make_way(
+    map: &mut PlacementMap,
+    planned: &[MoveStatus],
+    cluster: &plan::Cluster,
+    progress: &Progress,
+    setbacks: &mut Setbacks,
+    now: Instant,
+) {
+    if map.paused {
+        return;
+    }
+    let waiting = planned.iter().filter(|one| !one.started && one.obstacle != steps::NO_LEADER);
+    let waiting = waiting.filter_map(|status| Some((status.group, status.moving?)));
+    let repairs: Vec<_> = waiting.filter(|(_, step)| cluster.is_repair(*step)).collect();
+    for PlacedGroup { group, moving, .. } in &mut map.groups {
+        let Some(running) = moving.as_mut().filter(|step| !step.cancelled) else { continue };
+        let stuck = progress.stuck(*group, *running);
+        let is_stuck = stuck.is_some();
+        let is_balancing = running.reason() == MoveReason::Balance;
+        let gives_way = repairs.iter().any(|(repaired, repair)| {
+            let has_target = repair.to != 0;
+            let is_in_the_way = repaired == group || (has_target && repair.to == running.to);
+            is_in_the_way && (is_stuck || (is_balancing && has_target))
+        });
+        // The planner counts a running move as done, so it plans no repair of a source that is lost.
+        let hides_repair = running.reason() != MoveReason::Repair && cluster.is_repair(*running);
+        running.cancelled = gives_way || (is_stuck && hides_repair);
+        // Otherwise the repair might choose the same target.
+        if let Some(why) = stuck.filter(|_| running.cancelled && running.to != 0) {
+            setbacks.note(*group, running.to, why, now);
         }
     }
 }

@@ -7,31 +7,42 @@
 //! - `steps`: the next step of one group. Pure.
 //! - `controller`: the rounds of the leader of group 0; `first_group`: the members of that group.
 //! - `map`: what a round reads from the map, and writes to it.
+//! - `holds`: when possible moves have to wait.
+//! - `progress`: which moves are stuck; `setbacks`: those that were given up.
+//! - `silences`: how long nodes have been down.
+//! - `status`: what a round reports to operators.
 //! - `freeing`: the space of replicas that have just left a node.
 //! - `survey`: collects reports; `agent`: answers, on every node.
-//! - `spare`: whether the groups can do without a node.
+//! - `spare`: whether the groups can do without a node or a zone.
 
 mod agent;
 mod controller;
 mod first_group;
 mod freeing;
+mod holds;
 mod map;
 pub mod plan;
+mod progress;
+mod setbacks;
+mod silences;
 mod spare;
+mod status;
 mod steps;
 mod survey;
 
-use std::{path::PathBuf, sync::Arc, time::Duration};
+use std::{collections::BTreeSet, path::PathBuf, sync::Arc, time::Duration};
 
 use parking_lot::Mutex;
 use prost::Message;
-use quorate_proto::admin::v1::{GetPlacementResponse, PlacementMap};
+use quorate_proto::{admin::v1::PlacementMap, raft::v1::Silences};
 use quorate_state_machine::command::SetPlacement;
 use tokio::sync::Notify;
 
+use self::status::Status;
 pub use self::survey::Survey;
 use crate::{
     disk::reserve::Reserve,
+    member::NodeId,
     peer::{builds::Builds, client::PeerClient, endpoint::PeerEndpoint},
     replicas::Replicas,
     runtime::Instant,
@@ -61,8 +72,14 @@ pub struct Placement {
     pub(crate) admission: Admission,
     /// A map that this node has flushed. After a restart it has this one or a later one.
     pub(crate) durable: Mutex<Option<Arc<PlacementMap>>>,
-    /// The result of the controller's latest round, and when that began.
-    pub(crate) status: Mutex<Option<(Instant, GetPlacementResponse)>>,
+    /// The result of the controller's latest round.
+    pub(crate) status: Mutex<Option<Status>>,
+    /// The last list of silent nodes from a leader of group 0, and when it arrived.
+    pub(crate) silences: Mutex<Option<(Instant, Silences)>>,
+    /// Nodes that were down when their removal was requested, until a round has noted them.
+    pub(crate) removed_while_down: Mutex<BTreeSet<NodeId>>,
+    /// Nodes that have presented a join token here, and that this node is still adding.
+    pub(crate) joining: Mutex<BTreeSet<NodeId>>,
     /// Starts the next round early.
     pub(crate) wake: Notify,
     /// This node has become the leader of a group.

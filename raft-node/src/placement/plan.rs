@@ -23,7 +23,8 @@ pub enum Health {
     Up,
     Drained,
     Down,
-    /// It has been down for so long that its replicas are rebuilt elsewhere.
+    /// It has been down for so long that its replicas are rebuilt elsewhere, or ever since its
+    /// removal was requested.
     Lost,
 }
 
@@ -38,6 +39,8 @@ pub struct Node {
     pub freeing_bytes: u64,
     /// 0: there is no limit.
     pub total_bytes: u64,
+    /// It refuses a replica that would leave less than this free.
+    pub reserve_bytes: u64,
     pub max_disk_percent: u32,
     /// Its voters; [`Cluster::new`] counts them.
     pub load: usize,
@@ -62,7 +65,7 @@ impl Node {
     }
 
     fn can_take(&self, bytes: u64) -> bool {
-        self.keeps_voters() && !self.is_full && self.excess(bytes, 100) == 0
+        self.keeps_voters() && !self.is_full && self.excess(bytes + self.reserve_bytes, 100) == 0
     }
 
     fn has_space_for(&self, bytes: u64) -> bool {
@@ -83,9 +86,36 @@ pub struct Group {
     pub leader: Option<NodeId>,
     pub bytes: u64,
     pub moving: Option<Move>,
+    /// The replicas that answer its leader.
+    pub answering: Vec<NodeId>,
+    pub failed: BTreeMap<NodeId, FailedTarget>,
+}
+
+/// A node to which moves of a group were given up.
+#[derive(Clone, Debug)]
+pub struct FailedTarget {
+    pub failures: u32,
+    /// Why it is not tried again yet.
+    pub obstacle: Option<String>,
 }
 
 impl Group {
+    fn obstacle_at(&self, node: NodeId) -> Option<&String> {
+        self.failed.get(&node)?.obstacle.as_ref()
+    }
+
+    fn failures_at(&self, node: NodeId) -> u32 {
+        self.failed.get(&node).map_or(0, |target| target.failures)
+    }
+
+    /// Proposes a move, unless its target has failed too recently.
+    fn propose(&self, step: Move) -> Proposal {
+        match self.obstacle_at(step.to) {
+            Some(why) => Err((step, why.clone())),
+            None => Ok(step),
+        }
+    }
+
     fn is_on(&self, node: NodeId) -> bool {
         self.voters.contains(&node) || self.learners.contains(&node)
     }
@@ -141,6 +171,16 @@ impl Cluster {
 
     fn is(&self, node: NodeId, wanted: impl Fn(&Node) -> bool) -> bool {
         self.nodes.get(&node).is_some_and(wanted)
+    }
+
+    /// Whether a node is lost, or is no member.
+    fn is_gone(&self, node: NodeId) -> bool {
+        !self.is(node, |node| node.health != Health::Lost)
+    }
+
+    /// Whether a move makes up for a replica that is missing or lost.
+    pub(super) fn is_repair(&self, step: Move) -> bool {
+        step.reason() == MoveReason::Repair || (step.from != 0 && self.is_gone(step.from))
     }
 
     /// The voters of a group in the zone of `node`, apart from `except`.
@@ -201,67 +241,111 @@ impl Cluster {
         let best = free.min_by_key(|(id, node)| {
             (
                 self.neighbours(group, **id, from),
-                !node.has_space_for(group.bytes),
                 node.health,
+                group.obstacle_at(**id).is_some(),
+                group.failures_at(**id),
+                !node.has_space_for(group.bytes),
                 node.load,
             )
         });
         best.map(|(id, _)| *id)
     }
 
+    /// Why no node can take a replica of this group from `from`, and what to do.
+    fn no_target(&self, group: &Group, from: NodeId) -> String {
+        let full = self.nodes.iter().find(|(id, node)| !group.is_on(**id) && node.keeps_voters());
+        let mut why = "no other node can take the replica; add one".to_owned();
+        if let Some((id, _)) = full {
+            why += &format!(", or free disk space on node {id}");
+        }
+        if self.is(from, |node| node.health == Health::Down) {
+            why += &format!(". Node {from} is down, and keeps the replica until it counts as lost");
+        }
+        why
+    }
+
     /// Replaces the voter on `from`, or adds one if that is 0.
     fn replacement(&self, group: &Group, from: NodeId) -> Proposal {
-        let leaves = self.is(from, |node| node.duty != NodeDuty::Store);
+        let stays = self.is(from, |node| node.duty == NodeDuty::Store);
+        let leaves = from != 0 && !stays;
         let reason = if leaves { MoveReason::Removal } else { MoveReason::Repair };
         let nowhere = moving(from, 0, reason);
+        let is_lost = self.is(from, |node| node.health == Health::Lost);
         match self.target(group, from, Node::can_take) {
-            // It is of no use, and its successor may need its address.
-            None if leaves && self.nodes[&from].health >= Health::Down => Ok(nowhere),
-            None => Err((
-                nowhere,
-                "no other node can take the replica; add one, or free disk space".to_owned(),
-            )),
-            Some(to) if from != 0 && !leaves && !self.keeps_spread(group, from, to) => {
+            // The replica is of no use, and the node's successor may need its address.
+            None if leaves && is_lost && !group.answering.contains(&from) => Ok(nowhere),
+            None => Err((nowhere, self.no_target(group, from))),
+            Some(to) if stays && !self.keeps_spread(group, from, to) => {
                 let zone = &self.nodes[&from].zone;
-                Err((
-                    nowhere,
-                    format!(
-                        "no other node in zone {zone:?} can take the replica; add one, or remove node {from} to accept a worse spread"
-                    ),
-                ))
+                let why = format!(
+                    "no other node in zone {zone:?} can take the replica; start node {from}, or add \
+                     a node there. If it can never return, removing it accepts a worse spread"
+                );
+                Err((nowhere, why))
             }
             Some(to) if self.nodes[&to].health != Health::Up => {
                 Err((moving(from, to, reason), format!("node {to} is down or drained")))
             }
-            Some(to) => Ok(moving(from, to, reason)),
+            Some(to) => group.propose(moving(from, to, reason)),
         }
     }
 
-    /// Gives a group the right number of voters, on nodes that stay.
+    /// Gives a group the right number of voters, on nodes that stay. Dead voters go first: the
+    /// group may need each of the others for its majority.
     fn repair(&self, group: &Group) -> Option<Proposal> {
         let voters = || group.voters.iter().copied();
-        let removed = voters().find(|voter| !self.nodes.contains_key(voter));
+        let removed = || voters().filter(|voter| !self.nodes.contains_key(voter));
+        let dead = removed().find(|voter| !group.answering.contains(voter));
         let unwanted =
             group.learners.iter().find(|id| !self.is(**id, |node| node.duty == NodeDuty::Read));
-        if let Some(from) = removed.or(unwanted.copied()) {
+        if let Some(from) = dead.or(unwanted.copied()) {
             return Some(Ok(moving(from, 0, MoveReason::Removal)));
         } else if group.voters.len() > self.replicas {
             let worst = voters().max_by_key(|id| {
-                let node = &self.nodes[id];
                 (
-                    node.duty != NodeDuty::Store,
+                    self.is(*id, |node| node.health == Health::Lost),
+                    !self.is(*id, Node::keeps_voters),
                     self.neighbours(group, *id, *id),
-                    node.health,
-                    node.load,
+                    self.nodes.get(id).map(|node| (node.health, node.load)),
                     Some(*id) != group.leader,
                 )
             });
             return Some(Ok(moving(worst?, 0, MoveReason::Surplus)));
         }
         let missing = (group.voters.len() < self.replicas).then_some(0);
-        let sources =
-            missing.into_iter().chain(voters().filter(|voter| !self.nodes[voter].keeps_voters()));
+        let mut misplaced: Vec<_> =
+            voters().filter(|id| !self.is(*id, Node::keeps_voters)).collect();
+        misplaced.sort_by_key(|id| Reverse(self.nodes.get(id).map(|node| node.health)));
+        let sources = missing.into_iter().chain(misplaced);
         sources.map(|from| self.replacement(group, from)).min_by_key(Result::is_err)
+    }
+
+    /// Describes the repairs and removals that have no target.
+    pub(super) fn impossible_repairs(&self) -> Vec<String> {
+        let impossible = |group: &Group| {
+            let (_, why) = self.repair(group)?.err()?;
+            Some(format!("group {}: {why}", group.id))
+        };
+        self.groups.iter().filter_map(impossible).collect()
+    }
+
+    /// Describes the disks above their limit that none of these `moves` relieves.
+    pub(super) fn unrelieved_disks(&self, moves: &[MoveStatus]) -> Vec<String> {
+        let sources: BTreeSet<_> = moves.iter().filter_map(|one| Some(one.moving?.from)).collect();
+        let unrelieved = self.nodes.iter().filter(|(id, node)| {
+            node.load > 0 && (node.is_full || node.to_relieve() > 0) && !sources.contains(*id)
+        });
+        let texts = unrelieved.map(|(id, node)| {
+            let state = match node.is_full {
+                true => "full".to_owned(),
+                false => format!("above its limit of {} %", node.max_disk_percent),
+            };
+            format!(
+                "the disk of node {id} is {state}, and none of its replicas can move; add nodes, \
+                 or free disk space"
+            )
+        });
+        texts.collect()
     }
 
     /// Whether a group can afford a move that it could do without.
@@ -277,7 +361,8 @@ impl Cluster {
         let (crowd, _, from) =
             voters.map(|id| (self.neighbours(group, *id, *id), self.nodes[id].load, *id)).max()?;
         let to = (crowd > 0).then(|| self.target(group, from, Node::welcomes))??;
-        (self.neighbours(group, to, from) < crowd).then(|| Ok(moving(from, to, MoveReason::Zones)))
+        (self.neighbours(group, to, from) < crowd)
+            .then(|| group.propose(moving(from, to, MoveReason::Zones)))
     }
 
     fn relieve(&self, group: &Group) -> Option<Proposal> {
@@ -285,15 +370,18 @@ impl Cluster {
             (self.is_sound(group) && group.bytes > 0).then_some(&group.voters)?.iter().copied();
         voters.filter(|id| self.is(*id, |node| node.to_relieve() > 0)).find_map(|from| {
             let to = self.target(group, from, Node::welcomes)?;
-            self.keeps_spread(group, from, to).then(|| Ok(moving(from, to, MoveReason::Disk)))
+            self.keeps_spread(group, from, to)
+                .then(|| group.propose(moving(from, to, MoveReason::Disk)))
         })
     }
 
     fn supply_reader(&self, group: &Group) -> Option<Proposal> {
         let is_reader =
             |node: &Node| node.duty == NodeDuty::Read && node.health == Health::Up && !node.is_full;
-        let (to, _) = self.nodes.iter().find(|(id, node)| is_reader(node) && !group.is_on(**id))?;
-        Some(Ok(moving(0, *to, MoveReason::ReadReplica)))
+        let lacking = self.nodes.iter().filter(|(id, node)| is_reader(node) && !group.is_on(**id));
+        let proposals =
+            lacking.map(|(to, _)| group.propose(moving(0, *to, MoveReason::ReadReplica)));
+        proposals.min_by_key(Result::is_err)
     }
 
     /// The move from the busiest possible node to the idlest possible one. `taken`: groups that have a move already.
@@ -320,6 +408,7 @@ impl Cluster {
             let (.., at, from) = busier.find(|(.., at, from)| {
                 let group = &self.groups[*at];
                 !group.is_on(*to)
+                    && group.obstacle_at(*to).is_none()
                     && target.welcomes(group.bytes)
                     && self.keeps_spread(group, *from, *to)
             })?;
@@ -333,6 +422,11 @@ impl Cluster {
         for rule in [Self::repair, Self::spread, Self::relieve, Self::supply_reader] {
             // The groups take turns, which keeps the nodes balanced.
             let mut open: Vec<usize> = (0..self.groups.len()).collect();
+            // Those that lack a replica get the targets first.
+            open.sort_by_key(|at| {
+                let left = self.groups[*at].voters.iter().filter(|id| !self.is_gone(**id));
+                left.count().min(self.replicas)
+            });
             while !open.is_empty() {
                 open.retain(|at| {
                     let Some(proposal) = rule(&self, &self.groups[*at]) else { return false };
@@ -355,9 +449,14 @@ impl Cluster {
     /// The moves that are needed. Those that are marked as started can begin now. `hold` may give a reason to wait.
     #[must_use]
     pub fn plan(&self, hold: impl Fn(MoveReason) -> Option<String>) -> Vec<MoveStatus> {
-        let (mut now, mut earlier) = (self.clone(), BTreeSet::new());
-        let mut receiving: BTreeSet<NodeId> =
-            self.groups.iter().filter_map(|group| Some(group.moving?.to)).collect();
+        let mut now = self.clone();
+        let mut earlier = BTreeSet::new();
+        // Without a leader, a cancelled move can't end, but it copies nothing either.
+        let target = |group: &Group| {
+            let running = group.moving?;
+            (!running.cancelled || group.leader.is_some()).then_some(running.to)
+        };
+        let mut receiving: BTreeSet<NodeId> = self.groups.iter().filter_map(target).collect();
         let mut start = |at: usize, step: Move| {
             let group = &self.groups[at];
             if group.leader.is_none() {

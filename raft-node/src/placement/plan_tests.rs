@@ -133,6 +133,52 @@ fn a_small_disk_is_relieved_and_not_filled_again() {
     assert_eq!(world.settle(), 0);
 }
 
+/// The group, source and target of each move that can begin.
+fn begun(world: &World) -> Vec<(u32, NodeId, NodeId)> {
+    let started = world.cluster().plan(|_| None).into_iter().filter(|status| status.started);
+    started.map(|one| (one.group, one.moving.unwrap().from, one.moving.unwrap().to)).collect()
+}
+
+#[test]
+fn of_two_removed_voters_the_dead_one_is_dropped_and_the_other_is_replaced() {
+    let mut world = World::new(3, 5, 1, 1, 1);
+    world.nodes.retain(|id, _| *id > 2);
+    world.groups[0].answering = vec![1, 3];
+    assert_eq!(begun(&world), [(1, 2, 0)]);
+    world.groups[0].voters = vec![1, 3, 4];
+    assert_eq!(begun(&world), [(1, 1, 5)]);
+}
+
+#[test]
+fn a_lost_voter_gets_the_only_target_before_one_that_leaves() {
+    let mut world = World::new(3, 4, 1, 1, 1);
+    world.node(1).duty = NodeDuty::Leave;
+    world.node(3).health = Health::Lost;
+    assert_eq!(begun(&world), [(1, 3, 4)]);
+}
+
+#[test]
+fn a_target_needs_space_for_the_group_and_for_its_reserve() {
+    let mut world = World::new(3, 4, 1, 1, 1);
+    world.node(3).duty = NodeDuty::Leave;
+    world.node(4).total_bytes = 200;
+    assert_eq!(begun(&world), [(1, 3, 4)]);
+    world.node(4).reserve_bytes = 101;
+    assert_eq!(begun(&world), []);
+    assert!(world.cluster().impossible_repairs()[0].ends_with("free disk space on node 4"));
+}
+
+#[test]
+fn disks_that_no_move_can_relieve_are_named() {
+    let mut world = World::new(3, 4, 1, 9, 1);
+    let unrelieved =
+        |world: &World| world.cluster().unrelieved_disks(&world.cluster().plan(|_| None));
+    world.node(1).total_bytes = 1000;
+    assert_eq!(unrelieved(&world), [""; 0]);
+    world.node(4).is_full = true;
+    assert!(unrelieved(&world)[0].starts_with("the disk of node 1 is above its limit of 80 %"));
+}
+
 /// docs/sizing.md quotes what this prints.
 #[test]
 fn a_hundred_nodes_get_even_shares_of_512_groups() {

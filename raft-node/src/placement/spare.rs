@@ -1,16 +1,18 @@
-//! Whether the groups can do without a node (G15), by the definitions in `membership::caught_up`.
+//! Whether the groups can do without a node or a zone (G15), by
+//! the definitions in `membership::caught_up`.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
     time::Duration,
 };
 
-use quorate_proto::raft::v1::ReplicaReport;
+use quorate_proto::{raft::v1::ReplicaReport, zones::CriticalZones};
 
 use super::{Placement, Survey};
 use crate::{
     member::NodeId,
     membership::{caught_up, change::Members},
+    raft::group::Role,
     runtime,
 };
 
@@ -20,6 +22,28 @@ const CHECK_EVERY: Duration = Duration::from_millis(100);
 type Voters = BTreeMap<NodeId, Option<&'static str>>;
 
 impl Placement {
+    /// The zones that groups depend on, with or without a map. Only the leader of group 0 reports
+    /// them, because a node that is cut off may have outdated members.
+    #[must_use]
+    pub fn critical_zones(&self) -> CriticalZones {
+        let first = self.replicas.first().group();
+        if first.role() != Role::Leader {
+            return CriticalZones::default();
+        }
+        let members = first.members().nodes.into_keys();
+        let mut zones: BTreeMap<NodeId, String> =
+            members.filter_map(|id| Some((id, self.builds.of(id)?.zone))).collect();
+        zones.insert(first.node_id(), self.builds.mine().zone);
+        let local = self.replicas.local_groups().into_iter();
+        let mut voters: BTreeMap<u32, Vec<NodeId>> =
+            local.map(|group| (group.id.0, group.vitals().voters)).collect();
+        if let Some(map) = self.replicas.placement() {
+            zones.extend(map.nodes.iter().map(|node| (node.node_id, node.zone.clone())));
+            voters.extend(map.groups.iter().map(|group| (group.group, group.voters().collect())));
+        }
+        CriticalZones::of(&zones, &voters)
+    }
+
     /// Checks that `node` is safe to stop. `first` are the members of group 0.
     ///
     /// # Errors

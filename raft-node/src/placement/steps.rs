@@ -4,7 +4,7 @@
 //! reported committed members without it, and never lists it again.
 
 use quorate_proto::{
-    admin::v1::{PlacedGroup, PlacedReplica},
+    admin::v1::{Move, PlacedGroup, PlacedReplica},
     raft::v1::{GroupReport, MoveStep, ReplicaReport},
 };
 
@@ -56,9 +56,12 @@ pub(super) fn next(placed: &PlacedGroup, groups: u32, survey: &Survey) -> Next {
         return Next::Blocked("the group is being split".to_owned());
     }
     let member = |node: NodeId| report.replicas.iter().find(|replica| replica.node_id == node);
-    let is_usable = |node: NodeId| {
-        survey.nodes.get(&node).is_some_and(|node| !node.drained && !node.storage_full)
+    let problem = |node: NodeId| match survey.nodes.get(&node) {
+        None => Some("is down"),
+        Some(report) if report.drained => Some("is drained"),
+        Some(report) => report.storage_full.then_some("is out of disk space"),
     };
+    let is_usable = |node: NodeId| problem(node).is_none();
     let exchange = |promote: NodeId, remove: NodeId| {
         if remove != *leader {
             return Next::Step(*leader, MoveStep { promote, remove, ..empty });
@@ -81,14 +84,15 @@ pub(super) fn next(placed: &PlacedGroup, groups: u32, survey: &Survey) -> Next {
         return exchange(0, unlisted.node_id);
     }
     let Some(moving) = placed.moving else { return Next::Settled(settled(report)) };
-    let (from, to) = (moving.from, moving.to);
+    let Move { from, to, .. } = moving;
+    let failed_copy = survey.copy(placed.group, to).filter(|copy| !copy.failure.is_empty());
     let promote = match member(to) {
         Some(new) if new.voter => 0,
         Some(_) if moving.cancelled => return exchange(0, to),
         None if moving.cancelled => return Next::Settled(settled(report)),
         None if to == 0 => 0,
         _ if !is_usable(to) => {
-            return Next::Blocked(format!("node {to} is down, drained or out of disk space"));
+            return Next::Blocked(format!("node {to} {}", problem(to).unwrap_or_default()));
         }
         None => {
             let new = ReplicaReport {
@@ -100,9 +104,10 @@ pub(super) fn next(placed: &PlacedGroup, groups: u32, survey: &Survey) -> Next {
             return Next::Step(*leader, MoveStep { add: Some(new), ..empty });
         }
         Some(new) if new.matched_index < report.members_index => {
-            return match new.answers {
-                true => Next::Copying,
-                false => Next::Blocked(format!(
+            return match failed_copy {
+                Some(copy) => Next::Blocked(format!("the copy failed: {}", copy.failure)),
+                None if new.answers => Next::Copying,
+                None => Next::Blocked(format!(
                     "node {to} has not answered the group's leader, node {leader}"
                 )),
             };

@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use futures::{StreamExt, stream::FuturesUnordered};
-use quorate_proto::raft::v1::{GroupReport, MoveStep, NodeReport, PlacementCall};
+use quorate_proto::raft::v1::{CopyReport, GroupReport, NodeReport, PlacementCall};
 
 use super::Placement;
 use crate::{member::NodeId, membership::change::Members, peer::transport::PeerAddress, runtime};
@@ -23,6 +23,12 @@ pub struct Survey {
 }
 
 impl Survey {
+    /// What a group's leader reports about its snapshot for a node.
+    pub(super) fn copy(&self, group: u32, to: NodeId) -> Option<&CopyReport> {
+        let (leader, _) = self.groups.get(&group)?;
+        self.nodes.get(leader)?.copies.iter().find(|copy| copy.group == group && copy.to == to)
+    }
+
     /// Whether it has the first `known` groups, and all that those know of.
     #[must_use]
     pub fn has_all_groups(&self, known: u32) -> bool {
@@ -37,12 +43,9 @@ impl Placement {
         &self,
         members: &Members,
         node_id: NodeId,
-        step: Option<MoveStep>,
+        call: PlacementCall,
     ) -> Result<NodeReport, String> {
-        let (call, timeout) = (
-            PlacementCall { step, ..PlacementCall::default() },
-            step.map_or(REPORT_WITHIN, |_| STEP_WITHIN),
-        );
+        let timeout = if call.step.is_some() { STEP_WITHIN } else { REPORT_WITHIN };
         let report = if node_id == self.client.me().node_id {
             runtime::timeout(timeout, self.answer(call)).await.map_err(|_| "the step takes long")?
         } else {
@@ -58,8 +61,21 @@ impl Placement {
 
     /// Collects reports until they are `enough`, or all nodes have answered or failed.
     pub async fn survey(&self, enough: impl Fn(&Survey) -> bool) -> Survey {
-        let (members, mut survey) = (&self.replicas.first().group().members(), Survey::default());
-        let ask = |node: NodeId| async move { (node, self.call(members, node, None).await) };
+        self.survey_with(|_| PlacementCall::default(), enough).await
+    }
+
+    /// Collects reports like [`Self::survey`], and sends each node the `call` for it.
+    pub(super) async fn survey_with(
+        &self,
+        call: impl Fn(NodeId) -> PlacementCall,
+        enough: impl Fn(&Survey) -> bool,
+    ) -> Survey {
+        let members = &self.replicas.first().group().members();
+        let mut survey = Survey::default();
+        let ask = |node: NodeId| {
+            let answer = self.call(members, node, call(node));
+            async move { (node, answer.await) }
+        };
         let mut answers: FuturesUnordered<_> = members.nodes.keys().copied().map(ask).collect();
         while !enough(&survey)
             && let Some((node, answer)) = answers.next().await

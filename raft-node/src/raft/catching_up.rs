@@ -3,10 +3,13 @@
 //!
 //! Otherwise a replica might never catch up under a steady load: while it gets a snapshot, the
 //! entries after that snapshot would be purged, and it would need the next snapshot.
+//!
+//! Placement also learns here why a transfer fails, and how fast it has to be.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use parking_lot::Mutex;
+use quorate_proto::raft::v1::CopyReport;
 
 use crate::{
     member::NodeId,
@@ -19,11 +22,24 @@ const GRACE: Duration = Duration::from_secs(10);
 /// A replica whose log has not grown for this long is not catching up, but unreachable.
 const STILL: Duration = Duration::from_secs(5);
 
-#[derive(Debug)]
+/// How long the failure of a transfer is reported.
+const REPORT_FAILURE_FOR: Duration = Duration::from_secs(5);
+
+#[derive(Debug, Default)]
 struct Transfer {
     index: u64,
     /// `None` while it is in progress.
     ended: Option<Instant>,
+    /// When and why the last attempt failed.
+    failure: Option<(Instant, String)>,
+    refusals: u32,
+    due_percent: u32,
+}
+
+impl Transfer {
+    fn is_recent(&self) -> bool {
+        self.ended.is_none_or(|ended| ended.elapsed() < GRACE)
+    }
 }
 
 /// The snapshot transfers of a group, by replica. Clones share them.
@@ -44,15 +60,51 @@ impl CatchingUp {
     #[must_use]
     pub fn begin(&self, to: NodeId, index: u64) -> TransferGuard {
         let mut transfers = self.transfers.lock();
-        transfers.insert(to, Transfer { index, ended: None });
+        let transfer = transfers.entry(to).or_default();
+        transfer.index = index;
+        transfer.ended = None;
         TransferGuard { of: self.clone(), to }
+    }
+
+    /// Notes why the transfer to `to` has failed. It `is_refusal` if repeating it may not help.
+    pub fn failed(&self, to: NodeId, why: String, is_refusal: bool) {
+        if let Some(transfer) = self.transfers.lock().get_mut(&to) {
+            transfer.failure = Some((runtime::now(), why));
+            transfer.refusals += u32::from(is_refusal);
+        }
+    }
+
+    /// Sets how much of each snapshot should have arrived, as a function of its index.
+    pub(super) fn set_due(&self, percent: impl Fn(u64) -> u32) {
+        for transfer in self.transfers.lock().values_mut() {
+            transfer.due_percent = percent(transfer.index);
+        }
+    }
+
+    /// The transfers that are in progress, or have just ended.
+    #[must_use]
+    pub fn reports(&self, group: u32) -> Vec<CopyReport> {
+        let mut transfers = self.transfers.lock();
+        transfers.retain(|_, transfer| transfer.is_recent());
+        let reports = transfers.iter().map(|(to, transfer)| {
+            let failure = transfer.failure.clone();
+            let failure = failure.filter(|(at, _)| at.elapsed() < REPORT_FAILURE_FOR);
+            CopyReport {
+                group,
+                to: *to,
+                failure: failure.map(|(_, why)| why).unwrap_or_default(),
+                refusals: transfer.refusals,
+                due_percent: transfer.due_percent,
+            }
+        });
+        reports.collect()
     }
 
     /// The lowest index of a snapshot that is being sent, or has just arrived.
     #[must_use]
     pub fn lowest_transfer(&self) -> Option<u64> {
         let mut transfers = self.transfers.lock();
-        transfers.retain(|_, t| t.ended.is_none_or(|ended| ended.elapsed() < GRACE));
+        transfers.retain(|_, transfer| transfer.is_recent());
         transfers.values().map(|t| t.index).min()
     }
 }

@@ -75,6 +75,14 @@ fn plan(rule: &Rule, input: &Input) -> Plan {
     Plan { snapshot, purge_upto: (upto > input.purged_index).then_some(upto) }
 }
 
+/// How much of a snapshot should have arrived when the log after it has `bytes`: nothing within
+/// the usual retention, and everything at half of the log that is kept for the receiver. The other
+/// half is left for installing the snapshot and catching up.
+fn due_percent(rule: &Rule, bytes: u64) -> u32 {
+    let span = rule.retain_bytes * (CATCH_UP_FACTOR / 2 - 1);
+    (bytes.saturating_sub(rule.retain_bytes).min(span) * 100 / span.max(1)) as u32
+}
+
 /// Sizes of a group's Raft log.
 pub trait LogSize: Send + Sync + 'static {
     /// See [`GroupLog::bytes_between`].
@@ -101,6 +109,7 @@ fn observe(
     progress: &mut Progress,
 ) -> Input {
     let v = group.vitals();
+    transfers.set_due(|index| due_percent(rule, log.bytes_between(index, v.applied_index.0)));
     let me = group.node_id();
     let others_matched = v.matched.iter().filter(|(id, _)| **id != me);
     let moving = progress.lowest_moving(others_matched.map(|(id, index)| (*id, index.0)));

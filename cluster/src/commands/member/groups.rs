@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use quorate_client::{
     Admin, Client, Effect, Error, ErrorKind, Members, PlanSplitsResponse,
-    placement::{self, GetPlacementResponse, PlacementMap},
+    placement::{self, GetPlacementResponse, NodeDuty, PlacementMap, SetDuty},
 };
 use quorate_kit::{
     exit::Failure,
@@ -13,6 +13,9 @@ use quorate_kit::{
 use quorate_proto::v1::Role;
 
 use super::{super::nodes, CHECK_EVERY};
+
+/// A removal fails when this many successive leaders were among the nodes to be removed.
+const MAX_HAND_OVERS: usize = 10;
 
 /// One group.
 pub struct Group {
@@ -37,12 +40,33 @@ pub struct Leader {
     matched: Vec<(u64, u64)>,
 }
 
+impl Leader {
+    /// The most advanced voter that is not `removed`. `None` leaves the choice to the leader, if
+    /// only it is removed.
+    fn successor(&self, removed: &[u64]) -> Option<u64> {
+        let stays = |id: &u64| {
+            let votes = self.members.nodes.iter().any(|one| one.node_id == *id && one.voter);
+            votes && !removed.contains(id)
+        };
+        let staying = self.matched.iter().filter(|(id, _)| stays(id));
+        let (best, _) = staying.max_by_key(|(_, matched)| *matched)?;
+        (removed.len() > 1).then_some(*best)
+    }
+}
+
+/// The result of asking for the placement once.
+pub enum Polled {
+    Answer(GetPlacementResponse),
+    /// Why there is none at the moment.
+    Unavailable(String),
+}
+
 /// A change of the members.
 pub struct Change {
     /// The node that gets a vote.
     pub promote: Option<u64>,
-    /// The node that is removed.
-    pub remove: Option<u64>,
+    /// The nodes that are removed.
+    pub remove: Vec<u64>,
 }
 
 impl Group {
@@ -131,6 +155,34 @@ impl Group {
         self.ask_leader(async |leader| leader.admin.placement().await).await
     }
 
+    /// Asks for the replicas and moves; for group 0. Fails only if asking again would not help.
+    pub async fn poll_placement(&self) -> Result<Polled, Failure> {
+        let leader = match self.leader().await {
+            Ok(leader) => leader,
+            Err(no_leader) => return Ok(Polled::Unavailable(no_leader.what)),
+        };
+        match leader.admin.placement().await {
+            Ok(now) => Ok(Polled::Answer(now)),
+            Err(error) if may_change(&error) || error.kind() == ErrorKind::Deadline => {
+                Ok(Polled::Unavailable(self.failure(error).what))
+            }
+            Err(error) => Err(self.failure(error)),
+        }
+    }
+
+    /// Marks nodes as leaving; for group 0. The requests follow each other without a pause, so
+    /// that the cluster plans for all of them together.
+    pub async fn mark_leaving(&self, nodes: &[u64]) -> Result<(), Failure> {
+        let mark = async |leader: &Leader| {
+            for node_id in nodes.iter().copied() {
+                let duty = SetDuty { node_id, duty: NodeDuty::Leave.into() };
+                leader.admin.change_placement(placement::Change::Duty(duty)).await?;
+            }
+            Ok(())
+        };
+        self.ask_leader(mark).await
+    }
+
     /// Changes the placement; for group 0.
     pub async fn change_placement(
         &self,
@@ -187,8 +239,8 @@ impl Group {
     /// Makes the change. If the leader is to be removed, another node takes over first.
     pub async fn change(&self, change: &Change) -> Result<(), Failure> {
         let change = async |leader: &Leader| {
-            if change.remove == Some(leader.id) {
-                leader.admin.transfer_leader(self.number, None).await?;
+            if change.remove.contains(&leader.id) {
+                leader.admin.transfer_leader(self.number, leader.successor(&change.remove)).await?;
                 // The next leader makes the change.
                 return Ok(false);
             }
@@ -197,8 +249,13 @@ impl Group {
             leader.admin.change_members(self.number, promote, remove, only_if).await?;
             Ok(true)
         };
-        while !self.ask_leader(&change).await? {}
-        Ok(())
+        for _ in 0..MAX_HAND_OVERS {
+            if self.ask_leader(&change).await? {
+                return Ok(());
+            }
+        }
+        let what = format!("group {}: no node that would remain takes over as leader", self.number);
+        Err(Failure::refused(what).advise("quorate status shows whether they are up"))
     }
 
     /// Moves the leadership to `to`, or to a node that the leader chooses.

@@ -7,6 +7,7 @@
 mod drain;
 mod groups;
 mod placed;
+mod remove;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -23,19 +24,16 @@ use quorate_kit::{
 use serde::Serialize;
 
 use self::groups::Change;
-pub(super) use self::groups::Group;
+pub(super) use self::groups::{Group, Polled};
 use super::nodes;
-use crate::args::{AddArgs, LeadArgs, MemberCommand, RemoveArgs, ReplaceArgs};
+use crate::args::{AddArgs, LeadArgs, MemberCommand, ReplaceArgs};
 
 /// Runs the command.
 ///
 /// # Errors
 /// The cluster refuses it, or a group has no leader.
 pub async fn run(command: &MemberCommand, global: &Global, output: Output) -> Result<(), Failure> {
-    if matches!(
-        command,
-        MemberCommand::Add(_) | MemberCommand::Remove(_) | MemberCommand::Replace(_)
-    ) {
+    if matches!(command, MemberCommand::Add(_) | MemberCommand::Replace(_)) {
         let first = groups(global, output).await?.swap_remove(0);
         if first.leader().await?.placement.is_some() {
             return placed::run(command, &first, global, output).await;
@@ -44,7 +42,7 @@ pub async fn run(command: &MemberCommand, global: &Global, output: Output) -> Re
     match command {
         MemberCommand::List(_) => list(global, output).await,
         MemberCommand::Add(args) => add(args, global, output).await,
-        MemberCommand::Remove(args) => remove(args, global, output).await,
+        MemberCommand::Remove(args) => remove::run(args, global, output).await,
         MemberCommand::Replace(args) => replace(args, global, output).await,
         MemberCommand::Lead(args) => lead(args, global, output).await,
         MemberCommand::Drain(args) => drain::run(args, global, output).await,
@@ -150,7 +148,7 @@ async fn add(args: &AddArgs, global: &Global, output: Output) -> Result<(), Fail
     for group in &groups {
         group.wait_until_caught_up(args.id, args.node.catch_up_timeout).await?;
         if !args.learner {
-            group.change(&Change { promote: Some(args.id), remove: None }).await?;
+            group.change(&Change { promote: Some(args.id), remove: Vec::new() }).await?;
         }
     }
     let what = if args.learner { "a learner" } else { "a voter" };
@@ -178,19 +176,6 @@ fn no_such_member(node: u64, members: &[Vec<Member>]) -> Failure {
         .advise(format!("its nodes are {} (quorate member list)", ids.join(", ")))
 }
 
-async fn remove(args: &RemoveArgs, global: &Global, output: Output) -> Result<(), Failure> {
-    let groups = groups(global, output).await?;
-    // It may be missing from some groups, if an earlier run was interrupted.
-    let members = members(&groups).await?;
-    if !members.iter().any(is_in(args.id)) {
-        return Err(no_such_member(args.id, &members));
-    }
-    for group in &groups {
-        group.change(&Change { promote: None, remove: Some(args.id) }).await?;
-    }
-    done(output, args.id, &groups, "was removed from")
-}
-
 async fn replace(args: &ReplaceArgs, global: &Global, output: Output) -> Result<(), Failure> {
     let (Some(new), Some(peer), Some(client)) = (args.new, &args.peer, &args.client) else {
         return give_place(args, global, output).await;
@@ -210,7 +195,7 @@ async fn replace(args: &ReplaceArgs, global: &Global, output: Output) -> Result<
     }
     for group in &groups {
         group.wait_until_caught_up(new, args.catch_up_timeout).await?;
-        group.change(&Change { promote: Some(new), remove: Some(args.old) }).await?;
+        group.change(&Change { promote: Some(new), remove: vec![args.old] }).await?;
     }
     done(output, new, &groups, &format!("replaced node {} in", args.old))
 }
@@ -224,7 +209,7 @@ async fn give_place(args: &ReplaceArgs, global: &Global, output: Output) -> Resu
     let address = &member.ok_or_else(|| no_such_member(old, &before))?.client_address;
     check_waiting(address, global).await?;
     for group in &groups {
-        group.change(&Change { promote: None, remove: Some(old) }).await?;
+        group.change(&Change { promote: None, remove: vec![old] }).await?;
     }
     let end = Instant::now() + args.catch_up_timeout;
     loop {

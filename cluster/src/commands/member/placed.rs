@@ -5,7 +5,7 @@ use std::time::Duration;
 use quorate_client::placement::{Change, GetPlacementResponse, NodeDuty, SetDuty};
 use quorate_kit::{exit::Failure, options::Global, output::Output};
 
-use super::{Group, check_waiting, no_such_member};
+use super::{Group, check_waiting, no_such_member, remove::hand_on};
 use crate::{args::MemberCommand, commands::placement::wait};
 
 async fn set_duty(first: &Group, node_id: u64, duty: NodeDuty) -> Result<(), Failure> {
@@ -34,13 +34,7 @@ async fn add(
     first.wait_until_caught_up(id, timeout).await
 }
 
-async fn remove(first: &Group, id: u64, timeout: Duration, output: Output) -> Result<(), Failure> {
-    set_duty(first, id, NodeDuty::Leave).await?;
-    let has_left = |now: &GetPlacementResponse| now.nodes.iter().all(|node| node.node_id != id);
-    wait(first, timeout, output, has_left).await.map(drop)
-}
-
-/// Runs `add`, `remove` or `replace`.
+/// Runs `add` or `replace`.
 pub(super) async fn run(
     command: &MemberCommand,
     first: &Group,
@@ -76,10 +70,6 @@ pub(super) async fn run(
             )
             .advise("quorate placement resume ends the pause"));
         }
-        MemberCommand::Remove(args) => {
-            remove(first, member(args.id)?.node_id, args.catch_up_timeout, output).await?;
-            (args.id, "was removed".to_owned())
-        }
         MemberCommand::Replace(args) => {
             let (old, timeout) = (args.old, args.catch_up_timeout);
             let new = match (args.new, &args.peer, &args.client) {
@@ -90,12 +80,12 @@ pub(super) async fn run(
                     // An earlier run may have done everything.
                     member(new).or_else(|_| member(old))?;
                     add(first, (new, NodeDuty::Store), (peer, client), timeout).await?;
-                    remove(first, old, timeout, output).await?;
+                    hand_on(first, &[old], timeout, output).await?;
                     new
                 }
                 _ => {
                     check_waiting(&member(old)?.client_address, global).await?;
-                    remove(first, old, timeout, output).await?;
+                    hand_on(first, &[old], timeout, output).await?;
                     let newcomer = |now: &GetPlacementResponse| {
                         now.nodes.iter().map(|node| node.node_id).find(|id| member(*id).is_err())
                     };
@@ -108,8 +98,11 @@ pub(super) async fn run(
             };
             (new, format!("replaced node {old}"))
         }
-        MemberCommand::List(_) | MemberCommand::Lead(_) | MemberCommand::Drain(_) => {
-            unreachable!("they change no members")
+        MemberCommand::Remove(_)
+        | MemberCommand::List(_)
+        | MemberCommand::Lead(_)
+        | MemberCommand::Drain(_) => {
+            unreachable!("they add no node")
         }
     };
     output.answer(&serde_json::json!({ "node": node, "groups": [0] }), || {

@@ -1,9 +1,10 @@
 //! What `quorate placement` prints.
 
-use std::time::Duration;
+use std::{collections::BTreeMap, time::Duration};
 
 use quorate_client::placement::{GetPlacementResponse, MoveStatus, NodeDuty};
 use quorate_kit::output::{Align, Cell, Style, Table, units};
+use quorate_proto::zones::CriticalZones;
 use serde::Serialize;
 
 /// The text leaves out further moves that wait. JSON has all.
@@ -20,6 +21,12 @@ pub(super) struct Document {
     nodes: Vec<Node>,
     groups: Vec<Group>,
     moves: Vec<Move>,
+    /// Moves that were given up, and disks that no move can relieve.
+    obstacles: Vec<String>,
+    /// The groups that the loss of each zone would stop.
+    critical_zones: BTreeMap<String, Vec<u32>>,
+    #[serde(skip)]
+    zone_warnings: Vec<String>,
 }
 
 #[derive(Serialize)]
@@ -59,7 +66,25 @@ fn node_id(id: u64) -> Option<u64> {
     (id != 0).then_some(id)
 }
 
-pub(super) fn list(numbers: &[impl ToString]) -> String {
+/// The zones that groups depend on once these `moves` are done.
+pub(in crate::commands) fn critical_zones(
+    now: &GetPlacementResponse,
+    moves: &[MoveStatus],
+) -> CriticalZones {
+    let nodes = now.map.iter().flat_map(|map| &map.nodes);
+    let zones = nodes.map(|node| (node.node_id, node.zone.clone())).collect();
+    let mut voters: BTreeMap<u32, Vec<u64>> =
+        now.groups.iter().map(|group| (group.group, group.voters.clone())).collect();
+    for status in moves {
+        let Some(step) = status.moving.filter(|step| !step.cancelled) else { continue };
+        let voters = voters.entry(status.group).or_default();
+        voters.retain(|voter| ![step.from, step.to].contains(voter));
+        voters.extend(step.adds_voter().then_some(step.to));
+    }
+    CriticalZones::of(&zones, &voters)
+}
+
+pub(in crate::commands) fn list(numbers: &[impl ToString]) -> String {
     numbers.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ")
 }
 
@@ -125,6 +150,7 @@ impl Document {
             voters: group.voters.clone(),
             bytes: group.bytes,
         });
+        let zones = critical_zones(now, &[]);
         Self {
             enabled: now.map.is_some(),
             paused: map.paused,
@@ -132,6 +158,9 @@ impl Document {
             nodes: nodes.collect(),
             groups: groups.collect(),
             moves: now.moves.iter().map(Move::of).collect(),
+            obstacles: now.obstacles.clone(),
+            zone_warnings: zones.sentences(),
+            critical_zones: zones.groups,
         }
     }
 
@@ -146,7 +175,8 @@ impl Document {
         // Group 0 copies nothing, so its obstacles say least.
         let first = self.moves.iter().find(|step| step.group != 0).or(self.moves.first());
         let mut line = match first {
-            None => "no moves".to_owned(),
+            None if self.obstacles.is_empty() => "no moves".to_owned(),
+            None => format!("obstacles: {}", self.obstacles.len()),
             Some(first) => {
                 let state = first.obstacle.clone().unwrap_or_else(|| first.progress());
                 format!("moves left: {} (group {}: {state})", self.moves.len(), first.group)
@@ -169,8 +199,10 @@ impl Document {
             "{groups} {noun} with logs, each on {replicas} of {} nodes{paused}",
             self.nodes.len()
         );
+        let warnings = self.obstacles.iter().chain(&self.zone_warnings);
+        let warnings: String = warnings.map(|text| format!("warning: {text}\n")).collect();
         format!(
-            "{head}\n\n{}\n{}{}\n",
+            "{head}\n\n{}\n{}{warnings}{}\n",
             self.nodes_table(color),
             self.moves_table(color),
             self.summary()

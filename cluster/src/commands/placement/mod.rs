@@ -12,7 +12,8 @@ use quorate_kit::{
 };
 
 use self::document::Document;
-use super::member::{self, Group};
+pub(super) use self::document::{critical_zones, list};
+use super::member::{self, Group, Polled};
 use crate::args::{MoveArgs, PlacementArgs, PlacementCommand};
 
 const CHECK_EVERY: Duration = Duration::from_millis(500);
@@ -44,28 +45,27 @@ pub async fn run(args: &PlacementArgs, global: &Global, output: Output) -> Resul
     output.answer(&document, || document.text(output.color))
 }
 
-/// Reports the moves from time to time until `done` holds.
+/// Reports the moves from time to time until `done` holds. Group 0 may lack a leader meanwhile.
 pub(super) async fn wait(
     first: &Group,
     timeout: Duration,
     output: Output,
     done: impl Fn(&GetPlacementResponse) -> bool,
 ) -> Result<GetPlacementResponse, Failure> {
-    let (began, mut reported) = (Instant::now(), Instant::now());
+    let began = Instant::now();
+    let mut reported = began;
     loop {
-        let now = first.placement().await?;
-        if done(&now) {
-            return Ok(now);
-        } else if began.elapsed() >= timeout {
-            let what = format!(
-                "not finished after {}: {}",
-                units::duration(timeout),
-                Document::of(&now).summary()
-            );
+        let state = match first.poll_placement().await? {
+            Polled::Answer(now) if done(&now) => return Ok(now),
+            Polled::Answer(now) => Document::of(&now).summary(),
+            Polled::Unavailable(why) => why,
+        };
+        if began.elapsed() >= timeout {
+            let what = format!("not finished after {}: {state}", units::duration(timeout));
             return Err(Failure::refused(what)
                 .advise("the cluster continues; quorate placement shows each move"));
         } else if reported.elapsed() >= REPORT_EVERY {
-            output.remark(&Document::of(&now).summary());
+            output.remark(&state);
             reported = Instant::now();
         }
         tokio::time::sleep(CHECK_EVERY).await;
@@ -92,15 +92,17 @@ pub(super) async fn move_replica(
     let has_ended = |now: &GetPlacementResponse| {
         begun.is_none() || now.map.as_ref().and_then(identity) != begun
     };
-    let map = wait(&first, args.catch_up_timeout, output, has_ended).await?.map.unwrap_or_default();
+    let ended = wait(&first, args.catch_up_timeout, output, has_ended).await?;
+    let map = ended.map.unwrap_or_default();
     let voters: Vec<u64> =
         map.group(group).into_iter().flat_map(|placed| placed.voters()).collect();
-    let now = format!("group {group} is on nodes {}", document::list(&voters));
+    let now = format!("group {group} is on nodes {}", list(&voters));
     if let Some(to) = args.to.filter(|to| !voters.contains(to)) {
+        ended.obstacles.iter().for_each(|obstacle| output.remark(obstacle));
         let otherwise = if map.paused { "" } else { ", or balancing has undone it" };
         return Err(Failure::refused(format!("the move was cancelled{otherwise}; {now}"))
         .advise(format!(
-            "check that node {to} is up and has disk space; quorate placement pause stops balancing"
+            "check that node {to} is up, is not drained and has disk space; quorate placement pause stops balancing"
         )));
     }
     output.answer(&serde_json::json!({ "group": group, "voters": voters }), || format!("{now}\n"))

@@ -1,5 +1,7 @@
 //! The alarms of the cluster.
 
+use std::collections::BTreeSet;
+
 use jiff::Timestamp;
 use quorate_kit::target;
 use quorate_proto::admin::v1::Alarm;
@@ -26,6 +28,15 @@ impl From<Alarm> for AlarmView {
         let action = target::qualify(&action);
         Self { name, critical, since_ms, node_id, group, text, action }
     }
+}
+
+/// The critical alarms as a problem. Groups without a leader have their own line, which is more
+/// recent than their alarm.
+pub(super) fn problem(alarms: &[Alarm]) -> Option<String> {
+    let critical = alarms.iter().filter(|alarm| alarm.critical && alarm.name != "no_leader");
+    let names: BTreeSet<&str> = critical.map(|alarm| alarm.name.as_str()).collect();
+    let names = Vec::from_iter(names).join(", ");
+    (!names.is_empty()).then(|| format!("critical alarms are raised: {names}"))
 }
 
 /// Lines for people. Alarms that differ only in their groups share one.

@@ -99,6 +99,7 @@ fn problems(answers: &[NodeAnswer]) -> Vec<String> {
         lines.push(format!("these nodes belong to {} different clusters", clusters.len()));
     }
     lines.extend(groups::problems(answers));
+    lines.extend(alarms::problem(&joined(answered(answers))));
     // With placement, a node deletes a replica shortly after its group has removed it.
     let is_moved = |group: &GroupStatus| group.group != 0 && nodes::placement(answers).is_some();
     for status in &up {
@@ -189,6 +190,22 @@ mod tests {
             endpoint: Endpoint::new(&format!("127.0.0.1:{}", 7100 + id)).unwrap(),
             status: Err(Error::from_detail(ErrorDetail { message, ..Default::default() })),
         }
+    }
+
+    #[test]
+    fn a_critical_alarm_is_a_problem_and_a_warning_is_not() {
+        let with_alarm = |name: &str, critical| {
+            let mut node = up(1, &[(Role::Leader, 1, 1)]);
+            let alarm = quorate_proto::admin::v1::Alarm {
+                name: name.to_owned(),
+                critical,
+                ..Default::default()
+            };
+            node.status.as_mut().unwrap().alarms.push(alarm);
+            problems(&[node])
+        };
+        assert_eq!(with_alarm("disk_full", true), ["critical alarms are raised: disk_full"]);
+        assert_eq!(with_alarm("disk_filling", false), [""; 0]);
     }
 
     #[test]

@@ -258,7 +258,7 @@ impl Joining {
             );
             return Err(not_now(why));
         }
-        if let Some(old) = instead_of.filter(|_| newcomer.rebuild) {
+        if let Some(old) = instead_of {
             self.go_on_without(old, &groups[0]).await?;
         }
         let node = ids::next(&self.context, &self.past_members, &groups[0]);
@@ -390,7 +390,7 @@ impl Witness for Seen<'_> {
         if since.0 != term {
             *since = (term, runtime::now());
         }
-        since.1.elapsed()
+        since.1.elapsed().max(self.joining.context.placement.silence_of(node))
     }
 
     fn has_run(&self, node: NodeId) -> bool {

@@ -1,6 +1,6 @@
 //! What is special about a node that is rebuilt (`crate::node::rebuild`): its operator is about to
 //! discard its data, so every group must have a majority without it; and its certificate may name
-//! its old id.
+//! its old id. The check of the groups also applies to a node that is replaced after a silence.
 
 use std::time::Duration;
 
@@ -50,7 +50,12 @@ impl Joining {
     /// (`heard`).
     pub(super) async fn go_on_without(&self, old: NodeId, heard: &Members) -> Result<(), ApiError> {
         if self.context.replicas.placement().is_some() {
-            return self.context.placement.can_lose(old).await.map_err(not_now);
+            return self.context.placement.can_lose(old).await.map_err(|why| {
+                not_now(format!(
+                    "{why}, so the data of node {old} may be needed, and it is not replaced yet. \
+                     Start the nodes that are down, with the disks that they had"
+                ))
+            });
         }
         for group in &self.context.replicas.all_groups()?[1..] {
             let no_leader = || not_now(format!("group {} has no leader right now", group.id));
