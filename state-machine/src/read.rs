@@ -2,20 +2,24 @@
 //! an error, never a wrong or a shorter answer.
 
 mod batches;
+mod check;
 mod export;
 mod lag;
 mod links;
 mod record_times;
 mod rows;
 mod shares;
+mod stored_rows;
 
 use std::ops::ControlFlow;
 
 pub use self::{
     batches::{BatchChecksum, FoundBatches, StoredBatch},
+    check::{CheckPosition, Checked, Damage, LogRange},
     export::Exported,
     lag::{CursorLag, LaggingCursors},
     rows::{RowCheck, RowPage},
+    stored_rows::StoredRow,
 };
 use crate::{
     access::{AccessMeta, Principal, PrincipalName},

@@ -32,7 +32,23 @@ pub enum ViewError {
     Newer(#[from] Newer),
 }
 
+/// Whether a message reports `EIO`, with which a disk answers the read of a bad sector.
+fn reports_bad_sector(message: &str) -> bool {
+    // These are the texts of glibc and of musl.
+    message.contains("Input/output error") || message.contains("I/O error")
+}
+
 impl ViewError {
+    /// Whether the data has to come from another copy: it is wrong, or the disk can't read it.
+    #[must_use]
+    pub fn is_damage(&self) -> bool {
+        match self {
+            Self::Corrupt { .. } => true,
+            Self::Storage(why) => reports_bad_sector(why),
+            Self::Newer(_) => false,
+        }
+    }
+
     pub(crate) fn corrupt(what: impl Into<String>, why: impl Into<String>) -> Self {
         Self::Corrupt { what: what.into(), why: why.into() }
     }

@@ -334,7 +334,7 @@ async fn copy(
                 files = blocking(move || files.file_end(&end).map(|()| files), out).await?;
             }
             Some(Body::End(_)) => return Ok(files),
-            Some(Body::Begin(_)) | None => {
+            Some(Body::Begin(_) | Body::Rows(_)) | None => {
                 let what = "an unexpected frame inside a snapshot transfer";
                 return Err(Stop::Tell(error(Kind::Malformed, what)));
             }

@@ -259,7 +259,9 @@ impl Transfer<'_> {
                 Err(source) => self.client.malformed(self.to, source).into(),
             }),
             Some(Reply::Error(error)) => Err(self.client.remote(self.to, error).into()),
-            None => Err(self.invalid("a reply without content")),
+            Some(Reply::Rows(_)) | None => {
+                Err(self.invalid("a reply that is no part of a transfer"))
+            }
         }
     }
 

@@ -32,10 +32,10 @@ use crate::{
     memory::Memory,
     outcome::Outcome,
     planted,
-    read::Reader,
+    read::{Reader, StoredRow},
     store::{Compression, Load, LogSegment, Logged},
     types::LogPoint,
-    view::{View, Writes},
+    view::{View, ViewError, Write, Writes},
 };
 
 /// Reads of a frozen state.
@@ -218,6 +218,29 @@ impl Store {
     /// data than was written. Apply is not affected.
     pub fn flip_reads(&self, flipped: bool) {
         self.flipped.store(flipped, Ordering::Relaxed);
+    }
+
+    /// Writes a verified copy of a batch over its row, unless the batch was trimmed.
+    pub fn replace_batch(&self, row: &StoredRow) -> Result<(), StoreError> {
+        let mut state = self.state();
+        if state.rows.get(&row.key).map_err(error::view(&self.dir))?.is_some() {
+            let put = Write::Put(row.key.clone(), row.value.clone());
+            Arc::make_mut(&mut state.rows).write(Writes(vec![put]));
+        }
+        Ok(())
+    }
+
+    /// Adds rows to a new store. It has to be flushed and opened again before it applies entries.
+    pub fn import(&self, rows: &[StoredRow]) -> Result<(), StoreError> {
+        let puts = rows.iter().map(|row| Write::Put(row.key.clone(), row.value.clone()));
+        Arc::make_mut(&mut self.state().rows).write(Writes(puts.collect()));
+        Ok(())
+    }
+
+    /// Always `None`: an image is verified as a whole when it is opened.
+    #[must_use]
+    pub fn take_damage(&self) -> Option<(keys::Key, ViewError)> {
+        None
     }
 
     /// All current rows.

@@ -21,6 +21,13 @@ pub const FAULTS: &[(&str, &str)] = &[
     ("fence_not_persisted", "writer epochs are gone when a node starts again"),
     ("batch_split_on_retry", "a batch that is sent again is stored as two"),
     ("no_checksum_check", "stored batches are served without checking their checksums"),
+    ("snapshot_not_verified", "a snapshot is installed without a check of its own checksums"),
+    ("check_skips_batches", "the check of a state leaves out its batches"),
+    ("repair_not_stored", "a batch counts as repaired when a good copy was fetched"),
+    (
+        "replacement_not_replayed",
+        "a new state lacks the entries that were applied while it was made",
+    ),
     ("expected_offset_by_leader", "an expected offset is checked before the append is ordered"),
     ("age_from_receive_time", "a follower counts the age of its state from the leader's answer"),
     ("no_leadership_confirmation", "a leader proves ages without asking whether it leads"),

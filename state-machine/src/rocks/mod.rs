@@ -10,6 +10,7 @@ mod hot_rows;
 mod open;
 mod options;
 mod reclaim;
+mod repair;
 mod segments;
 mod space;
 #[cfg(test)]
@@ -32,7 +33,7 @@ use self::{
     hot_rows::HotRows,
     reclaim::Ranges,
     segments::{OpenSpans, Segments},
-    view::{Cached, ForApply, Live},
+    view::{Cached, ForApply, Live, MetDamage},
 };
 pub use crate::store::Compression;
 use crate::{
@@ -70,6 +71,7 @@ pub struct Store {
     /// Held while a segment is linked or retired. Locked before the writer.
     retiring: Mutex<()>,
     compresses: bool,
+    met_damage: MetDamage,
     /// Dropped after the database is closed.
     guard: Option<Guard>,
 }
@@ -125,6 +127,7 @@ impl Store {
             segments: Mutex::new(Segments::new(files, options.usage.clone())),
             retiring: Mutex::default(),
             compresses: options.compression != Compression::None,
+            met_damage: MetDamage::default(),
             guard: None,
         })
     }
@@ -289,7 +292,7 @@ impl Store {
 
     fn frozen(&self) -> Frozen {
         let files = self.segments.lock().files.clone();
-        Frozen::new(self.db.clone(), files, self.guard.clone())
+        Frozen::new(self.db.clone(), files, self.met_damage.clone(), self.guard.clone())
     }
 
     /// Makes everything applied before the call durable. Returns the last entry that is known to be
@@ -357,7 +360,12 @@ impl Store {
         let checkpoint = Checkpoint::new(&self.db).map_err(error::rocks(&self.dir))?;
         checkpoint.create_checkpoint(dest).map_err(error::rocks(&self.dir))?;
         let names = self.segments.lock().since(&files);
-        segments::share(&self.dir, dest, &names).map_err(error::io(dest))
+        segments::share(&self.dir, dest, &names).map_err(|failure| match failure.kind() {
+            std::io::ErrorKind::NotFound if dest.is_dir() => {
+                StoreError::Damaged { dir: self.dir.clone(), why: "a segment is missing".into() }
+            }
+            _ => error::io(dest)(failure),
+        })
     }
 
     /// Approximate size of the files, bytes. Of segments, which groups share, only this store's batches count.

@@ -113,18 +113,33 @@ self_cell!(
 
 type Snapshot<'a> = SnapshotWithThreadMode<'a, DB>;
 
+/// The latest damage that a store's views have met, with the key at which the read began.
+pub(super) type MetDamage = Arc<Mutex<Option<(Key, ViewError)>>>;
+
 /// The state at one moment. It doesn't show later writes, and keeps the database open.
 pub struct Frozen {
     held: Held,
     pub(super) files: Arc<SegmentFiles>,
+    met_damage: MetDamage,
     /// Dropped after the database, which this view may be the last to close.
     _guard: Option<Guard>,
 }
 
 impl Frozen {
     /// `files` is older than the view, so it keeps every segment that the view points into.
-    pub(super) fn new(db: Arc<DB>, files: Arc<SegmentFiles>, guard: Option<Guard>) -> Self {
-        Self { held: Held::new(db, |db| db.snapshot()), files, _guard: guard }
+    pub(super) fn new(
+        db: Arc<DB>,
+        files: Arc<SegmentFiles>,
+        met_damage: MetDamage,
+        guard: Option<Guard>,
+    ) -> Self {
+        Self { held: Held::new(db, |db| db.snapshot()), files, met_damage, _guard: guard }
+    }
+
+    fn note(&self, key: &[u8], error: &ViewError) {
+        if error.is_damage() {
+            *self.met_damage.lock() = Some((Key::from_slice(key), error.clone()));
+        }
     }
 
     fn snapshot(&self) -> &Snapshot<'_> {
@@ -134,7 +149,8 @@ impl Frozen {
 
 impl View for Frozen {
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>, ViewError> {
-        let value = self.snapshot().get_pinned(key).map_err(storage)?;
+        let value = self.snapshot().get_pinned(key).map_err(storage);
+        let value = value.inspect_err(|error| self.note(key, error))?;
         Ok(value.map(|value| Bytes::copy_from_slice(&value)))
     }
 
@@ -143,6 +159,7 @@ impl View for Frozen {
             return Ok(());
         }
         scan(self.snapshot().raw_iterator_opt(range(from, to)), visit)
+            .inspect_err(|error| self.note(from, error))
     }
 
     fn last_key(&self, from: &[u8], to: &[u8]) -> Result<Option<Key>, ViewError> {
@@ -150,6 +167,7 @@ impl View for Frozen {
             return Ok(None);
         }
         last_key(self.snapshot().raw_iterator_opt(range(from, to)))
+            .inspect_err(|error| self.note(from, error))
     }
 
     fn segment_files(&self) -> Option<&SegmentFiles> {

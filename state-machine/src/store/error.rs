@@ -29,7 +29,7 @@ pub enum StoreError {
         /// What it is, and which version to install.
         newer: Newer,
     },
-    /// The stored state is damaged. It is never served, and the replica has to be rebuilt.
+    /// The stored state is damaged. It is never served, and has to come from another copy.
     #[error("the state in {} is damaged: {why}", dir.display())]
     Damaged { dir: PathBuf, why: String },
     /// RocksDB failed for another reason, such as a full or failing disk.

@@ -1,0 +1,227 @@
+//! A state's rows in the form in which one replica repairs another.
+//!
+//! Batches never change, so each may come from any replica or from an archive. All other rows have
+//! to come from one view.
+
+use std::ops::ControlFlow::{Break, Continue};
+
+use bytes::Bytes;
+
+use super::{LogRange, Reader, StoredBatch};
+use crate::{
+    codec::Input,
+    entry::PartHeader,
+    keys::{self, BATCH, BatchKey, Key, NAME},
+    planted,
+    producers::Counting,
+    store::Pointer,
+    types::{Incarnation, Offset},
+    values::LogMeta,
+    view::{View, ViewError},
+};
+
+/// Visiting a row takes about as long as reading this many bytes.
+const ROW_WEIGHT: usize = 256;
+
+/// A row of a state. The row of a batch has its bytes, and never a pointer.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct StoredRow {
+    pub key: Key,
+    pub value: Bytes,
+}
+
+impl StoredRow {
+    /// The row for a batch from an archive. Its header lacks the fields that only apply reads.
+    #[must_use]
+    pub fn of_batch(log: Incarnation, bytes_before: u64, batch: &StoredBatch) -> Self {
+        let key = BatchKey {
+            incarnation: log,
+            last_offset: Offset(batch.next_offset().0.saturating_sub(1)),
+            timestamp: batch.timestamp,
+            bytes_before,
+        };
+        let header = PartHeader {
+            writer_epoch: batch.writer_epoch,
+            producer: batch.producer,
+            counting: batch.producer_epoch.map(|epoch| Counting { epoch, may_resume: false }),
+            count: batch.count,
+            crc32c: batch.crc32c,
+            ..PartHeader::default()
+        };
+        let mut value = Vec::new();
+        header.put(&mut value);
+        value.extend_from_slice(&batch.bytes);
+        Self { key: key.key(), value: value.into() }
+    }
+
+    /// What the row counts for in a page, and in a limit on the rate of reading.
+    #[must_use]
+    pub fn weight(&self) -> usize {
+        self.key.len() + self.value.len() + ROW_WEIGHT
+    }
+
+    /// The lowest key after this row.
+    #[must_use]
+    pub fn next_key(&self) -> Vec<u8> {
+        [&self.key[..], &[0]].concat()
+    }
+
+    /// Whether the row describes its replica's own files, so that no other store may have it.
+    #[must_use]
+    pub fn describes_files(&self) -> bool {
+        self.key == keys::format() || self.key.starts_with(&keys::span([]))
+    }
+
+    pub(crate) fn batch_key(&self) -> Result<BatchKey, ViewError> {
+        BatchKey::parse(&self.key).map_err(ViewError::damaged("a batch's key"))
+    }
+
+    /// The offset after the batch in this row.
+    pub fn next_offset(&self) -> Result<Offset, ViewError> {
+        Ok(Offset(self.batch_key()?.last_offset.0.saturating_add(1)))
+    }
+
+    /// The batch in this row.
+    ///
+    /// # Errors
+    /// The row does not have its checksums, or does not hold this record of this log.
+    pub fn batch(&self, log: Incarnation, offset: Offset) -> Result<StoredBatch, ViewError> {
+        let damaged = |why: &str| damaged_batch(log, offset, why);
+        let key = self.batch_key()?;
+        let (header, at) = PartHeader::parse(&self.value).map_err(|why| damaged(why.0))?;
+        let first = self.next_offset()?.0.checked_sub(header.count.into()).map(Offset);
+        let first_offset = first
+            .filter(|first| key.incarnation == log && (*first..=key.last_offset).contains(&offset))
+            .ok_or_else(|| damaged("it is missing"))?;
+        let bytes = self.value.slice(at..);
+        if crc32c::crc32c(&bytes) != header.crc32c && !planted::is("no_checksum_check") {
+            return Err(damaged("it does not have its checksum"));
+        }
+        Ok(StoredBatch {
+            first_offset,
+            count: header.count,
+            timestamp: key.timestamp,
+            bytes,
+            crc32c: header.crc32c,
+            writer_epoch: header.writer_epoch,
+            producer: header.producer,
+            producer_epoch: header.counting.map(|counting| counting.epoch),
+        })
+    }
+}
+
+fn damaged_batch(log: Incarnation, offset: Offset, why: &str) -> ViewError {
+    ViewError::corrupt(format!("the batch at offset {offset} of incarnation {log}"), why)
+}
+
+impl<V: View> Reader<V> {
+    /// About `max_bytes` of the rows that are not batches, from the key `from` on. The page is empty
+    /// only at the end.
+    pub fn other_rows(&self, from: &[u8], max_bytes: usize) -> Result<Vec<StoredRow>, ViewError> {
+        let mut rows = Vec::new();
+        let mut bytes = 0;
+        for (first, end) in [([0], [BATCH]), ([BATCH + 1], [u8::MAX])] {
+            let from = from.max(&first[..]);
+            if rows.is_empty() && from < &end[..] {
+                self.view.scan(from, &end, &mut |key, value| {
+                    let value = Bytes::copy_from_slice(value);
+                    let row = StoredRow { key: Key::from_slice(key), value };
+                    bytes += row.weight();
+                    rows.push(row);
+                    if bytes < max_bytes { Continue(()) } else { Break(()) }
+                })?;
+            }
+        }
+        Ok(rows)
+    }
+
+    /// The first batches of `range`, verified: about `max_bytes`, and at least one. The page ends
+    /// before a batch that can't be read.
+    ///
+    /// # Errors
+    /// The first batch is missing, or can't be read.
+    pub fn batch_rows(
+        &self,
+        range: &LogRange,
+        max_bytes: usize,
+    ) -> Result<Vec<StoredRow>, ViewError> {
+        let mut rows = Vec::new();
+        let mut bytes = 0;
+        let mut next = range.offsets.start;
+        let mut failure = None;
+        let from = keys::batches_from(range.log, next);
+        let to = keys::after_incarnation(BATCH, range.log);
+        let mut add = |key: &[u8], value: &[u8]| -> Result<bool, ViewError> {
+            let row = StoredRow { key: Key::from_slice(key), value: self.follow_pointer(value)? };
+            next = row.batch(range.log, next)?.next_offset();
+            bytes += row.weight();
+            rows.push(row);
+            Ok(bytes < max_bytes && next < range.offsets.end)
+        };
+        let scanned = self.view.scan(&from, &to, &mut |key, value| match add(key, value) {
+            Ok(true) => Continue(()),
+            ended => {
+                failure = ended.err();
+                Break(())
+            }
+        });
+        if rows.is_empty() {
+            scanned?;
+            return Err(failure.unwrap_or_else(|| damaged_batch(range.log, next, "it is missing")));
+        }
+        Ok(rows)
+    }
+
+    /// The header and the bytes of a batch, from the value of its row.
+    fn follow_pointer(&self, value: &[u8]) -> Result<Bytes, ViewError> {
+        let (pointer, part) = Pointer::split(value).map_err(ViewError::damaged("a batch's row"))?;
+        Ok(match pointer.zip(self.view.segment_files()) {
+            Some((pointer, files)) => [part, &files.read(&[pointer])?[0]].concat().into(),
+            None => Bytes::copy_from_slice(part),
+        })
+    }
+
+    /// The row of a log, also if a split has moved the log and this group has not released it yet.
+    fn stored_log(&self, log: Incarnation) -> Result<Option<LogMeta>, ViewError> {
+        let Some(name) = self.name_of(log)? else { return Ok(None) };
+        let Some(row) = self.view.get(&keys::log(name.as_str()))? else { return Ok(None) };
+        let meta = LogMeta::decode(&row).map_err(ViewError::damaged("a log's row"))?;
+        Ok(Some(meta).filter(|meta| meta.incarnation == log))
+    }
+
+    /// All records of the first log with the incarnation `from` or a higher one.
+    pub fn next_log(&self, mut from: Incarnation) -> Result<Option<LogRange>, ViewError> {
+        while let Some(key) = self.view.first_key(&keys::name(from), &[NAME + 1])? {
+            let log = Input(&key[1..]).u64_be().map_err(ViewError::damaged("a name's key"))?;
+            if let Some(meta) = self.stored_log(Incarnation(log))? {
+                let offsets = meta.start_offset..meta.next_offset;
+                return Ok(Some(LogRange { log: meta.incarnation, offsets }));
+            }
+            from = Incarnation(log + 1);
+        }
+        Ok(None)
+    }
+
+    /// The part of `range` that was neither trimmed nor deleted, if there is any.
+    pub fn still_stored(&self, range: &LogRange) -> Result<Option<LogRange>, ViewError> {
+        let Some(meta) = self.stored_log(range.log)? else { return Ok(None) };
+        let start = range.offsets.start.max(meta.start_offset);
+        let end = range.offsets.end.min(meta.next_offset);
+        Ok((start < end).then_some(LogRange { log: range.log, offsets: start..end }))
+    }
+
+    /// [`BatchKey::bytes_before`] of the batch that begins at `first`, without reading that batch.
+    pub fn bytes_before(&self, log: Incarnation, first: Offset) -> Result<u64, ViewError> {
+        let meta = self.stored_log(log)?;
+        let meta = meta.ok_or_else(|| damaged_batch(log, first, "its log is missing"))?;
+        if first <= meta.start_offset {
+            return Ok(meta.trimmed_bytes);
+        }
+        let previous = Offset(first.0 - 1);
+        let row = &self.batch_rows(&LogRange { log, offsets: previous..first }, 0)?[0];
+        if row.next_offset()? != first {
+            return Err(damaged_batch(log, first, "it begins within another batch"));
+        }
+        Ok(row.batch_key()?.bytes_before + row.batch(log, previous)?.bytes.len() as u64)
+    }
+}
