@@ -216,7 +216,7 @@ impl AdminService for Admin {
         request: Request<wire::StatusRequest>,
     ) -> Result<Response<wire::StatusResponse>, Status> {
         let mut status = self.node_status().await?;
-        if let Err(why) = open(&self.context, request) {
+        if let Err(why) = open(&self.context, request).await {
             if why.0.kind() != ErrorKind::NotAuthenticated {
                 return Err(why.into());
             }
@@ -236,7 +236,7 @@ impl AdminService for Admin {
         &self,
         request: Request<wire::RecentRequest>,
     ) -> Result<Response<wire::RecentResponse>, Status> {
-        let (caller, _, _) = open(&self.context, request)?;
+        let (caller, _, _) = open(&self.context, request).await?;
         Ok(Response::new(self.recent(&caller).await?))
     }
 
@@ -244,7 +244,7 @@ impl AdminService for Admin {
         &self,
         request: Request<wire::ExplainAccessRequest>,
     ) -> Result<Response<wire::ExplainAccessResponse>, Status> {
-        let (_, request, _) = open(&self.context, request)?;
+        let (_, request, _) = open(&self.context, request).await?;
         Ok(Response::new(self.explain_access(&request)?))
     }
 
@@ -252,8 +252,8 @@ impl AdminService for Admin {
         &self,
         request: Request<wire::WhoAmIRequest>,
     ) -> Result<Response<wire::WhoAmIResponse>, Status> {
-        let (caller, ..) = open(&self.context, request)?;
-        Ok(Response::new(self.identify(&caller)?))
+        let (caller, _, deadline) = open(&self.context, request).await?;
+        Ok(Response::new(self.identify(&caller, deadline).await?))
     }
 
     /// The only request that no principal sends: its secret is checked instead.
@@ -271,7 +271,7 @@ impl AdminService for Admin {
         &self,
         request: Request<wire::BatchDigestsRequest>,
     ) -> Result<Response<Self::BatchDigestsStream>, Status> {
-        let (_, request, _) = open(&self.context, request)?;
+        let (_, request, _) = open(&self.context, request).await?;
         let receiver = Admin::batch_digests(self, request)?;
         Ok(Response::new(ReceiverStream::new(receiver)))
     }

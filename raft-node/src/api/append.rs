@@ -21,7 +21,7 @@ use super::{
     context::{Context, Deadline},
     copies, cursors,
     errors::ApiError,
-    levels, tables,
+    levels, receipts, tables,
 };
 use crate::runtime;
 
@@ -148,7 +148,9 @@ impl Acknowledge {
             Box::pin(copies::wait(context, group, outcome.at.index, self.ack, deadline)).await?;
         }
         Ok(match self.receipt {
-            true => copies::durable_on(context, group, outcome.at.index).await,
+            true => {
+                Box::pin(receipts::durable_on(context, group, outcome.at.index, deadline)).await?
+            }
             false => Vec::new(),
         })
     }

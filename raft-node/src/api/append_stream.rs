@@ -19,7 +19,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 use tonic::{Status, Streaming};
 
 use super::{
-    access::Credentials,
+    access::{Credentials, GroupRules},
     append::{self, Acknowledge},
     context::{self, Context, Deadline, LastCall},
     copies,
@@ -47,6 +47,7 @@ enum Pending {
 
 struct Submitted {
     group: GroupId,
+    rules: GroupRules,
     receiver: oneshot::Receiver<proposer::Answer>,
     deadline: Deadline,
     bytes: usize,
@@ -134,19 +135,28 @@ async fn submit(
     credentials: &Credentials,
     request: AppendStreamRequest,
 ) -> Result<Pending, ApiError> {
-    let caller = context.access.authorize(context, credentials, &request)?;
+    let longest = Deadline::default_for_streams();
+    let caller = context.access.admit(context, credentials, &request, longest).await?;
     let append = request.append.ok_or_else(|| ApiError::invalid("the request has no `append`"))?;
     let acknowledge = Acknowledge { ack: copies::level(append.ack)?, receipt: append.receipt };
     let wire = append.part.ok_or_else(|| ApiError::invalid("the append has no part"))?;
     let (group, part) = append::part(context, wire).await?;
     let (bytes, started) = (part.batch.bytes.len(), runtime::now());
+    let rules = GroupRules::of(context, group);
     let receiver = context.submit(group, caller.asks(Append::one(part)))?;
-    let longest = Deadline::default_for_streams();
     let deadline = match append.timeout_ms {
         0 => longest,
         ms => Deadline::within(Duration::from_millis(ms).min(longest.left())),
     };
-    Ok(Pending::Submitted(Submitted { group, receiver, deadline, bytes, started, acknowledge }))
+    Ok(Pending::Submitted(Submitted {
+        group,
+        rules,
+        receiver,
+        deadline,
+        bytes,
+        started,
+        acknowledge,
+    }))
 }
 
 async fn answer(
@@ -157,7 +167,8 @@ async fn answer(
     match pending {
         Pending::Refused(error) => Err(*error),
         Pending::Submitted(submitted) => {
-            let Submitted { group, receiver, deadline, bytes, started, acknowledge } = submitted;
+            let Submitted { group, rules, receiver, deadline, bytes, started, acknowledge } =
+                submitted;
             let done =
                 deadline.run(context::accept(group, receiver, Append::answer), Effect::Unknown);
             let done = tokio::select! {
@@ -166,7 +177,7 @@ async fn answer(
                 () = last_call.over() => Err(ApiError::stopped_waiting()),
             };
             append::count(context, done.as_ref().map(|(_, accepted)| accepted), bytes, started);
-            let done = done?;
+            let done = done.map_err(|error| rules.review(error))?;
             let durable_on = acknowledge.reached(context, group, &done.0, deadline).await?;
             Ok(append::response(context, group, &done, durable_on))
         }

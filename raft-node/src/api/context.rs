@@ -23,12 +23,13 @@ use tokio_util::sync::CancellationToken;
 use tonic::{Request, metadata::MetadataMap};
 
 use super::{
-    access::{Access, Authorized, Caller, Credentials, Needs},
+    access::{Access, Authorized, Caller, Credentials, GroupRules, Needs},
     drain::Drained,
     errors::{self, ApiError},
     forward::Forwarder,
     position::Position,
     read::ArchiveReads,
+    receipts::Receipts,
     relay::Relay,
 };
 use crate::{
@@ -125,6 +126,8 @@ pub struct Context {
     pub forwarder: Forwarder,
     /// Relays the reads of groups that run elsewhere.
     pub relay: Relay,
+    /// The copies that other leaders have counted.
+    pub receipts: Receipts,
     pub placement: Arc<Placement>,
     /// Where expired records are read from.
     pub archive: ArchiveReads,
@@ -143,26 +146,26 @@ pub struct Context {
 ///
 /// # Errors
 /// The caller is unknown, or may not do this.
-pub(super) fn open<Q: Needs>(
+pub(super) async fn open<Q: Needs>(
     context: &Context,
     request: Request<Q>,
 ) -> Result<(Caller, Q, Deadline), ApiError> {
     let deadline = Deadline::of(request.metadata());
     let credentials = Credentials::of(&request);
     let request = request.into_inner();
-    Ok((context.access.authorize(context, &credentials, &request)?, request, deadline))
+    Ok((context.access.admit(context, &credentials, &request, deadline).await?, request, deadline))
 }
 
 /// The same for a stream of answers, which keeps the credentials to authorize the request again later.
 ///
 /// # Errors
 /// As [`open`].
-pub(super) fn open_stream<Q: Needs>(
+pub(super) async fn open_stream<Q: Needs>(
     context: &Context,
     request: Request<Q>,
 ) -> Result<(Credentials, Q, Deadline), ApiError> {
     let (credentials, deadline) = (Credentials::of(&request), Deadline::of(request.metadata()));
-    context.access.authorize(context, &credentials, request.get_ref())?;
+    context.access.admit(context, &credentials, request.get_ref(), deadline).await?;
     Ok((credentials, request.into_inner(), deadline))
 }
 
@@ -183,7 +186,7 @@ macro_rules! unary {
         {
             let $service = self;
             Box::pin(async move {
-                let ($caller, $body, $deadline) = open(&$service.context, request)?;
+                let ($caller, $body, $deadline) = open(&$service.context, request).await?;
                 Ok(Response::new($answer.await?))
             })
         })+
@@ -329,8 +332,10 @@ impl Context {
         deadline: Deadline,
     ) -> Result<(Outcome, A), ApiError> {
         let answer = command.answer;
+        let rules = GroupRules::of(self, group);
         let receiver = self.submit(group, command)?;
-        deadline.run(accept(group, receiver, answer), Effect::Unknown).await
+        let done = deadline.run(accept(group, receiver, answer), Effect::Unknown).await;
+        done.map_err(|error| rules.review(error))
     }
 
     /// Where a write took effect, for its answer. `incarnation` is 0 for a write to several logs.

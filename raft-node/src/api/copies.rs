@@ -27,11 +27,7 @@ use super::{
     errors::ApiError,
 };
 use crate::{
-    member::NodeId,
-    observe::metrics::Name,
-    raft::group::{GroupVitals, Role},
-    replicas::Replica,
-    runtime,
+    member::NodeId, observe::metrics::Name, raft::group::Role, replicas::Replica, runtime,
 };
 
 /// The first and the longest pause between checks of the replicas.
@@ -53,29 +49,6 @@ pub(super) fn level(ack: i32) -> Result<Ack, ApiError> {
     Ack::try_from(ack).map_err(|_| {
         ApiError::unsupported(format!("this node does not know acknowledgement {ack}"))
     })
-}
-
-fn durable(vitals: &GroupVitals, index: LogIndex) -> Vec<NodeId> {
-    let has = |node: &NodeId| vitals.matched.get(node).is_some_and(|matched| *matched >= index);
-    vitals.voters.iter().copied().filter(has).collect()
-}
-
-/// The voters that have everything up to `index` on disk.
-pub(super) async fn durable_on(context: &Context, group: GroupId, index: LogIndex) -> Vec<NodeId> {
-    let Ok(replica) = context.replicas.get(group) else { return Vec::new() };
-    let group = replica.group();
-    let mut found = durable(&group.vitals(), index);
-    // The entry is committed, but the count of its copies may arrive a moment after that.
-    for _ in 0..50 {
-        let vitals = group.vitals();
-        found = durable(&vitals, index);
-        if found.len() > vitals.voters.len() / 2 || vitals.role != Role::Leader {
-            break;
-        }
-        runtime::sleep(PAUSE[0]).await;
-    }
-    found.sort_unstable();
-    found
 }
 
 /// What is still needed for a level.
@@ -224,17 +197,20 @@ pub(super) async fn wait(
     ack: Ack,
     deadline: Deadline,
 ) -> Result<(), ApiError> {
-    reach(context, group, index, ack, deadline).await.map_err(|(kind, why)| {
-        let message = format!("the records are appended, and durable on a quorum, but {why}");
-        let mut error = ApiError::of(kind, message);
-        error.0.set_effect(Effect::Applied);
-        // A retry would append them again.
-        error.0.retryable = false;
-        error
-    })
+    reach(context, group, index, ack, deadline).await.map_err(|(kind, why)| unconfirmed(kind, &why))
 }
 
-/// The same for any entry. The error says what is missing.
+/// The error of an append that is committed, but whose copies can't be confirmed.
+pub(super) fn unconfirmed(kind: ErrorKind, why: &str) -> ApiError {
+    let message = format!("the records are appended, and durable on a quorum, but {why}");
+    let mut error = ApiError::of(kind, message);
+    error.0.set_effect(Effect::Applied);
+    // A retry would append them again.
+    error.0.retryable = false;
+    error
+}
+
+/// Like [`wait`], for any entry. The error says what is missing.
 pub(super) async fn reach(
     context: &Context,
     group: GroupId,

@@ -5,6 +5,7 @@ use std::{collections::HashMap, time::Duration};
 
 use futures::StreamExt;
 use parking_lot::Mutex;
+use quorate_proto::cluster::WRONG_CLUSTER;
 use quorate_proto::v1::{
     Consistency, DescribeLogRequest, DescribeLogResponse, ErrorKind, GetKeysRequest,
     GetKeysResponse, OnUnmet, ReadHeader, ReadRequest, log_service_client::LogServiceClient,
@@ -13,6 +14,7 @@ use quorate_state_machine::types::GroupId;
 use tonic::{Code, Request, Status, transport::Channel};
 
 use super::{
+    cluster_check,
     context::{Context, Deadline},
     errors::ApiError,
     read::{Answers, offering},
@@ -115,16 +117,17 @@ fn for_the_leader(consistency: Option<Consistency>) -> Option<Consistency> {
 
 /// Its deadline ends before the caller's. If the caller timed out first, a leader that does not
 /// answer could not be told from a caller that went away.
-fn request<T>(message: T, deadline: Deadline) -> Request<T> {
+fn request<T>(context: &Context, message: T, deadline: Deadline) -> Request<T> {
     let left = deadline.left();
     let mut request = Request::new(message);
     request.set_timeout(left - left / 8);
+    cluster_check::mark(context, &mut request);
     request
 }
 
 /// Reports the result to the circuit breaker. A refusal with details is the leader's answer.
-/// Without them the leader did not answer, and the caller gets `why`, the refusal that made
-/// forwarding necessary.
+/// Without them, or from another cluster, it is not, and the caller gets `why`, the refusal that
+/// made forwarding necessary.
 fn record<T>(
     context: &Context,
     group: GroupId,
@@ -133,7 +136,9 @@ fn record<T>(
     why: ApiError,
 ) -> Result<T, Status> {
     match result {
-        Err(status) if status.details().is_empty() => {
+        Err(status)
+            if status.details().is_empty() || status.metadata().contains_key(WRONG_CLUSTER) =>
+        {
             context.metrics.forwarded("failed");
             match status.code() {
                 Code::Unavailable | Code::DeadlineExceeded | Code::Cancelled | Code::Unknown => {
@@ -162,7 +167,7 @@ pub(super) async fn read(
     let (permit, mut client) = begin(context, group, &why)?;
     let message = ReadRequest { consistency: for_the_leader(message.consistency), ..message };
     let first = async {
-        let mut stream = client.read(request(message, deadline)).await?.into_inner();
+        let mut stream = client.read(request(context, message, deadline)).await?.into_inner();
         let first = stream.message().await?;
         let first = first.ok_or_else(|| Status::internal("an answer without a header"))?;
         Ok((first, stream))
@@ -185,7 +190,7 @@ pub(super) async fn describe(
     let (permit, mut client) = begin(context, group, &why)?;
     let message =
         DescribeLogRequest { consistency: for_the_leader(message.consistency), ..message };
-    let answer = client.describe_log(request(message, deadline)).await;
+    let answer = client.describe_log(request(context, message, deadline)).await;
     let mut answer = record(context, group, permit, answer, why)?.into_inner();
     complete(answer.header.as_mut());
     Ok(answer)
@@ -200,7 +205,7 @@ pub(super) async fn get(
     let (_, group) = context.locate(&message.log)?;
     let (permit, mut client) = begin(context, group, &why)?;
     let message = GetKeysRequest { consistency: for_the_leader(message.consistency), ..message };
-    let answer = client.get_keys(request(message, deadline)).await;
+    let answer = client.get_keys(request(context, message, deadline)).await;
     Ok(record(context, group, permit, answer, why)?.into_inner())
 }
 

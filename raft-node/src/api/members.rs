@@ -17,6 +17,7 @@ use tonic::{Request, Status, transport::Channel};
 
 use super::{
     admin::Admin,
+    cluster_check,
     context::{Context, Deadline},
     errors::ApiError,
     levels,
@@ -145,12 +146,13 @@ pub(super) fn check_address(what: &str, address: &str) -> Result<(), ApiError> {
 }
 
 /// The id of the node that serves clients at `address`.
-async fn answering(dialer: &Dialer, address: &str) -> Result<NodeId, Status> {
+async fn answering(context: &Context, dialer: &Dialer, address: &str) -> Result<NodeId, Status> {
     let channel = dialer
         .channel(address, MEET_WITHIN)
         .map_err(|error| Status::invalid_argument(error.to_string()))?;
     let mut request = Request::new(StatusRequest {});
     request.set_timeout(MEET_WITHIN);
+    cluster_check::mark(context, &mut request);
     Ok(AdminServiceClient::new(channel).status(request).await?.into_inner().node_id)
 }
 
@@ -199,16 +201,18 @@ impl Admin {
         let why = match self.peers.hello(&to, MEET_WITHIN).await {
             Ok(answer) if answer.address.client == at.client => return Ok(()),
             // The address may be another name for the same node.
-            Ok(answer) => match answering(&self.peers.options().dialer, &at.client).await {
-                Ok(found) if found == node => return Ok(()),
-                Ok(found) => format!("node {found} serves clients at {}", at.client),
-                Err(status) => format!(
-                    "no node serves clients at {} ({}); the node itself reports the address {}",
-                    at.client,
-                    status.message(),
-                    answer.address.client
-                ),
-            },
+            Ok(answer) => {
+                match answering(&self.context, &self.peers.options().dialer, &at.client).await {
+                    Ok(found) if found == node => return Ok(()),
+                    Ok(found) => format!("node {found} serves clients at {}", at.client),
+                    Err(status) => format!(
+                        "no node serves clients at {} ({}); the node itself reports the address {}",
+                        at.client,
+                        status.message(),
+                        answer.address.client
+                    ),
+                }
+            }
             Err(CallError::Transport(error)) => format!("no node answers at {} ({error})", at.peer),
             Err(CallError::Refused { message, .. }) => {
                 format!("the node at {} refused: {message}", at.peer)

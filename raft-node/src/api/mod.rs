@@ -2,9 +2,10 @@
 //! mapped in `errors`, and nowhere else.
 //!
 //! - `service`, `admin`, `health`: the gRPC services; each method calls a function of this folder.
-//! - `append_limit`, `context`: what every call passes through.
+//! - `cluster_check`, `append_limit`, `context`: what every call passes through.
 //! - `append`, `append_stream`, `logs`, `attributes`, `retention`, `cursors`, `read`: the calls of clients; `copies`
-//!   waits for more than a quorum; `forward` sends reads to a leader, and `relay` to a node that has their group.
+//!   waits for more than a quorum, and `receipts` names the copies;
+//!   `forward` sends reads to a leader, and `relay` to a node that has their group.
 //! - `status`, `recent`, `digests`, `members`, `levels`, `drain`, `splits`, `placement`: the operators' calls; `join`: that of a new node.
 //! - `copy`: the service for archivers, restores and mirrors; `links`: its calls about links.
 //! - `salvage`: what a salvaged node refuses.
@@ -17,6 +18,7 @@ pub mod append;
 pub mod append_limit;
 pub mod append_stream;
 mod attributes;
+pub mod cluster_check;
 pub mod context;
 mod copies;
 pub mod copy;
@@ -35,6 +37,7 @@ mod metadata;
 mod placement;
 pub mod position;
 pub mod read;
+pub mod receipts;
 mod recent;
 pub mod relay;
 mod request_stream;

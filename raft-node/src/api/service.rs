@@ -63,7 +63,7 @@ impl LogService for Logs {
         if let Some(group) = relay::elsewhere(&self.context, request.get_ref()) {
             return relay::unary(&self.context, group, request).await;
         }
-        let (_, request, deadline) = open(&self.context, request)?;
+        let (_, request, deadline) = open(&self.context, request).await?;
         let answer = logs::describe(&self.context, request, deadline).await?;
         let metadata = metadata::of(answer.header.as_slice());
         Ok(with_metadata(answer, metadata))
@@ -73,7 +73,7 @@ impl LogService for Logs {
         &self,
         request: Request<wire::ListLogsRequest>,
     ) -> Result<Response<wire::ListLogsResponse>, Status> {
-        let (caller, request, deadline) = open(&self.context, request)?;
+        let (caller, request, deadline) = open(&self.context, request).await?;
         let answer = logs::list(&self.context, &caller, request, deadline).await?;
         let metadata = metadata::of(&answer.headers);
         Ok(with_metadata(answer, metadata))
@@ -98,7 +98,7 @@ impl LogService for Logs {
         if let Some(group) = relay::elsewhere(&self.context, request.get_ref()) {
             return relay::unary(&self.context, group, request).await;
         }
-        let (_, request, deadline) = open(&self.context, request)?;
+        let (_, request, deadline) = open(&self.context, request).await?;
         let answer = cursors::describe(&self.context, request, deadline).await?;
         let metadata = metadata::of(answer.header.as_slice());
         Ok(with_metadata(answer, metadata))
@@ -114,7 +114,7 @@ impl LogService for Logs {
             return relay::stream(self.context.clone(), group, request).await;
         }
         let bypass = request.extensions().get().cloned();
-        let (credentials, request, deadline) = open_stream(&self.context, request)?;
+        let (credentials, request, deadline) = open_stream(&self.context, request).await?;
         let (stream, header) =
             read::read(self.context.clone(), &credentials, &request, deadline).await?;
         Ok(with_metadata(read::Bypass::take(bypass, stream), metadata::of(&[header])))
@@ -138,7 +138,7 @@ impl LogService for Logs {
         if let Some(group) = relay::elsewhere(&self.context, request.get_ref()) {
             return relay::unary(&self.context, group, request).await;
         }
-        let (_, request, deadline) = open(&self.context, request)?;
+        let (_, request, deadline) = open(&self.context, request).await?;
         let answer = match read::get(&self.context, &request, deadline).await {
             Err(error) if forward::applies(request.consistency.as_ref(), &error) => {
                 forward::get(&self.context, request, deadline, error).await?
@@ -158,7 +158,7 @@ impl LogService for Logs {
         if let Some(group) = relay::elsewhere(&self.context, request.get_ref()) {
             return relay::stream(self.context.clone(), group, request).await;
         }
-        let (credentials, request, deadline) = open_stream(&self.context, request)?;
+        let (credentials, request, deadline) = open_stream(&self.context, request).await?;
         let (stream, header) =
             read::scan(self.context.clone(), credentials, request, deadline).await?;
         Ok(with_metadata(stream, metadata::of(&[header])))
@@ -175,7 +175,7 @@ impl LogService for Logs {
         }
         let bypass = request.extensions().get().cloned();
         // The caller's deadline ends the tail as a whole. Its first view has the default one.
-        let (credentials, request, _) = open_stream(&self.context, request)?;
+        let (credentials, request, _) = open_stream(&self.context, request).await?;
         let deadline = Deadline::default_for_streams();
         let (stream, header) =
             read::tail(self.context.clone(), credentials, request, deadline).await?;

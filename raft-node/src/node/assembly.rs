@@ -259,6 +259,7 @@ pub(super) async fn assemble_showing<L: RaftLog + LogSize>(
         floor: settings.read_floor,
         access: Access::new(settings.access.clone(), clock),
         metrics,
+        receipts: Default::default(),
         salvaged: Default::default(),
     });
     let groups = Arc::new(Groups::new(parts, context.clone()));

@@ -18,6 +18,7 @@ use crate::{
     api::{
         admin::{Admin, NodeFacts},
         append_limit::AppendLimitLayer,
+        cluster_check::ClusterCheckLayer,
         copy::Copies,
         health::Checks,
         join::{ByName, Joining},
@@ -160,8 +161,8 @@ pub(super) fn client_server(config: &Config) -> Server {
         .http2_max_pending_accept_reset_streams(Some(MAX_PENDING_RESETS))
 }
 
-/// The services for clients and operators, with the limit on appends.
-type ClientRouter = Router<Stack<AppendLimitLayer, Identity>>;
+/// The services for clients and operators, with the check of the cluster and the limit on appends.
+type ClientRouter = Router<Stack<AppendLimitLayer, Stack<ClusterCheckLayer, Identity>>>;
 
 fn client_router(parts: &RunningNode, vitals: Arc<NodeVitals>) -> Result<ClientRouter, Fatal> {
     let config = &parts.config;
@@ -206,6 +207,7 @@ fn client_router(parts: &RunningNode, vitals: Arc<NodeVitals>) -> Result<ClientR
     };
     let failed = |e| Fatal::new(ExitCode::Software, format!("gRPC reflection: {e}"));
     Ok(client_server(config)
+        .layer(ClusterCheckLayer::new(parts.context.clone()))
         .layer(append_limit)
         .add_service(Verbatim(logs))
         .add_service(admin)

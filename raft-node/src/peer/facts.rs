@@ -34,6 +34,12 @@ impl PeerFacts {
         self.builds.mine()
     }
 
+    /// The disk of this node, or of a node that it has met.
+    #[must_use]
+    pub fn disk(&self, node: NodeId) -> Option<[u8; 16]> {
+        self.client.disk(node)
+    }
+
     /// What `node` reported last.
     #[must_use]
     pub fn build(&self, node: NodeId) -> Option<Build> {

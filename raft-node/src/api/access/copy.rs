@@ -11,9 +11,8 @@ use quorate_state_machine::{
     types::{AccessRevision, GroupId},
 };
 
-use super::{Context, Ordering, Table, audit};
+use super::{Context, Table, audit};
 use crate::{
-    clock::BootInstant,
     raft::group::{Group, Role},
     runtime,
     write::proposer::Proposer,
@@ -139,9 +138,7 @@ pub async fn maintain(context: Arc<Context>) {
         let lag = reader.freshness().lag(PROOF_AGE, PROOF_WITHIN).await;
         let proven = lag.filter(|lag| *lag <= access.settings.max_rules_age);
         if let Some(lag) = proven {
-            let proven = before.before(lag).since(BootInstant::default());
-            let proven = u64::try_from(proven.as_micros()).unwrap_or(u64::MAX).max(1);
-            access.proven_us.fetch_max(proven, Ordering::AcqRel);
+            access.record_proof(before.before(lag));
         }
         // Until the first proof, every call that needs a permission is refused.
         let pause = if proven.is_some() { every } else { CHECK_EVERY };

@@ -64,6 +64,11 @@ impl Credentials {
         self.token == Some(Ok(hash))
     }
 
+    /// Whether it presents a token that `table` lacks.
+    pub(super) fn has_unknown_token(&self, table: &Table) -> bool {
+        matches!(&self.token, Some(Ok(hash)) if !table.tokens.contains_key(hash))
+    }
+
     /// Whether the caller is a node of the cluster.
     pub(super) fn is_node(&self, table: &Table) -> bool {
         matches!((&self.token, table.node_token), (Some(Ok(shown)), Some(known)) if *shown == known)

@@ -7,6 +7,7 @@
 //! - `credentials`: a call's credentials, a certificate or a token.
 //! - `needs`: the permissions that a request needs.
 //! - `table`: the principals of the cluster, as this node has applied them.
+//! - `outdated`: refusals by rules that may lack the latest change.
 //! - `quota`: how much a principal appends.
 //! - `copy`: copies changes from group 0 to the other groups.
 //! - `ports`: which ports are open to everyone.
@@ -19,6 +20,7 @@ mod copy;
 mod credentials;
 pub mod grant;
 mod needs;
+mod outdated;
 mod ports;
 mod quota;
 mod salvage;
@@ -42,15 +44,15 @@ use quorate_state_machine::{
 };
 use tonic::Request;
 
-pub(super) use self::needs::needs;
 pub use self::{
     copy::{copy_to, maintain},
     credentials::Credentials,
     needs::{Need, Needs},
     ports::{Port, report as report_open_ports},
 };
+pub(super) use self::{needs::needs, outdated::GroupRules};
 use self::{quota::Spent, table::Table};
-use super::{context::Context, errors::ApiError, relay::Relayed};
+use super::{cluster_check, context::Context, errors::ApiError, relay::Relayed};
 use crate::{
     clock::{BootInstant, Clock},
     observe::metrics::Name,
@@ -81,7 +83,7 @@ pub struct Access {
     salvage: OnceLock<salvage::Readers>,
 }
 
-/// An authorized caller. Only [`Access::authorize`] creates one.
+/// An authorized caller. Only [`Access`] creates one.
 #[derive(Clone, Debug)]
 pub struct Caller {
     /// Whose rules apply. `None`: there are none that could refuse it.
@@ -182,8 +184,9 @@ impl Access {
         Ok(read)
     }
 
-    /// Identifies a call to another node as coming from a node.
+    /// Identifies a call to another node as coming from a node of this cluster.
     pub fn sign<T>(&self, context: &Context, request: &mut Request<T>) {
+        cluster_check::mark(context, request);
         let header = self.table(context).ok().and_then(|table| table.node_header.clone());
         if let Some(header) = header {
             request.metadata_mut().insert("authorization", header);
@@ -206,6 +209,13 @@ impl Access {
         !table.enforced && self.settings.administrators.is_empty()
     }
 
+    /// Records that the table has every change that was acknowledged before `moment`.
+    fn record_proof(&self, moment: BootInstant) {
+        let micros = moment.since(BootInstant::default()).as_micros();
+        self.proven_us
+            .fetch_max(u64::try_from(micros).unwrap_or(u64::MAX).max(1), Ordering::AcqRel);
+    }
+
     fn is_proven(&self) -> bool {
         let proven = Duration::from_micros(self.proven_us.load(Ordering::Acquire));
         let age = self.clock.boot().since(BootInstant::at(proven));
@@ -218,7 +228,8 @@ impl Access {
         self.is_proven() || self.is_enforced(context).is_ok_and(|enforced| !enforced)
     }
 
-    /// Whether the caller may do all that its request needs.
+    /// Whether the caller may do all that its request needs, by the rules that this node has. A
+    /// stream repeats this while it lasts; a new request goes through [`Self::admit`].
     ///
     /// # Errors
     /// `NOT_AUTHENTICATED` or `NOT_ALLOWED`. Neither depends on the logs that the request names.

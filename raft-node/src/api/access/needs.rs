@@ -9,7 +9,7 @@ use quorate_state_machine::access::Action;
 pub type Need<'a> = (Action, Option<&'a str>);
 
 /// A request that can be authorized.
-pub trait Needs {
+pub trait Needs: Sync {
     /// Adds every permission that the caller needs. If there is none, any authenticated caller may
     /// send the request.
     fn needs<'a>(&'a self, needs: &mut Vec<Need<'a>>);

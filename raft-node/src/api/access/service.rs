@@ -253,11 +253,17 @@ impl Admin {
         })
     }
 
-    pub(in crate::api) fn identify(
+    pub(in crate::api) async fn identify(
         &self,
         caller: &Caller,
+        deadline: Deadline,
     ) -> Result<wire::WhoAmIResponse, ApiError> {
-        let table = self.context.access.table(&self.context)?;
+        let access = &self.context.access;
+        let mut table = access.table(&self.context)?;
+        if caller.principal.as_ref().is_some_and(|name| !table.principals.contains_key(name)) {
+            access.catch_up(&self.context, deadline).await?;
+            table = access.table(&self.context)?;
+        }
         let administrator = match &caller.principal {
             None => true,
             // A certificate outlives the principal that it names.

@@ -112,7 +112,8 @@ impl Export {
             || ApiError::invalid("an export has one `open`, then `known` logs, and then cuts");
         let first = Deadline::default_for_streams().run(next(&mut requests), Effect::None).await?;
         let Some(Step::Open(open)) = first else { return Err(out_of_order()) };
-        self.authorize(&open)?;
+        let deadline = Deadline::default_for_streams();
+        self.context.access.admit(&self.context, &self.credentials, &open, deadline).await?;
         let (group, link) = (links::group(&self.context, open.group)?, link(&open)?);
         let replica = self.context.replicas.get(group)?;
         let journal = replica.group().recent().journal();
@@ -150,10 +151,6 @@ impl Export {
             }
         }
         Ok(())
-    }
-
-    fn authorize(&self, open: &Open) -> Result<(), ApiError> {
-        self.context.access.authorize(&self.context, &self.credentials, open).map(drop)
     }
 
     /// The end of a cut of this view. Its age is taken now, which is after the cut was requested.
@@ -223,7 +220,7 @@ impl Export {
 
     /// The caller's rules may change while an export lasts.
     async fn send(&self, open: &Open, response: ExportResponse) -> Result<(), ApiError> {
-        self.authorize(open)?;
+        self.context.access.authorize(&self.context, &self.credentials, open)?;
         let sent = runtime::timeout(STALLED, self.sender.send(Ok(response))).await;
         sent.ok().and_then(Result::ok).ok_or_else(|| ApiError::deadline(Effect::None))
     }

@@ -65,7 +65,10 @@ async fn submit(
     credentials: &Credentials,
     request: CopyRequest,
 ) -> Result<(GroupId, oneshot::Receiver<Answer>), ApiError> {
-    let caller = context.access.authorize(context, credentials, &request)?;
+    let caller = context
+        .access
+        .admit(context, credentials, &request, Deadline::default_for_streams())
+        .await?;
     check_size(request.encoded_len(), MAX_COPY_BYTES)?;
     if let Some(wire) = request.mirror {
         if !request.logs.is_empty() {

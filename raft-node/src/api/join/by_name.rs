@@ -141,6 +141,7 @@ impl Joining {
             let channel = channel.map_err(|why| not_now(why.to_string()))?;
             let mut request = Request::new(JoinByNameRequest { passed_on: true, ..request });
             request.set_timeout(deadline.left());
+            crate::api::cluster_check::mark(&self.context, &mut request);
             let answer = JoinServiceClient::new(channel).join_by_name(request).await?;
             return Ok(answer.into_inner());
         }

@@ -157,7 +157,7 @@ async fn read_one(
     request: ReadRequest,
     deadline: Deadline,
 ) -> Result<Answer, ApiError> {
-    context.access.authorize(context, credentials, &request)?;
+    context.access.admit(context, credentials, &request, deadline).await?;
     if relay::reads::elsewhere(context, &request).is_some() {
         return Ok(Answer::CallRead(CallRead::Forward.into()));
     }
@@ -173,7 +173,7 @@ async fn get_one(
     request: GetKeysRequest,
     deadline: Deadline,
 ) -> Result<Answer, ApiError> {
-    context.access.authorize(context, credentials, &request)?;
+    context.access.admit(context, credentials, &request, deadline).await?;
     if relay::reads::elsewhere(context, &request).is_some() {
         return Ok(Answer::CallRead(CallRead::Forward.into()));
     }

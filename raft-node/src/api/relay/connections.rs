@@ -40,7 +40,7 @@ impl Relay {
         Self { dialer, open: Mutex::default(), failed: Mutex::default() }
     }
 
-    pub(super) fn is_enabled(&self) -> bool {
+    pub(in crate::api) fn is_enabled(&self) -> bool {
         self.dialer.is_some()
     }
 
@@ -53,7 +53,7 @@ impl Relay {
     }
 
     /// A connection with capacity for one more stream.
-    pub(super) fn connect(&self, address: &str) -> Result<Arc<Channel>, ApiError> {
+    pub(in crate::api) fn connect(&self, address: &str) -> Result<Arc<Channel>, ApiError> {
         let dialer =
             self.dialer.as_ref().expect("invariant: only an enabled relay has nodes to ask");
         let mut open = self.open.lock();

@@ -128,7 +128,7 @@ pub(in crate::api) fn unary<Q: LogRead<Answer: Headed>>(
     request: Request<Q>,
 ) -> BoxFuture<'_, Result<Response<Q::Answer>, Status>> {
     Box::pin(async move {
-        let (caller, message, deadline) = open(context, request)?;
+        let (caller, message, deadline) = open(context, request).await?;
         let (_, mut answer, _) =
             ask(Errand::new(context, &caller, deadline), group, &message).await?;
         mark(context, group, &mut answer);
@@ -175,7 +175,7 @@ pub(in crate::api) fn stream<Q: LogRead<Answer = Streaming<T>>, T: Headed>(
 ) -> BoxFuture<'static, Result<Response<BoxStream<'static, Result<T, Status>>>, Status>> {
     Box::pin(async move {
         let credentials = Credentials::of(&request);
-        let (caller, message, deadline) = open(&context, request)?;
+        let (caller, message, deadline) = open(&context, request).await?;
         let (node, answers, _connection) =
             ask(Errand::new(&context, &caller, deadline), group, &message).await?;
         let mut rest = Rest { context, credentials, message, group, node, answers, _connection };

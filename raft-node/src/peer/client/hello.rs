@@ -44,6 +44,12 @@ pub struct Identified {
 }
 
 impl PeerClient {
+    /// The disk of this node, or the one that a Hello has pinned for another.
+    #[must_use]
+    pub fn disk(&self, node: NodeId) -> Option<[u8; 16]> {
+        if node == self.me.node_id { Some(self.me.node_uuid) } else { self.book.known(node) }
+    }
+
     /// What this node says about itself, without its start.
     fn introduction(&self, identity: pb::Identity) -> pb::HelloRequest {
         pb::HelloRequest {
