@@ -114,12 +114,12 @@ func perform[T any](
 		pause := pauseAfter(number, hints.isNewLeader(err), err, rand.Float64())
 		isFinal := call.requested != nil && call.requested.prefers(err)
 		if isFinal || !mayRepeat(err, call.repeatable) || hasDeadline && pause >= time.Until(deadline)-worthATry {
-			return none, to, err
+			return none, to, betterReason(reason, err).withEffect(err.Effect)
 		}
 		if closed := c.outage.failed(err, write, began); closed != nil {
 			return none, to, closed
 		}
-		reason = err
+		reason = betterReason(reason, err)
 		if call.requested != nil {
 			to = c.nextReader(call.log, *call.requested, to, err)
 		} else {
@@ -293,6 +293,9 @@ func (c *Client) nextReader(log string, requested Consistency, failed endpoint, 
 
 // Where to send a write after an error. Remembers what the error shows about the leader.
 func (c *Client) next(log string, failed endpoint, err *Error) endpoint {
+	if err.wrongCluster {
+		c.routing.foundForeign(failed)
+	}
 	switch targetOf(err) {
 	case targetSame:
 		return failed

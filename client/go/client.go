@@ -154,7 +154,7 @@ func New(options Options) (*Client, error) {
 		options.ConnectTimeout = 2 * time.Second
 	}
 	root, stop := context.WithCancel(context.Background())
-	return &Client{
+	client := &Client{
 		core: &core{
 			timeout:     options.Timeout,
 			routing:     newRouting(endpoints, options.Zone),
@@ -167,7 +167,9 @@ func New(options Options) (*Client, error) {
 			consumers:   map[*Consumer]struct{}{},
 		},
 		route: options.Route,
-	}, nil
+	}
+	client.connections.guard = newGuard(client.core, endpoints)
+	return client, nil
 }
 
 // WithRoute returns the same client, with another route for its reads. Closing one closes both.

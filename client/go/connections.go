@@ -32,6 +32,7 @@ const (
 // One connection to each node, made when it is first needed.
 type connections struct {
 	security *security
+	guard    *guard
 	timeout  time.Duration
 	dial     func(ctx context.Context, address string) (net.Conn, error)
 
@@ -70,7 +71,9 @@ func (c *connections) reach(ctx context.Context, to endpoint) (*connection, show
 	if err == nil {
 		var node *connection
 		if node, err = c.connect(ctx, to); err == nil {
-			return node, shown, nil
+			if shown.mark, err = c.guard.admit(ctx, to); err == nil {
+				return node, shown, nil
+			}
 		}
 	}
 	err = err.at(to)
@@ -111,9 +114,12 @@ func (c *connections) to(to endpoint) (*connection, *Error) {
 	if known, ok := c.open[to]; ok {
 		return known, nil
 	}
+	observer := markObserver{c.guard, to}
 	channel, err := grpc.NewClient("passthrough:///"+to.hostPort,
 		grpc.WithTransportCredentials(c.security.credentials(to)),
 		grpc.WithContextDialer(c.dial),
+		grpc.WithUnaryInterceptor(observer.unary),
+		grpc.WithStreamInterceptor(observer.stream),
 		grpc.WithNoProxy(),
 		grpc.WithDisableServiceConfig(),
 		grpc.WithConnectParams(grpc.ConnectParams{Backoff: grpcbackoff.DefaultConfig, MinConnectTimeout: c.timeout}),

@@ -332,7 +332,7 @@ func (d *driver) lost(err *Error, delivered bool) *Error {
 	}
 	isNewLeader := d.hints.isNewLeader(err)
 	if !d.window.isIdle() {
-		d.producer.reason.Store(err)
+		d.producer.reason.Store(betterReason(d.producer.reason.Load(), err))
 		d.resumeAt = time.Now().Add(pauseAfter(d.attempt, isNewLeader, err, rand.Float64()))
 	}
 	d.attempt++

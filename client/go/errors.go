@@ -124,6 +124,8 @@ type Error struct {
 	fromNode bool
 	// No connection could be made, so the request can't have arrived.
 	unreached bool
+	// The address leads to another cluster.
+	wrongCluster bool
 	// The call failed only because another one did.
 	secondary bool
 }
@@ -255,6 +257,10 @@ func fromDetail(detail *pb.ErrorDetail) *Error {
 // The error of a failed gRPC call. A failure without a detail comes from something in between, such as a broken
 // connection or a proxy. write: the call would have changed something.
 func fromStatus(failure error, write bool, to endpoint) *Error {
+	var known statusError
+	if errors.As(failure, &known) {
+		return known.err.at(to)
+	}
 	described := status.Convert(failure)
 	// Not Details(): it looks for the type in protobuf's global registry, which the stubs don't use.
 	for _, packed := range described.Proto().GetDetails() {

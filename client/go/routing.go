@@ -36,6 +36,9 @@ type routing struct {
 	levels map[string]ReadLevel
 	// The leader of the log that was written last: the best guess for a log without a known leader.
 	latest *endpoint
+	// Addresses that led to another cluster. Hints to them are ignored until they answer, so that the client tries each
+	// node in turn: it may know the leader by another address.
+	foreign map[endpoint]bool
 	// The configured nodes speak TLS, and so do all others.
 	secure bool
 }
@@ -44,6 +47,7 @@ func newRouting(endpoints []endpoint, zone string) *routing {
 	r := &routing{
 		configured: len(endpoints),
 		leaders:    map[string]knownLeader{},
+		foreign:    map[endpoint]bool{},
 		levels:     map[string]ReadLevel{},
 		replicas:   replicas{zone: zone},
 	}
@@ -107,6 +111,7 @@ func (r *routing) reader(route Route, requested Consistency, failed *endpoint) (
 func (r *routing) answered(at endpoint, roundTrip time.Duration) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+	delete(r.foreign, at)
 	r.replicas.answered(at, roundTrip, time.Now())
 }
 
@@ -160,7 +165,8 @@ func (r *routing) after(failed endpoint) endpoint {
 	return all[0].endpoint
 }
 
-// Remembers a leader and returns its address. false if a later leader is known.
+// Remembers a leader and returns its address. false if a later leader is known, or if the address leads to another
+// cluster.
 func (r *routing) learn(log string, hint *Leader) (endpoint, bool) {
 	if hint == nil {
 		return endpoint{}, false
@@ -172,7 +178,7 @@ func (r *routing) learn(log string, hint *Leader) (endpoint, bool) {
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.leaders[log].term > hint.Term {
+	if r.leaders[log].term > hint.Term || r.foreign[leader] {
 		return endpoint{}, false
 	}
 	if r.replicas.find(leader) == nil && len(r.replicas.all) < r.configured+maxLearned {
@@ -189,9 +195,19 @@ func (r *routing) confirm(log string, at endpoint, stamp *pb.Stamp) {
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
+	delete(r.foreign, at)
 	known, ok := r.leaders[log]
 	if !ok || known.term < stamp.Term || known.term == stamp.Term && known.endpoint != at {
 		r.set(log, knownLeader{at, stamp.Term})
+	}
+}
+
+// Records that an address leads to another cluster.
+func (r *routing) foundForeign(at endpoint) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.replicas.find(at) != nil {
+		r.foreign[at] = true
 	}
 }
 

@@ -70,6 +70,8 @@ func isToken(text string) bool {
 type shown struct {
 	token string
 	file  *tokenFile
+	// The mark of the cluster that the call is meant for.
+	mark string
 }
 
 // The credentials to send with a call to a node. Fails if others could read the token on the way.
@@ -82,11 +84,14 @@ func (s *security) show(to endpoint) (shown, *Error) {
 			"the token is not sent to %s, because everybody on the way could read it: use https://", to)
 	}
 	token, err := s.token.current(lookEvery)
-	return shown{token, s.token}, err
+	return shown{token: token, file: s.token}, err
 }
 
 // The context for the call.
 func (s shown) onto(ctx context.Context) context.Context {
+	if s.mark != "" {
+		ctx = metadata.AppendToOutgoingContext(ctx, markHeader, s.mark)
+	}
 	if s.token == "" {
 		return ctx
 	}

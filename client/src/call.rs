@@ -401,6 +401,9 @@ impl Client {
         target: Target,
     ) -> Endpoint {
         let routing = &self.shared.routing;
+        if error.is_wrong_cluster() {
+            routing.found_foreign(failed);
+        }
         match target {
             Target::Same => failed.clone(),
             Target::Leader => {

@@ -40,6 +40,8 @@ use crate::{
 #[derive(Clone)]
 pub struct ClientBuilder {
     endpoints: Vec<String>,
+    remembered: Vec<String>,
+    remembered_cluster: Option<String>,
     request_timeout: Duration,
     connect_timeout: Duration,
     retry: RetryPolicy,
@@ -56,6 +58,8 @@ impl Default for ClientBuilder {
     fn default() -> Self {
         Self {
             endpoints: Vec::new(),
+            remembered: Vec::new(),
+            remembered_cluster: None,
             request_timeout: Duration::from_secs(10),
             connect_timeout: Duration::from_secs(2),
             retry: RetryPolicy::default(),
@@ -74,9 +78,22 @@ impl ClientBuilder {
     /// Adds addresses of nodes, such as `127.0.0.1:7101` or `https://node1:7101`. One node that
     /// answers is enough to start with, because the client learns the addresses of leaders from
     /// answers. Give several, so that the client can start while a node is down.
+    ///
+    /// These addresses decide which cluster the client uses. A learned address that leads to another
+    /// cluster is [refused](Error::is_wrong_cluster).
     #[must_use]
     pub fn endpoints<S: Into<String>>(mut self, endpoints: impl IntoIterator<Item = S>) -> Self {
         self.endpoints.extend(endpoints.into_iter().map(Into::into));
+        self
+    }
+
+    /// Sets addresses that an earlier client has learned, and the id of their cluster, if it is known.
+    /// They let the client start while its [endpoints](Self::endpoints) are down, but are used only
+    /// if they lead to the same cluster.
+    #[must_use]
+    pub fn remembered_endpoints(mut self, addresses: Vec<String>, cluster: Option<String>) -> Self {
+        self.remembered = addresses;
+        self.remembered_cluster = cluster;
         self
     }
 
@@ -227,9 +244,14 @@ impl ClientBuilder {
         self
     }
 
+    /// The configured ones, and then the remembered ones.
     fn parsed_endpoints(&self) -> Result<Vec<Endpoint>> {
         let scheme = if self.security.authorities.is_some() { "https" } else { "http" };
-        self.endpoints.iter().map(|endpoint| Endpoint::parse(endpoint, scheme)).collect()
+        self.endpoints
+            .iter()
+            .chain(&self.remembered)
+            .map(|endpoint| Endpoint::parse(endpoint, scheme))
+            .collect()
     }
 
     /// Creates only the default transport, with these settings, for programs that call RPCs directly.
@@ -238,8 +260,13 @@ impl ClientBuilder {
     /// As [`Self::build`].
     pub fn build_transport(&self) -> Result<GrpcTransport> {
         let security = self.security.open()?;
-        self.parsed_endpoints()?.iter().try_for_each(|endpoint| security.check(endpoint))?;
-        let grpc = GrpcTransport::new(self.connect_timeout).with_security(security);
+        let endpoints = self.parsed_endpoints()?;
+        endpoints.iter().try_for_each(|endpoint| security.check(endpoint))?;
+        let configured = &endpoints[..self.endpoints.len()];
+        let grpc = GrpcTransport::for_cluster(self.connect_timeout, security, configured);
+        if !self.remembered.is_empty() {
+            grpc.remember(self.remembered_cluster.as_deref())?;
+        }
         Ok(if self.share_reads { grpc } else { grpc.with_reads_alone() })
     }
 

@@ -89,6 +89,7 @@ struct Inner {
     unreached: bool,
     /// Maximum number of nodes can't be reached.
     no_quorum: bool,
+    wrong_cluster: bool,
 }
 
 /// Why a call failed, whether it took effect, and whether to try again.
@@ -142,6 +143,7 @@ impl Error {
             behind: false,
             unreached: false,
             no_quorum: false,
+            wrong_cluster: false,
         }))
     }
 
@@ -307,6 +309,25 @@ impl Error {
     #[must_use]
     pub fn no_leader(&self) -> bool {
         self.0.no_quorum || says_no_leader(self) || self.attempts().iter().any(says_no_leader)
+    }
+
+    /// Returns whether the call failed because an address leads to another cluster than the client's.
+    /// The call has done nothing in that cluster.
+    #[must_use]
+    pub fn is_wrong_cluster(&self) -> bool {
+        self.0.wrong_cluster
+    }
+
+    /// The same error, with the description of the attempt that reached another cluster.
+    pub(crate) fn because_of_wrong_cluster(mut self, attempt: &Self) -> Self {
+        self.0.message = format!(
+            "{}; before that: {}: {}",
+            self.message(),
+            attempt.endpoint().unwrap_or_default(),
+            attempt.message()
+        );
+        self.0.wrong_cluster = true;
+        self
     }
 
     pub(crate) fn with_no_quorum(mut self, no_quorum: bool) -> Self {

@@ -2,7 +2,7 @@
 //! never makes a call only to find out. No I/O.
 
 use std::{
-    collections::HashMap,
+    collections::{HashMap, HashSet},
     sync::{Mutex, MutexGuard},
     time::Duration,
 };
@@ -44,6 +44,9 @@ struct State {
     /// The leader of the log that was written last: the best guess for a log without a known
     /// leader.
     latest: Option<Endpoint>,
+    /// Addresses that led to another cluster. Hints to them are ignored until they answer, so that
+    /// the client tries each node in turn: it may know the leader by another address.
+    foreign: HashSet<Endpoint>,
 }
 
 /// Shared by all clones of a client.
@@ -164,7 +167,9 @@ impl Routing {
     /// Records that `endpoint` has answered a read. `round_trip` is given if the replica did not
     /// have to wait.
     pub(crate) fn answered(&self, endpoint: &Endpoint, round_trip: Option<Duration>) {
-        self.state().replicas.answered(endpoint, round_trip, runtime::now());
+        let mut state = self.state();
+        state.foreign.remove(endpoint);
+        state.replicas.answered(endpoint, round_trip, runtime::now());
     }
 
     /// Records that `endpoint` could not serve a read.
@@ -201,11 +206,14 @@ impl Routing {
         later.next().unwrap_or(state.replicas.first()).clone()
     }
 
-    /// Remembers a leader and returns its address. `None` if a later leader is known.
+    /// Remembers a leader and returns its address. `None` if a later leader is known, or if the
+    /// address leads to another cluster.
     pub(crate) fn learn(&self, log: &str, hint: &Leader) -> Option<Endpoint> {
         let endpoint = self.named(&hint.address).ok()?;
         let mut state = self.state();
-        if state.leaders.get(log).is_some_and(|known| known.term > hint.term) {
+        if state.leaders.get(log).is_some_and(|known| known.term > hint.term)
+            || state.foreign.contains(&endpoint)
+        {
             return None;
         }
         state.add(&endpoint);
@@ -216,10 +224,19 @@ impl Routing {
     /// Records that `endpoint` accepted a write in `term`, so it leads.
     pub(crate) fn confirm(&self, log: &str, endpoint: &Endpoint, term: u64) {
         let mut state = self.state();
+        state.foreign.remove(endpoint);
         match state.leaders.get(log) {
             Some(known) if known.term > term => {}
             Some(known) if known.term == term && known.endpoint == *endpoint => {}
             _ => state.set(log, endpoint.clone(), term),
+        }
+    }
+
+    /// Records that `endpoint` leads to another cluster.
+    pub(crate) fn found_foreign(&self, endpoint: &Endpoint) {
+        let mut state = self.state();
+        if state.replicas.endpoints().any(|known| known == endpoint) {
+            state.foreign.insert(endpoint.clone());
         }
     }
 

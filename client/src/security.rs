@@ -5,7 +5,6 @@ use std::{
     fmt, fs,
     path::{Path, PathBuf},
     sync::{Arc, Mutex},
-    task::{Context, Poll},
     time::Duration,
 };
 
@@ -17,14 +16,7 @@ use quorate_tls::{
     renewal::{Found, Renewal},
     session::{self, Oldest, Protocol, Wanted},
 };
-use tonic::{
-    body::Body,
-    codegen::{
-        Service,
-        http::{HeaderValue, Request, Uri, header::AUTHORIZATION},
-    },
-    transport::Channel,
-};
+use tonic::codegen::http::{HeaderMap, HeaderValue, Uri, header::AUTHORIZATION};
 
 use crate::{
     access::AccessToken,
@@ -179,6 +171,16 @@ pub(crate) struct Shown {
 }
 
 impl Shown {
+    /// Adds the credentials to the headers of a call.
+    pub(crate) fn add_to(&self, headers: &mut HeaderMap) {
+        if let Some(header) = &self.header {
+            headers.insert(AUTHORIZATION, header.clone());
+        }
+        if let Some(name) = &self.acting_for {
+            headers.insert(quorate_proto::ACTING_FOR, name.clone());
+        }
+    }
+
     /// The same error. If the token was refused and the file has a new one, another attempt helps: so
     /// a token can be replaced while streams that began with the old one are open.
     pub(crate) fn check_refusal(&self, error: Error) -> Error {
@@ -211,40 +213,6 @@ impl Shown {
     pub(crate) fn is_outdated(&self) -> bool {
         let now = self.token.as_ref().map(|token| token.current(Duration::ZERO));
         now.is_some_and(|now| now.is_ok_and(|now| Some(now) != self.header))
-    }
-}
-
-/// A connection whose requests carry a token.
-#[derive(Clone)]
-pub(crate) struct AuthorizedChannel {
-    channel: Channel,
-    header: Option<HeaderValue>,
-    acting_for: Option<HeaderValue>,
-}
-
-impl AuthorizedChannel {
-    pub(crate) fn new(channel: Channel, shown: &Shown) -> Self {
-        Self { channel, header: shown.header.clone(), acting_for: shown.acting_for.clone() }
-    }
-}
-
-impl Service<Request<Body>> for AuthorizedChannel {
-    type Response = <Channel as Service<Request<Body>>>::Response;
-    type Error = <Channel as Service<Request<Body>>>::Error;
-    type Future = <Channel as Service<Request<Body>>>::Future;
-
-    fn poll_ready(&mut self, context: &mut Context<'_>) -> Poll<Result<(), Self::Error>> {
-        self.channel.poll_ready(context)
-    }
-
-    fn call(&mut self, mut request: Request<Body>) -> Self::Future {
-        if let Some(header) = &self.header {
-            request.headers_mut().insert(AUTHORIZATION, header.clone());
-        }
-        if let Some(name) = &self.acting_for {
-            request.headers_mut().insert(quorate_proto::ACTING_FOR, name.clone());
-        }
-        self.channel.call(request)
     }
 }
 

@@ -66,7 +66,9 @@ impl FailedAttempts {
             self.report = Some(error.clone().with_attempts(Vec::new()));
         }
         // The client's own timeout says less than the node's earlier answer.
-        let explains = |old: &Error| old.endpoint() == error.endpoint() && is_stale(old);
+        let explains = |old: &Error| {
+            old.endpoint() == error.endpoint() && (is_stale(old) || old.is_wrong_cluster())
+        };
         if is_own_timeout(error) && self.failures.iter().any(explains) {
             return;
         }
@@ -101,8 +103,13 @@ impl FailedAttempts {
                 || error.is_unreached() && reason.is_from_node()
                 || is_redirect(&error) && reason.is_from_node() && !is_redirect(reason)
         };
-        let error = match reason {
-            Some(reason) if says_more(reason) => {
+        let astray = self.failures.iter().rfind(|failure| failure.is_wrong_cluster());
+        let error = match (astray, reason) {
+            // A redirect or a timeout does not show why the leader was not reached.
+            (Some(astray), _) if is_redirect(&error) || is_own_timeout(&error) => {
+                error.because_of_wrong_cluster(astray)
+            }
+            (_, Some(reason)) if says_more(reason) => {
                 let at = reason.endpoint().map(|at| format!(" (from {at})")).unwrap_or_default();
                 let message = format!("{}; before that: {}{at}", error.message(), reason.message());
                 error.with_message(message)

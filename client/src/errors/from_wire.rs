@@ -3,7 +3,7 @@
 use std::{error::Error as StdError, time::Duration};
 
 use prost::Message;
-use quorate_proto::v1 as wire;
+use quorate_proto::{cluster::WRONG_CLUSTER, v1 as wire};
 use tonic::{Code, Status};
 
 use super::{Effect, Error, ErrorKind, Inner, Leader};
@@ -39,12 +39,26 @@ impl Error {
         }))
     }
 
+    /// Another cluster's refusal says nothing about the client's, so it counts as a failure on the way.
+    pub(crate) fn wrong_cluster(detail: wire::ErrorDetail) -> Self {
+        let mut error = Self::broken(Effect::None, detail.message);
+        error.0.wrong_cluster = true;
+        error
+    }
+
     /// Creates an error from the status of a failed call. `write` is whether the call would have
     /// changed something. For transports and test doubles.
     #[must_use]
     pub fn from_status(status: &Status, write: bool) -> Self {
         if let Some(detail) = detail_of(status) {
-            return Self::from_detail(detail);
+            return match status.metadata().contains_key(WRONG_CLUSTER) {
+                true => Self::wrong_cluster(detail),
+                false => Self::from_detail(detail),
+            };
+        }
+        // The transport has held the call back.
+        if let Some(error) = status.source().and_then(|cause| cause.downcast_ref::<Self>()) {
+            return error.clone();
         }
         let effect = match write && !never_sent(status) {
             true => Effect::Unknown,

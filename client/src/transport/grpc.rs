@@ -1,10 +1,6 @@
 //! The real transport: gRPC over HTTP/2.
 
-use std::{
-    collections::HashMap,
-    sync::{Arc, Mutex},
-    time::Duration,
-};
+use std::{sync::Arc, time::Duration};
 
 use async_trait::async_trait;
 use futures::{StreamExt, TryStreamExt};
@@ -13,88 +9,63 @@ use quorate_proto::{
     copy::v1::{self as copy, copy_service_client::CopyServiceClient},
     v1::{self as wire, log_service_client::LogServiceClient, read_answer::Result as Answered},
 };
-use quorate_tls::connector::Coalescing;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc::UnboundedReceiver};
+use tokio::sync::mpsc::UnboundedReceiver;
 use tokio_stream::wrappers::UnboundedReceiverStream;
 use tonic::{Request, Status, transport::Channel};
 
-use super::{Answers, Endpoint, Requests, Transport, lane, receive};
+use super::{
+    Answers, Endpoint, Requests, Transport,
+    channel::AuthorizedChannel,
+    connections::{Connections, Purpose, WATCH_CONNECTIONS},
+    guard::Guard,
+    lane, receive,
+};
 use crate::{
     errors::{Effect, Error, ErrorKind, Result},
     runtime,
-    security::{AuthorizedChannel, Security, Shown},
+    security::{Security, Shown},
 };
 
 /// Largest answer that is accepted: much more than the largest batch, so that nodes may raise their
 /// limit.
 const MAX_MESSAGE_BYTES: usize = 32 * 1024 * 1024;
 
-/// Flow-control window of one stream. Enough to use a link of 10 Gbit/s and 3 ms fully.
-pub(super) const STREAM_WINDOW_BYTES: u32 = 4 * 1024 * 1024;
-
-/// Flow-control window of a connection, shared by its streams.
-pub(super) const CONNECTION_WINDOW_BYTES: u32 = 16 * 1024 * 1024;
-
-/// Exports cross long distances, so they have a connection of their own, whose windows are this many times larger:
-/// enough for 160 MB/s at a round trip of 100 ms.
-const EXPORT_WINDOWS: u32 = 4;
-
-/// Tails without records are made to be many, and nodes limit the streams of a connection. So they are spread over
-/// this many connections of their own, where they can't hold up other calls.
-const WATCH_CONNECTIONS: u32 = 4;
-
-/// A producer keeps its stream open. Producers may take half of the streams that nodes allow a connection by default,
-/// and further ones get further connections.
-const APPEND_STREAMS: usize = 500;
-
-/// A connection counts as broken if the node does not answer for this long: interval + timeout.
-const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(5);
-const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(2);
-
-/// What a connection is used for.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-enum Purpose {
-    Calls,
-    Exports,
-    /// With a number below [`WATCH_CONNECTIONS`].
-    Watches(u32),
-
-    /// For the producers that don't fit on the connection for calls.
-    Appends(u32),
-}
-
-#[derive(Clone, Debug)]
-struct Connection {
-    channel: Channel,
-    /// For reads that may be held back by their window (`receive`).
-    held_back: Arc<Semaphore>,
-    append_streams: Arc<Semaphore>,
-}
-
 /// The default transport: gRPC over HTTP/2, with one connection to each node. A connection is made
 /// when it is first needed, and again after it breaks.
 #[derive(Debug)]
 pub struct GrpcTransport {
-    connect_timeout: Duration,
-    security: Security,
-    /// Only grows, up to a few for each node.
-    connections: Mutex<HashMap<(Endpoint, Purpose), Connection>>,
+    connections: Arc<Connections>,
+    guard: Arc<Guard>,
     /// `None`: each read is a separate call.
     lanes: Option<lane::Lanes>,
 }
 
 impl GrpcTransport {
-    /// Creates a transport that waits for a connection for at most `connect_timeout`.
+    /// Creates a transport that waits for a connection for at most `connect_timeout`. It calls any
+    /// cluster; one from [`build_transport`](crate::ClientBuilder::build_transport) stays in its own.
     #[must_use]
     pub fn new(connect_timeout: Duration) -> Self {
-        let lanes = Some(lane::Lanes::default());
-        let (security, connections) = (Security::default(), Mutex::default());
-        Self { connect_timeout, security, connections, lanes }
+        Self::for_cluster(connect_timeout, Security::default(), &[])
     }
 
-    pub(crate) fn with_security(mut self, security: Security) -> Self {
-        self.security = security;
-        self
+    /// A transport that stays in the cluster at the `configured` addresses.
+    pub(crate) fn for_cluster(
+        connect_timeout: Duration,
+        security: Security,
+        configured: &[Endpoint],
+    ) -> Self {
+        let connections = Arc::new(Connections::new(connect_timeout, security));
+        let guard = Arc::new(Guard::new(connections.clone(), configured));
+        Self { connections, guard, lanes: Some(lane::Lanes::default()) }
+    }
+
+    /// See [`ClientBuilder::remembered_endpoints`](crate::ClientBuilder::remembered_endpoints).
+    pub(crate) fn remember(&self, cluster: Option<&str>) -> Result<()> {
+        let parse = |mark: &str| {
+            mark.parse().map_err(|_| Error::invalid(format!("{mark:?} is not a cluster id")))
+        };
+        self.guard.remember(cluster.map(parse).transpose()?);
+        Ok(())
     }
 
     /// Makes a call for each read. By default, small reads to the same node share a stream. See
@@ -105,55 +76,19 @@ impl GrpcTransport {
         self
     }
 
-    fn connection(&self, to: &Endpoint) -> Result<Connection> {
-        self.connection_for(to, Purpose::Calls)
-    }
-
-    fn connection_for(&self, to: &Endpoint, purpose: Purpose) -> Result<Connection> {
-        let key = (to.clone(), purpose);
-        let windows = if purpose == Purpose::Exports { EXPORT_WINDOWS } else { 1 };
-        let mut connections = self.connections.lock().expect("nothing panics while holding it");
-        if let Some(connection) = connections.get(&key) {
-            return Ok(connection.clone());
-        }
-        let connector = self.security.connector(to)?;
-        let endpoint = tonic::transport::Endpoint::from_shared(to.as_str().to_owned())
-            .map_err(|e| Error::invalid(format!("{to} is not the address of a node: {e}")))?
-            .initial_stream_window_size(windows * STREAM_WINDOW_BYTES)
-            .initial_connection_window_size(windows * CONNECTION_WINDOW_BYTES)
-            .http2_keep_alive_interval(KEEP_ALIVE_INTERVAL)
-            .keep_alive_timeout(KEEP_ALIVE_TIMEOUT);
-        let channel = match connector {
-            Some(connector) => endpoint
-                .connect_timeout(self.connect_timeout)
-                .connect_with_connector_lazy(Coalescing(connector)),
-            None => {
-                endpoint.connect_with_connector_lazy(Coalescing::plaintext(self.connect_timeout))
-            }
-        };
-        let held_back = Arc::new(Semaphore::new(receive::HELD_BACK));
-        let append_streams = Arc::new(Semaphore::new(APPEND_STREAMS));
-        let connection = Connection { channel, held_back, append_streams };
-        connections.insert(key, connection.clone());
-        Ok(connection)
-    }
-
-    /// A channel that can take another append stream. The stream has to keep the permit.
-    fn channel_for_appends(&self, to: &Endpoint) -> Result<(Channel, OwnedSemaphorePermit)> {
-        let (mut connection, mut number) = (self.connection(to)?, 0);
-        loop {
-            if let Ok(permit) = connection.append_streams.try_acquire_owned() {
-                return Ok((connection.channel, permit));
-            }
-            connection = self.connection_for(to, Purpose::Appends(number))?;
-            number += 1;
+    fn authorized(&self, to: &Endpoint, channel: Channel, shown: &Shown) -> AuthorizedChannel {
+        AuthorizedChannel {
+            channel,
+            to: to.clone(),
+            shown: shown.clone(),
+            guard: self.guard.clone(),
         }
     }
 
     /// The channel for a call, and the credentials that it presents.
     fn channel(&self, to: &Endpoint) -> Result<(AuthorizedChannel, Shown)> {
-        let shown = self.security.show(to)?;
-        Ok((AuthorizedChannel::new(self.connection(to)?.channel, &shown), shown))
+        let shown = self.connections.security.show(to)?;
+        Ok((self.authorized(to, self.connections.for_calls(to)?.channel, &shown), shown))
     }
 
     fn log_service(&self, to: &Endpoint) -> Result<(LogServiceClient<AuthorizedChannel>, Shown)> {
@@ -170,7 +105,7 @@ impl GrpcTransport {
         timeout: Duration,
     ) -> Result<lane::Outcome> {
         let Some(lanes) = &self.lanes else { return Ok(None) };
-        let shown = self.security.show(to)?;
+        let shown = self.connections.security.show(to)?;
         let stub = || Ok(self.log_service(to)?.0);
         let answer = lanes.read((to, &shown), stub, read(), timeout).await;
         answer.map_err(|error| shown.check_refusal(error))
@@ -200,7 +135,7 @@ impl GrpcTransport {
         let answers = within(to, timeout, false, stub.read(request)).await;
         let answers = answers.map_err(|error| shown.check_refusal(error))?;
         // The messages of a read are large, except for the last one.
-        let held_back = self.connection(to)?.held_back;
+        let held_back = self.connections.for_calls(to)?.held_back;
         Ok(receive::queued(to, named(to, false, answers), Some(held_back)))
     }
 
@@ -271,8 +206,9 @@ macro_rules! grpc_transport {
                 requests: Requests,
                 timeout: Duration,
             ) -> Result<Answers<wire::AppendStreamResponse>> {
-                let (shown, (channel, permit)) = (self.security.show(to)?, self.channel_for_appends(to)?);
-                let mut stub = LogServiceClient::new(AuthorizedChannel::new(channel, &shown))
+                let shown = self.connections.security.show(to)?;
+                let (channel, permit) = self.connections.for_appends(to)?;
+                let mut stub = LogServiceClient::new(self.authorized(to, channel, &shown))
                     .max_decoding_message_size(MAX_MESSAGE_BYTES);
                 let requests = UnboundedReceiverStream::new(requests);
                 let answers = within(to, timeout, true, stub.append_stream(requests)).await;
@@ -328,7 +264,7 @@ macro_rules! grpc_transport {
                 let answers = within(to, timeout, false, stub.scan_table(request)).await;
                 let answers = answers.map_err(|error| shown.check_refusal(error))?;
                 let answers = named(to, false, answers).map_err(move |error| shown.check_refusal(error));
-                Ok(receive::queued(to, answers, Some(self.connection(to)?.held_back)))
+                Ok(receive::queued(to, answers, Some(self.connections.for_calls(to)?.held_back)))
             }
 
             async fn tail(
@@ -341,9 +277,9 @@ macro_rules! grpc_transport {
                     true => Purpose::Watches(crc32c::crc32c(request.log.as_bytes()) % WATCH_CONNECTIONS),
                     false => Purpose::Calls,
                 };
-                let shown = self.security.show(to)?;
-                let channel = self.connection_for(to, purpose)?.channel;
-                let mut stub = LogServiceClient::new(AuthorizedChannel::new(channel, &shown))
+                let shown = self.connections.security.show(to)?;
+                let channel = self.connections.for_purpose(to, purpose)?.channel;
+                let mut stub = LogServiceClient::new(self.authorized(to, channel, &shown))
                     .max_decoding_message_size(MAX_MESSAGE_BYTES);
                 let answers = within(to, timeout, false, stub.tail(request)).await;
                 let answers = answers.map_err(|error| shown.check_refusal(error))?;
@@ -357,9 +293,9 @@ macro_rules! grpc_transport {
                 requests: UnboundedReceiver<copy::ExportRequest>,
                 timeout: Duration,
             ) -> Result<Answers<copy::ExportResponse>> {
-                let shown = self.security.show(to)?;
-                let channel = self.connection_for(to, Purpose::Exports)?.channel;
-                let mut stub = CopyServiceClient::new(AuthorizedChannel::new(channel, &shown))
+                let shown = self.connections.security.show(to)?;
+                let channel = self.connections.for_purpose(to, Purpose::Exports)?.channel;
+                let mut stub = CopyServiceClient::new(self.authorized(to, channel, &shown))
                     .max_decoding_message_size(MAX_MESSAGE_BYTES);
                 let call = stub.export(UnboundedReceiverStream::new(requests));
                 let answers = within(to, timeout, false, call).await;

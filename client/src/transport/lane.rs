@@ -22,12 +22,13 @@ use tonic::codegen::http::HeaderValue;
 
 use super::{
     Answers, Endpoint,
+    channel::AuthorizedChannel,
     grpc::{named, within},
 };
 use crate::{
     errors::{Effect, Error, ErrorKind, Result},
     runtime::{self, Instant},
-    security::{AuthorizedChannel, Shown},
+    security::Shown,
 };
 
 /// A read is small if it asks for at most this many records or bytes. If its answer is too large

@@ -4,8 +4,11 @@
 //! [`ClientBuilder::transport`](crate::ClientBuilder::transport). Retries are made above this
 //! trait, never in it.
 
+mod channel;
+mod connections;
 mod endpoint;
 mod grpc;
+mod guard;
 mod lane;
 mod receive;
 

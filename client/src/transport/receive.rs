@@ -15,7 +15,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 
 use super::{
     Answers, Endpoint,
-    grpc::{CONNECTION_WINDOW_BYTES, STREAM_WINDOW_BYTES},
+    connections::{CONNECTION_WINDOW_BYTES, STREAM_WINDOW_BYTES},
 };
 use crate::{
     errors::{Error, Result},

@@ -16,6 +16,8 @@ use quorate_proto::{
 use tempfile::TempDir;
 use tonic::{Request, Status, transport::Channel};
 
+use super::proxy::Proxy;
+
 pub const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Nodes that are killed when this is dropped. Then their folder is removed.
@@ -100,6 +102,18 @@ impl Cluster {
         }
         this.run_all(settings).await;
         (this, proxies)
+    }
+
+    /// Starts nodes whose advertised addresses for clients all lead to the port `to`.
+    pub async fn start_advertising(nodes: usize, to: u16) -> (Self, Vec<Proxy>) {
+        let mut this = Self::prepare(nodes);
+        let mut proxies = Vec::new();
+        for (ports, addresses) in this.ports.iter().zip(&mut this.addresses) {
+            let advertised = ports.first() + 3;
+            addresses.advertise_client = format!("127.0.0.1:{advertised}");
+            proxies.push(Proxy::start(advertised, to).await);
+        }
+        (this.started("").await, proxies)
     }
 
     /// A first start of a cluster in which only the nodes `there` run.

@@ -4,9 +4,16 @@ use std::time::{Duration, Instant};
 
 use quorate_client::{AckLevel, Client, Consistency, Level, Route};
 use quorate_local::until;
-use quorate_proto::v1::{Ack, AppendRequest, Effect, ErrorKind, Level as WireLevel};
+use quorate_proto::v1::{
+    Ack, AppendRequest, AppendStreamRequest, Effect, ErrorKind, Level as WireLevel,
+    append_stream_response::Result as Answer,
+};
 
-use crate::service::{all, append_if, cluster::Cluster, create, part, read};
+use crate::service::{
+    all, append_if,
+    cluster::{Cluster, TIMEOUT},
+    create, part, read,
+};
 
 fn client(cluster: &Cluster) -> Client {
     let endpoints = (0..3).map(|n| cluster.addresses(n).1);
@@ -160,4 +167,34 @@ async fn what_all_have_applied_survives_two_crashes_of_a_follower() {
     let found = async || read(&mut cluster.logs(crashes), all("l", WireLevel::Eventual)).await;
     let (values, ..) = until(Duration::from_secs(30), found).await.expect("an answer");
     assert_eq!(values, ["a"]);
+}
+
+#[tokio::test]
+async fn a_leader_that_has_handed_over_gives_a_full_receipt() {
+    let mut cluster = Cluster::start(3, "").await;
+    let leader = cluster.leader().await;
+    let successor = (leader + 1) % 3;
+    create(&mut cluster.logs(leader), "l").await;
+    cluster.kill((leader + 2) % 3);
+    // The first append holds back the answer to the second for as long as this node leads.
+    let appends = [(0, Ack::All), (1, Ack::Quorum)]
+        .map(|(tag, ack)| AppendStreamRequest { tag, append: Some(request("v", ack)) });
+    let answers = cluster.logs(leader).append_stream(tokio_stream::iter(appends)).await;
+    let mut answers = answers.expect("a stream").into_inner();
+    let applied =
+        async || match read(&mut cluster.logs(leader), all("l", WireLevel::Eventual)).await {
+            Ok((values, _)) if values.len() == 2 => Ok(()),
+            other => Err(format!("{other:?}")),
+        };
+    until(TIMEOUT, applied).await.expect("both appends");
+    let client = client(&cluster).with_timeout(TIMEOUT);
+    let admin = client.admin(&client.endpoints()[leader]);
+    admin.transfer_leader(0, Some(successor as u64 + 1)).await.expect("a new leader");
+
+    answers.message().await.expect("the first answer");
+    let second = answers.message().await.expect("no error").and_then(|answer| answer.result);
+    let Some(Answer::Ok(appended)) = second else { panic!("{second:?}") };
+    let mut running = [leader as u64 + 1, successor as u64 + 1];
+    running.sort_unstable();
+    assert_eq!(appended.durable_on, running);
 }

@@ -28,6 +28,7 @@ mod many;
 mod members;
 mod message_sizes;
 mod metrics;
+mod outdated_rules;
 mod placement;
 mod proxy;
 mod quotas;
@@ -48,6 +49,7 @@ mod truth;
 mod unread;
 mod upgrade;
 mod watched;
+mod wrong_cluster;
 mod zones;
 
 use cluster::detail;

@@ -6,7 +6,18 @@ pub const DEFAULT: &str = "127.0.0.1:7101,7102,7103";
 /// At least one endpoint, in the order given. Each has a host and a port, and `http://` or `https://` if
 /// that was given.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Endpoints(Vec<String>);
+pub struct Endpoints {
+    all: Vec<String>,
+    pub(crate) remembered: Remembered,
+}
+
+/// The endpoints that a cluster has advertised, as opposed to those that the user gave.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Remembered {
+    pub urls: Vec<String>,
+    /// The [mark](quorate_proto::cluster) of that cluster, if it is known.
+    pub cluster: Option<String>,
+}
 
 impl Endpoints {
     /// All of them as URLs. `tls`: those without `http://` or `https://` speak TLS.
@@ -17,13 +28,13 @@ impl Endpoints {
             true => endpoint.clone(),
             false => format!("{scheme}://{endpoint}"),
         };
-        self.0.iter().map(url).collect()
+        self.all.iter().map(url).collect()
     }
 }
 
 impl std::fmt::Display for Endpoints {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str(&self.0.join(","))
+        f.write_str(&self.all.join(","))
     }
 }
 
@@ -86,7 +97,11 @@ impl std::str::FromStr for Endpoints {
                 list.push(endpoint);
             }
         }
-        if list.is_empty() { Err(BadEndpoint::Empty) } else { Ok(Self(list)) }
+        if list.is_empty() {
+            Err(BadEndpoint::Empty)
+        } else {
+            Ok(Self { all: list, remembered: Remembered::default() })
+        }
     }
 }
 

@@ -50,7 +50,13 @@ pub fn listening_client(
 /// The settings of a client for the cluster in the global options.
 #[must_use]
 pub fn builder(global: &Global) -> ClientBuilder {
-    let mut builder = Client::builder().endpoints(global.endpoints());
+    let given = global.given_endpoints.as_ref();
+    let remembered = given.map(|given| given.remembered.clone()).unwrap_or_default();
+    let mut configured = global.endpoints();
+    configured.retain(|url| !remembered.urls.contains(url));
+    let mut builder = Client::builder()
+        .endpoints(configured)
+        .remembered_endpoints(remembered.urls, remembered.cluster);
     if let Some(file) = &global.ca {
         builder = builder.ca_file(file);
     }

@@ -51,10 +51,18 @@ struct Nodes<'a> {
     client: &'a Client,
     all: Vec<Endpoint>,
     next: usize,
+    /// The last refusal by another cluster. The leader may be in `all` under another address.
+    foreign: Option<Error>,
     end: Instant,
 }
 
 impl Nodes<'_> {
+    /// The error to report if `last` ends the attempts.
+    fn reason(&mut self, last: Error) -> Error {
+        let is_redirect = last.kind() == ErrorKind::NotLeader && last.effect() == Effect::None;
+        self.foreign.take().filter(|_| is_redirect).unwrap_or(last)
+    }
+
     /// Where to try again after `error`. `None`: it is final.
     async fn after(&mut self, error: &Error) -> Option<Endpoint> {
         let elsewhere = matches!(
@@ -65,7 +73,11 @@ impl Nodes<'_> {
             return None;
         }
         let leader = error.leader().and_then(|leader| self.client.node_at(&leader.address).ok());
-        if leader.is_some() {
+        if error.is_wrong_cluster() {
+            self.foreign = Some(error.clone());
+        }
+        let foreign = self.foreign.as_ref().and_then(Error::endpoint);
+        if leader.as_ref().is_some_and(|leader| Some(leader.as_str()) != foreign) {
             return leader;
         }
         self.next += 1;
@@ -87,7 +99,7 @@ impl Access {
 
     fn nodes(&self) -> Nodes<'_> {
         let end = Instant::now() + self.client.timeout();
-        Nodes { client: &self.client, all: self.client.endpoints(), next: 0, end }
+        Nodes { client: &self.client, all: self.client.endpoints(), next: 0, foreign: None, end }
     }
 
     /// Asks the first node that answers.
@@ -103,7 +115,9 @@ impl Access {
         loop {
             match ask(&self.client.admin(&node)).await {
                 Ok(answer) => return Ok(answer),
-                Err(error) => node = nodes.after(&error).await.ok_or(error)?,
+                Err(error) => {
+                    node = nodes.after(&error).await.ok_or_else(|| nodes.reason(error))?
+                }
             }
         }
     }
@@ -185,7 +199,7 @@ impl Access {
                 let advice = "quorate access list shows whether the change was made";
                 return Err(Failure::from(error).advise(advice));
             }
-            node = nodes.after(&error).await.ok_or(error)?;
+            node = nodes.after(&error).await.ok_or_else(|| nodes.reason(error))?;
         }
     }
 }

@@ -11,8 +11,14 @@ use std::{
 
 use futures::future::select_ok;
 use serde::{Deserialize, Serialize};
+use uuid::Uuid;
 
-use crate::{options::Global, output::units, sdk};
+use crate::{
+    endpoints::{Endpoints, Remembered},
+    options::Global,
+    output::units,
+    sdk,
+};
 
 /// After this time any command asks for the members again, milliseconds.
 const OUTDATED_MS: u64 = 600_000;
@@ -29,6 +35,8 @@ struct Known {
     /// The profile's endpoints. With others, it may be another cluster.
     listed: Vec<String>,
     members: BTreeSet<String>,
+    /// The [mark](quorate_proto::cluster) of the members' cluster. Earlier releases stored none.
+    cluster: Option<String>,
     /// The endpoints in `listed` that have left the cluster.
     removed: BTreeSet<String>,
     asked_ms: u64,
@@ -64,6 +72,9 @@ impl Members {
             nodes.filter_map(|node| Some(this.url(node["client"].as_str()?))).collect();
         if nodes.iter().any(|node| this.known.listed.contains(node)) {
             this.nearby = nodes;
+            let cluster = list["cluster_id"].as_str().and_then(|id| id.parse::<Uuid>().ok());
+            let cluster = cluster.filter(|id| !id.is_nil()).map(|id| id.to_string());
+            this.known.cluster = this.known.cluster.take().or(cluster);
         }
         this
     }
@@ -75,11 +86,16 @@ impl Members {
 
     /// `global` with all endpoints: the profile's first.
     fn add_to(&self, global: &Global) -> Global {
-        let Known { listed, members, removed, .. } = &self.known;
+        let Known { listed, members, removed, cluster, .. } = &self.known;
         let others: BTreeSet<_> =
             members.iter().chain(&self.nearby).filter(|at| !listed.contains(at)).collect();
+        let urls = others.iter().copied().cloned().collect();
         let all = listed.iter().filter(|at| !removed.contains(*at)).chain(others);
-        let all = all.map(String::as_str).collect::<Vec<_>>().join(",").parse().ok();
+        let mut all =
+            all.map(String::as_str).collect::<Vec<_>>().join(",").parse::<Endpoints>().ok();
+        if let Some(all) = &mut all {
+            all.remembered = Remembered { urls, cluster: cluster.clone() };
+        }
         Global { given_endpoints: all.or_else(|| global.given_endpoints.clone()), ..global.clone() }
     }
 
@@ -87,8 +103,13 @@ impl Members {
     pub async fn complete(mut self, global: &Global, about_members: bool) -> Global {
         let now_ms = units::now_ms();
         if about_members || now_ms.abs_diff(self.known.asked_ms) > OUTDATED_MS {
-            let asked = tokio::time::timeout(ASK_FOR, ask(&self.add_to(global))).await;
-            if let Ok(Some(members)) = asked {
+            let mut asked = ask(&self.add_to(global)).await;
+            if asked.is_none() && !self.known.removed.is_empty() {
+                // The profile's addresses may lead to a cluster that has replaced the remembered one.
+                asked = ask(global).await;
+            }
+            if let Some(Answer { cluster, members }) = asked {
+                self.known.cluster = Some(cluster);
                 self.learn(members.iter().map(|address| self.url(address)).collect());
             }
             self.known.asked_ms = now_ms;
@@ -113,19 +134,31 @@ impl Members {
     }
 }
 
+/// A cluster's mark, and the client addresses of its members.
+struct Answer {
+    cluster: String,
+    members: Vec<String>,
+}
+
 /// The members by the first node that answers and has caught up. `None` also if this caller may not see them.
-async fn ask(global: &Global) -> Option<Vec<String>> {
+async fn ask(global: &Global) -> Option<Answer> {
     let client = sdk::builder(global).build().ok()?;
     let endpoints = client.endpoints();
     let calls = endpoints.iter().map(|endpoint| {
         Box::pin(async {
             let status = client.admin(endpoint).status().await.map_err(drop)?;
             let first = status.groups.into_iter().next().filter(|group| group.age_ms.is_some());
-            first.and_then(|group| group.members).ok_or(())
+            let members = first.and_then(|group| group.members).ok_or(())?.nodes;
+            let id = Uuid::from_slice(&status.cluster_id).map_err(drop)?;
+            let disk = Uuid::from_slice(&status.node_uuid).map_err(drop)?;
+            Ok::<_, ()>(Answer {
+                cluster: format!("{id}/{}/{disk}", status.node_id),
+                members: members.into_iter().map(|member| member.client_address).collect(),
+            })
         })
     });
-    let (members, _) = select_ok(calls).await.ok()?;
-    Some(members.nodes.into_iter().map(|member| member.client_address).collect())
+    let (answer, _) = tokio::time::timeout(ASK_FOR, select_ok(calls)).await.ok()?.ok()?;
+    Some(answer)
 }
 
 #[cfg(test)]
@@ -145,6 +178,8 @@ mod tests {
         learn(&["b:1", "a:1"]);
         assert_eq!(open("a:1").add_to(&global("a:1")).endpoints(), ["http://a:1", "http://b:1"]);
         assert_eq!(open("x:1").add_to(&global("x:1")).endpoints(), ["http://x:1"]);
+        let endpoints = open("a:1").add_to(&global("a:1")).given_endpoints.unwrap();
+        assert_eq!(endpoints.remembered.urls, ["http://b:1"], "it may lead to another cluster");
         learn(&["b:1", "c:1"]);
         assert_eq!(open("a:1").add_to(&global("a:1")).endpoints(), ["http://b:1", "http://c:1"]);
     }

@@ -73,6 +73,9 @@ fn connection_advice(message: &str) -> Option<&'static str> {
 
 /// What the user can do; `None` if the message is enough.
 fn advice(error: &Error) -> Option<String> {
+    if error.is_wrong_cluster() {
+        return Some("name every node of the cluster in --endpoints or in the profile".into());
+    }
     // The node is healthy, and the other replicas don't have these records either.
     if error.message().contains(" the archive, ") {
         let verify = || "quorate archive verify shows which records are affected".into();

@@ -31,6 +31,8 @@ struct State {
     last_explanation: Option<Instant>,
     /// What a node last reported about the leader.
     leader_report: Option<(Instant, String)>,
+    /// The last refusal by another cluster, which explains why the leader is not reached.
+    wrong_cluster: Option<(Instant, String)>,
 }
 
 impl Explainer {
@@ -50,11 +52,17 @@ impl Explainer {
         if let Some(report) = waiting.failure.and_then(leader_report) {
             state.leader_report = Some((now, report));
         }
+        if let Some(failure) = waiting.failure.filter(|failure| failure.is_wrong_cluster()) {
+            let report = format!("{}: {}", short(waiting.endpoint), failure.message());
+            state.wrong_cluster = Some((now, report));
+        }
         if waiting.since < LONG || state.last_explanation.is_some_and(|at| recent(at, AGAIN)) {
             return None;
         }
         state.last_explanation = Some(now);
-        let why = match (&state.leader_report, waiting.failure) {
+        let wrong_cluster =
+            state.wrong_cluster.as_ref().filter(|(at, _)| recent(*at, REPORT_COUNTS));
+        let why = match (wrong_cluster.or(state.leader_report.as_ref()), waiting.failure) {
             (Some((at, why)), _) if recent(*at, REPORT_COUNTS) => why.clone(),
             (_, Some(failure)) => {
                 format!("{}: {}", short(waiting.endpoint), plain(failure.message()))

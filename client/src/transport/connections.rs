@@ -1,0 +1,118 @@
+//! The connections of the gRPC transport: a few to each node, made when they are first needed.
+
+use std::{
+    collections::HashMap,
+    sync::{Arc, Mutex},
+    time::Duration,
+};
+
+use quorate_tls::connector::Coalescing;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tonic::transport::Channel;
+
+use super::{Endpoint, receive};
+use crate::{
+    errors::{Error, Result},
+    security::Security,
+};
+
+/// Flow-control window of one stream. Enough to use a link of 10 Gbit/s and 3 ms fully.
+pub(super) const STREAM_WINDOW_BYTES: u32 = 4 * 1024 * 1024;
+
+/// Flow-control window of a connection, shared by its streams.
+pub(super) const CONNECTION_WINDOW_BYTES: u32 = 16 * 1024 * 1024;
+
+/// Exports cross long distances, so they have a connection of their own, whose windows are this many times larger:
+/// enough for 160 MB/s at a round trip of 100 ms.
+const EXPORT_WINDOWS: u32 = 4;
+
+/// Tails without records are made to be many, and nodes limit the streams of a connection. So they are spread over
+/// this many connections of their own, where they can't hold up other calls.
+pub(super) const WATCH_CONNECTIONS: u32 = 4;
+
+/// A producer keeps its stream open. Producers may take half of the streams that nodes allow a connection by default,
+/// and further ones get further connections.
+const APPEND_STREAMS: usize = 500;
+
+/// A connection counts as broken if the node does not answer for this long: interval + timeout.
+const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(5);
+const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// What a connection is used for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(super) enum Purpose {
+    Calls,
+    Exports,
+    /// With a number below [`WATCH_CONNECTIONS`].
+    Watches(u32),
+
+    /// For the producers that don't fit on the connection for calls.
+    Appends(u32),
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct Connection {
+    pub(super) channel: Channel,
+    /// For reads that may be held back by their window (`receive`).
+    pub(super) held_back: Arc<Semaphore>,
+    append_streams: Arc<Semaphore>,
+}
+
+#[derive(Debug)]
+pub(super) struct Connections {
+    connect_timeout: Duration,
+    pub(super) security: Security,
+    /// Only grows, up to a few for each node.
+    open: Mutex<HashMap<(Endpoint, Purpose), Connection>>,
+}
+
+impl Connections {
+    pub(super) fn new(connect_timeout: Duration, security: Security) -> Self {
+        Self { connect_timeout, security, open: Mutex::default() }
+    }
+
+    pub(super) fn for_calls(&self, to: &Endpoint) -> Result<Connection> {
+        self.for_purpose(to, Purpose::Calls)
+    }
+
+    pub(super) fn for_purpose(&self, to: &Endpoint, purpose: Purpose) -> Result<Connection> {
+        let key = (to.clone(), purpose);
+        let windows = if purpose == Purpose::Exports { EXPORT_WINDOWS } else { 1 };
+        let mut connections = self.open.lock().expect("nothing panics while holding it");
+        if let Some(connection) = connections.get(&key) {
+            return Ok(connection.clone());
+        }
+        let connector = self.security.connector(to)?;
+        let endpoint = tonic::transport::Endpoint::from_shared(to.as_str().to_owned())
+            .map_err(|e| Error::invalid(format!("{to} is not the address of a node: {e}")))?
+            .initial_stream_window_size(windows * STREAM_WINDOW_BYTES)
+            .initial_connection_window_size(windows * CONNECTION_WINDOW_BYTES)
+            .http2_keep_alive_interval(KEEP_ALIVE_INTERVAL)
+            .keep_alive_timeout(KEEP_ALIVE_TIMEOUT);
+        let channel = match connector {
+            Some(connector) => endpoint
+                .connect_timeout(self.connect_timeout)
+                .connect_with_connector_lazy(Coalescing(connector)),
+            None => {
+                endpoint.connect_with_connector_lazy(Coalescing::plaintext(self.connect_timeout))
+            }
+        };
+        let held_back = Arc::new(Semaphore::new(receive::HELD_BACK));
+        let append_streams = Arc::new(Semaphore::new(APPEND_STREAMS));
+        let connection = Connection { channel, held_back, append_streams };
+        connections.insert(key, connection.clone());
+        Ok(connection)
+    }
+
+    /// A channel that can take another append stream. The stream has to keep the permit.
+    pub(super) fn for_appends(&self, to: &Endpoint) -> Result<(Channel, OwnedSemaphorePermit)> {
+        let (mut connection, mut number) = (self.for_calls(to)?, 0);
+        loop {
+            if let Ok(permit) = connection.append_streams.try_acquire_owned() {
+                return Ok((connection.channel, permit));
+            }
+            connection = self.for_purpose(to, Purpose::Appends(number))?;
+            number += 1;
+        }
+    }
+}
