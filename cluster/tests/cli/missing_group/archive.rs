@@ -16,7 +16,7 @@ fn the_other_groups_are_archived_and_the_missing_one_keeps_its_last_copy() {
     cluster.ok(&["archive", "run", "--to", &folder, "--once"]);
     let mut archiver = Process::new(cluster.path("archiver.log"));
     archiver.start(cluster.command(&[&run[..], &["--every", "200ms"]].concat())).unwrap();
-    cluster.wait("a round", |_| archiver.output().unwrap().contains("is current as of"));
+    cluster.wait("a round", |_| archiver.output().unwrap().contains("of chain 1"));
 
     lose_group(&mut cluster);
     let lost_ms = now_ms();

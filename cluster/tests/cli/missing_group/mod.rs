@@ -7,14 +7,18 @@ mod mirror;
 
 use crate::{
     cluster::Cluster,
-    placement_services::{group_of, holders, scale_out},
+    placement_services::{group_of, holders},
 };
 
 /// Five nodes. The log `here` is in group 1, on nodes 1 to 3, and `yonder` in group 2, on nodes 3 to
 /// 5. Neither log exists yet.
 fn apart() -> Cluster {
     let cluster = Cluster::configured(5, "[reads]\nprobation_s = 1\n");
-    scale_out(&cluster, 2);
+    cluster.wait("the format level for splits", |c| {
+        c.quorate(&["group", "split", "--until", "2"]).status.success()
+    });
+    cluster.ok(&["placement", "enable", "--wait", "60s"]);
+    cluster.ok(&["placement", "pause"]);
     place(&cluster, 1, [1, 2, 3]);
     place(&cluster, 2, [3, 4, 5]);
     cluster

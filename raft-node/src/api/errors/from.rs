@@ -75,7 +75,8 @@ impl ApiError {
     /// Names the group in a refusal that is about its leader or its quorum.
     pub(in crate::api) fn in_group(mut self, group: GroupId) -> Self {
         use ErrorKind::{Deadline, NotLeader, Unavailable};
-        if matches!(self.0.kind(), Deadline | NotLeader | Unavailable) {
+        let is_named = self.0.message.starts_with("group ");
+        if !is_named && matches!(self.0.kind(), Deadline | NotLeader | Unavailable) {
             self.0.message = format!("group {group}: {}", self.0.message);
         }
         self

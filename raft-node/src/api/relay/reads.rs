@@ -107,7 +107,7 @@ async fn ask<Q: LogRead>(
         match errand.call(&to, |channel| Q::send(channel, request)).await {
             Ok((answer, connection)) => return Ok((to.id, answer, connection)),
             Err(error) if concerns_the_replica(&error) => failure = Some(error.about_group(group)),
-            Err(error) => return Err(error),
+            Err(error) => return Err(error.in_group(group)),
         }
     }
     Err(failure.unwrap_or_else(|| errand.context.replicas.absent(group).into()))

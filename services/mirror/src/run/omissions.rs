@@ -35,3 +35,30 @@ impl Omissions {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use quorate_client::copy::{CursorState, LogState, LogUpdate};
+
+    use super::*;
+
+    fn with_cursor(group: u32) -> Vec<Request> {
+        let state = Some(LogState::default());
+        let cursors = vec![CursorState::default()];
+        vec![(group, vec![LogUpdate { state, cursors, ..LogUpdate::default() }])]
+    }
+
+    #[test]
+    fn cursors_travel_only_until_a_log_is_left_out() {
+        let mut omitted = Omissions::default();
+        let mut available = with_cursor(1);
+        omitted.filter(&[2], &mut [&mut available]);
+        assert_eq!(available, with_cursor(1));
+
+        let mut missing = with_cursor(2);
+        omitted.filter(&[2], &mut [&mut available, &mut missing]);
+        assert!(missing.is_empty() && omitted.logs && omitted.cursors);
+        let (_, updates) = &available[0];
+        assert!(updates[0].partial && updates[0].cursors.is_empty());
+    }
+}
