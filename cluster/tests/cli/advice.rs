@@ -46,7 +46,7 @@ fn a_command_from_a_node_names_its_cluster_and_data_stays_as_it_is() {
     let cluster = Cluster::of(1);
     let usual = Cluster::another(1);
     cluster.ok(&["log", "create", "plain"]);
-    let error = cluster.fails(&["put", "plain", "k", "v"], 1);
+    let error = cluster.fails(&["get", "plain", "k"], 1);
     let command = error[error.find("quorate log create").expect(&error)..].lines().next().unwrap();
     usual.paste_ok(&command.replace(" NAME ", " t "));
 

@@ -80,7 +80,7 @@ fn outage(link: &Link, missing: &[u32]) -> Option<String> {
         runner.problem.split_once(OF_THE_SOURCE).filter(|_| link.role == Role::Copy)?;
     Some(format!(
         "The runner works, but can't read {group} of the source, so the copy's age grows. Check \
-         quorate status at the source."
+         quorate --profile SOURCE status."
     ))
 }
 
