@@ -50,12 +50,56 @@ pub(super) async fn needs(
             return Err(ApiError::not_leader(vitals.leader, Effect::None));
         }
         let standing = context.levels.of(group);
-        let rises = standing.held_back_by.iter().all(|held| held.build.is_none());
+        let rises = standing.held_back_by.iter().all(|held| may_accept(held, level));
         if !rises || runtime::now() >= until {
             return Err(held_back(id, &standing, &format!("{what} needs level {level}")));
         }
         runtime::sleep(CHECK_EVERY).await;
     }
+}
+
+fn may_accept(member: &HeldBack, level: FormatLevel) -> bool {
+    member.build.as_ref().is_none_or(|build| build.accepted >= level)
+}
+
+/// Waits until a new group has the level that its members accept. At the first level, a wrong clock
+/// makes a group forget its producers. Only the creation of a log has to wait here: every other
+/// write needs a log or a higher level.
+///
+/// # Errors
+/// `NOT_LEADER` on other nodes, and `UNAVAILABLE` while a founder's release is unknown.
+pub(super) async fn founded(
+    context: &Context,
+    id: GroupId,
+    deadline: Deadline,
+) -> Result<(), ApiError> {
+    let replica = context.replicas.get(id)?;
+    let group = replica.group();
+    let until = runtime::now() + RISES_WITHIN.min(deadline.left() / 2);
+    while context.levels.is_new(group) {
+        let standing = group.standing();
+        if standing.role != Role::Leader {
+            return Err(ApiError::not_leader(standing.leader, Effect::None));
+        }
+        let mut members = context.levels.of(group).held_back_by;
+        if !members.iter().all(|member| may_accept(member, FormatLevel::PRODUCERS)) {
+            break;
+        }
+        if runtime::now() >= until {
+            members.retain(|member| member.build.is_none());
+            let advice = match &members[..] {
+                [] => "Try again in a moment".to_owned(),
+                silent => format!("Start all members: {}", list(silent)),
+            };
+            let why = format!(
+                "the log was not created, because the members of this new cluster have not agreed \
+                 on a format level yet. {advice}"
+            );
+            return Err(ApiError::of(ErrorKind::Unavailable, why));
+        }
+        runtime::sleep(CHECK_EVERY).await;
+    }
+    Ok(())
 }
 
 fn held_back(id: GroupId, standing: &GroupLevel, why: &str) -> ApiError {

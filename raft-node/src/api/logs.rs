@@ -78,6 +78,7 @@ pub(super) async fn create(
     if attributes.is_some() {
         attributes::needs_level(context, group).await?;
     }
+    super::levels::founded(context, group, deadline).await?;
     let if_absent = request.if_absent;
     let command = CreateLog { name, if_absent, read_level, retention, table, attributes };
     let (outcome, (log, created)) = context.execute(group, caller.asks(command), deadline).await?;

@@ -88,6 +88,8 @@ pub struct Builds {
     groups: RwLock<BTreeMap<GroupId, Arc<GroupState>>>,
     /// What each peer reported in the last Hello, whichever side sent it.
     known: RwLock<BTreeMap<NodeId, Build>>,
+    /// The same for the peers that have stopped answering since.
+    silent: RwLock<BTreeMap<NodeId, Build>>,
     /// The last entries that each peer had applied then, by group.
     applied: RwLock<BTreeMap<NodeId, Vec<u64>>>,
     /// This node's disk.
@@ -252,7 +254,22 @@ impl Builds {
     /// To be called when `node` does not answer: it may come back with another build.
     pub fn forget(&self, node: NodeId) {
         self.note_disk(node, false);
-        self.known.write().remove(&node);
+        let mut known = self.known.write();
+        self.silent.write().extend(known.remove_entry(&node));
+    }
+
+    /// The last build that `node` has reported to this process, even if it has been silent since.
+    #[must_use]
+    pub fn last_of(&self, node: NodeId) -> Option<Build> {
+        self.of(node).or_else(|| self.silent.read().get(&node).cloned())
+    }
+
+    /// Whether any group here may have logs at the first format level.
+    #[must_use]
+    pub fn uses_first_level(&self) -> bool {
+        let groups = self.groups.read();
+        let mut at_first = groups.values().filter(|group| group.level() == FormatLevel::FIRST);
+        at_first.any(|group| !group.store().view().is_ok_and(|view| view.log_count() == 0))
     }
 
     /// Records the build of `node` from a Hello.

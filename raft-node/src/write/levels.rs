@@ -5,6 +5,9 @@
 //! release would even continue, with a state that differs from the others'. So the leader asks all
 //! members immediately before, and a member that does not answer counts as one that does not
 //! support it.
+//!
+//! A new cluster is the exception. It accepts no log until it has its level (`api::levels`), so a
+//! founder that has gone down counts with the build that it last reported.
 
 use std::{fmt, sync::Arc, time::Duration};
 
@@ -98,15 +101,27 @@ impl Levels {
         if self.first.state().placement().is_some() { &self.first } else { group }
     }
 
+    /// Whether the group belongs to a new cluster, and still has the level that it was created with.
+    #[must_use]
+    pub fn is_new(&self, group: &Group) -> bool {
+        group.state().level() == FormatLevel::FIRST && !self.peers.uses_first_level()
+    }
+
     /// The group's level and what holds it back, as far as this node knows.
     #[must_use]
     pub fn of(&self, group: &Group) -> GroupLevel {
         let me = group.node_id();
+        let is_new = self.is_new(group);
         let members = self.deciding(group).members().nodes.into_keys();
         let builds: Vec<_> = members
             .map(|node| {
-                let build =
-                    if node == me { Some(self.peers.mine()) } else { self.peers.build(node) };
+                let build = if node == me {
+                    Some(self.peers.mine())
+                } else if is_new {
+                    self.peers.last_build(node)
+                } else {
+                    self.peers.build(node)
+                };
                 HeldBack { node, build }
             })
             .collect();
@@ -157,8 +172,13 @@ impl Levels {
             }
             let Some(standing) = self.goal(&group, false).await else {
                 // Only the leader raises the level. The others ask as well, for their status.
-                let leads = group.role() == Role::Leader;
-                runtime::sleep(if leads { CHECK_EVERY } else { ASK_AGAIN }).await;
+                let elected = async {
+                    runtime::sleep(CHECK_EVERY).await;
+                    while group.role() != Role::Leader {
+                        runtime::sleep(CHECK_EVERY).await;
+                    }
+                };
+                let _still_follows = runtime::timeout(ASK_AGAIN, elected).await;
                 continue;
             };
             if standing.accepted > standing.level {
@@ -239,15 +259,15 @@ mod tests {
     fn a_group_rises_no_higher_than_every_member_supports() {
         type Case<'a> = (u32, &'a [Option<(u32, u32)>], (u32, u32), &'a str);
         let table: [Case<'_>; 7] = [
-            (1, &[Some((13, 13)), Some((13, 13))], (13, 13), ""),
-            (1, &[Some((13, 13)), Some((1, 1))], (1, 1), "node 2 runs 0.1.0"),
-            (1, &[Some((13, 13)), None], (1, 1), "node 2 does not answer"),
-            (1, &[Some((13, 1)), Some((13, 13))], (13, 1), "node 1 runs 0.13.0 with upgrade.hold"),
+            (1, &[Some((14, 14)), Some((14, 14))], (14, 14), ""),
+            (1, &[Some((14, 14)), Some((1, 1))], (1, 1), "node 2 runs 0.1.0"),
+            (1, &[Some((14, 14)), None], (1, 1), "node 2 does not answer"),
+            (1, &[Some((14, 1)), Some((14, 14))], (14, 1), "node 1 runs 0.14.0 with upgrade.hold"),
             // A node of a later release waits for this one.
-            (1, &[Some((14, 14)), Some((13, 13))], (13, 13), ""),
+            (1, &[Some((15, 15)), Some((14, 14))], (14, 14), ""),
             // At the highest level of this build nothing is held back, and no level falls.
-            (13, &[Some((13, 13)), None], (13, 13), ""),
-            (13, &[Some((13, 13)), Some((1, 1))], (13, 13), ""),
+            (14, &[Some((14, 14)), None], (14, 14), ""),
+            (14, &[Some((14, 14)), Some((1, 1))], (14, 14), ""),
         ];
         for (level, members, (possible, accepted), by) in table {
             let members = (1..).zip(members).map(|(node, levels)| member(node, *levels)).collect();

@@ -1,10 +1,13 @@
 //! Format levels. A group uses a new format once every member supports and accepts it. A node that
 //! can't read newer data names the release to install.
 
+use std::time::Duration;
+
+use quorate_local::until;
 use quorate_proto::{
     admin::v1::{GroupStatus, RaiseLevelRequest},
     v1::{
-        AppendConditions, AppendPart, AppendRequest, Effect, EndProducerRequest,
+        AppendConditions, AppendPart, AppendRequest, CreateLogRequest, Effect, EndProducerRequest,
         EndProducerResponse, ErrorKind, Producer, Record,
     },
 };
@@ -12,7 +15,14 @@ use quorate_raft_node::runtime;
 use quorate_state_machine::level::FormatLevel;
 use tonic::Status;
 
-use crate::service::{append_if, cluster::Cluster, create, different::rewrite_group, refused};
+use crate::service::{
+    append_if,
+    cluster::{Cluster, TIMEOUT, detail},
+    create,
+    different::rewrite_group,
+    refused,
+    splits::sdk,
+};
 
 const HIGHEST: u32 = FormatLevel::HIGHEST.0;
 
@@ -132,4 +142,51 @@ async fn a_group_is_raised_when_its_last_member_is_there() {
     let (code, last) = cluster.ended(2).await;
     assert_eq!(code, Some(78), "{last}");
     assert!(last.contains("written by a newer version; install at least 9.8.7"), "{last}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_new_cluster_creates_no_log_before_it_has_its_level() {
+    // The hold keeps the cluster as it is in its first moment.
+    let mut cluster = Cluster::start(3, "[upgrade]\nhold = true\n").await;
+    for n in 0..3 {
+        cluster.wait_for(n, "knows the members", |group| group.held_back_by.len() == 3).await;
+    }
+    for n in 0..3 {
+        cluster.stop(n).await;
+        cluster.write_config(n, "");
+    }
+    cluster.run(0);
+    cluster.run(1);
+    let early = async || {
+        let name = "a".to_owned();
+        let mut request = tonic::Request::new(CreateLogRequest { name, ..Default::default() });
+        request.set_timeout(Duration::from_secs(2));
+        let answer = cluster.logs(cluster.leader().await).create_log(request).await;
+        let status = answer.expect_err("the group has level 1");
+        if status.message().contains("node 3 does not answer") { Ok(status) } else { Err(status) }
+    };
+    let why = detail(&until(TIMEOUT, early).await.unwrap());
+    assert_eq!((why.kind(), why.effect()), (ErrorKind::Unavailable, Effect::None));
+    cluster.run(2);
+    sdk(&cluster).create_log("a", true).await.unwrap();
+    cluster.wait_for(0, "has the log", |group| group.logs == 1).await;
+    assert_eq!(cluster.status(0).await.unwrap().level, HIGHEST);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_founder_that_has_gone_down_does_not_hold_a_new_cluster_back() {
+    let mut cluster = Cluster::prepared(5);
+    for n in 0..5 {
+        cluster.write_config(n, if n == 4 { "[upgrade]\nhold = true\n" } else { "" });
+        cluster.run(n);
+    }
+    for n in 0..3 {
+        cluster.wait_for(n, "has heard all founders", |group| group.held_back_by.len() == 1).await;
+    }
+    cluster.kill(3);
+    cluster.kill(4);
+    cluster.leader().await;
+    cluster.write_config(4, "");
+    cluster.run(4);
+    cluster.wait_for(0, "has the newest level", raised).await;
 }
