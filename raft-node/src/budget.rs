@@ -1,8 +1,8 @@
 //! Bounds what all groups of a node take together: memtables, open files and Raft log.
 //!
 //! A node's budget is [`FULL_SHARES`] times what one group may take. Up to that many groups get
-//! their full amount, and more groups divide the budget evenly. Shares are computed for all groups
-//! that the node may run, so starting one never exceeds the budget.
+//! their full amount, and more groups divide the budget evenly. `node::shares` divides the memory
+//! again when the number of groups changes.
 
 /// Smaller shares mean more flushes and snapshots, so clusters of a usual size don't get them.
 const FULL_SHARES: u64 = 16;
@@ -14,6 +14,12 @@ pub const STATE_FILES: u64 = 512;
 #[must_use]
 pub fn share(full: u64, groups: u32) -> u64 {
     full.min(full.saturating_mul(FULL_SHARES) / u64::from(groups.max(1)))
+}
+
+/// The same as a fraction of the full amount.
+#[must_use]
+pub fn fraction(groups: u32) -> f64 {
+    (FULL_SHARES as f64 / f64::from(groups.max(1))).min(1.0)
 }
 
 #[cfg(test)]

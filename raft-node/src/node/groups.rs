@@ -16,7 +16,7 @@ use uuid::Uuid;
 use super::{
     Fatal,
     assembly::{Settings, storage},
-    group_stopped, hosting,
+    group_stopped, hosting, shares,
 };
 use crate::{
     api::{access, context::Context},
@@ -299,6 +299,11 @@ impl<L: RaftLog + LogSize> Groups<L> {
             state.vote.is_none() && state.last.is_none() && state.purged.is_none()
         };
         (0..self.parts.settings.me.groups).map(GroupId).filter(is_fresh).collect()
+    }
+
+    pub(super) async fn divide_budget(&self) {
+        let settings = &self.parts.settings;
+        shares::divide(&self.context.replicas, &settings.store, settings.tail_cache_bytes).await;
     }
 
     pub(super) fn data_dir(&self) -> &std::path::Path {

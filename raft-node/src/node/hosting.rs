@@ -87,11 +87,15 @@ impl<L: RaftLog + LogSize> Groups<L> {
             }
             Err(why) => return Err(storage("the state of group 0", why).into()),
         };
+        let running = self.context.replicas.running().len();
         let mut id = GroupId(1);
         // A replica that is started may know of more groups.
         while id.0 < self.context.replicas.group_count() && !self.context.stop.is_cancelled() {
             self.host_group(id, map.as_deref()).await?;
             id.0 += 1;
+        }
+        if self.context.replicas.running().len() != running {
+            self.divide_budget().await;
         }
         Ok(map)
     }

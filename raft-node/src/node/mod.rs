@@ -33,6 +33,7 @@ pub mod rebuild;
 mod running_node;
 pub mod salvage;
 mod serve;
+mod shares;
 mod stalled;
 mod stop;
 mod systemd;

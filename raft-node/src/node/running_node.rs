@@ -316,7 +316,7 @@ pub(super) fn settings(
     }
 }
 
-/// The number of groups that share the node's budgets. Groups that are added while it runs get as much as these.
+/// The number of groups that share the node's budgets at its start.
 pub(super) fn budgeted_groups(config: &Config) -> u32 {
     hosting::groups_on_disk(&config.data_dir, config.groups)
 }
@@ -366,7 +366,7 @@ fn store_options(config: &Config, log: &LogStore) -> StoreOptions {
     let fits = volume.map_or(u64::MAX, |volume| reserve::bytes_on(&volume, u64::MAX) / MEMTABLES);
     let groups = budgeted_groups(config);
     let options = StoreOptions::new(
-        budget::share(config.state.memtable_bytes(), groups).min(fits.max(1 << 20)) as usize,
+        config.state.memtable_bytes().min(fits.max(1 << 20)) as usize,
         config.state.block_cache_bytes() as usize,
         match config.state.compression {
             crate::config::Compression::None => Compression::None,
@@ -379,8 +379,8 @@ fn store_options(config: &Config, log: &LogStore) -> StoreOptions {
     let log_on = device(&config.data_dir.join(identity::LOG_DIR));
     let first = config.data_dir.join(identity::group_dir(0));
     let state_on = first.ancestors().find_map(device);
-    let open_files = budget::share(budget::STATE_FILES, groups) as i32;
-    options.open_files(open_files).direct(log.is_direct() && log_on == state_on)
+    options.set_share(budget::fraction(groups));
+    options.open_files(budget::STATE_FILES as i32).direct(log.is_direct() && log_on == state_on)
 }
 
 #[cfg(test)]

@@ -75,6 +75,7 @@ struct Inner {
     entries: VecDeque<Entry>,
     /// Sum of the entries' bytes.
     bytes: usize,
+    limit_bytes: usize,
     journals: Journals,
     /// Number of tails, of all logs.
     tails: usize,
@@ -83,7 +84,6 @@ struct Inner {
 /// Cheap to clone.
 #[derive(Clone)]
 pub struct TailCache {
-    limit_bytes: usize,
     inner: Arc<RwLock<Inner>>,
 }
 
@@ -117,7 +117,14 @@ impl TailCache {
     /// Keeps at most `limit_bytes` of entries.
     #[must_use]
     pub fn new(limit_bytes: usize) -> Self {
-        Self { limit_bytes, inner: Arc::default() }
+        Self { inner: Arc::new(RwLock::new(Inner { limit_bytes, ..Inner::default() })) }
+    }
+
+    /// Changes the limit, and evicts what exceeds it.
+    pub fn set_limit(&self, limit_bytes: usize) {
+        let mut inner = self.write();
+        inner.limit_bytes = limit_bytes;
+        inner.shrink_to(limit_bytes);
     }
 
     fn read(&self) -> RwLockReadGuard<'_, Inner> {
@@ -140,7 +147,9 @@ impl TailCache {
             }
         }
         let mut batches = batches.into_iter();
-        let (mut inner, mut divided) = (self.write(), false);
+        let mut inner = self.write();
+        let limit_bytes = inner.limit_bytes;
+        let mut divided = false;
         for (item, outcomes) in items.iter().zip(outcomes) {
             let accepted = outcomes.iter().filter_map(|outcome| outcome.result.as_ref().ok());
             let mut entry = Entry { bytes: 0, batches: Vec::new() };
@@ -163,10 +172,10 @@ impl TailCache {
                                 (part.incarnation, part.first_offset),
                                 "apply writes batches in the order of its outcomes"
                             );
-                            if self.limit_bytes > 0 {
+                            if limit_bytes > 0 {
                                 entry.batches.push((log, batch.first_offset));
                             }
-                            inner.appended(log, batch, item.at, self.limit_bytes > 0);
+                            inner.appended(log, batch, item.at, limit_bytes > 0);
                         }
                     }
                     Accepted::LinkChanged(_, renamed) => {
@@ -197,7 +206,7 @@ impl TailCache {
             inner.forget_rows();
         }
         inner.applied = items.last().map(|item| item.at).or(inner.applied);
-        inner.shrink_to(self.limit_bytes);
+        inner.shrink_to(limit_bytes);
         inner.journals.applied(items, writes);
     }
 

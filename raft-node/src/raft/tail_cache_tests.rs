@@ -136,7 +136,7 @@ impl Pair {
         }
         let rows = inner.logs.values().filter(|log| log.row.is_some()).count();
         prop_assert_eq!(rows, inner.names.len(), "no row without a name");
-        prop_assert!(inner.bytes <= self.recent.limit_bytes);
+        prop_assert!(inner.bytes <= inner.limit_bytes);
         prop_assert_eq!(inner.bytes, inner.entries.iter().map(|e| e.bytes).sum::<usize>());
         let counted: usize = inner.logs.values().map(|log| log.batches.len()).sum();
         prop_assert!(counted <= inner.entries.iter().map(|e| e.batches.len()).sum());

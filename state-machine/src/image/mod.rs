@@ -67,6 +67,9 @@ impl StoreOptions {
     pub fn open_files(self, _open_files: i32) -> Self {
         self
     }
+
+    /// Has no effect.
+    pub fn set_share(&self, _share: f64) {}
 }
 
 /// An open store.
@@ -113,6 +116,11 @@ impl Store {
     #[must_use]
     pub fn guarded(self, guard: Arc<dyn Any + Send + Sync>) -> Self {
         Self { _guard: Some(guard), ..self }
+    }
+
+    /// Has no effect, because this store has no memtables.
+    pub fn resize_memtables(&self, _options: &StoreOptions) -> Result<(), StoreError> {
+        Ok(())
     }
 
     fn state(&self) -> MutexGuard<'_, State> {

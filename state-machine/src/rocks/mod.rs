@@ -72,6 +72,8 @@ pub struct Store {
     retiring: Mutex<()>,
     compresses: bool,
     met_damage: MetDamage,
+    /// The size at which a memtable is flushed, in bytes.
+    memtable_limit: Mutex<usize>,
     /// Dropped after the database is closed.
     guard: Option<Guard>,
 }
@@ -128,6 +130,7 @@ impl Store {
             retiring: Mutex::default(),
             compresses: options.compression != Compression::None,
             met_damage: MetDamage::default(),
+            memtable_limit: Mutex::new(options.shared_memtable_bytes()),
             guard: None,
         })
     }
@@ -137,6 +140,21 @@ impl Store {
     #[must_use]
     pub fn guarded(self, guard: Arc<dyn Any + Send + Sync>) -> Self {
         Self { guard: Some(guard), ..self }
+    }
+
+    /// Adopts the memtable size that `options` give a store at present.
+    ///
+    /// # Errors
+    /// RocksDB can't write its file of options.
+    pub fn resize_memtables(&self, options: &StoreOptions) -> Result<(), StoreError> {
+        let mut limit = self.memtable_limit.lock();
+        let bytes = options.shared_memtable_bytes();
+        if *limit != bytes {
+            let resized = self.db.set_options(&[("write_buffer_size", &bytes.to_string())]);
+            resized.map_err(error::rocks(&self.dir))?;
+            *limit = bytes;
+        }
+        Ok(())
     }
 
     /// Applies entries in one atomic write.

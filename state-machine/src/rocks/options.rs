@@ -1,5 +1,8 @@
 //! RocksDB's settings, each with its reason.
 
+use std::sync::Arc;
+
+use parking_lot::Mutex;
 use rocksdb::{BlockBasedOptions, Cache, DBCompressionType, LogLevel, Options, WriteOptions};
 
 use super::segments::Usage;
@@ -98,6 +101,8 @@ pub struct StoreOptions {
     direct: bool,
     open_files: i32,
     pub(super) usage: Usage,
+    /// The fraction of `memtable_bytes` and `open_files` that each store gets.
+    share: Arc<Mutex<f64>>,
 }
 
 impl StoreOptions {
@@ -107,7 +112,16 @@ impl StoreOptions {
     pub fn new(memtable_bytes: usize, block_cache_bytes: usize, compression: Compression) -> Self {
         let cache = Cache::new_lru_cache(block_cache_bytes);
         let usage = Usage::default();
-        Self { memtable_bytes, cache, compression, direct: false, open_files: OPEN_FILES, usage }
+        let share = Arc::new(Mutex::new(1.0));
+        Self {
+            share,
+            memtable_bytes,
+            cache,
+            compression,
+            direct: false,
+            open_files: OPEN_FILES,
+            usage,
+        }
     }
 
     /// Whether flushes and compactions bypass the page cache (docs/adr/0012). The file system must
@@ -123,6 +137,17 @@ impl StoreOptions {
     pub fn open_files(mut self, open_files: i32) -> Self {
         self.open_files = open_files;
         self
+    }
+
+    /// Gives each store this fraction of the memtable size and of the open files, also through
+    /// clones of these options. An open store needs [`super::Store::resize_memtables`].
+    pub fn set_share(&self, share: f64) {
+        assert!(share > 0.0 && share <= 1.0, "a share is a fraction of the whole");
+        *self.share.lock() = share;
+    }
+
+    pub(super) fn shared_memtable_bytes(&self) -> usize {
+        (self.memtable_bytes as f64 * *self.share.lock()) as usize
     }
 
     pub(super) fn rocksdb(&self) -> Options {
@@ -147,9 +172,9 @@ impl StoreOptions {
         // Only `open` creates a store. A missing file must not.
         options.create_if_missing(false);
         options.set_block_based_table_factory(&table);
-        options.set_write_buffer_size(self.memtable_bytes);
+        options.set_write_buffer_size(self.shared_memtable_bytes());
         options.set_max_write_buffer_number(MEMTABLES);
-        options.set_max_open_files(self.open_files);
+        options.set_max_open_files((f64::from(self.open_files) * *self.share.lock()) as i32);
         options.set_compression_type(compression);
         options.set_target_file_size_base(TABLE_BYTES);
         options.set_bytes_per_sync(WRITE_BACK_BYTES);
