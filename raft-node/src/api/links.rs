@@ -70,7 +70,17 @@ pub(super) fn check_splits(
     if known.is_none_or(|known| covers(known, view.share())) {
         return Ok(());
     }
-    let why = "a group of this site was split, so the operation has to start over (with release 0.8.0 or later)";
+    // The caller shows this message, and may run at the other site.
+    let link = view.links()?.into_iter().find(|link| key.is_some_and(|key| key.id == link.key.id));
+    let cluster = uuid::Uuid::from_bytes(context.cluster);
+    let site = match link.map(|link| link.role) {
+        Some(Role::Source) => format!("the source (cluster {cluster})"),
+        Some(Role::Copy) => format!("the read-only site (cluster {cluster})"),
+        None => format!("cluster {cluster}"),
+    };
+    let why = format!(
+        "a group of {site} was split, so the operation has to start over (with release 0.8.0 or later)"
+    );
     Err(ApiError::of(ErrorKind::Conflict, why))
 }
 

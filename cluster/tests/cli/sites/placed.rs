@@ -77,7 +77,9 @@ fn a_caller_that_has_missed_a_split_is_refused_and_an_interrupted_switch_include
         let open = Open { group: 1, patterns, link: Some(key), link_term: 1, log_index: 0 };
         let mut export = client.export(open, Vec::new()).await.unwrap();
         export.request(Cut::default());
-        assert_eq!(export.next().await.unwrap_err().kind(), ErrorKind::Conflict);
+        let refusal = export.next().await.unwrap_err();
+        assert_eq!(refusal.kind(), ErrorKind::Conflict);
+        assert!(refusal.message().contains("a group of the source"), "{refusal}");
 
         assert_eq!(
             client.append(&logs()[2], ["no"]).await.unwrap_err().kind(),
