@@ -52,6 +52,7 @@ impl Log {
             trimmed_on_request: self.trimmed_on_request,
             next_claim: self.next_claim,
             fingerprint: self.fingerprint,
+            ties: Vec::new(),
         }
     }
 }
@@ -220,7 +221,7 @@ impl Point {
     }
 
     fn merge_log(&mut self, delta: LogDelta) {
-        let LogState { info, owner, trimmed_on_request, next_claim, fingerprint } =
+        let LogState { info, owner, trimmed_on_request, next_claim, fingerprint, ties: _ } =
             delta.state.unwrap_or_default();
         let (info, first_offset) = (info.unwrap_or_default(), delta.first_offset);
         let old = self.logs.remove(&info.name).filter(|l| l.info.incarnation == info.incarnation);

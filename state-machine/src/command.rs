@@ -7,8 +7,18 @@
 
 use bytes::Bytes;
 
+use crate::{
+    access::{self, Permission, PrincipalName},
+    append,
+    apply::{Applied, Context, Done, Session},
+    codec::{Input, Length, Malformed, Output, put_text},
+    cursor::Ack,
+    level::FormatLevel,
+    outcome::Accepted,
+    view::{View, ViewError},
+};
 pub use crate::{
-    access::commands::*,
+    access::{commands::*, storage::SetStoredElsewhere},
     append::commands::*,
     archive::commands::*,
     attributes::commands::*,
@@ -20,18 +30,11 @@ pub use crate::{
     placement::SetPlacement,
     producers::commands::*,
     retention::commands::*,
-    split::commands::{Split, SplitStep},
+    split::{
+        commands::{Split, SplitStep},
+        ties::commands::MirrorTies,
+    },
     table::commands::*,
-};
-use crate::{
-    access::{self, Permission, PrincipalName},
-    append,
-    apply::{Applied, Context, Done, Session},
-    codec::{Input, Length, Malformed, Output, put_text},
-    cursor::Ack,
-    level::FormatLevel,
-    outcome::Accepted,
-    view::{View, ViewError},
 };
 
 /// A command with the type of its answer.
@@ -251,7 +254,7 @@ commands! {
     CopyLogs, ReportArchive, SetArchiveReads,
     ChangeLink, MirrorLogs,
     MarkDigest, Seal, RaiseLevel, Split,
-    SetPlacement,
+    SetPlacement, MirrorTies, SetStoredElsewhere,
 }
 
 impl Command {

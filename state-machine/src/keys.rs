@@ -20,6 +20,7 @@
 //! | cursor   | `C` incarnation, name                                           | [`crate::cursor::Cursor`]    |
 //! | hold     | `H` incarnation, name of a cursor that keeps records            | empty                        |
 //! | stored   | `U` name of a principal                                         | bytes in its logs, u64       |
+//! | stored   | `U` 0, name of a principal                                      | the same in other groups     |
 //! | copied   | `I` incarnation of a copy, also after its deletion              | empty                        |
 //! | archives | `K`                                                             | archivers' reports           |
 //! | links    | `M`                                                             | all [`crate::mirror::Link`]s |
@@ -30,6 +31,8 @@
 //! | row      | `Z` incarnation, offset                                         | the key of that row          |
 //! | stretch  | `S` incarnation, the offset at which it ends                    | its latest record time, i64  |
 //! | joint    | `J`                                                             | latest step across routing keys |
+//! | ties     | `J` 0                                                           | [`crate::split::ties::RecordedSince`] |
+//! | ties     | `J` incarnation                                                 | the log's [`crate::split::ties`] |
 //! | map      | `V`                                                             | placement map |
 //! | access   | `A`                                                             | [`crate::access::AccessMeta`]|
 //! | access   | `A` name of a principal                                         | [`crate::access::Principal`] |
@@ -102,7 +105,7 @@ pub const ROW: u8 = b'Y';
 pub const ROW_BY_OFFSET: u8 = b'Z';
 /// Table of the stretches in the index of record times.
 pub const STRETCH: u8 = b'S';
-/// Table of the row about the latest atomic step across routing keys.
+/// Table of ties, and of the row about the latest atomic step across routing keys.
 pub const JOINT_STEP: u8 = b'J';
 /// Table of the placement map.
 pub const PLACEMENT: u8 = b'V';
@@ -220,6 +223,20 @@ pub fn stored(principal: &str) -> Key {
     key
 }
 
+/// Key of the bytes that a principal stores in other groups. No name begins with a zero byte.
+#[must_use]
+pub fn stored_elsewhere(principal: &str) -> Key {
+    let mut key = stored(principal);
+    key.insert(1, 0);
+    key
+}
+
+/// The first key after those of [`stored_elsewhere`].
+#[must_use]
+pub fn after_stored_elsewhere() -> Key {
+    Key::from_slice(&[STORED, 1])
+}
+
 /// Key of the name of an incarnation that exists.
 #[must_use]
 pub fn name(incarnation: Incarnation) -> Key {
@@ -242,6 +259,18 @@ pub fn archives() -> Key {
 #[must_use]
 pub fn joint_step() -> Key {
     key(JOINT_STEP, [])
+}
+
+/// Key of a log's ties.
+#[must_use]
+pub fn ties(incarnation: Incarnation) -> Key {
+    key(JOINT_STEP, [incarnation.0])
+}
+
+/// Key of the moment at which the group began to record ties.
+#[must_use]
+pub fn ties_since() -> Key {
+    Key::from_slice(&[JOINT_STEP, 0])
 }
 
 /// Key of the placement map.

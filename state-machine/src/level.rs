@@ -133,6 +133,8 @@ pub enum Form {
     JointStep,
     /// The row with the placement map.
     Placement,
+    /// The rows about ties between logs.
+    Ties,
 }
 
 /// Every form except the kinds of commands, by its number, with the level that introduced it.
@@ -182,6 +184,7 @@ pub const SINCE: &[(Form, u8, FormatLevel)] = &[
     (Form::Row, 1, FormatLevel::TABLES),
     (Form::JointStep, 1, FormatLevel::SPLITS),
     (Form::Placement, 1, FormatLevel::SPLITS),
+    (Form::Ties, 1, FormatLevel::SAFEGUARDS),
 ];
 
 /// The meaning of a number.
@@ -291,6 +294,7 @@ mod tests {
                 Err(crate::view::ViewError::Corrupt { why, .. }) => Some(why),
                 _ => None,
             },
+            Form::Ties => crate::split::ties::decode(Some(&bytes)).err().map(|why| why.to_string()),
             Form::Record => return reads_field(number),
         };
         why.is_none_or(|why| !UNKNOWN.contains(&why.as_str()))
@@ -335,6 +339,7 @@ mod tests {
             Attributes,
             Form::JointStep,
             Form::Placement,
+            Form::Ties,
         ] {
             for number in 0..=u8::MAX {
                 let listed = matches!(find(form, number), Found::Since(_));

@@ -124,6 +124,10 @@ limits! {
     /// milliseconds. A week covers most scheduled jobs.
     Replicated JOINT_STEP_KEPT_MS: u64 = 7 * 24 * 3_600_000;
 
+    /// Dead-letter logs and partners in atomic steps that one log records for splits. Beyond this,
+    /// it keeps those that splits would separate from it first.
+    Replicated MAX_TIES_PER_LOG: usize = 64;
+
     /// Producers that one log remembers. At about 1 KiB each, they take at most 16 MiB.
     Replicated MAX_PRODUCERS_PER_LOG as "MAX_PRODUCERS_PER_LOG": u64 = 16_384;
 

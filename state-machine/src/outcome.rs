@@ -99,6 +99,8 @@ pub enum Accepted {
     Split(Box<Share>),
     /// The revision of the new placement map.
     PlacementSet(u64),
+    /// The number of facts about other groups or sites that the command has brought.
+    Noted(usize),
 }
 
 /// What a mirror's command has changed.
@@ -333,7 +335,7 @@ pub enum Refused {
     NoRoom {
         /// The principal that created the log.
         owner: String,
-        /// Bytes of the batches in all its logs of this group.
+        /// Bytes of the batches in all its logs.
         stored_bytes: u64,
         limit: u64,
     },
@@ -431,9 +433,9 @@ pub enum Refused {
     SplitOutOfTurn,
     /// Programs may rely on these logs being in one group.
     #[error(
-        "logs {0:?} and {1:?} were changed in one atomic step within the last 7 days. They have no common {{tag}}, so \
-         a split may separate them, and such steps would be refused from then on. Use logs with a common tag, or accept \
-         that with --force"
+        "logs {0:?} and {1:?} were changed in one atomic step within the last 7 days, at format level 13. That level \
+         records only the latest step on logs without a common {{tag}}, so a split may separate these or others, and \
+         such steps would be refused from then on. Use logs with a common tag, or accept that with --force"
     )]
     JointLogs(LogName, LogName),
     /// The placement map is not the one that the new one was made from.

@@ -10,6 +10,7 @@ mod record_times;
 mod rows;
 mod shares;
 mod stored_rows;
+mod ties;
 
 use std::ops::ControlFlow;
 

@@ -20,3 +20,4 @@ mod splits;
 #[cfg(feature = "rocksdb")]
 mod stream;
 mod tables;
+mod ties;

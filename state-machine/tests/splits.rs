@@ -24,7 +24,7 @@ fn log_of(group: u32) -> LogName {
     LogName::new(&name.unwrap()).unwrap()
 }
 
-fn append_to(logs: &[LogName], sequence: Option<u64>) -> Append {
+pub(super) fn append_to(logs: &[LogName], sequence: Option<u64>) -> Append {
     let part =
         |log: &LogName| AppendPart { log: log.clone(), ..append(None, sequence).parts.remove(0) };
     Append { parts: logs.iter().map(part).collect(), acks: Vec::new() }

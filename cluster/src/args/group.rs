@@ -43,7 +43,7 @@ pub struct SplitArgs {
     /// Show what would move, and change nothing
     #[arg(long)]
     pub dry_run: bool,
-    /// Split even if logs without a common {tag} were recently changed in one atomic step
+    /// Split even if that separates a log from its dead-letter log, or the logs of a recent atomic step
     #[arg(long)]
     pub force: bool,
 }

@@ -71,6 +71,10 @@ pub struct ReadArgs {
     /// Wait until the log has reached this bookmark, which an append or a read at any site has reported
     #[arg(long, value_name = "INCARNATION:OFFSET")]
     pub bookmark: Option<Bookmark>,
+    /// An eventual read, even from a node that reaches no majority and can't confirm that its replica
+    /// has not moved away. It may miss appends that were acknowledged with --ack all-applied
+    #[arg(long, conflicts_with_all = ["consistency", "bookmark"])]
+    pub unconfirmed: bool,
     /// Read from this node only
     #[arg(long, value_name = "ADDRESS")]
     pub node: Option<String>,

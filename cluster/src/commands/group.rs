@@ -54,6 +54,8 @@ struct Document {
     /// After the splits.
     groups: u32,
     splits: Vec<Row>,
+    /// The obstacles that `--force` overrides.
+    separations: Vec<String>,
 }
 
 /// Runs the command.
@@ -68,12 +70,19 @@ pub async fn run(command: &GroupCommand, global: &Global, output: Output) -> Res
         }
     };
     let first = member::groups(global, output).await?.swap_remove(0);
-    let (client, mut plan) = (sdk::client(global)?, first.plan_splits(*until, *force).await?);
+    let client = sdk::client(global)?;
+    let mut plan = first.plan_splits(*until, false).await?;
+    let mut separations = std::mem::take(&mut plan.obstacles);
+    if !separations.is_empty() {
+        plan = first.plan_splits(*until, true).await?;
+        separations.retain(|obstacle| !plan.obstacles.contains(obstacle));
+    }
     let document = Document {
         dry_run: *dry_run,
         groups_before: plan.groups,
         groups: plan.groups + plan.splits.len() as u32,
         splits: plan.splits.into_iter().map(Row::from).collect(),
+        separations,
     };
     if let (Some(group), Some(next)) = (group, document.splits.first())
         && *group != next.group
@@ -90,9 +99,11 @@ pub async fn run(command: &GroupCommand, global: &Global, output: Output) -> Res
         output.answer(&document, || text(&document, output.color))?;
         plan.obstacles.extend(nodes_down(&client, &document.splits).await);
     }
-    if !plan.obstacles.is_empty() {
-        return Err(Failure::refused(format!("nothing was split: {}", plan.obstacles.join("; "))));
-    } else if *dry_run {
+    check_obstacles(&plan.obstacles, if *force { &[] } else { &document.separations })?;
+    for separation in &document.separations {
+        output.note(&format!("accepted with --force: {separation}"));
+    }
+    if *dry_run {
         return Ok(());
     }
     let bar = Progress::counting(output, "splits");
@@ -104,15 +115,40 @@ pub async fn run(command: &GroupCommand, global: &Global, output: Output) -> Res
         };
         if let Err(failure) = made.await {
             let down = nodes_down(&client, std::slice::from_ref(split)).await;
-            return Err(failure.advise(format!(
-"{}the cluster has at least {} groups; continue with quorate group split --until {}",
-down.map(|down| down + "; ").unwrap_or_default(),
-u64::from(plan.groups) + done - 1, document.groups)));
+            let down = down.map(|down| down + "; ").unwrap_or_default();
+            let reached = counted(u64::from(plan.groups) + done - 1);
+            let command = format!(
+                "quorate group split --until {}{}",
+                document.groups,
+                if *force { " --force" } else { "" }
+            );
+            let advice =
+                format!("{down}the cluster has at least {reached}; continue with {command}");
+            return Err(failure.advise(advice));
         }
         bar.reached(done, document.splits.len() as u64);
     }
     bar.done();
     output.answer(&document, || text(&document, output.color))
+}
+
+fn check_obstacles(obstacles: &[String], separations: &[String]) -> Result<(), Failure> {
+    let all = [obstacles, separations].concat();
+    if all.is_empty() {
+        return Ok(());
+    }
+    let failure = Failure::refused(format!("nothing was split: {}", all.join("; ")));
+    Err(match separations {
+        [] => failure,
+        _ => failure.advise(
+            "use logs with a common {tag}, such as jobs and {jobs}-failed. With --force, atomic \
+             steps and workers that use separated logs fail, and a split can't be undone",
+        ),
+    })
+}
+
+fn counted(groups: u64) -> String {
+    format!("{groups} {}", if groups == 1 { "group" } else { "groups" })
 }
 
 /// Names the nodes that these splits need, and that are down.
@@ -137,10 +173,9 @@ async fn wait_for_move(first: &Group, parent: &Group, output: Output) -> Result<
 }
 
 fn text(document: &Document, color: bool) -> String {
-    let Document { dry_run, groups_before, groups, splits } = document;
+    let Document { dry_run, groups_before, groups, splits, .. } = document;
     if splits.is_empty() {
-        let noun = if *groups == 1 { "group" } else { "groups" };
-        return format!("nothing to split: the cluster has {groups} {noun}\n");
+        return format!("nothing to split: the cluster has {}\n", counted((*groups).into()));
     }
     let mut table = Table::new(&[
         ("GROUP", Align::Right),

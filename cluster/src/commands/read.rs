@@ -1,6 +1,6 @@
 //! `quorate read` and `quorate tail`.
 
-use quorate_client::{Bookmark, Consistency, Endpoint, ReadHeader, TailEvent};
+use quorate_client::{Bookmark, Consistency, Endpoint, OnUnmet, ReadHeader, TailEvent};
 use quorate_kit::{
     exit::Failure,
     options::Global,
@@ -23,7 +23,11 @@ use crate::args::{ReadArgs, TailArgs};
 /// The cluster refuses it, or stdout can't be written to.
 pub async fn read(args: &ReadArgs, global: &Global, output: Output) -> Result<(), Failure> {
     let client = sdk::client(global)?;
-    let mut read = client.read(&args.log).consistency(required(args.consistency, args.bookmark));
+    let consistency = match args.unconfirmed {
+        true => Consistency::eventual().on_unmet(OnUnmet::ServeAndMark),
+        false => required(args.consistency, args.bookmark),
+    };
+    let mut read = client.read(&args.log).consistency(consistency);
     if let Some(offset) = args.start.from {
         read = read.from_offset(offset);
     }

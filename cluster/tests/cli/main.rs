@@ -31,6 +31,7 @@ mod restore;
 mod retention;
 mod scripts;
 mod sites;
+mod split_guard;
 mod stored;
 mod tables;
 mod terminal;

@@ -8,6 +8,7 @@
 //!   `forward` sends reads to a leader, and `relay` to a node that has their group.
 //! - `status`, `recent`, `digests`, `members`, `levels`, `drain`, `splits`, `placement`: the operators' calls; `join`: that of a new node.
 //! - `copy`: the service for archivers, restores and mirrors; `links`: its calls about links.
+//! - `split_guard`: which logs a split must not separate.
 //! - `salvage`: what a salvaged node refuses.
 //! - `errors`: what callers see of a failure; `metadata` and `position`: parts of answers.
 //!
@@ -44,6 +45,7 @@ mod request_stream;
 mod retention;
 pub mod salvage;
 pub mod service;
+mod split_guard;
 mod splits;
 mod status;
 mod tables;

@@ -26,8 +26,9 @@ use super::{
     context::{Context, Deadline},
     copies,
     errors::ApiError,
-    levels, read,
+    levels,
     relay::Errand,
+    split_guard::{self, Guard, NAMED_IN_PLAN},
 };
 use crate::{
     layout::covers,
@@ -137,7 +138,7 @@ pub(super) async fn plan(
     let children = now.groups()..wanted;
     let (mut groups, mut obstacles) = (BTreeMap::new(), Vec::new());
     for id in local {
-        let view = read::view(context, id, None, deadline).await?.state;
+        let view = split_guard::view(context, id, deadline).await?;
         if !covers(now, view.share()) {
             return Err(ApiError::was_split(id));
         } else if !children.clone().any(|child| before(child).next_to_split() == id.0) {
@@ -151,6 +152,10 @@ pub(super) async fn plan(
             ));
         }
         obstacles.extend(view.split_obstacle(request.force)?.as_ref().map(Refused::to_string));
+        if !request.force {
+            let guard = Guard { context, caller: &caller, group: id, layout: before(wanted) };
+            obstacles.extend(runtime::in_place(|| guard.obstacles(&view, NAMED_IN_PLAN))?);
+        }
         runtime::in_place(|| count((context, &caller), &view, before(wanted), &mut groups))?;
     }
     if !children.is_empty() {
@@ -265,11 +270,13 @@ async fn add(
                 format!("group {id} has only just been added. Try again"),
             ));
         }
+        let guard = Guard { context, caller, group: id, layout: layout.with_groups(new_group + 1) };
         divide(
             context,
             caller,
             (replica.group(), modulus),
             SplitStep::Announce { force, heir },
+            (!force).then_some(&guard),
             deadline,
         )
         .await?;
@@ -287,6 +294,7 @@ async fn divide(
     caller: &Caller,
     (group, modulus): (&Group, u32),
     announce: SplitStep,
+    guard: Option<&Guard<'_>>,
     deadline: Deadline,
 ) -> Result<(), ApiError> {
     let (id, standing) = (group.id, group.standing());
@@ -295,6 +303,9 @@ async fn divide(
     }
     levels::needs(context, id, FormatLevel::SPLITS, "a split").await?;
     check_members(context)?;
+    if let Some(guard) = guard {
+        guard.check(deadline).await?;
+    }
     let step =
         |step| context.execute(id, caller.asks(Split { group: id, modulus, step }), deadline);
     let (announced, _) = step(announce).await?;
@@ -315,6 +326,10 @@ async fn divide(
     flushed.map_err(|why| {
         ApiError::of(ErrorKind::Unavailable, format!("group {id} was not split: {why}"))
     })?;
+    // A worker may have started during the wait for the members.
+    if let Some(guard) = guard {
+        guard.check(deadline).await?;
+    }
     check_members(context)?;
     // A voter that is being removed may never apply the division, although the child needs it for a quorum.
     if group.members().changing {

@@ -237,6 +237,7 @@ pub(super) async fn assemble_showing<L: RaftLog + LogSize>(
         joining: Default::default(),
         wake: Default::default(),
         elected: Default::default(),
+        storage: Default::default(),
     });
 
     let peer_facts = Arc::new(PeerFacts::new(peer_client.clone(), host.builds().clone()));
@@ -267,6 +268,7 @@ pub(super) async fn assemble_showing<L: RaftLog + LogSize>(
         groups.host().await?;
         runtime::spawn(Groups::keep_hosting(Arc::downgrade(&groups)));
         start_placement(&host, &placement);
+        runtime::spawn(crate::write::quotas::run(placement.clone()));
     }
     host.set_fresh_groups(groups.fresh().iter().map(|id| id.0));
     runtime::spawn(access::maintain(context.clone()));
@@ -280,6 +282,7 @@ pub(super) async fn assemble_showing<L: RaftLog + LogSize>(
 fn start_placement(host: &HostTable, placement: &Arc<Placement>) {
     runtime::spawn(placement.clone().control());
     runtime::spawn(placement.clone().announce());
+    runtime::spawn(placement.clone().renew_lease());
     let placement = Arc::downgrade(placement);
     host.set_placement(Box::new(move |call| {
         let placement = placement.upgrade();

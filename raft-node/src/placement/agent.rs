@@ -128,6 +128,10 @@ async fn take(
 impl Placement {
     /// Answers a call from the leader of group 0.
     pub async fn answer(&self, call: PlacementCall) -> NodeReport {
+        if let Some(storage) = call.storage {
+            self.storage.note(storage);
+            return NodeReport::default();
+        }
         if let Some(silences) = call.silences {
             *self.silences.lock() = Some((runtime::now(), silences));
         }

@@ -15,6 +15,7 @@ use super::{
     Placement, Survey, agent, first_group,
     freeing::Freeing,
     holds::Changes,
+    lease::Leases,
     map::{adopt, begin, departures, groups, in_progress, log_changes, make_way},
     next_revision,
     plan::{Cluster, Health, Node},
@@ -54,6 +55,7 @@ struct Controller<'a> {
     /// The snapshots that were being sent in the previous round.
     copies: Vec<CopyReport>,
     freeing: Freeing,
+    leases: Leases,
     progress: Progress,
     setbacks: Setbacks,
 }
@@ -93,6 +95,7 @@ impl<'a> Controller<'a> {
             committed: BTreeMap::new(),
             copies: Vec::new(),
             freeing: Freeing::default(),
+            leases: Leases::default(),
             progress: Progress::default(),
             setbacks: Setbacks::default(),
         }
@@ -156,6 +159,7 @@ impl<'a> Controller<'a> {
         self.committed =
             survey.groups.iter().map(|(id, (_, report))| (*id, report.commit_index)).collect();
 
+        self.leases.hold_back(&mut work.steps, &stored, &survey);
         changed |= self.take_steps(&members, &mut work).await;
         match self.change_first(&stored, &members, &survey, &votes).await {
             Ok(taken) => changed |= taken,
@@ -202,6 +206,7 @@ impl<'a> Controller<'a> {
             !is_full && awaited.all(|id| survey.nodes.contains_key(id))
         };
         let call = |node: NodeId| PlacementCall {
+            storage: None,
             step: None,
             silences: self.silences.to_wire(),
             copies: self.copies.iter().filter(|copy| copy.to == node).cloned().collect(),

@@ -12,6 +12,7 @@
 //! - `silences`: how long nodes have been down.
 //! - `status`: what a round reports to operators.
 //! - `freeing`: the space of replicas that have just left a node.
+//! - `lease`: how long a node serves reads without knowing whether its replica has moved.
 //! - `survey`: collects reports; `agent`: answers, on every node.
 //! - `spare`: whether the groups can do without a node or a zone.
 
@@ -20,6 +21,7 @@ mod controller;
 mod first_group;
 mod freeing;
 mod holds;
+pub mod lease;
 mod map;
 pub mod plan;
 mod progress;
@@ -46,7 +48,7 @@ use crate::{
     peer::{builds::Builds, client::PeerClient, endpoint::PeerEndpoint},
     replicas::Replicas,
     runtime::Instant,
-    write::admission::Admission,
+    write::{admission::Admission, quotas::StorageByGroup},
 };
 
 /// A node's settings for placement.
@@ -84,6 +86,8 @@ pub struct Placement {
     pub(crate) wake: Notify,
     /// This node has become the leader of a group.
     pub(crate) elected: Notify,
+    /// What principals store in each group, including those that run elsewhere.
+    pub(crate) storage: StorageByGroup,
 }
 
 /// Gives an edited map the next revision, and returns the command that stores it.

@@ -20,7 +20,7 @@ use super::{
 };
 
 /// Repeats a call until one of the nodes accepts it.
-async fn ask<T>(
+pub(super) async fn ask<T>(
     cluster: &Cluster,
     client: &Client,
     call: impl AsyncFn(quorate_client::Admin) -> quorate_client::Result<T>,
@@ -38,11 +38,11 @@ async fn ask<T>(
     until(TIMEOUT, each).await.unwrap()
 }
 
-async fn change(cluster: &Cluster, change: Change) {
+pub(super) async fn change(cluster: &Cluster, change: Change) {
     ask(cluster, &sdk(cluster), async |admin| admin.change_placement(change).await).await;
 }
 
-async fn wait(
+pub(super) async fn wait(
     cluster: &Cluster,
     done: impl Fn(&GetPlacementResponse) -> bool,
 ) -> GetPlacementResponse {
@@ -54,13 +54,13 @@ async fn wait(
 }
 
 /// Of group 1, from 0: its leader, a follower, and the node without it.
-async fn roles(cluster: &Cluster) -> [usize; 3] {
+pub(super) async fn roles(cluster: &Cluster) -> [usize; 3] {
     let group = wait(cluster, GetPlacementResponse::is_settled).await.groups.remove(1);
     let follower = group.voters.iter().find(|id| **id != group.leader).unwrap();
     [group.leader, *follower, 10 - group.voters.iter().sum::<u64>()].map(|id| id as usize - 1)
 }
 
-async fn placed(settings: &str) -> (Cluster, Client) {
+pub(super) async fn placed(settings: &str) -> (Cluster, Client) {
     let cluster = Cluster::start(
         4,
         &format!("{settings}\n[placement]\nmax_disk_percent = 100\nmove_mb_per_s = 1"),
@@ -93,7 +93,7 @@ fn by<T>(token: &AccessToken, message: T) -> Request<T> {
     request
 }
 
-fn principal(name: &str, action: &str, logs: &str, token: &AccessToken) -> Principal {
+pub(super) fn principal(name: &str, action: &str, logs: &str, token: &AccessToken) -> Principal {
     Principal {
         name: name.to_owned(),
         rules: vec![Rule { actions: vec![action.to_owned()], logs: logs.to_owned() }],

@@ -24,13 +24,13 @@ use super::{
 };
 
 /// A name that belongs to `group` once a cluster of one group has `groups`.
-fn log_of(group: u32, groups: u32) -> String {
+pub(super) fn log_of(group: u32, groups: u32) -> String {
     let layout = Layout::new(groups, groups - 1);
     (0..).map(|n| format!("log-{n}")).find(|log| layout.group_of(log) == group).unwrap()
 }
 
 /// Asks the nodes in turn until one has made the split.
-async fn split(cluster: &Cluster, nodes: usize, new_group: u32) {
+pub(super) async fn split(cluster: &Cluster, nodes: usize, new_group: u32) {
     let attempt = async || {
         let mut refusals = Vec::new();
         for n in 0..nodes {

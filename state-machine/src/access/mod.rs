@@ -8,6 +8,7 @@ mod authorize;
 pub(crate) mod commands;
 mod principal;
 mod rules;
+pub(crate) mod storage;
 
 #[cfg(test)]
 mod tests;

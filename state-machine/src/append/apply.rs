@@ -162,7 +162,7 @@ fn over_quota<V: View>(
     for (owner, (bytes, log)) in wanted {
         let principal = session.principal(owner.as_str())?;
         let Some(limit) = principal.and_then(|owner| owner.quotas.stored_bytes) else { continue };
-        let stored_bytes = session.stored(owner)?;
+        let stored_bytes = session.stored_in_cluster(owner)?;
         if bytes > 0 && stored_bytes.saturating_add(bytes) > limit {
             let refused = Refused::NoRoom { owner: owner.to_string(), stored_bytes, limit };
             return Ok(Some(Done::refused(Some(log), refused)));

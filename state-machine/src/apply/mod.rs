@@ -306,7 +306,9 @@ fn run<V: View>(
         done.result.is_ok() || session.changes() == before,
         "a refused command changes nothing"
     );
-    if done.result.is_ok() {
+    if session.has(FormatLevel::SAFEGUARDS) {
+        split::ties::record::note(session, command, &done.result)?;
+    } else if done.result.is_ok() {
         split::joint::note(session, command);
     }
     Ok(done)

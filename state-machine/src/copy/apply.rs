@@ -63,7 +63,7 @@ pub(super) fn apply<V: View>(
     if let Some((owner, Some(limit))) = limited {
         let bytes: u64 = all.iter().flat_map(|c| c.batches).map(CopiedBatch::bytes).sum();
         let bytes = bytes + all.iter().map(|checked| checked.copy.rows.bytes()).sum::<u64>();
-        let stored_bytes = session.stored(&owner)?;
+        let stored_bytes = session.stored_in_cluster(&owner)?;
         if bytes > 0 && stored_bytes.saturating_add(bytes) > limit {
             let refused = Refused::NoRoom { owner: owner.to_string(), stored_bytes, limit };
             return Ok(Done::refused(None, refused));

@@ -9,6 +9,7 @@ use crate::{
     level::{FormatLevel, Newer},
     limits::MAX_VERSION_BYTES,
     outcome::Accepted,
+    split::ties,
     types::LogIndex,
     view::View,
 };
@@ -125,6 +126,7 @@ impl Replicated for RaiseLevel {
             return Err(Newer { what, install }.into());
         }
         let group = &mut session.group;
+        let earlier_level = group.level;
         if group.level < FormatLevel::PRODUCERS && level >= FormatLevel::PRODUCERS {
             // Neither this entry nor those in flight have a tenure. At lower levels, released nodes may apply
             // this entry too, and must get the same state.
@@ -134,6 +136,7 @@ impl Replicated for RaiseLevel {
         if level > group.level {
             (group.level, group.version) = (level, version.to_owned());
         }
-        Ok(Done::accepted(None, group.level))
+        ties::record::begin(session, earlier_level);
+        Ok(Done::accepted(None, session.group.level))
     }
 }

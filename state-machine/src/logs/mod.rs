@@ -70,6 +70,9 @@ pub(crate) fn remove<V: View>(
     if log.attributes_version > 0 {
         session.set_row(attributes::key(log.incarnation), None);
     }
+    if session.row(&keys::ties(log.incarnation))?.is_some() {
+        session.set_row(keys::ties(log.incarnation), None);
+    }
     session.set_row(keys::name(log.incarnation), None);
     session.set_log(name, None);
     Ok(())

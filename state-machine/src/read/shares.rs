@@ -1,11 +1,15 @@
 //! Reads that concern splits and placement.
 
-use std::ops::ControlFlow::{Break, Continue};
+use std::{
+    collections::BTreeMap,
+    ops::ControlFlow::{Break, Continue},
+};
 
 use bytes::Bytes;
 
 use super::Reader;
 use crate::{
+    access::{PrincipalName, storage},
     command::SetPlacement,
     keys,
     outcome::Refused,
@@ -34,7 +38,22 @@ impl<V: View> Reader<V> {
         row.map(|row| Ok(SetPlacement::of_row(&row)?.map)).transpose()
     }
 
-    /// Why a split of this group would be refused now.
+    /// What principals store in the other groups, as far as this group has been told.
+    pub fn stored_elsewhere(&self) -> Result<BTreeMap<PrincipalName, u64>, ViewError> {
+        let prefix = keys::stored_elsewhere("");
+        let mut found = Vec::new();
+        self.view.scan(&prefix, &keys::after_stored_elsewhere(), &mut |key, row| {
+            let name = std::str::from_utf8(&key[prefix.len()..]).ok();
+            found.push(match name.and_then(|name| PrincipalName::new(name).ok()) {
+                Some(owner) => storage::decode(row).map(|bytes| (owner, bytes)),
+                None => Err(ViewError::corrupt("what a principal stores elsewhere", "no name")),
+            });
+            Continue(())
+        })?;
+        found.into_iter().collect()
+    }
+
+    /// Why apply would refuse a split of this group now. The leader also checks [`Self::ties`].
     pub fn split_obstacle(&self, force: bool) -> Result<Option<Refused>, ViewError> {
         let joint_step = self.view.get(&keys::joint_step())?.filter(|_| !force);
         joint::refusal(joint_step.as_deref(), self.group.clock.now())

@@ -1,4 +1,6 @@
 //! The latest atomic step across routing keys. Such logs share a group by chance, and a split may separate them.
+//!
+//! Only format level 13 records it. Later levels record all [ties](super::ties).
 
 use super::routing_hash;
 use crate::{

@@ -9,6 +9,7 @@
 
 pub(crate) mod commands;
 pub(crate) mod joint;
+pub mod ties;
 
 use crate::{
     access::AUDIT_LOG,

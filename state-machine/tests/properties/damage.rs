@@ -464,6 +464,8 @@ fn of_the_first_level(command: &CommandView<'_>) -> bool {
         | CommandView::MirrorLogs(_)
         | CommandView::Split(_)
         | CommandView::SetPlacement(_)
+        | CommandView::MirrorTies(_)
+        | CommandView::SetStoredElsewhere(_)
         | CommandView::SetTableLimits(_)
         | CommandView::SetAttributes(_)
         | CommandView::CommitCursor(_)

@@ -165,6 +165,8 @@ impl Model {
             | Command::MirrorLogs(_)
             | Command::Split(_)
             | Command::SetPlacement(_)
+            | Command::MirrorTies(_)
+            | Command::SetStoredElsewhere(_)
             | Command::SetTableLimits(_)
             | Command::SetAttributes(_)
             | Command::CommitCursor(_)

@@ -82,6 +82,8 @@ fn changed(command: &Command, choice: usize) -> Command {
         Command::MirrorLogs(mirror) => mirror.run ^= 1,
         Command::Split(split) => split.modulus += 1,
         Command::SetPlacement(set) => set.revision ^= 1,
+        Command::MirrorTies(mirror) => mirror.ties.clear(),
+        Command::SetStoredElsewhere(set) => set.bytes.clear(),
         Command::ReportArchive(report) => report.report = None,
         Command::SetArchiveReads(set) => set.enabled = !set.enabled,
         Command::SetTableLimits(set) => set.limits.keep_deletions_ms ^= 1,

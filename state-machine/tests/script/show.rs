@@ -45,6 +45,7 @@ pub fn outcome(outcome: &Outcome) -> String {
         Ok(Accepted::Copied(batches)) => format!("Copied {} batches", batches.len()),
         Ok(Accepted::ArchiveReported(_)) => "ArchiveReported".to_owned(),
         Ok(Accepted::Split(_)) => "Split".to_owned(),
+        Ok(Accepted::Noted(count)) => format!("Noted {count}"),
         Ok(Accepted::PlacementSet(_)) => "PlacementSet".to_owned(),
         Ok(Accepted::ArchiveReadsSet(log)) => format!("ArchiveReadsSet {}", description(log)),
         Ok(Accepted::TableLimitsSet(log)) => format!("TableLimitsSet {}", description(log)),

@@ -19,7 +19,7 @@ use quorate_state_machine::{
     types::{GroupId, Incarnation, LogIndex, LogName, Offset},
 };
 
-use super::cursors;
+use super::{cursors, ties};
 use crate::{
     api::{errors::ApiError, logs, read, tables},
     raft::touched::Journal,
@@ -251,12 +251,15 @@ impl Cut<'_> {
         let prints: BTreeMap<_, _> = prints.collect();
         let mut info = logs::info(self.known.group, &log);
         (info.producers, info.local_incarnation) = (0, 0);
+        let mut tied = if self.known.for_link { self.view.stored_ties(&log)? } else { Vec::new() };
+        tied.retain(|tie| tie.other().is_none_or(|other| self.known.matches(other)));
         let mut state = LogState {
             info: Some(info),
             owner: exported.owner.map(|owner| owner.to_string()).unwrap_or_default(),
             trimmed_on_request: log.trimmed_on_request.0,
             next_claim: exported.next_claim,
             fingerprint: 0,
+            ties: tied.iter().map(ties::to_wire).collect(),
         };
         let mut all = state.encode_to_vec();
         all.extend(prints.values().flat_map(|print| print.to_le_bytes()));

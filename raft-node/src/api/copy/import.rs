@@ -19,7 +19,7 @@ use quorate_state_machine::{
 use tokio::sync::oneshot;
 use tonic::{Status, Streaming};
 
-use super::{cursors, mirror};
+use super::{cursors, mirror, ties};
 use crate::{
     api::{
         access::{Authorized, Credentials},
@@ -74,9 +74,18 @@ async fn submit(
         if !request.logs.is_empty() {
             return Err(ApiError::invalid("a request has `logs` or `mirror`, not both"));
         }
+        let new_ties = ties::missing(context, &wire)?;
         let (group, command) = mirror::command(context, wire)?;
         let level = command.level();
-        return propose(context, group, caller.asks(command), level).await;
+        let submitted = propose(context, group, caller.asks(command), level).await?;
+        // They follow the command that may create their logs. Each update of a log repeats its ties,
+        // so nothing waits for them.
+        for command in new_ties {
+            if let Err(error) = context.submit(group, caller.asks(command)) {
+                tracing::debug!("a log's ties wait for its next update: {}", error.0.message);
+            }
+        }
+        return Ok(submitted);
     }
     let group = one_group(context, request.logs.iter().map(|log| log.name.as_str()))?;
     let logs = request.logs.into_iter().map(log_copy).collect::<Result<_, _>>()?;

@@ -2,7 +2,7 @@
 //!
 //! - `export`: the conversation of `Export`; `cut`: the difference between a caller's logs and a view.
 //! - `import`: `Copy`; `mirror`: a mirror's requests on it.
-//! - `cursors`: cursors on the wire, in both directions.
+//! - `cursors`, `ties`: those on the wire, in both directions.
 //! - `archive`: archivers' reports, and the setting for reads from an archive.
 mod archive;
 mod cursors;
@@ -10,6 +10,7 @@ mod cut;
 mod export;
 mod import;
 mod mirror;
+mod ties;
 
 use std::sync::Arc;
 

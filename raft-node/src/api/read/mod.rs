@@ -22,7 +22,10 @@ mod table;
 mod tail;
 mod verbatim;
 
-use std::pin::{Pin, pin};
+use std::{
+    pin::{Pin, pin},
+    time::Duration,
+};
 
 use futures::Stream;
 use quorate_proto::v1::{Consistency, ErrorKind, Level, ReadHeader, ReadResponse};
@@ -54,6 +57,7 @@ use super::{
     errors::{self, ApiError},
 };
 use crate::{
+    placement::lease,
     read::consistency::{
         ConsistentView, OnUnmet, Provenance, ReadGrant, RequestedConsistency, stricter,
     },
@@ -70,6 +74,31 @@ const AHEAD: usize = 2;
 
 pub(super) type ResponseStream = Pin<Box<dyn Stream<Item = Result<ReadResponse, Status>> + Send>>;
 
+/// How long a read waits to learn whether its replica has moved. That covers an election.
+const CONFIRM_WITHIN: Duration = Duration::from_secs(2);
+
+/// Refuses a read from a replica that may have been moved away without this node's knowledge.
+async fn confirm_replica(
+    context: &Context,
+    replica: &Replica,
+    requested: &RequestedConsistency,
+) -> Result<(), ApiError> {
+    let id = replica.group().id;
+    let confirmed = lease::confirm(&context.replicas, replica, requested.arrived);
+    match runtime::timeout(CONFIRM_WITHIN, confirmed).await {
+        Ok(true) => Ok(()),
+        Ok(false) => Err(context.replicas.absent(id).into()),
+        Err(_) => Err(ApiError::of(
+            ErrorKind::Unavailable,
+            format!(
+                "this node can't confirm that its replica of group {id} has not been moved away, \
+                 because it reaches no majority. Ask another node, or accept what it has with \
+                 SERVE_AND_MARK (quorate read --unconfirmed)"
+            ),
+        )),
+    }
+}
+
 /// Waits until this replica may answer as requested.
 async fn grant(
     context: &Context,
@@ -80,7 +109,16 @@ async fn grant(
     let started = runtime::now();
     // Pinned here, because each wrapper that owned this large future would hold copies of it, and every read moves them.
     let grant = pin!(replica.reader.grant(requested));
-    let grant = async { replica.while_present(grant).await?.map_err(ApiError::from) };
+    let needs_lease = requested.level != ReadLevel::Linearizable
+        && requested.on_unmet != OnUnmet::ServeAndMark
+        && context.salvaged.get().is_none();
+    let grant = async {
+        let grant = replica.while_present(grant).await??;
+        if needs_lease && !lease::is_held(&context.replicas, replica) {
+            Box::pin(confirm_replica(context, replica, requested)).await?;
+        }
+        Ok(grant)
+    };
     let grant = pin!(grant);
     let needs_leader =
         requested.level != ReadLevel::Eventual && requested.on_unmet == OnUnmet::Wait;
