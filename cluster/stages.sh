@@ -310,6 +310,19 @@ stage_mutants() {
   with_progress workspace build --features quorate-raft-node/planted --bin quorate-node-planted --example conformance
   fault_suite mutants
   fault_suite installed --mutants
+  damage_mutant snapshot_not_verified a_damaged_snapshot_is_never_installed
+  damage_mutant check_skips_batches a_damaged_snapshot_is_never_installed
+  damage_mutant repair_not_stored three_replicas_with_damaged_segments_end_up_whole
+  damage_mutant replacement_not_replayed a_lone_node_rebuilds_its_state_from_its_raft_log
+}
+
+# damage_mutant FAULT TEST: the test passes with the planted node, unless that has this fault.
+damage_mutant() {
+  QUORATE_PLANTED='' workspace test --test all -- "service::damage::$2"
+  if QUORATE_PLANTED=$1 workspace test --test all -- "service::damage::$2" >/dev/null 2>&1; then
+    warn "$2 does not find the planted fault $1"
+    return 1
+  fi
 }
 
 stage_upgrades() {

@@ -62,6 +62,25 @@ groups:
             status` names the zone. Restore it. Replace its nodes only if their disks are lost permanently.
             See docs/scaling.md#when-something-fails.
 
+      - alert: QuorateDataDamaged
+        expr: quorate_damage_unrepaired > 0
+        for: 5m
+        labels: {severity: page}
+        annotations:
+          summary: Node {{ $labels.instance }} has found damaged data that is not repaired
+          description: >-
+            `quorate status` shows what the repair waits for. Start the nodes that are down, and don't remove or
+            rebuild any. See docs/damage.md#when-no-intact-copy-is-found.
+
+      - alert: QuorateDamageRepaired
+        expr: quorate_alarm{name="damage_repaired"} == 1
+        labels: {severity: warn}
+        annotations:
+          summary: Node {{ $labels.instance }} reports a repair of damaged data
+          description: >-
+            `quorate status` names the node that had the damage. Check its disk and memory. See
+            docs/damage.md#what-you-see.
+
       # Waits for the repair, which begins after ten minutes. The range bridges a change of leader.
       - alert: QuorateVotersMissing
         expr: max by (cluster) (max_over_time(quorate_alarm{name="voters_missing"}[2m])) == 1

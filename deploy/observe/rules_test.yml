@@ -395,6 +395,20 @@ tests:
         exp_samples:
           - {labels: 'ALERTS{alertname="QuorateArchiveBehind",alertstate="firing",archive="dead",severity="page"}', value: 1}
 
+  - name: damage that lasts, and damage that is repaired at once
+    interval: 15s
+    input_series:
+      - {series: 'quorate_damage_unrepaired{instance="a"}', values: '1x40'}
+      - {series: 'quorate_damage_unrepaired{instance="b"}', values: '0x7 1 0x31'}
+      - {series: 'quorate_alarm{instance="b",name="damage_repaired"}', values: '0x8 1x31'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 1m}
+      - expr: 'ALERTS{alertstate="firing"}'
+        eval_time: 7m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="QuorateDataDamaged",alertstate="firing",instance="a",severity="page"}', value: 1}
+          - {labels: 'ALERTS{alertname="QuorateDamageRepaired",alertstate="firing",instance="b",name="damage_repaired",severity="warn"}', value: 1}
+
   - name: a gap until it is accepted, and damage until there is a new copy
     interval: 15s
     input_series:

@@ -136,22 +136,16 @@ async fn a_flipped_bit_in_a_segment_of_the_state_is_not_served() -> Result<()> {
     rotten.iter().try_for_each(Stored::damage)?;
     run.cluster.start_node(node)?;
 
-    let read = until("an answer about the damaged log", TIMEOUT, async || {
-        match api.read_all(SHARED).await {
-            Ok(log) => Ok(Some(log.batches.len())),
-            Err(why) => match why.downcast_ref::<tonic::Status>().map(tonic::Status::code) {
-                Some(tonic::Code::DataLoss) => Ok(None),
-                _ => Err(why),
-            },
-        }
-    });
-    let read = read.await?;
-    ensure!(read.is_none(), "n{node} served {read:?} batches instead of reporting the damage");
-    run.progress(50).await.context("the others do not go on")?;
-
-    run.kill(&[node]).await?;
-    rotten.iter().try_for_each(Stored::damage)?;
-    recover(&mut run).await?;
+    let read = until("the damaged log", TIMEOUT, async || api.read_all(SHARED).await).await?;
+    let mut records = read.batches.iter().flat_map(|batch| &batch.records);
+    ensure!(records.all(Option::is_some), "n{node} served damaged bytes");
+    until("a repair", TIMEOUT, async || {
+        api.read_all(SHARED).await?;
+        ensure!(run.cluster.log_since_start(node)?.contains("were copied from node"), "none yet");
+        Ok(())
+    })
+    .await?;
+    run.progress(50).await.context("the cluster does not go on")?;
     run.verify(|_, _| Ok(())).await?;
     Ok(())
 }

@@ -12,6 +12,7 @@
 //! | `node` | puts a node together, runs it and stops it |
 //! | `api` | the services for clients and operators |
 //! | `placement` | which nodes should have each group, and the moves that get it there |
+//! | `repair` | finds damaged data, and repairs it from other copies |
 //! | `replicas` | which groups run on this node |
 //! | `read`, `write` | how fresh an answer is, and what proves it; how a command gets into the log |
 //! | `alarms` | alarms, the last 15 minutes, changes of leader |
@@ -52,6 +53,7 @@ pub mod raft;
 pub mod read;
 #[cfg(test)]
 mod reference;
+pub mod repair;
 pub mod replicas;
 pub mod runtime;
 pub mod shutdown;

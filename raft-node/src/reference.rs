@@ -133,7 +133,9 @@ fn advice(kind: ErrorKind) -> &'static str {
         ErrorKind::BadPosition => "discard the position",
         ErrorKind::Deadline => "allow more time, or check `quorate status`",
         ErrorKind::ShuttingDown => "ask another node",
-        ErrorKind::Corrupt => "ask another node; an operator replaces this replica",
+        ErrorKind::Corrupt => {
+            "ask another node; this one repairs itself once it finds an intact copy"
+        }
         ErrorKind::Unsupported => "upgrade the node that the message names",
         ErrorKind::Internal => "ask another node; the node's log says what failed",
         ErrorKind::NotAuthenticated => "send a valid certificate or token",

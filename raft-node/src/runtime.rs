@@ -211,6 +211,14 @@ pub fn in_place<T>(work: impl FnOnce() -> T) -> T {
     }
 }
 
+/// Waits for `future` in code that can't await, as [`in_place`] does. `None` on a runtime with a
+/// single thread, where nothing else could run meanwhile.
+pub fn wait_in_place<F: Future>(future: F) -> Option<F::Output> {
+    let threads = tokio::runtime::Handle::current();
+    let can_wait = threads.runtime_flavor() == tokio::runtime::RuntimeFlavor::MultiThread;
+    can_wait.then(|| in_place(|| threads.block_on(future)))
+}
+
 #[cfg(test)]
 mod tests {
     use std::{collections::HashSet, thread};

@@ -316,3 +316,34 @@ fn a_worker_gets_the_records_that_expire_after_its_claim_but_no_older_ones() {
     assert_eq!(consumer.missed(), None);
     log.wait(consumer.close()).unwrap();
 }
+
+#[test]
+fn damaged_batches_are_repaired_from_the_archive() {
+    let mut log = Archived::start();
+    // The first three batches are blobs, and the others stay in a segment.
+    log.append(0..15, 1_000);
+    log.append(15..30, 10_000);
+    log.archive();
+    let records = log.run("read l");
+    log.cluster.stop_node(1);
+    for entry in fs::read_dir(log.cluster.path("node1/groups/0/state-1")).expect("the state") {
+        let path = entry.expect("an entry").path();
+        let mut bytes = fs::read(&path).expect("a file");
+        let record = match path.extension().and_then(|extension| extension.to_str()) {
+            Some("blob") => b"7       ",
+            Some("seg") => b"22      ",
+            _ => continue,
+        };
+        if let Some(at) = bytes.windows(record.len()).position(|there| there == record) {
+            bytes[at] = b'?';
+            fs::write(&path, bytes).expect("a write");
+        }
+    }
+    log.cluster.start_node(1);
+    log.cluster.wait("the node is up", |c| c.quorate(&["log", "describe", "l"]).status.success());
+    assert!(log.run("read l") == records, "the reader gets the records from the archive");
+    log.cluster.wait("a repair", |c| c.quorate(&["verify", "--deep"]).status.success());
+    log.cluster.wait("its alarm", |c| text(&c.quorate(&["status"]).stdout).contains("was damage"));
+    fs::remove_dir_all(&log.folder).expect("the archive");
+    assert!(log.run("read l") == records, "the node has the records again");
+}

@@ -79,13 +79,17 @@ pub fn batches(log_dir: &Path) -> Result<Vec<Found>> {
     Ok(all)
 }
 
-/// Flips a bit in the body of a batch. A second call restores it.
+/// The position of the term in the header of a frame.
+const TERM_IN_FRAME: u64 = 6;
+
+/// Flips a bit in the term of a batch's first frame, which no start can repair. A second call
+/// restores it.
 ///
 /// # Errors
 /// The file can't be written.
 pub fn damage(batch: &Found) -> Result<()> {
     let file = File::options().read(true).write(true).open(&batch.file)?;
-    let at = batch.at + HEAD as u64 + u64::from(batch.length) / 2;
+    let at = batch.at + HEAD as u64 + TERM_IN_FRAME;
     let mut byte = [0];
     file.read_exact_at(&mut byte, at)?;
     byte[0] ^= 4;

@@ -68,8 +68,8 @@ pub fn state_segments(data_dir: &Path) -> Result<Vec<PathBuf>> {
 
 /// Finds large records among `served` in the newest segment of a stopped node's state; there may be none.
 ///
-/// The state gets its own copy of that file, as if the Raft log had purged it. Damage to the shared file would keep
-/// the node from starting, or pass for a torn write, and no read would reach it.
+/// The state gets its own copy of that file, as if the Raft log had purged it. Damage to the shared file could be
+/// found at the start, or pass for a torn write, and no read would reach it.
 ///
 /// # Errors
 /// A file can't be read or replaced.
@@ -134,6 +134,10 @@ impl Stored {
     /// # Errors
     /// The file can't be written.
     pub fn damage(&self) -> Result<()> {
+        // A node truncates the files of a state that it has replaced.
+        if self.file.metadata()?.len() <= self.at {
+            return Ok(());
+        }
         let mut byte = [0];
         self.file.read_exact_at(&mut byte, self.at)?;
         byte[0] ^= 1;

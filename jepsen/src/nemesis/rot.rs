@@ -1,7 +1,7 @@
 //! Chooses records to damage, and then reads everything from their node to find out whether it noticed.
 //!
-//! That a node does not answer proves nothing. What counts is a refusal because of damage, the log of a
-//! node that exited, or the damaged bytes in an answer.
+//! That a node does not answer proves nothing. What counts is a refusal because of damage, a report of damage
+//! in the node's log, or the damaged bytes in an answer.
 
 use std::{ops::AddAssign, process::ExitStatus};
 
@@ -30,7 +30,7 @@ const DAMAGED: [&str; 3] = [" is damaged: ", "damaged state: ", "Corruption: "];
 /// The result of a search for the damage.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Met {
-    /// Logs that a node refused to serve because of damage, or served with damaged bytes.
+    /// Logs that a node refused to serve because of damage, repaired, or served with damaged bytes.
     pub damaged: u64,
     /// Nodes that exited because of damage.
     pub stopped: u64,
@@ -99,7 +99,11 @@ pub(super) fn look_again(last: Option<Met>) -> bool {
 pub(super) async fn look(cluster: &mut Cluster, node: Node, recorder: &Recorder) -> Result<Met> {
     let mut api = cluster.api(node)?;
     if api.status().await.is_ok() {
-        return Ok(read_everything(&mut api, recorder).await);
+        let met = read_everything(&mut api, recorder).await;
+        // A node that has served the records from another copy says so only in its log.
+        let log = cluster.log_since_start(node)?;
+        let is_logged = DAMAGED.iter().any(|word| log.contains(word));
+        return Ok(Met { damaged: met.damaged.max(is_logged.into()), ..met });
     }
     // Not up yet, or stopped.
     let Some(status) = cluster.exited(node) else { return Ok(of_end(false)) };

@@ -75,6 +75,9 @@ alarms! {
     ZoneMajority: "zone_majority" false 3
         "The voters are in several zones, but a group has no majority without one of those."
         "To survive the loss of any zone, add nodes until three zones are equally large.";
+    DataDamaged: "data_damaged" false 0
+        "Stored data on a node is damaged, and is not repaired yet. The node keeps looking for an intact copy."
+        "Start the nodes that are down, and set `archive.url` if there is an archive. Don't remove or rebuild any node meanwhile: it may have the only intact copy of a record.";
     ReplicaBehind: "replica_behind" false 10
         "A replica is behind: it lacks entries that its leader committed a second ago."
         "If the lag is shrinking, wait. Otherwise check that node's disk and network.";
@@ -99,6 +102,9 @@ alarms! {
     Overloaded: "overloaded" false 0
         "Appends were refused in the last minute because too many were in flight."
         "Reduce the clients' concurrency, or spread the logs over more groups and machines.";
+    DamageRepaired: "damage_repaired" false 0
+        "Damaged data on a node was repaired automatically less than a day ago."
+        "Check that node's disk and memory. The status page lists each repair.";
     Rebuilt: "rebuilt" false 0
         "The node's data was damaged or differed from the others', and it was rebuilt \
          automatically less than a day ago (`membership.auto_replace`)."

@@ -35,7 +35,7 @@ use self::{
     leaders::{LeaderChange, Leaders},
     links::{Link, Unproven},
     placement::PlacementFacts,
-    rules::{Alarms, Facts, GroupFacts},
+    rules::{About, Alarms, Facts, GroupFacts},
     silent::Silent,
 };
 use crate::{
@@ -92,6 +92,8 @@ pub struct Sources {
     pub is_drained: Box<dyn Fn() -> bool + Send + Sync>,
     /// When this node was rebuilt automatically, milliseconds since the Unix epoch.
     pub rebuilt_ms: Option<u64>,
+    /// The alarms about damaged data.
+    pub damage: Box<dyn Fn() -> Vec<(About, String)> + Send + Sync>,
     /// A leader that has been silent for this long counts as lost.
     pub max_contact_age: Duration,
     /// The minimum time without a leader before an election begins.
@@ -178,6 +180,7 @@ impl Monitor {
             refused_per_s: history.mean_of_last_minute("refused"),
             sync_ms: history.mean_of_last_minute("sync_ms"),
             archives,
+            damage: (self.sources.damage)(),
             link_trouble: self.unproven.lock().alarm(&links, me, runtime::now()),
         };
         alarms.update(now_ms, facts.evaluate());

@@ -64,10 +64,12 @@ pub struct Facts {
     pub archives: Vec<Archive>,
     /// What is wrong with links to other sites.
     pub link_trouble: Option<String>,
+    /// The alarms about damaged data.
+    pub damage: Vec<(About, String)>,
 }
 
 /// What an alarm is about. Alarms with the same kind and subject are the same alarm.
-pub(super) type About = (AlarmKind, Option<NodeId>, Option<GroupId>);
+pub type About = (AlarmKind, Option<NodeId>, Option<GroupId>);
 
 fn grouped(n: u64) -> String {
     let digits = n.to_string();
@@ -169,6 +171,7 @@ impl Facts {
             let text = format!("A write to the disk takes {ms:.0} ms.");
             found.push((here(AlarmKind::SlowDisk), text));
         }
+        found.extend(self.damage.iter().cloned());
         found.extend(self.link_trouble.clone().map(|text| (here(AlarmKind::LinkBehind), text)));
         found.extend(archives::alarms(&self.archives).map(|(kind, text)| (here(kind), text)));
         found

@@ -38,6 +38,7 @@ use crate::{
     peer::facts::PeerFacts,
     placement::Placement,
     read::origin::Origins,
+    repair::Repair,
     replicas::Replicas,
     runtime,
     write::{
@@ -131,6 +132,8 @@ pub struct Context {
     pub placement: Arc<Placement>,
     /// Where expired records are read from.
     pub archive: ArchiveReads,
+    /// Finds other copies of damaged data.
+    pub repair: Arc<Repair>,
     /// How old the copies of other sites' logs are.
     pub origins: Origins,
     /// The operator's minimum: every read satisfies at least this level.

@@ -9,7 +9,7 @@ use quorate_proto::{
 };
 use quorate_state_machine::{
     command::MarkDigest,
-    read::RowCheck,
+    read::{LogRange, RowCheck},
     store::ReadView,
     types::{Incarnation, LogIndex, Offset},
 };
@@ -17,7 +17,7 @@ use tokio::sync::mpsc;
 use tonic::Status;
 
 use super::{access::Caller, admin::Admin, context::Deadline, errors::ApiError};
-use crate::runtime;
+use crate::{raft::state_machine::Report, runtime};
 
 /// Bytes of batches that are read for one message of `BatchDigests`.
 const CHUNK_BYTES: usize = 4 * 1024 * 1024;
@@ -92,6 +92,7 @@ impl Admin {
         let (mut next, end) = (Offset(request.from_offset), Offset(request.to_offset));
         let (sender, receiver) = mpsc::channel(2);
         let stop = self.context.stop.clone();
+        let state = std::sync::Arc::downgrade(group.state());
         runtime::spawn(async move {
             while next < end {
                 if stop.is_cancelled() {
@@ -105,6 +106,12 @@ impl Admin {
                 let message = match chunk {
                     Ok(batches) if batches.is_empty() => break,
                     Ok(batches) => {
+                        if batches.iter().any(|batch| batch.computed_crc32c != batch.stored_crc32c)
+                            && let Some(state) = state.upgrade()
+                        {
+                            let range = LogRange { log: incarnation, offsets: next..to };
+                            state.damage.report(Report::Near(range));
+                        }
                         let last = batches.last().expect("not empty");
                         next = Offset(last.first_offset.0 + u64::from(last.count));
                         let batches = batches

@@ -62,7 +62,7 @@ impl Admin {
             alarms: self.alarms(),
             certificate_ends_ms: self.monitor.as_ref().and_then(|c| c.certificate_ends_ms()),
             zone: context.zone.clone(),
-            scrub: None,
+            scrub: Some(context.repair.findings.status()),
             placement: context.replicas.placement().as_deref().cloned(),
             links: super::links::statuses(context)?,
         })

@@ -298,8 +298,8 @@ pub const KEYS: &[Key] = &[
     optional(
         "membership.auto_replace",
         Kind::Flag,
-        "automatically rebuild a node whose data is damaged or provably differs from the \
-         majority's, at most once a day",
+        "automatically rebuild a node whose damage can't be repaired, or whose data provably \
+         differs from the majority's, at most once a day",
     ),
     optional(
         "placement.move_mb_per_s",
@@ -311,6 +311,17 @@ pub const KEYS: &[Key] = &[
         number(20, 100, "%"),
         "replicas move away while the data disk is fuller than this; from 10 points below it, the \
          node gets only replicas that a group can't do without",
+    ),
+    optional(
+        "scrub.mb_per_s",
+        number(0, 100_000, "MiB/s"),
+        "how fast this node reads its stored data back to find damage; 0: never, and only damage \
+         that a read or a copy meets is repaired",
+    ),
+    optional(
+        "scrub.interval_s",
+        number(1, 365 * 86_400, "s"),
+        "the least time from the start of one pass of the scrub to the start of the next",
     ),
     optional(
         "auth.administrators",

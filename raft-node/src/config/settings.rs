@@ -65,6 +65,8 @@ pub struct Config {
     #[serde(default)]
     pub placement: Placement,
     #[serde(default)]
+    pub scrub: Scrub,
+    #[serde(default)]
     pub tls: Tls,
     #[serde(default)]
     pub auth: Auth,
@@ -394,6 +396,29 @@ pub struct Membership {
 impl Default for Membership {
     fn default() -> Self {
         Self { replace_after_s: 600, auto_replace: false }
+    }
+}
+
+/// The background check of stored data.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields, default)]
+pub struct Scrub {
+    /// How fast it reads; 0: not at all.
+    pub mb_per_s: u64,
+    /// The least time from the start of a pass to the start of the next.
+    pub interval_s: u64,
+}
+
+impl Default for Scrub {
+    fn default() -> Self {
+        Self { mb_per_s: 4, interval_s: 600 }
+    }
+}
+
+impl Scrub {
+    #[must_use]
+    pub fn bytes_per_s(&self) -> u64 {
+        self.mb_per_s << 20
     }
 }
 

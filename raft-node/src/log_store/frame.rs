@@ -126,15 +126,31 @@ fn u64_at(bytes: &[u8], at: usize) -> u64 {
 /// # Errors
 /// What is wrong with it.
 pub fn parse_frame(bytes: &[u8]) -> Result<(Frame, &[u8], usize), &'static str> {
+    let (frame, payload, length) = parse_unverified(bytes)?;
+    if crc32c::crc32c_append(crc32c::crc32c(&bytes[..26]), payload) != u32_at(bytes, 26) {
+        return Err("a frame does not have its checksum");
+    }
+    Ok((frame, payload, length))
+}
+
+/// Whether `bytes` end with a valid frame.
+#[must_use]
+pub fn ends_with_frame(bytes: &[u8]) -> bool {
+    let fills =
+        |rest: &&[u8]| parse_unverified(rest).is_ok_and(|(.., length)| length == rest.len());
+    (0..bytes.len()).map(|at| &bytes[at..]).filter(fills).any(|rest| parse_frame(rest).is_ok())
+}
+
+/// [`parse_frame`] without a check of the checksum.
+///
+/// # Errors
+/// What is wrong with it.
+pub fn parse_unverified(bytes: &[u8]) -> Result<(Frame, &[u8], usize), &'static str> {
     if bytes.len() < FRAME_HEADER {
         return Err("a frame is cut short");
     }
     let length = u32_at(bytes, 22) as usize;
     let payload = bytes.get(FRAME_HEADER..FRAME_HEADER + length).ok_or("a frame is cut short")?;
-    let crc = crc32c::crc32c_append(crc32c::crc32c(&bytes[..26]), payload);
-    if crc != u32_at(bytes, 26) {
-        return Err("a frame does not have its checksum");
-    }
     let frame = Frame {
         kind: Kind::of(bytes[0]).ok_or("a frame of an unknown kind")?,
         entry_kind: bytes[1],

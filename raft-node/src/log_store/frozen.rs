@@ -18,7 +18,7 @@ impl FrozenLog {
         if paths.is_empty() {
             return Err(io(io::Error::new(io::ErrorKind::NotFound, "it has no segments")));
         }
-        let tables = recovery::read(dir, paths, store_id, segment_bytes)?.tables.into_iter();
+        let tables = recovery::read(dir, paths, store_id, segment_bytes, false)?.tables.into_iter();
         let groups = tables.map(|(number, table)| (number, Arc::new(Group::new(number, table))));
         Ok(Self(Arc::new(Shared::new(groups.collect()))))
     }

@@ -17,12 +17,13 @@
 //! Reading order: `frame` (bytes), `segment` (files), `state`, `table` (where entries are), `group`
 //! (the functions), `shared` (the queue), `writer` (the thread), `evict` (the cache's bound),
 //! `read`, `tidy`, `spare` and `prepare` (segments that are used again), `recovery`, `frozen`
-//! (the log of a stopped node).
+//! (the log of a stopped node), `damage`.
 //!
 //! Elsewhere: the bound on waiting bytes (`write::admission`), the meaning of entries, and when to
 //! purge (`raft::compaction`).
 
 mod buffer;
+mod damage;
 mod durability;
 mod evict;
 mod frame;
@@ -62,6 +63,7 @@ use self::{
     writer::Writer,
 };
 pub use self::{
+    damage::{LogPosition, is_damage},
     durability::{Disk, Durability, RealDisk},
     frozen::FrozenLog,
     group::{Done, GroupLog, RawEntry},
@@ -87,6 +89,9 @@ pub struct Options {
     pub durability: Durability,
     /// Identifies the cluster and the node. The log of another node is refused.
     pub store_id: [u8; 16],
+    /// Whether the log opens although the payload of an entry is damaged. The caller must then
+    /// purge up to each group's [`GroupLog::last_damaged_entry`].
+    pub accepts_damaged_entries: bool,
     /// The disk; tests replace it.
     pub disk: Arc<dyn Disk>,
 }
@@ -100,15 +105,15 @@ impl Default for Options {
             cache_bytes: 64 * 1024 * 1024,
             durability: Durability::Auto,
             store_id: [0; 16],
+            accepts_damaged_entries: false,
             disk: Arc::new(RealDisk),
         }
     }
 }
 
 const WHAT_TO_DO: &str = "This replica has lost votes or entries that it had confirmed, so it must \
-    not come back under its node id. The other replicas hold everything acknowledged: \
-    `quorate-node rebuild` gets it from them, under a new id. It keeps the files, in which you can \
-    look for the cause";
+    not come back under its node id. `quorate-node rebuild` copies the data from the other \
+    replicas, under a new id, if they are an up-to-date majority. It keeps the old files";
 
 /// Why the log can't be opened.
 #[derive(Debug, thiserror::Error)]
@@ -207,8 +212,7 @@ impl LogStore {
             _ => io(source),
         })?;
         let method = durability::probe(dir, options.durability).map_err(io)?;
-        let recovered =
-            recovery::recover(dir, options.store_id, options.segment_bytes, &*options.disk)?;
+        let recovered = recovery::recover(dir, &options)?;
         let states = recovered.states();
         let (next_batch, report) = (recovered.next_batch, recovered.report);
         let groups = recovered

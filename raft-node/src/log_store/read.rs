@@ -105,13 +105,15 @@ pub(super) fn entries(group: u32, wanted: Vec<Wanted>) -> io::Result<Vec<RawEntr
                     Some(held) => held,
                     None => {
                         let upto = end_of_run(segment, *at, *end, &wanted[n + 1..]);
-                        let bytes = segment.read(*at, (upto - at) as usize)?;
+                        let bytes = segment.read(*at, (upto - at) as usize);
+                        let bytes = bytes.inspect_err(|error| segment.note_failure(error))?;
                         (segment.clone(), *at, Bytes::from(bytes))
                     }
                 };
                 let frame = bytes.slice((at - from) as usize..(end - from) as usize);
                 buffer = Some((of, from, bytes));
-                payload_of(group, term, index, segment, *at, frame)?
+                payload_of(group, term, index, segment, *at, frame)
+                    .inspect_err(|error| segment.note_failure(error))?
             }
         };
         out.push(RawEntry { term, index, kind, payload });

@@ -4,23 +4,30 @@
 //! no later one, its write was interrupted by the crash. It was never confirmed, and is cut off. If
 //! there is a later batch, the unreadable one *was* durable and is damaged. The replica must not
 //! start then, because it may have confirmed what was in that batch.
+//!
+//! The exception is damage within the payload of an entry. The votes and the shape of the log are
+//! then known, and the state or another replica has the entry's effect.
 
 use std::{
     collections::BTreeMap,
     fmt,
     fs::File,
-    io,
+    io::{self, Read},
     path::{Path, PathBuf},
-    sync::Arc,
+    sync::{Arc, atomic::Ordering},
     time::{Duration, Instant},
 };
 
+use quorate_state_machine::limits::MAX_GROUPS;
 use rustix::fs::{Advice, fadvise};
 
 use super::{
-    OpenError,
+    OpenError, Options,
     durability::Disk,
-    frame::{BATCH_HEADER, BLOCK, BatchHeader, Frame, Kind, blocks, parse_frame},
+    frame::{
+        BATCH_HEADER, BLOCK, BatchHeader, Frame, Kind, blocks, ends_with_frame, parse_frame,
+        parse_unverified,
+    },
     segment::{self, Header, Segment},
     state::{EntryIs, GroupLogState, Point},
     table::Table,
@@ -89,15 +96,13 @@ struct Replay {
     segments: Vec<Arc<Segment>>,
     tables: BTreeMap<u32, Table>,
     next_batch: u64,
+    accepts_damaged_entries: bool,
     report: RecoveryReport,
 }
 
-pub(super) fn recover(
-    dir: &Path,
-    store_id: [u8; 16],
-    segment_bytes: u64,
-    disk: &dyn Disk,
-) -> Result<Recovered, OpenError> {
+pub(super) fn recover(dir: &Path, options: &Options) -> Result<Recovered, OpenError> {
+    let Options { store_id, segment_bytes, accepts_damaged_entries, .. } = *options;
+    let disk = &*options.disk;
     let io = |source| OpenError::Io { path: dir.to_owned(), source };
     let (paths, found_spares) = segment::list(dir).map_err(io)?;
     let mut spares = Vec::new();
@@ -112,7 +117,7 @@ pub(super) fn recover(
     if let Some((_, path)) = paths.last_key_value() {
         settle(path, disk).map_err(|source| OpenError::Io { path: path.clone(), source })?;
     }
-    Ok(Recovered { spares, ..read(dir, paths, store_id, segment_bytes)? })
+    Ok(Recovered { spares, ..read(dir, paths, store_id, segment_bytes, accepts_damaged_entries)? })
 }
 
 /// Reads the segments of `dir` at `paths`, and changes no file.
@@ -121,12 +126,14 @@ pub(super) fn read(
     paths: BTreeMap<u64, PathBuf>,
     store_id: [u8; 16],
     segment_bytes: u64,
+    accepts_damaged_entries: bool,
 ) -> Result<Recovered, OpenError> {
     let started = Instant::now();
     let mut replay = Replay {
         segments: Vec::new(),
         tables: BTreeMap::new(),
         next_batch: 1,
+        accepts_damaged_entries,
         report: RecoveryReport::default(),
     };
     let mut last_is_empty = false;
@@ -183,6 +190,20 @@ pub(super) fn read(
         next_batch: replay.next_batch,
         report: replay.report,
     })
+}
+
+/// Whether something was written after the batch `number`, which proves that it was durable. `rest`
+/// is the part of its segment after it.
+fn is_followed(segment: &Segment, rest: &[u8], number: u64) -> bool {
+    // If the next segment can't be read, recovery reports that when it gets there.
+    let first_of_next = || {
+        let next = File::open(segment::path_of(segment.path.parent()?, segment.id + 1)).ok()?;
+        let mut bytes = Vec::new();
+        next.take(Header::space(MAX_GROUPS as usize) as u64).read_to_end(&mut bytes).ok()?;
+        Some(Header::parse(&bytes).ok()?.0.first_batch)
+    };
+    let next = BatchHeader::parse(rest, segment.salt).map(|next| next.number);
+    next.or_else(first_of_next) == Some(number + 1)
 }
 
 impl Replay {
@@ -243,7 +264,11 @@ impl Replay {
                 break;
             }
             if crc32c::crc32c(&bytes[body..end]) != header.crc {
-                break;
+                let rest = bytes.get(blocks(end)..).unwrap_or_default();
+                if !self.accepts_damaged_entries || !is_followed(segment, rest, header.number) {
+                    break;
+                }
+                segment.damaged.store(true, Ordering::Release);
             }
             self.batch(segment, &bytes[body..end], body as u64)
                 .map_err(|(at, why)| (at, why.to_owned()))?;
@@ -251,6 +276,7 @@ impl Replay {
             self.report.batches += 1;
             at = blocks(end);
         }
+        segment.written.store(at as u64, Ordering::Release);
         // There must be no later batch.
         for later in (at..bytes.len().saturating_sub(BATCH_HEADER - 1)).step_by(BLOCK) {
             match BatchHeader::parse(&bytes[later..], segment.salt) {
@@ -271,6 +297,17 @@ impl Replay {
         Ok(())
     }
 
+    /// The frame at the start of `body`, which lacks its checksum, if its header is exactly what
+    /// the frames before it predict. A term begins with an entry without a payload.
+    fn damaged_entry<'a>(&self, body: &'a [u8]) -> Option<(Frame, &'a [u8], usize)> {
+        let (frame, payload, length) = parse_unverified(body).ok()?;
+        let (term, index) = self.tables.get(&frame.group)?.state.last?;
+        let is_next = frame.kind == Kind::Entry && frame.term == term && frame.index == index + 1;
+        // A damaged length could hide the frames that follow, such as a vote.
+        (is_next && !payload.is_empty() && !ends_with_frame(payload))
+            .then_some((frame, payload, length))
+    }
+
     fn batch(
         &mut self,
         segment: &Arc<Segment>,
@@ -278,7 +315,10 @@ impl Replay {
         mut at: u64,
     ) -> Result<(), (u64, &'static str)> {
         while !body.is_empty() {
-            let (frame, payload, length) = parse_frame(body).map_err(|why| (at, why))?;
+            let (frame, payload, length) = match parse_frame(body) {
+                Err(why) if segment.is_damaged() => self.damaged_entry(body).ok_or((at, why))?,
+                parsed => parsed.map_err(|why| (at, why))?,
+            };
             let table = self.tables.entry(frame.group).or_default();
             table.replay(&frame, payload.len(), segment, at).map_err(|why| (at, why))?;
             if frame.kind == Kind::Entry {

@@ -6,11 +6,12 @@ use std::{
     io,
     os::unix::fs::{FileExt, MetadataExt},
     path::{Path, PathBuf},
-    sync::atomic::{AtomicBool, Ordering},
+    sync::atomic::{AtomicBool, AtomicU64, Ordering},
 };
 
 use parking_lot::{Mutex, MutexGuard};
 use quorate_state_machine::store::LogSegment;
+use rustix::fs::{Advice, fadvise};
 
 use super::{
     buffer::AlignedBuffer,
@@ -161,6 +162,10 @@ pub struct Segment {
     highest: Mutex<BTreeMap<u32, u64>>,
     /// Whether batches are still written to it.
     pub is_current: AtomicBool,
+    /// The position after its last durable batch, or after its header.
+    pub written: AtomicU64,
+    /// Some of what was written can't be read back.
+    pub damaged: AtomicBool,
 }
 
 impl LogSegment for Segment {
@@ -185,7 +190,25 @@ impl Segment {
     pub fn open(id: u64, path: PathBuf, salt: u64, bytes: u64) -> io::Result<Self> {
         let reader = File::open(&path)?;
         let (highest, is_current) = Default::default();
-        Ok(Self { id, path, salt, start: id * bytes, reader, highest, is_current })
+        Ok(Self {
+            id,
+            path,
+            salt,
+            start: id * bytes,
+            reader,
+            highest,
+            is_current,
+            written: AtomicU64::new(0),
+            damaged: AtomicBool::new(false),
+        })
+    }
+
+    /// Drops it from the page cache, so that the next read comes from the disk.
+    ///
+    /// # Errors
+    /// A file system error.
+    pub fn evict(&self) -> io::Result<()> {
+        Ok(fadvise(&self.reader, 0, None, Advice::DontNeed)?)
     }
 
     /// Reads `length` bytes at `at`.
@@ -199,13 +222,13 @@ impl Segment {
     }
 
     /// Whether its file can become a new segment of `bytes`. Not so if the setting was changed, or if a state or a
-    /// snapshot has a hard link to it.
+    /// snapshot has a hard link to it, or if it is damaged.
     ///
     /// # Errors
     /// A file system error.
     pub fn is_reusable(&self, bytes: u64) -> io::Result<bool> {
         let file = self.reader.metadata()?;
-        Ok(file.len() == bytes && file.nlink() <= 1)
+        Ok(file.len() == bytes && file.nlink() <= 1 && !self.is_damaged())
     }
 
     /// The highest index of each group with entries in it.
@@ -314,6 +337,7 @@ pub fn begin(
     disk.sync_dir(dir)?;
     let segment = Segment::open(header.id, path, header.salt, bytes)?;
     segment.is_current.store(true, Ordering::Relaxed);
+    segment.written.store(space as u64, Ordering::Release);
     Ok((file, segment))
 }
 

@@ -4,7 +4,7 @@ use std::{
     collections::BTreeMap,
     io,
     sync::{
-        Arc,
+        Arc, Weak,
         atomic::{AtomicU64, Ordering},
     },
     time::Duration,
@@ -15,6 +15,7 @@ use tokio::sync::{Notify, oneshot, watch};
 
 use super::{
     group::{Done, Group, RawEntry},
+    segment::Segment,
     state::{Point, VoteRecord},
     table::Table,
 };
@@ -49,6 +50,8 @@ pub(super) enum Op {
     },
     /// Something that counted as durable may not be, so the log has to fail.
     Broken(io::Error),
+    /// Leaves the current segment if it is damaged, and frees old ones.
+    ShedDamage,
     Close,
 }
 
@@ -65,7 +68,7 @@ impl Op {
             | Self::Drop { reply, .. } => {
                 let _ = reply.send(Err(error()));
             }
-            Self::Broken(_) | Self::Close => {}
+            Self::Broken(_) | Self::ShedDamage | Self::Close => {}
         }
     }
 }
@@ -141,6 +144,8 @@ pub(super) struct Shared {
     /// Size of all files, bytes.
     pub disk_bytes: AtomicU64,
     pub segments: AtomicU64,
+    /// The segments of the log, oldest first.
+    pub in_use: Mutex<Vec<Weak<Segment>>>,
     pub failed: watch::Sender<Option<String>>,
     /// Notified after each batch, when its entries have their locations.
     pub written: Notify,
@@ -157,6 +162,7 @@ impl Shared {
             end: AtomicU64::new(0),
             disk_bytes: AtomicU64::new(0),
             segments: AtomicU64::new(0),
+            in_use: Mutex::default(),
             failed: watch::Sender::new(None),
             written: Notify::new(),
         }

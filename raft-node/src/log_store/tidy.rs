@@ -20,11 +20,15 @@ impl Writer {
     pub fn tidy(&mut self) -> io::Result<()> {
         self.free_segments();
         let mut budget = self.options.segment_bytes / 8;
-        while self.segments.len() > HELD_BEFORE_COPYING {
+        while self.segments.len() > HELD_BEFORE_COPYING || self.has_sealed_damage() {
             let Some(copied) = self.copy_forward(budget)? else { break };
             budget = budget.saturating_sub(copied);
         }
         Ok(())
+    }
+
+    fn has_sealed_damage(&self) -> bool {
+        self.segments.iter().rev().skip(1).any(|segment| segment.is_damaged())
     }
 
     /// Frees the oldest segments in which all entries are purged.
@@ -43,6 +47,7 @@ impl Writer {
             self.assert_unused(&oldest);
             self.preparer.recycle(oldest);
         }
+        *self.shared.in_use.lock() = self.segments.iter().map(Arc::downgrade).collect();
         let files = self.segments.len() + self.preparer.ready();
         self.shared.segments.store(self.segments.len() as u64, Ordering::Relaxed);
         let bytes = files as u64 * self.options.segment_bytes;
@@ -107,7 +112,12 @@ impl Writer {
                     serials.push(slot.serial);
                 }
             }
-            for (entry, serial) in read::entries(number, wanted)?.into_iter().zip(serials) {
+            let entries = match read::entries(number, wanted) {
+                // The segment stays until the damaged entry is purged.
+                Err(error) if super::is_damage(&error) => return Ok(None),
+                entries => entries?,
+            };
+            for (entry, serial) in entries.into_iter().zip(serials) {
                 pieces.push(Piece::entry(&group, entry, serial));
             }
         }

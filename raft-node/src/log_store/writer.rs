@@ -130,6 +130,7 @@ impl Writer {
     ) -> io::Result<()> {
         let mut pieces = Vec::new();
         let mut broken = None;
+        let mut sheds_damage = false;
         for op in ops {
             match op {
                 // A planted fault: the disk gets a vote of the previous term instead.
@@ -138,6 +139,7 @@ impl Writer {
                     into_frames(Op::Vote { group, vote, reply }, &mut pieces, waiting);
                 }
                 Op::Broken(error) => broken = Some(error),
+                Op::ShedDamage => sheds_damage = true,
                 op => into_frames(op, &mut pieces, waiting),
             }
         }
@@ -170,6 +172,9 @@ impl Writer {
                 let (_, completion) = waiting.pop_front().expect("checked above");
                 complete(completion, Ok(()));
             }
+        }
+        if sheds_damage {
+            if self.current().is_damaged() { self.roll() } else { self.tidy() }?;
         }
         self.evictions.run(&self.shared, self.options.cache_bytes);
         Ok(())
@@ -286,6 +291,7 @@ impl Writer {
         self.preparer.wrote(total as u64);
         self.number += 1;
         self.at += total as u64;
+        segment.written.store(self.at, Ordering::Release);
         self.shared.end.store(segment.start + self.at, Ordering::Relaxed);
         if has(Kind::Purge) || has(Kind::Truncate) || has(Kind::Drop) {
             self.free_segments();
@@ -400,7 +406,7 @@ fn into_frames(op: Op, pieces: &mut Vec<Piece>, waiting: &mut VecDeque<(usize, C
             pieces.extend(entries.map(|(entry, serial)| Piece::entry(&group, entry, serial)));
             waiting.push_back((pieces.len(), Completion::Done(done)));
         }
-        Op::Broken(_) | Op::Close => {}
+        Op::Broken(_) | Op::ShedDamage | Op::Close => {}
     }
 }
 

@@ -55,6 +55,7 @@ use crate::{
         state_machine::GroupState,
     },
     read::replica_freshness::NodeFreshness,
+    repair::{ReadArchive, Repair},
     replicas::{FIRST, Replica, Replicas},
     runtime::{self, Consensus, Edge},
     write::{
@@ -192,7 +193,18 @@ pub(super) async fn assemble_showing<L: RaftLog + LogSize>(
     )
     .asking(peer_client.clone());
 
+    let repair = Arc::new(Repair::new(
+        peer_client.clone(),
+        book.clone(),
+        archive.clone().map(read_archive),
+        settings.store.clone(),
+        clock.clone(),
+    ));
+    // The simulation's faults change what a read returns, and leave no file to repair.
+    let repairs = salvaged.is_none() && !cfg!(feature = "simulation");
+
     let parts = Parts {
+        repair: repairs.then(|| repair.clone()),
         settings,
         log_of,
         layout: layout.clone(),
@@ -220,6 +232,7 @@ pub(super) async fn assemble_showing<L: RaftLog + LogSize>(
     let replicas =
         Replicas::new(layout, host.builds().clone(), shown(FIRST).unwrap_or_else(|| first.clone()));
     let replicas = Arc::new(replicas);
+    repair.serve(&host, &replicas);
     replicas.ids().skip(1).filter_map(shown).for_each(|replica| replicas.insert(replica));
     let placement = Arc::new(Placement {
         settings: settings.placement.clone(),
@@ -256,6 +269,7 @@ pub(super) async fn assemble_showing<L: RaftLog + LogSize>(
         peer_facts,
         forwarder: Forwarder::new(settings.peer_options.dialer.clone()),
         archive: ArchiveReads::new(archive),
+        repair,
         origins: crate::read::origin::Origins::new(clock.clone()),
         floor: settings.read_floor,
         access: Access::new(settings.access.clone(), clock),
@@ -277,6 +291,16 @@ pub(super) async fn assemble_showing<L: RaftLog + LogSize>(
         move |node| removed(context.clone(), past.clone(), node).boxed()
     });
     Ok(Assembly { book, past_members, host, peer_client, peer_endpoint, groups, context })
+}
+
+fn read_archive(archive: Arc<dyn Archive>) -> ReadArchive {
+    Box::new(move |log, offset| {
+        let archive = archive.clone();
+        Box::pin(async move {
+            let batches = archive.batches(&log, offset).await;
+            batches.map(Option::unwrap_or_default).map_err(|why| why.into_status().message().into())
+        })
+    })
 }
 
 fn start_placement(host: &HostTable, placement: &Arc<Placement>) {

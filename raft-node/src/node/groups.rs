@@ -9,7 +9,7 @@ use std::{
     time::Duration,
 };
 
-use quorate_state_machine::types::GroupId;
+use quorate_state_machine::types::{GroupId, LogIndex};
 use tokio::sync::{Mutex, watch};
 use uuid::Uuid;
 
@@ -44,6 +44,7 @@ use crate::{
         tail_cache::TailCache,
     },
     read::{read_index::ReadIndexer, reader::Reader, replica_freshness::NodeFreshness},
+    repair::{Repair, findings::Subject},
     replicas::{FIRST, Replica},
     runtime::{self, Consensus, Edge},
     write::{proposer::Proposer, retention, splits::Finisher},
@@ -98,6 +99,8 @@ pub(super) struct Parts<L> {
     pub peer_client: Arc<PeerClient>,
     pub past_members: Arc<PastMembers>,
     pub freshness: Arc<NodeFreshness>,
+    /// `None` if damage is not repaired on this node.
+    pub repair: Option<Arc<Repair>>,
     /// Set when a core stops unexpectedly.
     pub failed: watch::Sender<Option<Fatal>>,
 }
@@ -112,7 +115,12 @@ impl<L: RaftLog + LogSize> Parts<L> {
         let id = replica.group;
         let Self { settings, clock, edge, metrics, .. } = self;
         let log = (self.log_of)(id);
-        let (group, catching_up) = self.open_core(replica, log.clone()).await?;
+        let state = self.open_repaired(replica, &log).await?;
+        let repair = self.repair.clone();
+        let repairer = repair.map(|repair| edge.spawn(repair.repairer(state.clone(), log.clone())));
+        let core = self.open_core(replica, state, log.clone()).await;
+        let (group, catching_up) =
+            core.inspect_err(|_| repairer.iter().for_each(runtime::Task::abort))?;
         let contact = Contact::default();
         let gated = Gated::new(
             group.raft().clone(),
@@ -147,7 +155,48 @@ impl<L: RaftLog + LogSize> Parts<L> {
         let proposer = Proposer::start(group.clone(), clock.clone(), metrics.clone(), edge);
         let replica = Replica::new(proposer, Reader::new(group, indexer, freshness), contact);
         replica.own(tasks);
+        replica.own(repairer);
         Ok(Arc::new(replica))
+    }
+
+    /// Opens a state with which the core can start, although it or the Raft log may be damaged.
+    async fn open_repaired(&self, replica: ReplicaId, log: &L) -> Result<Arc<GroupState>, Fatal> {
+        let id = replica.group;
+        let opened = self.open_state(replica).await;
+        let Some(repair) = &self.repair else { return opened };
+        let segments = log.in_segments();
+        let damaged = runtime::blocking(move || segments?.last_damaged_entry()).await.map(LogIndex);
+        let index = damaged.unwrap_or_default();
+        if damaged.is_some() {
+            repair.findings.found(&Subject::RaftLog, &format!("entry {index} of group {id}"));
+        }
+        let replace = |fatal: Fatal, own| async move {
+            repair.findings.found(&Subject::State(id), &fatal);
+            let dir = self.settings.data_dir.join(identity::replica_dir(replica));
+            if let Err(why) = repair.replace_at_start(id, &dir, log, own, index).await {
+                let message = format!(
+                    "{}. It can't be repaired, because {why}. No data was dropped. Start the other \
+                     nodes, and then this one again",
+                    fatal.message
+                );
+                return Err(Fatal { message, ..fatal });
+            }
+            self.open_state(replica).await
+        };
+        let state = match opened {
+            Err(fatal) if fatal.proven => replace(fatal, None).await?,
+            Ok(state) if state.store().applied().map(|at| at.index) < damaged => {
+                let own = state.store().view().ok();
+                drop(state);
+                let what = format!("the Raft log of group {id} is damaged");
+                replace(storage(&what, format!("entry {index}")).proven_if(true), own).await?
+            }
+            Ok(state) if damaged.is_some() => state,
+            opened => return opened,
+        };
+        let settled = Repair::settle_at_start(&state, log, damaged).await;
+        settled.map_err(|error| storage(&format!("the repair of group {id}"), error))?;
+        Ok(state)
     }
 
     async fn open_state(&self, replica: ReplicaId) -> Result<Arc<GroupState>, Fatal> {
@@ -186,9 +235,13 @@ impl<L: RaftLog + LogSize> Parts<L> {
         Err(storage(&what, error).proven_if(is_damaged))
     }
 
-    async fn open_core(&self, replica: ReplicaId, log: L) -> Result<(Group, CatchingUp), Fatal> {
+    async fn open_core(
+        &self,
+        replica: ReplicaId,
+        state: Arc<GroupState>,
+        log: L,
+    ) -> Result<(Group, CatchingUp), Fatal> {
         let (settings, id) = (&self.settings, replica.group);
-        let state = self.open_state(replica).await?;
         let first_entry = state.share().and_then(|share| share.first_entry());
         if let Some(first) = state.store().applied().filter(|at| Some(at.index) == first_entry) {
             let continued = log_storage::continue_after(&log, first).await;

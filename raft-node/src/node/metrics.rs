@@ -63,6 +63,7 @@ impl Collect for NodeVitals {
         log_store(&self.log_store, scrape);
         peers(&self.peer_stats, scrape);
         self.security.collect(scrape);
+        self.context.repair.findings.collect(scrape);
         let alarms = self.monitor.alarms();
         for kind in AlarmKind::ALL {
             let applies = alarms.iter().any(|alarm| alarm.kind == *kind);

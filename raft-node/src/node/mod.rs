@@ -7,6 +7,7 @@
 //! - `rebuild`: discards the node's data, and gets a new place.
 //! - `salvage`: serves the data of a stopped node whose cluster has lost its majority.
 //! - `compare`: compares this replica with the others, and stops it if it differs.
+//! - `damage`: starts the scrub, and takes the steps of a repair that need a group's core.
 //! - `leader_zones`: moves leaderships into the zones that the cluster prefers.
 //! - `neighbours`: keeps in touch with the other nodes, also when they move.
 //! - `other_nodes`: calls their services for operators.
@@ -20,6 +21,7 @@ mod arrival;
 pub mod assembly;
 mod bootstrap;
 mod compare;
+mod damage;
 pub mod groups;
 mod hosting;
 mod leader_zones;
@@ -126,6 +128,7 @@ async fn live(config: Config, edge: Edge) -> Result<(), Fatal> {
     let neighbours = runtime::spawn(parts.neighbours().run());
     let leaders =
         runtime::spawn(leader_zones::run(parts.context.clone(), parts.peer_client.clone()));
+    let repairs = damage::start(&parts, &edge);
     let ended = tokio::select! {
         signal = signals.first() => signal.map_err(no_signals),
         fatal = watch(&parts) => Err(fatal),
@@ -134,6 +137,7 @@ async fn live(config: Config, edge: Edge) -> Result<(), Fatal> {
     };
     neighbours.abort();
     leaders.abort();
+    repairs.iter().for_each(runtime::Task::abort);
     // A failed log stops everything that needs it: report the cause, not the consequence.
     let ended = ended.map_err(|fatal| match parts.log_store.failed().borrow().as_deref() {
         Some(why) if fatal.code != ExitCode::Config => log_failed(why),

@@ -228,6 +228,10 @@ fn watch(
         }),
         is_drained: Box::new(move || drained.drained.until_ms().is_some()),
         rebuilt_ms,
+        damage: Box::new({
+            let repair = context.repair.clone();
+            move || repair.findings.alarms()
+        }),
         max_contact_age: election_max * 2,
         election_min: Duration::from_millis(config.raft.election_min_ms),
     })
@@ -344,6 +348,7 @@ pub(super) async fn open_log(config: &Config, identity: &NodeIdentity) -> Result
             crate::config::Durability::Fdatasync => Durability::Fdatasync,
         },
         store_id: identity.store_id(),
+        accepts_damaged_entries: true,
         ..LogOptions::default()
     };
     let dir = config.data_dir.join(identity::LOG_DIR);

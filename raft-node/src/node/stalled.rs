@@ -27,6 +27,9 @@ pub(super) async fn until_stalled(replicas: &Replicas) -> Fatal {
                     tracing::error!(group = group.id.0, %why, "the state is waiting for disk space");
                     continue;
                 }
+                if group.state().damage.report_failure(&why) {
+                    continue;
+                }
                 let message = format!("the state of group {} accepts no writes: {why}", group.id);
                 return Fatal::new(ExitCode::Io, message);
             }

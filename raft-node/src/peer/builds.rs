@@ -145,6 +145,11 @@ impl Builds {
         self.groups.write().insert(id, group);
     }
 
+    /// The state of a replica of this node.
+    pub(super) fn state(&self, id: GroupId) -> Option<Arc<GroupState>> {
+        self.groups.read().get(&id).cloned()
+    }
+
     /// Removes a replica of this node.
     pub fn unfollow(&self, id: GroupId) {
         self.groups.write().remove(&id);

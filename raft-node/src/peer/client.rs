@@ -113,6 +113,10 @@ impl PeerClient {
         &self.options
     }
 
+    pub(super) fn host(&self) -> &HostTable {
+        &self.host
+    }
+
     pub(super) fn stats(&self) -> &PeerStats {
         &self.stats
     }

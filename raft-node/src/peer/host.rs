@@ -10,6 +10,7 @@ use std::{
 use futures::{FutureExt, future::BoxFuture};
 use parking_lot::RwLock;
 use quorate_proto::raft::v1 as pb;
+use quorate_state_machine::{store::ReadView, types::GroupId};
 
 use super::{builds::Builds, handler::PeerHandler};
 use crate::member::{NodeId, ReplicaId};
@@ -18,6 +19,9 @@ type Removed = dyn Fn(NodeId) -> BoxFuture<'static, bool> + Send + Sync;
 type Addresses = dyn Fn(NodeId) -> Vec<String> + Send + Sync;
 
 type Placement = dyn Fn(pb::PlacementCall) -> BoxFuture<'static, pb::NodeReport> + Send + Sync;
+
+/// Takes a group, and whether the view has to be proven current.
+type Views = dyn Fn(GroupId, bool) -> BoxFuture<'static, Result<ReadView, String>> + Send + Sync;
 
 pub struct HostTable {
     client_address: String,
@@ -38,6 +42,8 @@ pub struct HostTable {
     groups: RwLock<BTreeMap<u32, (ReplicaId, Arc<dyn PeerHandler>)>>,
     /// Answers calls about placement, once the groups are running.
     placement: OnceLock<Box<Placement>>,
+    /// Shows states to peers that repair theirs, once the groups are running.
+    views: OnceLock<Box<Views>>,
 }
 
 impl HostTable {
@@ -57,6 +63,7 @@ impl HostTable {
             initial_groups,
             groups,
             placement: OnceLock::new(),
+            views: OnceLock::new(),
         }
     }
 
@@ -89,6 +96,18 @@ impl HostTable {
     /// `None` while the node is starting.
     pub(super) async fn placement(&self, call: pb::PlacementCall) -> Option<pb::NodeReport> {
         Some(self.placement.get()?(call).await)
+    }
+
+    /// Sets where the views for peers come from.
+    ///
+    /// # Panics
+    /// On the second call.
+    pub fn set_views(&self, views: Box<Views>) {
+        assert!(self.views.set(views).is_ok(), "invariant: a node puts its groups together once");
+    }
+
+    pub(super) async fn view(&self, group: GroupId, current: bool) -> Result<ReadView, String> {
+        self.views.get().ok_or("the node is starting")?(group, current).await
     }
 
     /// Sets the ids of the nodes in the configuration.

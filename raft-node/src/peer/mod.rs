@@ -24,7 +24,8 @@
 //!
 //! Reading order: `options`, `identity`, `transport`, `handler`, `wire`, `client`, `network`,
 //! `append_stream`, `commit_coalescing`, `confirmed`, `endpoint`, `append_lane`, `apply_batching`,
-//! `lane`, `append_pipe`, `snapshot_source`, `snapshot_send`, `snapshot_receive`.
+//! `lane`, `append_pipe`, `snapshot_source`, `snapshot_send`, `snapshot_receive`,
+//! `snapshot_verify`, `rows`.
 
 mod append_lane;
 mod append_pipe;
@@ -54,12 +55,14 @@ pub mod probe;
 mod raft_handler;
 pub mod refusals;
 mod routes;
+pub mod rows;
 pub mod service;
 pub mod snapshot_files;
 mod snapshot_pace;
 pub mod snapshot_receive;
 mod snapshot_send;
 mod snapshot_source;
+mod snapshot_verify;
 mod start_check;
 pub mod stats;
 pub mod transport;

@@ -19,6 +19,7 @@ use std::{
 };
 
 use quorate_proto::raft::v1 as pb;
+use quorate_state_machine::view::ViewError;
 use tokio::sync::OwnedMutexGuard;
 
 use crate::{
@@ -45,6 +46,10 @@ pub enum ReceiveError {
     /// Data was damaged in transit. The rest is kept.
     #[error("{0}")]
     Damaged(String),
+    /// The data was already damaged on the sender's disk. Only the receiver logs the details,
+    /// which may name a log.
+    #[error("the snapshot is damaged on its sender's disk, and was not installed")]
+    SourceDamaged(#[source] ViewError),
     /// Not enough disk space.
     #[error(
         "the snapshot needs {need} more bytes and {reserve} must stay free, but only {free} are \
@@ -71,6 +76,7 @@ impl ReceiveError {
         let kind = match self {
             Self::Malformed(_) => Kind::Malformed,
             Self::Damaged(_) => Kind::Damaged,
+            Self::SourceDamaged(_) => Kind::SourceDamaged,
             Self::NoSpace { .. } => Kind::NoSpace,
             // Something else has used the space in the meantime.
             Self::Io(e) if reports_full_disk(&e.to_string()) => Kind::NoSpace,
@@ -249,14 +255,23 @@ impl IncomingSnapshot {
         Ok(())
     }
 
+    /// The directory with the files.
+    ///
+    /// # Errors
+    /// A file is not complete.
+    pub fn complete_dir(&self) -> Result<&Path, ReceiveError> {
+        match self.files.iter().find(|file| !file.complete) {
+            Some(file) => malformed(format!("the snapshot ends without {}", file.name)),
+            None => Ok(&self.dir),
+        }
+    }
+
     /// Ends a complete transfer: renames its directory, so that no later transfer uses it.
     ///
     /// # Errors
     /// [`ReceiveError`]; if the names can't be made durable, all files are removed.
     pub fn finish(self) -> Result<(SnapshotDir, OwnedMutexGuard<()>), ReceiveError> {
-        if let Some(file) = self.files.iter().find(|f| !f.complete) {
-            return malformed(format!("the snapshot ends without {}", file.name));
-        }
+        self.complete_dir()?;
         self.disk.sync_dir(&self.dir).inspect_err(|_| remove_lost(&self.dir))?;
         let mut number = 1u64;
         let complete = loop {

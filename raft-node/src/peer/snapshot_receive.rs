@@ -17,8 +17,10 @@ use tokio_stream::wrappers::ReceiverStream;
 use super::{
     endpoint::{Shared, check_own_vote, error},
     handler::{PeerHandler, SnapshotVerdict},
+    rows,
     snapshot_files::{IncomingSnapshot, ReceiveError},
     snapshot_pace::Pace,
+    snapshot_verify,
     stats::PeerStats,
     wire::{snapshot_meta, vote, vote_to_frame},
 };
@@ -103,6 +105,9 @@ pub(super) fn serve(
         let Some(first) = frames.next().await else { return };
         let (caller, group) = first.identity.as_ref().map_or((0, 0), |i| (i.from, i.group));
         let out = Out { identity: shared.me.frame(caller, group), replies: out };
+        if matches!(first.body, Some(Body::Rows(_))) {
+            return serve_rows(&shared, first, frames, &out).await;
+        }
         let end = match begin(&shared, first).await {
             Ok(Begun::Offer(offer)) => receive(&shared, offer, frames, &out).await,
             Ok(Begun::Answer(vote)) => Ok(vote),
@@ -123,6 +128,25 @@ pub(super) fn serve(
         let _ = out.send(last).await;
     });
     ReceiverStream::new(replies)
+}
+
+/// Serves a stream that asks for rows instead, until it ends or stays idle.
+async fn serve_rows(
+    shared: &Shared,
+    first: pb::SnapshotFrame,
+    mut frames: BoxStream<'static, pb::SnapshotFrame>,
+    out: &Out,
+) {
+    let mut view = None;
+    let mut next = Some(first);
+    while let Some(frame) = next {
+        let answer = rows::answer(shared, &mut view, frame).await;
+        let exchange = async {
+            out.send(answer.map_or_else(Reply::Error, Reply::Rows)).await.ok()?;
+            frames.next().await
+        };
+        next = runtime::timeout(shared.options.snapshot_stall, exchange).await.unwrap_or(None);
+    }
 }
 
 struct Out {
@@ -240,6 +264,7 @@ async fn receive(
     };
     out.send(Reply::Resume(resume)).await?;
     let files = copy(shared, &offer, files, frames, &mut turn, out).await?;
+    let files = verify(shared, &offer, files, out).await?;
     let (dir, guard) = blocking(move || files.finish(), out).await?;
     install(offer, dir, guard, out).await
 }
@@ -340,6 +365,34 @@ async fn copy(
             }
         }
     }
+}
+
+/// Checks the received data against its own checksums. After a refusal the files stay, so the same
+/// snapshot does not cross the network again.
+async fn verify(
+    shared: &Shared,
+    offer: &Offer,
+    files: IncomingSnapshot,
+    out: &Out,
+) -> Result<IncomingSnapshot, Stop> {
+    let check = move || snapshot_verify::verify(files.complete_dir()?).map(|()| files);
+    let verified = out.with_signs_of_life(runtime::blocking(check)).await;
+    let Some(state) = shared.host.builds().state(GroupId(offer.group)) else {
+        return Ok(verified?);
+    };
+    match &verified {
+        Ok(_) => *state.damage.refused_copy.lock() = None,
+        Err(ReceiveError::SourceDamaged(error)) => {
+            tracing::error!(group = offer.group, from = offer.from, %error, "a snapshot is damaged");
+            let pause = snapshot_verify::pause(&state, offer.from);
+            let voters = offer.meta.last_membership.voter_ids().collect();
+            snapshot_verify::note_refusal(&state, offer.from, voters);
+            drop(state);
+            out.with_signs_of_life(runtime::sleep(pause)).await;
+        }
+        Err(_) => {}
+    }
+    Ok(verified?)
 }
 
 /// Installs the snapshot, even if the task of the transfer is dropped, and removes the files that

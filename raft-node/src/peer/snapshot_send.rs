@@ -1,7 +1,10 @@
 //! The calling side of a snapshot transfer. Sends the files in chunks, with one chunk in memory,
 //! and limits the bytes that the receiver has not yet reported as written.
 
-use std::{io, sync::Arc};
+use std::{
+    io,
+    sync::{Arc, atomic::Ordering},
+};
 
 use futures::{StreamExt, stream::BoxStream};
 use openraft::{
@@ -10,7 +13,7 @@ use openraft::{
     type_config::TypeConfigExt,
 };
 use quorate_proto::raft::v1::{
-    self as pb, snapshot_frame::Body, snapshot_reply_frame::Body as Reply,
+    self as pb, peer_error::Kind, snapshot_frame::Body, snapshot_reply_frame::Body as Reply,
 };
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
@@ -23,9 +26,11 @@ use super::{
     wire::{self, WireError},
 };
 use crate::{
+    log_store,
     member::ReplicaId,
     raft::{
         snapshot_data::SnapshotDir,
+        state_machine::{Report, is_damaged},
         types::{
             TypeConfig,
             alias::{RaftLogId, Vote},
@@ -63,6 +68,9 @@ pub(super) async fn send(
     match try_send(client, to, replica, vote, snapshot).await {
         Ok(vote) => Ok(vote),
         Err(SendError::Call(e)) => {
+            if matches!(e, CallError::Remote { kind: Kind::SourceDamaged, .. }) {
+                report_damage(client, replica);
+            }
             client.copy_failed(group, to.node_id, &e);
             if client.is_silent(to) {
                 // That is logged already, and the transfer is repeated often.
@@ -73,10 +81,28 @@ pub(super) async fn send(
             Err(Unreachable::from_string(e).into())
         }
         Err(SendError::Local(e)) => {
+            let is_missing = e.kind() == io::ErrorKind::NotFound;
+            let is_damage = is_missing || is_damaged(&e) || log_store::is_damage(&e);
+            if is_damage && report_damage(client, replica) {
+                tracing::warn!(
+                    group,
+                    to = to.node_id,
+                    "the snapshot is damaged, and is not sent: {e}"
+                );
+                return Err(Unreachable::from_string(e).into());
+            }
             let source = TypeConfig::err_from_error(&e);
             Err(StorageError::read_snapshot(None, source).into())
         }
     }
+}
+
+/// Has the group's state checked, and its snapshot built again. Returns whether that will happen.
+fn report_damage(client: &PeerClient, replica: ReplicaId) -> bool {
+    client.host().builds().state(replica.group).is_some_and(|state| {
+        state.damage.report(Report::Anywhere);
+        state.damage.has_repairer.load(Ordering::Acquire)
+    })
 }
 
 async fn try_send(

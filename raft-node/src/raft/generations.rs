@@ -5,6 +5,7 @@
 //! <group dir>/state-3/             the RocksDB instance
 //! <group dir>/snapshots/7/         files of a snapshot, complete only if
 //! <group dir>/snapshots/7.meta     this exists, which is written last
+//! <group dir>/snapshots/scratch-*  checkpoints that are scrubbed, and states that are being made
 //! <group dir>/incoming/            transfers in progress (`peer`)
 //! ```
 //! A generation or a snapshot that a crash left incomplete is not named by `CURRENT`, or has no
@@ -17,7 +18,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use super::snapshot_data::{SnapshotDir, is_data_file};
+use super::snapshot_data::{DirLease, SnapshotDir, is_data_file};
 use crate::durable::{self, sync_dir};
 
 const CURRENT: &str = "CURRENT";
@@ -111,14 +112,39 @@ pub fn switch_to(dir: &Path, state: &Path) -> io::Result<()> {
     durable::replace(&dir.join(CURRENT), format!("{name}\n").as_bytes())
 }
 
+fn next_state(dir: &Path) -> io::Result<PathBuf> {
+    let last = numbered(dir, STATE_PREFIX)?.last().map_or(0, |(n, _)| *n);
+    Ok(dir.join(format!("{STATE_PREFIX}{}", last + 1)))
+}
+
+/// An unused path for a directory that is removed with its lease, or else by the next start.
+#[must_use]
+pub fn scratch(dir: &Path) -> DirLease {
+    let name = format!("scratch-{}", uuid::Uuid::new_v4());
+    let lease = DirLease::new(dir.join(SNAPSHOTS).join(name));
+    lease.retire();
+    lease
+}
+
+/// Renames the closed store in `new` to the next generation, which is not in use yet.
+///
+/// # Errors
+/// I/O errors. The next start removes what is left.
+pub fn adopt_state(dir: &Path, new: &Path) -> io::Result<PathBuf> {
+    let next = next_state(dir)?;
+    fs::rename(new, &next)?;
+    sync_dir(&next)?;
+    sync_dir(dir)?;
+    Ok(next)
+}
+
 /// Builds the next generation from a snapshot, with hard links for data files. Other files are
 /// copied, because RocksDB appends to its manifest.
 ///
 /// # Errors
 /// I/O errors. The next start removes the incomplete generation.
 pub fn prepare_next(dir: &Path, snapshot: &SnapshotDir) -> io::Result<PathBuf> {
-    let last = numbered(dir, STATE_PREFIX)?.last().map_or(0, |(n, _)| *n);
-    let next = dir.join(format!("{STATE_PREFIX}{}", last + 1));
+    let next = next_state(dir)?;
     fs::create_dir(&next)?;
     for file in &snapshot.files {
         let (from, to) = (snapshot.path().join(&file.name), next.join(&file.name));
@@ -231,7 +257,8 @@ pub fn newest_snapshot(dir: &Path) -> io::Result<Option<(Vec<u8>, SnapshotDir)>>
             continue;
         }
         if item.file_type()?.is_dir() {
-            fs::remove_dir_all(item.path())?;
+            // A scratch directory may already be in the process of being removed.
+            crate::disk::remove::at_once(&item.path());
         } else {
             fs::remove_file(item.path())?;
         }

@@ -19,6 +19,7 @@ use std::{
     fmt::Debug,
     io,
     ops::{Bound, RangeBounds},
+    time::Duration,
 };
 
 use futures::{Stream, stream};
@@ -37,7 +38,7 @@ use super::{
     },
 };
 use crate::{
-    log_store::{Done, GroupLog, GroupLogState, Point, RawEntry, VoteRecord},
+    log_store::{self, Done, GroupLog, GroupLogState, Point, RawEntry, VoteRecord},
     runtime,
 };
 
@@ -49,6 +50,12 @@ const _: () = assert!(
     2 * TARGET_ENTRY_BYTES as u64 <= MAX_APPEND_BYTES,
     "several entries fit into a message"
 );
+
+/// How long replication waits for a damaged entry to be purged, or for another leader to take over.
+/// After that the node stops, and its next start purges the entry.
+const DAMAGE_TIMEOUT: Duration = Duration::from_secs(60);
+
+const DAMAGE_PAUSE: Duration = Duration::from_millis(500);
 
 const KIND_BLANK: u8 = 0;
 pub(super) const KIND_NORMAL: u8 = 1;
@@ -157,13 +164,15 @@ pub async fn continue_after(log: &impl RaftLog, first: LogPoint) -> io::Result<(
 #[derive(Clone)]
 pub struct LogStorage<L = GroupLog> {
     log: L,
+    /// How long this reader has waited at a damaged entry.
+    waited: Duration,
 }
 
 impl<L: RaftLog> LogStorage<L> {
     /// Wraps the group's part of the node's log store.
     #[must_use]
     pub fn new(log: L) -> Self {
-        Self { log }
+        Self { log, waited: Duration::ZERO }
     }
 }
 
@@ -279,7 +288,18 @@ impl<L: RaftLog> RaftLogReader<TypeConfig> for LogStorage<L> {
     }
 
     async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> io::Result<Vec<Entry>> {
-        self.log.read(start, end, MAX_APPEND_BYTES).await?.into_iter().map(decode).collect()
+        match self.log.read(start, end, MAX_APPEND_BYTES).await {
+            // An error would stop all groups of this node. Without entries, openraft asks again.
+            Err(error) if log_store::is_damage(&error) && self.waited < DAMAGE_TIMEOUT => {
+                self.waited += DAMAGE_PAUSE;
+                runtime::sleep(DAMAGE_PAUSE).await;
+                Ok(Vec::new())
+            }
+            entries => {
+                self.waited = Duration::ZERO;
+                entries?.into_iter().map(decode).collect()
+            }
+        }
     }
 }
 

@@ -13,6 +13,7 @@ pub mod catching_up;
 pub mod compaction;
 pub mod generations;
 pub mod group;
+pub mod inspection;
 pub mod log_matches_state;
 pub mod log_storage;
 pub mod members;

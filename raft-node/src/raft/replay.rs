@@ -87,7 +87,7 @@ async fn continues(log: &impl RaftLog, applied: Option<LogPoint>) -> io::Result<
 }
 
 /// Applies the entries before `end`.
-async fn apply(
+pub(crate) async fn apply(
     store: &Store,
     log: &impl RaftLog,
     end: u64,
@@ -108,7 +108,7 @@ async fn apply(
         if store.may_stall() {
             store.flush().map_err(io::Error::other)?;
         }
-        store.apply(&items).map_err(io::Error::other)?;
+        crate::runtime::in_place(|| store.apply(&items)).map_err(io::Error::other)?;
         progress(LogIndex(next + items.len() as u64 - 1));
     }
 }

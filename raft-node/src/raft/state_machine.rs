@@ -5,6 +5,7 @@
 //! names the generation in use. Installing a snapshot builds the next generation and then replaces
 //! `CURRENT`, so a crash at any time leaves the old or the new state.
 
+mod damage;
 mod interface;
 mod logged;
 mod payloads;
@@ -30,11 +31,16 @@ use quorate_state_machine::{
     split::Share,
     store::{Store, StoreError, StoreOptions},
     types::{AccessRevision, GroupId, LogIndex, LogPoint, Term},
+    view::ViewError,
 };
 use tokio::sync::watch;
 
-pub use self::interface::StateMachine;
 use self::snapshots::Snapshot;
+pub use self::{
+    damage::{DamageSignals, RefusedCopy, Report},
+    interface::StateMachine,
+    snapshots::snapshot_index_in,
+};
 pub(super) use self::{interface::apply_item, split::adopt};
 use super::{
     generations,
@@ -53,7 +59,7 @@ pub struct GroupState {
     generation: u64,
     dir: PathBuf,
     options: StoreOptions,
-    /// Replaced only by `install_snapshot`. Each read holds its own `Arc`.
+    /// Replaced by an installed snapshot, or by a repair. Each read holds its own `Arc`.
     store: RwLock<Arc<OpenState>>,
     /// Updated by every apply and install, when the new state is readable.
     applied: watch::Sender<LogPoint>,
@@ -82,6 +88,7 @@ pub struct GroupState {
     metrics: Arc<Metrics>,
     /// Gets everything that is applied.
     recent: TailCache,
+    pub damage: DamageSignals,
 }
 
 /// An open generation: the store, and the lease on its directory. The store's views hold the lease
@@ -92,6 +99,12 @@ pub struct OpenState {
 }
 
 impl OpenState {
+    /// The directory with the store's files.
+    #[must_use]
+    pub fn path(&self) -> &Path {
+        self.dir.path()
+    }
+
     fn new(store: Store, dir: PathBuf) -> Self {
         let dir = Arc::new(DirLease::new(dir));
         Self { store: store.guarded(dir.clone()), dir }
@@ -149,6 +162,7 @@ impl GroupState {
             stopped: AtomicBool::new(false),
             metrics,
             recent,
+            damage: DamageSignals::default(),
         }))
     }
 
@@ -162,6 +176,12 @@ impl GroupState {
     #[must_use]
     pub fn lease(&self) -> std::sync::Weak<DirLease> {
         Arc::downgrade(&self.store().dir)
+    }
+
+    /// The replica's directory.
+    #[must_use]
+    pub fn dir(&self) -> &Path {
+        &self.dir
     }
 
     /// The current store.
@@ -272,7 +292,9 @@ pub fn takes_later_build(error: &io::Error) -> bool {
 #[must_use]
 pub fn is_damaged(error: &io::Error) -> bool {
     let store = error.get_ref().and_then(|inner| inner.downcast_ref::<StoreError>());
+    let view = error.get_ref().and_then(|inner| inner.downcast_ref::<ViewError>());
     matches!(store, Some(StoreError::Damaged { .. }))
+        || matches!(view, Some(ViewError::Corrupt { .. }))
 }
 
 fn to_log_id(point: LogPoint) -> RaftLogId {

@@ -189,7 +189,12 @@ impl Cluster {
 
     /// Starts a node with these environment variables.
     pub fn run_with(&mut self, n: usize, variables: &[(&str, &str)]) {
-        let node = env!("CARGO_BIN_EXE_quorate-node");
+        // The stage `mutants` runs some tests with a fault that they have to find.
+        let fault = std::env::var("QUORATE_PLANTED").ok();
+        let node = match fault {
+            Some(_) => concat!(env!("CARGO_BIN_EXE_quorate-node"), "-planted"),
+            None => env!("CARGO_BIN_EXE_quorate-node"),
+        };
         let mut command = match self.open_files {
             None => command(node),
             Some(limit) => {
@@ -199,6 +204,7 @@ impl Cluster {
             }
         };
         command.arg("--config").arg(self.config(n)).envs(variables.iter().copied());
+        command.envs(fault.map(|fault| ("QUORATE_PLANTED", fault)));
         self.nodes[n].start(command).expect("the node's binary was built for this test");
     }
 

@@ -12,6 +12,7 @@ mod commits;
 mod connections;
 mod copies;
 mod cursors;
+mod damage;
 mod different;
 mod drain;
 mod exactly_once;

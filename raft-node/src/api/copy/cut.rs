@@ -15,8 +15,10 @@ use quorate_state_machine::{
     digest,
     limits::{MAX_LOGS_PER_GROUP, MAX_PAGE},
     outcome::LogDescription,
+    read::{LogRange, StoredBatch},
     store::ReadView,
     types::{GroupId, Incarnation, LogIndex, LogName, Offset},
+    view::ViewError,
 };
 
 use super::{cursors, ties};
@@ -134,6 +136,9 @@ impl Known {
     }
 }
 
+/// Returns the first batches of a range in the cut's view, verified, up to a number of bytes.
+type ReadBatches<'a> = &'a dyn Fn(&LogRange, usize) -> Result<Vec<StoredBatch>, ViewError>;
+
 pub(super) struct Cut<'a> {
     /// Gets each log as it is passed.
     known: &'a mut Known,
@@ -169,13 +174,16 @@ fn change(name: &LogName, incarnation: Incarnation) -> LogChange {
 
 impl Cut<'_> {
     /// `None` after the response with the cut's end. Reads from the disk.
-    pub(super) fn next_response(&mut self) -> Result<Option<ExportResponse>, ApiError> {
+    pub(super) fn next_response(
+        &mut self,
+        read: ReadBatches<'_>,
+    ) -> Result<Option<ExportResponse>, ApiError> {
         if self.end.is_none() {
             return Ok(None);
         }
         let (mut response, mut bytes) = (ExportResponse::default(), 0);
         while bytes < RESPONSE_BYTES {
-            let Some(change) = self.next_change()? else {
+            let Some(change) = self.next_change(read)? else {
                 response.end = self.end.take();
                 break;
             };
@@ -185,13 +193,13 @@ impl Cut<'_> {
         Ok(Some(response))
     }
 
-    fn next_change(&mut self) -> Result<Option<LogChange>, ApiError> {
+    fn next_change(&mut self, read: ReadBatches<'_>) -> Result<Option<LogChange>, ApiError> {
         loop {
             if let Some(change) = self.queued.pop_front() {
                 return Ok(Some(change));
             }
             if let Some(rest) = &mut self.rest
-                && let Some(change) = rest.next_change(self.view)?
+                && let Some(change) = rest.next_change(self.view, read)?
             {
                 return Ok(Some(change));
             }
@@ -324,7 +332,11 @@ impl Cut<'_> {
 }
 
 impl Rest {
-    fn next_change(&mut self, view: &ReadView) -> Result<Option<LogChange>, ApiError> {
+    fn next_change(
+        &mut self,
+        view: &ReadView,
+        read: ReadBatches<'_>,
+    ) -> Result<Option<LogChange>, ApiError> {
         let (log, from) = (&self.log, self.batches);
         let with = |rows| LogChange { rows: Some(rows), ..change(&log.name, log.shown()) };
         if let Some(first) = self.rows {
@@ -340,7 +352,7 @@ impl Rest {
             return Ok(complete.then(|| with(Rows { complete, ..Rows::default() })));
         }
         let to = log.next_offset.min(Offset(from.0.saturating_add(CHANGE_RECORDS)));
-        let batches = view.batches(log.incarnation, from, to, RESPONSE_BYTES)?;
+        let batches = read(&LogRange { log: log.incarnation, offsets: from..to }, RESPONSE_BYTES)?;
         self.batches = batches.last().map(|batch| batch.next_offset()).ok_or_else(|| {
             ApiError::corrupt(format!("log {:?} lacks its records from offset {from} on", log.name))
         })?;

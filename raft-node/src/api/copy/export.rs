@@ -15,6 +15,7 @@ use quorate_state_machine::{
     limits::MAX_PATTERNS,
     mirror::{LinkKey, Role},
     planted,
+    read::LogRange,
     store::ReadView,
     types::{GroupId, LogIndex},
 };
@@ -143,7 +144,14 @@ impl Export {
                     let end = self.end(&open, link.as_ref(), &view)?;
                     let mut cut =
                         runtime::in_place(|| known.cut(&view, !asked.without_batches, end))?;
-                    while let Some(response) = runtime::in_place(|| cut.next_response())? {
+                    let state = replica.group().state();
+                    let read = |range: &LogRange, max_bytes| {
+                        let LogRange { log, offsets } = range;
+                        view.batches(*log, offsets.start, offsets.end, max_bytes).or_else(|error| {
+                            self.context.repair.read_around(state, &view, range, max_bytes, error)
+                        })
+                    };
+                    while let Some(response) = runtime::in_place(|| cut.next_response(&read))? {
                         self.send(&open, response).await?;
                     }
                 }

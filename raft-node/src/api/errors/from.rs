@@ -118,8 +118,8 @@ impl From<ViewError> for ApiError {
         tracing::error!(%error, "a read failed on this replica");
         match error {
             ViewError::Corrupt { .. } => Self::corrupt(format!(
-                "this replica found damage in its own data ({error}). Ask another node, and have \
-                 the damage examined with `quorate verify --deep`"
+                "this replica found damage in its own data ({error}), and has no intact copy yet. \
+                 Try again, or ask another node. `quorate verify --deep` checks all replicas"
             )),
             ViewError::Storage(_) => Self::internal(format!(
                 "this replica could not read its own data ({error}). The data need not be damaged: \

@@ -2,7 +2,7 @@
 
 use quorate_state_machine::{
     outcome::LogDescription,
-    read::StoredBatch,
+    read::{LogRange, StoredBatch},
     store::ReadView,
     types::{Incarnation, Offset, TimestampMs},
 };
@@ -10,7 +10,8 @@ use quorate_state_machine::{
 use crate::{
     api::{context::Context, errors::ApiError},
     observe::Metrics,
-    raft::tail_cache::TailCache,
+    raft::state_machine::GroupState,
+    repair::Repair,
     replicas::Replica,
     runtime,
 };
@@ -20,7 +21,8 @@ use crate::{
 #[derive(Clone, Copy)]
 pub(super) struct Source<'a> {
     incarnation: Incarnation,
-    recent: &'a TailCache,
+    group: &'a GroupState,
+    repair: &'a Repair,
     state: Option<(&'a ReadView, &'a LogDescription)>,
     metrics: &'a Metrics,
 }
@@ -31,8 +33,8 @@ impl<'a> Source<'a> {
         replica: &'a Replica,
         incarnation: Incarnation,
     ) -> Self {
-        let recent = replica.group().recent();
-        Self { incarnation, recent, state: None, metrics: &context.metrics }
+        let group = replica.group().state();
+        Self { incarnation, group, repair: &context.repair, state: None, metrics: &context.metrics }
     }
 
     /// `log` is the description in `state`.
@@ -62,14 +64,18 @@ impl<'a> Source<'a> {
         to: Offset,
         max_bytes: usize,
     ) -> Result<Option<Vec<StoredBatch>>, ApiError> {
-        if let Some(batches) = self.recent.batches(self.incarnation, from, to, max_bytes) {
+        if let Some(batches) = self.group.recent().batches(self.incarnation, from, to, max_bytes) {
             self.metrics.batches_read("memory", batches.len());
             return Ok(Some(batches));
         }
         let Some((state, log)) = self.state else { return Ok(None) };
-        let found = state.find_batches(self.incarnation, from, to, max_bytes)?;
-        let batches =
-            if found.on_disk() { runtime::in_place(|| found.read()) } else { found.read() }?;
+        let read = state.find_batches(self.incarnation, from, to, max_bytes).and_then(|found| {
+            if found.on_disk() { runtime::in_place(|| found.read()) } else { found.read() }
+        });
+        let range = LogRange { log: self.incarnation, offsets: from..to };
+        let batches = read.or_else(|error| {
+            self.repair.read_around(self.group, state, &range, max_bytes, error)
+        })?;
         self.metrics.batches_read("disk", batches.len());
         if batches.is_empty() {
             return Err(ApiError::corrupt(format!(

@@ -3,7 +3,9 @@
 use std::collections::BTreeMap;
 
 use quorate_proto::{
-    admin::v1::{GroupStatus, LeaderChange, PlacementMap, StatusResponse},
+    admin::v1::{
+        DamageReport, GroupStatus, LeaderChange, PlacementMap, ScrubStatus, StatusResponse,
+    },
     alarms::NODE_DOWN,
     groups,
     v1::Role,
@@ -64,6 +66,34 @@ struct Node {
     /// When its certificate expires.
     certificate_ms: Option<u64>,
     groups: Vec<Group>,
+    scrub: Option<Scrub>,
+}
+
+#[derive(Clone, Debug, Serialize)]
+struct Scrub {
+    last_pass_ms: Option<u64>,
+    damage: Vec<Damage>,
+}
+
+#[derive(Clone, Debug, Serialize)]
+struct Damage {
+    found_ms: u64,
+    what: String,
+    repaired_ms: Option<u64>,
+    outcome: String,
+}
+
+fn scrub(status: ScrubStatus) -> Scrub {
+    let shown = |DamageReport { found_ms, what, repaired_ms, outcome, .. }| Damage {
+        found_ms,
+        what,
+        repaired_ms,
+        outcome,
+    };
+    Scrub {
+        last_pass_ms: status.last_pass_ms,
+        damage: status.damage.into_iter().map(shown).collect(),
+    }
 }
 
 #[derive(Clone, Debug, Serialize)]
@@ -156,6 +186,7 @@ fn node(answer: &Answer, map: Option<&PlacementMap>, committed: impl Fn(u32) -> 
         free_bytes: disk.and_then(|disk| known(disk.free_bytes)),
         disk_bytes: disk.and_then(|disk| known(disk.total_bytes)),
         certificate_ms: status.certificate_ends_ms,
+        scrub: status.scrub.clone().map(scrub),
         groups: status
             .groups
             .iter()

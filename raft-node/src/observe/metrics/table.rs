@@ -258,6 +258,18 @@ table! {
         "Segment files that were reused";
     LogStoreUnprepared: Counter "quorate_log_store_segments_unprepared" None []
         "Segment files that had to be created while an append waited; should stay near 0";
+    ScrubChecked: Counter "quorate_scrub_checked" Bytes []
+        "Stored data that the scrub has read back and found intact, plus 256 bytes for each row";
+    ScrubPasses: Counter "quorate_scrub_passes" None []
+        "Complete passes of the scrub over this node's data";
+    ScrubLastPass: Gauge "quorate_scrub_last_pass_timestamp" Seconds []
+        "When the last complete pass ended, since the Unix epoch; 0 before the first";
+    DamageFound: Counter "quorate_damage_found" None []
+        "Damaged places that were found, by the scrub, by a read or in a received snapshot";
+    DamageRepaired: Counter "quorate_damage_repaired" None []
+        "Damaged places that were repaired";
+    DamageUnrepaired: Gauge "quorate_damage_unrepaired" None []
+        "Damaged places that are not repaired yet";
     PeerConnected: Counter "quorate_peer_connected" None []
         "Connections established to other nodes";
     PeerBroken: Counter "quorate_peer_broken" None []

@@ -100,8 +100,23 @@ impl StateMachine {
         Self { locator: log.map(Locator::new), ..self }
     }
 
-    /// Applies a chunk in one atomic write, and then answers its callers.
+    /// Applies a chunk. If it meets damage, it continues with the repaired state.
     async fn apply_chunk(&mut self, chunk: &mut Vec<EntryResponder<TypeConfig>>) -> io::Result<()> {
+        let state = self.state.clone();
+        loop {
+            let applying = state.damage.applying.lock().await;
+            state.skip_applied(chunk);
+            let Err(error) = self.write_chunk(chunk).await else { return Ok(()) };
+            let failed = state.store();
+            drop(applying);
+            if !state.await_replacement(&failed, &error).await {
+                return Err(error);
+            }
+        }
+    }
+
+    /// Applies a chunk in one atomic write, and then answers its callers.
+    async fn write_chunk(&mut self, chunk: &mut Vec<EntryResponder<TypeConfig>>) -> io::Result<()> {
         if chunk.is_empty() {
             return Ok(());
         }
@@ -338,6 +353,9 @@ impl RaftSnapshotBuilder<TypeConfig> for StateMachine {
                 Err(error) if volume::reports_full_disk(&error.to_string()) => {
                     let group = self.state.group.0;
                     tracing::warn!(group, %error, "the snapshot is postponed until there is space");
+                    runtime::sleep(POSTPONE).await;
+                }
+                Err(error) if !forced && self.state.damage.report_wrapped(&error) => {
                     runtime::sleep(POSTPONE).await;
                 }
                 Err(error) => return Err(error),

@@ -2,12 +2,12 @@
 
 use std::{
     io,
-    path::Path,
+    path::{Path, PathBuf},
     sync::{Arc, atomic::Ordering},
     time::Instant,
 };
 
-use quorate_state_machine::{split::Phase, store::Store};
+use quorate_state_machine::{split::Phase, store::Store, types::LogIndex};
 
 use super::{GroupState, OpenState, access_revision_of, last_term, level_of, share_of, to_log_id};
 use crate::{
@@ -23,6 +23,16 @@ use crate::{
 pub(super) struct Snapshot {
     pub meta: SnapshotMeta,
     pub dir: SnapshotDir,
+}
+
+/// The last entry of the snapshot in a replica's directory; 0 if it has none. No core may be running.
+///
+/// # Errors
+/// The directory or the snapshot's metadata can't be read.
+pub fn snapshot_index_in(dir: &Path) -> io::Result<LogIndex> {
+    let Some((meta, _)) = generations::newest_snapshot(dir)? else { return Ok(LogIndex(0)) };
+    let meta: SnapshotMeta = serde_json::from_slice(&meta)?;
+    Ok(LogIndex(meta.last_log_id.map_or(0, |last| last.index)))
 }
 
 impl GroupState {
@@ -57,6 +67,9 @@ impl GroupState {
     /// snapshot skips the division, and has to get the child from another node.
     pub(super) fn build_snapshot(&self, forced: bool) -> io::Result<Snapshot> {
         let _alone = self.one_at_a_time.lock();
+        if !forced && self.damage.postpones_snapshots() {
+            return Err(io::ErrorKind::WouldBlock.into());
+        }
         let target = generations::new_snapshot_dir(&self.dir)?;
         // Its hard links would keep files that the state deletes.
         self.build_in(&target, forced).inspect_err(|_| remove::at_once(&target))
@@ -97,11 +110,19 @@ impl GroupState {
     pub(super) fn install(&self, meta: &SnapshotMeta, received: &SnapshotDir) -> io::Result<()> {
         let started = Instant::now();
         let _alone = self.one_at_a_time.lock();
+        if self.damage.is_ahead.load(Ordering::Acquire)
+            && self.store().applied().map(to_log_id) > meta.last_log_id
+        {
+            // A repair has brought a later state, and readers must not see it go back.
+            let dir = generations::adopt_snapshot(&self.dir, received, &serde_json::to_vec(meta)?)?;
+            self.replace_snapshot(Snapshot { meta: meta.clone(), dir });
+            return Ok(());
+        }
+        self.damage.is_ahead.store(false, Ordering::Release);
         self.break_evidence();
         let next = generations::prepare_next(&self.dir, received)?;
         crate::crash_point!("snapshot.install.prepared");
         let store = Store::open(&next, &self.options).map_err(|error| self.failed(error))?;
-        let (level, access_revision) = (level_of(&store)?, access_revision_of(&store)?);
         let holds = store.applied().map(to_log_id);
         if holds != meta.last_log_id {
             return Err(io::Error::new(
@@ -118,20 +139,8 @@ impl GroupState {
         generations::switch_to(&self.dir, &next)?;
         crate::crash_point!("snapshot.install.switched");
         let applied = store.applied().unwrap_or_default();
-        let (term, share) = (last_term(&store)?, share_of(&store)?);
-        let old =
-            std::mem::replace(&mut *self.store.write(), Arc::new(OpenState::new(store, next)));
-        // Removed when the last read of the old state is done.
-        old.dir.retire();
-        self.publish_share(share);
-        self.publish_placement(super::placement::read(&self.store())?);
-        self.level.store(level.0, Ordering::Release);
-        self.access_revision.store(access_revision.0, Ordering::Release);
         self.replace_snapshot(Snapshot { meta: meta.clone(), dir });
-        self.break_evidence();
-        self.applied.send_replace(applied);
-        // From here on, reads see the new state.
-        self.recent.reset(term);
+        self.publish(store, next)?;
         self.metrics.snapshot_installed(self.group, received.bytes(), started.elapsed());
         tracing::info!(
             group = self.group.0,
@@ -140,6 +149,28 @@ impl GroupState {
             elapsed_ms = started.elapsed().as_millis() as u64,
             "snapshot installed"
         );
+        Ok(())
+    }
+
+    /// Shows the store in `next`, which `CURRENT` names, to apply and to readers.
+    pub(super) fn publish(&self, store: Store, next: PathBuf) -> io::Result<()> {
+        let applied = store.applied().unwrap_or_default();
+        let level = level_of(&store)?;
+        let access_revision = access_revision_of(&store)?;
+        let term = last_term(&store)?;
+        let share = share_of(&store)?;
+        let old =
+            std::mem::replace(&mut *self.store.write(), Arc::new(OpenState::new(store, next)));
+        // Removed when the last read of the old state is done.
+        old.dir.retire();
+        self.publish_share(share);
+        self.publish_placement(super::placement::read(&self.store())?);
+        self.level.store(level.0, Ordering::Release);
+        self.access_revision.store(access_revision.0, Ordering::Release);
+        self.break_evidence();
+        self.applied.send_replace(applied);
+        // From here on, reads see the new state.
+        self.recent.reset(term);
         Ok(())
     }
 }

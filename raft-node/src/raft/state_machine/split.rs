@@ -59,7 +59,10 @@ impl GroupState {
     /// # Errors
     /// I/O and RocksDB errors.
     pub fn fork(&self) -> io::Result<()> {
-        let store = self.store();
+        self.fork_from(&self.store())
+    }
+
+    pub(super) fn fork_from(&self, store: &Store) -> io::Result<()> {
         let view = store.view().map_err(io::Error::other)?;
         let Some(child) = just_divided(&view).and_then(Share::latest_child) else {
             return Ok(());
@@ -68,7 +71,7 @@ impl GroupState {
         if !dir.try_exists()? {
             let unfinished = dir.with_extension("new");
             // Its hard links would keep files that the state deletes.
-            self.fork_into(&store, &unfinished)
+            self.fork_into(store, &unfinished)
                 .inspect_err(|_| crate::disk::remove::at_once(&unfinished))?;
             fs::rename(&unfinished, &dir)?;
             crate::crash_point!("split.forked");

@@ -157,7 +157,8 @@ fn advice(error: &Error) -> Option<String> {
             Some(age) => format!("its data is up to {} old; accept that, or read from another node", units::duration(age)),
             None => "read from another node; at a mirror, quorate mirror status shows whether its runner works".into(),
         },
-        ErrorKind::Corrupt => "quorate verify --deep shows which replica is damaged; the others have the data".into(),
+        ErrorKind::Corrupt => "quorate verify --deep shows which replicas are damaged. Nodes repair themselves from any intact \
+             copy, so start those that are down, and don't remove or rebuild any".into(),
         ErrorKind::LogFull => {
             "raise the limit with quorate log retention LOG --update --max-records N (or --max-bytes); a queue \
              also needs --trim-acknowledged, and quorate cursor list LOG shows which cursor keeps it full"

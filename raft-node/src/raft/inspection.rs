@@ -1,0 +1,67 @@
+//! Reads a checkpoint or a snapshot back from its files. All functions block.
+//!
+//! A running store answers from its block cache, which hides damage. So the files are opened a
+//! second time, with an empty cache. That also checks the manifest and the tables' indexes.
+
+use std::{fs, io, path::Path, sync::Arc};
+
+use quorate_state_machine::{
+    read::{CheckPosition, Damage},
+    store::{ReadView, Store, StoreOptions},
+    view::ViewError,
+};
+use rustix::fs::{Advice, fadvise};
+
+use super::{generations, state_machine::GroupState};
+
+/// How many bytes of a state are checked, copied or sent at a time.
+pub const PAGE_BYTES: usize = 256 << 10;
+
+/// These are in addition to the node's budget of open files.
+const OPEN_FILES: i32 = 32;
+
+fn open(dir: &Path) -> Result<Store, ViewError> {
+    Ok(Store::open_read_only(dir, &StoreOptions::default().open_files(OPEN_FILES))?)
+}
+
+/// Checks everything in the store in `dir`.
+///
+/// # Errors
+/// The first damage, or any other failure to read.
+pub fn verify(dir: &Path) -> Result<(), ViewError> {
+    let view = open(dir)?.view()?;
+    let mut position = CheckPosition::Start;
+    while position != CheckPosition::Done {
+        let checked = view.check(&mut position, PAGE_BYTES)?;
+        if let Some(Damage { error, .. }) = checked.damage {
+            return Err(error);
+        }
+    }
+    Ok(())
+}
+
+/// A view of a new checkpoint of `state`, which is removed when the view is dropped.
+///
+/// # Errors
+/// The checkpoint can't be made or opened, possibly because of damage.
+pub fn of(state: &GroupState) -> Result<ReadView, ViewError> {
+    let dir = Arc::new(generations::scratch(state.dir()));
+    state.store().checkpoint(dir.path())?;
+    Ok(open(dir.path())?.guarded(dir).view()?)
+}
+
+/// Drops the files in `dir` from the page cache, so that the next read comes from the disk.
+///
+/// # Errors
+/// The file system's.
+pub fn evict(dir: &Path) -> io::Result<()> {
+    for entry in fs::read_dir(dir)? {
+        match fs::File::open(entry?.path()) {
+            Ok(file) => fadvise(&file, 0, None, Advice::DontNeed)?,
+            // A compaction has just removed it.
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+            Err(error) => return Err(error),
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,162 @@
+//! Finds damaged data on this node, and repairs it from other copies (docs/adr/0028).
+//!
+//! - `scrub`: reads everything back in the background.
+//! - `findings`: what was found and repaired, for alarms, metrics and the status.
+//! - `repairer`: a replica's task, which takes reports of damage and replaces batches.
+//! - `replacement`: makes a whole new state, if replacing batches is not enough.
+//! - `sources`: gets intact batches from this replica, its peers or the archive.
+//! - `reads`: serves a reader that has met damage.
+//! - `start`: repairs what would keep a replica from starting.
+//!
+//! A repair is local. It changes neither the members, nor a vote, nor what any replica has applied.
+//! Nothing is dropped before its replacement is complete, verified and durable.
+
+pub mod findings;
+mod reads;
+mod repairer;
+mod replacement;
+pub mod scrub;
+mod sources;
+mod start;
+
+use std::{
+    io,
+    sync::{Arc, OnceLock, Weak},
+    time::Duration,
+};
+
+use futures::{FutureExt, future::BoxFuture};
+use quorate_proto::v1 as wire;
+use quorate_state_machine::{
+    outcome::LogDescription,
+    read::LogRange,
+    store::{ReadView, StoreError, StoreOptions},
+    types::{GroupId, Offset},
+    view::ViewError,
+};
+use tokio::sync::Semaphore;
+
+use self::findings::Findings;
+use crate::{
+    clock::Clock,
+    peer::{
+        book::PeerBook,
+        client::{CallError, PeerClient},
+        host::HostTable,
+        transport::PeerAddress,
+    },
+    replicas::Replicas,
+};
+
+/// How long a peer's request for a current view waits for the proof.
+const PROOF_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Returns archived batches of a log, the first of which holds the offset; none if there are none.
+pub type ReadArchive = Box<
+    dyn Fn(LogDescription, Offset) -> BoxFuture<'static, Result<Vec<wire::StoredBatch>, String>>
+        + Send
+        + Sync,
+>;
+
+/// Why an attempt at a repair has failed. Nothing was dropped, and the attempt may be repeated.
+#[derive(Debug, thiserror::Error)]
+pub enum RepairError {
+    #[error("no replica that answers, and no archive, has an intact copy of {0}")]
+    NoCopy(LogRange),
+    #[error("no replica that answers has an intact state that is recent enough")]
+    NoState,
+    #[error("a new state needs {0} bytes of free disk space")]
+    NoSpace(u64),
+    #[error("the group is being split")]
+    Splitting,
+    #[error("the archive can't be used: {0}")]
+    Archive(String),
+    #[error(transparent)]
+    Peer(#[from] CallError),
+    #[error(transparent)]
+    View(#[from] ViewError),
+    #[error(transparent)]
+    Store(#[from] StoreError),
+    #[error(transparent)]
+    Io(#[from] io::Error),
+}
+
+impl RepairError {
+    /// The reason for the status page, which must not show the names of logs.
+    fn summary(&self) -> String {
+        match self {
+            Self::NoCopy(_) | Self::NoState | Self::NoSpace(_) | Self::Splitting => {
+                self.to_string()
+            }
+            _ => "the last attempt has failed; the node's log has the reason".to_owned(),
+        }
+    }
+}
+
+/// What all repairs of a node share.
+pub struct Repair {
+    pub findings: Findings,
+    client: Arc<PeerClient>,
+    book: Arc<PeerBook>,
+    archive: Option<ReadArchive>,
+    store: StoreOptions,
+    /// Not set while group 0 starts.
+    replicas: OnceLock<Weak<Replicas>>,
+    /// Bounds the reads that fetch batches from elsewhere.
+    read_slots: Semaphore,
+}
+
+impl Repair {
+    #[must_use]
+    pub fn new(
+        client: Arc<PeerClient>,
+        book: Arc<PeerBook>,
+        archive: Option<ReadArchive>,
+        store: StoreOptions,
+        clock: Arc<dyn Clock>,
+    ) -> Self {
+        Self {
+            findings: Findings::new(clock),
+            client,
+            book,
+            archive,
+            store,
+            replicas: OnceLock::new(),
+            read_slots: Semaphore::new(reads::SLOTS),
+        }
+    }
+
+    /// Lets peers read the states of these replicas.
+    pub fn serve(&self, host: &HostTable, replicas: &Arc<Replicas>) {
+        let replicas = self.replicas.get_or_init(|| Arc::downgrade(replicas)).clone();
+        host.set_views(Box::new(move |group, current| {
+            view(replicas.clone(), group, current).boxed()
+        }));
+    }
+
+    /// The other members of a group. Before its replica runs, all nodes that this one has met.
+    fn peers(&self, group: GroupId) -> Vec<PeerAddress> {
+        let replicas = self.replicas.get().and_then(Weak::upgrade);
+        let mut peers = Vec::new();
+        if let Some(replica) = replicas.and_then(|replicas| replicas.running_one(group)) {
+            for (node_id, member) in replica.group().members().nodes {
+                peers.push(PeerAddress { node_id, address: member.address.peer });
+            }
+        } else {
+            for (node_id, met) in self.book.starts().all() {
+                peers.push(PeerAddress { node_id, address: met.address.peer });
+            }
+        }
+        peers.retain(|peer| peer.node_id != self.client.me().node_id);
+        peers
+    }
+}
+
+async fn view(replicas: Weak<Replicas>, group: GroupId, current: bool) -> Result<ReadView, String> {
+    let replica = replicas.upgrade().and_then(|replicas| replicas.running_one(group));
+    let replica = replica.ok_or_else(|| format!("group {group} is not running here"))?;
+    if current && !replica.reader.freshness().catch_up(Duration::ZERO, PROOF_TIMEOUT).await {
+        return Err(format!("this replica of group {group} can't prove that it is current"));
+    }
+    replica.group().view().map_err(|error| error.to_string())
+}

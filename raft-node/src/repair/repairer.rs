@@ -1,0 +1,272 @@
+//! The task that repairs one replica. It locates reported damage, replaces damaged batches, and has
+//! the whole state replaced if that is not enough.
+
+use std::{
+    sync::{Arc, Weak, atomic::Ordering},
+    time::Duration,
+};
+
+use quorate_state_machine::{
+    keys::BATCH,
+    planted,
+    read::{CheckPosition, Damage, LogRange},
+    store::ReadView,
+    types::{Incarnation, Offset},
+    view::ViewError,
+};
+
+use super::{Repair, RepairError, findings::Subject, replacement, sources::Sources};
+use crate::{
+    raft::{
+        inspection::{self, PAGE_BYTES},
+        log_storage::RaftLog,
+        state_machine::{GroupState, OpenState, Report},
+    },
+    runtime::{self, Instant},
+};
+
+const CHECK_EVERY: Duration = Duration::from_secs(1);
+
+/// The pause after a failed attempt doubles up to this.
+const LONGEST_PAUSE: Duration = Duration::from_secs(30);
+
+/// How far from its start a failed read is searched for the damage. No single read covers more.
+const NEAR_BYTES: usize = 32 << 20;
+
+/// With more damaged places than this, the whole state is replaced.
+const MAX_PLACES: usize = 1000;
+
+struct Repairer<L> {
+    repair: Arc<Repair>,
+    state: Arc<GroupState>,
+    log: L,
+    /// The damage that is not repaired yet, and the store that has it.
+    open: Vec<Damage>,
+    store: Weak<OpenState>,
+    next_attempt: Instant,
+    pause: Duration,
+}
+
+impl Repair {
+    /// Repairs a replica until the future is dropped. It must run before the core starts, because
+    /// the entries that the core applies first may meet damage.
+    pub fn repairer<L: RaftLog>(
+        self: Arc<Self>,
+        state: Arc<GroupState>,
+        log: L,
+    ) -> impl Future<Output = ()> + Send + use<L> {
+        state.damage.has_repairer.store(true, Ordering::Release);
+        let mut repairer = Repairer {
+            repair: self,
+            store: Arc::downgrade(&state.store()),
+            state,
+            log,
+            open: Vec::new(),
+            next_attempt: runtime::now(),
+            pause: CHECK_EVERY,
+        };
+        async move {
+            loop {
+                runtime::next_beat(CHECK_EVERY).await;
+                repairer.round().await;
+            }
+        }
+    }
+}
+
+impl<L: RaftLog> Repairer<L> {
+    async fn round(&mut self) {
+        if self.store.as_ptr() != Arc::as_ptr(&self.state.store()) {
+            self.state_was_replaced("the state was replaced by a verified snapshot");
+        }
+        let met = self.state.store().take_damage().map(|(key, error)| report_of(&key, error));
+        for report in self.state.damage.take_reports().into_iter().chain(met) {
+            match self.locate(report).await {
+                Ok(found) => found.into_iter().for_each(|damage| self.add(damage)),
+                Err(error) if error.is_damage() => self.add(Damage { records: None, error }),
+                Err(error) => tracing::warn!(%error, "can't examine reported damage"),
+            }
+        }
+        if self.open.is_empty() || runtime::now() < self.next_attempt {
+            return;
+        }
+        let began = runtime::now();
+        if let Err(error) = self.attempt().await {
+            self.open.iter().for_each(|damage| self.blocked(damage, &error));
+        }
+        // An attempt that copies a large state before it fails must not keep the disk busy.
+        self.next_attempt = runtime::now() + self.pause.max(began.elapsed() * 4);
+        self.pause = (self.pause * 2).min(LONGEST_PAUSE);
+    }
+
+    async fn locate(&self, report: Report) -> Result<Vec<Damage>, ViewError> {
+        match report {
+            Report::Found(damage) => Ok(vec![damage]),
+            Report::Near(range) => {
+                let found = search(&self.state.store().view()?, Some(range), NEAR_BYTES).await;
+                // The search has met the same damage, which is no reason for another search.
+                drop(self.state.store().take_damage());
+                found
+            }
+            // Known damage explains a refused snapshot.
+            Report::Anywhere if !self.open.is_empty() => Ok(Vec::new()),
+            Report::Anywhere => {
+                let disk = runtime::in_place(|| inspection::of(&self.state))?;
+                let found = search(&disk, None, usize::MAX).await?;
+                self.state.damage.wants_snapshot.fetch_or(found.is_empty(), Ordering::AcqRel);
+                Ok(found)
+            }
+        }
+    }
+
+    fn add(&mut self, mut damage: Damage) {
+        if self.open.len() >= MAX_PLACES {
+            damage.records = None;
+        }
+        if self.open.iter().any(|known| covers(known, &damage)) {
+            return;
+        }
+        self.repair.findings.found(&self.subject(&damage), &damage.error);
+        self.open.push(damage);
+        self.next_attempt = runtime::now();
+        self.pause = CHECK_EVERY;
+    }
+
+    fn subject(&self, damage: &Damage) -> Subject {
+        let group = self.state.replica().group;
+        damage.records.clone().map_or(Subject::State(group), |range| Subject::Batches(group, range))
+    }
+
+    fn blocked(&self, damage: &Damage, error: &RepairError) {
+        let subject = self.subject(damage);
+        tracing::error!(%error, "can't repair {subject} yet");
+        self.repair.findings.blocked(&subject, error.summary());
+    }
+
+    async fn attempt(&mut self) -> Result<(), RepairError> {
+        let repair = self.repair.clone();
+        let mut sources = Sources::new(&repair, self.state.replica().group, None);
+        for damage in self.open.clone().into_iter().filter(Damage::is_confined_to_batches) {
+            let range = damage.records.as_ref().expect("the damage is confined to batches");
+            match self.replace_batches(&mut sources, range).await {
+                Ok(how) => {
+                    self.state.damage.wants_snapshot.store(true, Ordering::Release);
+                    repair.findings.repaired(&self.subject(&damage), &how);
+                    self.open.retain(|other| *other != damage);
+                }
+                Err(RepairError::View(error)) if error.is_damage() => {
+                    self.add(Damage { records: None, error });
+                }
+                Err(error) => self.blocked(&damage, &error),
+            }
+        }
+        drop(sources);
+        if self.open.iter().all(Damage::is_confined_to_batches) {
+            return Ok(());
+        }
+        self.state.damage.is_replacing.store(true, Ordering::Release);
+        let replaced = replacement::replace(&repair, &self.state, &self.log).await;
+        self.state.damage.is_replacing.store(false, Ordering::Release);
+        self.state_was_replaced(&format!("the state was rebuilt from {}", replaced?));
+        self.state.damage.wants_snapshot.store(true, Ordering::Release);
+        Ok(())
+    }
+
+    /// Writes intact copies over the batches of `range`, and reads them back from the disk. Returns
+    /// how the damage has ended.
+    async fn replace_batches(
+        &self,
+        sources: &mut Sources<'_>,
+        range: &LogRange,
+    ) -> Result<String, RepairError> {
+        let store = self.state.store();
+        let view = || store.view().map_err(ViewError::from);
+        let Some(mut rest) = view()?.still_stored(range)? else {
+            return Ok("the records were trimmed or deleted".to_owned());
+        };
+        sources.own = Some(Arc::new(view()?));
+        sources.used.clear();
+        let mut failure = None;
+        let mut stride = 1;
+        while !rest.offsets.is_empty() {
+            match sources.batch_rows(&rest, &view()?).await {
+                Ok(_) if planted::is("repair_not_stored") => return Ok(sources.take_used()),
+                Ok(rows) => {
+                    let write = || rows.iter().try_for_each(|row| store.replace_batch(row));
+                    runtime::in_place(write).map_err(ViewError::from)?;
+                    rest.offsets.start =
+                        rows.last().expect("there is at least one").next_offset()?;
+                    stride = 1;
+                }
+                // A batch that nobody has must not keep the later ones damaged. Its length is unknown.
+                Err(error) => {
+                    failure.get_or_insert(error);
+                    rest.offsets.start.0 += stride;
+                    stride += stride.div_ceil(2);
+                }
+            }
+            tokio::task::yield_now().await;
+        }
+        failure.map_or(Ok(()), Err)?;
+        let disk = runtime::in_place(|| inspection::of(&self.state))?;
+        match search(&disk, Some(range.clone()), usize::MAX).await?.pop() {
+            Some(damage) => Err(damage.error.into()),
+            None => Ok(format!("the records were copied from {}", sources.take_used())),
+        }
+    }
+
+    fn state_was_replaced(&mut self, how: &str) {
+        self.store = Arc::downgrade(&self.state.store());
+        // The waiting reports are about the old files.
+        self.state.damage.take_reports();
+        for damage in std::mem::take(&mut self.open) {
+            self.repair.findings.repaired(&self.subject(&damage), how);
+        }
+    }
+}
+
+/// The damage in the first `max_bytes` of these records, or of the whole state.
+async fn search(
+    view: &ReadView,
+    records: Option<LogRange>,
+    max_bytes: usize,
+) -> Result<Vec<Damage>, ViewError> {
+    let is_one_log = records.is_some();
+    let mut position = records.map_or(CheckPosition::Start, CheckPosition::Batches);
+    let mut found = Vec::new();
+    let mut bytes = 0;
+    while position != CheckPosition::Done && bytes < max_bytes && found.len() <= MAX_PLACES {
+        let checked = runtime::in_place(|| view.check(&mut position, PAGE_BYTES))?;
+        bytes += checked.bytes;
+        found.extend(checked.damage);
+        if is_one_log && !matches!(position, CheckPosition::Batches(_)) {
+            break;
+        }
+        tokio::task::yield_now().await;
+    }
+    Ok(found)
+}
+
+/// Whether repairing `known` also repairs `new`.
+fn covers(known: &Damage, new: &Damage) -> bool {
+    match (&known.records, &new.records) {
+        (Some(known), Some(new)) => {
+            known.log == new.log
+                && known.offsets.start <= new.offsets.start
+                && new.offsets.end <= known.offsets.end
+        }
+        (known, new) => known == new,
+    }
+}
+
+/// The report for a read that began at `key` and met damage.
+fn report_of(key: &[u8], error: ViewError) -> Report {
+    let number = |at: usize| Some(u64::from_be_bytes(key.get(at..at + 8)?.try_into().ok()?));
+    match (key.first(), number(1), number(9)) {
+        (Some(&BATCH), Some(log), Some(offset)) => Report::Near(LogRange {
+            log: Incarnation(log),
+            offsets: Offset(offset)..Offset(u64::MAX),
+        }),
+        _ => Report::Found(Damage { records: None, error }),
+    }
+}

@@ -1,0 +1,213 @@
+//! Makes a new state for a replica, next to the damaged one.
+//!
+//! 1. All rows but the batches come from one view: this replica's if they are intact, or a peer's.
+//! 2. Each batch that those rows call for comes from any source that has it intact.
+//! 3. The result is read back from the disk.
+//! 4. The replica's own Raft log supplies the entries that it has applied since that view.
+
+use std::{path::Path, sync::Arc};
+
+use quorate_state_machine::{
+    planted,
+    read::StoredRow,
+    split::{Phase, Share},
+    store::Store,
+    types::{Incarnation, LogIndex},
+};
+
+use super::{Repair, RepairError, sources::Sources};
+use crate::{
+    disk::volume,
+    peer::rows::RemoteView,
+    raft::{
+        generations,
+        inspection::{self, PAGE_BYTES},
+        log_storage::RaftLog,
+        replay,
+        snapshot_data::DirLease,
+        state_machine::GroupState,
+    },
+    runtime,
+};
+
+/// A store that is being filled. It is removed unless its directory is renamed.
+pub(super) struct NewState {
+    pub store: Store,
+    dir: DirLease,
+}
+
+/// Which views may supply the rows that are not batches.
+#[derive(Clone, Copy)]
+pub(super) struct Needs {
+    /// The view must have this entry.
+    pub index: LogIndex,
+    /// It must have everything that is committed, which only a peer can prove.
+    pub current: bool,
+}
+
+impl NewState {
+    pub(super) fn empty(repair: &Repair, group_dir: &Path) -> Result<Self, RepairError> {
+        let dir = generations::scratch(group_dir);
+        let store = runtime::in_place(|| Store::open(dir.path(), &repair.store))?;
+        Ok(Self { store, dir })
+    }
+
+    /// Steps 1 to 3.
+    pub(super) async fn copy(
+        sources: &mut Sources<'_>,
+        group_dir: &Path,
+        needs: Needs,
+    ) -> Result<Self, RepairError> {
+        let new = Self::with_other_rows(sources, group_dir, needs).await?;
+        let reserve = sources.repair.client.options().snapshot_reserve_bytes;
+        let mut next_log = Incarnation(0);
+        while let Some(mut rest) = runtime::in_place(|| new.store.view()?.next_log(next_log))? {
+            while !rest.offsets.is_empty() {
+                let rows = sources.batch_rows(&rest, &new.store.view()?).await?;
+                rest.offsets.start = rows.last().expect("there is at least one").next_offset()?;
+                new.import(&rows).await?;
+                if volume::free_bytes(group_dir)? < reserve {
+                    return Err(RepairError::NoSpace(new.store.approximate_disk_bytes() + reserve));
+                }
+            }
+            next_log = Incarnation(rest.log.0 + 1);
+        }
+        let dir = new.close()?;
+        let options = sources.repair.store.clone();
+        runtime::blocking(move || {
+            inspection::verify(dir.path())?;
+            Ok(Self { store: Store::open(dir.path(), &options)?, dir })
+        })
+        .await
+    }
+
+    async fn with_other_rows(
+        sources: &mut Sources<'_>,
+        group_dir: &Path,
+        needs: Needs,
+    ) -> Result<Self, RepairError> {
+        let own = (!needs.current).then_some(None);
+        for peer in own.into_iter().chain((0..sources.peers.len()).map(Some)) {
+            let new = Self::empty(sources.repair, group_dir)?;
+            match new.import_other_rows(sources, peer, needs).await {
+                Ok(()) => return Ok(new),
+                Err(error) => tracing::info!(%error, "a replica can't supply its state"),
+            }
+        }
+        Err(RepairError::NoState)
+    }
+
+    /// `peer` is a position in the sources' peers; `None` stands for this replica.
+    async fn import_other_rows(
+        &self,
+        sources: &mut Sources<'_>,
+        peer: Option<usize>,
+        needs: Needs,
+    ) -> Result<(), RepairError> {
+        let mut remote = None;
+        if let Some(peer) = peer {
+            let address = sources.peers[peer].address.clone();
+            let client = sources.repair.client.clone();
+            remote = Some(RemoteView::open(client, address, sources.group).await?);
+        }
+        let mut from = Vec::new();
+        loop {
+            let rows = match (&mut remote, &sources.own) {
+                (Some(remote), _) => remote.other_rows(from, needs.current).await?,
+                (None, Some(own)) => runtime::in_place(|| own.other_rows(&from, PAGE_BYTES))?,
+                (None, None) => return Err(RepairError::NoState),
+            };
+            let Some(last) = rows.last() else { break };
+            from = last.next_key();
+            self.import(&rows).await?;
+        }
+        if self.store.view()?.applied().is_none_or(|at| at.index < needs.index) {
+            return Err(RepairError::NoState);
+        }
+        if let Some(peer) = peer.map(|peer| &mut sources.peers[peer]) {
+            sources.used.insert(format!("node {}", peer.address.node_id));
+            // That view still has the batches that are trimmed meanwhile.
+            peer.view = remote;
+        }
+        Ok(())
+    }
+
+    async fn import(&self, rows: &[StoredRow]) -> Result<(), RepairError> {
+        runtime::in_place(|| self.store.import(rows))?;
+        // A copy from the local state has no other point at which its task can be stopped.
+        tokio::task::yield_now().await;
+        Ok(())
+    }
+
+    /// Step 4: applies the committed entries up to and including `last`.
+    pub(super) async fn replay(
+        &self,
+        log: &impl RaftLog,
+        last: LogIndex,
+    ) -> Result<(), RepairError> {
+        if !planted::is("replacement_not_replayed") {
+            replay::apply(&self.store, log, last.0 + 1, &mut |_| {}).await?;
+        }
+        Ok(())
+    }
+
+    /// A replica that skips a division has no state for the child, which may need it for a quorum.
+    /// `own` is the share that the replica has reached by itself.
+    pub(super) fn check_division(&self, own: Option<&Share>) -> Result<(), RepairError> {
+        let view = self.store.view()?;
+        let divided = view.share().filter(|share| share.phase == Phase::Divided);
+        match divided.is_some_and(|new| own.is_none_or(|own| own.divided_at != new.divided_at)) {
+            true => Err(RepairError::Splitting),
+            false => Ok(()),
+        }
+    }
+
+    /// Makes the store durable, and closes it.
+    pub(super) fn close(self) -> Result<DirLease, RepairError> {
+        runtime::in_place(|| {
+            self.store.flush()?;
+            drop(self.store);
+            Ok(self.dir)
+        })
+    }
+}
+
+/// Replaces the state of a running replica, which keeps applying and serving what it can meanwhile.
+/// Returns the names of the sources.
+pub(super) async fn replace(
+    repair: &Repair,
+    state: &Arc<GroupState>,
+    log: &impl RaftLog,
+) -> Result<String, RepairError> {
+    let old = state.store();
+    let space = old.approximate_disk_bytes() + repair.client.options().snapshot_reserve_bytes;
+    if volume::free_bytes(state.dir())? < space {
+        return Err(RepairError::NoSpace(space));
+    }
+    let needs = Needs { index: LogIndex(state.snapshot_index()), current: false };
+    // If the damage prevents a view, everything comes from the others.
+    let mut sources = Sources::new(repair, state.replica().group, old.view().ok());
+    let new = match NewState::copy(&mut sources, state.dir(), needs).await {
+        Err(RepairError::NoCopy(_) | RepairError::NoState) if log.state().purged.is_none() => {
+            sources.used = ["the Raft log".to_owned()].into();
+            NewState::empty(repair, state.dir())?
+        }
+        copied => copied?,
+    };
+    // Most entries are applied and flushed before apply has to wait.
+    new.replay(log, old.applied().unwrap_or_default().index).await?;
+    runtime::in_place(|| new.store.flush())?;
+    let _applying = state.damage.applying.lock().await;
+    new.replay(log, old.applied().unwrap_or_default().index).await?;
+    if let Some(ahead) = new.store.applied().filter(|at| Some(*at) > old.applied()) {
+        new.check_division(state.share().as_deref())?;
+        // The leader has yet to replace entries here that were never committed.
+        let logged = log.outline(ahead.index.0, ahead.index.0 + 1);
+        if logged.iter().any(|entry| entry.term != ahead.term.0) {
+            return Err(RepairError::NoState);
+        }
+    }
+    let dir = new.close()?;
+    runtime::in_place(|| state.exchange(&old, dir.path()))?;
+    Ok(sources.take_used())
+}

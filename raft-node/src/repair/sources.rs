@@ -1,0 +1,153 @@
+//! Gets intact batches from wherever they are: this replica, another one, or the archive.
+//!
+//! Each batch may come from a different source, so replicas that are all damaged repair each other.
+
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
+
+use quorate_proto::{raft::v1::peer_error::Kind, v1 as wire};
+use quorate_state_machine::{
+    read::{LogRange, StoredBatch, StoredRow},
+    store::ReadView,
+    types::{GroupId, Offset, ProducerId, Sequence, TimestampMs, WriterEpoch},
+};
+
+use super::{Repair, RepairError};
+use crate::{
+    peer::{client::CallError, rows::RemoteView, transport::PeerAddress},
+    raft::inspection::PAGE_BYTES,
+    runtime,
+};
+
+const ARCHIVE_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Another replica of the group.
+pub(super) struct Peer {
+    pub address: PeerAddress,
+    pub view: Option<RemoteView>,
+    /// It is not asked again in this attempt.
+    is_down: bool,
+}
+
+impl Peer {
+    pub(super) fn new(address: PeerAddress) -> Self {
+        Self { address, view: None, is_down: false }
+    }
+
+    pub(super) async fn batch_rows(
+        &mut self,
+        repair: &Repair,
+        group: GroupId,
+        range: &LogRange,
+    ) -> Result<Vec<StoredRow>, CallError> {
+        if let Some(view) = &mut self.view {
+            match view.batch_rows(range).await {
+                // The peer may have closed the stream while it was idle.
+                Err(CallError::Transport(_)) => {}
+                answer => return answer,
+            }
+        }
+        let view = RemoteView::open(repair.client.clone(), self.address.clone(), group).await?;
+        self.view.insert(view).batch_rows(range).await
+    }
+}
+
+/// The sources for one attempt at a repair.
+pub(super) struct Sources<'a> {
+    pub repair: &'a Repair,
+    pub group: GroupId,
+    /// The damaged state, if it can be opened.
+    pub own: Option<Arc<ReadView>>,
+    pub peers: Vec<Peer>,
+    /// The names of the other sources that have supplied something.
+    pub used: BTreeSet<String>,
+}
+
+impl<'a> Sources<'a> {
+    pub(super) fn new(repair: &'a Repair, group: GroupId, own: Option<ReadView>) -> Self {
+        let peers = repair.peers(group).into_iter().map(Peer::new).collect();
+        Self { repair, group, own: own.map(Arc::new), peers, used: BTreeSet::new() }
+    }
+
+    /// Names the sources that were used since the last call.
+    pub(super) fn take_used(&mut self) -> String {
+        let used: Vec<String> = std::mem::take(&mut self.used).into_iter().collect();
+        if used.is_empty() { "this node's intact data".to_owned() } else { used.join(" and ") }
+    }
+
+    /// The first batches of `range`, verified: at least one. `target` shows the store that they are
+    /// for, with the batches before them.
+    pub(super) async fn batch_rows(
+        &mut self,
+        range: &LogRange,
+        target: &ReadView,
+    ) -> Result<Vec<StoredRow>, RepairError> {
+        if let Some(own) = &self.own {
+            match runtime::in_place(|| own.batch_rows(range, PAGE_BYTES)) {
+                Ok(rows) => return Ok(rows),
+                Err(error) => tracing::debug!(%error, "this replica can't supply {range}"),
+            }
+        }
+        for peer in self.peers.iter_mut().filter(|peer| !peer.is_down) {
+            let node = peer.address.node_id;
+            match peer.batch_rows(self.repair, self.group, range).await {
+                Ok(rows) => {
+                    self.used.insert(format!("node {node}"));
+                    return Ok(rows);
+                }
+                Err(error) => {
+                    peer.is_down = !matches!(error, CallError::Remote { kind: Kind::Io, .. });
+                    tracing::info!(node, %error, "a replica can't supply {range}");
+                }
+            }
+        }
+        let batch = self.repair.archived(target, range).await?;
+        let bytes_before =
+            runtime::in_place(|| target.bytes_before(range.log, batch.first_offset))?;
+        self.used.insert("the archive".to_owned());
+        Ok(vec![StoredRow::of_batch(range.log, bytes_before, &batch)])
+    }
+}
+
+impl Repair {
+    /// The first batch of `range` from the archive, verified.
+    pub(super) async fn archived(
+        &self,
+        view: &ReadView,
+        range: &LogRange,
+    ) -> Result<StoredBatch, RepairError> {
+        let no_copy = || RepairError::NoCopy(range.clone());
+        let offset = range.offsets.start;
+        let read = self.archive.as_ref().ok_or_else(no_copy)?;
+        let name = view.name_of(range.log)?.ok_or_else(no_copy)?;
+        let log = view.log(&name)?.ok_or_else(no_copy)?;
+        let found = runtime::timeout(ARCHIVE_TIMEOUT, read(log, offset)).await;
+        let found = found.unwrap_or_else(|_| Err("it does not answer".to_owned()));
+        let first = found.map_err(RepairError::Archive)?.into_iter().next();
+        let batch = first.and_then(from_wire).ok_or_else(no_copy)?;
+        // The checksum of a batch in a segment is stored apart from it, and survives the damage.
+        let local =
+            runtime::in_place(|| view.checksums(range.log, offset, Offset(offset.0 + 1), 0));
+        if local.iter().flatten().any(|local| local.stored_crc32c != batch.crc32c) {
+            return Err(RepairError::Archive(format!("it has other records at {range}")));
+        }
+        Ok(StoredRow::of_batch(range.log, 0, &batch).batch(range.log, offset)?)
+    }
+}
+
+/// `None` if its producer's id is invalid.
+fn from_wire(batch: wire::StoredBatch) -> Option<StoredBatch> {
+    let producer = match &batch.producer {
+        Some(by) => Some((ProducerId(by.id[..].try_into().ok()?), Sequence(by.sequence))),
+        None => None,
+    };
+    Some(StoredBatch {
+        first_offset: Offset(batch.first_offset),
+        count: batch.count,
+        timestamp: TimestampMs(batch.timestamp_ms),
+        bytes: batch.batch,
+        crc32c: batch.batch_crc32c,
+        writer_epoch: batch.writer_epoch.map(WriterEpoch),
+        producer,
+        producer_epoch: batch.producer.and_then(|by| by.counts_records).map(|counts| counts.epoch),
+    })
+}
