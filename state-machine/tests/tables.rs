@@ -14,7 +14,7 @@ use quorate_state_machine::{
     mirror::Role,
     outcome::{Accepted, Refused},
     read::RowCheck,
-    retention::Retention,
+    retention::{OnFull, Retention},
     table::{KeyCondition, Limits, Row, Rows},
     types::*,
     view::{ViewError, Write, Writes},
@@ -453,4 +453,23 @@ fn no_other_site_continues_a_table_that_was_promoted_without_all_rows() {
     group.ok(mirrors::change(LinkChange::Promote { term: 2 }));
     assert_eq!(group.state.reader().unwrap().fork(&name()).unwrap(), None);
     group.ok(write(&[("a", Some("1"))], &[]));
+}
+
+#[test]
+fn a_full_log_accepts_only_deletions_that_remove_rows() {
+    let on_full = OnFull::RefuseAppends;
+    let retention = Some(Retention { max_records: Some(2), on_full, ..Retention::default() });
+    let mut group = group();
+    group.ok(CreateLog { retention, ..create(Some(Limits::default())) });
+    group.ok(write(&[("a", Some("1")), ("b", Some("2"))], &[]));
+    let is_refused = |group: &mut Group, changes: &[Change<'_>]| {
+        matches!(group.run(write(changes, &[])), Err(Refused::LogFull { .. }))
+    };
+    assert!(is_refused(&mut group, &[("a", None)]), "replicas of earlier releases refuse it");
+    group.ok(RaiseLevel { level: FormatLevel::SAFEGUARDS, version: "0.9.0".to_owned() });
+    assert!(is_refused(&mut group, &[("a", None), ("c", Some("3"))]));
+    assert!(is_refused(&mut group, &[("a", Some("3")), ("a", None)]));
+    group.ok(write(&[("a", None), ("c", None)], &[]));
+    assert!(is_refused(&mut group, &[("a", None)]), "the log would grow without a bound");
+    assert_eq!(summary(&group), "b@1 -a@2 -c@3");
 }

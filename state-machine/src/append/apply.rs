@@ -298,6 +298,8 @@ fn conditions<V: View>(
     if let Some(retained) = log.retained
         && let Some(limit) =
             retained.retention.refuses(log, h.count.into(), part.batch_len() as u64)
+        && !(session.has(FormatLevel::SAFEGUARDS)
+            && table::append::only_removes_rows(session, log, part)?)
     {
         return Ok(Some(Refused::LogFull { log: name(), limit }));
     }

@@ -58,6 +58,12 @@ pub struct Fields {
     pub has_nulls: bool,
 }
 
+/// Whether every record of a serialized batch deletes its key.
+#[must_use]
+pub fn only_deletes(batch: &[u8]) -> bool {
+    records(batch).all(|record| record.is_ok_and(|record| record.deleted))
+}
+
 impl RecordView<'_> {
     /// The lowest level of a group that may hold the record.
     #[must_use]

@@ -132,7 +132,8 @@ impl CopiedBatch {
     }
 
     /// The serialized batch.
-    pub(super) fn batch(&self) -> Bytes {
+    #[must_use]
+    pub fn batch(&self) -> Bytes {
         self.stored.slice(self.header.encoded_len()..)
     }
 

@@ -298,6 +298,12 @@ impl Store {
         false
     }
 
+    /// There are none, because there are no segments.
+    #[must_use]
+    pub fn obstacles(&self, _load: crate::store::Load) -> crate::store::Obstacles {
+        crate::store::Obstacles::default()
+    }
+
     /// Always 0: there are no memtables.
     #[must_use]
     pub fn memtable_bytes(&self) -> u64 {

@@ -11,6 +11,7 @@ mod open;
 mod options;
 mod reclaim;
 mod repair;
+mod replaced_rows;
 mod segments;
 mod space;
 #[cfg(test)]
@@ -20,7 +21,7 @@ mod view;
 use std::{
     any::Any,
     path::{Path, PathBuf},
-    sync::Arc,
+    sync::{Arc, atomic::AtomicBool},
 };
 
 use bytes::Bytes;
@@ -32,6 +33,7 @@ use self::{
     fronts::Fronts,
     hot_rows::HotRows,
     reclaim::Ranges,
+    replaced_rows::ReplacedRows,
     segments::{OpenSpans, Segments},
     view::{Cached, ForApply, Live, MetDamage},
 };
@@ -65,6 +67,9 @@ pub struct Store {
     points: Mutex<Points>,
     /// Deleted ranges whose space is not free yet.
     deleted: Mutex<Ranges>,
+    replaced_rows: ReplacedRows,
+    /// Whether `options::small_compactions` are in force.
+    has_small_compactions: AtomicBool,
     /// Held while space is freed.
     collecting: Mutex<space::Collecting>,
     segments: Mutex<Segments>,
@@ -125,6 +130,8 @@ impl Store {
             // There is no WAL: all that a store has when it is opened was flushed.
             points: Mutex::new(Points { applied, durable: applied }),
             deleted: Mutex::default(),
+            replaced_rows: ReplacedRows::new(),
+            has_small_compactions: AtomicBool::new(false),
             collecting: Mutex::default(),
             segments: Mutex::new(Segments::new(files, options.usage.clone())),
             retiring: Mutex::default(),
@@ -271,6 +278,10 @@ impl Store {
                     keys::BatchKey::parse(key).expect("apply deletes only keys that it has parsed");
                 self.deleted.lock().add_batch(batch);
                 self.segments.lock().trimmed = true;
+            } else if let Write::Delete(key) = write
+                && key.first() == Some(&keys::ROW_BY_OFFSET)
+            {
+                self.replaced_rows.add();
             }
         }
         count

@@ -4,7 +4,7 @@
 //! A compaction of the range does as well if the batches are blobs: it rewrites only keys, and drops blob files
 //! without live batches. Blob files with both live batches and garbage have to be copied.
 
-use std::fs;
+use std::{fs, sync::atomic::Ordering::Relaxed};
 
 use rocksdb::{BottommostLevelCompaction, CompactOptions};
 
@@ -47,6 +47,7 @@ impl Store {
     /// RocksDB's.
     pub fn reclaim(&self) -> Result<(), StoreError> {
         let mut collecting = self.collecting.lock();
+        self.use_small_compactions(false)?;
         let ranges = self.deleted.lock().take();
         self.compact(ranges)?;
         let (garbage, total) = self.blob_bytes()?;
@@ -74,12 +75,16 @@ impl Store {
         let ranges = known.map_or_else(|| reclaim::unused(&Live(&self.db)), Ok);
         let ranges = ranges.map_err(error::view(&self.dir))?;
         let tables = self.number("rocksdb.live-sst-files-size")?;
-        if !ranges.is_empty() {
-            match tables > free_bytes / 2 {
-                true => self.with_options(options::small_compactions, || self.compact(ranges))?,
-                false => self.compact(ranges)?,
+        let is_tight = tables > free_bytes / 2;
+        if self.replaced_rows.is_due(tables, is_full) || !ranges.is_empty() {
+            self.use_small_compactions(is_tight).inspect_err(|_| self.deleted.lock().lost())?;
+            self.compact(ranges)?;
+            if self.compact_rows((free_bytes / 4).min(STEP_BYTES))? {
+                return Ok(true);
             }
         }
+        // RocksDB's own compactions have to fit on a full disk too.
+        self.use_small_compactions(is_tight && is_full)?;
         let (garbage, blobs) = self.blob_bytes()?;
         let tables = self.number("rocksdb.live-sst-files-size")?;
         let has_begun = std::mem::take(&mut *collecting) == Collecting::InSteps;
@@ -103,7 +108,19 @@ impl Store {
         Ok(true)
     }
 
-    fn compact(&self, ranges: impl IntoIterator<Item = (Key, Key)>) -> Result<(), StoreError> {
+    fn use_small_compactions(&self, on: bool) -> Result<(), StoreError> {
+        // Each change of options writes a file.
+        if self.has_small_compactions.load(Relaxed) != on {
+            self.set(&options::small_compactions(on))?;
+            self.has_small_compactions.store(on, Relaxed);
+        }
+        Ok(())
+    }
+
+    pub(super) fn compact(
+        &self,
+        ranges: impl IntoIterator<Item = (Key, Key)>,
+    ) -> Result<(), StoreError> {
         let compacted = ranges.into_iter().try_for_each(|(from, to)| {
             self.check_writable()?;
             self.db.compact_range_opt(Some(from), Some(to), &manual());

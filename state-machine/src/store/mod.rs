@@ -38,3 +38,12 @@ pub enum Compression {
     /// Saves more, costs more.
     Zstd,
 }
+
+/// What keeps a store's sweeps from freeing more segments.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Obstacles {
+    /// The budget that the next sweep needs for the sparsest segment; 0 if none is sparse.
+    pub copy_bytes: u64,
+    /// The segment that the Raft log still writes to, if most of its batches are deleted.
+    pub unsealed: Option<u64>,
+}

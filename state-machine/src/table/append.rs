@@ -138,6 +138,26 @@ impl Changes {
     }
 }
 
+/// Whether a part has only deletions, and removes enough rows to pay for its size. A full log
+/// accepts such a part. It gets no new rows meanwhile, so its excess is bounded.
+pub(crate) fn only_removes_rows<V: View>(
+    session: &Session<'_, V>,
+    log: &LogMeta,
+    part: &PartView<'_>,
+) -> Result<bool, ViewError> {
+    /// What each removed row allows for headers, and for deletions of keys that have no row.
+    const SLACK_BYTES: u64 = 4096;
+    let batch = part.batch();
+    let Some(table) = log.table.as_ref().filter(|_| batch::only_deletes(&batch)) else {
+        return Ok(false);
+    };
+    let Ok(rows) = last_records(&batch, (log.next_offset, part.header.count)) else {
+        return Ok(false);
+    };
+    let (keys, bytes) = Changes::of(session, log.incarnation, rows.into_values())?.totals(table);
+    Ok(batch.len() as u64 <= table.bytes - bytes + SLACK_BYTES * (table.keys - keys))
+}
+
 /// Checks a part's key conditions, its records and the table's limits, in this order.
 pub(crate) fn check<V: View>(
     session: &Session<'_, V>,

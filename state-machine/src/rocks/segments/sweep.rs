@@ -22,7 +22,7 @@ use crate::{
         Store, StoreError, error,
         view::{Frozen, Live},
     },
-    store::{Load, segment_files::path_in},
+    store::{Load, Obstacles, segment_files::path_in},
     view::{View, ViewError},
 };
 
@@ -37,6 +37,10 @@ const SMALLEST_PART: u64 = 64;
 
 /// A sweep ends after copying this many bytes.
 const STEP_BYTES: u64 = 1 << 30;
+
+/// Sealing wastes the rest of a segment. So it takes deleted batches of this part of its length,
+/// or of [`SMALLEST_PART`] on a full disk.
+const WORTH_SEALING: u64 = 4;
 
 impl Linked {
     fn density(&self) -> f64 {
@@ -68,6 +72,27 @@ impl Store {
         self.retire()?;
         self.remove_retired()?;
         failed.map(|()| more)
+    }
+
+    /// What has kept the last sweep from freeing more. Reads nothing.
+    #[must_use]
+    pub fn obstacles(&self, load: Load) -> Obstacles {
+        let part = if load == Load::DiskFull { SMALLEST_PART } else { WORTH_SEALING };
+        let is_worth_sealing = |file: &Linked| {
+            let deleted = file.added.saturating_sub(file.live);
+            // Under load, the segment is soon complete anyway.
+            load != Load::Busy
+                && !file.is_sealed()
+                && deleted >= file.live_on_node.load(Relaxed).max(file.length / part)
+        };
+        let segments = self.segments.lock();
+        let sparse = segments.linked.values().filter(|file| file.was_sparse && file.live > 0);
+        let sparsest = sparse.min_by(|a, b| a.density().total_cmp(&b.density()));
+        let unsealed = segments.linked.iter().find(|(_, file)| is_worth_sealing(file));
+        Obstacles {
+            copy_bytes: sparsest.map_or(0, |file| file.live),
+            unsealed: unsealed.map(|(name, _)| *name),
+        }
     }
 
     fn count_live(&self) -> Result<(), StoreError> {
