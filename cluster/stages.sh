@@ -302,6 +302,7 @@ stage_long_simulation() {
   jepsen/sim.sh meta --from "$QUORATE_SEED" --seeds 20
   jepsen/sim.sh run --from "$QUORATE_SEED" --seeds 2000 --keep-going
   jepsen/sim.sh run --theme placement --from "$QUORATE_SEED" --seeds 1000 --keep-going
+  jepsen/sim.sh run --theme hung-disks --from "$QUORATE_SEED" --seeds 200 --keep-going
 }
 
 stage_mutants() {

@@ -50,6 +50,16 @@ groups:
             Prometheus. `quorate status` names the groups and their nodes. See
             docs/scaling.md#when-something-fails.
 
+      - alert: QuorateDiskStalled
+        expr: max by (cluster, instance) (quorate_alarm{name="disk_stalled"}) == 1
+        for: 1m
+        labels: {severity: page}
+        annotations:
+          summary: A node's disk hangs
+          description: >-
+            The node stores nothing, and counts as down. Check the disk and the kernel's log. See
+            docs/recovery.md#when-something-is-lost.
+
       # Most nodes have to agree, because a node that is cut off sees all other zones as down.
       - alert: QuorateZoneDown
         expr: avg by (cluster) (quorate_alarm{name="zone_down"}) > 0.5

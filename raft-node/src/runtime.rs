@@ -62,6 +62,7 @@ impl Edge {
 #[derive(Clone, Debug, Default)]
 pub struct Consensus {
     others: Vec<tokio::runtime::Handle>,
+    watchdog: Option<tokio::runtime::Handle>,
 }
 
 impl Consensus {
@@ -73,13 +74,21 @@ impl Consensus {
     /// # Errors
     /// The process is out of file descriptors.
     pub fn start(threads: usize) -> std::io::Result<Self> {
-        let start = |_| {
+        let start = |name: &str| -> std::io::Result<tokio::runtime::Handle> {
             let mut builder = tokio::runtime::Builder::new_multi_thread();
-            builder.worker_threads(1).thread_name(Self::THREAD_NAME).enable_all();
+            builder.worker_threads(1).thread_name(name).enable_all();
             // Dropping a runtime would stop its groups, and is not allowed in a task.
             Ok(Box::leak(Box::new(builder.build()?)).handle().clone())
         };
-        Ok(Self { others: (1..threads).map(start).collect::<std::io::Result<_>>()? })
+        let others = (1..threads).map(|_| start(Self::THREAD_NAME));
+        let others = others.collect::<std::io::Result<_>>()?;
+        Ok(Self { others, watchdog: Some(start("watchdog")?) })
+    }
+
+    /// Starts a task on a thread that never reads from the disk, and so runs while the disk hangs.
+    pub fn spawn_watchdog(&self, task: impl Future<Output = ()> + Send + 'static) {
+        let _entered = self.watchdog.as_ref().map(tokio::runtime::Handle::enter);
+        spawn(task);
     }
 
     /// Runs `work` in the calling task. The tasks that it starts run on the thread of this group.

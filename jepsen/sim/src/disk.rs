@@ -12,6 +12,7 @@ use std::{
 
 use quorate_jepsen_core::seed::Seed;
 use quorate_raft_node::{
+    disk::activity::Operation,
     log_store::{Done, GroupLogState, Point, RawEntry, VoteRecord},
     raft::{compaction::LogSize, log_storage::RaftLog},
 };
@@ -95,6 +96,8 @@ struct Disk {
     seen: BTreeMap<u32, Image>,
     waiting: VecDeque<Frame>,
     syncing: bool,
+    /// No sync has ended since this tick.
+    hung_since: Option<u64>,
     /// The host dies soon after it saves the next vote.
     die_after_vote: bool,
     /// Counts starts of its host.
@@ -132,6 +135,7 @@ pub fn create(host: HostId, seed: &Seed, usual_ticks: (u64, u64)) {
         seen: BTreeMap::new(),
         waiting: VecDeque::new(),
         syncing: false,
+        hung_since: None,
         die_after_vote: false,
         life: 0,
         usual_ticks,
@@ -148,7 +152,21 @@ pub fn set_sync_ticks(host: HostId, least: u64, most: u64) {
 
 /// From now on syncs take as long as at the start.
 pub fn restore_sync_ticks(host: HostId) {
-    with(host, |disk| disk.sync_ticks = disk.usual_ticks);
+    with(host, |disk| {
+        disk.sync_ticks = disk.usual_ticks;
+        disk.hung_since = None;
+    });
+}
+
+/// No sync ends until [`restore_sync_ticks`] or a crash.
+pub fn hang(host: HostId) {
+    with(host, |disk| disk.hung_since = disk.hung_since.or(Some(world::tick())));
+}
+
+/// For how many ticks a disk has been hanging.
+#[must_use]
+pub fn hung_ticks(host: HostId) -> Option<u64> {
+    with(host, |disk| disk.hung_since).map(|since| world::tick() - since)
 }
 
 /// Lets the host die soon after it saves the next vote.
@@ -171,6 +189,7 @@ pub fn stats(host: HostId) -> DiskStats {
 pub fn crash(host: HostId) {
     let lost = with(host, |disk| {
         disk.life += 1;
+        disk.hung_since = None;
         disk.syncing = false;
         let keep = disk.seed.below(disk.waiting.len() as u64 + 1) as usize;
         let lost = disk.waiting.split_off(keep);
@@ -255,6 +274,9 @@ impl Disk {
 
 /// Makes every waiting frame durable, and confirms them in order.
 fn sync(host: HostId, life: u64) {
+    if hung_ticks(host).is_some() {
+        return world::after(host, 10, move || sync(host, life));
+    }
     let frames = with(host, |disk| {
         if disk.life != life {
             return VecDeque::new();
@@ -348,6 +370,10 @@ impl RaftLog for DiskLog {
         let (reply, answer) = oneshot::channel();
         self.submit(Op::Clear, Confirm::Reply(reply));
         answer.await.map_err(|_| gone())?
+    }
+
+    fn current_write(&self) -> Option<Operation> {
+        with(self.host, |disk| disk.syncing.then_some(Operation(disk.stats.syncs)))
     }
 
     fn outline(&self, from: u64, to: u64) -> Vec<RawEntry> {

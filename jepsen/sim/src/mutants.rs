@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use quorate_jepsen_core::check::Verdict;
 
 use crate::{
-    invariants::{access, leaders, pipes, retention},
+    invariants::{access, leaders, pipes, retention, stalls},
     many,
     run::{Outcome, Plan},
     schedule::Theme,
@@ -179,6 +179,18 @@ pub const ALL: &[Mutant] = &[
         breaks: "P2, P3",
         theme: Theme::Network,
         caught_as: &["torn-batch"],
+    },
+    Mutant {
+        name: "stalled_leader_stays",
+        breaks: "P15",
+        theme: Theme::HungDisks,
+        caught_as: &[stalls::STAYS],
+    },
+    Mutant {
+        name: "hand_over_to_stalled",
+        breaks: "P15",
+        theme: Theme::HungDisks,
+        caught_as: &[stalls::NEEDLESS],
     },
     Mutant {
         name: "ticket_after_cut",

@@ -16,7 +16,7 @@ use crate::{
     dice,
     invariants::{
         Violation, access::Access, agreement::Agreement, leaders::Leaders, ownership, pipes,
-        retention,
+        retention, stalls::Stalls,
     },
     nemesis::Nemesis,
     operator, placement, record,
@@ -195,6 +195,10 @@ fn shape(plan: &Plan, seed: &Seed) -> Shape {
         principals: plan.principals.unwrap_or(principals),
         pipes: plan.pipes.unwrap_or(pipes),
     };
+    if plan.theme == Some(Theme::HungDisks) {
+        // Runs with pipes have no nodes of the first release, which report nothing in Hellos.
+        return Shape { pipes: true, ..shape };
+    }
     if plan.theme == Some(Theme::Placement) {
         let mut seed = seed.fork("placement");
         let (groups, splits, heir) = *seed.pick(&[
@@ -234,6 +238,7 @@ struct Run {
     access: Access,
     agreement: Agreement,
     leaders: Leaders,
+    stalls: Stalls,
     found: Vec<Violation>,
     nemesis: Nemesis,
     schedule: Vec<Planned>,
@@ -257,6 +262,7 @@ impl Run {
             access: Access::default(),
             agreement: Agreement::default(),
             leaders: Leaders::default(),
+            stalls: Stalls::default(),
             found,
             nemesis: Nemesis::new(&[], &seed),
             schedule: Vec::new(),
@@ -276,6 +282,7 @@ impl Run {
         self.access.look();
         self.agreement.look(&mut self.found);
         self.leaders.look(&mut self.found);
+        self.stalls.look(self.shape.groups, &mut self.found);
         for id in cluster::in_service() {
             let Some(node) = cluster::node(id) else { continue };
             operator::note_groups(node.logs.context.replicas.group_count());

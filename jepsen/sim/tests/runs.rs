@@ -2,7 +2,7 @@
 
 use quorate_jepsen_core::check::{Kind, Verdict};
 use quorate_sim::{
-    invariants::{access, leaders, pipes, retention},
+    invariants::{access, leaders, pipes, retention, stalls},
     mutants::{self, Mutant},
     run::{self, Plan},
     schedule::Theme,
@@ -49,6 +49,17 @@ fn placement_settles_after_rare_schedules() {
         let theme = Some(Theme::Placement);
         let outcome = run::run(&Plan { theme, fault_ticks: 6000, ..plan(seed) });
         assert_eq!(outcome.verdict(), Verdict::Valid, "{case}: {:?}", outcome.violations);
+    }
+}
+
+#[test]
+fn a_leader_with_a_hung_disk_hands_over_unless_a_majority_hangs() {
+    let plan = Plan { fault_ticks: 6000, ..plan(0) };
+    for name in ["stalled_leader_stays", "hand_over_to_stalled"] {
+        let mutant = Mutant::named(name).expect("there is one");
+        let caught = mutant.hunt(&plan, 1, 30, 2).expect("caught");
+        let failed = mutant.clean(&plan, caught.outcome.seed, 1, 1);
+        assert_eq!(failed.map(|outcome| outcome.violations), None, "without {name}");
     }
 }
 
@@ -101,6 +112,7 @@ fn mutants_are_caught_by_names_that_exist() {
         .map(|kind| kind.name())
         .chain([leaders::TWO, leaders::BACK, settle::NO_PROGRESS])
         .chain([access::IN_THE_LOG, access::ACKNOWLEDGED, retention::TOO_EARLY])
+        .chain([stalls::STAYS, stalls::NEEDLESS])
         .chain([pipes::CUT_SHORT, pipes::LOST, pipes::NOT_ONCE])
         .collect();
     for mutant in mutants::ALL {

@@ -57,6 +57,9 @@ alarms! {
     DiskFull: "disk_full" true 0
         "The data disk has less than `disk.reserve_mb` free, so this node refuses appends."
         "Trim or delete logs, or enlarge the disk; appends resume as soon as there is space. With placement, you can also add nodes.";
+    DiskStalled: "disk_stalled" true 0
+        "A write to the data disk has lasted 3 s and has not ended. The node is not ready, and hands its groups over."
+        "Check the disk and the kernel's log. The node returns to service when the write ends; otherwise replace the disk.";
     CertificateEnded: "certificate_ended" true 0
         "The node's certificate or one of its issuers has expired, and clients refuse it."
         "Write a new certificate to the same files; the node reloads them automatically.";

@@ -40,7 +40,7 @@ use self::{
 };
 use crate::{
     clock::Clock,
-    disk::{reserve::Reserve, volume::Volume},
+    disk::{health::Disks, reserve::Reserve, volume::Volume},
     log_store::LogStore,
     membership::caught_up,
     observe::Metrics,
@@ -80,6 +80,7 @@ pub struct Sources {
     pub log: LogStore,
     pub data_dir: std::path::PathBuf,
     pub reserve: Arc<Reserve>,
+    pub disks: Arc<Disks>,
     /// Provides all timestamps here.
     pub clock: Arc<dyn Clock>,
     /// How long this node's certificate is still valid; `None` without one.
@@ -98,6 +99,14 @@ pub struct Sources {
     pub max_contact_age: Duration,
     /// The minimum time without a leader before an election begins.
     pub election_min: Duration,
+}
+
+/// The facts that are missing while the disk hangs.
+#[derive(Default)]
+struct FromDisk {
+    volume: Option<Volume>,
+    archives: Vec<archives::Archive>,
+    links: Vec<Link>,
 }
 
 /// One per node.
@@ -141,14 +150,18 @@ impl Monitor {
     }
 
     /// `committed`: the groups' commit indexes at the previous check.
-    async fn check(&self, committed: &mut BTreeMap<GroupId, LogIndex>) {
-        let (dir, first) = (self.sources.data_dir.clone(), self.sources.first.clone());
-        let clock = self.sources.clock.clone();
-        let read = move || (Volume::of(&dir), archives::on_leader(&first, clock.wall_ms()));
-        let (volume, archives) = runtime::blocking(read).await;
+    async fn check(self: &Arc<Self>, committed: &mut BTreeMap<GroupId, LogIndex>) {
+        let this = self.clone();
+        let read = move || FromDisk {
+            volume: Volume::of(&this.sources.data_dir).ok(),
+            archives: archives::on_leader(&this.sources.first, this.sources.clock.wall_ms()),
+            links: this.links(),
+        };
+        let FromDisk { volume, archives, links } =
+            self.sources.disks.ask(read).await.unwrap_or_default();
         let now_ms = self.sources.clock.wall_ms();
         let totals = self.totals();
-        let (links, me) = (self.links(), self.sources.first.node_id());
+        let me = self.sources.first.node_id();
         let (alarms, history) = &mut *self.state.lock();
         history.add(now_ms, runtime::now(), totals);
         let facts = Facts {
@@ -173,7 +186,8 @@ impl Monitor {
                 .rebuilt_ms
                 .is_some_and(|at| now_ms.saturating_sub(at) < DAY_MS),
             // A disk that can't be queried doesn't count as full.
-            volume: volume.ok(),
+            volume,
+            is_stalled: self.sources.disks.is_stalled(),
             is_full: self.sources.reserve.is_full(),
             certificate_left: (self.sources.certificate_left)(),
             refused_files: (self.sources.refused_files)(),

@@ -52,6 +52,8 @@ pub struct Facts {
     pub is_rebuilt: bool,
     /// There is too little disk space for appends.
     pub is_full: bool,
+    /// A write to the disk does not end.
+    pub is_stalled: bool,
     /// How long its certificate is still valid; `None` without one.
     pub certificate_left: Option<Duration>,
     /// Why its certificate files are not in force.
@@ -131,6 +133,12 @@ impl Facts {
             };
             let text = || format!("{}.", capitalised(&volume.to_string()));
             found.extend(kind.map(|kind| (here(kind), text())));
+        } else if self.is_full {
+            found.push((here(AlarmKind::DiskFull), "The disk is full.".to_owned()));
+        }
+        if self.is_stalled {
+            let text = "The disk is stalled: a write does not end.".to_owned();
+            found.push((here(AlarmKind::DiskStalled), text));
         }
         match self.certificate_left {
             Some(Duration::ZERO) => {

@@ -97,16 +97,17 @@ impl Admin {
             self.context.peer_facts.ask(std::slice::from_ref(&group)).await;
         }
         let others = vitals.voters.iter().copied().filter(|id| *id != me);
+        let rank = |id: &u64| {
+            (group.may_hand_over_to(*id), !is_drained(*id), vitals.matched.get(id).copied())
+        };
         let to = match request.to {
             // The most advanced one has the least to catch up on.
-            0 => others
-                .max_by_key(|id| (!is_drained(*id), vitals.matched.get(id).copied()))
-                .ok_or_else(|| {
-                    ApiError::invalid(format!(
-                        "group {} has no other voter that could lead it; add one first",
-                        group.id
-                    ))
-                })?,
+            0 => others.max_by_key(rank).ok_or_else(|| {
+                ApiError::invalid(format!(
+                    "group {} has no other voter that could lead it; add one first",
+                    group.id
+                ))
+            })?,
             to if to == me => {
                 return Err(ApiError::invalid(format!(
                     "node {to} already leads group {}",
@@ -128,6 +129,14 @@ impl Admin {
                 )));
             }
         };
+        if !group.may_hand_over_to(to) {
+            return Err(ApiError::invalid(format!(
+                "the disk of node {to} was stalled within the last minute, so node {me} still \
+                 leads group {}. Choose another voter, or wait until that disk has been well for a \
+                 minute",
+                group.id
+            )));
+        }
         group.transfer_leadership(to).await.map_err(|why| ApiError::write_lost(&why))?;
         let leader = until(deadline, || group.leader().filter(|leader| leader.id != me)).await?;
         Ok(wire::TransferLeaderResponse { leader: Some(errors::hint(leader)) })

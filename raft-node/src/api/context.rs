@@ -14,7 +14,6 @@ use quorate_proto::{
     v1::{Effect, Stamp},
 };
 use quorate_state_machine::{
-    command::Command,
     outcome::{Accepted, Outcome},
     types::{GroupId, Incarnation, LogName, LogPoint, ReadLevel},
 };
@@ -24,6 +23,7 @@ use tonic::{Request, metadata::MetadataMap};
 
 use super::{
     access::{Access, Authorized, Caller, Credentials, GroupRules, Needs},
+    disk_space,
     drain::Drained,
     errors::{self, ApiError},
     forward::Forwarder,
@@ -275,19 +275,6 @@ fn parse_timeout(value: &str) -> Option<Duration> {
     })
 }
 
-/// Whether a command stores records. All other commands still work when disks are full, and some
-/// free space.
-fn needs_disk_space(command: &Command) -> bool {
-    match command {
-        Command::Append(_) => true,
-        Command::Step { parts, .. } => !parts.is_empty(),
-        Command::CopyLogs(copy) => copy.logs.iter().any(|log| !log.batches.is_empty()),
-        Command::MirrorLogs(mirror) => mirror.logs.iter().any(|log| !log.batches.is_empty()),
-        Command::As { command, .. } => needs_disk_space(command),
-        _ => false,
-    }
-}
-
 impl Context {
     /// Checks a log's name and finds its group.
     ///
@@ -313,9 +300,7 @@ impl Context {
         }
         let replica = self.replicas.get(group)?;
         self.access.charge(self, &command)?;
-        if needs_disk_space(&command) {
-            self.disk.check(replica.group())?;
-        }
+        disk_space::check(&self.disk, replica.group(), &command)?;
         let permit: Permit = self
             .admission
             .admit(command.encoded_len())

@@ -30,6 +30,7 @@ use super::{
 use crate::{
     alarms::Monitor,
     connections::dial::Dialer,
+    disk::health::Health,
     member::NodeId,
     membership::{caught_up, change::Members},
     raft::group::{Group, Role},
@@ -99,7 +100,7 @@ async fn successor(context: &Context, group: &Group, index: LogIndex) -> Option<
     context.peer_facts.ask(std::slice::from_ref(group)).await;
     let (vitals, builds) = (group.vitals(), &context.disk.builds);
     let able = vitals.matched.into_iter().filter(|(node, matched)| {
-        *node != context.node_id
+        group.may_hand_over_to(*node)
             && vitals.voters.contains(node)
             && *matched >= index
             && builds.of(*node).is_some_and(|build| !build.drained)
@@ -175,6 +176,8 @@ async fn check(context: &Context, node: NodeId, first: &Members) -> Result<(), A
     let build = |voter| if voter == me { Some(builds.mine()) } else { builds.of(voter) };
     let is_full =
         |voter| if voter == me { context.disk.reserve.is_full() } else { builds.is_full(voter) };
+    let health =
+        |voter| if voter == me { builds.disks.own() } else { builds.disks.of(voter).health };
     let applied = |voter, group: &Group| match voter == me {
         true => group.watch_applied().borrow().index,
         false => builds.applied(voter, group.id).unwrap_or_default(),
@@ -198,6 +201,8 @@ async fn check(context: &Context, node: NodeId, first: &Members) -> Result<(), A
                 let is_recorded = first.nodes.get(&voter).is_some_and(|member| member.drained);
                 if build.drained || is_recorded {
                     return Some("is drained".to_owned());
+                } else if health(voter) == Health::Stalled {
+                    return Some("has a stalled disk".to_owned());
                 } else if is_full(voter) && !is_full(node) {
                     return Some("has a full disk".to_owned());
                 }

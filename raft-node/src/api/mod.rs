@@ -9,7 +9,7 @@
 //! - `status`, `recent`, `digests`, `members`, `levels`, `drain`, `splits`, `placement`: the operators' calls; `join`: that of a new node.
 //! - `copy`: the service for archivers, restores and mirrors; `links`: its calls about links.
 //! - `split_guard`: which logs a split must not separate.
-//! - `salvage`: what a salvaged node refuses.
+//! - `salvage`: what a salvaged node refuses; `disk_space`: what a full disk does.
 //! - `errors`: what callers see of a failure; `metadata` and `position`: parts of answers.
 //!
 //! Never here: any decision about a log's content (state-machine) or about leadership (raft).
@@ -25,6 +25,7 @@ mod copies;
 pub mod copy;
 mod cursors;
 mod digests;
+mod disk_space;
 pub mod drain;
 pub mod errors;
 pub mod forward;

@@ -42,7 +42,7 @@ impl Admin {
             peer_address: self.facts.peer_address.clone(),
             out_of_service: self.out_of_service().unwrap_or_default(),
             groups,
-            disk: Some(self.disk()),
+            disk: Some(self.disk().await),
             inflight_bytes: context.admission.in_flight_bytes(),
             inflight_limit_bytes: context.admission.limit_bytes(),
             forward: Some(ForwardStatus {
@@ -118,10 +118,12 @@ impl Admin {
         })
     }
 
-    fn disk(&self) -> DiskStatus {
+    async fn disk(&self) -> DiskStatus {
         let groups = self.context.replicas.local_groups();
         let state_bytes = groups.iter().map(|group| group.store().approximate_disk_bytes()).sum();
-        let volume = Volume::of(&self.facts.data_dir).ok();
+        let dir = self.facts.data_dir.clone();
+        let volume =
+            self.context.disk.builds.disks.ask(move || Volume::of(&dir).ok()).await.flatten();
         DiskStatus {
             data_dir: self.facts.data_dir.display().to_string(),
             log_bytes: (self.log_bytes)(),

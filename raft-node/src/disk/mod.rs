@@ -1,11 +1,14 @@
-//! Disk space: how much is free, and how a node behaves when it runs out.
+//! The disk: how much is free, and how a node behaves when it is full or hangs.
 //!
 //! - `volume`: the free space of a file system, and allocation of files.
 //! - `reserve`: space that is set aside so that a full node can still flush, trim and vote.
 //! - `full`: when appends are refused, and what the operator is told.
+//! - `activity`: shows whether a write is under way; `health`: whose disks complete their writes.
 //! - `remove`: frees large files without stalling the log's writes.
 
+pub mod activity;
 pub mod full;
+pub mod health;
 pub mod remove;
 pub mod reserve;
 pub mod volume;

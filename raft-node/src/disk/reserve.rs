@@ -16,7 +16,8 @@ use std::{
     time::Duration,
 };
 
-use tokio::sync::watch;
+use parking_lot::Mutex;
+use tokio::sync::{Notify, watch};
 
 use super::{
     GROUPS_DIR, LOG_DIR,
@@ -36,6 +37,15 @@ const NEAR: u64 = 16;
 /// At most one part in this many of a file system is reserved.
 const PART: u64 = 10;
 
+/// A deletion is stored in the Raft log, in its log, as a row, and in the list of rows.
+const DELETION_COPIES: u64 = 4;
+
+/// With [`Space::None`], a replica accepts entries for one part in this many of the free bytes.
+const LAST_ENTRIES_PART: u64 = 8;
+
+/// The least that a write takes in the Raft log, bytes.
+const SMALLEST_WRITE: u64 = 4096;
+
 /// Directories in the data directory that may be on other volumes.
 const PARTS: [&str; 2] = [LOG_DIR, GROUPS_DIR];
 
@@ -44,9 +54,9 @@ const PARTS: [&str; 2] = [LOG_DIR, GROUPS_DIR];
 pub enum Space {
     #[default]
     Enough,
-    /// Enough for flushes, trims and elections. Appends are refused.
+    /// Enough for flushes, trims, elections and deletions of keys. Other appends are refused.
     Low,
-    /// Hardly any: this replica accepts no entries from its leader either.
+    /// Hardly any: this replica accepts only a few more entries from its leader.
     None,
 }
 
@@ -57,6 +67,24 @@ pub struct Reserve {
     is_full: AtomicBool,
     /// On the disk with the groups' states.
     free_bytes: AtomicU64,
+    is_near: AtomicBool,
+    /// The space that deletions of keys may take until the next check.
+    deletion_bytes: AtomicU64,
+    /// The entries that were accepted since the space became [`Space::None`].
+    last_entry_bytes: AtomicU64,
+    needs: Mutex<Needs>,
+    checked: Notify,
+    /// On a full disk, a group holds this while it writes files in order to free others.
+    pub turn: tokio::sync::Mutex<()>,
+}
+
+/// What other parts of the node have reported for the next check.
+#[derive(Clone, Copy, Debug, Default)]
+struct Needs {
+    /// What is left in the Raft log's files.
+    log: Space,
+    /// Freeing space takes more than is free next to the reserve file.
+    release: bool,
 }
 
 impl Default for Reserve {
@@ -65,6 +93,12 @@ impl Default for Reserve {
             space: watch::Sender::new(Space::Enough),
             is_full: AtomicBool::new(false),
             free_bytes: AtomicU64::new(u64::MAX),
+            is_near: AtomicBool::new(false),
+            deletion_bytes: AtomicU64::new(0),
+            last_entry_bytes: AtomicU64::new(0),
+            needs: Mutex::default(),
+            checked: Notify::new(),
+            turn: tokio::sync::Mutex::default(),
         }
     }
 }
@@ -118,21 +152,74 @@ impl Reserve {
         self.free_bytes.load(Ordering::Acquire)
     }
 
-    /// Waits until there is space for a leader's entries.
-    pub async fn space_for_entries(&self) {
-        if self.is_full() {
-            // Can't fail: `self` owns the sender.
-            let _ = self.space.subscribe().wait_for(|space| *space != Space::None).await;
+    #[must_use]
+    pub fn space(&self) -> Space {
+        *self.space.borrow()
+    }
+
+    /// Whether the disk is full, or close to that.
+    #[must_use]
+    pub fn is_near(&self) -> bool {
+        self.is_near.load(Ordering::Acquire)
+    }
+
+    /// The free bytes, if the reserve is used up ([`Space::None`]).
+    #[must_use]
+    pub fn last_free_bytes(&self) -> Option<u64> {
+        (self.space() == Space::None).then(|| self.free_bytes())
+    }
+
+    /// Takes the space for `bytes` of deletions of keys. They never get the last quarter of the
+    /// reserve, because freeing the rows takes space too.
+    #[must_use]
+    pub fn admit_deletions(&self, bytes: u64) -> bool {
+        let take = |left: u64| left.checked_sub(bytes * DELETION_COPIES);
+        !self.is_full()
+            || self.deletion_bytes.fetch_update(Ordering::AcqRel, Ordering::Acquire, take).is_ok()
+    }
+
+    /// Waits until there is space for `bytes` of a leader's entries. A few pass even when the
+    /// reserve is used up, because they may be the ones that free space.
+    pub async fn space_for_entries(&self, bytes: u64) {
+        while self.is_full()
+            && let Some(free) = self.last_free_bytes()
+        {
+            let add = |taken: u64| {
+                Some(taken + bytes + SMALLEST_WRITE).filter(|sum| *sum <= free / LAST_ENTRIES_PART)
+            };
+            if self.last_entry_bytes.fetch_update(Ordering::AcqRel, Ordering::Acquire, add).is_ok()
+            {
+                return;
+            }
+            runtime::sleep(CHECK_OFTEN).await;
         }
     }
 
-    /// Waits until [`Self::is_full`] changes.
+    /// The disk counts as at least as full as the Raft log's files are.
+    pub fn set_log_space(&self, space: Space) {
+        self.needs.lock().log = space;
+    }
+
+    /// Has the next check delete the reserve file, if the disk is full.
+    pub fn release(&self) {
+        self.needs.lock().release = true;
+    }
+
+    /// Waits until the disk was checked again. Without a reserve, it never is.
+    pub async fn next_check(&self) {
+        self.checked.notified().await;
+    }
+
+    /// Waits until [`Self::space`] changes.
     pub async fn changed(&self) {
-        let (before, mut space) = (self.is_full(), self.space.subscribe());
-        let _ = space.wait_for(|space| (*space != Space::Enough) != before).await;
+        // Can't fail: `self` owns the sender.
+        let _ = self.space.subscribe().changed().await;
     }
 
     fn set(&self, space: Space) {
+        if space != Space::None {
+            self.last_entry_bytes.store(0, Ordering::Release);
+        }
         self.is_full.store(space != Space::Enough, Ordering::Release);
         self.space.send_if_modified(|before| std::mem::replace(before, space) != space);
     }
@@ -153,13 +240,18 @@ impl Reserve {
         let mut can_allocate = true;
         loop {
             let (dir, at, before) = (data_dir.clone(), path.clone(), *self.space.borrow());
+            let needs = *self.needs.lock();
+            self.needs.lock().release &= !needs.release;
             let found =
-                runtime::blocking(move || check(&dir, &at, bytes, before, can_allocate)).await;
+                runtime::blocking(move || check(&dir, &at, bytes, before, needs, can_allocate))
+                    .await;
             let near = match found {
                 Ok(found) => {
                     can_allocate = found.can_allocate;
                     self.report(before, found.space, &data_dir);
                     self.free_bytes.store(found.free_bytes, Ordering::Release);
+                    self.deletion_bytes.store(found.deletion_bytes, Ordering::Release);
+                    self.is_near.store(found.near, Ordering::Release);
                     self.set(found.space);
                     found.near
                 }
@@ -168,6 +260,7 @@ impl Reserve {
                     false
                 }
             };
+            self.checked.notify_waiters();
             runtime::next_beat(if near { CHECK_OFTEN } else { CHECK_EVERY }).await;
         }
     }
@@ -197,6 +290,7 @@ struct Found {
     space: Space,
     /// On the disk with the groups' states.
     free_bytes: u64,
+    deletion_bytes: u64,
     /// The disk is close to full.
     near: bool,
     /// The file system can set space aside.
@@ -209,12 +303,16 @@ fn check(
     path: &Path,
     wanted: u64,
     before: Space,
+    needs: Needs,
     mut can_allocate: bool,
 ) -> io::Result<Found> {
     let volume = Volume::of(dir)?;
     let reserve = bytes_on(&volume, wanted);
     let kept = fs::metadata(path).is_ok_and(|file| file.len() >= reserve);
-    let mut space = classify(before, volume.free_bytes, reserve, kept);
+    let mut space = classify(before, volume.free_bytes, reserve, kept).max(needs.log);
+    let usable = volume.free_bytes.saturating_add(if kept { reserve } else { 0 });
+    let mut deletion_bytes =
+        if needs.log == Space::None { 0 } else { usable.saturating_sub(reserve / 4) };
     let mut near = volume.free_bytes < reserve.saturating_mul(NEAR);
     // These may be separate volumes, with the same thresholds but no reserve file. Missing
     // directories are about to be created.
@@ -222,8 +320,10 @@ fn check(
     for part in parts.filter(|part| part.mount_point != volume.mount_point) {
         let reserve = bytes_on(&part, wanted);
         space = space.max(classify(before, part.free_bytes, reserve, false));
+        deletion_bytes = deletion_bytes.min(part.free_bytes.saturating_sub(reserve / 4));
         near |= part.free_bytes < reserve.saturating_mul(NEAR);
     }
+    let is_needed = volume.free_bytes < reserve / 2 || needs.release || needs.log == Space::None;
     match space {
         Space::Enough if !kept && can_allocate && volume.free_bytes > 2 * reserve => {
             if let Err(error) = allocate(path, reserve) {
@@ -233,11 +333,11 @@ fn check(
             }
         }
         // Free the reserve before other writes fail.
-        Space::Low | Space::None if kept && volume.free_bytes < reserve / 2 => remove(path)?,
+        Space::Low | Space::None if kept && is_needed => remove(path)?,
         _ => {}
     }
     let free_bytes = volume::free_bytes(&dir.join(GROUPS_DIR)).unwrap_or(volume.free_bytes);
-    Ok(Found { space, free_bytes, near, can_allocate })
+    Ok(Found { space, free_bytes, deletion_bytes, near, can_allocate })
 }
 
 #[cfg(test)]
@@ -271,19 +371,31 @@ mod tests {
     #[tokio::test]
     async fn entries_wait_for_space() {
         let reserve = Arc::new(Reserve::default());
-        reserve.space_for_entries().await;
+        reserve.space_for_entries(100_000).await;
         reserve.set(Space::Low);
         assert!(reserve.is_full());
-        reserve.space_for_entries().await;
+        reserve.space_for_entries(100_000).await;
         reserve.set(Space::None);
+        reserve.free_bytes.store(1 << 20, Ordering::Release);
+        reserve.space_for_entries(100_000).await;
         let waiting = runtime::spawn({
             let reserve = reserve.clone();
-            async move { reserve.space_for_entries().await }
+            async move { reserve.space_for_entries(100_000).await }
         });
         runtime::sleep(Duration::from_millis(20)).await;
         assert!(!waiting.is_finished());
         reserve.set(Space::Low);
         waiting.await.unwrap();
+    }
+
+    #[test]
+    fn deletions_take_only_their_share_of_a_full_disk() {
+        let reserve = Reserve::default();
+        assert!(reserve.admit_deletions(1000));
+        reserve.set(Space::Low);
+        reserve.deletion_bytes.store(100 * DELETION_COPIES, Ordering::Release);
+        let admitted = [60, 60, 40, 1].map(|bytes| reserve.admit_deletions(bytes));
+        assert_eq!(admitted, [true, false, true, false]);
     }
 
     #[tokio::test]
@@ -310,7 +422,8 @@ mod tests {
     fn the_reserve_takes_up_space_and_gives_it_back() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join(FILE);
-        let found = check(dir.path(), &path, 1 << 20, Space::Enough, true).unwrap();
+        let found =
+            check(dir.path(), &path, 1 << 20, Space::Enough, Needs::default(), true).unwrap();
         assert_eq!(found.space, Space::Enough);
         assert!(!found.can_allocate || fs::metadata(&path).unwrap().len() == 1 << 20);
         remove(&path).unwrap();

@@ -21,6 +21,7 @@ use super::{
     state::{GroupLogState, Point, VoteRecord},
     table::Table,
 };
+use crate::disk::activity::Operation;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RawEntry {
@@ -74,6 +75,12 @@ impl GroupLog {
     #[must_use]
     pub fn state(&self) -> GroupLogState {
         self.group.table().state
+    }
+
+    /// The write that is under way in the node's log, for any group.
+    #[must_use]
+    pub fn current_write(&self) -> Option<Operation> {
+        self.shared.writes.current()
     }
 
     /// The index of the last entry, durable or not; 0 if there is none.

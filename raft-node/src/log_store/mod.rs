@@ -17,7 +17,7 @@
 //! Reading order: `frame` (bytes), `segment` (files), `state`, `table` (where entries are), `group`
 //! (the functions), `shared` (the queue), `writer` (the thread), `evict` (the cache's bound),
 //! `read`, `tidy`, `spare` and `prepare` (segments that are used again), `recovery`, `frozen`
-//! (the log of a stopped node), `damage`.
+//! (the log of a stopped node), `space` (a full disk), `damage`.
 //!
 //! Elsewhere: the bound on waiting bytes (`write::admission`), the meaning of entries, and when to
 //! purge (`raft::compaction`).
@@ -34,6 +34,7 @@ mod read;
 mod recovery;
 mod segment;
 mod shared;
+mod space;
 mod spare;
 mod state;
 mod table;
@@ -69,6 +70,7 @@ pub use self::{
     group::{Done, GroupLog, RawEntry},
     recovery::RecoveryReport,
     shared::{Counters, SYNC_BUCKETS_US},
+    space::{LogSpace, Pressure},
     state::{GroupLogState, Point, VoteRecord},
 };
 
@@ -158,6 +160,7 @@ pub fn is_begun(dir: &Path) -> io::Result<bool> {
 struct Inner {
     shared: Arc<Shared>,
     method: durability::Method,
+    segment_bytes: u64,
     thread: Mutex<Option<thread::JoinHandle<()>>>,
 }
 
@@ -256,6 +259,7 @@ impl LogStore {
         .map_err(io)?;
         shared.end.store(segment.start + at, Ordering::Relaxed);
         segments.push_back(Arc::new(segment));
+        let segment_bytes = options.segment_bytes;
         let writer = Writer {
             shared: shared.clone(),
             dir: dir.to_owned(),
@@ -276,7 +280,7 @@ impl LogStore {
             .name("log-sync".to_owned())
             .spawn(move || writer.run())
             .map_err(io)?;
-        let inner = Inner { shared, method, thread: Mutex::new(Some(thread)) };
+        let inner = Inner { shared, method, segment_bytes, thread: Mutex::new(Some(thread)) };
         Ok((Self { inner: Arc::new(inner) }, report))
     }
 

@@ -25,6 +25,7 @@ use super::{
     durability::{Disk, Method},
     segment::{self, Segment},
     shared::{Counters, Op, Shared},
+    space::Pressure,
     spare::{Spare, ZeroPace},
 };
 use crate::disk::volume;
@@ -33,7 +34,7 @@ use crate::disk::volume;
 const FULL_DISK_RETRY: Duration = Duration::from_millis(100);
 
 enum Job {
-    /// Allocate spares until there are enough.
+    /// Allocate or remove spares until their number is right.
     Fill,
     /// Write this many zeros to the next spare.
     Zero(u64),
@@ -146,7 +147,12 @@ impl Preparer {
         Counters::add(&self.pool.shared.counters.unprepared, 1);
         let mut waits = false;
         loop {
-            match self.pool.make() {
+            // A purged segment may have become a spare meanwhile.
+            let ready = most_written(&mut self.pool.ready()).inspect(|_| self.send(Job::Fill));
+            let spare = ready.map_or_else(|| self.pool.make(), Ok);
+            self.pool.shared.lacks_segment.store(spare.is_err(), Ordering::Relaxed);
+            self.pool.shared.writes.advance();
+            match spare {
                 Ok(spare) => return Ok(spare),
                 Err(Failure::Temporary(error))
                     if volume::reports_full_disk(&error.to_string())
@@ -161,6 +167,11 @@ impl Preparer {
                 Err(Failure::Temporary(error) | Failure::Final(error)) => return Err(error),
             }
         }
+    }
+
+    /// Adapts the number of spares to the [`Pressure`].
+    pub fn adapt(&self) {
+        self.send(Job::Fill);
     }
 
     /// Counts a write to the current segment.
@@ -248,17 +259,48 @@ impl Pool {
     }
 
     fn fill(&self) -> Result<(), Failure> {
-        while self.ready().len() < self.wanted {
+        let pressure = *self.shared.pressure.lock();
+        self.remove_spares_beyond(match pressure {
+            Pressure::None => usize::MAX,
+            Pressure::Eased | Pressure::Full => self.wanted.max(1),
+            Pressure::Exhausted => 1,
+        })?;
+        let filled = self.allocate_spares(pressure);
+        let lacks_space = match &filled {
+            Ok(is_complete) => !is_complete,
+            Err(Failure::Temporary(error)) => volume::reports_full_disk(&error.to_string()),
+            Err(Failure::Final(_)) => false,
+        };
+        self.shared.lacks_spare.store(lacks_space && self.ready().is_empty(), Ordering::Relaxed);
+        filled.map(drop)
+    }
+
+    /// Returns `false` if a spare would take the last space, which flushes and snapshots need.
+    fn allocate_spares(&self, pressure: Pressure) -> Result<bool, Failure> {
+        let wanted = if pressure == Pressure::None { self.wanted } else { self.wanted.min(1) };
+        while self.ready().len() < wanted {
+            if pressure >= Pressure::Full && volume::free_bytes(&self.dir)? < self.bytes / 4 * 5 {
+                return Ok(false);
+            }
             let spare = self.make()?;
             self.ready().push(spare);
         }
-        Ok(())
+        Ok(true)
+    }
+
+    fn remove_spares_beyond(&self, most: usize) -> io::Result<()> {
+        let mut ready = self.ready();
+        let kept = most.min(ready.len());
+        let surplus = ready.split_off(kept);
+        drop(ready);
+        surplus.iter().try_for_each(|spare| std::fs::remove_file(&spare.path))
     }
 
     fn recycle(&self, segment: &Arc<Segment>) -> Result<(), Failure> {
+        let kept = if *self.shared.pressure.lock() == Pressure::None { self.kept } else { 1 };
         // If a read or a state still holds the segment, only its name is removed. Handles are
         // counted before links, because a link is made through a handle.
-        if self.ready().len() >= self.kept
+        if self.ready().len() >= kept
             || Arc::strong_count(segment) > 1
             || !segment.is_reusable(self.bytes)?
         {

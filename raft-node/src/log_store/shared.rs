@@ -5,7 +5,7 @@ use std::{
     io,
     sync::{
         Arc, Weak,
-        atomic::{AtomicU64, Ordering},
+        atomic::{AtomicBool, AtomicU64, Ordering},
     },
     time::Duration,
 };
@@ -16,9 +16,11 @@ use tokio::sync::{Notify, oneshot, watch};
 use super::{
     group::{Done, Group, RawEntry},
     segment::Segment,
+    space::Pressure,
     state::{Point, VoteRecord},
     table::Table,
 };
+use crate::disk::activity::Activity;
 
 /// Something for the sync thread to make durable.
 pub(super) enum Op {
@@ -52,6 +54,10 @@ pub(super) enum Op {
     Broken(io::Error),
     /// Leaves the current segment if it is damaged, and frees old ones.
     ShedDamage,
+    /// Begin a new segment, if the current one has this salt.
+    Seal(u64),
+    /// Adapt the number of spares to the [`Pressure`].
+    AdaptSpares,
     Close,
 }
 
@@ -68,7 +74,11 @@ impl Op {
             | Self::Drop { reply, .. } => {
                 let _ = reply.send(Err(error()));
             }
-            Self::Broken(_) | Self::ShedDamage | Self::Close => {}
+            Self::Broken(_)
+            | Self::Seal(_)
+            | Self::AdaptSpares
+            | Self::ShedDamage
+            | Self::Close => {}
         }
     }
 }
@@ -149,6 +159,13 @@ pub(super) struct Shared {
     pub failed: watch::Sender<Option<String>>,
     /// Notified after each batch, when its entries have their locations.
     pub written: Notify,
+    /// The work of the sync thread.
+    pub writes: Activity,
+    pub pressure: Mutex<Pressure>,
+    /// There is no spare, and no space for one.
+    pub lacks_spare: AtomicBool,
+    /// The sync thread is waiting for space.
+    pub lacks_segment: AtomicBool,
 }
 
 impl Shared {
@@ -165,6 +182,10 @@ impl Shared {
             in_use: Mutex::default(),
             failed: watch::Sender::new(None),
             written: Notify::new(),
+            writes: Activity::default(),
+            pressure: Mutex::default(),
+            lacks_spare: AtomicBool::new(false),
+            lacks_segment: AtomicBool::new(false),
         }
     }
 

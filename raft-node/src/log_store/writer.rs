@@ -83,8 +83,10 @@ impl Writer {
             return;
         }
         let mut ops = Vec::new();
+        let shared = self.shared.clone();
         loop {
             self.shared.take(&mut ops);
+            let _busy = shared.writes.begin();
             let closing = ops.iter().any(|op| matches!(op, Op::Close));
             if ops.iter().any(|op| matches!(op, Op::Append { .. })) {
                 crate::crash_point!("log.append.queued");
@@ -131,6 +133,7 @@ impl Writer {
         let mut pieces = Vec::new();
         let mut broken = None;
         let mut sheds_damage = false;
+        let mut seals = false;
         for op in ops {
             match op {
                 // A planted fault: the disk gets a vote of the previous term instead.
@@ -140,11 +143,21 @@ impl Writer {
                 }
                 Op::Broken(error) => broken = Some(error),
                 Op::ShedDamage => sheds_damage = true,
+                Op::Seal(salt) => seals |= salt == self.current().salt,
+                Op::AdaptSpares => {
+                    self.preparer.adapt();
+                    self.free_segments();
+                }
                 op => into_frames(op, &mut pieces, waiting),
             }
         }
         if let Some(error) = broken {
             return Err(error);
+        }
+        // Without a spare, all calls might have to wait for space.
+        if seals && self.preparer.ready() > 0 {
+            self.roll()?;
+            self.shared.end.store(self.current().start + self.at, Ordering::Relaxed);
         }
         if !pieces.is_empty() || closing {
             self.add_commit_points(&mut pieces);
@@ -279,6 +292,7 @@ impl Writer {
         }
         let counters = &self.shared.counters;
         counters.synced(started.elapsed());
+        self.shared.writes.advance();
         Counters::add(&counters.written_bytes, total as u64);
         if has(Kind::Entry) {
             crate::crash_point!("log.append.synced");
@@ -406,7 +420,7 @@ fn into_frames(op: Op, pieces: &mut Vec<Piece>, waiting: &mut VecDeque<(usize, C
             pieces.extend(entries.map(|(entry, serial)| Piece::entry(&group, entry, serial)));
             waiting.push_back((pieces.len(), Completion::Done(done)));
         }
-        Op::Broken(_) | Op::ShedDamage | Op::Close => {}
+        Op::Broken(_) | Op::Seal(_) | Op::AdaptSpares | Op::ShedDamage | Op::Close => {}
     }
 }
 

@@ -24,6 +24,7 @@ use tokio_util::sync::CancellationToken;
 use super::{
     Fatal,
     groups::{Groups, Parts},
+    stalled,
 };
 use crate::{
     api::{
@@ -277,6 +278,10 @@ pub(super) async fn assemble_showing<L: RaftLog + LogSize>(
         receipts: Default::default(),
         salvaged: Default::default(),
     });
+    if salvaged.is_none() {
+        let log = (parts.log_of)(FIRST);
+        parts.consensus.spawn_watchdog(stalled::watch(Arc::downgrade(&context), log));
+    }
     let groups = Arc::new(Groups::new(parts, context.clone()));
     if salvaged.is_none() {
         groups.host().await?;

@@ -34,6 +34,7 @@ use crate::{
     raft::{
         catching_up::CatchingUp,
         compaction::{self, LogSize},
+        early_purge::EarlyPurge,
         group::{Group, RaftHandle, Stopped},
         log_matches_state,
         log_storage::{self, LogStorage, RaftLog},
@@ -121,12 +122,16 @@ impl<L: RaftLog + LogSize> Parts<L> {
         let core = self.open_core(replica, state, log.clone()).await;
         let (group, catching_up) =
             core.inspect_err(|_| repairer.iter().for_each(runtime::Task::abort))?;
+        let disks = &self.host.builds().disks;
+        let group = group.knowing(disks.clone());
         let contact = Contact::default();
         let gated = Gated::new(
             group.raft().clone(),
             group.state(),
             settings.reserve.clone(),
             contact.clone(),
+            settings.me.node_id,
+            disks.clone(),
         );
         self.host.set_group(replica, Some((self.handler)(Arc::new(gated))));
         self.host.builds().follow(id, group.state().clone());
@@ -135,7 +140,15 @@ impl<L: RaftLog + LogSize> Parts<L> {
         let groups = self.layout.clone();
         let heard = contact.clone();
         let heard = move || heard.age().is_some();
+        let early_purge = EarlyPurge {
+            group: group.clone(),
+            log: log.in_segments(),
+            reserve: settings.reserve.clone(),
+            disks: disks.clone(),
+            transfers: catching_up.clone(),
+        };
         let tasks = [
+            runtime::spawn(early_purge.run()),
             runtime::spawn(space::run(
                 group.clone(),
                 groups,

@@ -11,6 +11,7 @@ use quorate_state_machine::types::{GroupId, LogIndex, Term};
 use super::neighbours;
 use crate::{
     api::context::Context,
+    disk::health::Health,
     member::NodeId,
     membership::change::{Leading, Member, Members},
     peer::{client::PeerClient, transport::PeerAddress},
@@ -36,7 +37,7 @@ struct Voter {
     zone: String,
     /// It answers, and has nearly everything.
     is_there: bool,
-    /// It is not drained, and has disk space.
+    /// It is not drained, and its disk has space and has not stalled recently.
     may_lead: bool,
 }
 
@@ -130,8 +131,12 @@ fn voters(context: &Context, members: &Members, leading: Leading) -> Vec<Voter> 
     let voter = |(node, member): (&NodeId, &Member)| Voter {
         node: *node,
         zone: context.zone_of(*node),
-        is_there: *node == leading.me || member.lacks(leading).is_none(),
-        may_lead: builds.of(*node).is_some_and(|build| !build.drained) && !builds.is_full(*node),
+        is_there: *node == leading.me
+            || (member.lacks(leading).is_none()
+                && builds.disks.of(*node).health != Health::Stalled),
+        may_lead: builds.of(*node).is_some_and(|build| !build.drained)
+            && !builds.is_full(*node)
+            && builds.disks.of(*node).health.accepts_hand_over(),
     };
     voters.map(voter).collect()
 }

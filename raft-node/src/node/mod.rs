@@ -13,7 +13,8 @@
 //! - `other_nodes`: calls their services for operators.
 //! - `overview`: collects the state of all nodes, for the status page.
 //! - `serve`: the listeners.
-//! - `stalled`: detects a state that has stopped accepting writes.
+//! - `stalled`: detects a disk that hangs, and hands the node's groups over.
+//! - `log_space`: tells the Raft log and the reserve about each other.
 //! - `stop`: the shutdown: refuse, drain, hand leaderships over, stop the cores, flush, close.
 //! - `systemd`: reports the start and the stop, and feeds the watchdog.
 //! - `vitals`, `readiness`, `metrics`: the state of the node, for probes and scrapes.
@@ -25,6 +26,7 @@ mod damage;
 pub mod groups;
 mod hosting;
 mod leader_zones;
+mod log_space;
 mod metrics;
 mod missing_groups;
 mod neighbours;
@@ -215,7 +217,7 @@ async fn watch(parts: &RunningNode) -> Fatal {
     };
     let dialer = parts.peer_options.dialer.clone();
     let different = compare::until_different(parts.config.clone(), parts.context.clone(), dialer);
-    let stuck = stalled::until_stalled(&parts.context.replicas);
+    let stuck = stalled::until_unwritable(&parts.context.replicas);
     tokio::select! {
         biased;
         why = log => log_failed(&why),

@@ -10,7 +10,7 @@ use super::{
     bootstrap::{self, WaitsFor},
     compare,
     groups::Groups,
-    hosting,
+    hosting, log_space,
     neighbours::Neighbours,
 };
 use crate::{
@@ -117,6 +117,7 @@ impl RunningNode {
         };
         let settings = settings(&config, &identity, &log_store, peer_options.clone());
         let reserve = settings.reserve.clone();
+        runtime::spawn(log_space::run(log_store.space(), reserve.clone()));
         runtime::spawn(reserve.keep(config.data_dir.clone(), config.disk.reserve_bytes()));
         let Assembly { book, past_members, host, peer_client, peer_endpoint, groups, context } =
             assemble(settings, seams).await?;
@@ -216,6 +217,7 @@ fn watch(
         log: log.clone(),
         data_dir: config.data_dir.clone(),
         reserve: context.disk.reserve.clone(),
+        disks: context.disk.builds.disks.clone(),
         clock: Arc::new(SystemClock),
         refused_files: Box::new({
             let security = security.clone();

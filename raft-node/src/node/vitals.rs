@@ -141,6 +141,9 @@ impl Health for NodeVitals {
         if self.context.stop.is_cancelled() {
             return vec![NotReady { group: None, why: "shutting down".to_owned() }];
         }
+        if self.context.disk.builds.disks.is_stalled() {
+            return vec![NotReady { group: None, why: "its disk is stalled".to_owned() }];
+        }
         if self.context.drained.until_ms().is_some() {
             return vec![NotReady { group: None, why: "drained".to_owned() }];
         }

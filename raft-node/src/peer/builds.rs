@@ -23,7 +23,13 @@ use quorate_state_machine::{
 
 use super::{identity::Mismatch, leaders::KnownLeaders};
 use crate::{
-    disk::reserve::Reserve, layout::KnownLayout, member::NodeId, raft::state_machine::GroupState,
+    disk::{
+        health::{Disks, PeerDisk},
+        reserve::Reserve,
+    },
+    layout::KnownLayout,
+    member::NodeId,
+    raft::state_machine::GroupState,
 };
 
 /// A node's build.
@@ -97,6 +103,7 @@ pub struct Builds {
     /// Peers whose disks were nearly full then.
     full: RwLock<BTreeSet<NodeId>>,
     any_full: AtomicBool,
+    pub disks: Arc<Disks>,
     pub leaders: KnownLeaders,
     /// This node, and the groups that it knows of.
     layout: OnceLock<(NodeId, Arc<KnownLayout>)>,
@@ -206,6 +213,8 @@ impl Builds {
         drop(groups);
         let storage_full = self.reserve.get().is_some_and(|reserve| reserve.is_full());
         let mut frame = pb::Build { applied_index: applied, storage_full, ..self.mine().frame() };
+        frame.set_disk_health(self.disks.own().into());
+        frame.last_free_bytes = self.reserve.get().and_then(|reserve| reserve.last_free_bytes());
         if let Some((me, layout)) = self.placement().and(self.layout.get()) {
             let layout = layout.get();
             (frame.leads, frame.groups, frame.heir) =
@@ -220,6 +229,21 @@ impl Builds {
     /// On the second call.
     pub fn watch_disk(&self, reserve: Arc<Reserve>) {
         assert!(self.reserve.set(reserve).is_ok(), "invariant: a node has one data directory");
+    }
+
+    /// The bytes that must stay free after this node has received a snapshot. On a full disk, one
+    /// that is smaller than the state that it replaces may use most of the `usual` reserve.
+    pub(super) fn reserve_for(&self, group: GroupId, begin: &pb::SnapshotBegin, usual: u64) -> u64 {
+        let Some(reserve) = self.reserve.get().filter(|reserve| reserve.is_full()) else {
+            return usual;
+        };
+        let sizes = begin.files.iter().map(|file| file.sparse_bytes.unwrap_or(file.size));
+        let bytes = sizes.fold(0, u64::saturating_add);
+        let state = self.groups.read().get(&group).cloned();
+        match state.is_some_and(|state| bytes < state.store().approximate_disk_bytes()) {
+            true => usual.min(reserve.free_bytes() / 4),
+            false => usual,
+        }
     }
 
     /// Whether the disk of any peer is nearly full. Cheap.
@@ -259,6 +283,7 @@ impl Builds {
     /// To be called when `node` does not answer: it may come back with another build.
     pub fn forget(&self, node: NodeId) {
         self.note_disk(node, false);
+        self.disks.note(node, PeerDisk::default());
         let mut known = self.known.write();
         self.silent.write().extend(known.remove_entry(&node));
     }
@@ -293,6 +318,11 @@ impl Builds {
             layout.extend(frame.groups, frame.heir);
         }
         self.note_disk(node, frame.is_some_and(|frame| frame.storage_full));
+        let disk = frame.map(|frame| PeerDisk {
+            health: frame.disk_health().into(),
+            last_free_bytes: frame.last_free_bytes,
+        });
+        self.disks.note(node, disk.unwrap_or_default());
         let needed = self.in_force();
         let (runs, supported) = (build.version.clone(), build.supported);
         let mut known = self.known.write();

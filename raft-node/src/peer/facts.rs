@@ -60,13 +60,19 @@ impl PeerFacts {
 
     /// Asks a member what it has applied. Returns whether that is everything up to `index`.
     pub async fn has_applied(&self, group: &Group, node_id: NodeId, index: LogIndex) -> bool {
+        self.answers(group, node_id).await
+            && self.builds.applied(node_id, group.id).is_some_and(|at| at >= index)
+    }
+
+    /// Exchanges a Hello with one member, and returns whether it has answered.
+    pub async fn answers(&self, group: &Group, node_id: NodeId) -> bool {
         let Some(member) = group.members().nodes.remove(&node_id) else { return false };
         let to = PeerAddress { node_id, address: member.address.peer };
         if let Err(error) = self.client.hello(&to, ANSWER_WITHIN).await {
-            tracing::debug!(peer = node_id, %error, "a member did not report its applied index");
+            tracing::debug!(peer = node_id, %error, "a member did not answer");
             return false;
         }
-        self.builds.applied(node_id, group.id).is_some_and(|at| at >= index)
+        true
     }
 
     /// Exchanges a Hello with each member of these groups, so that [`Self::build`] is current on both sides.

@@ -1,11 +1,17 @@
 //! Stands between a leader's messages and a group. It records contact with the leader, and holds
 //! entries back while the disk is full. Heartbeats, votes and reads pass, so the leader keeps its role.
 //! It also decides when a commit index is passed on ([`ApplyBatching`]).
+//! While the disk hangs, it notes who leads, and refuses hand-overs.
 
-use std::sync::{Arc, Weak};
+use std::{
+    sync::{Arc, Weak},
+    time::Duration,
+};
 
 use async_trait::async_trait;
 use futures::{StreamExt, stream::BoxStream};
+use openraft::EntryPayload;
+use quorate_state_machine::types::Term;
 
 use super::{
     apply_batching::ApplyBatching,
@@ -16,14 +22,19 @@ use super::{
     },
 };
 use crate::{
-    disk::reserve::Reserve,
+    disk::{health::Disks, reserve::Reserve},
+    member::NodeId,
     raft::{
         snapshot_data::SnapshotDir,
+        stall::{Caller, Stall},
         state_machine::GroupState,
         types::alias::{SnapshotMeta, Vote},
     },
     runtime,
 };
+
+/// How long a call waits for the core of a stalled node. Waiting calls would fill the control lane.
+const STALLED_WAIT: Duration = Duration::from_millis(500);
 
 pub struct Gated<H> {
     inner: H,
@@ -31,13 +42,50 @@ pub struct Gated<H> {
     state: Weak<GroupState>,
     reserve: Arc<Reserve>,
     contact: Contact,
+    me: NodeId,
+    disks: Arc<Disks>,
+    stall: Arc<Stall>,
 }
 
 impl<H> Gated<H> {
     #[must_use]
-    pub fn new(inner: H, state: &Arc<GroupState>, reserve: Arc<Reserve>, contact: Contact) -> Self {
-        Self { inner, state: Arc::downgrade(state), reserve, contact }
+    pub fn new(
+        inner: H,
+        state: &Arc<GroupState>,
+        reserve: Arc<Reserve>,
+        contact: Contact,
+        me: NodeId,
+        disks: Arc<Disks>,
+    ) -> Self {
+        Self {
+            inner,
+            state: Arc::downgrade(state),
+            reserve,
+            contact,
+            me,
+            disks,
+            stall: state.stall.clone(),
+        }
     }
+
+    async fn bounded<T>(
+        &self,
+        call: impl Future<Output = Result<T, HandlerError>>,
+    ) -> Result<T, HandlerError> {
+        if !self.stall.is_stalled() {
+            return call.await;
+        }
+        let answer = runtime::timeout(STALLED_WAIT, call).await;
+        answer.map_err(|_| HandlerError("its disk is stalled".to_owned()))?
+    }
+}
+
+fn payload_bytes(request: &AppendRequest) -> u64 {
+    let sizes = request.entries.iter().map(|entry| match &entry.payload {
+        EntryPayload::Normal(data) => data.0.len() as u64,
+        EntryPayload::Blank | EntryPayload::Membership(_) => 0,
+    });
+    sizes.sum()
 }
 
 #[async_trait]
@@ -54,7 +102,7 @@ impl<H: PeerHandler> PeerHandler for Gated<H> {
             let reserve = reserve.clone();
             async move {
                 if !request.entries.is_empty() {
-                    reserve.space_for_entries().await;
+                    reserve.space_for_entries(payload_bytes(&request)).await;
                 }
                 request
             }
@@ -69,7 +117,12 @@ impl<H: PeerHandler> PeerHandler for Gated<H> {
     }
 
     async fn heartbeat(&self, request: AppendRequest) -> Result<AppendResult, HandlerError> {
-        let result = self.inner.heartbeat(request).await?;
+        if self.stall.is_stalled() {
+            let leader = request.vote.leader_id;
+            self.stall.called_by(Caller { term: Term(leader.term), node: leader.voted_for });
+            self.contact.note();
+        }
+        let result = self.bounded(self.inner.heartbeat(request)).await?;
         if result.is_ok() {
             self.contact.note();
         }
@@ -77,22 +130,25 @@ impl<H: PeerHandler> PeerHandler for Gated<H> {
     }
 
     async fn vote(&self, request: VoteRequest) -> Result<VoteResponse, HandlerError> {
-        self.inner.vote(request).await
+        self.bounded(self.inner.vote(request)).await
     }
 
     async fn pre_vote(&self, request: VoteRequest) -> Result<VoteResponse, HandlerError> {
-        self.inner.pre_vote(request).await
+        self.bounded(self.inner.pre_vote(request)).await
     }
 
     async fn transfer_leader(
         &self,
         request: TransferRequest,
     ) -> Result<TransferResponse, HandlerError> {
-        self.inner.transfer_leader(request).await
+        if *request.to_node_id() == self.me && !self.disks.own().accepts_hand_over() {
+            return Err(HandlerError("its disk was stalled within the last minute".to_owned()));
+        }
+        self.bounded(self.inner.transfer_leader(request)).await
     }
 
     async fn read_index(&self) -> Result<Result<ReadIndex, ReadRefusal>, HandlerError> {
-        self.inner.read_index().await
+        self.bounded(self.inner.read_index()).await
     }
 
     async fn check_snapshot(
@@ -100,7 +156,6 @@ impl<H: PeerHandler> PeerHandler for Gated<H> {
         vote: Vote,
         meta: &SnapshotMeta,
     ) -> Result<SnapshotVerdict, HandlerError> {
-        self.reserve.space_for_entries().await;
         self.inner.check_snapshot(vote, meta).await
     }
 

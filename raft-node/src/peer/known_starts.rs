@@ -126,6 +126,12 @@ impl KnownStarts {
             && !self.unwritten.load(Ordering::Acquire)
     }
 
+    /// Whether [`Self::record`] would have to wait for another write.
+    #[must_use]
+    pub fn is_writing(&self) -> bool {
+        self.writing.is_locked()
+    }
+
     /// Records a start unless it is old; blocks on an fsync if it is new. A start that can't be
     /// written still counts, and the next Hello writes it: a full disk on this node must not keep
     /// other nodes out.

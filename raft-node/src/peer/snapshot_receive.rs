@@ -309,7 +309,9 @@ async fn open(
     out: &Out,
 ) -> Result<IncomingSnapshot, Stop> {
     let root = shared.snapshots.incoming_dir(offer);
-    let (begin, reserve) = (offer.begin.clone(), shared.options.snapshot_reserve_bytes);
+    let begin = offer.begin.clone();
+    let usual = shared.options.snapshot_reserve_bytes;
+    let reserve = shared.host.builds().reserve_for(GroupId(offer.group), &begin, usual);
     let disk = Arc::new(RealDisk);
     blocking(move || IncomingSnapshot::open(root, &begin, reserve, disk, guard), out).await
 }

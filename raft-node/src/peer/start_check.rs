@@ -28,6 +28,9 @@ use crate::{
 /// is down, or its peers can't reach it, which is the same here.
 const ASK_WITHIN: Duration = Duration::from_secs(1);
 
+/// How long a Hello waits until the raised number of a known start is durable.
+const RENEW_WITHIN: Duration = Duration::from_millis(200);
+
 /// A start in the protocol.
 pub(super) fn start_frame(start: Option<Start>) -> Option<pb::Start> {
     let start = start?;
@@ -79,7 +82,8 @@ pub(super) async fn check_start_in_task(
     runtime::spawn(check).await.expect("a panic aborts, and nothing cancels the task")
 }
 
-/// Accepts a start and records it; durable on return. Without a `client`, no address is asked.
+/// Accepts a start and records it. A new one is durable on return. Without a `client`, no address
+/// is asked.
 pub(super) async fn check_start(
     book: &Arc<PeerBook>,
     client: Option<&PeerClient>,
@@ -110,7 +114,13 @@ pub(super) async fn check_start(
         }
     }
     let (start, known) = (reported.start.number, book.clone());
-    let age = runtime::blocking(move || known.starts().record(node, reported)).await;
+    let record = runtime::blocking(move || known.starts().record(node, reported));
+    // A node with a hung disk still needs its Hellos. A later one records the raised number.
+    let age = match same {
+        true if book.starts().is_writing() => StartAge::Newest,
+        true => runtime::timeout(RENEW_WITHIN, record).await.unwrap_or(StartAge::Newest),
+        false => record.await,
+    };
     match age {
         StartAge::Newest => Ok(()),
         StartAge::New => {

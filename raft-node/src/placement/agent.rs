@@ -101,6 +101,11 @@ async fn take(
         let can_lead =
             group.members().nodes.get(&step.hand_over_to).is_some_and(|member| member.voter);
         anyhow::ensure!(can_lead, "node {} has no vote", step.hand_over_to);
+        anyhow::ensure!(
+            group.may_hand_over_to(step.hand_over_to),
+            "the disk of node {} was stalled within the last minute",
+            step.hand_over_to
+        );
         group.hand_over_to(step.hand_over_to).await;
         return Ok(());
     }
@@ -153,11 +158,19 @@ impl Placement {
     }
 
     async fn report(&self) -> NodeReport {
+        let dir = self.settings.disk.clone();
+        let usage = self.builds.disks.ask(move || dir.as_deref().map(volume::usage).transpose());
+        // A node that refuses to report counts as down.
+        let Some(usage) = usage.await else {
+            return NodeReport {
+                refused: "its disk is stalled".to_owned(),
+                ..NodeReport::default()
+            };
+        };
         let mut led = self.replicas.local_groups();
         led.retain(|group| group.role() == Role::Leader);
         let led =
             runtime::join_all(led.into_iter().map(report_of)).await.into_iter().flatten().collect();
-        let usage = self.settings.disk.as_deref().map(volume::usage).transpose();
         let storage_full = self.reserve.is_full() || usage.is_err();
         let (disk_used_bytes, disk_total_bytes) = usage.ok().flatten().unwrap_or_default();
         let (build, durable) = (self.builds.mine(), self.durable.lock().clone());

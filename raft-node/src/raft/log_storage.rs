@@ -22,7 +22,7 @@ use std::{
     time::Duration,
 };
 
-use futures::{Stream, stream};
+use futures::{FutureExt, Stream, stream};
 use openraft::{
     Membership, OptionalSend,
     entry::RaftEntry,
@@ -38,6 +38,7 @@ use super::{
     },
 };
 use crate::{
+    disk::activity::Operation,
     log_store::{self, Done, GroupLog, GroupLogState, Point, RawEntry, VoteRecord},
     runtime,
 };
@@ -76,7 +77,8 @@ pub trait RaftLog: Clone + Send + Sync + 'static {
     /// Removes the entries after `last_kept`; durable on return.
     fn truncate_after(&self, last_kept: Option<u64>)
     -> impl Future<Output = io::Result<()>> + Send;
-    /// Removes the entries up to and including `index`; durable on return.
+    /// Removes the entries up to and including `index`; durable on return. The first poll queues
+    /// the purge, and dropping the future does not cancel it.
     fn purge(&self, term: u64, index: u64) -> impl Future<Output = io::Result<()>> + Send;
     /// Removes everything, including the vote; durable on return.
     fn clear(&self) -> impl Future<Output = io::Result<()>> + Send;
@@ -93,6 +95,8 @@ pub trait RaftLog: Clone + Send + Sync + 'static {
     ) -> impl Future<Output = io::Result<Vec<RawEntry>>> + Send;
     /// The entries from `from` (inclusive) to `to` (exclusive), with empty payloads.
     fn outline(&self, from: u64, to: u64) -> Vec<RawEntry>;
+    /// The write that is under way in the node's log, for any group. Never waits.
+    fn current_write(&self) -> Option<Operation>;
     /// The log, if it is in segment files that the state can share.
     fn in_segments(&self) -> Option<GroupLog> {
         None
@@ -137,6 +141,10 @@ impl RaftLog for GroupLog {
 
     fn outline(&self, from: u64, to: u64) -> Vec<RawEntry> {
         Self::outline(self, from, to)
+    }
+
+    fn current_write(&self) -> Option<Operation> {
+        Self::current_write(self)
     }
 
     fn in_segments(&self) -> Option<GroupLog> {
@@ -346,6 +354,8 @@ impl<L: RaftLog> RaftLogStorage<TypeConfig> for LogStorage<L> {
     }
 
     async fn purge(&mut self, upto: RaftLogId) -> io::Result<()> {
-        self.log.purge(term_of(&upto), upto.index()).await
+        // A core that waited for a hung disk would send and answer no heartbeats. The state has
+        // these entries durably, and later writes follow the purge, so a crash may lose it.
+        self.log.purge(term_of(&upto), upto.index()).now_or_never().unwrap_or(Ok(()))
     }
 }

@@ -5,12 +5,14 @@
 //! - `generations` and `snapshot_data` are the directories of states and snapshots.
 //! - `group` is one Raft group for the rest of the crate, and `members` changes its members.
 //! - `compaction` and `catching_up` decide when to take snapshots and to purge the log.
+//! - `space` and `early_purge` free disk space; `stall` answers callers while the disk hangs.
 //! - `tail_cache` keeps the newest batches in memory, and `log_matches_state` checks a start.
 //! - `touched` tells exports which logs have changed.
 //! - `replay` applies the whole log of a stopped node, without consensus.
 
 pub mod catching_up;
 pub mod compaction;
+pub mod early_purge;
 pub mod generations;
 pub mod group;
 pub mod inspection;
@@ -22,6 +24,7 @@ mod seals;
 pub mod settings;
 pub mod snapshot_data;
 pub mod space;
+pub mod stall;
 pub mod state_machine;
 pub mod tail_cache;
 pub mod touched;

@@ -2,12 +2,14 @@
 //!
 //! Two things hold it: the state's files until a compaction or a sweep replaces them, and then the snapshot, whose files are hard
 //! links to those. So a compaction is followed by a new snapshot.
+//! The Raft log may have the same segments. Its newest one is sealed here, and `early_purge` frees
+//! the others on a full disk.
 
 use std::{sync::Arc, time::Duration};
 
 use quorate_state_machine::store::Load;
 
-use super::{compaction::LogSize, group::Group};
+use super::{compaction::LogSize, group::Group, log_storage::RaftLog};
 use crate::{disk::reserve::Reserve, layout::KnownLayout, runtime};
 
 /// Pause between rounds while there is more to do, or the disk is full.
@@ -27,7 +29,7 @@ const KEPT_BUSY: u64 = 256 << 20;
 pub async fn run(
     group: Group,
     layout: Arc<KnownLayout>,
-    log: impl LogSize,
+    log: impl RaftLog + LogSize,
     reserve: Arc<Reserve>,
     busy_interval: Duration,
 ) {
@@ -50,21 +52,29 @@ pub async fn run(
             continue;
         }
         reclaimed = runtime::now();
+        let load = match (is_full, is_idle) {
+            (true, _) => Load::DiskFull,
+            (_, true) => Load::Idle,
+            _ => Load::Busy,
+        };
+        let _turn = if is_full { Some(reserve.turn.lock().await) } else { None };
         let (state, free_bytes) = (group.state().clone(), reserve.free_bytes());
         let groups = u64::from(layout.get().groups());
         let worth = if is_idle { KEPT_IDLE } else { KEPT_BUSY };
+        // The groups share segments, so they all have to copy before one is free.
+        let mut budget = free_bytes / 2 / groups;
+        let needed = state.store().obstacles(load).copy_bytes;
+        if is_full && needed > free_bytes / 4 * 3 {
+            reserve.release();
+        } else if is_full {
+            budget = budget.max(needed);
+        }
         let (freed, kept) = runtime::blocking(move || {
             // The previous step's files are removed first, or both would have to fit on the disk.
             if is_full && state.kept_by_snapshot() >= worth {
                 return (Ok(true), worth);
             }
-            let load = match (is_full, is_idle) {
-                (true, _) => Load::DiskFull,
-                (_, true) => Load::Idle,
-                _ => Load::Busy,
-            };
-            // The groups share segments, so they all copy at the same time.
-            let swept = state.store().sweep(load, free_bytes / 2 / groups);
+            let swept = state.store().sweep(load, budget);
             let freed = match is_idle {
                 true => state.store().reclaim_all(free_bytes, is_full),
                 false => state.store().reclaim().map(|()| false),
@@ -77,6 +87,15 @@ pub async fn run(
             Err(error) => {
                 tracing::error!(group = group.id.0, %error, "can't free deleted space yet")
             }
+        }
+        if let Some((segment, log)) = group.store().obstacles(load).unsealed.zip(log.in_segments())
+        {
+            log.seal(segment);
+            more = true;
+        }
+        if is_full && (needed > 0 || kept >= worth) {
+            // The next group has to know what is left.
+            reserve.next_check().await;
         }
         if kept >= worth && group.trigger_snapshot().await.is_err() {
             return;

@@ -46,6 +46,7 @@ use super::{
     generations,
     log_storage::log_id,
     snapshot_data::DirLease,
+    stall::Stall,
     types::alias::{RaftLogId, StoredMembership},
 };
 use crate::{
@@ -85,6 +86,7 @@ pub struct GroupState {
 
     /// Its core was shut down, so nothing is applied any more.
     pub(super) stopped: AtomicBool,
+    pub stall: Arc<Stall>,
     metrics: Arc<Metrics>,
     /// Gets everything that is applied.
     recent: TailCache,
@@ -160,6 +162,7 @@ impl GroupState {
             newer: Mutex::default(),
             breaks: AtomicU64::new(0),
             stopped: AtomicBool::new(false),
+            stall: Arc::default(),
             metrics,
             recent,
             damage: DamageSignals::default(),

@@ -63,6 +63,14 @@ pub enum ReadFailure {
     LostPosition(String),
 }
 
+impl ReadFailure {
+    /// The read would have to wait for a disk that hangs.
+    #[must_use]
+    pub fn stalled() -> Self {
+        Self::Stopped("its disk is stalled".to_owned())
+    }
+}
+
 impl From<ReadIndexFailure> for ReadFailure {
     fn from(failure: ReadIndexFailure) -> Self {
         match failure {

@@ -83,6 +83,19 @@ impl Reader {
     /// # Errors
     /// [`ReadFailure`].
     pub async fn grant(&self, requested: &RequestedConsistency) -> Result<ReadGrant, ReadFailure> {
+        let granted = std::pin::pin!(self.wait_for_grant(requested));
+        // A caller that does not want to wait soon gets the answer that it has chosen.
+        if requested.on_unmet != OnUnmet::Wait && self.group.state().stall.is_sidelined() {
+            return granted.await;
+        }
+        let granted = self.group.state().stall.unless_sidelined(granted).await;
+        granted.unwrap_or_else(|| Err(ReadFailure::stalled()))
+    }
+
+    async fn wait_for_grant(
+        &self,
+        requested: &RequestedConsistency,
+    ) -> Result<ReadGrant, ReadFailure> {
         self.freshness.touch();
         let grant = self.level(requested).await?;
         let position_unmet = !self.reach_all(requested).await?

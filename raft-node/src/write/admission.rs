@@ -104,6 +104,16 @@ impl DiskAdmission {
             false => Ok(()),
         }
     }
+
+    /// Whether a leader that refuses appends accepts `bytes` of deletions of keys. It and a
+    /// majority of the voters must have enough of their reserves left.
+    #[must_use]
+    pub fn admit_deletions(&self, group: &Group, bytes: u64) -> bool {
+        let voters = group.vitals().voters;
+        let is_exhausted = |node: &&NodeId| self.builds.disks.of(**node).last_free_bytes.is_some();
+        let exhausted = voters.iter().filter(is_exhausted).count();
+        !refuses_appends(false, exhausted, voters.len()) && self.reserve.admit_deletions(bytes)
+    }
 }
 
 #[cfg(test)]

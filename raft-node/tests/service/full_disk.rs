@@ -7,13 +7,21 @@ use std::{
     time::Duration,
 };
 
+use quorate_local::until;
 use quorate_proto::{
     admin::v1::{RaiseLevelRequest, TriggerSnapshotRequest},
-    v1::{DeleteLogRequest, Effect, ErrorKind, Level, TrimLogRequest},
+    v1::{
+        AppendPart, AppendRequest, CreateLogRequest, DeleteLogRequest, Effect, ErrorKind, Level,
+        Record, TrimLogRequest,
+    },
 };
-use quorate_raft_node::runtime;
+use quorate_raft_node::{disk::volume, runtime};
 
-use super::{alarms, all, append, cluster::Cluster, create, read, refused};
+use super::{
+    alarms, all, append,
+    cluster::{Cluster, TIMEOUT},
+    create, read, refused,
+};
 use crate::service::append_if;
 
 /// Small files, so that a small disk holds them.
@@ -57,6 +65,23 @@ impl SmallDisk {
         while std::io::Write::write_all(&mut &file, &megabyte).is_ok() {}
     }
 
+    /// Waits for the node's reserve and spares, and then leaves a little less than the reserve.
+    async fn fill_nearly(&self) {
+        let has_settled = async || {
+            // A compaction that is under way would free space afterwards.
+            let free = volume::free_bytes(&self.0).ok();
+            runtime::sleep(Duration::from_millis(500)).await;
+            let is_ready = free == volume::free_bytes(&self.0).ok()
+                && fs::metadata(self.0.join("reserve")).is_ok_and(|f| f.len() >= 32 << 20)
+                && files(&self.0.join("log"), "spare") >= 2;
+            is_ready.then_some(()).ok_or("the node is still writing")
+        };
+        until(TIMEOUT, has_settled).await.expect("a reserve and spares");
+        let free = volume::free_bytes(&self.0).expect("a file system");
+        let file = fs::File::create(self.filler()).expect("a file");
+        volume::allocate(&file, free - (28 << 20)).expect("that much is free");
+    }
+
     fn free_space(&self) {
         fs::remove_file(self.filler()).expect("it is there");
     }
@@ -67,6 +92,17 @@ impl Drop for SmallDisk {
         // Also while a node that is about to exit uses it.
         let _ = Command::new("umount").arg("-l").arg(&self.0).output();
     }
+}
+
+/// The number of files below `dir` that have this extension and the size of a segment.
+fn files(dir: &Path, extension: &str) -> usize {
+    // The node removes files and directories meanwhile.
+    let paths = fs::read_dir(dir).into_iter().flatten().flatten().map(|entry| entry.path());
+    let counts = |path: &Path| {
+        path.extension().is_some_and(|found| found == extension)
+            && fs::metadata(path).is_ok_and(|file| file.len() == 16 << 20)
+    };
+    paths.map(|path| usize::from(counts(&path)) + files(&path, extension)).sum()
 }
 
 /// Three nodes on small disks.
@@ -302,4 +338,123 @@ async fn a_snapshot_without_space_is_postponed() {
     cluster.wait_for(0, "postpones it", |_| cluster.log(0).contains("snapshot is postponed")).await;
     disk.free_space();
     cluster.wait_for(0, "builds it", |group| group.snapshot_index > 0).await;
+}
+
+/// Nodes that have the logs "a" and "old", and would keep all of their Raft logs. The first
+/// `small` of them are on small disks.
+async fn with_long_logs(nodes: usize, small: usize) -> Option<(Cluster, Vec<SmallDisk>)> {
+    let cluster = Cluster::prepared(nodes);
+    let disks: Option<Vec<_>> = (0..small).map(|n| SmallDisk::at(&cluster.data_dir(n))).collect();
+    let disks = disks?;
+    let cluster = cluster.started(&SETTINGS.replace("retain_mb = 16", "retain_mb = 512")).await;
+    for n in 0..nodes {
+        cluster.wait_for(n, "has the highest level", |group| group.level == HIGHEST).await;
+    }
+    for log in ["a", "old"] {
+        create(&mut cluster.logs(cluster.leader().await), log).await;
+    }
+    Some((cluster, disks))
+}
+
+async fn append_to_old(cluster: &Cluster, megabytes: usize) {
+    for _ in 0..megabytes {
+        until(TIMEOUT, || append_megabyte(cluster, "old")).await.expect("there is space");
+    }
+}
+
+async fn delete_old(cluster: &Cluster) {
+    let delete = DeleteLogRequest { name: "old".to_owned(), incarnation: None };
+    cluster.logs(cluster.leader().await).delete_log(delete).await.expect("it needs no space");
+}
+
+async fn has_logged(cluster: &Cluster, n: usize, text: &str) {
+    cluster.wait_for(n, text, |_| cluster.log(n).contains(text)).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn leaders_and_followers_free_deleted_records_that_are_still_in_the_raft_log() {
+    let Some((cluster, disks)) = with_long_logs(3, 3).await else { return };
+    append_to_old(&cluster, 40).await;
+    for (n, disk) in disks.iter().enumerate() {
+        disk.fill_nearly().await;
+        has_logged(&cluster, n, "the disk is nearly full").await;
+    }
+    delete_old(&cluster).await;
+    for n in 0..3 {
+        has_logged(&cluster, n, "there is disk space again").await;
+    }
+    append_until_taken(&cluster, "last").await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_state_frees_deleted_records_in_the_newest_segment() {
+    let Some((cluster, _)) = with_long_logs(1, 0).await else { return };
+    append_to_old(&cluster, 10).await;
+    let segments = || files(&cluster.data_dir(0).join("groups"), "seg");
+    assert!(segments() > 0);
+    delete_old(&cluster).await;
+    cluster.wait_for(0, "frees the segment", |_| segments() == 0).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_deletion_reaches_a_follower_that_has_no_space_for_the_entries_before_it() {
+    let Some((mut cluster, disks)) = with_long_logs(3, 1).await else { return };
+    cluster.stop(0).await;
+    append_to_old(&cluster, 1).await;
+    cluster.run(0);
+    append_to_old(&cluster, 8).await;
+    let applied = cluster.applied(cluster.leader().await).await;
+    cluster.wait_for(0, "has caught up", |group| group.applied_index >= applied).await;
+    disks[0].fill_nearly().await;
+    append_to_old(&cluster, 130).await;
+    has_logged(&cluster, 0, "this replica is waiting for space").await;
+    delete_old(&cluster).await;
+    cluster.wait_for(0, "applies the deletion", |group| group.logs == 1).await;
+    has_logged(&cluster, 0, "there is disk space again").await;
+}
+
+/// Sets keys to values of `bytes`, or deletes them.
+fn change(log: &str, keys: impl Iterator<Item = usize>, bytes: Option<usize>) -> AppendRequest {
+    let record = |key| Record {
+        key: Some(format!("{key:06}").into()),
+        value: vec![7; bytes.unwrap_or(0)].into(),
+        deleted: bytes.is_none(),
+        ..Record::default()
+    };
+    let part =
+        AppendPart { log: log.into(), records: keys.map(record).collect(), ..Default::default() };
+    AppendRequest { part: Some(part), ..Default::default() }
+}
+
+async fn deleting_rows_frees_a_full_disk(row_bytes: usize) {
+    let Some((cluster, disks)) = with_long_logs(1, 1).await else { return };
+    let logs = &mut cluster.logs(0);
+    let table = Some(Default::default());
+    let request = CreateLogRequest { name: "t".into(), table, ..Default::default() };
+    logs.create_log(request).await.expect("a table");
+    let per_batch = 1_000_000 / row_bytes;
+    let batches = || (0..40).map(|n| n * per_batch..(n + 1) * per_batch);
+    for keys in batches() {
+        logs.append(change("t", keys, Some(row_bytes))).await.expect("there is space");
+    }
+    cluster.admin(0).trigger_snapshot(TriggerSnapshotRequest::default()).await.expect("a flush");
+    disks[0].fill_nearly().await;
+    append_until_full(&cluster).await;
+    refused(logs.append(change("a", 0..1, None)).await, ErrorKind::StorageFull);
+    for keys in batches() {
+        let request = change("t", keys.filter(|key| key % 20 != 0), None);
+        let delete = async || logs.clone().append(request.clone()).await;
+        until(TIMEOUT, delete).await.expect("deletions pass");
+    }
+    append_until_taken(&cluster, "last").await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn deleting_large_rows_frees_a_full_disk() {
+    deleting_rows_frees_a_full_disk(100_000).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn deleting_small_rows_frees_a_full_disk() {
+    deleting_rows_frees_a_full_disk(950).await;
 }

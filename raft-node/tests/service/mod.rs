@@ -22,6 +22,7 @@ mod forwarding;
 mod full_disk;
 mod fuzz;
 mod health;
+mod hung_disk;
 mod identity;
 mod levels;
 mod lost_data;

@@ -6,6 +6,7 @@ pub mod leaders;
 pub mod ownership;
 pub mod pipes;
 pub mod retention;
+pub mod stalls;
 
 use std::fmt;
 

@@ -291,6 +291,11 @@ impl Nemesis {
                 disk::set_sync_ticks(id, 1, *most);
                 self.lasting.push((now + ticks, Effect::Disk(id)));
             }
+            Fault::HungDisk { who, ticks } => {
+                let id = Self::up(cluster, *who)?;
+                disk::hang(id);
+                self.lasting.push((now + ticks, Effect::Disk(id)));
+            }
             Fault::ReadFlips { who, ticks } => {
                 let id = Self::up(cluster, *who)?;
                 flip_reads(id, true);

@@ -59,6 +59,8 @@ pub enum Fault {
     Stall { who: Who, ticks: u64 },
     /// Syncs of its disk take long.
     SlowDisk { who: Who, most: u64, ticks: u64 },
+    /// No sync of its disk ends.
+    HungDisk { who: Who, ticks: u64 },
     /// What it reads of its state has flipped bits.
     ReadFlips { who: Who, ticks: u64 },
     /// Its clocks run faster or slower.
@@ -128,6 +130,7 @@ impl fmt::Display for Fault {
             Self::SlowDisk { who, most, ticks } => {
                 write!(f, "slow disk of {who} for {ticks}: up to {most}")
             }
+            Self::HungDisk { who, ticks } => write!(f, "hung disk of {who} for {ticks}"),
             Self::ReadFlips { who, ticks } => write!(f, "flipped bits read on {who} for {ticks}"),
             Self::Drift { who, ppm } => write!(f, "clock of {who} {ppm} ppm fast"),
             Self::WallClock { who, ms } => write!(f, "wall clock of {who} off by {ms} ms"),
@@ -183,6 +186,7 @@ impl Fault {
             Self::SlowLink { .. } => "slow-link",
             Self::Stall { .. } => "stall",
             Self::SlowDisk { .. } => "slow-disk",
+            Self::HungDisk { .. } => "hung-disk",
             Self::ReadFlips { .. } => "read-flips",
             Self::Drift { .. } => "drift",
             Self::WallClock { .. } => "wall-clock",

@@ -2,6 +2,7 @@
 //! run can be tried again with fewer.
 
 mod fault;
+mod hung_disks;
 mod moves;
 mod sites;
 mod splits;
@@ -58,6 +59,9 @@ pub fn draw(seed: &Seed, shape: &Shape, theme: Option<Theme>, from: u64, to: u64
     let kinds = theme.unwrap_or(drawn).draw_kinds(&mut seed);
     if let Some(theme) = theme.filter(|theme| theme.has_sites()) {
         return sites::draw(&mut seed, shape, theme, &kinds, from..to);
+    }
+    if theme == Some(Theme::HungDisks) {
+        return hung_disks::draw(&mut seed, shape, from);
     }
     let mut planned = Vec::new();
     let mut at = from;

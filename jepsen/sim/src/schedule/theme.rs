@@ -56,6 +56,8 @@ pub enum Theme {
     Splits,
     /// Five to nine nodes with placement: the same, with moves and lost zones.
     Placement,
+    /// The disks of one, two or all nodes hang for most of the run.
+    HungDisks,
     /// Three chained sites, with one of the next four themes.
     Sites,
     /// Faults within and between sites, and of runners. The next three have these, too.
@@ -82,6 +84,7 @@ impl Theme {
         ("members", Self::Members),
         ("splits", Self::Splits),
         ("placement", Self::Placement),
+        ("hung-disks", Self::HungDisks),
         ("sites", Self::Sites),
         ("mirror", Self::Mirror),
         ("switch", Self::Switch),
@@ -115,6 +118,7 @@ impl Theme {
     pub fn faults(self) -> BTreeSet<&'static str> {
         let kinds = self.kinds();
         let mut names: BTreeSet<_> = kinds.iter().map(|kind| KINDS[*kind]).collect();
+        names.extend((self == Self::HungDisks).then_some("hung-disk"));
         if names.contains("death-after-vote") {
             names.extend(["bridge", "slow-link", "kill"]);
         }
@@ -137,6 +141,7 @@ impl Theme {
             Self::Mixed | Self::Splits | Self::Placement => (0..KINDS.len()).collect(),
             Self::Power => vec![0, 1, 2, 2, 3, 11],
             Self::Partition => vec![5, 5, 6, 7, 17],
+            Self::HungDisks => vec![1],
             Self::Vote => vec![16],
             Self::Time => vec![4, 4, 12, 13],
             Self::Network => vec![7, 8, 9, 10],

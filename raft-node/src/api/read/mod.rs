@@ -271,6 +271,10 @@ fn check_running(
         return Err(ApiError::shutting_down());
     }
     replica.check_present()?;
+    // A tail would get no more records here.
+    if replica.group().state().stall.is_sidelined() && replica.group().leader().is_some() {
+        return Err(crate::read::ReadFailure::stalled().into());
+    }
     context.access.authorize(context, credentials, request).map(drop)
 }
 

@@ -209,7 +209,8 @@ fn standings(
 ) -> Vec<verdict::Group> {
     let full = verdict::full_nodes(alarms);
     let standings = groups.iter().filter(|group| !group.voters.is_empty()).map(|group| {
-        let mut behind = group.voters.iter().copied().filter(|node| is_behind(group, *node));
+        let lags = |node: &NodeId| is_behind(group, *node) || verdict::is_stalled(alarms, *node);
+        let mut behind = group.voters.iter().copied().filter(lags);
         verdict::Group {
             number: group.number,
             has_logs: !is_placed || group.number != 0,

@@ -74,6 +74,12 @@ pub(super) fn full_nodes(alarms: &[ShownAlarm]) -> BTreeSet<NodeId> {
     full.filter_map(|alarm| alarm.node).collect()
 }
 
+pub(super) fn is_stalled(alarms: &[ShownAlarm], node: NodeId) -> bool {
+    alarms
+        .iter()
+        .any(|alarm| alarm.name == AlarmKind::DiskStalled.name() && alarm.node == Some(node))
+}
+
 fn full_disks(alarms: &[ShownAlarm]) -> String {
     let nodes: Vec<String> = full_nodes(alarms).iter().map(NodeId::to_string).collect();
     match nodes.as_slice() {
@@ -162,7 +168,10 @@ pub(super) fn summarize(
     let late = late
         .map(|group| (group.spare().and_then(|n| n.checked_sub(group.behind)), group.first_behind));
     if let Some((left, Some(node))) = late.min() {
-        let cause = and_down(format!("node {node} has not caught up"));
+        let cause = and_down(match is_stalled(alarms, node) {
+            true => format!("the disk of node {node} is stalled"),
+            false => format!("node {node} has not caught up"),
+        });
         return degraded(&cause, left.map(|left| left.min(spare)));
     }
     if !missing.is_empty() {

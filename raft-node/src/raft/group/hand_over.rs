@@ -16,6 +16,12 @@ const CHECKS: u32 = 40;
 const REQUESTS: u32 = 5;
 
 impl Group {
+    /// Whether `node` is another node, and has not reported a stalled disk in the last minute.
+    #[must_use]
+    pub fn may_hand_over_to(&self, node: NodeId) -> bool {
+        node != self.node_id() && self.disks.of(node).health.accepts_hand_over()
+    }
+
     /// Hands the leadership to the most advanced other voter, and waits until that leads. Does nothing if this
     /// node does not lead, or if nobody else can.
     pub async fn hand_over(&self) {
@@ -25,7 +31,7 @@ impl Group {
             if vitals.role != Role::Leader {
                 return;
             }
-            let others = vitals.voters.iter().filter(|id| **id != self.node_id());
+            let others = vitals.voters.iter().filter(|id| self.may_hand_over_to(**id));
             let Some(to) = others.max_by_key(|id| vitals.matched.get(id).copied()) else { return };
             if self.request(*to).await {
                 return;
@@ -34,8 +40,12 @@ impl Group {
     }
 
     /// Hands the leadership to this voter. A leader that has requested that proposes nothing more, so any
-    /// other voter gets it if this one does not take it soon.
+    /// other voter gets it if this one does not take it soon. Does nothing unless
+    /// [`Self::may_hand_over_to`] holds.
     pub async fn hand_over_to(&self, to: NodeId) {
+        if !self.may_hand_over_to(to) {
+            return;
+        }
         let _handing_over = self.handing_over();
         for _ in 0..REQUESTS {
             if self.request(to).await {

@@ -10,6 +10,7 @@ mod timers;
 
 use std::{
     collections::BTreeMap,
+    pin::pin,
     sync::{Arc, atomic::Ordering},
     time::Duration,
 };
@@ -37,6 +38,7 @@ use super::{
     types::{Completion, EntryData, TypeConfig},
 };
 use crate::{
+    disk::health::Disks,
     member::{Listed, NodeId},
     raft::tail_cache::TailCache,
 };
@@ -107,6 +109,7 @@ pub struct Group {
     /// The vote, the role, the leader and the members. Closes with the core.
     changes: watch::Receiver<changes::Metrics>,
     restraints: Arc<Mutex<timers::Restraints>>,
+    disks: Arc<Disks>,
 }
 
 impl Group {
@@ -120,7 +123,33 @@ impl Group {
         leader_lease: Duration,
     ) -> Self {
         let changes = changes::follow(&raft);
-        Self { id, raft, state, leader_lease, changes, restraints: Arc::default() }
+        Self {
+            id,
+            raft,
+            state,
+            leader_lease,
+            changes,
+            restraints: Arc::default(),
+            disks: Arc::default(),
+        }
+    }
+
+    /// Keeps hand-overs away from the nodes whose `disks` are not well.
+    #[must_use]
+    pub fn knowing(self, disks: Arc<Disks>) -> Self {
+        Self { disks, ..self }
+    }
+
+    /// To be called at each check of the disk. A stalled replica that does not lead sends its
+    /// callers elsewhere.
+    pub fn set_stalled(&self, is_stalled: bool) {
+        let stall = &self.state.stall;
+        stall.set_stalled(is_stalled);
+        let is_sidelined = is_stalled && self.role() != Role::Leader;
+        stall.set_sidelined(is_sidelined);
+        if is_sidelined {
+            stall.abandon_proposals(self.leader().as_ref());
+        }
     }
 
     /// The same core, with the state of the group `id` instead of its own.
@@ -171,6 +200,12 @@ impl Group {
         entry: Bytes,
         done: impl FnOnce(Result<Vec<Outcome>, WriteFailure>) + Send + 'static,
     ) -> Result<(), WriteFailure> {
+        if self.state.stall.is_sidelined() {
+            done(Err(WriteFailure::NotLeader(self.leader())));
+            return Ok(());
+        }
+        let proposal = self.state.stall.track(Box::new(done));
+        let done = move |answer| proposal.answer(answer);
         let this = self.clone();
         let completion =
             Completion::new(move |result: openraft::raft::ClientWriteResult<TypeConfig>| {
@@ -196,7 +231,9 @@ impl Group {
     /// Neither the core's own role nor a lease is enough.
     pub async fn read_index(&self, timeout: Duration) -> Result<LogPoint, ReadIndexFailure> {
         let option = LinearizerOption::from(ReadPolicy::ReadIndex).with_wait_timeout(timeout);
-        match self.raft.get_read_linearizer(option).await {
+        let asked = pin!(self.raft.get_read_linearizer(option));
+        let answer = self.state.stall.unless_sidelined(asked).await;
+        match answer.ok_or_else(|| ReadIndexFailure::NotLeader(self.leader()))? {
             Ok(linearizer) => {
                 let id = *linearizer.read_log_id().log_id();
                 Ok(LogPoint { term: Term(term_of(&id)), index: LogIndex(id.index()) })

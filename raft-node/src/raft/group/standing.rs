@@ -8,7 +8,10 @@ use quorate_state_machine::types::{LogIndex, Term};
 use super::Group;
 use crate::{
     member::NodeId,
-    raft::types::{TypeConfig, alias::RaftLogId},
+    raft::{
+        stall::Caller,
+        types::{TypeConfig, alias::RaftLogId},
+    },
 };
 
 type Metrics = openraft::RaftMetrics<TypeConfig>;
@@ -102,11 +105,16 @@ impl Group {
         let metrics = metrics.borrow_watched();
         let role = self.role_in(&metrics);
         let commit_index = metrics.local_committed.as_ref().map_or(0, RaftLogId::index);
-        Standing { role, leader: leader_in(&metrics, role), commit_index: LogIndex(commit_index) }
+        Standing {
+            role,
+            leader: self.leader_in(&metrics, role),
+            commit_index: LogIndex(commit_index),
+        }
     }
 
     fn role_in(&self, metrics: &Metrics) -> Role {
-        let fresh = quorum_ack_age(metrics).is_some_and(|age| age <= self.leader_lease);
+        let fresh = quorum_ack_age(metrics).is_some_and(|age| age <= self.leader_lease)
+            && self.state.stall.leader_since(Term(metrics.current_term)).is_none();
         match metrics.state {
             ServerState::Leader if fresh => Role::Leader,
             // An isolated leader reports itself as the leader for as long as it is isolated.
@@ -114,6 +122,17 @@ impl Group {
             ServerState::Candidate => Role::Candidate,
             ServerState::Learner | ServerState::Shutdown => Role::Learner,
         }
+    }
+
+    /// Names this node only if `role` is [`Role::Leader`].
+    fn leader_in(&self, metrics: &Metrics, role: Role) -> Option<Leader> {
+        let term = Term(metrics.current_term);
+        let known = metrics.current_leader.filter(|id| *id != metrics.id || role == Role::Leader);
+        let known = known.map(|node| Caller { term, node });
+        let Caller { term, node: id } = self.state.stall.leader_since(term).or(known)?;
+        let node = metrics.membership_config.membership().get_node(&id);
+        let client_address = node.map(|node| node.address.client.clone()).unwrap_or_default();
+        Some(Leader { id, client_address, term })
     }
 
     /// The node that claims to lead, and its address for peers. This may be this node, even without
@@ -134,7 +153,7 @@ impl Group {
         let metrics = self.raft.metrics().borrow_watched().clone();
         let quorum_ack_age = quorum_ack_age(&metrics);
         let role = self.role_in(&metrics);
-        let leader = leader_in(&metrics, role);
+        let leader = self.leader_in(&metrics, role);
         let membership = metrics.membership_config.membership();
         let index = |id: &Option<RaftLogId>| LogIndex(id.as_ref().map_or(0, RaftLogId::index));
         GroupVitals {
@@ -169,12 +188,4 @@ fn quorum_ack_age(metrics: &Metrics) -> Option<Duration> {
         return Some(Duration::ZERO);
     }
     metrics.last_quorum_acked.map(|at| (*at).elapsed())
-}
-
-/// The leader in the metrics. Names this node only if `role` is [`Role::Leader`].
-fn leader_in(metrics: &Metrics, role: Role) -> Option<Leader> {
-    let id = metrics.current_leader.filter(|id| *id != metrics.id || role == Role::Leader)?;
-    let node = metrics.membership_config.membership().get_node(&id);
-    let client_address = node.map(|node| node.address.client.clone()).unwrap_or_default();
-    Some(Leader { id, client_address, term: Term(metrics.current_term) })
 }

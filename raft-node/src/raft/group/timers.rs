@@ -14,6 +14,7 @@ use crate::{raft::settings::Timing, runtime};
 #[derive(Default)]
 pub(super) struct Restraints {
     stands_back: bool,
+    is_stuck: bool,
     /// The number of [`HandingOver`] guards.
     hand_overs: u32,
 }
@@ -56,6 +57,14 @@ impl Group {
         self.switch_elections();
     }
 
+    /// A replica that can't write or apply its entries starts no elections.
+    pub fn set_stuck(&self, is_stuck: bool) {
+        let was_stuck = std::mem::replace(&mut self.restraints.lock().is_stuck, is_stuck);
+        if was_stuck != is_stuck {
+            self.switch_elections();
+        }
+    }
+
     /// A leader whose transfer takes longer than an election timeout stands for election again. That is wrong while
     /// the caller keeps trying to hand the group over, because this node may be about to stop.
     pub(super) fn handing_over(&self) -> HandingOver<'_> {
@@ -67,8 +76,10 @@ impl Group {
     fn switch_elections(&self) {
         // The lock is held to the end, so that an older decision never overwrites a newer one.
         let restraints = self.restraints.lock();
-        let enabled =
-            !restraints.stands_back && restraints.hand_overs == 0 && !self.may_be_mistaken();
+        let enabled = !restraints.stands_back
+            && !restraints.is_stuck
+            && restraints.hand_overs == 0
+            && !self.may_be_mistaken();
         let switches = self.raft.runtime_config();
         // Setting the switch wakes the core.
         if switches.is_elect_enabled() != enabled {

@@ -165,6 +165,7 @@ impl StateMachine {
         {
             // Nothing was written. The store accepts writes again when there is space.
             tracing::error!(group = self.state.group.0, %error, "the state is waiting for disk space");
+            self.state.stall.applies.advance();
             runtime::sleep(FULL_DISK_RETRY).await;
             result = elsewhere().await;
         }
@@ -242,6 +243,7 @@ impl StateMachine {
                 done if self.state.stopped.load(Ordering::Relaxed) => return done,
                 Err(error) if volume::reports_full_disk(&error.to_string()) => {
                     tracing::error!(group = self.state.group.0, %error, "the state is waiting for disk space");
+                    self.state.stall.applies.advance();
                     runtime::sleep(FULL_DISK_RETRY).await;
                 }
                 done => return done,
@@ -279,6 +281,8 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         Strm: Stream<Item = io::Result<EntryResponder<TypeConfig>>> + Unpin + OptionalSend,
     {
         let entries: Vec<EntryResponder<TypeConfig>> = entries.try_collect().await?;
+        let stall = self.state.stall.clone();
+        let _busy = stall.applies.begin();
         let end = entries.last().map_or(0, |(entry, _)| entry.log_id.index + 1);
         let mut payloads = Payloads::new(self.read_piece.clone(), end);
         let mut chunk = Vec::new();
@@ -298,6 +302,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
             chunk.push((entry, responder));
             if bytes >= MAX_APPLY_BYTES || may_divide {
                 self.apply_chunk(&mut chunk).await?;
+                stall.applies.advance();
                 bytes = 0;
             }
         }

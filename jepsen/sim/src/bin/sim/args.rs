@@ -97,8 +97,8 @@ pub struct Shape {
     /// For how long there are faults, in simulated milliseconds.
     #[arg(long, default_value_t = 6000)]
     pub fault_ms: u64,
-    /// Kinds of faults: mixed, power, partition, vote, time, network, snapshot, flips, members, splits or placement
-    /// [default: drawn from the seed]. For three chained sites: mirror, switch, promotion, offline, or
+    /// Kinds of faults: mixed, power, partition, vote, time, network, snapshot, flips, members, splits, placement or
+    /// hung-disks [default: drawn from the seed]. For three chained sites: mirror, switch, promotion, offline, or
     /// sites for any of these.
     #[arg(long)]
     pub theme: Option<String>,

@@ -13,7 +13,7 @@ const CHECK_EVERY: Duration = Duration::from_secs(1);
 
 /// Resolves when a group's state accepts no writes because it can't be flushed, and more disk space
 /// would not help. RocksDB would silently wait, and every append with it.
-pub(super) async fn until_stalled(replicas: &Replicas) -> Fatal {
+pub async fn until_unwritable(replicas: &Replicas) -> Fatal {
     loop {
         runtime::next_beat(CHECK_EVERY).await;
         for group in replicas.local_groups() {

@@ -1,0 +1,66 @@
+//! Which commands a leader accepts while disks are full.
+
+use quorate_proto::v1::ErrorKind;
+use quorate_state_machine::{batch::only_deletes, command::Command, types::LogName};
+
+use super::errors::ApiError;
+use crate::{raft::group::Group, write::admission::DiskAdmission};
+
+/// Refuses a command that stores records, unless they all delete keys of tables. In another log, a
+/// deletion frees nothing.
+pub(super) fn check(
+    disk: &DiskAdmission,
+    group: &Group,
+    command: &Command,
+) -> Result<(), ApiError> {
+    if !needs_disk_space(command) {
+        return Ok(());
+    }
+    let Err(full) = disk.check(group) else { return Ok(()) };
+    let Some(logs) = deletes_from(command) else { return Err(full.into()) };
+    let view = group.view()?;
+    for name in logs {
+        if view.log(name)?.is_none_or(|log| log.table.is_none()) {
+            return Err(full.into());
+        }
+    }
+    if disk.admit_deletions(group, command.encoded_len() as u64) {
+        return Ok(());
+    }
+    let message = format!(
+        "{full}. Too little of the reserve is left for these deletions, which had no effect; \
+         try again shortly, with fewer keys"
+    );
+    Err(ApiError::of(ErrorKind::StorageFull, message))
+}
+
+/// Whether a command stores records. All other commands still work when disks are full, and some
+/// free space.
+fn needs_disk_space(command: &Command) -> bool {
+    match command {
+        Command::Append(_) => true,
+        Command::Step { parts, .. } => !parts.is_empty(),
+        Command::CopyLogs(copy) => copy.logs.iter().any(|log| !log.batches.is_empty()),
+        Command::MirrorLogs(mirror) => mirror.logs.iter().any(|log| !log.batches.is_empty()),
+        Command::As { command, .. } => needs_disk_space(command),
+        _ => false,
+    }
+}
+
+/// The logs that get records from a command, if all of these are deletions.
+fn deletes_from(command: &Command) -> Option<Vec<&LogName>> {
+    match command {
+        Command::Append(parts) | Command::Step { parts, .. } => {
+            parts.iter().map(|part| only_deletes(&part.batch.bytes).then_some(&part.log)).collect()
+        }
+        Command::MirrorLogs(mirror) => {
+            let updates = mirror.logs.iter().filter(|log| !log.batches.is_empty());
+            let names = updates.map(|log| {
+                log.batches.iter().all(|copied| only_deletes(&copied.batch())).then_some(&log.name)
+            });
+            names.collect()
+        }
+        Command::As { command, .. } => deletes_from(command),
+        _ => None,
+    }
+}
