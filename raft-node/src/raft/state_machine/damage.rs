@@ -138,6 +138,8 @@ impl GroupState {
             if !self.damage.report_wrapped(error) {
                 break;
             }
+            // The disk answers, so the node stays in service for its other groups.
+            self.stall.applies.advance();
             runtime::sleep(POLL).await;
             if !self.damage.is_replacing.load(Ordering::Acquire) {
                 waited += POLL;
