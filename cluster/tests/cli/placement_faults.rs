@@ -85,6 +85,7 @@ fn a_leaving_node_keeps_its_replica_unless_it_was_down_when_it_was_removed() {
         assert_eq!(voters(c), [1, 2, 3]);
         silent_ms(c, 3) > 3000
     });
+    wait_for_text(&cluster, "status", "Placement is blocked: group 1: no other node can take");
     insist(&cluster, "member remove 3 --catch-up-timeout 50s");
     assert_eq!(voters(&cluster), [1, 2]);
 }
@@ -140,9 +141,7 @@ fn a_refused_copy_is_shown_and_goes_to_another_node() {
     let from = voters(&cluster)[0];
     let line = format!("group move 1 --from {from} --to {} --catch-up-timeout 1s", idle[0]);
     cluster.fails(&words(&line), 1);
-    cluster.wait("the empty replica", |c| {
-        c.json(&["status"])["nodes"][idle[0] - 1]["groups"][1].is_object()
-    });
+    cluster.wait("the empty replica", |_| replica.join("CURRENT").exists());
     fs::write(replica.join("incoming"), "").unwrap();
     insist(&cluster, &format!("node drain {} --end", idle[0]));
 

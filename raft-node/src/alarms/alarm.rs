@@ -72,7 +72,7 @@ alarms! {
     VotersMissing: "voters_missing" false 60
         "With placement: a group has fewer voters up than it should have."
         "Start the nodes that are down, or add nodes. `quorate placement` shows what the repair waits for.";
-    PlacementBlocked: "placement_blocked" false 10
+    PlacementBlocked: "placement_blocked" false 5
         "With placement: a move is stuck or was given up, or a replica that has to move has no target."
         "`quorate placement` shows each obstacle. Moves are planned again automatically.";
     ZoneMajority: "zone_majority" false 3

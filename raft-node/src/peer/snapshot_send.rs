@@ -89,6 +89,8 @@ pub(super) async fn send(
                     to = to.node_id,
                     "the snapshot is damaged, and is not sent: {e}"
                 );
+                let why = format!("the snapshot of node {} is damaged: {e}", client.me().node_id);
+                client.transfers(group).failed(to.node_id, why, true);
                 return Err(Unreachable::from_string(e).into());
             }
             let source = TypeConfig::err_from_error(&e);

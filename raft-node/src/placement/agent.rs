@@ -106,6 +106,11 @@ async fn take(
             "the disk of node {} was stalled within the last minute",
             step.hand_over_to
         );
+        if step.promote != 0 {
+            // Only this leader has kept the entries after the new replica's snapshot. With a
+            // hand-over before that replica could be promoted, the copy would begin again.
+            group.plan_change(&change(step.promote, 0, LogIndex(step.members_index))).await?;
+        }
         group.hand_over_to(step.hand_over_to).await;
         return Ok(());
     }

@@ -71,7 +71,9 @@ pub(super) fn next(placed: &PlacedGroup, groups: u32, survey: &Survey) -> Next {
             .iter()
             .filter(|other| other.voter && other.answers && other.node_id != remove);
         match others.max_by_key(|other| (is_usable(other.node_id), other.matched_index)) {
-            Some(other) => Next::Step(*leader, MoveStep { hand_over_to: other.node_id, ..empty }),
+            Some(other) => {
+                Next::Step(*leader, MoveStep { hand_over_to: other.node_id, promote, ..empty })
+            }
             None if promote != 0 => Next::Step(*leader, MoveStep { promote, ..empty }),
             None => Next::Blocked("no other voter can lead the group".to_owned()),
         }
