@@ -1,6 +1,9 @@
 //! Placement when nodes leave, stay down, or can't take a replica.
 
-use std::fs;
+use std::{
+    fs,
+    time::{Duration, Instant},
+};
 
 use serde_json::{Value, json};
 
@@ -210,8 +213,15 @@ fn the_move_of_a_busy_group_exceeds_its_rate_to_catch_up() {
     let line = format!("group move 1 --from {} --to {to}", voters(&cluster)[0]);
     let _moving = Guard(cluster.command(&words(&line)).spawn().unwrap());
     cluster.wait("the copy", |c| placement(c)["moves"][0]["copied_bytes"].as_u64() > Some(0));
-    append();
-    cluster.wait("the end of the move", |c| voters(c).contains(&to));
+    // An election restarts the copy, so the appends continue.
+    let mut next_append = Instant::now();
+    cluster.wait("the end of the move", |c| {
+        if Instant::now() >= next_append {
+            append();
+            next_append = Instant::now() + Duration::from_secs(12);
+        }
+        voters(c).contains(&to)
+    });
     let log = fs::read_to_string(cluster.path(&format!("node{to}.log"))).unwrap();
     assert!(log.contains("a move exceeds placement.move_mb_per_s"), "{log}");
 }
