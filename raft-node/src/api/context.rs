@@ -323,7 +323,7 @@ impl Context {
         let rules = GroupRules::of(self, group);
         let receiver = self.submit(group, command)?;
         let done = deadline.run(accept(group, receiver, answer), Effect::Unknown).await;
-        done.map_err(|error| rules.review(error))
+        done.map_err(|error| rules.review(error.in_group(group)))
     }
 
     /// Where a write took effect, for its answer. `incarnation` is 0 for a write to several logs.
