@@ -74,6 +74,7 @@ func perform[T any](
 	ctx, cancel := c.limited(ctx)
 	defer cancel()
 	deadline, hasDeadline := ctx.Deadline()
+	lastMoment := min(time.Until(deadline)/4, time.Second)
 	write := call.requested == nil
 	var to endpoint
 	if call.requested != nil {
@@ -113,6 +114,8 @@ func perform[T any](
 		}
 		pause := pauseAfter(number, hints.isNewLeader(err), err, rand.Float64())
 		isFinal := call.requested != nil && call.requested.prefers(err)
+		// A wrong address rarely recovers in the last moment, and an attempt that is cut short has an unknown effect.
+		isFinal = isFinal || err.wrongCluster && hasDeadline && time.Until(deadline) < lastMoment
 		if isFinal || !mayRepeat(err, call.repeatable) || hasDeadline && pause >= time.Until(deadline)-worthATry {
 			return none, to, betterReason(reason, err).withEffect(err.Effect)
 		}

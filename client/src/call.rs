@@ -201,8 +201,9 @@ impl Client {
             // `after_unknown` may have changed the effect to unknown. If the doubtful attempt
             // before this one could be repeated, so can this one.
             earlier_unknown |= error.effect() == Effect::Unknown;
-            let is_final =
-                self.pinned().is_some() || call.requested.is_some_and(|a| is_final(a, &error));
+            let is_final = self.pinned().is_some()
+                || call.requested.is_some_and(|a| is_final(a, &error))
+                || retry::ends_at_wrong_cluster(&error, began.elapsed(), self.timeout());
             let left = deadline.saturating_duration_since(runtime::now());
             let left = left.saturating_sub(WORTH_A_TRY);
             let (policy, new_leader) = (&self.shared.retry, hints.is_new_leader(&error));

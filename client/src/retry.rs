@@ -125,6 +125,13 @@ impl RetryPolicy {
     }
 }
 
+/// Whether a call that may take `timeout` should end with `error` after `spent`. A wrong address
+/// rarely recovers in the last moment, and an attempt that is cut short has an unknown effect.
+pub(crate) fn ends_at_wrong_cluster(error: &Error, spent: Duration, timeout: Duration) -> bool {
+    let last_moment = (timeout / 4).min(Duration::from_secs(1));
+    error.is_wrong_cluster() && spent >= timeout - last_moment
+}
+
 /// Where a retry of `error` has the best chance.
 #[must_use]
 pub fn target(error: &Error) -> Target {

@@ -105,8 +105,10 @@ impl FailedAttempts {
         };
         let astray = self.failures.iter().rfind(|failure| failure.is_wrong_cluster());
         let error = match (astray, reason) {
-            // A redirect or a timeout does not show why the leader was not reached.
-            (Some(astray), _) if is_redirect(&error) || is_own_timeout(&error) => {
+            // These errors don't show why the client reached no node that could serve it.
+            (Some(astray), _)
+                if is_redirect(&error) || error.is_unreached() || is_own_timeout(&error) =>
+            {
                 error.because_of_wrong_cluster(astray)
             }
             (_, Some(reason)) if says_more(reason) => {

@@ -220,7 +220,10 @@ impl Driver {
     fn lost(&mut self, connection: &mut Connection, error: Error, delivered: bool) -> Result<()> {
         tracing::debug!(log = self.log, endpoint = %connection.endpoint, %error, "an append stream broke");
         self.window.disconnected(delivered);
-        if !error.is_retryable() {
+        let spent = self.window.oldest().map(|at| at.elapsed()).unwrap_or_default();
+        if !error.is_retryable()
+            || retry::ends_at_wrong_cluster(&error, spent, self.delivery_timeout)
+        {
             return Err(error);
         }
         let new_leader = connection.hints.is_new_leader(&error);
