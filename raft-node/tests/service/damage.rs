@@ -46,8 +46,9 @@ fn marker(offset: u64) -> String {
 /// The files with this extension in `dir` and below it, without snapshots.
 fn files(dir: &Path, extension: &str) -> Vec<PathBuf> {
     let mut found = Vec::new();
-    for entry in fs::read_dir(dir).expect("a directory") {
-        let path = entry.expect("an entry").path();
+    // A running node may just have removed the directory.
+    for entry in fs::read_dir(dir).into_iter().flatten().flatten() {
+        let path = entry.path();
         if path.is_dir() && !path.ends_with("snapshots") {
             found.extend(files(&path, extension));
         } else if path.extension().is_some_and(|end| end == extension) {
@@ -208,13 +209,17 @@ impl Scene {
 }
 
 async fn three_damaged_replicas_end_up_whole(kind: Kind) {
-    let mut scene = Scene::filled(kind, &format!("{SCRUB}{SHORT_LOG}")).await;
+    let mut scene = Scene::filled(kind, &format!("{NO_SCRUB}{SHORT_LOG}")).await;
     for n in 0..3 {
         scene.purged(n).await;
     }
     for n in 0..3 {
+        // A running node could take the block from its cache, or compact the file away.
+        scene.cluster.kill(n);
         scene.damage(n, 10 * (n as u64 + 1));
+        scene.cluster.write_config(n, &format!("{SCRUB}{SHORT_LOG}"));
     }
+    (0..3).for_each(|n| scene.cluster.run(n));
     for n in 0..3 {
         scene.repaired(n, "group 0").await;
         scene.assert_whole(n).await;
@@ -326,16 +331,17 @@ async fn other_damage_replaces_the_state_while_appends_continue() {
     let mut scene = Scene::filled(TABLE, &format!("{SCRUB}{SHORT_LOG}")).await;
     let leader = scene.cluster.leader().await;
     scene.purged(leader).await;
-    let damage = async || {
-        damage_text(&scene.state_files(leader, "sst"), LOG).then_some(()).ok_or("none has it")
-    };
-    until(TIMEOUT, damage).await.expect("a file with the log's row");
     let append_until_repaired = async || {
-        scene.append(20).await;
+        // A compaction may replace the file before the scrub has read it.
+        if scene.cluster.metric(leader, "quorate_damage_found_total").await == 0.0 {
+            damage_text(&scene.state_files(leader, "sst"), LOG);
+        }
+        scene.append(5).await;
         let repairs = scene.cluster.metric(leader, "quorate_damage_repaired_total").await;
         (repairs > 0.0).then_some(()).ok_or("nothing is repaired")
     };
     until(TIMEOUT, append_until_repaired).await.expect("a repair");
+    scene.repaired(leader, "group 0").await;
     scene.append(1).await;
     scene.serves(leader).await;
     scene.assert_whole(leader).await;
@@ -364,9 +370,11 @@ async fn a_state_that_cannot_be_opened_is_replaced_at_the_start() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_lone_node_rebuilds_its_state_from_its_raft_log() {
-    let mut scene = Scene::filled(TABLE, SCRUB).await;
-    (1..3).for_each(|n| scene.cluster.kill(n));
+    let mut scene = Scene::filled(TABLE, NO_SCRUB).await;
+    (0..3).for_each(|n| scene.cluster.kill(n));
     scene.damage(0, 20);
+    scene.cluster.write_config(0, SCRUB);
+    scene.cluster.run(0);
     scene.repaired(0, "group 0").await;
     scene.assert_whole(0).await;
 }

@@ -10,9 +10,9 @@ use rocksdb::{
 };
 use self_cell::self_cell;
 
-use super::{Guard, fronts::Fronts, hot_rows::HotRows};
+use super::{Guard, fronts::Fronts, hot_rows::HotRows, options::MIN_BLOB_BYTES};
 use crate::{
-    keys::Key,
+    keys::{BATCH, Key},
     planted,
     store::SegmentFiles,
     view::{View, ViewError, Visit, VisitKey},
@@ -28,6 +28,42 @@ fn storage(error: rocksdb::Error) -> ViewError {
 /// The state as of the last write.
 pub(super) struct Live<'a>(pub &'a DB);
 
+impl Live<'_> {
+    /// Scans batches, and shows a damaged blob as zeros. Users of this view need only the keys and
+    /// pointers of batches, and a trim must be able to remove one that is damaged on all replicas.
+    fn scan_batches(&self, from: &[u8], to: &[u8], visit: &mut Visit<'_>) -> Result<(), ViewError> {
+        let mut next = Key::from_slice(from);
+        loop {
+            let rows = self.0.raw_iterator_opt(range(&next, to));
+            let mut advance = |key: &[u8], value: &[u8]| {
+                next = Key::from_slice(key);
+                next.push(0);
+                visit(key, value)
+            };
+            let Err(error) = scan(rows, &mut advance) else { return Ok(()) };
+            if !is_damaged_blob(&error) {
+                return Err(error);
+            }
+            // The failed step has verified the blocks that lead to this key.
+            let mut unverified = range(&next, to);
+            unverified.set_verify_checksums(false);
+            unverified.fill_cache(false);
+            let mut rows = self.0.raw_iterator_opt(unverified);
+            rows.seek_to_first();
+            next = Key::from_slice(rows.key().ok_or(error)?);
+            if visit(&next, &[0; MIN_BLOB_BYTES as usize]).is_break() {
+                return Ok(());
+            }
+            next.push(0);
+        }
+    }
+}
+
+fn is_damaged_blob(error: &ViewError) -> bool {
+    let ViewError::Corrupt { why, .. } = error else { return false };
+    why.to_lowercase().contains("blob") && !why.contains(".sst")
+}
+
 impl View for Live<'_> {
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>, ViewError> {
         let value = self.0.get_pinned(key).map_err(storage)?;
@@ -37,6 +73,9 @@ impl View for Live<'_> {
     fn scan(&self, from: &[u8], to: &[u8], visit: &mut Visit<'_>) -> Result<(), ViewError> {
         if from >= to {
             return Ok(());
+        }
+        if from.first() == Some(&BATCH) {
+            return self.scan_batches(from, to, visit);
         }
         scan(self.0.raw_iterator_opt(range(from, to)), visit)
     }
