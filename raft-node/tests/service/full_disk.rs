@@ -16,6 +16,7 @@ use quorate_proto::{
     },
 };
 use quorate_raft_node::{disk::volume, runtime};
+use quorate_state_machine::level::FormatLevel;
 
 use super::{
     alarms, all, append,
@@ -28,7 +29,7 @@ use crate::service::append_if;
 const SETTINGS: &str = "[disk]\nreserve_mb = 32\n[log]\nsegment_mb = 16\nretain_mb = 16\n\
                         [state]\nmemtable_mb = 4\n";
 
-const HIGHEST: u32 = quorate_state_machine::level::FormatLevel::HIGHEST.0;
+const HIGHEST: u32 = FormatLevel::HIGHEST.0;
 
 const DISK_MB: u64 = 320;
 
@@ -348,7 +349,7 @@ async fn with_long_logs(nodes: usize, small: usize) -> Option<(Cluster, Vec<Smal
     let disks = disks?;
     let cluster = cluster.started(&SETTINGS.replace("retain_mb = 16", "retain_mb = 512")).await;
     for n in 0..nodes {
-        cluster.wait_for(n, "has the highest level", |group| group.level == HIGHEST).await;
+        cluster.wait_for(n, "can have tables", |group| group.level >= FormatLevel::TABLES.0).await;
     }
     for log in ["a", "old"] {
         create(&mut cluster.logs(cluster.leader().await), log).await;
