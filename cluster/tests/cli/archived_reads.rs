@@ -343,7 +343,9 @@ fn damaged_batches_are_repaired_from_the_archive() {
     log.cluster.wait("the node is up", |c| c.quorate(&["log", "describe", "l"]).status.success());
     assert!(log.run("read l") == records, "the reader gets the records from the archive");
     log.cluster.wait("a repair", |c| c.quorate(&["verify", "--deep"]).status.success());
-    log.cluster.wait("its alarm", |c| text(&c.quorate(&["status"]).stdout).contains("was damage"));
+    log.cluster.wait("its alarm", |c| {
+        text(&c.quorate(&["status"]).stdout).contains("copied from the archive")
+    });
     fs::remove_dir_all(&log.folder).expect("the archive");
     assert!(log.run("read l") == records, "the node has the records again");
 }

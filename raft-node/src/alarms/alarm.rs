@@ -106,8 +106,8 @@ alarms! {
         "Appends were refused in the last minute because too many were in flight."
         "Reduce the clients' concurrency, or spread the logs over more groups and machines.";
     DamageRepaired: "damage_repaired" false 0
-        "Damaged data on a node was repaired automatically less than a day ago."
-        "Check that node's disk and memory. The status page lists each repair.";
+        "Damaged data on a node was repaired, or its damaged snapshot was replaced by an intact one, less than a day ago."
+        "Check the disk and memory of the node that had it. The status page lists each repair.";
     Rebuilt: "rebuilt" false 0
         "The node's data was damaged or differed from the others', and it was rebuilt \
          automatically less than a day ago (`membership.auto_replace`)."

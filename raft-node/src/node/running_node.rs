@@ -232,7 +232,8 @@ fn watch(
         rebuilt_ms,
         damage: Box::new({
             let repair = context.repair.clone();
-            move || repair.findings.alarms()
+            let me = context.node_id;
+            move || repair.findings.alarms(me)
         }),
         max_contact_age: election_max * 2,
         election_min: Duration::from_millis(config.raft.election_min_ms),

@@ -111,7 +111,7 @@ impl Findings {
                 subject: subject.clone(),
                 found_ms: self.now_ms(),
                 repaired_ms: None,
-                outcome: "the repair is in progress".to_owned(),
+                outcome: "it is looking for an intact copy".to_owned(),
             });
             self.totals.lock().found += 1;
         }
@@ -183,20 +183,22 @@ impl Findings {
         ScrubStatus { last_pass_ms: history.last_pass_ms, damage }
     }
 
-    /// The alarms that apply. Of several about the same node and group, the last one counts.
+    /// The alarms that apply. Of several about one node and group, the last one counts.
     #[must_use]
-    pub fn alarms(&self) -> Vec<(About, String)> {
+    pub fn alarms(&self, me: NodeId) -> Vec<(About, String)> {
         let history = self.history.lock();
         let since_ms = self.now_ms().saturating_sub(DAY_MS);
         let recent = history.repaired.iter().filter(|done| done.repaired_ms > Some(since_ms));
         let alarm = |Finding { subject, repaired_ms, outcome, .. }: &Finding| match repaired_ms {
             Some(_) => (
                 (AlarmKind::DamageRepaired, subject.other_node(), None),
-                format!("There was damage in {subject}: {outcome}."),
+                format!("Node {me} found damage in {subject}: {outcome}."),
             ),
             None => (
                 (AlarmKind::DataDamaged, subject.other_node(), subject.group()),
-                format!("There is damage in {subject}: {outcome}."),
+                format!(
+                    "Node {me} found damage in {subject}, which is not repaired yet: {outcome}."
+                ),
             ),
         };
         recent.chain(&history.open).map(alarm).collect()
