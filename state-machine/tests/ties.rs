@@ -2,7 +2,7 @@
 
 use quorate_state_machine::{
     command::*,
-    cursor::{Ack, CursorName},
+    cursor::{Ack, CursorName, Mode, Start},
     level::FormatLevel,
     limits::{JOINT_STEP_KEPT_MS, MAX_TIES_PER_LOG},
     outcome::Refused,
@@ -114,4 +114,16 @@ fn an_upgraded_group_knows_what_it_may_have_missed() {
         pass_a_week(&mut group);
         assert!(!has_gap(&group));
     }
+}
+
+#[test]
+fn a_worker_that_holds_its_claim_through_the_upgrade_may_have_a_dead_letter_log() {
+    let mut group = with_logs(FormatLevel::SPLITS, &["jobs", "failed"]);
+    let mut ordered = claim_with(None);
+    ordered.ask.create = Some((Mode::Ordered, Start::Oldest));
+    group.ok(ordered.clone());
+    group.ok(RaiseLevel { level: FormatLevel::SAFEGUARDS, version: "0.9.0".to_owned() });
+    assert_eq!(ties(&group), ["jobs unknown"]);
+    group.ok(ordered);
+    assert!(ties(&group).is_empty(), "its next claim shows that it has none");
 }

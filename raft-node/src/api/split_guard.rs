@@ -3,8 +3,12 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
-use quorate_proto::{route::Layout, v1::ErrorKind};
+use quorate_proto::{
+    route::Layout,
+    v1::{Effect, ErrorKind},
+};
 use quorate_state_machine::{
+    level::FormatLevel,
     split::ties::Tie,
     store::ReadView,
     types::{GroupId, LogName},
@@ -12,6 +16,7 @@ use quorate_state_machine::{
 
 use super::{
     access::Caller,
+    admin::until,
     context::{Context, Deadline},
     errors::ApiError,
     read,
@@ -34,6 +39,14 @@ pub(super) async fn view(
     id: GroupId,
     deadline: Deadline,
 ) -> Result<ReadView, ApiError> {
+    let replica = context.replicas.get(id)?;
+    let has_its_level = || {
+        let standing = context.levels.of(replica.group());
+        let is_rising = standing.level < FormatLevel::SAFEGUARDS
+            && standing.accepted >= FormatLevel::SAFEGUARDS;
+        (!is_rising).then_some(())
+    };
+    until(deadline, has_its_level).await.map_err(|_| ApiError::deadline(Effect::None))?;
     let view = read::view(context, id, None, deadline).await?.state;
     let since = view.ties_recorded_since()?;
     let age_ms = since.map(|since| context.access.wall_ms().abs_diff(since.at.0));
@@ -125,8 +138,8 @@ fn describe(log: &LogName, tie: &Tie) -> String {
             cursor.as_str()
         ),
         Tie::DeadLetters { cursor, target: None } => format!(
-            "the split may separate log {log:?} from the dead-letter log of its cursor {:?} \
-             (restart one of its workers, so that the cluster learns which log that is)",
+            "the split may separate log {log:?} from a dead-letter log of its cursor {:?} \
+             (restart one of its workers, so that the cluster learns whether it has one, and which)",
             cursor.as_str()
         ),
     }

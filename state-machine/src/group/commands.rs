@@ -136,7 +136,7 @@ impl Replicated for RaiseLevel {
         if level > group.level {
             (group.level, group.version) = (level, version.to_owned());
         }
-        ties::record::begin(session, earlier_level);
+        ties::record::begin(session, earlier_level)?;
         Ok(Done::accepted(None, session.group.level))
     }
 }

@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 
 use super::{CursorDescription, Reader};
 use crate::{
-    archive::CURSOR_PREFIX,
+    cursor::is_consumer,
     keys::{self, CURSOR},
     outcome::LogDescription,
     types::{Incarnation, LogName, TimestampMs},
@@ -104,8 +104,4 @@ impl<V: View> Reader<V> {
             log => Ok((incarnation, log)),
         }
     }
-}
-
-fn is_consumer(cursor: &str) -> bool {
-    !cursor.starts_with(CURSOR_PREFIX) && !cursor.starts_with(crate::cursor::PROGRESS_PREFIX)
 }

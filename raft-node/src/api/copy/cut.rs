@@ -260,7 +260,7 @@ impl Cut<'_> {
         let mut info = logs::info(self.known.group, &log);
         (info.producers, info.local_incarnation) = (0, 0);
         let mut tied = if self.known.for_link { self.view.stored_ties(&log)? } else { Vec::new() };
-        tied.retain(|tie| tie.other().is_none_or(|other| self.known.matches(other)));
+        tied.retain(|tie| tie.other().is_some_and(|other| self.known.matches(other)));
         let mut state = LogState {
             info: Some(info),
             owner: exported.owner.map(|owner| owner.to_string()).unwrap_or_default(),

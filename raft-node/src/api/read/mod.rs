@@ -93,7 +93,7 @@ async fn confirm_replica(
             format!(
                 "this node can't confirm that its replica of group {id} has not been moved away, \
                  because it reaches no majority. Ask another node, or accept what it has with \
-                 SERVE_AND_MARK (quorate read --unconfirmed)"
+                 SERVE_AND_MARK (on the command line: read --unconfirmed)"
             ),
         )),
     }

@@ -26,7 +26,8 @@ pub enum Tie {
     /// Both were changed in one atomic step. This lasts for [`JOINT_STEP_KEPT_MS`].
     Step { other: LogName, at: TimestampMs },
     /// A cursor's workers have a dead-letter log. This lasts as long as the cursor. The target is
-    /// `None` if they have not named it since the group began to record ties.
+    /// `None` if they may have one, and have not named it since
+    /// the group began to record ties.
     DeadLetters { cursor: CursorName, target: Option<LogName> },
 }
 

@@ -5,8 +5,8 @@ use crate::{
     apply::Session,
     codec::owned,
     command::{CommandView, CursorId, PartView},
-    cursor::Ack,
-    keys,
+    cursor::{Ack, Cursor, CursorName, Mode, is_consumer},
+    keys::{self, CURSOR, Key},
     level::FormatLevel,
     limits::MAX_TIES_PER_LOG,
     outcome::{Accepted, Refused},
@@ -111,7 +111,10 @@ pub(crate) fn note<V: View>(
         (CommandView::ClaimRecords(claim), Ok(_)) if claim.ask.max_deliveries.is_some() => {
             dead_letters(session, &claim.id, None)
         }
-        (CommandView::DeleteCursor(delete), Ok(_)) => forget_cursor(session, &delete.id),
+        (CommandView::ClaimRecords(claim), Ok(_)) => {
+            forget(session, &claim.id, |tie| tie.other().is_none())
+        }
+        (CommandView::DeleteCursor(delete), Ok(_)) => forget(session, &delete.id, |_| true),
         _ => Ok(()),
     }
 }
@@ -155,9 +158,15 @@ fn dead_letters<V: View>(
     Ok(())
 }
 
-fn forget_cursor<V: View>(session: &mut Session<'_, V>, id: &CursorId) -> Result<(), ViewError> {
+/// Removes a cursor's tie if it is outdated.
+fn forget<V: View>(
+    session: &mut Session<'_, V>,
+    id: &CursorId,
+    is_outdated: fn(&Tie) -> bool,
+) -> Result<(), ViewError> {
     if let Some(mut row) = Row::load(session, id.log.as_str())?
         && let Some(slot) = row.ties.iter().position(|tie| tie.cursor() == Some(&id.name))
+        && is_outdated(&row.ties[slot])
     {
         row.ties.remove(slot);
         row.store(session);
@@ -167,11 +176,41 @@ fn forget_cursor<V: View>(session: &mut Session<'_, V>, id: &CursorId) -> Result
 
 /// Notes the moment if the group has just reached the level that records ties, and may have missed
 /// some.
-pub(crate) fn begin<V: View>(session: &mut Session<'_, V>, earlier_level: FormatLevel) {
+pub(crate) fn begin<V: View>(
+    session: &mut Session<'_, V>,
+    earlier_level: FormatLevel,
+) -> Result<(), ViewError> {
     let begins = earlier_level < FormatLevel::SAFEGUARDS && session.has(FormatLevel::SAFEGUARDS);
     if begins && session.group.logs > 1 {
         let row = RecordedSince { at: session.now(), earlier_level }.encode();
         session.fold(&row);
         session.set_row(keys::ties_since(), Some(row.into()));
+        note_running_workers(session)?;
     }
+    Ok(())
+}
+
+/// The worker of an ordered cursor keeps its claim for as long as it runs. Until the cursor's next
+/// claim, nothing shows whether it has a dead-letter log, so it is assumed to have one.
+fn note_running_workers<V: View>(session: &mut Session<'_, V>) -> Result<(), ViewError> {
+    let damaged = || ViewError::corrupt("the key of a cursor", "it names no cursor of a log");
+    for (key, row) in session.scan(&Key::from_slice(&[CURSOR]), &Key::from_slice(&[CURSOR + 1]))? {
+        let name = keys::parse_cursor(&key).map_err(|_| damaged())?;
+        if name.is_empty() || !is_consumer(name) {
+            continue;
+        }
+        let cursor = Cursor::decode(&row).map_err(ViewError::damaged("the row of a cursor"))?;
+        let is_claimed = cursor.claims.iter().any(|claim| claim.expires_ms > session.lease_time());
+        if cursor.mode != Mode::Ordered || !is_claimed {
+            continue;
+        }
+        let incarnation = u64::from_be_bytes(*key[1..].first_chunk().ok_or_else(damaged)?);
+        // The scan still shows the cursors of a log that this batch of entries has deleted.
+        let Some(log) = session.row(&keys::name(Incarnation(incarnation)))? else { continue };
+        let log = std::str::from_utf8(&log).ok().and_then(|log| LogName::new(log).ok());
+        let name = CursorName::new(name).map_err(|_| damaged())?;
+        let id = CursorId { log: log.ok_or_else(damaged)?, incarnation: None, name };
+        dead_letters(session, &id, None)?;
+    }
+    Ok(())
 }
