@@ -187,7 +187,7 @@ impl Monitor {
                 .is_some_and(|at| now_ms.saturating_sub(at) < DAY_MS),
             // A disk that can't be queried doesn't count as full.
             volume,
-            is_stalled: self.sources.disks.is_stalled(),
+            stalled: self.sources.disks.is_stalled().then_some(me),
             is_full: self.sources.reserve.is_full(),
             certificate_left: (self.sources.certificate_left)(),
             refused_files: (self.sources.refused_files)(),

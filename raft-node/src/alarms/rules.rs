@@ -52,8 +52,8 @@ pub struct Facts {
     pub is_rebuilt: bool,
     /// There is too little disk space for appends.
     pub is_full: bool,
-    /// A write to the disk does not end.
-    pub is_stalled: bool,
+    /// This node, if a write to its disk does not end.
+    pub stalled: Option<NodeId>,
     /// How long its certificate is still valid; `None` without one.
     pub certificate_left: Option<Duration>,
     /// Why its certificate files are not in force.
@@ -136,8 +136,8 @@ impl Facts {
         } else if self.is_full {
             found.push((here(AlarmKind::DiskFull), "The disk is full.".to_owned()));
         }
-        if self.is_stalled {
-            let text = "The disk is stalled: a write does not end.".to_owned();
+        if let Some(node) = self.stalled {
+            let text = format!("The disk of node {node} is stalled: a write does not end.");
             found.push((here(AlarmKind::DiskStalled), text));
         }
         match self.certificate_left {

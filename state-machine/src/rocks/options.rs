@@ -192,7 +192,9 @@ impl StoreOptions {
         options.set_paranoid_checks(true);
         options.set_max_background_jobs(2);
         options.set_keep_log_file_num(2);
-        options.set_log_level(LogLevel::Warn);
+        // RocksDB writes its warning about slow flushes under a lock that every view needs. On a
+        // disk that hangs, that would block all threads of the node.
+        options.set_log_level(LogLevel::Error);
         options.set_stats_dump_period_sec(0);
         options
     }

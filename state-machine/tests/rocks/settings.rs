@@ -30,7 +30,7 @@ fn writes_are_short_and_nothing_is_allocated_ahead() {
 #[test]
 fn checksums_are_computed_in_hardware() {
     let dir = temp();
-    // A store logs only warnings.
+    // A store logs only errors.
     drop(rocksdb::DB::open_default(dir.path()).expect("a database"));
     let log = fs::read_to_string(dir.path().join("LOG")).expect("RocksDB's own log");
     assert!(log.contains("Fast CRC32 supported: Supported on x86"), "{log}");
