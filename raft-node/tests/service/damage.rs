@@ -87,7 +87,7 @@ impl Scene {
         let cluster = Cluster::start(3, &format!("reads.cache_mb = 1\n{settings}")).await;
         let incarnation = create(&mut cluster.logs(cluster.leader().await), LOG).await;
         for n in 0..3 {
-            cluster.wait_for(n, "has its level", |now| now.level == FormatLevel::HIGHEST.0).await;
+            cluster.wait_for(n, "shares segments", |now| now.level >= FormatLevel::SEALS.0).await;
         }
         Self { cluster, kind, incarnation, records: 0 }
     }
