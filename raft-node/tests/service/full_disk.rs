@@ -83,6 +83,22 @@ impl SmallDisk {
         volume::allocate(&file, free - (28 << 20)).expect("that much is free");
     }
 
+    /// The same, and also takes what the node frees without a deletion.
+    async fn keep_nearly_full(&self) {
+        self.fill_nearly().await;
+        for round in 0.. {
+            // A full node takes a step each second.
+            runtime::sleep(Duration::from_secs(4)).await;
+            let free = volume::free_bytes(&self.0).expect("a file system");
+            if free < 30 << 20 {
+                return;
+            }
+            let path = self.filler().with_extension(round.to_string());
+            let file = fs::File::create(path).expect("a file");
+            volume::allocate(&file, free - (28 << 20)).expect("that much is free");
+        }
+    }
+
     fn free_space(&self) {
         fs::remove_file(self.filler()).expect("it is there");
     }
@@ -439,7 +455,7 @@ async fn deleting_rows_frees_a_full_disk(row_bytes: usize) {
         logs.append(change("t", keys, Some(row_bytes))).await.expect("there is space");
     }
     cluster.admin(0).trigger_snapshot(TriggerSnapshotRequest::default()).await.expect("a flush");
-    disks[0].fill_nearly().await;
+    disks[0].keep_nearly_full().await;
     append_until_full(&cluster).await;
     refused(logs.append(change("a", 0..1, None)).await, ErrorKind::StorageFull);
     for keys in batches() {
