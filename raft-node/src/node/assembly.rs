@@ -287,7 +287,7 @@ pub(super) async fn assemble_showing<L: RaftLog + LogSize>(
         groups.host().await?;
         runtime::spawn(Groups::keep_hosting(Arc::downgrade(&groups)));
         start_placement(&host, &placement);
-        runtime::spawn(crate::write::quotas::run(placement.clone()));
+        runtime::spawn(crate::placement::quotas::run(placement.clone()));
     }
     host.set_fresh_groups(groups.fresh().iter().map(|id| id.0));
     runtime::spawn(access::maintain(context.clone()));

@@ -15,6 +15,7 @@
 //! - `lease`: how long a node serves reads without knowing whether its replica has moved.
 //! - `survey`: collects reports; `agent`: answers, on every node.
 //! - `spare`: whether the groups can do without a node or a zone.
+//! - `quotas`: tells each group what principals store in the others.
 
 mod agent;
 mod controller;
@@ -25,6 +26,7 @@ pub mod lease;
 mod map;
 pub mod plan;
 mod progress;
+pub mod quotas;
 mod setbacks;
 mod silences;
 mod spare;
@@ -40,15 +42,15 @@ use quorate_proto::{admin::v1::PlacementMap, raft::v1::Silences};
 use quorate_state_machine::command::SetPlacement;
 use tokio::sync::Notify;
 
-use self::status::Status;
 pub use self::survey::Survey;
+use self::{quotas::StorageByGroup, status::Status};
 use crate::{
     disk::reserve::Reserve,
     member::NodeId,
     peer::{builds::Builds, client::PeerClient, endpoint::PeerEndpoint},
     replicas::Replicas,
     runtime::Instant,
-    write::{admission::Admission, quotas::StorageByGroup},
+    write::admission::Admission,
 };
 
 /// A node's settings for placement.

@@ -3,7 +3,6 @@
 //! - `admission`: limits the bytes of commands in flight, and refuses appends while disks are full.
 //! - `proposer`: merges waiting commands into Raft entries.
 //! - `levels`: raises a group's format level once all its members support the new format.
-//! - `quotas`: tells each group what principals store in the others.
 //! - `splits`: deletes the logs that a split has moved to another group.
 //!
 //! Never here: gRPC and files, validation of requests (`api`), and any decision on whether a
@@ -11,6 +10,5 @@
 pub mod admission;
 pub mod levels;
 pub mod proposer;
-pub mod quotas;
 pub mod retention;
 pub mod splits;

@@ -22,13 +22,13 @@ use tokio::sync::oneshot::{self, error::TryRecvError};
 
 pub use self::figures::StorageByGroup;
 use self::figures::Totals;
-use super::proposer::Answer;
+use super::Placement;
 use crate::{
     peer::transport::PeerAddress,
-    placement::Placement,
     raft::group::{Group, Role},
     replicas::Replica,
     runtime::{self, Instant},
+    write::proposer::Answer,
 };
 
 /// The pause between rounds while any principal has a quota, and while none has.
