@@ -90,6 +90,9 @@ impl SmallDisk {
             // A full node takes a step each second.
             runtime::sleep(Duration::from_secs(4)).await;
             let free = volume::free_bytes(&self.0).expect("a file system");
+            // A reserve that the node has released is left to it.
+            let has_reserve = self.0.join("reserve").exists();
+            let free = if has_reserve { free } else { free.saturating_sub(32 << 20) };
             if free < 30 << 20 {
                 return;
             }
@@ -106,6 +109,11 @@ impl SmallDisk {
 
 impl Drop for SmallDisk {
     fn drop(&mut self) {
+        if std::thread::panicking() {
+            let usage = Command::new("du").args(["-am", "--threshold=1M"]).arg(&self.0).output();
+            let usage = usage.map(|done| done.stdout).unwrap_or_default();
+            eprintln!("MiB in use, of {DISK_MB}:\n{}", String::from_utf8_lossy(&usage));
+        }
         // Also while a node that is about to exit uses it.
         let _ = Command::new("umount").arg("-l").arg(&self.0).output();
     }
@@ -419,7 +427,8 @@ async fn a_deletion_reaches_a_follower_that_has_no_space_for_the_entries_before_
     cluster.stop(0).await;
     append_to_old(&cluster, 1).await;
     cluster.run(0);
-    append_to_old(&cluster, 8).await;
+    // Appends resume only with half a reserve more than where they ended.
+    append_to_old(&cluster, 48).await;
     let applied = cluster.applied(cluster.leader().await).await;
     cluster.wait_for(0, "has caught up", |group| group.applied_index >= applied).await;
     disks[0].fill_nearly().await;
@@ -450,7 +459,7 @@ async fn deleting_rows_frees_a_full_disk(row_bytes: usize) {
     let request = CreateLogRequest { name: "t".into(), table, ..Default::default() };
     logs.create_log(request).await.expect("a table");
     let per_batch = 1_000_000 / row_bytes;
-    let batches = || (0..40).map(|n| n * per_batch..(n + 1) * per_batch);
+    let batches = || (0..50).map(|n| n * per_batch..(n + 1) * per_batch);
     for keys in batches() {
         logs.append(change("t", keys, Some(row_bytes))).await.expect("there is space");
     }
