@@ -327,7 +327,7 @@ type Principal struct {
 	// Rate limits, per second and per node. Absent: unlimited.
 	AppendsPerS *uint64 `protobuf:"varint,4,opt,name=appends_per_s,json=appendsPerS,proto3,oneof" json:"appends_per_s,omitempty"`
 	BytesPerS   *uint64 `protobuf:"varint,5,opt,name=bytes_per_s,json=bytesPerS,proto3,oneof" json:"bytes_per_s,omitempty"`
-	// Storage quota: maximum bytes in the logs that it created, in each group. Appends beyond the quota are refused with
+	// Storage quota: maximum bytes in the logs that it created, in all groups. Appends beyond the quota are refused with
 	// QUOTA_EXCEEDED, whoever sends them. In a change, absent leaves the limit as it is, and 0 removes it. Requires
 	// format level 5.
 	StoredBytes *uint64 `protobuf:"varint,6,opt,name=stored_bytes,json=storedBytes,proto3,oneof" json:"stored_bytes,omitempty"`
@@ -552,7 +552,10 @@ type ChangeAccessRequest struct {
 	ExpectedRevision *uint64 `protobuf:"varint,3,opt,name=expected_revision,json=expectedRevision,proto3,oneof" json:"expected_revision,omitempty"`
 	// Whether calls without a principal are refused from then on. Absent: as before; the first change
 	// turns it on.
-	Enforced      *bool `protobuf:"varint,4,opt,name=enforced,proto3,oneof" json:"enforced,omitempty"`
+	Enforced *bool `protobuf:"varint,4,opt,name=enforced,proto3,oneof" json:"enforced,omitempty"`
+	// For a change that forbids nothing: waits only a few seconds for groups and members, and names
+	// those that lack it. A change that only adds tokens always does so.
+	AllowPartial  bool `protobuf:"varint,5,opt,name=allow_partial,json=allowPartial,proto3" json:"allow_partial,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -615,14 +618,23 @@ func (x *ChangeAccessRequest) GetEnforced() bool {
 	return false
 }
 
+func (x *ChangeAccessRequest) GetAllowPartial() bool {
+	if x != nil {
+		return x.AllowPartial
+	}
+	return false
+}
+
 type ChangeAccessResponse struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Revision uint64                 `protobuf:"varint,1,opt,name=revision,proto3" json:"revision,omitempty"`
 	// Members that did not confirm the change in time. Their reads may still be authorized by older rules, for
 	// at most the time that their setting auth.max_rules_age_s allows.
 	UnconfirmedNodes []uint64 `protobuf:"varint,2,rep,packed,name=unconfirmed_nodes,json=unconfirmedNodes,proto3" json:"unconfirmed_nodes,omitempty"`
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// See `allow_partial`. These groups get the change as soon as they have a leader.
+	MissingGroups []uint32 `protobuf:"varint,3,rep,packed,name=missing_groups,json=missingGroups,proto3" json:"missing_groups,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ChangeAccessResponse) Reset() {
@@ -665,6 +677,13 @@ func (x *ChangeAccessResponse) GetRevision() uint64 {
 func (x *ChangeAccessResponse) GetUnconfirmedNodes() []uint64 {
 	if x != nil {
 		return x.UnconfirmedNodes
+	}
+	return nil
+}
+
+func (x *ChangeAccessResponse) GetMissingGroups() []uint32 {
+	if x != nil {
+		return x.MissingGroups
 	}
 	return nil
 }
@@ -951,7 +970,9 @@ type StatusResponse struct {
 	// Sorted by name, then by group.
 	Links []*LinkStatus `protobuf:"bytes,20,rep,name=links,proto3" json:"links,omitempty"`
 	// The map as this node has applied it. Absent without placement. With it, `groups` has only this node's replicas.
-	Placement     *PlacementMap `protobuf:"bytes,21,opt,name=placement,proto3" json:"placement,omitempty"`
+	Placement *PlacementMap `protobuf:"bytes,21,opt,name=placement,proto3" json:"placement,omitempty"`
+	// Absent if the node's release does not scrub.
+	Scrub         *ScrubStatus `protobuf:"bytes,25,opt,name=scrub,proto3" json:"scrub,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1129,6 +1150,13 @@ func (x *StatusResponse) GetLinks() []*LinkStatus {
 func (x *StatusResponse) GetPlacement() *PlacementMap {
 	if x != nil {
 		return x.Placement
+	}
+	return nil
+}
+
+func (x *StatusResponse) GetScrub() *ScrubStatus {
+	if x != nil {
+		return x.Scrub
 	}
 	return nil
 }
@@ -3791,6 +3819,141 @@ func (x *ReplicaProgress) GetMatchedIndex() uint64 {
 	return 0
 }
 
+// A node's background check of its stored data. Times are milliseconds since the Unix epoch.
+type ScrubStatus struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// When the last complete pass ended. Absent before the first one.
+	LastPassMs *uint64 `protobuf:"varint,1,opt,name=last_pass_ms,json=lastPassMs,proto3,oneof" json:"last_pass_ms,omitempty"`
+	// The damage that is not repaired yet, and the latest repairs. The oldest is first.
+	Damage        []*DamageReport `protobuf:"bytes,2,rep,name=damage,proto3" json:"damage,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ScrubStatus) Reset() {
+	*x = ScrubStatus{}
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[48]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ScrubStatus) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ScrubStatus) ProtoMessage() {}
+
+func (x *ScrubStatus) ProtoReflect() protoreflect.Message {
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[48]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ScrubStatus.ProtoReflect.Descriptor instead.
+func (*ScrubStatus) Descriptor() ([]byte, []int) {
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{48}
+}
+
+func (x *ScrubStatus) GetLastPassMs() uint64 {
+	if x != nil && x.LastPassMs != nil {
+		return *x.LastPassMs
+	}
+	return 0
+}
+
+func (x *ScrubStatus) GetDamage() []*DamageReport {
+	if x != nil {
+		return x.Damage
+	}
+	return nil
+}
+
+type DamageReport struct {
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	FoundMs uint64                 `protobuf:"varint,1,opt,name=found_ms,json=foundMs,proto3" json:"found_ms,omitempty"`
+	// Absent for the Raft log, which all groups share.
+	Group *uint32 `protobuf:"varint,2,opt,name=group,proto3,oneof" json:"group,omitempty"`
+	// What was damaged. It names no log.
+	What string `protobuf:"bytes,3,opt,name=what,proto3" json:"what,omitempty"`
+	// Absent while the damage lasts.
+	RepairedMs *uint64 `protobuf:"varint,4,opt,name=repaired_ms,json=repairedMs,proto3,oneof" json:"repaired_ms,omitempty"`
+	// How it was repaired, or why it is not repaired yet.
+	Outcome       string `protobuf:"bytes,5,opt,name=outcome,proto3" json:"outcome,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DamageReport) Reset() {
+	*x = DamageReport{}
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[49]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DamageReport) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DamageReport) ProtoMessage() {}
+
+func (x *DamageReport) ProtoReflect() protoreflect.Message {
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[49]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DamageReport.ProtoReflect.Descriptor instead.
+func (*DamageReport) Descriptor() ([]byte, []int) {
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{49}
+}
+
+func (x *DamageReport) GetFoundMs() uint64 {
+	if x != nil {
+		return x.FoundMs
+	}
+	return 0
+}
+
+func (x *DamageReport) GetGroup() uint32 {
+	if x != nil && x.Group != nil {
+		return *x.Group
+	}
+	return 0
+}
+
+func (x *DamageReport) GetWhat() string {
+	if x != nil {
+		return x.What
+	}
+	return ""
+}
+
+func (x *DamageReport) GetRepairedMs() uint64 {
+	if x != nil && x.RepairedMs != nil {
+		return *x.RepairedMs
+	}
+	return 0
+}
+
+func (x *DamageReport) GetOutcome() string {
+	if x != nil {
+		return x.Outcome
+	}
+	return ""
+}
+
 type DiskStatus struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	DataDir string                 `protobuf:"bytes,1,opt,name=data_dir,json=dataDir,proto3" json:"data_dir,omitempty"`
@@ -3809,7 +3972,7 @@ type DiskStatus struct {
 
 func (x *DiskStatus) Reset() {
 	*x = DiskStatus{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[48]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3821,7 +3984,7 @@ func (x *DiskStatus) String() string {
 func (*DiskStatus) ProtoMessage() {}
 
 func (x *DiskStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[48]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3834,7 +3997,7 @@ func (x *DiskStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiskStatus.ProtoReflect.Descriptor instead.
 func (*DiskStatus) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{48}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *DiskStatus) GetDataDir() string {
@@ -3890,7 +4053,7 @@ type TransferLeaderRequest struct {
 
 func (x *TransferLeaderRequest) Reset() {
 	*x = TransferLeaderRequest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[49]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3902,7 +4065,7 @@ func (x *TransferLeaderRequest) String() string {
 func (*TransferLeaderRequest) ProtoMessage() {}
 
 func (x *TransferLeaderRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[49]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3915,7 +4078,7 @@ func (x *TransferLeaderRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeaderRequest.ProtoReflect.Descriptor instead.
 func (*TransferLeaderRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{49}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *TransferLeaderRequest) GetGroup() uint32 {
@@ -3942,7 +4105,7 @@ type TransferLeaderResponse struct {
 
 func (x *TransferLeaderResponse) Reset() {
 	*x = TransferLeaderResponse{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[50]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3954,7 +4117,7 @@ func (x *TransferLeaderResponse) String() string {
 func (*TransferLeaderResponse) ProtoMessage() {}
 
 func (x *TransferLeaderResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[50]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3967,7 +4130,7 @@ func (x *TransferLeaderResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeaderResponse.ProtoReflect.Descriptor instead.
 func (*TransferLeaderResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{50}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *TransferLeaderResponse) GetLeader() *quoratev1.LeaderHint {
@@ -3986,7 +4149,7 @@ type TriggerSnapshotRequest struct {
 
 func (x *TriggerSnapshotRequest) Reset() {
 	*x = TriggerSnapshotRequest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[51]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3998,7 +4161,7 @@ func (x *TriggerSnapshotRequest) String() string {
 func (*TriggerSnapshotRequest) ProtoMessage() {}
 
 func (x *TriggerSnapshotRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[51]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4011,7 +4174,7 @@ func (x *TriggerSnapshotRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TriggerSnapshotRequest.ProtoReflect.Descriptor instead.
 func (*TriggerSnapshotRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{51}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *TriggerSnapshotRequest) GetGroup() uint32 {
@@ -4031,7 +4194,7 @@ type TriggerSnapshotResponse struct {
 
 func (x *TriggerSnapshotResponse) Reset() {
 	*x = TriggerSnapshotResponse{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[52]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4043,7 +4206,7 @@ func (x *TriggerSnapshotResponse) String() string {
 func (*TriggerSnapshotResponse) ProtoMessage() {}
 
 func (x *TriggerSnapshotResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[52]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4056,7 +4219,7 @@ func (x *TriggerSnapshotResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TriggerSnapshotResponse.ProtoReflect.Descriptor instead.
 func (*TriggerSnapshotResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{52}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *TriggerSnapshotResponse) GetSnapshotIndex() uint64 {
@@ -4075,7 +4238,7 @@ type MarkDigestRequest struct {
 
 func (x *MarkDigestRequest) Reset() {
 	*x = MarkDigestRequest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[53]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4087,7 +4250,7 @@ func (x *MarkDigestRequest) String() string {
 func (*MarkDigestRequest) ProtoMessage() {}
 
 func (x *MarkDigestRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[53]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4100,7 +4263,7 @@ func (x *MarkDigestRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MarkDigestRequest.ProtoReflect.Descriptor instead.
 func (*MarkDigestRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{53}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *MarkDigestRequest) GetGroup() uint32 {
@@ -4121,7 +4284,7 @@ type MarkDigestResponse struct {
 
 func (x *MarkDigestResponse) Reset() {
 	*x = MarkDigestResponse{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[54]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4133,7 +4296,7 @@ func (x *MarkDigestResponse) String() string {
 func (*MarkDigestResponse) ProtoMessage() {}
 
 func (x *MarkDigestResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[54]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4146,7 +4309,7 @@ func (x *MarkDigestResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MarkDigestResponse.ProtoReflect.Descriptor instead.
 func (*MarkDigestResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{54}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *MarkDigestResponse) GetLogIndex() uint64 {
@@ -4174,7 +4337,7 @@ type DigestAtRequest struct {
 
 func (x *DigestAtRequest) Reset() {
 	*x = DigestAtRequest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[55]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4186,7 +4349,7 @@ func (x *DigestAtRequest) String() string {
 func (*DigestAtRequest) ProtoMessage() {}
 
 func (x *DigestAtRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[55]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4199,7 +4362,7 @@ func (x *DigestAtRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DigestAtRequest.ProtoReflect.Descriptor instead.
 func (*DigestAtRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{55}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *DigestAtRequest) GetGroup() uint32 {
@@ -4232,7 +4395,7 @@ type DigestAtResponse struct {
 
 func (x *DigestAtResponse) Reset() {
 	*x = DigestAtResponse{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[56]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4244,7 +4407,7 @@ func (x *DigestAtResponse) String() string {
 func (*DigestAtResponse) ProtoMessage() {}
 
 func (x *DigestAtResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[56]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4257,7 +4420,7 @@ func (x *DigestAtResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DigestAtResponse.ProtoReflect.Descriptor instead.
 func (*DigestAtResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{56}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *DigestAtResponse) GetNodeId() uint64 {
@@ -4301,7 +4464,7 @@ type LogDigest struct {
 
 func (x *LogDigest) Reset() {
 	*x = LogDigest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[57]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4313,7 +4476,7 @@ func (x *LogDigest) String() string {
 func (*LogDigest) ProtoMessage() {}
 
 func (x *LogDigest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[57]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4326,7 +4489,7 @@ func (x *LogDigest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogDigest.ProtoReflect.Descriptor instead.
 func (*LogDigest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{57}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *LogDigest) GetName() string {
@@ -4378,7 +4541,7 @@ type BatchDigestsRequest struct {
 
 func (x *BatchDigestsRequest) Reset() {
 	*x = BatchDigestsRequest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[58]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4390,7 +4553,7 @@ func (x *BatchDigestsRequest) String() string {
 func (*BatchDigestsRequest) ProtoMessage() {}
 
 func (x *BatchDigestsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[58]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4403,7 +4566,7 @@ func (x *BatchDigestsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchDigestsRequest.ProtoReflect.Descriptor instead.
 func (*BatchDigestsRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{58}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *BatchDigestsRequest) GetGroup() uint32 {
@@ -4450,7 +4613,7 @@ type BatchDigestsResponse struct {
 
 func (x *BatchDigestsResponse) Reset() {
 	*x = BatchDigestsResponse{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[59]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4462,7 +4625,7 @@ func (x *BatchDigestsResponse) String() string {
 func (*BatchDigestsResponse) ProtoMessage() {}
 
 func (x *BatchDigestsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[59]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4475,7 +4638,7 @@ func (x *BatchDigestsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchDigestsResponse.ProtoReflect.Descriptor instead.
 func (*BatchDigestsResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{59}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *BatchDigestsResponse) GetBatches() []*BatchDigest {
@@ -4501,7 +4664,7 @@ type BatchDigest struct {
 
 func (x *BatchDigest) Reset() {
 	*x = BatchDigest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[60]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4513,7 +4676,7 @@ func (x *BatchDigest) String() string {
 func (*BatchDigest) ProtoMessage() {}
 
 func (x *BatchDigest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[60]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4526,7 +4689,7 @@ func (x *BatchDigest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchDigest.ProtoReflect.Descriptor instead.
 func (*BatchDigest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{60}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *BatchDigest) GetFirstOffset() uint64 {
@@ -4576,7 +4739,7 @@ type PlanSplitsRequest struct {
 
 func (x *PlanSplitsRequest) Reset() {
 	*x = PlanSplitsRequest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[61]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4588,7 +4751,7 @@ func (x *PlanSplitsRequest) String() string {
 func (*PlanSplitsRequest) ProtoMessage() {}
 
 func (x *PlanSplitsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[61]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4601,7 +4764,7 @@ func (x *PlanSplitsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlanSplitsRequest.ProtoReflect.Descriptor instead.
 func (*PlanSplitsRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{61}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *PlanSplitsRequest) GetGroups() uint32 {
@@ -4632,7 +4795,7 @@ type PlanSplitsResponse struct {
 
 func (x *PlanSplitsResponse) Reset() {
 	*x = PlanSplitsResponse{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[62]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4644,7 +4807,7 @@ func (x *PlanSplitsResponse) String() string {
 func (*PlanSplitsResponse) ProtoMessage() {}
 
 func (x *PlanSplitsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[62]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4657,7 +4820,7 @@ func (x *PlanSplitsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlanSplitsResponse.ProtoReflect.Descriptor instead.
 func (*PlanSplitsResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{62}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *PlanSplitsResponse) GetGroups() uint32 {
@@ -4697,7 +4860,7 @@ type PlannedSplit struct {
 
 func (x *PlannedSplit) Reset() {
 	*x = PlannedSplit{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[63]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4709,7 +4872,7 @@ func (x *PlannedSplit) String() string {
 func (*PlannedSplit) ProtoMessage() {}
 
 func (x *PlannedSplit) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[63]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4722,7 +4885,7 @@ func (x *PlannedSplit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlannedSplit.ProtoReflect.Descriptor instead.
 func (*PlannedSplit) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{63}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *PlannedSplit) GetGroup() uint32 {
@@ -4778,7 +4941,8 @@ type SplitGroupRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Groups are added in order, so this is also the number of groups before the split.
 	NewGroup uint32 `protobuf:"varint,1,opt,name=new_group,json=newGroup,proto3" json:"new_group,omitempty"`
-	// Split the group even if logs without a common {tag} were changed in one atomic step within the last 7 days.
+	// Split the group even if that separates a log from its dead-letter log, or logs that were changed in one atomic step
+	// within the last 7 days.
 	Force         bool `protobuf:"varint,2,opt,name=force,proto3" json:"force,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -4786,7 +4950,7 @@ type SplitGroupRequest struct {
 
 func (x *SplitGroupRequest) Reset() {
 	*x = SplitGroupRequest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[64]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4798,7 +4962,7 @@ func (x *SplitGroupRequest) String() string {
 func (*SplitGroupRequest) ProtoMessage() {}
 
 func (x *SplitGroupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[64]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4811,7 +4975,7 @@ func (x *SplitGroupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SplitGroupRequest.ProtoReflect.Descriptor instead.
 func (*SplitGroupRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{64}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *SplitGroupRequest) GetNewGroup() uint32 {
@@ -4836,7 +5000,7 @@ type SplitGroupResponse struct {
 
 func (x *SplitGroupResponse) Reset() {
 	*x = SplitGroupResponse{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[65]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4848,7 +5012,7 @@ func (x *SplitGroupResponse) String() string {
 func (*SplitGroupResponse) ProtoMessage() {}
 
 func (x *SplitGroupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[65]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4861,7 +5025,7 @@ func (x *SplitGroupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SplitGroupResponse.ProtoReflect.Descriptor instead.
 func (*SplitGroupResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{65}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{67}
 }
 
 // Which nodes hold each group. Group 0 stores this message, so a new field needs a format level.
@@ -4885,7 +5049,7 @@ type PlacementMap struct {
 
 func (x *PlacementMap) Reset() {
 	*x = PlacementMap{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[66]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4897,7 +5061,7 @@ func (x *PlacementMap) String() string {
 func (*PlacementMap) ProtoMessage() {}
 
 func (x *PlacementMap) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[66]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4910,7 +5074,7 @@ func (x *PlacementMap) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlacementMap.ProtoReflect.Descriptor instead.
 func (*PlacementMap) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{66}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *PlacementMap) GetRevision() uint64 {
@@ -4967,7 +5131,7 @@ type PlacedNode struct {
 
 func (x *PlacedNode) Reset() {
 	*x = PlacedNode{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[67]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4979,7 +5143,7 @@ func (x *PlacedNode) String() string {
 func (*PlacedNode) ProtoMessage() {}
 
 func (x *PlacedNode) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[67]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4992,7 +5156,7 @@ func (x *PlacedNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlacedNode.ProtoReflect.Descriptor instead.
 func (*PlacedNode) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{67}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *PlacedNode) GetNodeId() uint64 {
@@ -5028,7 +5192,7 @@ type PlacedGroup struct {
 
 func (x *PlacedGroup) Reset() {
 	*x = PlacedGroup{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[68]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5040,7 +5204,7 @@ func (x *PlacedGroup) String() string {
 func (*PlacedGroup) ProtoMessage() {}
 
 func (x *PlacedGroup) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[68]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5053,7 +5217,7 @@ func (x *PlacedGroup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlacedGroup.ProtoReflect.Descriptor instead.
 func (*PlacedGroup) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{68}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *PlacedGroup) GetGroup() uint32 {
@@ -5089,7 +5253,7 @@ type PlacedReplica struct {
 
 func (x *PlacedReplica) Reset() {
 	*x = PlacedReplica{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[69]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5101,7 +5265,7 @@ func (x *PlacedReplica) String() string {
 func (*PlacedReplica) ProtoMessage() {}
 
 func (x *PlacedReplica) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[69]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5114,7 +5278,7 @@ func (x *PlacedReplica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlacedReplica.ProtoReflect.Descriptor instead.
 func (*PlacedReplica) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{69}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *PlacedReplica) GetNodeId() uint64 {
@@ -5155,7 +5319,7 @@ type Move struct {
 
 func (x *Move) Reset() {
 	*x = Move{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[70]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5167,7 +5331,7 @@ func (x *Move) String() string {
 func (*Move) ProtoMessage() {}
 
 func (x *Move) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[70]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5180,7 +5344,7 @@ func (x *Move) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Move.ProtoReflect.Descriptor instead.
 func (*Move) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{70}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *Move) GetFrom() uint64 {
@@ -5226,7 +5390,7 @@ type GetPlacementRequest struct {
 
 func (x *GetPlacementRequest) Reset() {
 	*x = GetPlacementRequest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[71]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5238,7 +5402,7 @@ func (x *GetPlacementRequest) String() string {
 func (*GetPlacementRequest) ProtoMessage() {}
 
 func (x *GetPlacementRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[71]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5251,7 +5415,7 @@ func (x *GetPlacementRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetPlacementRequest.ProtoReflect.Descriptor instead.
 func (*GetPlacementRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{71}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{73}
 }
 
 type GetPlacementResponse struct {
@@ -5262,14 +5426,16 @@ type GetPlacementResponse struct {
 	// Including group 0.
 	Groups []*GroupLoad `protobuf:"bytes,3,rep,name=groups,proto3" json:"groups,omitempty"`
 	// Those in progress, and then those that wait. Empty if every replica is where it belongs.
-	Moves         []*MoveStatus `protobuf:"bytes,4,rep,name=moves,proto3" json:"moves,omitempty"`
+	Moves []*MoveStatus `protobuf:"bytes,4,rep,name=moves,proto3" json:"moves,omitempty"`
+	// For people: moves that were given up recently, and disks that no move can relieve.
+	Obstacles     []string `protobuf:"bytes,5,rep,name=obstacles,proto3" json:"obstacles,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *GetPlacementResponse) Reset() {
 	*x = GetPlacementResponse{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[72]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5281,7 +5447,7 @@ func (x *GetPlacementResponse) String() string {
 func (*GetPlacementResponse) ProtoMessage() {}
 
 func (x *GetPlacementResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[72]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5294,7 +5460,7 @@ func (x *GetPlacementResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetPlacementResponse.ProtoReflect.Descriptor instead.
 func (*GetPlacementResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{72}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *GetPlacementResponse) GetMap() *PlacementMap {
@@ -5325,6 +5491,13 @@ func (x *GetPlacementResponse) GetMoves() []*MoveStatus {
 	return nil
 }
 
+func (x *GetPlacementResponse) GetObstacles() []string {
+	if x != nil {
+		return x.Obstacles
+	}
+	return nil
+}
+
 type NodeLoad struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	NodeId uint64                 `protobuf:"varint,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
@@ -5339,7 +5512,7 @@ type NodeLoad struct {
 
 func (x *NodeLoad) Reset() {
 	*x = NodeLoad{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[73]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5351,7 +5524,7 @@ func (x *NodeLoad) String() string {
 func (*NodeLoad) ProtoMessage() {}
 
 func (x *NodeLoad) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[73]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5364,7 +5537,7 @@ func (x *NodeLoad) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeLoad.ProtoReflect.Descriptor instead.
 func (*NodeLoad) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{73}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *NodeLoad) GetNodeId() uint64 {
@@ -5416,7 +5589,7 @@ type GroupLoad struct {
 
 func (x *GroupLoad) Reset() {
 	*x = GroupLoad{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[74]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5428,7 +5601,7 @@ func (x *GroupLoad) String() string {
 func (*GroupLoad) ProtoMessage() {}
 
 func (x *GroupLoad) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[74]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5441,7 +5614,7 @@ func (x *GroupLoad) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupLoad.ProtoReflect.Descriptor instead.
 func (*GroupLoad) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{74}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *GroupLoad) GetGroup() uint32 {
@@ -5488,7 +5661,7 @@ type MoveStatus struct {
 
 func (x *MoveStatus) Reset() {
 	*x = MoveStatus{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[75]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5500,7 +5673,7 @@ func (x *MoveStatus) String() string {
 func (*MoveStatus) ProtoMessage() {}
 
 func (x *MoveStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[75]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5513,7 +5686,7 @@ func (x *MoveStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MoveStatus.ProtoReflect.Descriptor instead.
 func (*MoveStatus) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{75}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *MoveStatus) GetGroup() uint32 {
@@ -5574,7 +5747,7 @@ type ChangePlacementRequest struct {
 
 func (x *ChangePlacementRequest) Reset() {
 	*x = ChangePlacementRequest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[76]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5586,7 +5759,7 @@ func (x *ChangePlacementRequest) String() string {
 func (*ChangePlacementRequest) ProtoMessage() {}
 
 func (x *ChangePlacementRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[76]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5599,7 +5772,7 @@ func (x *ChangePlacementRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangePlacementRequest.ProtoReflect.Descriptor instead.
 func (*ChangePlacementRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{76}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *ChangePlacementRequest) GetChange() isChangePlacementRequest_Change {
@@ -5702,7 +5875,7 @@ type MoveReplica struct {
 
 func (x *MoveReplica) Reset() {
 	*x = MoveReplica{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[77]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5714,7 +5887,7 @@ func (x *MoveReplica) String() string {
 func (*MoveReplica) ProtoMessage() {}
 
 func (x *MoveReplica) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[77]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5727,7 +5900,7 @@ func (x *MoveReplica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MoveReplica.ProtoReflect.Descriptor instead.
 func (*MoveReplica) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{77}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *MoveReplica) GetGroup() uint32 {
@@ -5762,7 +5935,7 @@ type SetDuty struct {
 
 func (x *SetDuty) Reset() {
 	*x = SetDuty{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[78]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5774,7 +5947,7 @@ func (x *SetDuty) String() string {
 func (*SetDuty) ProtoMessage() {}
 
 func (x *SetDuty) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[78]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5787,7 +5960,7 @@ func (x *SetDuty) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetDuty.ProtoReflect.Descriptor instead.
 func (*SetDuty) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{78}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *SetDuty) GetNodeId() uint64 {
@@ -5813,7 +5986,7 @@ type ChangePlacementResponse struct {
 
 func (x *ChangePlacementResponse) Reset() {
 	*x = ChangePlacementResponse{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[79]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5825,7 +5998,7 @@ func (x *ChangePlacementResponse) String() string {
 func (*ChangePlacementResponse) ProtoMessage() {}
 
 func (x *ChangePlacementResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[79]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5838,7 +6011,7 @@ func (x *ChangePlacementResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangePlacementResponse.ProtoReflect.Descriptor instead.
 func (*ChangePlacementResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{79}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *ChangePlacementResponse) GetMap() *PlacementMap {
@@ -5880,17 +6053,19 @@ const file_quorate_admin_v1_admin_proto_rawDesc = "" +
 	"principals\x18\x03 \x03(\v2\x1b.quorate.admin.v1.PrincipalR\n" +
 	"principals\x12\x16\n" +
 	"\x06caller\x18\x04 \x01(\tR\x06caller\x12&\n" +
-	"\x0eadministrators\x18\x05 \x03(\tR\x0eadministrators\"\xd2\x01\n" +
+	"\x0eadministrators\x18\x05 \x03(\tR\x0eadministrators\"\xf7\x01\n" +
 	"\x13ChangeAccessRequest\x12-\n" +
 	"\x03set\x18\x01 \x03(\v2\x1b.quorate.admin.v1.PrincipalR\x03set\x12\x16\n" +
 	"\x06remove\x18\x02 \x03(\tR\x06remove\x120\n" +
 	"\x11expected_revision\x18\x03 \x01(\x04H\x00R\x10expectedRevision\x88\x01\x01\x12\x1f\n" +
-	"\benforced\x18\x04 \x01(\bH\x01R\benforced\x88\x01\x01B\x14\n" +
+	"\benforced\x18\x04 \x01(\bH\x01R\benforced\x88\x01\x01\x12#\n" +
+	"\rallow_partial\x18\x05 \x01(\bR\fallowPartialB\x14\n" +
 	"\x12_expected_revisionB\v\n" +
-	"\t_enforced\"_\n" +
+	"\t_enforced\"\x86\x01\n" +
 	"\x14ChangeAccessResponse\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x12+\n" +
-	"\x11unconfirmed_nodes\x18\x02 \x03(\x04R\x10unconfirmedNodes\"T\n" +
+	"\x11unconfirmed_nodes\x18\x02 \x03(\x04R\x10unconfirmedNodes\x12%\n" +
+	"\x0emissing_groups\x18\x03 \x03(\rR\rmissingGroups\"T\n" +
 	"\x14ExplainAccessRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06action\x18\x02 \x01(\tR\x06action\x12\x10\n" +
@@ -5904,7 +6079,7 @@ const file_quorate_admin_v1_admin_proto_rawDesc = "" +
 	"\radministrator\x18\x02 \x01(\bR\radministrator\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x03 \x01(\fR\tclusterId\"\x0f\n" +
-	"\rStatusRequest\"\xa4\a\n" +
+	"\rStatusRequest\"\xd9\a\n" +
 	"\x0eStatusResponse\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\fR\tclusterId\x12\x17\n" +
@@ -5929,7 +6104,8 @@ const file_quorate_admin_v1_admin_proto_rawDesc = "" +
 	"\x13certificate_ends_ms\x18\x12 \x01(\x04H\x00R\x11certificateEndsMs\x88\x01\x01\x12\x12\n" +
 	"\x04zone\x18\x13 \x01(\tR\x04zone\x122\n" +
 	"\x05links\x18\x14 \x03(\v2\x1c.quorate.admin.v1.LinkStatusR\x05links\x12<\n" +
-	"\tplacement\x18\x15 \x01(\v2\x1e.quorate.admin.v1.PlacementMapR\tplacementB\x16\n" +
+	"\tplacement\x18\x15 \x01(\v2\x1e.quorate.admin.v1.PlacementMapR\tplacement\x123\n" +
+	"\x05scrub\x18\x19 \x01(\v2\x1d.quorate.admin.v1.ScrubStatusR\x05scrubB\x16\n" +
 	"\x14_certificate_ends_ms\"\xfd\x03\n" +
 	"\n" +
 	"LinkStatus\x12\x12\n" +
@@ -6148,7 +6324,21 @@ const file_quorate_admin_v1_admin_proto_rawDesc = "" +
 	"\x05level\x18\x01 \x01(\rR\x05level\"O\n" +
 	"\x0fReplicaProgress\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12#\n" +
-	"\rmatched_index\x18\x02 \x01(\x04R\fmatchedIndex\"\xc5\x01\n" +
+	"\rmatched_index\x18\x02 \x01(\x04R\fmatchedIndex\"}\n" +
+	"\vScrubStatus\x12%\n" +
+	"\flast_pass_ms\x18\x01 \x01(\x04H\x00R\n" +
+	"lastPassMs\x88\x01\x01\x126\n" +
+	"\x06damage\x18\x02 \x03(\v2\x1e.quorate.admin.v1.DamageReportR\x06damageB\x0f\n" +
+	"\r_last_pass_ms\"\xb2\x01\n" +
+	"\fDamageReport\x12\x19\n" +
+	"\bfound_ms\x18\x01 \x01(\x04R\afoundMs\x12\x19\n" +
+	"\x05group\x18\x02 \x01(\rH\x00R\x05group\x88\x01\x01\x12\x12\n" +
+	"\x04what\x18\x03 \x01(\tR\x04what\x12$\n" +
+	"\vrepaired_ms\x18\x04 \x01(\x04H\x01R\n" +
+	"repairedMs\x88\x01\x01\x12\x18\n" +
+	"\aoutcome\x18\x05 \x01(\tR\aoutcomeB\b\n" +
+	"\x06_groupB\x0e\n" +
+	"\f_repaired_ms\"\xc5\x01\n" +
 	"\n" +
 	"DiskStatus\x12\x19\n" +
 	"\bdata_dir\x18\x01 \x01(\tR\adataDir\x12\x1b\n" +
@@ -6258,12 +6448,13 @@ const file_quorate_admin_v1_admin_proto_rawDesc = "" +
 	"generation\x124\n" +
 	"\x06reason\x18\x04 \x01(\x0e2\x1c.quorate.admin.v1.MoveReasonR\x06reason\x12\x1c\n" +
 	"\tcancelled\x18\x05 \x01(\bR\tcancelled\"\x15\n" +
-	"\x13GetPlacementRequest\"\xe3\x01\n" +
+	"\x13GetPlacementRequest\"\x81\x02\n" +
 	"\x14GetPlacementResponse\x120\n" +
 	"\x03map\x18\x01 \x01(\v2\x1e.quorate.admin.v1.PlacementMapR\x03map\x120\n" +
 	"\x05nodes\x18\x02 \x03(\v2\x1a.quorate.admin.v1.NodeLoadR\x05nodes\x123\n" +
 	"\x06groups\x18\x03 \x03(\v2\x1b.quorate.admin.v1.GroupLoadR\x06groups\x122\n" +
-	"\x05moves\x18\x04 \x03(\v2\x1c.quorate.admin.v1.MoveStatusR\x05moves\"\xbf\x01\n" +
+	"\x05moves\x18\x04 \x03(\v2\x1c.quorate.admin.v1.MoveStatusR\x05moves\x12\x1c\n" +
+	"\tobstacles\x18\x05 \x03(\tR\tobstacles\"\xbf\x01\n" +
 	"\bNodeLoad\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12 \n" +
 	"\tsilent_ms\x18\x02 \x01(\x04H\x00R\bsilentMs\x88\x01\x01\x12\x18\n" +
@@ -6367,7 +6558,7 @@ func file_quorate_admin_v1_admin_proto_rawDescGZIP() []byte {
 }
 
 var file_quorate_admin_v1_admin_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_quorate_admin_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 80)
+var file_quorate_admin_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 82)
 var file_quorate_admin_v1_admin_proto_goTypes = []any{
 	(LinkRole)(0),                   // 0: quorate.admin.v1.LinkRole
 	(NodeDuty)(0),                   // 1: quorate.admin.v1.NodeDuty
@@ -6420,41 +6611,43 @@ var file_quorate_admin_v1_admin_proto_goTypes = []any{
 	(*RaiseLevelRequest)(nil),       // 48: quorate.admin.v1.RaiseLevelRequest
 	(*RaiseLevelResponse)(nil),      // 49: quorate.admin.v1.RaiseLevelResponse
 	(*ReplicaProgress)(nil),         // 50: quorate.admin.v1.ReplicaProgress
-	(*DiskStatus)(nil),              // 51: quorate.admin.v1.DiskStatus
-	(*TransferLeaderRequest)(nil),   // 52: quorate.admin.v1.TransferLeaderRequest
-	(*TransferLeaderResponse)(nil),  // 53: quorate.admin.v1.TransferLeaderResponse
-	(*TriggerSnapshotRequest)(nil),  // 54: quorate.admin.v1.TriggerSnapshotRequest
-	(*TriggerSnapshotResponse)(nil), // 55: quorate.admin.v1.TriggerSnapshotResponse
-	(*MarkDigestRequest)(nil),       // 56: quorate.admin.v1.MarkDigestRequest
-	(*MarkDigestResponse)(nil),      // 57: quorate.admin.v1.MarkDigestResponse
-	(*DigestAtRequest)(nil),         // 58: quorate.admin.v1.DigestAtRequest
-	(*DigestAtResponse)(nil),        // 59: quorate.admin.v1.DigestAtResponse
-	(*LogDigest)(nil),               // 60: quorate.admin.v1.LogDigest
-	(*BatchDigestsRequest)(nil),     // 61: quorate.admin.v1.BatchDigestsRequest
-	(*BatchDigestsResponse)(nil),    // 62: quorate.admin.v1.BatchDigestsResponse
-	(*BatchDigest)(nil),             // 63: quorate.admin.v1.BatchDigest
-	(*PlanSplitsRequest)(nil),       // 64: quorate.admin.v1.PlanSplitsRequest
-	(*PlanSplitsResponse)(nil),      // 65: quorate.admin.v1.PlanSplitsResponse
-	(*PlannedSplit)(nil),            // 66: quorate.admin.v1.PlannedSplit
-	(*SplitGroupRequest)(nil),       // 67: quorate.admin.v1.SplitGroupRequest
-	(*SplitGroupResponse)(nil),      // 68: quorate.admin.v1.SplitGroupResponse
-	(*PlacementMap)(nil),            // 69: quorate.admin.v1.PlacementMap
-	(*PlacedNode)(nil),              // 70: quorate.admin.v1.PlacedNode
-	(*PlacedGroup)(nil),             // 71: quorate.admin.v1.PlacedGroup
-	(*PlacedReplica)(nil),           // 72: quorate.admin.v1.PlacedReplica
-	(*Move)(nil),                    // 73: quorate.admin.v1.Move
-	(*GetPlacementRequest)(nil),     // 74: quorate.admin.v1.GetPlacementRequest
-	(*GetPlacementResponse)(nil),    // 75: quorate.admin.v1.GetPlacementResponse
-	(*NodeLoad)(nil),                // 76: quorate.admin.v1.NodeLoad
-	(*GroupLoad)(nil),               // 77: quorate.admin.v1.GroupLoad
-	(*MoveStatus)(nil),              // 78: quorate.admin.v1.MoveStatus
-	(*ChangePlacementRequest)(nil),  // 79: quorate.admin.v1.ChangePlacementRequest
-	(*MoveReplica)(nil),             // 80: quorate.admin.v1.MoveReplica
-	(*SetDuty)(nil),                 // 81: quorate.admin.v1.SetDuty
-	(*ChangePlacementResponse)(nil), // 82: quorate.admin.v1.ChangePlacementResponse
-	(*quoratev1.LogInfo)(nil),       // 83: quorate.v1.LogInfo
-	(quoratev1.Role)(0),             // 84: quorate.v1.Role
-	(*quoratev1.LeaderHint)(nil),    // 85: quorate.v1.LeaderHint
+	(*ScrubStatus)(nil),             // 51: quorate.admin.v1.ScrubStatus
+	(*DamageReport)(nil),            // 52: quorate.admin.v1.DamageReport
+	(*DiskStatus)(nil),              // 53: quorate.admin.v1.DiskStatus
+	(*TransferLeaderRequest)(nil),   // 54: quorate.admin.v1.TransferLeaderRequest
+	(*TransferLeaderResponse)(nil),  // 55: quorate.admin.v1.TransferLeaderResponse
+	(*TriggerSnapshotRequest)(nil),  // 56: quorate.admin.v1.TriggerSnapshotRequest
+	(*TriggerSnapshotResponse)(nil), // 57: quorate.admin.v1.TriggerSnapshotResponse
+	(*MarkDigestRequest)(nil),       // 58: quorate.admin.v1.MarkDigestRequest
+	(*MarkDigestResponse)(nil),      // 59: quorate.admin.v1.MarkDigestResponse
+	(*DigestAtRequest)(nil),         // 60: quorate.admin.v1.DigestAtRequest
+	(*DigestAtResponse)(nil),        // 61: quorate.admin.v1.DigestAtResponse
+	(*LogDigest)(nil),               // 62: quorate.admin.v1.LogDigest
+	(*BatchDigestsRequest)(nil),     // 63: quorate.admin.v1.BatchDigestsRequest
+	(*BatchDigestsResponse)(nil),    // 64: quorate.admin.v1.BatchDigestsResponse
+	(*BatchDigest)(nil),             // 65: quorate.admin.v1.BatchDigest
+	(*PlanSplitsRequest)(nil),       // 66: quorate.admin.v1.PlanSplitsRequest
+	(*PlanSplitsResponse)(nil),      // 67: quorate.admin.v1.PlanSplitsResponse
+	(*PlannedSplit)(nil),            // 68: quorate.admin.v1.PlannedSplit
+	(*SplitGroupRequest)(nil),       // 69: quorate.admin.v1.SplitGroupRequest
+	(*SplitGroupResponse)(nil),      // 70: quorate.admin.v1.SplitGroupResponse
+	(*PlacementMap)(nil),            // 71: quorate.admin.v1.PlacementMap
+	(*PlacedNode)(nil),              // 72: quorate.admin.v1.PlacedNode
+	(*PlacedGroup)(nil),             // 73: quorate.admin.v1.PlacedGroup
+	(*PlacedReplica)(nil),           // 74: quorate.admin.v1.PlacedReplica
+	(*Move)(nil),                    // 75: quorate.admin.v1.Move
+	(*GetPlacementRequest)(nil),     // 76: quorate.admin.v1.GetPlacementRequest
+	(*GetPlacementResponse)(nil),    // 77: quorate.admin.v1.GetPlacementResponse
+	(*NodeLoad)(nil),                // 78: quorate.admin.v1.NodeLoad
+	(*GroupLoad)(nil),               // 79: quorate.admin.v1.GroupLoad
+	(*MoveStatus)(nil),              // 80: quorate.admin.v1.MoveStatus
+	(*ChangePlacementRequest)(nil),  // 81: quorate.admin.v1.ChangePlacementRequest
+	(*MoveReplica)(nil),             // 82: quorate.admin.v1.MoveReplica
+	(*SetDuty)(nil),                 // 83: quorate.admin.v1.SetDuty
+	(*ChangePlacementResponse)(nil), // 84: quorate.admin.v1.ChangePlacementResponse
+	(*quoratev1.LogInfo)(nil),       // 85: quorate.v1.LogInfo
+	(quoratev1.Role)(0),             // 86: quorate.v1.Role
+	(*quoratev1.LeaderHint)(nil),    // 87: quorate.v1.LeaderHint
 }
 var file_quorate_admin_v1_admin_proto_depIdxs = []int32{
 	3,  // 0: quorate.admin.v1.Principal.rules:type_name -> quorate.admin.v1.Rule
@@ -6463,104 +6656,106 @@ var file_quorate_admin_v1_admin_proto_depIdxs = []int32{
 	5,  // 3: quorate.admin.v1.ChangeAccessRequest.set:type_name -> quorate.admin.v1.Principal
 	3,  // 4: quorate.admin.v1.ExplainAccessResponse.rule:type_name -> quorate.admin.v1.Rule
 	29, // 5: quorate.admin.v1.StatusResponse.groups:type_name -> quorate.admin.v1.GroupStatus
-	51, // 6: quorate.admin.v1.StatusResponse.disk:type_name -> quorate.admin.v1.DiskStatus
+	53, // 6: quorate.admin.v1.StatusResponse.disk:type_name -> quorate.admin.v1.DiskStatus
 	27, // 7: quorate.admin.v1.StatusResponse.forward:type_name -> quorate.admin.v1.ForwardStatus
 	28, // 8: quorate.admin.v1.StatusResponse.reads:type_name -> quorate.admin.v1.ReadCount
 	26, // 9: quorate.admin.v1.StatusResponse.open_ports:type_name -> quorate.admin.v1.OpenPort
 	18, // 10: quorate.admin.v1.StatusResponse.alarms:type_name -> quorate.admin.v1.Alarm
 	16, // 11: quorate.admin.v1.StatusResponse.links:type_name -> quorate.admin.v1.LinkStatus
-	69, // 12: quorate.admin.v1.StatusResponse.placement:type_name -> quorate.admin.v1.PlacementMap
-	0,  // 13: quorate.admin.v1.LinkStatus.role:type_name -> quorate.admin.v1.LinkRole
-	17, // 14: quorate.admin.v1.LinkStatus.runner:type_name -> quorate.admin.v1.RunnerStatus
-	23, // 15: quorate.admin.v1.RecentResponse.series:type_name -> quorate.admin.v1.Series
-	24, // 16: quorate.admin.v1.RecentResponse.leader_changes:type_name -> quorate.admin.v1.LeaderChange
-	25, // 17: quorate.admin.v1.RecentResponse.logs:type_name -> quorate.admin.v1.LogActivity
-	21, // 18: quorate.admin.v1.RecentResponse.cursors:type_name -> quorate.admin.v1.GroupCursors
-	22, // 19: quorate.admin.v1.GroupCursors.lagging:type_name -> quorate.admin.v1.LaggingCursor
-	83, // 20: quorate.admin.v1.LogActivity.log:type_name -> quorate.v1.LogInfo
-	84, // 21: quorate.admin.v1.GroupStatus.role:type_name -> quorate.v1.Role
-	85, // 22: quorate.admin.v1.GroupStatus.leader:type_name -> quorate.v1.LeaderHint
-	50, // 23: quorate.admin.v1.GroupStatus.progress:type_name -> quorate.admin.v1.ReplicaProgress
-	31, // 24: quorate.admin.v1.GroupStatus.members:type_name -> quorate.admin.v1.Members
-	30, // 25: quorate.admin.v1.GroupStatus.held_back_by:type_name -> quorate.admin.v1.HeldBackBy
-	32, // 26: quorate.admin.v1.Members.nodes:type_name -> quorate.admin.v1.Member
-	32, // 27: quorate.admin.v1.JoinResponse.nodes:type_name -> quorate.admin.v1.Member
-	37, // 28: quorate.admin.v1.JoinByNameResponse.waiting:type_name -> quorate.admin.v1.WaitingNode
-	38, // 29: quorate.admin.v1.JoinByNameResponse.place:type_name -> quorate.admin.v1.NodePlace
-	32, // 30: quorate.admin.v1.NodePlace.nodes:type_name -> quorate.admin.v1.Member
-	31, // 31: quorate.admin.v1.MembersResponse.members:type_name -> quorate.admin.v1.Members
-	85, // 32: quorate.admin.v1.TransferLeaderResponse.leader:type_name -> quorate.v1.LeaderHint
-	60, // 33: quorate.admin.v1.DigestAtResponse.logs:type_name -> quorate.admin.v1.LogDigest
-	63, // 34: quorate.admin.v1.BatchDigestsResponse.batches:type_name -> quorate.admin.v1.BatchDigest
-	66, // 35: quorate.admin.v1.PlanSplitsResponse.splits:type_name -> quorate.admin.v1.PlannedSplit
-	70, // 36: quorate.admin.v1.PlacementMap.nodes:type_name -> quorate.admin.v1.PlacedNode
-	71, // 37: quorate.admin.v1.PlacementMap.groups:type_name -> quorate.admin.v1.PlacedGroup
-	1,  // 38: quorate.admin.v1.PlacedNode.duty:type_name -> quorate.admin.v1.NodeDuty
-	72, // 39: quorate.admin.v1.PlacedGroup.replicas:type_name -> quorate.admin.v1.PlacedReplica
-	73, // 40: quorate.admin.v1.PlacedGroup.moving:type_name -> quorate.admin.v1.Move
-	2,  // 41: quorate.admin.v1.Move.reason:type_name -> quorate.admin.v1.MoveReason
-	69, // 42: quorate.admin.v1.GetPlacementResponse.map:type_name -> quorate.admin.v1.PlacementMap
-	76, // 43: quorate.admin.v1.GetPlacementResponse.nodes:type_name -> quorate.admin.v1.NodeLoad
-	77, // 44: quorate.admin.v1.GetPlacementResponse.groups:type_name -> quorate.admin.v1.GroupLoad
-	78, // 45: quorate.admin.v1.GetPlacementResponse.moves:type_name -> quorate.admin.v1.MoveStatus
-	73, // 46: quorate.admin.v1.MoveStatus.moving:type_name -> quorate.admin.v1.Move
-	80, // 47: quorate.admin.v1.ChangePlacementRequest.move_replica:type_name -> quorate.admin.v1.MoveReplica
-	81, // 48: quorate.admin.v1.ChangePlacementRequest.duty:type_name -> quorate.admin.v1.SetDuty
-	1,  // 49: quorate.admin.v1.SetDuty.duty:type_name -> quorate.admin.v1.NodeDuty
-	69, // 50: quorate.admin.v1.ChangePlacementResponse.map:type_name -> quorate.admin.v1.PlacementMap
-	14, // 51: quorate.admin.v1.AdminService.Status:input_type -> quorate.admin.v1.StatusRequest
-	19, // 52: quorate.admin.v1.AdminService.Recent:input_type -> quorate.admin.v1.RecentRequest
-	52, // 53: quorate.admin.v1.AdminService.TransferLeader:input_type -> quorate.admin.v1.TransferLeaderRequest
-	39, // 54: quorate.admin.v1.AdminService.Drain:input_type -> quorate.admin.v1.DrainRequest
-	41, // 55: quorate.admin.v1.AdminService.RecordDrain:input_type -> quorate.admin.v1.RecordDrainRequest
-	42, // 56: quorate.admin.v1.AdminService.ReserveNodeId:input_type -> quorate.admin.v1.ReserveNodeIdRequest
-	44, // 57: quorate.admin.v1.AdminService.PreferLeaders:input_type -> quorate.admin.v1.PreferLeadersRequest
-	45, // 58: quorate.admin.v1.AdminService.AddLearner:input_type -> quorate.admin.v1.AddLearnerRequest
-	46, // 59: quorate.admin.v1.AdminService.ChangeMembers:input_type -> quorate.admin.v1.ChangeMembersRequest
-	48, // 60: quorate.admin.v1.AdminService.RaiseLevel:input_type -> quorate.admin.v1.RaiseLevelRequest
-	64, // 61: quorate.admin.v1.AdminService.PlanSplits:input_type -> quorate.admin.v1.PlanSplitsRequest
-	67, // 62: quorate.admin.v1.AdminService.SplitGroup:input_type -> quorate.admin.v1.SplitGroupRequest
-	74, // 63: quorate.admin.v1.AdminService.GetPlacement:input_type -> quorate.admin.v1.GetPlacementRequest
-	79, // 64: quorate.admin.v1.AdminService.ChangePlacement:input_type -> quorate.admin.v1.ChangePlacementRequest
-	54, // 65: quorate.admin.v1.AdminService.TriggerSnapshot:input_type -> quorate.admin.v1.TriggerSnapshotRequest
-	56, // 66: quorate.admin.v1.AdminService.MarkDigest:input_type -> quorate.admin.v1.MarkDigestRequest
-	58, // 67: quorate.admin.v1.AdminService.DigestAt:input_type -> quorate.admin.v1.DigestAtRequest
-	6,  // 68: quorate.admin.v1.AdminService.GetAccess:input_type -> quorate.admin.v1.GetAccessRequest
-	8,  // 69: quorate.admin.v1.AdminService.ChangeAccess:input_type -> quorate.admin.v1.ChangeAccessRequest
-	10, // 70: quorate.admin.v1.AdminService.ExplainAccess:input_type -> quorate.admin.v1.ExplainAccessRequest
-	12, // 71: quorate.admin.v1.AdminService.WhoAmI:input_type -> quorate.admin.v1.WhoAmIRequest
-	33, // 72: quorate.admin.v1.AdminService.Join:input_type -> quorate.admin.v1.JoinRequest
-	61, // 73: quorate.admin.v1.AdminService.BatchDigests:input_type -> quorate.admin.v1.BatchDigestsRequest
-	35, // 74: quorate.admin.v1.JoinService.JoinByName:input_type -> quorate.admin.v1.JoinByNameRequest
-	15, // 75: quorate.admin.v1.AdminService.Status:output_type -> quorate.admin.v1.StatusResponse
-	20, // 76: quorate.admin.v1.AdminService.Recent:output_type -> quorate.admin.v1.RecentResponse
-	53, // 77: quorate.admin.v1.AdminService.TransferLeader:output_type -> quorate.admin.v1.TransferLeaderResponse
-	40, // 78: quorate.admin.v1.AdminService.Drain:output_type -> quorate.admin.v1.DrainResponse
-	47, // 79: quorate.admin.v1.AdminService.RecordDrain:output_type -> quorate.admin.v1.MembersResponse
-	43, // 80: quorate.admin.v1.AdminService.ReserveNodeId:output_type -> quorate.admin.v1.ReserveNodeIdResponse
-	47, // 81: quorate.admin.v1.AdminService.PreferLeaders:output_type -> quorate.admin.v1.MembersResponse
-	47, // 82: quorate.admin.v1.AdminService.AddLearner:output_type -> quorate.admin.v1.MembersResponse
-	47, // 83: quorate.admin.v1.AdminService.ChangeMembers:output_type -> quorate.admin.v1.MembersResponse
-	49, // 84: quorate.admin.v1.AdminService.RaiseLevel:output_type -> quorate.admin.v1.RaiseLevelResponse
-	65, // 85: quorate.admin.v1.AdminService.PlanSplits:output_type -> quorate.admin.v1.PlanSplitsResponse
-	68, // 86: quorate.admin.v1.AdminService.SplitGroup:output_type -> quorate.admin.v1.SplitGroupResponse
-	75, // 87: quorate.admin.v1.AdminService.GetPlacement:output_type -> quorate.admin.v1.GetPlacementResponse
-	82, // 88: quorate.admin.v1.AdminService.ChangePlacement:output_type -> quorate.admin.v1.ChangePlacementResponse
-	55, // 89: quorate.admin.v1.AdminService.TriggerSnapshot:output_type -> quorate.admin.v1.TriggerSnapshotResponse
-	57, // 90: quorate.admin.v1.AdminService.MarkDigest:output_type -> quorate.admin.v1.MarkDigestResponse
-	59, // 91: quorate.admin.v1.AdminService.DigestAt:output_type -> quorate.admin.v1.DigestAtResponse
-	7,  // 92: quorate.admin.v1.AdminService.GetAccess:output_type -> quorate.admin.v1.GetAccessResponse
-	9,  // 93: quorate.admin.v1.AdminService.ChangeAccess:output_type -> quorate.admin.v1.ChangeAccessResponse
-	11, // 94: quorate.admin.v1.AdminService.ExplainAccess:output_type -> quorate.admin.v1.ExplainAccessResponse
-	13, // 95: quorate.admin.v1.AdminService.WhoAmI:output_type -> quorate.admin.v1.WhoAmIResponse
-	34, // 96: quorate.admin.v1.AdminService.Join:output_type -> quorate.admin.v1.JoinResponse
-	62, // 97: quorate.admin.v1.AdminService.BatchDigests:output_type -> quorate.admin.v1.BatchDigestsResponse
-	36, // 98: quorate.admin.v1.JoinService.JoinByName:output_type -> quorate.admin.v1.JoinByNameResponse
-	75, // [75:99] is the sub-list for method output_type
-	51, // [51:75] is the sub-list for method input_type
-	51, // [51:51] is the sub-list for extension type_name
-	51, // [51:51] is the sub-list for extension extendee
-	0,  // [0:51] is the sub-list for field type_name
+	71, // 12: quorate.admin.v1.StatusResponse.placement:type_name -> quorate.admin.v1.PlacementMap
+	51, // 13: quorate.admin.v1.StatusResponse.scrub:type_name -> quorate.admin.v1.ScrubStatus
+	0,  // 14: quorate.admin.v1.LinkStatus.role:type_name -> quorate.admin.v1.LinkRole
+	17, // 15: quorate.admin.v1.LinkStatus.runner:type_name -> quorate.admin.v1.RunnerStatus
+	23, // 16: quorate.admin.v1.RecentResponse.series:type_name -> quorate.admin.v1.Series
+	24, // 17: quorate.admin.v1.RecentResponse.leader_changes:type_name -> quorate.admin.v1.LeaderChange
+	25, // 18: quorate.admin.v1.RecentResponse.logs:type_name -> quorate.admin.v1.LogActivity
+	21, // 19: quorate.admin.v1.RecentResponse.cursors:type_name -> quorate.admin.v1.GroupCursors
+	22, // 20: quorate.admin.v1.GroupCursors.lagging:type_name -> quorate.admin.v1.LaggingCursor
+	85, // 21: quorate.admin.v1.LogActivity.log:type_name -> quorate.v1.LogInfo
+	86, // 22: quorate.admin.v1.GroupStatus.role:type_name -> quorate.v1.Role
+	87, // 23: quorate.admin.v1.GroupStatus.leader:type_name -> quorate.v1.LeaderHint
+	50, // 24: quorate.admin.v1.GroupStatus.progress:type_name -> quorate.admin.v1.ReplicaProgress
+	31, // 25: quorate.admin.v1.GroupStatus.members:type_name -> quorate.admin.v1.Members
+	30, // 26: quorate.admin.v1.GroupStatus.held_back_by:type_name -> quorate.admin.v1.HeldBackBy
+	32, // 27: quorate.admin.v1.Members.nodes:type_name -> quorate.admin.v1.Member
+	32, // 28: quorate.admin.v1.JoinResponse.nodes:type_name -> quorate.admin.v1.Member
+	37, // 29: quorate.admin.v1.JoinByNameResponse.waiting:type_name -> quorate.admin.v1.WaitingNode
+	38, // 30: quorate.admin.v1.JoinByNameResponse.place:type_name -> quorate.admin.v1.NodePlace
+	32, // 31: quorate.admin.v1.NodePlace.nodes:type_name -> quorate.admin.v1.Member
+	31, // 32: quorate.admin.v1.MembersResponse.members:type_name -> quorate.admin.v1.Members
+	52, // 33: quorate.admin.v1.ScrubStatus.damage:type_name -> quorate.admin.v1.DamageReport
+	87, // 34: quorate.admin.v1.TransferLeaderResponse.leader:type_name -> quorate.v1.LeaderHint
+	62, // 35: quorate.admin.v1.DigestAtResponse.logs:type_name -> quorate.admin.v1.LogDigest
+	65, // 36: quorate.admin.v1.BatchDigestsResponse.batches:type_name -> quorate.admin.v1.BatchDigest
+	68, // 37: quorate.admin.v1.PlanSplitsResponse.splits:type_name -> quorate.admin.v1.PlannedSplit
+	72, // 38: quorate.admin.v1.PlacementMap.nodes:type_name -> quorate.admin.v1.PlacedNode
+	73, // 39: quorate.admin.v1.PlacementMap.groups:type_name -> quorate.admin.v1.PlacedGroup
+	1,  // 40: quorate.admin.v1.PlacedNode.duty:type_name -> quorate.admin.v1.NodeDuty
+	74, // 41: quorate.admin.v1.PlacedGroup.replicas:type_name -> quorate.admin.v1.PlacedReplica
+	75, // 42: quorate.admin.v1.PlacedGroup.moving:type_name -> quorate.admin.v1.Move
+	2,  // 43: quorate.admin.v1.Move.reason:type_name -> quorate.admin.v1.MoveReason
+	71, // 44: quorate.admin.v1.GetPlacementResponse.map:type_name -> quorate.admin.v1.PlacementMap
+	78, // 45: quorate.admin.v1.GetPlacementResponse.nodes:type_name -> quorate.admin.v1.NodeLoad
+	79, // 46: quorate.admin.v1.GetPlacementResponse.groups:type_name -> quorate.admin.v1.GroupLoad
+	80, // 47: quorate.admin.v1.GetPlacementResponse.moves:type_name -> quorate.admin.v1.MoveStatus
+	75, // 48: quorate.admin.v1.MoveStatus.moving:type_name -> quorate.admin.v1.Move
+	82, // 49: quorate.admin.v1.ChangePlacementRequest.move_replica:type_name -> quorate.admin.v1.MoveReplica
+	83, // 50: quorate.admin.v1.ChangePlacementRequest.duty:type_name -> quorate.admin.v1.SetDuty
+	1,  // 51: quorate.admin.v1.SetDuty.duty:type_name -> quorate.admin.v1.NodeDuty
+	71, // 52: quorate.admin.v1.ChangePlacementResponse.map:type_name -> quorate.admin.v1.PlacementMap
+	14, // 53: quorate.admin.v1.AdminService.Status:input_type -> quorate.admin.v1.StatusRequest
+	19, // 54: quorate.admin.v1.AdminService.Recent:input_type -> quorate.admin.v1.RecentRequest
+	54, // 55: quorate.admin.v1.AdminService.TransferLeader:input_type -> quorate.admin.v1.TransferLeaderRequest
+	39, // 56: quorate.admin.v1.AdminService.Drain:input_type -> quorate.admin.v1.DrainRequest
+	41, // 57: quorate.admin.v1.AdminService.RecordDrain:input_type -> quorate.admin.v1.RecordDrainRequest
+	42, // 58: quorate.admin.v1.AdminService.ReserveNodeId:input_type -> quorate.admin.v1.ReserveNodeIdRequest
+	44, // 59: quorate.admin.v1.AdminService.PreferLeaders:input_type -> quorate.admin.v1.PreferLeadersRequest
+	45, // 60: quorate.admin.v1.AdminService.AddLearner:input_type -> quorate.admin.v1.AddLearnerRequest
+	46, // 61: quorate.admin.v1.AdminService.ChangeMembers:input_type -> quorate.admin.v1.ChangeMembersRequest
+	48, // 62: quorate.admin.v1.AdminService.RaiseLevel:input_type -> quorate.admin.v1.RaiseLevelRequest
+	66, // 63: quorate.admin.v1.AdminService.PlanSplits:input_type -> quorate.admin.v1.PlanSplitsRequest
+	69, // 64: quorate.admin.v1.AdminService.SplitGroup:input_type -> quorate.admin.v1.SplitGroupRequest
+	76, // 65: quorate.admin.v1.AdminService.GetPlacement:input_type -> quorate.admin.v1.GetPlacementRequest
+	81, // 66: quorate.admin.v1.AdminService.ChangePlacement:input_type -> quorate.admin.v1.ChangePlacementRequest
+	56, // 67: quorate.admin.v1.AdminService.TriggerSnapshot:input_type -> quorate.admin.v1.TriggerSnapshotRequest
+	58, // 68: quorate.admin.v1.AdminService.MarkDigest:input_type -> quorate.admin.v1.MarkDigestRequest
+	60, // 69: quorate.admin.v1.AdminService.DigestAt:input_type -> quorate.admin.v1.DigestAtRequest
+	6,  // 70: quorate.admin.v1.AdminService.GetAccess:input_type -> quorate.admin.v1.GetAccessRequest
+	8,  // 71: quorate.admin.v1.AdminService.ChangeAccess:input_type -> quorate.admin.v1.ChangeAccessRequest
+	10, // 72: quorate.admin.v1.AdminService.ExplainAccess:input_type -> quorate.admin.v1.ExplainAccessRequest
+	12, // 73: quorate.admin.v1.AdminService.WhoAmI:input_type -> quorate.admin.v1.WhoAmIRequest
+	33, // 74: quorate.admin.v1.AdminService.Join:input_type -> quorate.admin.v1.JoinRequest
+	63, // 75: quorate.admin.v1.AdminService.BatchDigests:input_type -> quorate.admin.v1.BatchDigestsRequest
+	35, // 76: quorate.admin.v1.JoinService.JoinByName:input_type -> quorate.admin.v1.JoinByNameRequest
+	15, // 77: quorate.admin.v1.AdminService.Status:output_type -> quorate.admin.v1.StatusResponse
+	20, // 78: quorate.admin.v1.AdminService.Recent:output_type -> quorate.admin.v1.RecentResponse
+	55, // 79: quorate.admin.v1.AdminService.TransferLeader:output_type -> quorate.admin.v1.TransferLeaderResponse
+	40, // 80: quorate.admin.v1.AdminService.Drain:output_type -> quorate.admin.v1.DrainResponse
+	47, // 81: quorate.admin.v1.AdminService.RecordDrain:output_type -> quorate.admin.v1.MembersResponse
+	43, // 82: quorate.admin.v1.AdminService.ReserveNodeId:output_type -> quorate.admin.v1.ReserveNodeIdResponse
+	47, // 83: quorate.admin.v1.AdminService.PreferLeaders:output_type -> quorate.admin.v1.MembersResponse
+	47, // 84: quorate.admin.v1.AdminService.AddLearner:output_type -> quorate.admin.v1.MembersResponse
+	47, // 85: quorate.admin.v1.AdminService.ChangeMembers:output_type -> quorate.admin.v1.MembersResponse
+	49, // 86: quorate.admin.v1.AdminService.RaiseLevel:output_type -> quorate.admin.v1.RaiseLevelResponse
+	67, // 87: quorate.admin.v1.AdminService.PlanSplits:output_type -> quorate.admin.v1.PlanSplitsResponse
+	70, // 88: quorate.admin.v1.AdminService.SplitGroup:output_type -> quorate.admin.v1.SplitGroupResponse
+	77, // 89: quorate.admin.v1.AdminService.GetPlacement:output_type -> quorate.admin.v1.GetPlacementResponse
+	84, // 90: quorate.admin.v1.AdminService.ChangePlacement:output_type -> quorate.admin.v1.ChangePlacementResponse
+	57, // 91: quorate.admin.v1.AdminService.TriggerSnapshot:output_type -> quorate.admin.v1.TriggerSnapshotResponse
+	59, // 92: quorate.admin.v1.AdminService.MarkDigest:output_type -> quorate.admin.v1.MarkDigestResponse
+	61, // 93: quorate.admin.v1.AdminService.DigestAt:output_type -> quorate.admin.v1.DigestAtResponse
+	7,  // 94: quorate.admin.v1.AdminService.GetAccess:output_type -> quorate.admin.v1.GetAccessResponse
+	9,  // 95: quorate.admin.v1.AdminService.ChangeAccess:output_type -> quorate.admin.v1.ChangeAccessResponse
+	11, // 96: quorate.admin.v1.AdminService.ExplainAccess:output_type -> quorate.admin.v1.ExplainAccessResponse
+	13, // 97: quorate.admin.v1.AdminService.WhoAmI:output_type -> quorate.admin.v1.WhoAmIResponse
+	34, // 98: quorate.admin.v1.AdminService.Join:output_type -> quorate.admin.v1.JoinResponse
+	64, // 99: quorate.admin.v1.AdminService.BatchDigests:output_type -> quorate.admin.v1.BatchDigestsResponse
+	36, // 100: quorate.admin.v1.JoinService.JoinByName:output_type -> quorate.admin.v1.JoinByNameResponse
+	77, // [77:101] is the sub-list for method output_type
+	53, // [53:77] is the sub-list for method input_type
+	53, // [53:53] is the sub-list for extension type_name
+	53, // [53:53] is the sub-list for extension extendee
+	0,  // [0:53] is the sub-list for field type_name
 }
 
 func init() { file_quorate_admin_v1_admin_proto_init() }
@@ -6583,8 +6778,10 @@ func file_quorate_admin_v1_admin_proto_init() {
 	}
 	file_quorate_admin_v1_admin_proto_msgTypes[38].OneofWrappers = []any{}
 	file_quorate_admin_v1_admin_proto_msgTypes[43].OneofWrappers = []any{}
-	file_quorate_admin_v1_admin_proto_msgTypes[73].OneofWrappers = []any{}
-	file_quorate_admin_v1_admin_proto_msgTypes[76].OneofWrappers = []any{
+	file_quorate_admin_v1_admin_proto_msgTypes[48].OneofWrappers = []any{}
+	file_quorate_admin_v1_admin_proto_msgTypes[49].OneofWrappers = []any{}
+	file_quorate_admin_v1_admin_proto_msgTypes[75].OneofWrappers = []any{}
+	file_quorate_admin_v1_admin_proto_msgTypes[78].OneofWrappers = []any{
 		(*ChangePlacementRequest_Replicas)(nil),
 		(*ChangePlacementRequest_Paused)(nil),
 		(*ChangePlacementRequest_MoveReplica)(nil),
@@ -6599,7 +6796,7 @@ func file_quorate_admin_v1_admin_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_quorate_admin_v1_admin_proto_rawDesc), len(file_quorate_admin_v1_admin_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   80,
+			NumMessages:   82,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

@@ -2631,8 +2631,14 @@ type ListLogsRequest struct {
 	// At most this many logs. 0: 1000, which is also the maximum.
 	PageSize uint32 `protobuf:"varint,2,opt,name=page_size,json=pageSize,proto3" json:"page_size,omitempty"`
 	// `next_page` of the previous page. Empty for the first page.
-	PageToken     string       `protobuf:"bytes,3,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
-	Consistency   *Consistency `protobuf:"bytes,4,opt,name=consistency,proto3" json:"consistency,omitempty"`
+	PageToken   string       `protobuf:"bytes,3,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
+	Consistency *Consistency `protobuf:"bytes,4,opt,name=consistency,proto3" json:"consistency,omitempty"`
+	// Leaves out the groups that don't answer in time, and names them in `missing_groups`. Otherwise
+	// the call needs every group. It fails in any case if no group answers. Releases before 0.9.0
+	// ignore this.
+	AllowPartial bool `protobuf:"varint,5,opt,name=allow_partial,json=allowPartial,proto3" json:"allow_partial,omitempty"`
+	// With `allow_partial`: `missing_groups` of the previous page. These groups are not asked again.
+	SkipGroups    []uint32 `protobuf:"varint,6,rep,packed,name=skip_groups,json=skipGroups,proto3" json:"skip_groups,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2695,14 +2701,30 @@ func (x *ListLogsRequest) GetConsistency() *Consistency {
 	return nil
 }
 
+func (x *ListLogsRequest) GetAllowPartial() bool {
+	if x != nil {
+		return x.AllowPartial
+	}
+	return false
+}
+
+func (x *ListLogsRequest) GetSkipGroups() []uint32 {
+	if x != nil {
+		return x.SkipGroups
+	}
+	return nil
+}
+
 type ListLogsResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Sorted by name. The page ends early once their attributes reach 1 MiB.
 	Logs []*LogInfo `protobuf:"bytes,1,rep,name=logs,proto3" json:"logs,omitempty"`
 	// Pass it in `page_token` to get the next page. Empty on the last page.
 	NextPage string `protobuf:"bytes,2,opt,name=next_page,json=nextPage,proto3" json:"next_page,omitempty"`
-	// One for each group, in the order of groups.
-	Headers       []*ReadHeader `protobuf:"bytes,3,rep,name=headers,proto3" json:"headers,omitempty"`
+	// One for each group that has answered, in the order of groups.
+	Headers []*ReadHeader `protobuf:"bytes,3,rep,name=headers,proto3" json:"headers,omitempty"`
+	// Only with `allow_partial`: the groups that may have matching logs, but are left out. Sorted.
+	MissingGroups []uint32 `protobuf:"varint,4,rep,packed,name=missing_groups,json=missingGroups,proto3" json:"missing_groups,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2754,6 +2776,13 @@ func (x *ListLogsResponse) GetNextPage() string {
 func (x *ListLogsResponse) GetHeaders() []*ReadHeader {
 	if x != nil {
 		return x.Headers
+	}
+	return nil
+}
+
+func (x *ListLogsResponse) GetMissingGroups() []uint32 {
+	if x != nil {
+		return x.MissingGroups
 	}
 	return nil
 }
@@ -7590,17 +7619,21 @@ const file_quorate_v1_log_proto_rawDesc = "" +
 	"\vconsistency\x18\x02 \x01(\v2\x17.quorate.v1.ConsistencyR\vconsistency\"l\n" +
 	"\x13DescribeLogResponse\x12%\n" +
 	"\x03log\x18\x01 \x01(\v2\x13.quorate.v1.LogInfoR\x03log\x12.\n" +
-	"\x06header\x18\x02 \x01(\v2\x16.quorate.v1.ReadHeaderR\x06header\"\xa0\x01\n" +
+	"\x06header\x18\x02 \x01(\v2\x16.quorate.v1.ReadHeaderR\x06header\"\xe6\x01\n" +
 	"\x0fListLogsRequest\x12\x16\n" +
 	"\x06prefix\x18\x01 \x01(\tR\x06prefix\x12\x1b\n" +
 	"\tpage_size\x18\x02 \x01(\rR\bpageSize\x12\x1d\n" +
 	"\n" +
 	"page_token\x18\x03 \x01(\tR\tpageToken\x129\n" +
-	"\vconsistency\x18\x04 \x01(\v2\x17.quorate.v1.ConsistencyR\vconsistency\"\x8a\x01\n" +
+	"\vconsistency\x18\x04 \x01(\v2\x17.quorate.v1.ConsistencyR\vconsistency\x12#\n" +
+	"\rallow_partial\x18\x05 \x01(\bR\fallowPartial\x12\x1f\n" +
+	"\vskip_groups\x18\x06 \x03(\rR\n" +
+	"skipGroups\"\xb1\x01\n" +
 	"\x10ListLogsResponse\x12'\n" +
 	"\x04logs\x18\x01 \x03(\v2\x13.quorate.v1.LogInfoR\x04logs\x12\x1b\n" +
 	"\tnext_page\x18\x02 \x01(\tR\bnextPage\x120\n" +
-	"\aheaders\x18\x03 \x03(\v2\x16.quorate.v1.ReadHeaderR\aheaders\"\x80\x01\n" +
+	"\aheaders\x18\x03 \x03(\v2\x16.quorate.v1.ReadHeaderR\aheaders\x12%\n" +
+	"\x0emissing_groups\x18\x04 \x03(\rR\rmissingGroups\"\x80\x01\n" +
 	"\x0eTrimLogRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12#\n" +
 	"\rbefore_offset\x18\x02 \x01(\x04R\fbeforeOffset\x12%\n" +
