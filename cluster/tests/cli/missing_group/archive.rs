@@ -1,11 +1,13 @@
 //! Backups and restores.
 
+use std::fs;
+
 use quorate_kit::output::units::now_ms;
 use quorate_local::Process;
 use serde_json::json;
 
 use super::{append, fails_with, lose_group, with_logs};
-use crate::cluster::Cluster;
+use crate::{cluster::Cluster, placement_services::group_of};
 
 #[test]
 fn the_other_groups_are_archived_and_the_missing_one_keeps_its_last_copy() {
@@ -58,4 +60,36 @@ fn an_archive_that_begins_without_a_group_gets_it_when_it_returns() {
     cluster.ok(&["archive", "verify", &folder]);
     cluster.ok(&["restore", "--from", &folder, "--logs", "yonder", "--prefix", "old/", "--yes"]);
     assert_eq!(cluster.ok(&["read", "old/yonder"]), "kept\n");
+}
+
+#[test]
+fn a_record_without_an_intact_copy_stops_only_the_backup_of_its_group() {
+    let mut cluster = Cluster::another(2);
+    // A batch of this size is stored once, in a segment.
+    append(&cluster, "rotten", &format!("marker{}", "x".repeat(40_000)));
+    append(&cluster, "rotten", "later");
+    let group = group_of(&cluster, "rotten");
+    let mut logs = (0..).map(|n| format!("log{n}")).inspect(|log| append(&cluster, log, "well"));
+    let healthy = logs.find(|log| group_of(&cluster, log) != group).unwrap();
+    cluster.stop_node(1);
+    for entry in fs::read_dir(cluster.path(&format!("node1/groups/{group}/state-1"))).unwrap() {
+        let path = entry.unwrap().path();
+        let mut bytes = fs::read(&path).unwrap();
+        if let Some(at) = bytes.windows(7).position(|there| there == b"markerx") {
+            bytes[at] = b'?';
+            fs::write(&path, bytes).unwrap();
+        }
+    }
+    cluster.start_node(1);
+
+    let folder = cluster.path("archive").display().to_string();
+    let once = ["archive", "run", "--to", &folder, "--once"];
+    fails_with(&cluster, &once, &format!("can't archive group {group}"));
+    assert_eq!(cluster.json(&["archive", "status", &folder])["missing_groups"], json!([group]));
+    cluster.ok(&["restore", "--from", &folder, "--logs", &healthy, "--prefix", "old/", "--yes"]);
+    assert_eq!(cluster.ok(&["read", &format!("old/{healthy}")]), "well\n");
+
+    cluster.ok(&["log", "trim", "rotten", "--before", "1"]);
+    cluster.ok(&once);
+    assert_eq!(cluster.json(&["archive", "status", &folder])["missing_groups"], json!([]));
 }

@@ -10,7 +10,7 @@ use futures::{
     stream::{self, LocalBoxStream},
 };
 use quorate_archive::{Archive, Error};
-use quorate_client::{Client, copy::Export};
+use quorate_client::{Client, ErrorKind, copy::Export};
 use quorate_kit::{exit::Failure, output::units};
 use quorate_proto::{
     copy::v1::{Cut, CutEnd, ExportResponse, KnownLog, Open, Opened},
@@ -48,6 +48,8 @@ pub struct Exports {
     positions: Vec<CutEnd>,
     /// By group. Never empty.
     streams: BTreeMap<u32, Export>,
+    /// Exports that are open, but get no cuts for now.
+    set_aside: BTreeMap<u32, Export>,
     /// One for each of the other groups.
     attempts: JoinSet<Attempt>,
 }
@@ -79,6 +81,7 @@ impl Exports {
             layout,
             positions: positions.to_vec(),
             streams: BTreeMap::new(),
+            set_aside: BTreeMap::new(),
             attempts: JoinSet::new(),
         };
         for group in 0..layout.groups() {
@@ -131,6 +134,16 @@ impl Exports {
             self.settle(ended.expect("opening an export doesn't panic"))?;
         }
         self.check(archive)
+    }
+
+    /// Has the next cuts leave out exactly these open groups, as long as one group remains.
+    pub fn leave_out(&mut self, groups: &[u32]) {
+        self.streams.append(&mut self.set_aside);
+        for group in groups {
+            if self.streams.len() > 1 {
+                self.set_aside.extend(self.streams.remove_entry(group));
+            }
+        }
     }
 
     /// The groups that the next cut leaves out.
@@ -212,7 +225,11 @@ async fn next(
 ) -> Result<Option<((u32, ExportResponse), Option<&mut Export>)>, Problem> {
     let Some(export) = export else { return Ok(None) };
     let response = tokio::time::timeout(timeout, export.next()).await;
-    let response = response.map_err(|_| Problem::Stalled(timeout))??;
+    let response = response.map_err(|_| Problem::Stalled(timeout))?;
+    let response = response.map_err(|error| match error.kind() {
+        ErrorKind::Corrupt => Problem::Unreadable(group, error),
+        _ => Problem::Cluster(error),
+    })?;
     let rest = response.end.is_none().then_some(export);
     Ok(Some(((group, response), rest)))
 }

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `start`, `archiver` | the checks at the start, and the state that the parts below share |
 //! | `exports`, `rounds` | cuts of the cluster's groups, and storing them in a chain |
+//! | `unreadable` | the groups that are left out because of damage |
 //! | `holds` | the cursors that keep records until they are archived |
 //! | `report` | the exposure, and telling the cluster about it |
 //! | `upkeep` | beginning and deleting chains |
@@ -26,6 +27,7 @@ mod rounds;
 mod scrub;
 mod start;
 mod timing;
+mod unreadable;
 mod upkeep;
 
 use quorate_archive::Store;

@@ -16,6 +16,8 @@ use crate::store_args::{failure, printable};
 #[derive(Debug)]
 pub enum Problem {
     Cluster(ClusterError),
+    /// The cut of this group has met damage.
+    Unreadable(u32, ClusterError),
     Store(StoreError),
     /// A node has sent nothing for this long during a cut.
     Stalled(Duration),
@@ -31,7 +33,7 @@ impl Problem {
     /// Whether it may pass without anybody's help. At the start, other problems end the archiver.
     pub fn is_transient(&self) -> bool {
         match self {
-            Self::Cluster(error) => {
+            Self::Cluster(error) | Self::Unreadable(_, error) => {
                 error.is_retryable()
                     || matches!(error.kind(), ErrorKind::Unavailable | ErrorKind::Deadline)
             }
@@ -53,7 +55,7 @@ impl Problem {
                     | StoreError::Rewound { .. }
                     | StoreError::NewerFormat { .. }
             ),
-            Self::Stalled(_) | Self::Split | Self::Missing(_) => false,
+            Self::Stalled(_) | Self::Split | Self::Missing(_) | Self::Unreadable(..) => false,
             Self::Fatal(_) => true,
         }
     }
@@ -72,6 +74,7 @@ impl Problem {
             Self::Cluster(error) if !self.is_transient() => error.kind().name(),
             Self::Cluster(_) | Self::Stalled(_) | Self::Split => "cluster",
             Self::Missing(_) => "missing",
+            Self::Unreadable(..) => "damage",
             Self::Store(StoreError::Full { .. }) => "full",
             Self::Store(StoreError::Denied { .. }) => "denied",
             Self::Store(_) | Self::Fatal(_) => "store",
@@ -102,7 +105,7 @@ impl From<Problem> for Failure {
         match problem {
             Problem::Cluster(error) if error.kind() == ErrorKind::BadPosition => Self::from(error)
                 .advise("keep this archive, and archive this cluster to an empty folder or prefix"),
-            Problem::Cluster(error) => error.into(),
+            Problem::Cluster(error) | Problem::Unreadable(_, error) => error.into(),
             Problem::Store(error) => failure(error),
             Problem::Missing(groups) => unavailable(&groups, "the new chain has to wait"),
             Problem::Split => Self::refused("a group has just been split").advise("try again"),

@@ -23,6 +23,7 @@ use super::{
     exports::Exports,
     problem::{Problem, warn},
     timing::MINUTE,
+    unreadable::Unreadable,
 };
 use crate::{
     chains,
@@ -109,16 +110,41 @@ pub struct Rounds<'a> {
     exports: Option<Exports>,
     /// When the store was last told how current the chain is.
     last_write: Option<Instant>,
+    unreadable: Unreadable,
 }
 
 impl<'a> Rounds<'a> {
     pub fn new(archiver: &'a Archiver, chain: u64) -> Result<Self, Failure> {
         let client = sdk::listening_client(&archiver.global, |_| {})?;
-        Ok(Self { archiver, chain, client, writer: None, exports: None, last_write: None })
+        Ok(Self {
+            archiver,
+            chain,
+            client,
+            writer: None,
+            exports: None,
+            last_write: None,
+            unreadable: Unreadable::default(),
+        })
     }
 
     /// Takes a round. Returns `None` if another archiver has committed it first.
     pub async fn take(&mut self) -> Result<Option<Round>, Problem> {
+        let began = Instant::now();
+        loop {
+            let left_out = self.unreadable.left_out(began);
+            match self.take_without(&left_out).await {
+                Err(Problem::Unreadable(group, error)) if !left_out.contains(&group) => {
+                    if self.unreadable.failed(group, Instant::now()) {
+                        let why = Failure::from(error);
+                        warn(self.archiver.output, &format!("can't archive group {group}: {why}"));
+                    }
+                }
+                result => return result,
+            }
+        }
+    }
+
+    async fn take_without(&mut self, left_out: &[u32]) -> Result<Option<Round>, Problem> {
         let archiver = self.archiver;
         if self.writer.is_none() {
             let writer = Writer::open(&archiver.archive, self.chain).await?;
@@ -132,6 +158,7 @@ impl<'a> Rounds<'a> {
             None => open_exports(archiver, &self.client, writer).await?,
         };
         exports.include_returned(&archiver.archive)?;
+        exports.leave_out(left_out);
         let missing = exports.missing();
         let missing_groups = missing.selected_by(&archiver.args.logs);
 
@@ -163,6 +190,7 @@ impl<'a> Rounds<'a> {
             }
         };
         progress.done();
+        self.unreadable.stored_without(&missing.groups);
         self.exports = Some(exports);
         if planted::is("exposure_from_upload") {
             requested = (Instant::now(), units::now_ms());
@@ -228,6 +256,7 @@ fn note_missing(archiver: &Archiver, missing: &[u32], is_first: bool) {
 /// The failure of a round that lacks these groups.
 pub fn incomplete(missing: &[u32]) -> Failure {
     unavailable(missing, "only the logs of the other groups are archived")
+        .advise("quorate status shows whether the group lacks a majority or has damaged data")
 }
 
 /// Adds a cut of every available group to the draft.
