@@ -58,7 +58,7 @@ func (c *Client) CreateTable(
 		if created.New {
 			effect = EffectApplied
 		}
-		const format = "the node's release has no tables, and %q is an ordinary log; delete it, and upgrade all nodes"
+		const format = "the node's release has no tables, and %q is an ordinary log; upgrade all nodes, and use another name"
 		return CreatedLog{}, newError(ErrUnsupported, format, name).withEffect(effect)
 	}
 	c.hasTables.Store(true)

@@ -90,6 +90,18 @@ fn parse(args: &[OsString]) -> Result<Cli, clap::Error> {
             return Ok(cli);
         }
     }
+    if args.iter().any(|arg| arg == "--no-env") {
+        let command = Cli::command().mut_args(|arg| match arg.get_long() {
+            Some("timeout") => arg,
+            _ => arg.env(None::<&'static str>),
+        });
+        let mut cli = parse_with(without_empty_variables(command), args)?;
+        // Otherwise the word was a value, such as a key after `--`.
+        if cli.no_env {
+            cli.global.profile.get_or_insert_with(|| "/dev/null".into());
+            return Ok(cli);
+        }
+    }
     let key_file = |arg: clap::Arg| match arg.get_id() == "key" {
         true => arg.env(commands::consume::key_file_variable()),
         false => arg,

@@ -311,7 +311,8 @@ groups:
           description: >-
             If the cluster were lost now, a restore would lack the records of that period. The archiver is down,
             or can't write to its store; its log gives the reason. If the archive is retired, run `quorate
-            archive forget`. See docs/backup.md#alarms.
+            --profile FILE --no-env archive forget {{ $labels.archive }}` with the profile of the cluster
+            {{ $labels.cluster }}. See docs/backup.md#alarms.
 
       - alert: QuorateArchiveGap
         expr: max by (cluster, archive) (max_over_time(quorate_archive_gaps[1m])) > 0
@@ -320,7 +321,7 @@ groups:
           summary: Archive {{ $labels.archive }} lacks records that the cluster has deleted
           description: >-
             Records were trimmed or expired before they were archived, and can't be restored. `quorate archive
-            status` lists their logs and offsets. Fix the cause, then run `quorate archive accept-gap`. See
+            status` lists their logs and offsets. Fix the cause, then run `quorate archive accept-gap URL`. See
             docs/backup.md#alarms.
 
       - alert: QuorateArchiveDamaged
@@ -370,7 +371,8 @@ groups:
           summary: Link {{ $labels.link }} was promoted by force, and the other site has not rejoined
           description: >-
             Its logs have no mirror, and the other site may still accept appends. When that site is reachable, run
-            `quorate mirror rejoin`. See docs/sites.md#failures.
+            `quorate --profile FILE --no-env mirror rejoin LINK --from OTHER_PROFILE --save-lost DIR` with the
+            profile of the cluster {{ $labels.cluster }}. See docs/sites.md#failures.
 
   - name: quorate-access
     interval: 15s

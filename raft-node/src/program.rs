@@ -6,6 +6,7 @@ use quorate_state_machine::access::PrincipalName;
 use tokio::runtime::Runtime;
 
 use crate::{
+    advice,
     api::access::grant,
     cli::{self, Action},
     clock::{Clock, SystemClock},
@@ -110,7 +111,7 @@ fn rebuild_node(config: &Config, ask: &[String], delete_old_data: bool) -> ! {
         Ok(done) => {
             let mut output = format!("{done}\n");
             if let Some((old, _)) = &done.old_data {
-                output += &format!("\nWhen the node has caught up:  rm -r {}\n", old.display());
+                output += &format!("\nWhen the node has caught up:  rm -r {}\n", advice::path(old));
             }
             output += "\nStart the node now. It copies all data from the others and becomes a \
                        voter; its log and `quorate status` show its progress.\n";
@@ -158,6 +159,7 @@ fn run(config: Config, warnings: &[String]) -> ! {
     }
     panic::abort_on_panic();
     log_identity(&config);
+    advice::install(config.advertise_client());
     warnings.iter().for_each(|warning| tracing::warn!("configuration: {warning}"));
     if let Err(error) = crash::arm_from_environment() {
         tracing::error!("{error}");

@@ -84,6 +84,10 @@ pub struct Cli {
     /// Options of every command.
     #[command(flatten)]
     pub global: Global,
+    /// Take the cluster and the credentials from this command line alone: ignore their environment
+    /// variables, and the default profile
+    #[arg(long, global = true, help_heading = "Global options")]
+    pub no_env: bool,
     #[command(subcommand)]
     pub command: Command,
 }

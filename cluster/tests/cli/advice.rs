@@ -1,16 +1,21 @@
 //! Printed commands act on the cluster that they were printed for, wherever they are pasted.
 
+mod nodes;
+
 use std::fs;
 
 use serde_json::Value;
 
-use crate::cluster::{Cluster, text};
+use crate::{
+    cluster::{Cluster, text},
+    sites::Site,
+};
 
 /// The commands that have lines of their own in `output`.
 #[track_caller]
 pub fn listed_commands(output: &str) -> String {
     let indented = output.lines().filter_map(|line| Some(line.strip_prefix("  ")?.trim_start()));
-    let is_command = |line: &&str| line.starts_with("quorate ") || line.starts_with("QUORATE_");
+    let is_command = |line: &&str| line.starts_with("quorate ");
     let commands: Vec<_> = indented.filter(is_command).collect();
     assert!(!commands.is_empty(), "no commands in:\n{output}");
     commands.join("\n")
@@ -20,6 +25,32 @@ pub fn listed_commands(output: &str) -> String {
 #[track_caller]
 pub fn quoted_command(message: &str) -> &str {
     message.split('`').nth(1).unwrap_or_else(|| panic!("no command in:\n{message}"))
+}
+
+/// The command in a sentence that begins with `start`, up to `end` or the end of its line.
+#[track_caller]
+pub fn command_in<'a>(message: &'a str, start: &str, end: &str) -> &'a str {
+    let at = message.find(start).unwrap_or_else(|| panic!("no {start} in:\n{message}"));
+    let line = message[at..].lines().next().expect("it is not empty");
+    line.split_once(end).map_or(line, |(command, _)| command)
+}
+
+#[test]
+fn no_variable_leads_a_printed_command_to_another_cluster() {
+    let (drill, usual) = Site::pair();
+    drill.ok(&["log", "create", "drilled"]);
+    usual.ok(&["log", "create", "usual", "--table"]);
+    let mut read = drill.command(&["read", "typo", "--profile", &drill.profile]);
+    let error = text(&read.env_remove("QUORATE_ENDPOINTS").output().unwrap().stderr);
+    let list = command_in(&error, "quorate log list", " shows");
+    assert!(usual.paste_ok(list).contains("drilled"), "{list}");
+    for name in ["ENDPOINTS", "PROFILE", "CA", "CERTIFICATE", "KEY", "TOKEN_FILE"] {
+        assert!(usual.paste_ok(&format!("QUORATE_{name}=/absent {list}")).contains("drilled"));
+    }
+
+    // Without the option, the variable wins over a profile, as released scripts expect.
+    usual.ok(&["put", "--profile", &drill.profile, "--", "usual", "k", "--no-env"]);
+    assert_eq!(usual.ok(&["read", "usual"]), "--no-env\n");
 }
 
 #[test]

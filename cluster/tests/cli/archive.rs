@@ -11,7 +11,11 @@ use std::{
 use rustix::fs::{CWD, RenameFlags, renameat_with};
 use serde_json::{Value, json};
 
-use crate::cluster::{Cluster, Guard, program, text};
+use crate::{
+    advice::{command_in, quoted_command},
+    cluster::{Cluster, Guard, program, text},
+    sites::{Site, block_on},
+};
 
 fn folder(cluster: &Cluster) -> String {
     cluster.path("backup").to_str().expect("UTF-8").to_owned()
@@ -210,10 +214,17 @@ fn holds_keep_records_and_a_gap_is_named_beyond_them() {
     cluster.wait("the alarm", |c| has_alarm(c, "archive_gap"));
 
     let service = Service::start(&cluster, &[]);
-    assert_eq!(offline(&cluster, "accept-gap").1["accepted"][0]["log"], "l");
+    let accept = command_in(status["attention"][0].as_str().unwrap(), "quorate archive", "\n");
+    let accepted = cluster.paste_ok(&format!("QUORATE_PROFILE=/absent {accept} --output json"));
+    assert_eq!(serde_json::from_str::<Value>(&accepted).unwrap()["accepted"][0]["log"], "l");
     assert_eq!(offline(&cluster, "status").0, 0);
     cluster.wait("the alarm ends", |c| !has_alarm(c, "archive_gap"));
     assert_eq!(service.stop(), "");
+
+    cluster.paste_ok(command_in(&text(&first.stderr), "quorate archive forget", "\n"));
+    assert!(!is_held(&cluster, "l"));
+    assert_eq!(cluster.ok(&["read", "l"]), "record\nrecord\n");
+    assert_eq!(offline(&cluster, "verify").0, 0);
 }
 
 #[test]
@@ -232,11 +243,22 @@ fn forget_removes_holds_and_alarms_even_without_the_store() {
     assert!(is_held(&cluster, "l") && !is_held(&cluster, "plain"));
     once(&cluster, &["--hold-bytes", "0"]);
     assert!(!is_held(&cluster, "l"));
-    once(&cluster, &[]);
+    once(&cluster, &["--alarm-after", "1ms"]);
+    append(&cluster, "l", 2);
     fs::remove_dir_all(folder(&cluster)).unwrap();
     assert!(cluster.fails(&["archive", "forget", &folder(&cluster)], 1).contains("archive's name"));
-    cluster.ok(&["archive", "forget", forgotten["name"].as_str().unwrap()]);
+    let mut alarms = String::new();
+    cluster.wait("the alarm over HTTP", |c| {
+        alarms = block_on(quorate_local::metrics::get(&c.http_address(1), "/alarms")).unwrap().1;
+        alarms.contains("is retired")
+    });
+    let printed = format!("`{} NAME`", cluster.printed("archive forget"));
+    let forget = quoted_command(command_in(&alarms, "is retired", "\n"));
+    let status = text(&cluster.quorate(&["status"]).stdout);
+    Cluster::another(1).paste_ok(&forget.replace("NAME", forgotten["name"].as_str().unwrap()));
     assert!(!is_held(&cluster, "l"));
+    assert_eq!(cluster.ok(&["read", "l"]), "record\nrecord\n");
+    assert!(status.contains(&printed), "the caller's options replace the address: {status}");
 }
 
 #[test]
@@ -305,8 +327,15 @@ fn verify_names_damage_and_the_next_run_makes_a_new_copy() {
     let (code, status) = offline(&cluster, "status");
     assert!(code == 1 && status["exposure_ms"].is_null(), "{status}");
 
-    let (round, warnings) = once(&cluster, &[]);
-    assert!(warnings.contains(&object), "{warnings}");
+    let hint = text(&cluster.quorate(&["archive", "verify", &folder(&cluster)]).stdout);
+    assert!(hint.contains(status["cluster_id"].as_str().unwrap()), "{hint}");
+    let run = quoted_command(&hint);
+    assert_eq!(run, quoted_command(status["attention"][0].as_str().unwrap()));
+    let cluster = Site::of(cluster, "");
+    let run = run.replacen("FILE", &cluster.profile, 1) + " --once --output json";
+    let output = Cluster::another(1).paste(&run);
+    assert!(output.status.success() && text(&output.stderr).contains(&object), "{output:?}");
+    let round: Value = serde_json::from_str(text(&output.stdout).lines().last().unwrap()).unwrap();
     assert_eq!([&round["chain"], &round["records"]], [2, 3]);
     let (code, status) = offline(&cluster, "status");
     assert!(code == 0 && status["chains"][0]["damaged"] == true, "{status}");

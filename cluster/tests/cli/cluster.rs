@@ -307,7 +307,7 @@ impl Cluster {
 
     /// How `quorate` prints a subcommand for this cluster, if it is not secured.
     pub fn printed(&self, subcommand: &str) -> String {
-        format!("quorate {subcommand} --profile /dev/null --endpoints {}", self.endpoints)
+        format!("quorate {subcommand} --profile /dev/null --endpoints {} --no-env", self.endpoints)
     }
 
     /// Runs printed commands in a shell whose environment selects this cluster.

@@ -10,7 +10,10 @@ use std::{
     thread,
 };
 
-use crate::cluster::{self, Cluster, text};
+use crate::{
+    advice::{command_in, quoted_command},
+    cluster::{self, Cluster, text},
+};
 
 /// The ids of the voters and of the learners.
 fn members(cluster: &Cluster) -> (Vec<u64>, Vec<u64>) {
@@ -91,7 +94,9 @@ fn nodes_come_and_go_while_records_are_appended() {
         message.contains("are needed. Not up to date or silent:")
     });
     let dead = dead.to_string();
-    cluster.ok(&with_place(&["member", "replace", &dead, "5"], &at5));
+    let hint = cluster.fails(&["member", "replace", &dead], 1);
+    let replace = command_in(&hint, "quorate member replace", " OLD NEW --peer");
+    cluster.paste_ok(&format!("{replace} {dead} 5 {}", at5.join(" ")));
     let (voters, learners) = members(&cluster);
     assert!(voters.contains(&5) && voters.len() == 3 && learners.is_empty(), "{voters:?}");
 
@@ -134,7 +139,8 @@ fn a_cluster_of_one_is_healthy_and_grows() {
 
 #[test]
 fn a_node_with_an_empty_disk_gets_the_place_of_the_lost_one() {
-    let mut cluster = Cluster::start();
+    let mut cluster = Cluster::configured(3, "[membership]\nreplace_after_s = 0\n");
+    cluster.quorate_with(&["append", "l", "--create"], b"kept\n");
     let replace = ["member", "replace", "3"];
     let message = cluster.fails(&replace, 1);
     assert!(message.contains("a node of the cluster runs at"), "{message}");
@@ -146,6 +152,19 @@ fn a_node_with_an_empty_disk_gets_the_place_of_the_lost_one() {
     cluster.start_node(3);
     cluster.wait("the new node is there", |c| c.quorate(&replace).status.success());
     assert_eq!(members(&cluster), (vec![1, 2, 4], vec![]));
+
+    // The successor of a node with a name logs the command.
+    cluster.kill_node(3);
+    std::fs::remove_dir_all(cluster.path("empty3")).unwrap();
+    cluster.start_node(3);
+    let log = || std::fs::read_to_string(cluster.path("node3.log")).unwrap();
+    cluster.wait("the hint", |_| log().contains("member replace 4"));
+    let log = log();
+    let replace = quoted_command(command_in(&log, "node 4 has the name", "\n"));
+    let usual = Cluster::another(1);
+    cluster.wait(replace, |_| usual.paste(replace).status.success());
+    assert_eq!(members(&cluster), (vec![1, 2, 5], vec![]));
+    assert_eq!(cluster.ok(&["read", "l"]), "kept\n");
 }
 
 #[test]

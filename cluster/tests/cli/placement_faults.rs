@@ -8,6 +8,7 @@ use std::{
 use serde_json::{Value, json};
 
 use crate::{
+    advice::command_in,
     cluster::{Cluster, Guard, text},
     member::{place, with_place},
     placement_status::noise,
@@ -168,8 +169,10 @@ fn nodes_leave_together_and_the_zone_that_gets_the_majority_is_named() {
     cluster.ok(&words("placement pause"));
     let said = cluster.fails(&words("member remove 4 5"), 3);
     assert!(said.contains("nodes 4, 5 were marked") && said.contains("loss of zone a"), "{said}");
-    insist(&cluster, "placement resume --wait 60s");
+    let resume = command_in(&said, "quorate placement resume", " completes");
+    cluster.wait(resume, |c| c.paste(&format!("{resume} --wait 60s")).status.success());
     assert_eq!(voters(&cluster), [1, 2, 3]);
+    assert_eq!(cluster.ok(&words("read l --timeout 60s")), "kept\n");
     wait_for_text(&cluster, "placement", warning);
     wait_for_text(&cluster, "status", warning);
 }

@@ -16,6 +16,8 @@ struct Shared {
 struct State {
     /// Whether answers are held back.
     held: bool,
+    /// Checked whenever an answer has arrived, until it is true once.
+    hold_when: Option<Box<dyn Fn() -> bool + Send>>,
     /// The client's and the node's side of all connections.
     ends: Vec<TcpStream>,
 }
@@ -50,6 +52,15 @@ impl Proxy {
         self.shared.state.lock().unwrap().held = true;
     }
 
+    /// Holds back the first answer on whose arrival the condition is true, and all later ones.
+    pub fn hold_answers_when(&self, condition: impl Fn() -> bool + Send + 'static) {
+        self.shared.state.lock().unwrap().hold_when = Some(Box::new(condition));
+    }
+
+    pub fn holds_answers(&self) -> bool {
+        self.shared.state.lock().unwrap().held
+    }
+
     /// Passes them on.
     pub fn release_answers(&self) {
         self.shared.state.lock().unwrap().held = false;
@@ -79,7 +90,8 @@ impl Shared {
         thread::spawn(move || {
             let mut bytes = [0; 4096];
             while let Ok(have @ 1..) = from.read(&mut bytes) {
-                let state = shared.state.lock().unwrap();
+                let mut state = shared.state.lock().unwrap();
+                state.held |= state.hold_when.take_if(|condition| condition()).is_some();
                 drop(shared.changed.wait_while(state, |state| state.held).unwrap());
                 if to.write_all(&bytes[..have]).is_err() {
                     break;

@@ -1,6 +1,6 @@
 //! `quorate log retention`.
 
-use crate::cluster::Cluster;
+use crate::{advice::command_in, cluster::Cluster};
 
 #[test]
 fn limits_are_previewed_set_and_removed() {
@@ -93,4 +93,11 @@ fn a_full_queue_accepts_work_again_once_all_cursors_have_acknowledged() {
     let tail = cluster.quorate(&["tail", "l", "--from", "0", "--limit", "1", "--skip-trimmed"]);
     assert_eq!(tail.stdout, b"c\n");
     assert!(crate::cluster::text(&tail.stderr).contains("offsets 0 to 1 were trimmed"), "{tail:?}");
+
+    // The advised command keeps the other settings, so the full queue refuses instead of trimming.
+    let raise = command_in(&full, "quorate log retention", " N (or").replace(" LOG ", " l ");
+    cluster.paste_ok(&format!("{raise} 4 --trim-acknowledged"));
+    assert!(cluster.quorate_with(&["append", "l"], b"f\n").status.success());
+    assert!(!cluster.quorate_with(&["append", "l"], b"g\n").status.success());
+    assert_eq!(cluster.ok(&["read", "l"]), "c\nd\ne\nf\n");
 }

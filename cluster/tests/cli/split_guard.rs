@@ -42,6 +42,9 @@ fn every_separated_pair_is_named_and_no_other() {
     let forced = site.json(&["group", "split", "--until", "4", "--force"]);
     assert_eq!(forced["separations"].as_array().map(Vec::len), Some(2), "{forced}");
     site.ok(&["group", "split", "--until", "5", "--dry-run"]);
+    for log in site.json(&["log", "list"])["logs"].as_array().unwrap() {
+        assert_eq!(site.ok(&["read", log["name"].as_str().unwrap()]), "x\n", "{log}");
+    }
 }
 
 #[test]

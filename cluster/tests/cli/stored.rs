@@ -74,7 +74,9 @@ fn data_of_earlier_releases_can_be_salvaged() {
         salvage.start(command).expect("it starts");
         cluster.wait("the salvaged node", |_| {
             assert_eq!(salvage.exited(), None, "{}", salvage.last_lines(5));
-            salvage.last_lines(9).contains("quorate restore --profile NEW_CLUSTER --survivors")
+            salvage
+                .last_lines(9)
+                .contains("quorate restore --profile NEW_CLUSTER --no-env --survivors")
         });
         let profile = cluster.path("node1/salvage/client/profile.toml");
         let expected = cluster.path("expected");

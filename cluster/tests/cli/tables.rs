@@ -12,6 +12,7 @@ use serde_json::{Value, json};
 
 use crate::{
     access::with_token,
+    advice::command_in,
     cluster::{Cluster, Guard, text},
     terminal::on_a_terminal,
 };
@@ -248,6 +249,10 @@ fn limits_are_shown_enforced_and_changed_one_by_one() {
 
     let second = format!("put t b {value}");
     assert_eq!(error(&cluster, &second)["kind"], "TABLE_FULL");
+    let hint = cluster.fails(&words(&second), 1);
+    cluster.paste_ok(&format!("{} t a", command_in(&hint, "quorate delete-key", "\n")));
+    cluster.fails(&words("get t a"), 1);
+    assert!(ok(&cluster, "read t").starts_with(&value), "the row's record stays in the log");
     let again = cluster.quorate(&words("log create t --table --if-absent --max-table-bytes 1KiB"));
     assert!(text(&again.stderr).contains("keeps its own limits: at most 100 B"), "{again:?}");
     for (options, want) in [
@@ -258,6 +263,7 @@ fn limits_are_shown_enforced_and_changed_one_by_one() {
         assert_eq!(ok(&cluster, &format!("log table-limits t {options}")), want);
         assert_eq!(ok(&cluster, "log table-limits t"), want);
     }
+    ok(&cluster, &format!("put t a {value}"));
     ok(&cluster, &second);
 }
 

@@ -86,7 +86,7 @@ alarms! {
         "If the lag is shrinking, wait. Otherwise check that node's disk and network.";
     LinkBehind: "link_behind" false 0
         "A mirror's copies are older than its link allows, or their age has been unknown for that long; a source refuses appends because its mirror is behind; or a site was promoted by force, and the other has not rejoined."
-        "Run `quorate mirror status`. If the mirror is behind, start its runner or repair the network between the sites. After a forced promotion, run `quorate mirror rejoin`.";
+        "Run `quorate mirror status`. If the mirror is behind, start its runner or repair the network between the sites. After a forced promotion, run `quorate mirror rejoin LINK --from OTHER_PROFILE --save-lost DIR`.";
     ArchiveBehind: "archive_behind" false 0
         "An archive's exposure exceeds its limit (`--alarm-after`): the archiver is down, or can't write to its store."
         "Start the archiver, or check its log. If the archive is retired, run `quorate archive forget NAME`.";

@@ -33,6 +33,7 @@ pub use self::by_name::ByName;
 use self::by_name::Rules;
 use super::{context::Context, errors::ApiError, members};
 use crate::{
+    advice,
     clock::{Clock, SystemClock},
     config::Config,
     connections::dial::Dialer,
@@ -201,9 +202,8 @@ impl Joining {
                 if [&address.peer, &address.client].contains(&taken) {
                     return Err(ApiError::invalid(format!(
                         "node {id} of the cluster has the address {taken} already. If this machine was that \
-                         node and has lost its files, run `quorate --profile FILE member remove {id}` \
-                         with this cluster's profile, and join again. \
-                         Otherwise it needs its own (--address, --base-port)"
+                         node and has lost its files, run `quorate member remove {id}` as this cluster's \
+                         administrator, and join again. Otherwise it needs its own (--address, --base-port)"
                     )));
                 }
             }
@@ -320,7 +320,8 @@ impl Joining {
                 Some(why) if given_up => tracing::error!(
                     node,
                     "the new node is still not a voter in all groups after a day, so it won't be \
-                     added automatically ({why}); add it with `quorate member add`"
+                     added automatically ({why}); add it with {}",
+                    advice::qualify("`quorate member add`")
                 ),
                 Some(why) => {
                     if logged.elapsed() >= REMIND {

@@ -12,6 +12,7 @@ use quorate_state_machine::{
 
 use super::{access::Caller, admin::Admin, errors::ApiError, logs};
 use crate::{
+    advice,
     alarms::{alarm::Alarm, leaders::LeaderChange},
     raft::group::{Group, Role},
     runtime,
@@ -50,7 +51,7 @@ fn alarm(alarm: Alarm) -> wire::Alarm {
         node_id: alarm.node.unwrap_or_default(),
         group: alarm.group.map(|group| group.0),
         text: alarm.text,
-        action: alarm.kind.action().to_owned(),
+        action: advice::qualify(alarm.kind.action()),
     }
 }
 

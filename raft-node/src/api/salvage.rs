@@ -14,7 +14,8 @@ const SITUATION: &str = "this is not a running node, but `quorate-node salvage` 
 pub fn needs_a_cluster() -> ApiError {
     ApiError::unsupported(format!(
         "{SITUATION}. It only lists, describes, reads and exports logs; the request had no effect. \
-         Copy the logs into a new cluster with `quorate --profile NEW_CLUSTER restore --survivors`"
+         Copy the logs into a new cluster with \
+         `quorate --profile NEW_CLUSTER --no-env restore --survivors`"
     ))
 }
 

@@ -23,6 +23,7 @@ use super::{
     token::JoinToken,
 };
 use crate::{
+    advice,
     clock::{Clock, SystemClock},
     config::{self, Node, Sources},
     member::host,
@@ -112,7 +113,9 @@ fn init(args: &InitArgs) -> Result<Done, Failed> {
 
     let status = match &profile {
         Some(_) => "quorate status".to_owned(),
-        None => format!("quorate --profile {} status", folder.path(PROFILE).display()),
+        None => {
+            format!("quorate --profile {} --no-env status", advice::path(&folder.path(PROFILE)))
+        }
     };
     let http = ports.listen[2].rsplit(':').next().unwrap_or_default();
     let page = format!("{}:{http}", ports.address.client.rsplit_once(':').unwrap_or_default().0);

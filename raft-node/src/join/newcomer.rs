@@ -73,7 +73,7 @@ pub enum NotYet {
     /// Automatic replacement is turned off.
     #[error(
         "node {node} has the name {name:?}, and membership.replace_after_s is 0. If its disk is lost, \
-         replace it (quorate member replace {node}); then this node joins"
+         replace it with `quorate member replace {node}`; then this node joins"
     )]
     ByHand { node: NodeId, name: String },
     /// One replacement at a time.

@@ -88,7 +88,7 @@ pub enum Refusal {
     /// The members were changed in the meantime.
     #[error(
         "the members were changed in the meantime: the list has log index {now}, not {asked}. \
-         Check them (quorate member list), then decide again"
+         Check them (`quorate member list`), then decide again"
     )]
     Outdated {
         /// In the request.
@@ -101,12 +101,12 @@ pub enum Refusal {
     Both(NodeId),
     /// Not a member.
     #[error(
-        "node {0} is not a member of the group: add it as a learner first (quorate member add)"
+        "node {0} is not a member of the group: add it as a learner first (`quorate member add`)"
     )]
     Unknown(NodeId),
     /// The leader can't remove itself.
     #[error(
-        "node {0} leads the group: let another node lead first (quorate member lead), then remove \
+        "node {0} leads the group: let another node lead first (`quorate member lead`), then remove \
          it"
     )]
     Leader(NodeId),
@@ -123,7 +123,7 @@ pub enum Refusal {
     #[error(
         "of the {voters} voters that the group would have, only {ready} are up to date and answer, \
          and {needed} are needed. Not up to date or silent: {lacking}. Start these nodes, or \
-         remove them first"
+         first remove those whose disks are lost permanently"
     )]
     NoQuorum {
         /// Voters after the change.

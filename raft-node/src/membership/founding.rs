@@ -14,6 +14,7 @@ use super::{
     remembered,
 };
 use crate::{
+    advice,
     config::{Author, Config},
     durable,
 };
@@ -72,7 +73,7 @@ pub fn check(config: &Config) -> Result<(), String> {
         return Ok(());
     }
     let refuse = |why: String, otherwise: String| {
-        let file = config.file.as_ref().map_or("FILE".into(), |file| file.path.to_string_lossy());
+        let file = config.file.as_ref().map_or("FILE".into(), |file| advice::path(&file.path));
         Err(format!(
             "{} has no data, but {why}, so this node does not create the cluster again. If its \
              disk is not mounted, mount it. If the disk was lost, get the data from the other \

@@ -125,7 +125,7 @@ async fn join_waits_for_the_first_node_and_a_new_volume_is_empty() {
     nodes[1].kill().unwrap();
     fs::remove_dir_all(machines.dir(2)).unwrap();
     let (_, text) = ended(&mut machines.node(2, &["join", &token_in(&text).unwrap()]));
-    assert!(text.contains("quorate --profile FILE member remove 2"), "{text}");
+    assert!(text.contains(" member remove 2`"), "{text}");
 }
 
 #[tokio::test]

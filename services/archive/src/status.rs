@@ -15,7 +15,7 @@ use crate::{
     chains,
     gaps::{self, Gap},
     groups,
-    store_args::{failure, printable},
+    store_args::{at_its_cluster, failure, printable},
 };
 
 /// If the archiver's clock is further ahead of this machine's, the exposure can't be trusted.
@@ -100,7 +100,8 @@ pub async fn run(args: &StatusArgs, global: &Global, output: Output) -> Result<E
     };
     document.attention = attention(&document, &chains, args, &archive);
     document.attention.extend(missing.iter().map(|missing| {
-        format!("In the last round, {}. See quorate status.", groups::describe(missing))
+        let status = at_its_cluster(&archive, "status");
+        format!("In the last round, {}. See {status}.", groups::describe(missing))
     }));
     output.answer(&document, || text(&document, output.color))?;
     Ok(if document.attention.is_empty() { Exit::Ok } else { Exit::Refused })
@@ -113,23 +114,24 @@ fn attention(
     archive: &Archive,
 ) -> Vec<String> {
     let command = |subcommand| args.location.store.command(subcommand, archive);
+    let run = args.location.store.run_command(archive);
     let mut found = Vec::new();
     // A missing group explains the exposure, and has a line of its own.
     let has_all_groups = document.missing_groups.is_empty();
     if chains::has_open_damage(chains) {
         found.push(format!(
-            "The newest data is damaged. quorate archive run makes a new full copy; {} names the \
+            "The newest data is damaged. {run} makes a new full copy; {} names the \
              affected records.",
             command("verify")
         ));
     } else if has_all_groups && document.exposure_ms.is_none() {
-        found.push("Nothing can be restored until quorate archive run completes a copy.".into());
+        found.push(format!("Nothing can be restored until {run} completes a copy."));
     }
     if has_all_groups
         && document.exposure_ms.is_some_and(|exposure| exposure > document.max_exposure_ms)
     {
         found.push(format!(
-            "The archive is more than {} behind. Check that quorate archive run is running; if it \
+            "The archive is more than {} behind. Check that {run} is running; if it \
              runs on a schedule, allow more with --alarm-after.",
             units::duration(args.alarm_after)
         ));

@@ -82,6 +82,22 @@ impl StoreArgs {
         let words = ["quorate", "archive", subcommand, archive.location()].map(str::to_owned);
         shell::command(words.into_iter().chain(self.words()))
     }
+
+    /// The `quorate archive run` that continues an archive in this store, as a part of a sentence.
+    pub(crate) fn run_command(&self, archive: &Archive) -> String {
+        let words = ["archive", "run", "--to", archive.location()].map(str::to_owned);
+        let logs = archive.manifest().patterns.iter().map(|pattern| format!("--logs={pattern}"));
+        at_its_cluster(archive, &shell::command(words.into_iter().chain(logs).chain(self.words())))
+    }
+}
+
+/// A command for the cluster of an archive, which records only that cluster's id. The cluster in
+/// the global options may be any other.
+pub(crate) fn at_its_cluster(archive: &Archive, arguments: &str) -> String {
+    printable(&format!(
+        "`quorate --profile FILE --no-env {arguments}` (with the profile of cluster {})",
+        archive.manifest().cluster_id
+    ))
 }
 
 /// An error of an archive or its store as the failure of a command. The message includes the advice.

@@ -41,19 +41,24 @@ impl From<Damage> for DamageView {
 pub async fn run(args: &Location, global: &Global, output: Output) -> Result<Exit, Failure> {
     let store = args::store(&args.url, &args.store, global, false)?;
     let mut document = Document { location: store.location().to_owned(), ..Document::default() };
+    let mut run_command = None;
     let damage = match Archive::open(store).await {
-        Ok(archive) => check(&archive, &mut document, output).await?,
+        Ok(archive) => {
+            let run_command = run_command.insert(args.store.run_command(&archive));
+            check(&archive, run_command, &mut document, output).await?
+        }
         Err(Error::Damaged(damage)) => vec![*damage],
         Err(error) => return Err(failure(error)),
     };
     document.damage = damage.into_iter().map(DamageView::from).collect();
-    output.answer(&document, || text(&document))?;
+    output.answer(&document, || text(&document, run_command.as_deref()))?;
     Ok(if document.damage.is_empty() { Exit::Ok } else { Exit::Differs })
 }
 
 /// Checks all chains, and marks the damaged ones.
 async fn check(
     archive: &Archive,
+    run_command: &str,
     document: &mut Document,
     output: Output,
 ) -> Result<Vec<Damage>, Failure> {
@@ -71,7 +76,7 @@ async fn check(
     if found.is_empty() {
         if chains.iter().all(|chain| chain.last_round == 0) {
             let what = format!("{} has no complete copy to verify", archive.location());
-            return Err(Failure::refused(what).advise("quorate archive run makes one"));
+            return Err(Failure::refused(what).advise(format!("{run_command} makes one")));
         }
         return Ok(found);
     }
@@ -110,7 +115,7 @@ async fn check_chain(
     Ok(())
 }
 
-fn text(document: &Document) -> String {
+fn text(document: &Document, run_command: Option<&str>) -> String {
     let mut text = String::new();
     for damage in &document.damage {
         text += &format!("{}: {}\n", printable(&damage.object), printable(&damage.problem));
@@ -121,12 +126,12 @@ fn text(document: &Document) -> String {
         text += &gaps::lines(damage.logs.iter().map(span));
     }
     let (objects, bytes) = (units::grouped(document.objects), units::bytes(document.bytes));
-    let result = match document.damage.len() {
-        0 => "no damage".to_owned(),
-        count if document.damage.iter().any(|damage| damage.round.is_some()) => {
-            format!("{count} damaged. quorate archive run replaces a damaged chain that is in use")
+    let result = match (document.damage.len(), run_command) {
+        (0, _) => "no damage".to_owned(),
+        (count, Some(run)) if document.damage.iter().any(|damage| damage.round.is_some()) => {
+            format!("{count} damaged. {run} replaces a damaged chain that is in use")
         }
-        count => format!("{count} damaged"),
+        (count, _) => format!("{count} damaged"),
     };
     format!("{text}Read {objects} objects ({bytes}): {result}.\n")
 }

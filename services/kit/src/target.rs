@@ -1,12 +1,15 @@
 //! Makes printed commands name their cluster, so that a pasted one can't change another.
 //!
-//! Messages, also those of nodes, contain plain commands such as `quorate log list`. The program
-//! calls [`install`] once, and [`Output`](crate::output::Output) then adds the options that select
-//! the cluster to each such command. A command for another cluster gets that cluster's [`Target`]
-//! first, or has a placeholder: `quorate --profile FILE log list`.
+//! Messages contain plain commands such as `quorate log list`. The program calls [`install`] once,
+//! and [`Output`](crate::output::Output) then adds the options that select the cluster to each such
+//! command. They end with `--no-env`, because the environment would win over a profile. A command
+//! for another cluster gets that cluster's [`Target`] first, or has a placeholder:
+//! `quorate --profile FILE --no-env log list`.
+//!
+//! A node names only its own address: `quorate --endpoints ADDRESS log list`. The options replace
+//! that, because they have the credentials, and are known to lead there from this machine.
 
 use std::{
-    env,
     path::Path,
     sync::{LazyLock, OnceLock},
 };
@@ -14,10 +17,6 @@ use std::{
 use crate::{endpoints, options::Global, profile, shell};
 
 const PROGRAM: &str = "quorate ";
-
-/// The environment variables that win over a profile.
-const OVERRIDES: [&str; 5] =
-    ["QUORATE_ENDPOINTS", "QUORATE_CA", "QUORATE_CERTIFICATE", "QUORATE_KEY", "QUORATE_TOKEN_FILE"];
 
 static INSTALLED: OnceLock<Installed> = OnceLock::new();
 
@@ -30,8 +29,6 @@ struct Installed {
 /// How a command line selects a cluster. It names files with credentials, but never their content.
 #[derive(Clone, Debug)]
 pub struct Target {
-    /// Assignments that precede the program's name, each followed by a space.
-    environment: String,
     /// Quoted for a shell. The first one is `--profile` or `--endpoints`.
     options: String,
 }
@@ -75,16 +72,13 @@ impl Target {
             let file = if file.exists() { shell::path(file) } else { "FILE".to_owned() };
             options.push(format!("{option} {file}"));
         }
-        Self { environment: String::new(), options: options.join(" ") }
+        Self { options: options.join(" ") }
     }
 
-    /// The cluster of this profile alone. Its commands clear the variables that would lead them
-    /// to the user's usual cluster, or send that cluster's credentials to this one.
+    /// The cluster of this profile alone.
     #[must_use]
     pub fn of_profile(file: &Path) -> Self {
-        let is_set = |name: &&str| env::var_os(name).is_some_and(|value| !value.is_empty());
-        let cleared = OVERRIDES.into_iter().filter(is_set).flat_map(|name| [name, "= "]);
-        Self { environment: cleared.collect(), options: format!("--profile {}", shell::path(file)) }
+        Self { options: format!("--profile {}", shell::path(file)) }
     }
 
     /// Adds this cluster to each command in `text` that names none. Text in quotes is the user's,
@@ -104,8 +98,8 @@ impl Target {
             let mut length = first.len_utf8();
             if !result.ends_with(is_in_word) && !result.ends_with(['.', '\\']) {
                 if let Some(command) = unqualified_command(subcommands, rest) {
-                    result.extend([self.environment.as_str(), command, " ", self.options.as_str()]);
-                    rest = &rest[command.len()..];
+                    result.extend([PROGRAM, command.subcommand, " ", &self.options, " --no-env"]);
+                    rest = command.rest;
                     continue;
                 }
                 length = quoted_length(rest).unwrap_or(length);
@@ -121,14 +115,24 @@ fn is_in_word(c: char) -> bool {
     c.is_alphanumeric() || "-_/".contains(c)
 }
 
-/// The program's name and the subcommand with which `text` begins, unless a cluster follows them.
-fn unqualified_command<'a>(subcommands: &[String], text: &'a str) -> Option<&'a str> {
-    let words = text.strip_prefix(PROGRAM)?;
+/// A command that needs the options of its cluster.
+struct Unqualified<'a> {
+    subcommand: &'a str,
+    /// All text after the subcommand.
+    rest: &'a str,
+}
+
+/// The command with which `text` begins, unless a cluster follows its subcommand.
+fn unqualified_command<'a>(subcommands: &[String], text: &'a str) -> Option<Unqualified<'a>> {
+    let mut words = text.strip_prefix(PROGRAM)?;
+    if let Some(address_and_words) = words.strip_prefix("--endpoints ") {
+        words = address_and_words.split_once(' ')?.1;
+    }
     let rests = subcommands.iter().filter_map(|name| words.strip_prefix(name.as_str()));
     let rest = rests.filter(|rest| !rest.starts_with(is_in_word)).min_by_key(|rest| rest.len())?;
     let needs_none = [" --profile ", " --endpoints ", " --help"];
     let is_complete = needs_none.iter().any(|option| rest.starts_with(option));
-    (!is_complete).then(|| &text[..text.len() - rest.len()])
+    (!is_complete).then(|| Unqualified { subcommand: &words[..words.len() - rest.len()], rest })
 }
 
 /// The bytes of the quoted text with which `text` begins, if it ends on the same line.
@@ -169,7 +173,7 @@ mod tests {
             "/etc/quorate status, ~/.quorate status, quorate statuses, quorate-node status",
         ] {
             let once = qualified("--profile /p", &case.replace('@', ""));
-            assert_eq!(once, case.replace('@', " --profile /p"));
+            assert_eq!(once, case.replace('@', " --profile /p --no-env"));
             assert_eq!(qualified("--profile /other", &once), once);
         }
     }
@@ -180,7 +184,7 @@ mod tests {
         assert_eq!(
             qualified(options, "quorate status"),
             "quorate status --profile '/$p' --endpoints '[::1]:1,[::1]:2' --ca /dev/null \
-             --token-file FILE"
+             --token-file FILE --no-env"
         );
     }
 }

@@ -1,5 +1,7 @@
 //! Deleting a link. Its copies become ordinary logs, or are deleted if the source has their records.
 
+use std::collections::BTreeMap;
+
 use quorate_client::{
     Client, ErrorKind, LogInfo,
     copy::{Change, DeleteLink, LinkRole, LinkStatus, LogChange},
@@ -10,7 +12,7 @@ use crate::{
     loss::forks,
     packer::Packer,
     run::{Writer, start_run},
-    site::{Site, is_copy},
+    site::{ENDING_TERM, Site, is_copy, is_ending},
     status,
 };
 
@@ -75,25 +77,35 @@ impl Mirror {
     /// Fails unless the source has the records of `logs`, or a rejoin has dealt with them.
     async fn check_redundant(&self, source: &Site, copy: &Site, logs: &[LogInfo]) -> Result<()> {
         let is_linked = [source, copy].iter().all(|site| site.rows.len() == site.groups as usize);
-        if is_linked && let Some(loss) = self.loss().await? {
+        let loss = if is_linked { self.loss().await? } else { None };
+        if let Some(loss) = &loss {
             let lost = loss.logs.iter().filter(|log| !log.offsets.is_empty());
             let why = "the promoted site lacks them, and no rejoin has saved them";
-            return refuse_only_copies(copy, lost.map(|log| &log.name), why);
+            refuse_only_copies(copy, lost.map(|log| &log.name), why)?;
         }
+        // After a promotion, the old site has its own incarnations until a runner replaces them.
+        let awaits_runner =
+            is_linked && source.feeds(copy) && copy.rows.iter().all(|row| row.run == 0);
+        let forks = if loss.is_some() || awaits_runner { forks(source).await? } else { Vec::new() };
+        let forks: BTreeMap<_, _> = forks.iter().map(|fork| (&fork.log, fork)).collect();
         let originals = source.list_matching(&copy.rows[0].patterns).await?.logs;
-        // After a rejoin, the old site has its own incarnations until a runner replaces them.
-        let has_rejoined = is_linked
-            && source.feeds(copy)
-            && copy.rows.iter().all(|row| row.run == 0)
-            && !forks(source).await?.is_empty();
-        let is_redundant = |log: &LogInfo| match originals.get(&log.name) {
-            Some(original) if original.incarnation == log.incarnation => {
-                original.next_offset >= log.next_offset && !lacks_rows(original)
+        let is_redundant = |log: &LogInfo| match (originals.get(&log.name), forks.get(&log.name)) {
+            (Some(original), _) if original.incarnation == log.incarnation => {
+                has_records_of(original, log, log.next_offset)
             }
-            _ => has_rejoined,
+            // Only the records past the fork count as lost, so no rejoin saves the earlier ones.
+            (original, Some(fork)) => original.is_some_and(|original| {
+                original.incarnation == fork.promoted_incarnation
+                    && has_records_of(original, log, fork.next_offset.min(log.next_offset))
+            }),
+            // If there was a promotion, it lost this log whole, and the rejoin has dealt with it.
+            (_, None) => !forks.is_empty(),
         };
         let unique = logs.iter().filter(|log| has_data(log) && !is_redundant(log));
-        let why = format!("the source at {} has other logs, or shorter ones", source.address());
+        let why = format!(
+            "the source at {} has trimmed or deleted them, or never had them",
+            source.address()
+        );
         refuse_only_copies(copy, unique.map(|log| &log.name), &why)
     }
 }
@@ -116,12 +128,23 @@ pub async fn delete(site: &Client, name: &str, copies: Copies) -> Result<Deleted
     Ok(deleted)
 }
 
+/// Whether the group's logs are copies, or were until an interrupted [`detach`].
+fn holds_copies(row: &LinkStatus) -> bool {
+    is_copy(row) || is_ending(row)
+}
+
 fn has_copy_role(site: &Site) -> bool {
-    site.rows.iter().any(is_copy)
+    site.rows.iter().any(holds_copies)
 }
 
 fn has_data(log: &LogInfo) -> bool {
     log.start_offset < log.next_offset || log.table.is_some_and(|table| table.keys > 0)
+}
+
+/// Whether `original` still has the records that `copy` has before the offset `end`.
+fn has_records_of(original: &LogInfo, copy: &LogInfo, end: u64) -> bool {
+    let has_trimmed_some = copy.start_offset < original.start_offset.min(end);
+    original.next_offset >= end && !has_trimmed_some && !lacks_rows(original)
 }
 
 fn lacks_rows(log: &LogInfo) -> bool {
@@ -156,9 +179,11 @@ fn refuse_only_copies<'a>(
     )))
 }
 
-/// While the source has the link, a runner could take [`detach`] for a failover, and seal it.
+/// A source that keeps its half of the link may refuse appends (`--max-loss`), and a runner of
+/// release 0.8.0 could take [`detach`] for a failover. A deletion that has begun may always finish.
 async fn refuse_runner(site: &Site) -> Result<()> {
-    if !has_copy_role(site) {
+    let has_begun = site.rows.len() < site.groups as usize || site.rows.iter().any(is_ending);
+    if has_begun || !has_copy_role(site) {
         return Ok(());
     }
     let link = status(&site.client).await?.links.into_iter().find(|link| link.name == site.name);
@@ -207,7 +232,7 @@ async fn list_copies(site: &Site) -> Result<Vec<LogInfo>> {
         return Ok(Vec::new());
     }
     let logs = site.list().await?.logs.into_values();
-    let is_copied = |group| site.rows.iter().any(|row| row.group == group && is_copy(row));
+    let is_copied = |group| site.rows.iter().any(|row| row.group == group && holds_copies(row));
     Ok(logs.filter(|log| is_copied(log.group)).collect())
 }
 
@@ -232,7 +257,7 @@ async fn detach(site: &Site, deleted: &mut Deleted) -> Result<()> {
         // The deletion is tried first, so that a caller who may not delete links promotes nothing.
         match site.change(Change::Delete(DeleteLink {}), is_this).await {
             Err(error) if is_copy(row) && error.kind() == Some(ErrorKind::Conflict) => {
-                site.change(Change::Promote(row.term + 1), is_this).await?;
+                site.change(Change::Promote(ENDING_TERM.max(row.term + 1)), is_this).await?;
                 site.change(Change::Delete(DeleteLink {}), is_this).await?;
             }
             result => drop(result?),

@@ -15,6 +15,11 @@ use quorate_proto::route::{AUDIT_LOG, Layout};
 
 use crate::{Error, Mirror, Result};
 
+/// Keeping a link's copies takes two steps in each group: a promotion, and the deletion. That
+/// promotion begins this term, which no failover reaches, so that nothing takes it for one and
+/// seals the other site. It is exact as a JSON number.
+pub(crate) const ENDING_TERM: u64 = 1 << 52;
+
 pub(crate) struct Site {
     pub client: Client,
     pub name: String,
@@ -40,6 +45,11 @@ pub(crate) struct Listing {
 
 pub(crate) fn is_copy(row: &LinkStatus) -> bool {
     row.role() == LinkRole::Copy
+}
+
+/// Whether the group's copies were promoted for the deletion of their link.
+pub(crate) fn is_ending(row: &LinkStatus) -> bool {
+    row.forced && row.term == ENDING_TERM
 }
 
 /// Whether the source has been sealed for a successor that is a copy in `term`.
@@ -124,13 +134,19 @@ impl Site {
         patterns.iter().all(|pattern| copied().any(|copied| covers(copied, pattern)))
     }
 
-    /// Fails unless every available group has the link.
+    /// Fails unless every available group has the link, and its deletion has not begun.
     pub fn complete(self) -> Result<Self> {
         let (name, node) = (&self.name, &self.client.endpoints()[0]);
         if self.rows.is_empty() {
             return Err(Error::NoLink(format!(
                 "the cluster at {node} has no link {name:?}, or the caller lacks `replicate` on \
                  its logs"
+            )));
+        }
+        if self.rows.iter().any(is_ending) {
+            return Err(Error::State(format!(
+                "link {name:?} is being deleted at {node}; if that was interrupted, repeat it there \
+                 with --keep-copies"
             )));
         }
         if self.rows.len() + self.missing_groups.len() != self.groups as usize {
@@ -169,7 +185,7 @@ impl Site {
     /// Whether a forced promotion began the latest term, and the rejoin has not ended.
     pub fn is_forced(&self) -> bool {
         let term = self.term();
-        self.rows.iter().any(|row| row.forced && row.term == term)
+        self.rows.iter().any(|row| row.forced && row.term == term && !is_ending(row))
     }
 
     /// Whether all groups have this role, in one term.

@@ -6,7 +6,7 @@ use kafka_protocol::{
     ResponseError::*,
     messages::{FindCoordinatorRequest, OffsetCommitRequest, OffsetFetchRequest},
 };
-use quorate_client::Client;
+use quorate_client::{Client, Commit};
 use tokio::runtime::Runtime;
 
 use self::client::{Member, SUBSCRIPTION, TOPIC, result};
@@ -15,6 +15,7 @@ use super::{
     security::log_in,
 };
 use crate::{
+    advice::command_in,
     cluster::Cluster,
     placement_services::{move_leader, scale_out},
 };
@@ -117,6 +118,34 @@ fn offsets_are_cursors_and_a_fenced_coordinator_recovers_its_groups() {
     assert!(writer_epoch() > fenced, "it committed without taking the log back");
     assert!(member.sync(5, b"").unwrap() == assignment, "the generation continues");
     assert_eq!((member.generation, member.offset()), (3, 3));
+}
+
+#[test]
+fn a_queue_keeps_unread_records_while_a_cursor_is_replaced_as_advised() {
+    let cluster = Cluster::of(1);
+    let gateway = Gateway::start(&cluster, &[]);
+    gateway.connect().create_topic(TOPIC, 1, &[]);
+    cluster.quorate_with(&["append", TOPIC, "--batch-records", "1"], b"a\nb\n");
+    let client = Client::builder().endpoints([cluster.address(1)]).build().unwrap();
+    let foreign = Commit { epoch: 1 << 60, ..Commit::default() };
+    Runtime::new().unwrap().block_on(client.commit_cursor(TOPIC, "kafka:slow", &foreign)).unwrap();
+    cluster.ok(&["cursor", "move", TOPIC, "fast", "--to", "2"]);
+    cluster.ok(&["log", "retention", TOPIC, "--trim-acknowledged"]);
+    let mut slow = Member::new(gateway.connect(), "slow");
+    assert_eq!(slow.commit(8, &[(0, 0, "")]), Err(UnknownServerError));
+
+    let log = gateway.process.output().unwrap();
+    let hint = command_in(&log, "has an epoch", "\n");
+    let commands: Vec<_> = hint.split('`').skip(1).step_by(2).collect();
+    let (release, before) = commands.split_last().unwrap();
+    cluster.paste_ok(&before.join("\n"));
+    // Retention has had its turn once it has trimmed another log.
+    cluster.ok(&["log", "create", "other", "--max-records", "1"]);
+    cluster.quorate_with(&["append", "other", "--batch-records", "1"], b"a\nb\n");
+    cluster.wait("a trim", |c| c.json(&["log", "describe", "other"])["start_offset"] == 1);
+    slow.commit(8, &[(0, 0, "")]).unwrap();
+    cluster.paste_ok(release);
+    assert_eq!(cluster.ok(&["read", TOPIC]), "a\nb\n");
 }
 
 #[test]

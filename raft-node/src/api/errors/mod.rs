@@ -21,6 +21,7 @@ use tonic::Status;
 pub use self::refused::{refused, stamp};
 use super::metadata;
 use crate::{
+    advice,
     raft::group::Leader,
     read::forward::{MAX_FORWARDED, NotForwarded},
 };
@@ -41,7 +42,7 @@ pub struct ApiError(pub Box<ErrorDetail>);
 impl ApiError {
     /// A refusal with the meaning that the table gives to its kind.
     pub(crate) fn of(kind: ErrorKind, message: impl Into<String>) -> Self {
-        Self(Box::new(Refusal::of(kind).detail(message)))
+        Self(Box::new(Refusal::of(kind).detail(advice::qualify(message))))
     }
 
     /// The same for a write. `effect` is unknown if the write was in flight when it was refused.
@@ -50,7 +51,7 @@ impl ApiError {
             Effect::Unknown => Refusal::of(kind).in_doubt(),
             _ => Refusal::of(kind),
         };
-        Self(Box::new(refusal.detail(message)))
+        Self(Box::new(refusal.detail(advice::qualify(message))))
     }
 
     /// The same refusal, but the limit `name` with this value is the reason.

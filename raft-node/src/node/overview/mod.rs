@@ -30,6 +30,7 @@ use self::{
 };
 use super::other_nodes::{Node, Nodes, signed};
 use crate::{
+    advice,
     alarms::archives::{self, Archive},
     api::context::Context,
     connections::dial::Dialer,
@@ -157,7 +158,8 @@ fn alarms(answers: &[Answer]) -> Vec<ShownAlarm> {
         node: Some(alarm.node_id).filter(|id| *id != 0),
         group: alarm.group,
         text: alarm.text,
-        action: alarm.action,
+        // Nodes of release 0.8.0 report commands without their cluster.
+        action: advice::qualify(alarm.action),
     });
     shown.collect()
 }

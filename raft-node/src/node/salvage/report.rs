@@ -6,7 +6,7 @@ use serde::Serialize;
 use uuid::Uuid;
 
 use super::data::Data;
-use crate::member::NodeId;
+use crate::{advice, member::NodeId};
 
 /// Unconfirmed logs of a group that the text names.
 const NAMED_LOGS: usize = 10;
@@ -89,10 +89,10 @@ impl fmt::Display for Report {
             writeln!(f, "group {group} is damaged, and is not served: {error}")?;
         }
         self.warnings.iter().try_for_each(|warning| writeln!(f, "warning: {warning}"))?;
-        let profile = shell_word(&self.profile);
+        let profile = advice::word(&self.profile);
         if self.absent.is_empty() {
             writeln!(f, "\nTo see the logs:")?;
-            writeln!(f, "  quorate --profile {profile} log list --consistency eventual")?;
+            writeln!(f, "  quorate --profile {profile} --no-env log list --consistency eventual")?;
         } else {
             let absent: Vec<_> = self.absent.iter().map(u32::to_string).collect();
             writeln!(f, "\nGroups that are only on other nodes: {}.", absent.join(", "))?;
@@ -101,7 +101,7 @@ impl fmt::Display for Report {
         write!(
             f,
             "To copy the logs, run this with the profile of a new cluster:\n  \
-             quorate restore --profile NEW_CLUSTER --survivors {profile}\n\n\
+             quorate restore --profile NEW_CLUSTER --no-env --survivors {profile}\n\n\
              For another machine, copy the profile's folder. Press Ctrl-C when you are done."
         )
     }
@@ -123,14 +123,6 @@ impl fmt::Display for Group {
             0 => Ok(()),
             more => writeln!(f, "  and {more} more logs, which --output json names"),
         }
-    }
-}
-
-/// `text` as one argument for a shell.
-fn shell_word(text: &str) -> String {
-    match text.chars().all(|c| c.is_ascii_alphanumeric() || "/._-".contains(c)) {
-        true => text.to_owned(),
-        false => format!("'{}'", text.replace('\'', r"'\''")),
     }
 }
 
@@ -166,7 +158,7 @@ mod tests {
             "acknowledged before 2023-11-14T22:13:20.5Z\n",
             "\"log9\" from offset 9 on may never have been acknowledged\n  and 2 more logs",
             "group 1 is damaged, and is not served: a file is missing\n",
-            r"quorate restore --profile NEW_CLUSTER --survivors '/it'\''s here/profile.toml'",
+            r"quorate restore --profile NEW_CLUSTER --no-env --survivors '/it'\''s here/profile.toml'",
         ] {
             assert!(text.contains(part), "{part}: {text}");
         }

@@ -214,8 +214,8 @@ async fn missing(pattern: &str, args: &RestoreArgs, archived: Option<&Archived>)
         Some(archived) if args.survivors.is_empty() => archived.missing(pattern).await,
         _ => Failure::refused(format!("the lost cluster had no log that matches {pattern}")).advise(
             format!(
-                "quorate --profile FILE log list shows a survivor's logs; a deleted log is restored \
-                 without --survivors, with --from URL --logs {}",
+                "quorate --profile FILE --no-env log list shows a survivor's logs; a deleted log is \
+                 restored without --survivors, with --from URL --logs {}",
                 shell::word(pattern)
             ),
         ),

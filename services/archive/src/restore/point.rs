@@ -64,7 +64,7 @@ fn uncovered(chains: &[Chain], at_ms: u64) -> Failure {
     let ranges: Vec<String> = restorable(chains).iter().map(text).collect();
     if ranges.is_empty() {
         return Failure::refused("the archive has no complete round yet")
-            .advise("quorate archive run makes the first copy; quorate archive status shows it");
+            .advise("quorate archive status URL shows how to make the first copy");
     }
     Failure::refused(format!("the archive doesn't cover {}", timestamp(at_ms.max(1))))
         .advise(format!("--at can be {}", ranges.join(", or ")))

@@ -121,7 +121,8 @@ impl Exports {
         }
         if export.opened().salvaged.is_some() {
             let what = "the node is being salvaged, and may have records that were never committed";
-            let advice = "restore from it with quorate --profile NEW_CLUSTER restore --survivors";
+            let advice =
+                "restore from it with quorate --profile NEW_CLUSTER --no-env restore --survivors";
             return Err(Failure::refused(what).advise(advice).into());
         }
         self.streams.insert(request.open.group, export);

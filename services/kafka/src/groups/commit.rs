@@ -12,6 +12,7 @@ use kafka_protocol::{
     },
 };
 use quorate_client::{Commit, ErrorKind};
+use quorate_kit::shell;
 
 use super::{
     Answer, code,
@@ -148,10 +149,21 @@ async fn move_cursor(
         return Ok(());
     }
     coordinator.confirm().await?;
-    call.gateway.report(&format!(
-        "the cursor {cursor} of {log} has an epoch that no coordinator of this cluster gave it; \
-         note its offset with `quorate cursor list LOG`, and stop the log's other consumers, so that \
-         they trim nothing; then run `quorate cursor delete LOG CURSOR`, and commit that offset again"
-    ));
+    call.gateway.report(&foreign_epoch(log, cursor));
     Err(Error::UnknownServerError)
+}
+
+/// Explains how to replace a cursor. Without the second cursor, a queue would trim what only this
+/// group has yet to read.
+fn foreign_epoch(log: &str, cursor: &str) -> String {
+    let hold = format!("hold-{}", names::hash(cursor));
+    let operand = shell::operand(log);
+    let cursor = shell::word(cursor);
+    format!(
+        "the cursor {cursor} of {log} has an epoch that no coordinator of this cluster gave it. \
+         Note its offset with `quorate cursor list {operand}`, keep its unread records with \
+         `quorate cursor move --to oldest {operand} {hold}`, and run \
+         `quorate cursor delete {operand} {cursor}`. When the group has committed that offset \
+         again, run `quorate cursor delete {operand} {hold}`"
+    )
 }

@@ -39,7 +39,10 @@ fn advice(args: &DeleteArgs) -> String {
     let from = args.link.from.as_ref().map(|from| format!("--from {} ", shell::path(from)));
     let link = from.unwrap_or_default() + &shell::operand(&args.link.name);
     let otherwise = match args.delete_copies {
-        true => "After a promotion, a rejoin with --save-lost DIR saves such records instead",
+        true => {
+            "Otherwise let a runner catch up with the source's trims, or after a promotion, save \
+             lost records with a rejoin and --save-lost DIR"
+        }
         false => "--delete-copies deletes them there instead, if the source has their records",
     };
     format!(

@@ -10,7 +10,7 @@ use quorate_proto::groups::name_groups;
 use serde_json::{Value, json};
 
 use super::time;
-use crate::{Link, Role, run::OF_THE_SOURCE, status::missing_groups};
+use crate::{Link, Role, run::OF_THE_SOURCE, site::is_ending, status::missing_groups};
 
 /// A runner that works reports several times a second.
 const SILENT_MS: u64 = 3000;
@@ -80,7 +80,7 @@ fn outage(link: &Link, missing: &[u32]) -> Option<String> {
         runner.problem.split_once(OF_THE_SOURCE).filter(|_| link.role == Role::Copy)?;
     Some(format!(
         "The runner works, but can't read {group} of the source, so the copy's age grows. Check \
-         quorate --profile SOURCE status."
+         quorate --profile SOURCE --no-env status."
     ))
 }
 
@@ -91,6 +91,11 @@ fn attention(link: &Link, groups: u32) -> Option<String> {
     let runner =
         format!("Check that quorate mirror run {name} is running, and reaches both sites.");
     Some(match link.role {
+        _ if link.groups.iter().any(is_ending) => format!(
+            "The deletion of this link was interrupted. Finish it with \
+             `quorate mirror delete --keep-copies {}`.",
+            shell::operand(&link.name)
+        ),
         _ if link.groups.len() < groups as usize => {
             "Only some groups have this link. Repeat the interrupted create or delete.".to_owned()
         }
@@ -100,7 +105,7 @@ fn attention(link: &Link, groups: u32) -> Option<String> {
         ),
         Role::Mixed => format!(
             "A switch was interrupted, and some logs have no writing site. Repeat quorate \
-             --profile NEW_SOURCE mirror switch {name} --from OLD_SOURCE."
+             --profile NEW_SOURCE --no-env mirror switch {name} --from OLD_SOURCE."
         ),
         Role::Forced => format!(
             "This site was promoted by force, and has no mirror. When the other site is back, run \
