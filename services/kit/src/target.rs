@@ -81,6 +81,12 @@ impl Target {
         Self { options: format!("--profile {}", shell::path(file)) }
     }
 
+    /// A cluster whose profile the user has to put in place of `word`.
+    #[must_use]
+    pub fn placeholder(word: &str) -> Self {
+        Self { options: format!("--profile {word}") }
+    }
+
     /// Adds this cluster to each command in `text` that names none. Text in quotes is the user's,
     /// and stays as it is.
     #[must_use]

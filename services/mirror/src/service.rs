@@ -7,6 +7,7 @@ use futures::{
     future::{Either, select},
 };
 use quorate_client::ErrorKind;
+use quorate_kit::target::Target;
 use tokio::time::sleep;
 
 use crate::{
@@ -69,7 +70,7 @@ impl Mirror {
                 Err(error) => error,
             };
             if !matches!(error, Error::Superseded | Error::GroupReturned) {
-                service.report(Event::Problem(error.to_string()));
+                service.report_problem(&error);
             }
             tokio::select! {
                 biased;
@@ -86,6 +87,17 @@ impl Service<'_> {
             self.reported = Some(event.clone());
             self.mirror.emit(event);
         }
+    }
+
+    /// Commands in the other site's errors must not be printed as commands for this one.
+    fn report_problem(&mut self, error: &Error) {
+        let mut problem = error.to_string();
+        if let Error::Client(error) = error
+            && self.mirror.other.endpoints().iter().any(|at| Some(at.as_str()) == error.endpoint())
+        {
+            problem = Target::placeholder("OTHER_SITE").qualify(&problem);
+        }
+        self.report(Event::Problem(problem));
     }
 
     /// Waits until this runner should copy. Returns `here`, `other`, and whether `here` is the source.
@@ -108,7 +120,7 @@ impl Service<'_> {
             }
             // The message of a failed call differs from attempt to attempt.
             if error.kind().is_none() || failing != error.kind() {
-                self.report(Event::Problem(error.to_string()));
+                self.report_problem(&error);
             }
             failing = error.kind();
             self.backoff.pause().await;

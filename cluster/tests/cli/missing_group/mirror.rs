@@ -30,6 +30,9 @@ fn a_runner_starts_although_a_group_of_the_source_has_no_replica() {
     await_cause(&source, "no majority in groups 0, 2");
     assert_eq!(source.json(&["mirror", "status"])["links"][0]["role"], "source");
     await_copy(&copy, "yonder", "before\n");
+    let switch = ["mirror", "switch", "dr", "--from", &source.profile, "--timeout", "1s"];
+    let refusal = copy.fails(&switch, 1);
+    assert!(refusal.contains("nothing was changed"), "{refusal}");
 }
 
 #[test]

@@ -59,6 +59,13 @@ pub async fn set(args: &SetArgs, global: &Global, output: Output) -> Result<(), 
 
 pub async fn switch(args: &LinkArgs, global: &Global, output: Output) -> Result<(), Failure> {
     let sites = Sites::open(&args.name, &args.from, global).await?;
+    let not_begun = |error| match error {
+        Error::Client(_) => {
+            sites.failure(error).at("a switch needs every group of both sites; nothing was changed")
+        }
+        _ => error.into(),
+    };
+    sites.mirror.sites(true).await.map_err(not_begun)?;
     let switched = sites.mirror.switch().await.map_err(|error| match error {
         Error::NoLink(_) | Error::Mismatch(_) | Error::State(_) => error.into(),
         _ => sites.failure(error).at("the switch is unfinished, so there may be no writing site"),

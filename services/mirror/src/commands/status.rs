@@ -10,7 +10,12 @@ use quorate_proto::groups::name_groups;
 use serde_json::{Value, json};
 
 use super::time;
-use crate::{Link, Role, run::OF_THE_SOURCE, site::is_ending, status::missing_groups};
+use crate::{
+    Link, Role,
+    run::{OF_THE_SOURCE, name_the_source},
+    site::is_ending,
+    status::missing_groups,
+};
 
 /// A runner that works reports several times a second.
 const SILENT_MS: u64 = 3000;
@@ -103,8 +108,12 @@ fn attention(link: &Link, groups: u32) -> Option<String> {
             "A promotion or a rejoin was interrupted. Repeat quorate mirror promote {name} --force, \
              or quorate mirror rejoin."
         ),
+        // A seal doesn't record whether a switch or a promotion has caused it.
         Role::Mixed => format!(
-            "A switch was interrupted, and some logs have no writing site. Repeat quorate \
+            "Only some groups accept appends here. If the other site was promoted by force, both \
+             sites accept them: stop the writers here, and run \
+             `quorate mirror rejoin {name} --from PROFILE --save-lost DIR`. Otherwise a switch was \
+             interrupted, and some logs have no writing site. Repeat quorate \
              --profile NEW_SOURCE --no-env mirror switch {name} --from OLD_SOURCE."
         ),
         Role::Forced => format!(
@@ -150,6 +159,8 @@ fn text(links: &[(&Link, Option<String>)], color: bool) -> String {
         table.row(cells.map(|cell| cell.as_deref().unwrap_or("-").into()).into());
         let report = runner.filter(|r| !r.problem.is_empty() || r.silent_ms > SILENT_MS).map(|r| {
             let problem = if r.problem.is_empty() { "no problem" } else { &r.problem };
+            // A runner of release 0.8.0 reports the source's commands as they are.
+            let problem = name_the_source(problem);
             format!("{} ago, the runner reported: {problem}", time(r.silent_ms))
         });
         for note in attention.iter().chain(&report) {

@@ -18,6 +18,7 @@ use futures::{
 use quorate_client::copy::{
     Change, Confirm, KnownLog, LinkKey, LinkStatus, ProvenGroup, RunnerStatus, StartRun,
 };
+use quorate_kit::target::Target;
 use quorate_proto::groups::name_groups;
 use tokio::{
     sync::watch,
@@ -111,6 +112,14 @@ pub(crate) fn jittered(bound: Duration) -> Duration {
     bound.mul_f64(rand::random_range(0.5..1.0))
 }
 
+/// Keeps the commands in a lane's problem from naming the site at which it is shown.
+pub(crate) fn name_the_source(problem: &str) -> String {
+    match problem.contains(OF_THE_SOURCE) {
+        true => Target::placeholder("SOURCE").qualify(problem),
+        false => problem.to_owned(),
+    }
+}
+
 fn shortened(text: &str, bytes: usize) -> String {
     let end = (0..=bytes.min(text.len())).rev().find(|end| text.is_char_boundary(*end));
     text[..end.unwrap_or_default()].to_owned()
@@ -187,7 +196,7 @@ impl<'a> Run<'a> {
         let missing = &self.target.missing_groups;
         let of_target =
             || format!("{} of the copy: no majority; the rest is copied", name_groups(missing));
-        let of_source = progress.problem().map(|(_, problem)| problem.clone());
+        let of_source = progress.problem().map(|(_, problem)| name_the_source(problem));
         of_source.or_else(|| (!missing.is_empty()).then(of_target))
     }
 
@@ -261,7 +270,7 @@ impl<'a> Run<'a> {
                 if let Some((since, problem)) = progress.problem()
                     && since.elapsed() > timeout
                 {
-                    return Err(Error::Stuck(problem.clone()));
+                    return Err(Error::Stuck(name_the_source(problem)));
                 }
             }
             changes.changed().await.expect("the run has the sender");
