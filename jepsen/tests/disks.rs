@@ -45,7 +45,8 @@ async fn damaged_middle(run: &mut Run, node: Node) -> Result<()> {
     run.kill(&[node]).await?;
     let all = batches(&run.cluster.log_dir(node))?;
     ensure!(all.len() > 10, "only {} batches", all.len());
-    let batch = &all[all.len() / 2];
+    // A start gets past damage in any segment but the newest.
+    let batch = &all[all.len() - 2];
     damage(batch)?;
     run.recorder.fault(format!("flipped a bit in batch {} of n{node}", batch.number));
     run.cluster.start_node(node)?;

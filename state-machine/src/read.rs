@@ -7,6 +7,7 @@ mod export;
 mod lag;
 mod links;
 mod record_times;
+mod rescue;
 mod rows;
 mod shares;
 mod stored_rows;

@@ -101,7 +101,8 @@ pub struct AddArgs {
     quorate member remove 3\n  \
     quorate member remove 3 6\n\n\
     Another node takes over first if this one leads. The removal is refused if too few of the \
-    other nodes are running and up to date. The removed node then shuts down; never use its id \
+    other nodes are running and up to date, or if none of them has intact data. \
+    The removed node then shuts down; never use its id \
     again.\n\n\
     With placement, the node hands its replicas on first. That continues if the command is \
     interrupted; `quorate member add` with the node's id and addresses takes it back. Name all \
@@ -112,7 +113,7 @@ pub struct RemoveArgs {
     /// The nodes' ids
     #[arg(value_name = "ID", required = true)]
     pub ids: Vec<u64>,
-    /// With placement: how long to wait for its replicas to move
+    /// How long to wait for its replicas to move, or for the others to be verified
     #[arg(long, value_name = "TIME", default_value = "1h", value_parser = units::parse_duration)]
     pub catch_up_timeout: Duration,
 }

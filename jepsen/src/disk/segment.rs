@@ -82,18 +82,17 @@ pub fn batches(log_dir: &Path) -> Result<Vec<Found>> {
 /// The position of the term in the header of a frame.
 const TERM_IN_FRAME: u64 = 6;
 
-/// Flips a bit in the term of a batch's first frame, which no start can repair. A second call
-/// restores it.
+/// Flips a bit in each byte of the term of a batch's first frame. In the newest segment, no start
+/// can repair that. A second call restores it.
 ///
 /// # Errors
 /// The file can't be written.
 pub fn damage(batch: &Found) -> Result<()> {
     let file = File::options().read(true).write(true).open(&batch.file)?;
     let at = batch.at + HEAD as u64 + TERM_IN_FRAME;
-    let mut byte = [0];
-    file.read_exact_at(&mut byte, at)?;
-    byte[0] ^= 4;
-    file.write_all_at(&byte, at)?;
+    let mut term = [0; 8];
+    file.read_exact_at(&mut term, at)?;
+    file.write_all_at(&term.map(|byte| byte ^ 4), at)?;
     Ok(file.sync_all()?)
 }
 

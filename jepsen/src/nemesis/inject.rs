@@ -188,9 +188,9 @@ impl Ongoing {
                 cluster.kill(&self.hit).await?;
                 for node in self.hit.clone() {
                     let mut batches = disk::batches(&cluster.log_dir(node))?;
-                    let middle = batches.len() / 2;
-                    ensure!(middle > 0, "the log of n{node} is too short to damage it");
-                    let batch = batches.swap_remove(middle);
+                    ensure!(batches.len() > 1, "the log of n{node} is too short to damage it");
+                    // A start gets past damage in any segment but the newest.
+                    let batch = batches.swap_remove(batches.len() - 2);
                     disk::damage(&batch)?;
                     self.damaged.push(batch);
                     cluster.start_node(node)?;

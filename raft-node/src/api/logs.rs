@@ -15,6 +15,7 @@ use quorate_state_machine::{
     level::FormatLevel,
     limits,
     outcome::LogDescription,
+    read::LogRange,
     types::{GroupId, Incarnation, LogName, Offset, WriterEpoch},
 };
 use tonic::Status;
@@ -28,7 +29,7 @@ use super::{
     relay::{Errand, Gathered, MAX_ANSWER_BYTES},
     retention, tables,
 };
-use crate::read::consistency::Provenance;
+use crate::{raft::group::Role, read::consistency::Provenance, runtime};
 
 /// A log on the wire.
 #[must_use]
@@ -112,10 +113,30 @@ pub(super) async fn trim(
         before: Offset(request.before_offset),
         incarnation: request.incarnation.map(Incarnation),
     };
+    check_new_start(context, group, &command)?;
     let (outcome, (incarnation, start)) =
         context.execute(group, caller.asks(command), deadline).await?;
     let (position, stamp) = context.receipt(group, &outcome, incarnation);
     Ok(TrimLogResponse { start_offset: start.0, position, stamp })
+}
+
+/// Refuses a trim that ends at a damaged key. If no replica has that key, none could apply it.
+fn check_new_start(context: &Context, group: GroupId, trim: &TrimLog) -> Result<(), ApiError> {
+    let replica = context.replicas.get(group)?;
+    if replica.group().role() != Role::Leader {
+        return Ok(());
+    }
+    let view = replica.group().view()?;
+    let keeps_some =
+        |log: &LogDescription| log.start_offset < trim.before && trim.before < log.next_offset;
+    let Some(log) = view.log(&trim.name)?.filter(keeps_some) else { return Ok(()) };
+    let kept = LogRange { log: log.incarnation, offsets: trim.before..log.next_offset };
+    let Some(damaged) = runtime::in_place(|| view.damaged_keys(&kept))? else { return Ok(()) };
+    Err(ApiError::corrupt(format!(
+        "the log can't begin at offset {}, which is damaged on the leader; nothing was trimmed. Try \
+         again after the repair. The next offset at which it can begin is {}",
+        trim.before, damaged.offsets.end
+    )))
 }
 
 pub(super) async fn fence(

@@ -29,6 +29,7 @@ use crate::{
     membership::change::{self, Refusal},
     peer::{client::CallError, transport::PeerAddress},
     raft::{group::Role, members::ChangeFailure},
+    repair::remaining::{self, Unverified},
     runtime,
 };
 
@@ -37,6 +38,9 @@ const MAX_ADDRESS: usize = 253 + 6;
 
 /// How long a new node may take to answer before it is added.
 const MEET_WITHIN: Duration = Duration::from_secs(2);
+
+/// Tells a caller that it only has to wait for a verification.
+const VERIFYING_RETRY_MS: u64 = 200;
 
 impl From<ChangeFailure> for ApiError {
     fn from(failure: ChangeFailure) -> Self {
@@ -63,6 +67,17 @@ impl From<ChangeFailure> for ApiError {
                 ),
             ),
         }
+    }
+}
+
+impl From<Unverified> for ApiError {
+    fn from(why: Unverified) -> Self {
+        let mut error = Self::invalid(why.to_string());
+        error.0.retryable = true;
+        if why.is_pending() {
+            error.0.retry_after_ms = VERIFYING_RETRY_MS;
+        }
+        error
     }
 }
 
@@ -223,6 +238,18 @@ impl Admin {
         Err(ChangeFailure::Refused(Refusal::Absent { node, at, why }))
     }
 
+    /// Whether a change removes a replica that has no successor. The data of a node that another
+    /// has replaced by name is gone already.
+    fn drops_a_copy(&self, members: &change::Members, change: &change::Change) -> bool {
+        let first = self.context.replicas.first().group().members();
+        let joined = || first.nodes.values().filter_map(|member| member.joined.as_ref());
+        let has_a_copy = |id: &NodeId| {
+            members.nodes.get(id).is_some_and(change::Member::has_data)
+                && joined().all(|joined| !joined.replaces.contains(id))
+        };
+        change.promote.is_empty() && change.remove.iter().any(has_a_copy)
+    }
+
     pub(super) async fn change_members(
         &self,
         request: ChangeMembersRequest,
@@ -241,7 +268,17 @@ impl Admin {
             remove = ?change.remove,
             "changing the members"
         );
-        let plan = async { Ok(group.plan_change(&change).await?) };
+        let plan = async {
+            let plan = group.plan_change(&change).await?;
+            let members = group.members();
+            if !self.drops_a_copy(&members, &change) {
+                return Ok(plan);
+            }
+            let voters = remaining::voters(&members, &change.remove);
+            self.context.repair.verify_remaining(group.id, voters, deadline.left() / 2).await?;
+            // A voter may have failed meanwhile.
+            Ok(group.plan_change(&change).await?)
+        };
         let plan = deadline.run(plan, Effect::None).await?;
         let change = async { Ok(group.change_members(plan).await?) };
         let members = deadline.run(change, Effect::Unknown).await?;

@@ -17,17 +17,19 @@
 //! Reading order: `frame` (bytes), `segment` (files), `state`, `table` (where entries are), `group`
 //! (the functions), `shared` (the queue), `writer` (the thread), `evict` (the cache's bound),
 //! `read`, `tidy`, `spare` and `prepare` (segments that are used again), `recovery`, `frozen`
-//! (the log of a stopped node), `space` (a full disk), `damage`.
+//! (the log of a stopped node), `space` (a full disk), `damage`, `correction`, `gap`.
 //!
 //! Elsewhere: the bound on waiting bytes (`write::admission`), the meaning of entries, and when to
 //! purge (`raft::compaction`).
 
 mod buffer;
+mod correction;
 mod damage;
 mod durability;
 mod evict;
 mod frame;
 mod frozen;
+mod gap;
 mod group;
 mod prepare;
 mod read;
@@ -91,7 +93,7 @@ pub struct Options {
     pub durability: Durability,
     /// Identifies the cluster and the node. The log of another node is refused.
     pub store_id: [u8; 16],
-    /// Whether the log opens although the payload of an entry is damaged. The caller must then
+    /// Whether the log opens despite damage that hides no vote and no end of a log. The caller must then
     /// purge up to each group's [`GroupLog::last_damaged_entry`].
     pub accepts_damaged_entries: bool,
     /// The disk; tests replace it.
@@ -113,9 +115,10 @@ impl Default for Options {
     }
 }
 
-const WHAT_TO_DO: &str = "This replica has lost votes or entries that it had confirmed, so it must \
-    not come back under its node id. `quorate-node rebuild` copies the data from the other \
-    replicas, under a new id, if they are an up-to-date majority. It keeps the old files";
+const WHAT_TO_DO: &str = "This replica may have lost votes or entries that it had confirmed, so it \
+    must not come back under its node id. While the other nodes are up, run `quorate-node rebuild` \
+    with this node's --config, and start the node again. That keeps the old files, and copies the \
+    data from the others under a new id. With membership.auto_replace, the node does this itself";
 
 /// Why the log can't be opened.
 #[derive(Debug, thiserror::Error)]
@@ -225,7 +228,9 @@ impl LogStore {
             .collect();
         let mut segments = VecDeque::from(recovered.segments);
         let mut spares = recovered.spares;
-        if recovered.last_is_empty && segments.len() > 1 {
+        // The header after a damaged segment may be the only record of the votes.
+        let follows_intact = segments.iter().nth_back(1).is_some_and(|before| !before.is_damaged());
+        if recovered.last_is_empty && follows_intact {
             // Repeated starts must not fill the disk with segments. The oldest one always stays:
             // its header has the state that results from all earlier segments.
             let last = segments.pop_back().expect("there are more than one");

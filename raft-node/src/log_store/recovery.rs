@@ -5,8 +5,9 @@
 //! there is a later batch, the unreadable one *was* durable and is damaged. The replica must not
 //! start then, because it may have confirmed what was in that batch.
 //!
-//! The exception is damage within the payload of an entry. The votes and the shape of the log are
-//! then known, and the state or another replica has the entry's effect.
+//! It may start if the votes and the end of each log are still known: after damage within the
+//! payload of an entry, a wrong byte in a header (`correction`), or any damage that the header of a
+//! later segment follows (`gap`). The state or another replica has the lost entries' effect.
 
 use std::{
     collections::BTreeMap,
@@ -22,12 +23,13 @@ use quorate_state_machine::limits::MAX_GROUPS;
 use rustix::fs::{Advice, fadvise};
 
 use super::{
-    OpenError, Options,
+    OpenError, Options, correction,
     durability::Disk,
     frame::{
         BATCH_HEADER, BLOCK, BatchHeader, Frame, Kind, blocks, ends_with_frame, parse_frame,
         parse_unverified,
     },
+    gap,
     segment::{self, Header, Segment},
     state::{EntryIs, GroupLogState, Point},
     table::Table,
@@ -137,32 +139,67 @@ pub(super) fn read(
         report: RecoveryReport::default(),
     };
     let mut last_is_empty = false;
+    // The first damage since the last intact header.
+    let mut unresolved = None;
+    let mut has_gap = false;
     for (id, path) in paths {
         let corrupt = |at: u64, why: String| OpenError::Corrupt { path: path.clone(), at, why };
-        let bytes =
-            std::fs::read(&path).map_err(|source| OpenError::Io { path: path.clone(), source })?;
-        let (header, first) = Header::parse(&bytes).map_err(|why| corrupt(0, why.to_owned()))?;
+        let io = |source| OpenError::Io { path: path.clone(), source };
+        let mut bytes = std::fs::read(&path).map_err(io)?;
+        let previous = replay.segments.last().cloned();
+        if let Some(last) = previous.as_ref().filter(|last| last.id + 1 != id) {
+            return Err(corrupt(0, format!("segment {:x} before it is missing", last.id + 1)));
+        }
+        let correction =
+            accepts_damaged_entries.then(|| correction::of_segment_header(&bytes)).flatten();
+        if let Some(correction) = correction {
+            bytes[correction.at] = correction.byte;
+        }
+        let parsed = Header::parse(&bytes);
+        let salt = parsed.as_ref().map_or(0, |(header, _)| header.salt);
+        let segment = Arc::new(Segment::open(id, path.clone(), salt, segment_bytes).map_err(io)?);
+        if let Some(correction) = correction {
+            segment.correct(&mut bytes, correction);
+        }
+        replay.segments.push(segment.clone());
+        let (header, first) = match parsed {
+            Ok(parsed) => parsed,
+            Err(why) => {
+                unresolved.get_or_insert(corrupt(0, why.to_owned()));
+                continue;
+            }
+        };
         if header.store_id != store_id {
             return Err(OpenError::ForeignStore { path });
         }
         if header.id != id {
             return Err(corrupt(0, format!("its header is that of segment {:x}", header.id)));
         }
-        match replay.segments.last() {
-            None => replay.begin(&header),
-            Some(last) if last.id + 1 != id => {
-                return Err(corrupt(0, format!("segment {:x} before it is missing", last.id + 1)));
+        if let Some(previous) = previous {
+            match unresolved
+                .take()
+                .or_else(|| replay.check(&header).err().map(|why| corrupt(0, why)))
+            {
+                Some(error) if !accepts_damaged_entries => return Err(error),
+                Some(_) => {
+                    replay.resume(&previous, &header)?;
+                    has_gap = true;
+                }
+                None => {}
             }
-            Some(_) => replay.check(&header).map_err(|why| corrupt(0, why))?,
+        } else {
+            replay.begin(&header);
         }
-        let open = Segment::open(id, path.clone(), header.salt, segment_bytes);
-        let segment =
-            Arc::new(open.map_err(|source| OpenError::Io { path: path.clone(), source })?);
-        replay.segments.push(segment.clone());
-        replay.segment(&segment, &bytes, first).map_err(|(at, why)| corrupt(at, why))?;
+        unresolved =
+            replay.segment(&segment, &mut bytes, first).err().map(|(at, why)| corrupt(at, why));
         last_is_empty = replay.next_batch == header.first_batch;
     }
+    unresolved.map_or(Ok(()), Err)?;
     for (group, table) in &mut replay.tables {
+        if has_gap {
+            // Segments are freed in order, so the oldest one keeps all files until the repair.
+            gap::mark_unreadable(*group, table, &replay.segments[0]);
+        }
         if let Some(index) = table.first_unlocated() {
             return Err(OpenError::Corrupt {
                 path: dir.to_owned(),
@@ -225,6 +262,19 @@ impl Replay {
         }
     }
 
+    /// Starts over from the `header` that follows a `damaged` segment.
+    fn resume(&mut self, damaged: &Arc<Segment>, header: &Header) -> Result<(), OpenError> {
+        let path = damaged.path.clone();
+        tracing::error!(segment = %path.display(), "skipping a damaged part of the Raft log");
+        let bytes = std::fs::read(&path).map_err(|source| OpenError::Io { path, source })?;
+        damaged.damaged.store(true, Ordering::Release);
+        self.segments.iter().for_each(|segment| segment.highest().clear());
+        self.tables.clear();
+        self.begin(header);
+        gap::locate_last_entries(&mut self.tables, damaged, &bytes, header.first_batch);
+        Ok(())
+    }
+
     /// Compares a later segment's header, which repeats the state, with the result of the segments
     /// before it.
     fn check(&self, header: &Header) -> Result<(), String> {
@@ -251,12 +301,18 @@ impl Replay {
     fn segment(
         &mut self,
         segment: &Arc<Segment>,
-        bytes: &[u8],
+        bytes: &mut [u8],
         first: usize,
     ) -> Result<(), (u64, String)> {
         let mut at = first;
         while at + BLOCK <= bytes.len() {
             assert!(at.is_multiple_of(BLOCK), "a batch begins at a block boundary");
+            if self.accepts_damaged_entries
+                && let Some(found) =
+                    correction::of_batch_header(bytes, at, segment.salt, self.next_batch)
+            {
+                segment.correct(bytes, found);
+            }
             let Some(header) = BatchHeader::parse(&bytes[at..], segment.salt) else { break };
             let body = at + BATCH_HEADER;
             let end = body + header.length as usize;
@@ -264,6 +320,13 @@ impl Replay {
                 break;
             }
             if crc32c::crc32c(&bytes[body..end]) != header.crc {
+                if self.accepts_damaged_entries
+                    && let Some(found) =
+                        correction::of_frame_header(&bytes[body..end], body, header.crc)
+                {
+                    segment.correct(bytes, found);
+                    continue;
+                }
                 let rest = bytes.get(blocks(end)..).unwrap_or_default();
                 if !self.accepts_damaged_entries || !is_followed(segment, rest, header.number) {
                     break;

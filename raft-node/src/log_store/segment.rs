@@ -15,6 +15,7 @@ use rustix::fs::{Advice, fadvise};
 
 use super::{
     buffer::AlignedBuffer,
+    correction::Correction,
     durability::{Disk, Method},
     frame::blocks,
     state::{GroupLogState, Point, VoteRecord},
@@ -52,6 +53,12 @@ impl Header {
     #[must_use]
     pub fn space(groups: usize) -> usize {
         blocks(FIXED + groups * GROUP)
+    }
+
+    /// The length that a header states for itself, unverified, but at least that of the shortest.
+    pub(super) fn stated_length(bytes: &[u8]) -> usize {
+        let stated = bytes.get(MAGIC.len()..).and_then(<[u8]>::first_chunk);
+        stated.map_or(0, |raw| u32::from_le_bytes(*raw) as usize).max(FIXED)
     }
 
     fn encode(&self) -> Vec<u8> {
@@ -166,6 +173,8 @@ pub struct Segment {
     pub written: AtomicU64,
     /// Some of what was written can't be read back.
     pub damaged: AtomicBool,
+    /// Reads apply these. The file stays as it is, because a torn write could damage it further.
+    corrections: Mutex<Vec<Correction>>,
 }
 
 impl LogSegment for Segment {
@@ -200,6 +209,7 @@ impl Segment {
             is_current,
             written: AtomicU64::new(0),
             damaged: AtomicBool::new(false),
+            corrections: Mutex::default(),
         })
     }
 
@@ -218,7 +228,22 @@ impl Segment {
     pub fn read(&self, at: u64, length: usize) -> io::Result<Vec<u8>> {
         let mut bytes = vec![0; length];
         self.reader.read_exact_at(&mut bytes, at)?;
+        for correction in self.corrections.lock().iter() {
+            if let Some(byte) =
+                correction.at.checked_sub(at as usize).and_then(|at| bytes.get_mut(at))
+            {
+                *byte = correction.byte;
+            }
+        }
         Ok(bytes)
+    }
+
+    /// Corrects a byte in `content`, which is the whole segment, and in all later reads.
+    pub(super) fn correct(&self, content: &mut [u8], correction: Correction) {
+        tracing::error!(segment = %self.path.display(), at = correction.at, "corrected a wrong byte");
+        content[correction.at] = correction.byte;
+        self.corrections.lock().push(correction);
+        self.damaged.store(true, Ordering::Release);
     }
 
     /// Whether its file can become a new segment of `bytes`. Not so if the setting was changed, or if a state or a

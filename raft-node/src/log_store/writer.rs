@@ -189,6 +189,10 @@ impl Writer {
         if sheds_damage {
             if self.current().is_damaged() { self.roll() } else { self.tidy() }?;
         }
+        // A new header repeats the votes, so that the next start can get past damage in this segment.
+        if closing && self.options.accepts_damaged_entries && self.preparer.ready() > 0 {
+            self.roll()?;
+        }
         self.evictions.run(&self.shared, self.options.cache_bytes);
         Ok(())
     }

@@ -167,6 +167,14 @@ pub enum Refusal {
     SameAddress { other: NodeId, address: String },
 }
 
+impl Member {
+    /// Whether its replica is known to have data. Of a learner, only the leader knows that.
+    #[must_use]
+    pub fn has_data(&self) -> bool {
+        self.voter || self.matched.is_some()
+    }
+}
+
 impl Members {
     /// A member as the members list has it. Every entry carries the group-wide fields, so that they
     /// survive the removal of any member.

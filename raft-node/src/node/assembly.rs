@@ -200,6 +200,7 @@ pub(super) async fn assemble_showing<L: RaftLog + LogSize>(
         archive.clone().map(read_archive),
         settings.store.clone(),
         clock.clone(),
+        edge.clone(),
     ));
     // The simulation's faults change what a read returns, and leave no file to repair.
     let repairs = salvaged.is_none() && !cfg!(feature = "simulation");
@@ -240,6 +241,7 @@ pub(super) async fn assemble_showing<L: RaftLog + LogSize>(
         replicas: replicas.clone(),
         client: peer_client.clone(),
         endpoint: peer_endpoint.clone(),
+        repair: repair.clone(),
         builds: host.builds().clone(),
         reserve: settings.reserve.clone(),
         // Its own, so that overload does not hold back the moves that would relieve it.

@@ -189,7 +189,7 @@ impl<L: RaftLog + LogSize> Parts<L> {
             if let Err(why) = repair.replace_at_start(id, &dir, log, own, index).await {
                 let message = format!(
                     "{}. It can't be repaired, because {why}. No data was dropped. Start the other \
-                     nodes, and then this one again",
+                     nodes, and then this one again. If that fails too, run `quorate-node rebuild`",
                     fatal.message
                 );
                 return Err(Fatal { message, ..fatal });

@@ -23,6 +23,8 @@ type Placement = dyn Fn(pb::PlacementCall) -> BoxFuture<'static, pb::NodeReport>
 /// Takes a group, and whether the view has to be proven current.
 type Views = dyn Fn(GroupId, bool) -> BoxFuture<'static, Result<ReadView, String>> + Send + Sync;
 
+type Verifier = dyn Fn(GroupId) -> BoxFuture<'static, Result<(), String>> + Send + Sync;
+
 pub struct HostTable {
     client_address: String,
     peer_address: String,
@@ -44,6 +46,8 @@ pub struct HostTable {
     placement: OnceLock<Box<Placement>>,
     /// Shows states to peers that repair theirs, once the groups are running.
     views: OnceLock<Box<Views>>,
+    /// Tells peers whether a state is intact, once the groups are running.
+    verifier: OnceLock<Box<Verifier>>,
 }
 
 impl HostTable {
@@ -64,6 +68,7 @@ impl HostTable {
             groups,
             placement: OnceLock::new(),
             views: OnceLock::new(),
+            verifier: OnceLock::new(),
         }
     }
 
@@ -108,6 +113,21 @@ impl HostTable {
 
     pub(super) async fn view(&self, group: GroupId, current: bool) -> Result<ReadView, String> {
         self.views.get().ok_or("the node is starting")?(group, current).await
+    }
+
+    /// Sets what verifies a state for a peer.
+    ///
+    /// # Panics
+    /// On the second call.
+    pub fn set_verifier(&self, verifier: Box<Verifier>) {
+        assert!(
+            self.verifier.set(verifier).is_ok(),
+            "invariant: a node puts its groups together once"
+        );
+    }
+
+    pub(super) async fn verify(&self, group: GroupId) -> Result<(), String> {
+        self.verifier.get().ok_or("the node is starting")?(group).await
     }
 
     /// Sets the ids of the nodes in the configuration.

@@ -1,6 +1,7 @@
 //! Both sides of a request for rows of another replica's state, with which a replica repairs its own.
 //!
 //! The requests use a stream of the snapshot lane, so that they delay neither heartbeats nor appends.
+//! A request without a page asks whether the whole state is intact.
 
 use std::{sync::Arc, time::Duration};
 
@@ -42,8 +43,12 @@ pub(super) async fn answer(
     frame: pb::SnapshotFrame,
 ) -> Result<pb::Rows, pb::PeerError> {
     shared.route(frame.identity.as_ref())?;
-    let Some(Body::Rows(pb::RowsRequest { group, current, page: Some(page) })) = frame.body else {
+    let Some(Body::Rows(pb::RowsRequest { group, current, page })) = frame.body else {
         return Err(error(Kind::Malformed, "an unexpected frame among requests for rows"));
+    };
+    let Some(page) = page else {
+        let verified = shared.host.verify(GroupId(group)).await;
+        return verified.map(|()| pb::Rows::default()).map_err(|why| error(Kind::Unavailable, why));
     };
     let view = match view {
         Some(view) => view.clone(),
@@ -112,7 +117,7 @@ impl RemoteView {
         from: Vec<u8>,
         current: bool,
     ) -> Result<Vec<StoredRow>, CallError> {
-        self.ask(Page::FromKey(from.into()), current).await
+        self.ask(Some(Page::FromKey(from.into())), current).await
     }
 
     /// The first batches of `range`, verified here: at least one.
@@ -125,7 +130,7 @@ impl RemoteView {
             from_offset: range.offsets.start.0,
             to_offset: range.offsets.end.0,
         };
-        let rows = self.ask(Page::Batches(wanted), false).await?;
+        let rows = self.ask(Some(Page::Batches(wanted)), false).await?;
         let mut next = range.offsets.start;
         for row in &rows {
             let batch = row.batch(range.log, next).map_err(|why| self.invalid(&why.to_string()))?;
@@ -134,11 +139,23 @@ impl RemoteView {
         if rows.is_empty() { Err(self.invalid("a page without batches")) } else { Ok(rows) }
     }
 
-    async fn ask(&mut self, page: Page, current: bool) -> Result<Vec<StoredRow>, CallError> {
+    /// Has the peer read its whole state back.
+    ///
+    /// # Errors
+    /// [`CallError`], also while the peer is reading, and if it finds damage.
+    pub async fn verify(&mut self) -> Result<(), CallError> {
+        self.ask(None, true).await.map(drop)
+    }
+
+    async fn ask(
+        &mut self,
+        page: Option<Page>,
+        current: bool,
+    ) -> Result<Vec<StoredRow>, CallError> {
         let closed = || TransportError::Unreachable("the peer closed the stream".to_owned());
         // Any generation of the replica will do, so the frame is addressed to group 0.
         let identity = Some(self.client.me().frame(self.to.node_id, 0));
-        let request = pb::RowsRequest { group: self.group.0, current, page: Some(page) };
+        let request = pb::RowsRequest { group: self.group.0, current, page };
         let frame = pb::SnapshotFrame { identity, body: Some(Body::Rows(request)) };
         self.frames.try_send(frame).map_err(|_| closed())?;
         let reply = runtime::timeout(ANSWER_TIMEOUT, self.replies.next()).await;

@@ -17,6 +17,7 @@ use crate::{
     membership::change::Change,
     peer::transport::PeerAddress,
     raft::group::{Group, Role},
+    repair::remaining,
     replicas::{FIRST, Replica},
     runtime,
     write::{admission::Admission, splits},
@@ -24,6 +25,9 @@ use crate::{
 
 /// A group that takes longer is left out, so that the report of the others arrives in time.
 const CONFIRM_WITHIN: Duration = Duration::from_millis(600);
+
+/// A longer verification shows as the move's obstacle, and a later step gets its result.
+const VERIFY_WITHIN: Duration = Duration::from_millis(500);
 
 const HELLO_WITHIN: Duration = Duration::from_secs(1);
 
@@ -153,6 +157,7 @@ impl Placement {
             anyhow::ensure!(step.group != FIRST.0, "group 0 is not moved");
             let replica = self.replicas.get(GroupId(step.group))?;
             let first = self.replicas.first().group().clone();
+            self.verify_remaining(replica.group(), step).await?;
             // In a task, so that a caller that goes away leaves nothing half done.
             runtime::spawn(take(first, replica, self.admission.clone(), step)).await?
         };
@@ -160,6 +165,18 @@ impl Placement {
             refused: taken.await.err().map(|why| why.to_string()).unwrap_or_default(),
             ..NodeReport::default()
         }
+    }
+
+    /// Holds back a step that drops a voter or a read replica without a successor.
+    async fn verify_remaining(&self, group: &Group, step: MoveStep) -> anyhow::Result<()> {
+        let members = group.members();
+        let Some(leaving) = members.nodes.get(&step.remove) else { return Ok(()) };
+        let was_arriving = !leaving.voter && leaving.placed.is_some_and(|placed| placed.as_voter);
+        if step.promote == 0 && leaving.has_data() && !was_arriving {
+            let voters = remaining::voters(&members, &[step.remove].into());
+            self.repair.verify_remaining(group.id, voters, VERIFY_WITHIN).await?;
+        }
+        Ok(())
     }
 
     async fn report(&self) -> NodeReport {

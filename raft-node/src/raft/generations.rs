@@ -18,6 +18,8 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use quorate_state_machine::store::StoreError;
+
 use super::snapshot_data::{DirLease, SnapshotDir, is_data_file};
 use crate::durable::{self, sync_dir};
 
@@ -57,8 +59,8 @@ pub fn first(dir: &Path) -> PathBuf {
 /// I/O errors, and `InvalidData` if `CURRENT` names no existing generation.
 pub fn current(dir: &Path) -> io::Result<PathBuf> {
     fs::create_dir_all(dir.join(SNAPSHOTS))?;
-    let name = match fs::read_to_string(dir.join(CURRENT)) {
-        Ok(name) => name.trim_end().to_owned(),
+    let name = match fs::read(dir.join(CURRENT)) {
+        Ok(name) => String::from_utf8_lossy(&name).trim_end().to_owned(),
         Err(e) if e.kind() == io::ErrorKind::NotFound => {
             let name = format!("{STATE_PREFIX}1");
             if let Some(earlier) = earlier_data(dir, &dir.join(&name))? {
@@ -79,11 +81,9 @@ pub fn current(dir: &Path) -> io::Result<PathBuf> {
     };
     let path = dir.join(&name);
     if !name.starts_with(STATE_PREFIX) || !path.is_dir() {
-        return Err(damaged(format!(
-            "{} names {name:?}, which is not a state directory of this group; the replica's data \
-             is damaged: get it from the others (`quorate-node rebuild`)",
-            dir.join(CURRENT).display()
-        )));
+        let why = format!("{CURRENT} names {name:?}, which is not a state directory of this group");
+        let error = StoreError::Damaged { dir: dir.to_owned(), why };
+        return Err(io::Error::new(io::ErrorKind::InvalidData, error));
     }
     for (_, other) in numbered(dir, STATE_PREFIX)? {
         if other != path {
@@ -145,19 +145,28 @@ pub fn adopt_state(dir: &Path, new: &Path) -> io::Result<PathBuf> {
 /// I/O errors. The next start removes the incomplete generation.
 pub fn prepare_next(dir: &Path, snapshot: &SnapshotDir) -> io::Result<PathBuf> {
     let next = next_state(dir)?;
-    fs::create_dir(&next)?;
-    for file in &snapshot.files {
-        let (from, to) = (snapshot.path().join(&file.name), next.join(&file.name));
-        if file.is_shared() {
-            fs::hard_link(&from, &to)?;
+    duplicate(snapshot.path(), &next)?;
+    sync_dir(dir)?;
+    Ok(next)
+}
+
+/// Creates `copy` with the files of the store in `original`, to which nothing may be written.
+///
+/// # Errors
+/// I/O errors.
+pub fn duplicate(original: &Path, copy: &Path) -> io::Result<()> {
+    fs::create_dir(copy)?;
+    for item in fs::read_dir(original)? {
+        let item = item?;
+        let to = copy.join(item.file_name());
+        if is_data_file(&item.file_name().to_string_lossy()) {
+            fs::hard_link(item.path(), &to)?;
         } else {
-            fs::copy(&from, &to)?;
+            fs::copy(item.path(), &to)?;
             File::open(&to)?.sync_all()?;
         }
     }
-    sync_dir(&next)?;
-    sync_dir(dir)?;
-    Ok(next)
+    sync_dir(copy)
 }
 
 /// Makes `to` the directory of a group with the state that `dir` has, and returns the new state directory. It can be
@@ -354,6 +363,6 @@ mod tests {
         current(dir.path()).unwrap();
         fs::write(dir.path().join(CURRENT), "state-9\n").unwrap();
         let error = current(dir.path()).unwrap_err();
-        assert!(error.to_string().contains("quorate-node rebuild"), "{error}");
+        assert!(crate::raft::state_machine::is_damaged(&error), "{error}");
     }
 }

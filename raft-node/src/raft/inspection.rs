@@ -29,15 +29,28 @@ fn open(dir: &Path) -> Result<Store, ViewError> {
 /// # Errors
 /// The first damage, or any other failure to read.
 pub fn verify(dir: &Path) -> Result<(), ViewError> {
+    verify_except(dir, |_| false).map(drop)
+}
+
+/// The same, but returns the damage that `is_expected`.
+///
+/// # Errors
+/// The first other damage, or any other failure to read.
+pub fn verify_except(
+    dir: &Path,
+    is_expected: impl Fn(&Damage) -> bool,
+) -> Result<Vec<Damage>, ViewError> {
     let view = open(dir)?.view()?;
+    let mut expected = Vec::new();
     let mut position = CheckPosition::Start;
     while position != CheckPosition::Done {
         let checked = view.check(&mut position, PAGE_BYTES)?;
-        if let Some(Damage { error, .. }) = checked.damage {
-            return Err(error);
+        match checked.damage {
+            Some(damage) if !is_expected(&damage) => return Err(damage.error),
+            damage => expected.extend(damage),
         }
     }
-    Ok(())
+    Ok(expected)
 }
 
 /// A view of a new checkpoint of `state`, which is removed when the view is dropped.

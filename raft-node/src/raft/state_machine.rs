@@ -140,11 +140,7 @@ impl GroupState {
         let (level, access_revision) = (level_of(&store)?, access_revision_of(&store)?);
         let (applied, share) = (store.applied().unwrap_or_default(), share_of(&store)?);
         recent.reset(last_term(&store)?);
-        let snapshot = generations::newest_snapshot(dir)?
-            .map(|(meta, dir)| {
-                Ok::<_, io::Error>(Snapshot { meta: serde_json::from_slice(&meta)?, dir })
-            })
-            .transpose()?;
+        let snapshot = Snapshot::newest(dir)?;
         Ok(Arc::new(Self {
             group,
             dir: dir.to_owned(),
@@ -256,7 +252,7 @@ impl GroupState {
         snapshot.as_ref().and_then(|s| s.meta.last_log_id.as_ref()).map_or(0, RaftLogId::index)
     }
 
-    fn membership(&self, store: &Store) -> io::Result<StoredMembership> {
+    fn membership(store: &Store) -> io::Result<StoredMembership> {
         match store.raft_meta().map_err(io::Error::other)? {
             Some(blob) => serde_json::from_slice(&blob).map_err(|e| {
                 io::Error::new(io::ErrorKind::InvalidData, format!("stored membership: {e}"))

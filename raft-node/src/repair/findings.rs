@@ -146,6 +146,13 @@ impl Findings {
         self.history.lock().open.iter().map(|finding| finding.subject.clone()).collect()
     }
 
+    /// What the repair of this node's state of a group waits for, if it is known to be damaged.
+    pub(super) fn obstacle(&self, group: GroupId) -> Option<String> {
+        let history = self.history.lock();
+        let mut own = history.open.iter().filter(|open| open.subject.other_node().is_none());
+        own.rfind(|open| open.subject.group() == Some(group)).map(|open| open.outcome.clone())
+    }
+
     pub(super) fn checked(&self, bytes: u64) {
         self.totals.lock().checked_bytes += bytes;
     }

@@ -5,6 +5,7 @@
 //! - `repairer`: a replica's task, which takes reports of damage and replaces batches.
 //! - `replacement`: makes a whole new state, if replacing batches is not enough.
 //! - `sources`: gets intact batches from this replica, its peers or the archive.
+//! - `remaining`: verifies the replicas that remain, before another one is dropped.
 //! - `reads`: serves a reader that has met damage.
 //! - `start`: repairs what would keep a replica from starting.
 //!
@@ -13,6 +14,7 @@
 
 pub mod findings;
 mod reads;
+pub mod remaining;
 mod repairer;
 mod replacement;
 pub mod scrub;
@@ -46,6 +48,7 @@ use crate::{
         transport::PeerAddress,
     },
     replicas::Replicas,
+    runtime::Edge,
 };
 
 /// How long a peer's request for a current view waits for the proof.
@@ -93,6 +96,17 @@ impl RepairError {
     }
 }
 
+/// What an operator can do about records of which no copy is found.
+fn advice_on_loss(lost: &LogRange) -> String {
+    format!(
+        "Start the nodes that are down, and set `archive.url` if there is an archive. Only if no \
+         copy is left: get the log's name from `quorate verify --deep`, save its earlier records \
+         with `quorate read`, and delete them with the damaged ones by `quorate log trim LOG \
+         --before {}`",
+        lost.offsets.end
+    )
+}
+
 /// What all repairs of a node share.
 pub struct Repair {
     pub findings: Findings,
@@ -104,6 +118,8 @@ pub struct Repair {
     replicas: OnceLock<Weak<Replicas>>,
     /// Bounds the reads that fetch batches from elsewhere.
     read_slots: Semaphore,
+    checks: remaining::Checks,
+    edge: Edge,
 }
 
 impl Repair {
@@ -114,6 +130,7 @@ impl Repair {
         archive: Option<ReadArchive>,
         store: StoreOptions,
         clock: Arc<dyn Clock>,
+        edge: Edge,
     ) -> Self {
         Self {
             findings: Findings::new(clock),
@@ -123,14 +140,21 @@ impl Repair {
             store,
             replicas: OnceLock::new(),
             read_slots: Semaphore::new(reads::SLOTS),
+            checks: remaining::Checks::default(),
+            edge,
         }
     }
 
     /// Lets peers read the states of these replicas.
-    pub fn serve(&self, host: &HostTable, replicas: &Arc<Replicas>) {
+    pub fn serve(self: &Arc<Self>, host: &HostTable, replicas: &Arc<Replicas>) {
         let replicas = self.replicas.get_or_init(|| Arc::downgrade(replicas)).clone();
         host.set_views(Box::new(move |group, current| {
             view(replicas.clone(), group, current).boxed()
+        }));
+        let repair = Arc::downgrade(self);
+        host.set_verifier(Box::new(move |group| {
+            let repair = repair.upgrade();
+            async move { repair.ok_or("the node is stopping")?.verify_own(group).await }.boxed()
         }));
     }
 

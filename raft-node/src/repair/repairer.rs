@@ -15,7 +15,9 @@ use quorate_state_machine::{
     view::ViewError,
 };
 
-use super::{Repair, RepairError, findings::Subject, replacement, sources::Sources};
+use super::{
+    Repair, RepairError, advice_on_loss, findings::Subject, replacement, sources::Sources,
+};
 use crate::{
     raft::{
         inspection::{self, PAGE_BYTES},
@@ -29,6 +31,10 @@ const CHECK_EVERY: Duration = Duration::from_secs(1);
 
 /// The pause after a failed attempt doubles up to this.
 const LONGEST_PAUSE: Duration = Duration::from_secs(30);
+
+/// A trim is advised once the pause has grown to this. Until then, another replica may still rescue
+/// the records from a damaged file.
+const ADVISE_AT: Duration = Duration::from_secs(4);
 
 /// How far from its start a failed read is searched for the damage. No single read covers more.
 const NEAR_BYTES: usize = 32 << 20;
@@ -45,6 +51,10 @@ struct Repairer<L> {
     store: Weak<OpenState>,
     next_attempt: Instant,
     pause: Duration,
+    /// The records for which the last attempt has found no copy.
+    lost: Option<LogRange>,
+    /// Whether apply was waiting in the last round.
+    blocked_apply: bool,
 }
 
 impl Repair {
@@ -64,6 +74,8 @@ impl Repair {
             open: Vec::new(),
             next_attempt: runtime::now(),
             pause: CHECK_EVERY,
+            lost: None,
+            blocked_apply: false,
         };
         async move {
             loop {
@@ -77,7 +89,7 @@ impl Repair {
 impl<L: RaftLog> Repairer<L> {
     async fn round(&mut self) {
         if self.store.as_ptr() != Arc::as_ptr(&self.state.store()) {
-            self.state_was_replaced("the state was replaced by a verified snapshot");
+            self.state_was_replaced("the state was replaced by a verified snapshot", Vec::new());
         }
         let met = self.state.store().take_damage().map(|(key, error)| report_of(&key, error));
         for report in self.state.damage.take_reports().into_iter().chain(met) {
@@ -87,16 +99,29 @@ impl<L: RaftLog> Repairer<L> {
                 Err(error) => tracing::warn!(%error, "can't examine reported damage"),
             }
         }
+        if self.has_news() {
+            self.next_attempt = runtime::now();
+        }
         if self.open.is_empty() || runtime::now() < self.next_attempt {
             return;
         }
         let began = runtime::now();
         if let Err(error) = self.attempt().await {
-            self.open.iter().for_each(|damage| self.blocked(damage, &error));
+            self.open.clone().iter().for_each(|damage| self.blocked(damage, &error));
         }
         // An attempt that copies a large state before it fails must not keep the disk busy.
         self.next_attempt = runtime::now() + self.pause.max(began.elapsed() * 4);
         self.pause = (self.pause * 2).min(LONGEST_PAUSE);
+    }
+
+    /// Whether apply has begun to wait, or the lost records were trimmed.
+    fn has_news(&mut self) -> bool {
+        let blocks_apply = self.state.damage.blocks_apply.load(Ordering::Acquire);
+        let blocked_before = std::mem::replace(&mut self.blocked_apply, blocks_apply);
+        let is_gone = |lost: &mut LogRange| {
+            self.state.store().view().is_ok_and(|view| view.still_stored(lost) == Ok(None))
+        };
+        self.lost.take_if(is_gone).is_some() || (blocks_apply && !blocked_before)
     }
 
     async fn locate(&self, report: Report) -> Result<Vec<Damage>, ViewError> {
@@ -137,10 +162,17 @@ impl<L: RaftLog> Repairer<L> {
         damage.records.clone().map_or(Subject::State(group), |range| Subject::Batches(group, range))
     }
 
-    fn blocked(&self, damage: &Damage, error: &RepairError) {
+    fn blocked(&mut self, damage: &Damage, error: &RepairError) {
         let subject = self.subject(damage);
         tracing::error!(%error, "can't repair {subject} yet");
-        self.repair.findings.blocked(&subject, error.summary());
+        let mut why = error.summary();
+        if let RepairError::NoCopy(lost) = error {
+            self.lost = Some(lost.clone());
+            if self.pause >= ADVISE_AT {
+                why = format!("{why}. {}", advice_on_loss(lost));
+            }
+        }
+        self.repair.findings.blocked(&subject, why);
     }
 
     async fn attempt(&mut self) -> Result<(), RepairError> {
@@ -166,8 +198,20 @@ impl<L: RaftLog> Repairer<L> {
         }
         self.state.damage.is_replacing.store(true, Ordering::Release);
         let replaced = replacement::replace(&repair, &self.state, &self.log).await;
+        if replaced.is_err() {
+            match replacement::keep_writable(&repair, &self.state, &self.log).await {
+                Ok(true) => self.store = Arc::downgrade(&self.state.store()),
+                Ok(false) => {}
+                Err(error) => tracing::error!(%error, "can't keep the damaged state writable"),
+            }
+        }
         self.state.damage.is_replacing.store(false, Ordering::Release);
-        self.state_was_replaced(&format!("the state was rebuilt from {}", replaced?));
+        let replacement::Replaced { sources, carried } = replaced?;
+        let exception = if carried.is_empty() { "" } else { ", except for batches without a copy" };
+        self.state_was_replaced(
+            &format!("the state was rebuilt from {sources}{exception}"),
+            carried,
+        );
         self.state.damage.wants_snapshot.store(true, Ordering::Release);
         Ok(())
     }
@@ -186,6 +230,7 @@ impl<L: RaftLog> Repairer<L> {
         };
         sources.own = Some(Arc::new(view()?));
         sources.used.clear();
+        sources.unreadable = None;
         let mut failure = None;
         let mut stride = 1;
         while !rest.offsets.is_empty() {
@@ -215,18 +260,23 @@ impl<L: RaftLog> Repairer<L> {
         }
     }
 
-    fn state_was_replaced(&mut self, how: &str) {
+    /// `carried` is the damage that the new state still has.
+    fn state_was_replaced(&mut self, how: &str, carried: Vec<Damage>) {
         self.store = Arc::downgrade(&self.state.store());
         // The waiting reports are about the old files.
         self.state.damage.take_reports();
-        for damage in std::mem::take(&mut self.open) {
-            self.repair.findings.repaired(&self.subject(&damage), how);
+        let before = std::mem::take(&mut self.open);
+        carried.into_iter().for_each(|damage| self.add(damage));
+        for damage in before {
+            if self.open.iter().all(|open| open.records != damage.records) {
+                self.repair.findings.repaired(&self.subject(&damage), how);
+            }
         }
     }
 }
 
 /// The damage in the first `max_bytes` of these records, or of the whole state.
-async fn search(
+pub(super) async fn search(
     view: &ReadView,
     records: Option<LogRange>,
     max_bytes: usize,

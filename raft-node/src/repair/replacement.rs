@@ -1,17 +1,21 @@
 //! Makes a new state for a replica, next to the damaged one.
 //!
 //! 1. All rows but the batches come from one view: this replica's if they are intact, or a peer's.
-//! 2. Each batch that those rows call for comes from any source that has it intact.
+//! 2. Each batch that those rows call for comes from any source that has it intact. If none
+//!    has, the damaged batch is carried over, so that it stops nothing but its own reads.
 //! 3. The result is read back from the disk.
 //! 4. The replica's own Raft log supplies the entries that it has applied since that view.
 
-use std::{path::Path, sync::Arc};
+use std::{
+    path::Path,
+    sync::{Arc, atomic::Ordering},
+};
 
 use quorate_state_machine::{
     planted,
-    read::StoredRow,
+    read::{Damage, LogRange, StoredRow},
     split::{Phase, Share},
-    store::Store,
+    store::{Store, StoreError, StoreOptions},
     types::{Incarnation, LogIndex},
 };
 
@@ -25,7 +29,7 @@ use crate::{
         log_storage::RaftLog,
         replay,
         snapshot_data::DirLease,
-        state_machine::GroupState,
+        state_machine::{GroupState, OpenState},
     },
     runtime,
 };
@@ -34,6 +38,16 @@ use crate::{
 pub(super) struct NewState {
     pub store: Store,
     dir: DirLease,
+    /// The damaged batches that were carried over.
+    carried: Vec<Damage>,
+}
+
+/// The result of [`replace`].
+pub(super) struct Replaced {
+    /// The names of the sources.
+    pub sources: String,
+    /// The damaged batches that were carried over.
+    pub carried: Vec<Damage>,
 }
 
 /// Which views may supply the rows that are not batches.
@@ -49,7 +63,7 @@ impl NewState {
     pub(super) fn empty(repair: &Repair, group_dir: &Path) -> Result<Self, RepairError> {
         let dir = generations::scratch(group_dir);
         let store = runtime::in_place(|| Store::open(dir.path(), &repair.store))?;
-        Ok(Self { store, dir })
+        Ok(Self { store, dir, carried: Vec::new() })
     }
 
     /// Steps 1 to 3.
@@ -60,10 +74,18 @@ impl NewState {
     ) -> Result<Self, RepairError> {
         let new = Self::with_other_rows(sources, group_dir, needs).await?;
         let reserve = sources.repair.client.options().snapshot_reserve_bytes;
+        let mut rescued: Vec<LogRange> = Vec::new();
         let mut next_log = Incarnation(0);
         while let Some(mut rest) = runtime::in_place(|| new.store.view()?.next_log(next_log))? {
             while !rest.offsets.is_empty() {
-                let rows = sources.batch_rows(&rest, &new.store.view()?).await?;
+                let rows = match sources.batch_rows(&rest, &new.store.view()?).await {
+                    Ok(rows) => rows,
+                    Err(error) => {
+                        let rows = sources.rescue(&rest).ok_or(error)?;
+                        rescued.extend(sources.unreadable.clone());
+                        rows
+                    }
+                };
                 rest.offsets.start = rows.last().expect("there is at least one").next_offset()?;
                 new.import(&rows).await?;
                 if volume::free_bytes(group_dir)? < reserve {
@@ -75,8 +97,15 @@ impl NewState {
         let dir = new.close()?;
         let options = sources.repair.store.clone();
         runtime::blocking(move || {
-            inspection::verify(dir.path())?;
-            Ok(Self { store: Store::open(dir.path(), &options)?, dir })
+            let was_rescued = |found: &LogRange| {
+                rescued.iter().any(|range| {
+                    range.log == found.log && range.offsets.contains(&found.offsets.start)
+                })
+            };
+            let carried = inspection::verify_except(dir.path(), |damage| {
+                damage.is_confined_to_batches() && damage.records.as_ref().is_some_and(was_rescued)
+            })?;
+            Ok(Self { store: Store::open(dir.path(), &options)?, dir, carried })
         })
         .await
     }
@@ -173,12 +202,11 @@ impl NewState {
 }
 
 /// Replaces the state of a running replica, which keeps applying and serving what it can meanwhile.
-/// Returns the names of the sources.
 pub(super) async fn replace(
     repair: &Repair,
     state: &Arc<GroupState>,
     log: &impl RaftLog,
-) -> Result<String, RepairError> {
+) -> Result<Replaced, RepairError> {
     let old = state.store();
     let space = old.approximate_disk_bytes() + repair.client.options().snapshot_reserve_bytes;
     if volume::free_bytes(state.dir())? < space {
@@ -187,13 +215,58 @@ pub(super) async fn replace(
     let needs = Needs { index: LogIndex(state.snapshot_index()), current: false };
     // If the damage prevents a view, everything comes from the others.
     let mut sources = Sources::new(repair, state.replica().group, old.view().ok());
+    if log.state().purged.is_some() {
+        sources.unverified = old.unverified_view().ok();
+    }
     let new = match NewState::copy(&mut sources, state.dir(), needs).await {
         Err(RepairError::NoCopy(_) | RepairError::NoState) if log.state().purged.is_none() => {
             sources.used = ["the Raft log".to_owned()].into();
             NewState::empty(repair, state.dir())?
         }
+        // The others may have applied a trim that this replica can't apply.
+        Err(lost @ RepairError::NoCopy(_)) if state.damage.blocks_apply.load(Ordering::Acquire) => {
+            let needs = Needs { current: true, ..needs };
+            let copied = NewState::copy(&mut sources, state.dir(), needs).await;
+            copied
+                .inspect_err(|error| tracing::info!(%error, "no later state helps"))
+                .or(Err(lost))?
+        }
         copied => copied?,
     };
+    let carried = new.carried.clone();
+    switch(state, &old, new, log, &repair.store).await?;
+    Ok(Replaced { sources: sources.take_used(), carried })
+}
+
+/// Keeps a state in service that can't be replaced yet. RocksDB refuses all writes once a compaction
+/// has met damage, so the same files are opened again without compactions. Returns whether they were.
+pub(super) async fn keep_writable(
+    repair: &Repair,
+    state: &GroupState,
+    log: &impl RaftLog,
+) -> Result<bool, RepairError> {
+    let old = state.store();
+    match runtime::in_place(|| old.flush()) {
+        Err(StoreError::Damaged { .. }) => {}
+        flushed => return Ok(flushed.map(|_| false)?),
+    }
+    let options = repair.store.clone().without_compactions();
+    let dir = generations::scratch(state.dir());
+    runtime::in_place(|| generations::duplicate(old.path(), dir.path()))?;
+    let store = runtime::in_place(|| Store::open(dir.path(), &options))?;
+    switch(state, &old, NewState { store, dir, carried: Vec::new() }, log, &options).await?;
+    tracing::warn!(group = state.replica().group.0, "compactions are suspended until the repair");
+    Ok(true)
+}
+
+/// Brings `new` up to date, and puts it in the place of `old`.
+async fn switch(
+    state: &GroupState,
+    old: &Arc<OpenState>,
+    new: NewState,
+    log: &impl RaftLog,
+    options: &StoreOptions,
+) -> Result<(), RepairError> {
     // Most entries are applied and flushed before apply has to wait.
     new.replay(log, old.applied().unwrap_or_default().index).await?;
     runtime::in_place(|| new.store.flush())?;
@@ -208,6 +281,5 @@ pub(super) async fn replace(
         }
     }
     let dir = new.close()?;
-    runtime::in_place(|| state.exchange(&old, dir.path()))?;
-    Ok(sources.take_used())
+    Ok(runtime::in_place(|| state.exchange(old, dir.path(), options))?)
 }

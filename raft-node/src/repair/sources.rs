@@ -6,7 +6,7 @@ use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use quorate_proto::{raft::v1::peer_error::Kind, v1 as wire};
 use quorate_state_machine::{
-    read::{LogRange, StoredBatch, StoredRow},
+    read::{CheckPosition, LogRange, StoredBatch, StoredRow},
     store::ReadView,
     types::{GroupId, Offset, ProducerId, Sequence, TimestampMs, WriterEpoch},
 };
@@ -60,12 +60,24 @@ pub(super) struct Sources<'a> {
     pub peers: Vec<Peer>,
     /// The names of the other sources that have supplied something.
     pub used: BTreeSet<String>,
+    /// The records that `own` has last failed to supply.
+    pub unreadable: Option<LogRange>,
+    /// The damaged state without a check of its blocks, if batches may be rescued from it.
+    pub unverified: Option<ReadView>,
 }
 
 impl<'a> Sources<'a> {
     pub(super) fn new(repair: &'a Repair, group: GroupId, own: Option<ReadView>) -> Self {
         let peers = repair.peers(group).into_iter().map(Peer::new).collect();
-        Self { repair, group, own: own.map(Arc::new), peers, used: BTreeSet::new() }
+        Self {
+            repair,
+            group,
+            own: own.map(Arc::new),
+            peers,
+            used: BTreeSet::new(),
+            unreadable: None,
+            unverified: None,
+        }
     }
 
     /// Names the sources that were used since the last call.
@@ -86,6 +98,12 @@ impl<'a> Sources<'a> {
                 Ok(rows) => return Ok(rows),
                 Err(error) => tracing::debug!(%error, "this replica can't supply {range}"),
             }
+            if self.unreadable_from(range).is_none() {
+                let mut position = CheckPosition::Batches(range.clone());
+                // A state that can't be searched must not keep the other sources from being asked.
+                let checked = runtime::in_place(|| own.check(&mut position, 0)).unwrap_or_default();
+                self.unreadable = checked.damage.and_then(|damage| damage.records);
+            }
         }
         for peer in self.peers.iter_mut().filter(|peer| !peer.is_down) {
             let node = peer.address.node_id;
@@ -100,11 +118,35 @@ impl<'a> Sources<'a> {
                 }
             }
         }
-        let batch = self.repair.archived(target, range).await?;
+        let first = LogRange {
+            log: range.log,
+            offsets: range.offsets.start..Offset(range.offsets.start.0 + 1),
+        };
+        let lacking = self.unreadable_from(range).unwrap_or(first);
+        let batch = self.repair.archived(target, &lacking).await?;
         let bytes_before =
             runtime::in_place(|| target.bytes_before(range.log, batch.first_offset))?;
         self.used.insert("the archive".to_owned());
         Ok(vec![StoredRow::of_batch(range.log, bytes_before, &batch)])
+    }
+
+    /// The records at the start of `range` that this replica is known to be unable to read.
+    fn unreadable_from(&self, range: &LogRange) -> Option<LogRange> {
+        let known = self.unreadable.as_ref().filter(|known| known.log == range.log)?;
+        let offsets = range.offsets.start..known.offsets.end;
+        known.offsets.contains(&offsets.start).then_some(LogRange { log: range.log, offsets })
+    }
+
+    /// The first batches of `range` from this replica's damaged file, after [`Self::batch_rows`] has
+    /// failed: at least one. They may be damaged, but their keys are right.
+    pub(super) fn rescue(&self, range: &LogRange) -> Option<Vec<StoredRow>> {
+        let own = self.own.as_ref()?;
+        let unverified = self.unverified.as_ref()?;
+        let unreadable = self.unreadable.as_ref()?;
+        let rescued = runtime::in_place(|| own.rescue(unverified, unreadable));
+        let mut rows = rescued.inspect_err(|error| tracing::info!(%error, "no rescue")).ok()?;
+        rows.retain(|row| row.next_offset().is_ok_and(|next| next > range.offsets.start));
+        (!rows.is_empty()).then_some(rows)
     }
 }
 

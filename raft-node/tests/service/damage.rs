@@ -1,5 +1,10 @@
 //! Damaged data is found and repaired without an operator, and never spreads to another replica.
 
+mod dropping;
+mod lost;
+mod readers;
+mod starts;
+
 use std::{
     fs::{self, File},
     ops::Range,
@@ -142,6 +147,31 @@ impl Scene {
         assert!(damage_text(&files, &marker(offset)), "node {} stores record {offset}", n + 1);
     }
 
+    /// Calls `damage` for each node while all are down, so that no cache or Raft log has a copy.
+    async fn damage_all(&mut self, settings: &str, damage: impl Fn(&Self, usize)) {
+        for n in 0..3 {
+            self.purged(n).await;
+        }
+        for n in 0..3 {
+            self.cluster.kill(n);
+            damage(self, n);
+            self.cluster.write_config(n, &format!("{settings}{SHORT_LOG}"));
+        }
+        (0..3).for_each(|n| self.cluster.run(n));
+        self.cluster.leader().await;
+    }
+
+    /// Waits until a node's alarm advises a trim, and returns its offset.
+    async fn advised_trim(&self, n: usize) -> u64 {
+        let look = async || {
+            let status = self.cluster.admin(n).status(StatusRequest {}).await;
+            let alarms = format!("{:?}", status.map(|status| status.into_inner().alarms));
+            let advice = alarms.split_once("quorate log trim LOG --before ");
+            advice.and_then(|(_, rest)| rest.split('`').next()?.parse().ok()).ok_or(alarms)
+        };
+        until(TIMEOUT, look).await.expect("advice")
+    }
+
     fn damage_raft_log(&self, n: usize, offset: u64) {
         let files = files(&self.cluster.data_dir(n).join("log"), "seg");
         assert!(damage_text(&files, &marker(offset)), "node {} logs record {offset}", n + 1);
@@ -210,16 +240,7 @@ impl Scene {
 
 async fn three_damaged_replicas_end_up_whole(kind: Kind) {
     let mut scene = Scene::filled(kind, &format!("{NO_SCRUB}{SHORT_LOG}")).await;
-    for n in 0..3 {
-        scene.purged(n).await;
-    }
-    for n in 0..3 {
-        // A running node could take the block from its cache, or compact the file away.
-        scene.cluster.kill(n);
-        scene.damage(n, 10 * (n as u64 + 1));
-        scene.cluster.write_config(n, &format!("{SCRUB}{SHORT_LOG}"));
-    }
-    (0..3).for_each(|n| scene.cluster.run(n));
+    scene.damage_all(SCRUB, |scene, n| scene.damage(n, 10 * (n as u64 + 1))).await;
     for n in 0..3 {
         scene.repaired(n, "group 0").await;
         scene.assert_whole(n).await;

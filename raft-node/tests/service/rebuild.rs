@@ -153,16 +153,14 @@ async fn a_node_is_not_rebuilt_while_the_others_are_no_majority() {
     assert_eq!(found.expect("a read").0, ["a", "b"]);
 }
 
-/// Flips a bit in the Raft log of a node that has exited, before batches that are sound.
+/// Erases a batch in the Raft log of a node that was killed, before batches that are sound.
 fn damage_the_log(data: &Path) {
     let entries = fs::read_dir(data.join("log")).expect("the log");
     let paths = entries.map(|entry| entry.expect("an entry").path());
     let segment = paths.filter(|path| path.extension().is_some_and(|end| end == "seg")).min();
     let segment = fs::File::options().read(true).write(true).open(segment.expect("a segment"));
-    let (segment, mut byte) = (segment.expect("it can be opened"), [0]);
     // The first batch is in the second block.
-    segment.read_exact_at(&mut byte, 4096 + 60).expect("a byte");
-    segment.write_all_at(&[byte[0] ^ 1], 4096 + 60).expect("a byte");
+    segment.expect("it can be opened").write_all_at(&[0; 4096], 4096).expect("a write");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

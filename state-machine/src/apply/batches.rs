@@ -126,10 +126,13 @@ impl<V: View> Session<'_, V> {
         start: Offset,
     ) -> Result<Trim, ViewError> {
         assert!(start >= log.start_offset, "a trim never restores records");
-        if start.0 - log.start_offset.0 <= SMALL_TRIM_RECORDS
-            && let Some(trim) = self.small_trim(name, log, |_, batch| batch.last_offset < start)?
-        {
-            return Ok(Trim { start, ..trim });
+        if start.0 - log.start_offset.0 <= SMALL_TRIM_RECORDS {
+            match self.small_trim(name, log, |_, batch| batch.last_offset < start) {
+                Ok(Some(trim)) => return Ok(Trim { start, ..trim }),
+                Err(error) if !error.is_damage() => return Err(error),
+                // Deleting a range has the same result, and needs none of the keys in it.
+                Ok(None) | Err(_) => {}
+            }
         }
         let first = (start < log.next_offset).then(|| self.batch(name, log, start)).transpose()?;
         Ok(Trim { start, first, gone: None })

@@ -69,6 +69,12 @@ impl StoreOptions {
     }
 
     /// Has no effect.
+    #[must_use]
+    pub fn without_compactions(self) -> Self {
+        self
+    }
+
+    /// Has no effect.
     pub fn set_share(&self, _share: f64) {}
 }
 
@@ -236,6 +242,11 @@ impl Store {
             Arc::make_mut(&mut state.rows).write(Writes(vec![put]));
         }
         Ok(())
+    }
+
+    /// The same as [`Self::view`], because an image has no blocks with checksums.
+    pub fn unverified_view(&self) -> Result<ReadView, StoreError> {
+        self.view()
     }
 
     /// Adds rows to a new store. It has to be flushed and opened again before it applies entries.

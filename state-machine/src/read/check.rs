@@ -4,6 +4,7 @@ use std::{fmt, ops::Range};
 
 use super::{Reader, StoredRow};
 use crate::{
+    keys::{self, BATCH},
     planted,
     types::{Incarnation, Offset},
     view::{View, ViewError},
@@ -132,6 +133,22 @@ impl<V: View> Reader<V> {
                 Ok(Checked { bytes: 0, damage: Some(Damage { records, error }) })
             }
             Err(error) => Err(error),
+        }
+    }
+
+    /// The unreadable records at the start of `range`, if the key of their first batch is damaged
+    /// too. A trim needs the key of the first batch that it keeps.
+    ///
+    /// # Errors
+    /// A failure that says nothing about the data.
+    pub fn damaged_keys(&self, range: &LogRange) -> Result<Option<LogRange>, ViewError> {
+        let from = keys::batches_from(range.log, range.offsets.start);
+        match self.view.first_key(&from, &keys::after_incarnation(BATCH, range.log)) {
+            Err(error) if error.is_damage() => {
+                let offsets = range.offsets.start..self.end_of_damage(range);
+                Ok(Some(LogRange { log: range.log, offsets }))
+            }
+            found => found.map(|_| None),
         }
     }
 

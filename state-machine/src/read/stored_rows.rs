@@ -173,7 +173,7 @@ impl<V: View> Reader<V> {
     }
 
     /// The header and the bytes of a batch, from the value of its row.
-    fn follow_pointer(&self, value: &[u8]) -> Result<Bytes, ViewError> {
+    pub(super) fn follow_pointer(&self, value: &[u8]) -> Result<Bytes, ViewError> {
         let (pointer, part) = Pointer::split(value).map_err(ViewError::damaged("a batch's row"))?;
         Ok(match pointer.zip(self.view.segment_files()) {
             Some((pointer, files)) => [part, &files.read(&[pointer])?[0]].concat().into(),
@@ -182,7 +182,7 @@ impl<V: View> Reader<V> {
     }
 
     /// The row of a log, also if a split has moved the log and this group has not released it yet.
-    fn stored_log(&self, log: Incarnation) -> Result<Option<LogMeta>, ViewError> {
+    pub(super) fn stored_log(&self, log: Incarnation) -> Result<Option<LogMeta>, ViewError> {
         let Some(name) = self.name_of(log)? else { return Ok(None) };
         let Some(row) = self.view.get(&keys::log(name.as_str()))? else { return Ok(None) };
         let meta = LogMeta::decode(&row).map_err(ViewError::damaged("a log's row"))?;

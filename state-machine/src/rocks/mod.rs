@@ -76,6 +76,7 @@ pub struct Store {
     /// Held while a segment is linked or retired. Locked before the writer.
     retiring: Mutex<()>,
     compresses: bool,
+    compacts: bool,
     met_damage: MetDamage,
     /// The size at which a memtable is flushed, in bytes.
     memtable_limit: Mutex<usize>,
@@ -136,6 +137,7 @@ impl Store {
             segments: Mutex::new(Segments::new(files, options.usage.clone())),
             retiring: Mutex::default(),
             compresses: options.compression != Compression::None,
+            compacts: options.compacts,
             met_damage: MetDamage::default(),
             memtable_limit: Mutex::new(options.shared_memtable_bytes()),
             guard: None,

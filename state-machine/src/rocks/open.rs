@@ -25,12 +25,20 @@ pub(super) fn writable(dir: &Path, options: &StoreOptions) -> Result<DB, StoreEr
         }
         create(dir, options)?;
     }
-    let db = DB::open(&options.rocksdb(), dir).map_err(error::rocks(dir))?;
+    let db = DB::open(&options.rocksdb(), dir).map_err(|failure| match names_a_manifest(dir) {
+        Ok(false) => StoreError::Damaged { dir: dir.to_owned(), why: failure.into_string() },
+        Ok(true) | Err(_) => error::rocks(dir)(failure),
+    })?;
     check_format(dir, &db)?;
     if planted::is("fence_not_persisted") {
         forget_epochs(&db).map_err(error::rocks(dir))?;
     }
     Ok(db)
+}
+
+/// The root file has no checksum, so RocksDB takes damage in it for a failure to open a file.
+fn names_a_manifest(dir: &Path) -> io::Result<bool> {
+    exists(&dir.join(String::from_utf8_lossy(&fs::read(dir.join(ROOT))?).trim_end()))
 }
 
 /// A planted fault: removes writer epochs.

@@ -99,6 +99,7 @@ pub struct StoreOptions {
     cache: Cache,
     pub(super) compression: Compression,
     direct: bool,
+    pub(super) compacts: bool,
     open_files: i32,
     pub(super) usage: Usage,
     /// The fraction of `memtable_bytes` and `open_files` that each store gets.
@@ -119,6 +120,7 @@ impl StoreOptions {
             cache,
             compression,
             direct: false,
+            compacts: true,
             open_files: OPEN_FILES,
             usage,
         }
@@ -129,6 +131,13 @@ impl StoreOptions {
     #[must_use]
     pub fn direct(mut self, direct: bool) -> Self {
         self.direct = direct;
+        self
+    }
+
+    /// For a store with a damaged file. A compaction that reads the damage would stop all writes.
+    #[must_use]
+    pub fn without_compactions(mut self) -> Self {
+        self.compacts = false;
         self
     }
 
@@ -190,6 +199,7 @@ impl StoreOptions {
         // There is no WAL, so each flush must write one consistent state of all column families.
         options.set_atomic_flush(true);
         options.set_paranoid_checks(true);
+        options.set_disable_auto_compactions(!self.compacts);
         options.set_max_background_jobs(2);
         options.set_keep_log_file_num(2);
         // RocksDB writes its warning about slow flushes under a lock that every view needs. On a

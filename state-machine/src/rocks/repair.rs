@@ -2,7 +2,7 @@
 
 use rocksdb::WriteBatch;
 
-use super::{Store, StoreError, error, view::Live};
+use super::{ReadView, Store, StoreError, error, view::Live};
 use crate::{
     keys::Key,
     read::{LogRange, Reader, StoredRow},
@@ -30,6 +30,13 @@ impl Store {
         // A compaction drops the damaged version, on which the collection of blobs would fail.
         self.deleted.lock().add(&row.key, &Key::from_vec(row.next_key()));
         Ok(())
+    }
+
+    /// A view whose scans also show damaged blocks. It is only for [`Reader::rescue`].
+    pub fn unverified_view(&self) -> Result<ReadView, StoreError> {
+        let mut view = self.frozen();
+        view.verifies = false;
+        Reader::new(view).map_err(error::view(&self.dir))
     }
 
     /// Adds rows to a new store. It has to be flushed and opened again before it applies entries.

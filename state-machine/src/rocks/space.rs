@@ -46,6 +46,9 @@ impl Store {
     /// # Errors
     /// RocksDB's.
     pub fn reclaim(&self) -> Result<(), StoreError> {
+        if !self.compacts {
+            return Ok(());
+        }
         let mut collecting = self.collecting.lock();
         self.use_small_compactions(false)?;
         let ranges = self.deleted.lock().take();
@@ -65,6 +68,9 @@ impl Store {
     /// # Errors
     /// RocksDB's. The next call continues.
     pub fn reclaim_all(&self, free_bytes: u64, is_full: bool) -> Result<bool, StoreError> {
+        if !self.compacts {
+            return Ok(false);
+        }
         let mut collecting = self.collecting.lock();
         if *collecting == Collecting::ByItself {
             // It would copy a quarter of the files, whatever is free.

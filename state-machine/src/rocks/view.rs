@@ -45,10 +45,7 @@ impl Live<'_> {
                 return Err(error);
             }
             // The failed step has verified the blocks that lead to this key.
-            let mut unverified = range(&next, to);
-            unverified.set_verify_checksums(false);
-            unverified.fill_cache(false);
-            let mut rows = self.0.raw_iterator_opt(unverified);
+            let mut rows = self.0.raw_iterator_opt(unverified(&next, to));
             rows.seek_to_first();
             next = Key::from_slice(rows.key().ok_or(error)?);
             if visit(&next, &[0; MIN_BLOB_BYTES as usize]).is_break() {
@@ -160,6 +157,8 @@ pub struct Frozen {
     held: Held,
     pub(super) files: Arc<SegmentFiles>,
     met_damage: MetDamage,
+    /// Whether scans check the checksums of RocksDB's blocks.
+    pub(super) verifies: bool,
     /// Dropped after the database, which this view may be the last to close.
     _guard: Option<Guard>,
 }
@@ -172,7 +171,13 @@ impl Frozen {
         met_damage: MetDamage,
         guard: Option<Guard>,
     ) -> Self {
-        Self { held: Held::new(db, |db| db.snapshot()), files, met_damage, _guard: guard }
+        Self {
+            held: Held::new(db, |db| db.snapshot()),
+            files,
+            met_damage,
+            verifies: true,
+            _guard: guard,
+        }
     }
 
     fn note(&self, key: &[u8], error: &ViewError) {
@@ -197,7 +202,8 @@ impl View for Frozen {
         if from >= to {
             return Ok(());
         }
-        scan(self.snapshot().raw_iterator_opt(range(from, to)), visit)
+        let options = if self.verifies { range(from, to) } else { unverified(from, to) };
+        scan(self.snapshot().raw_iterator_opt(options), visit)
             .inspect_err(|error| self.note(from, error))
     }
 
@@ -221,6 +227,14 @@ fn range(from: &[u8], to: &[u8]) -> ReadOptions {
     if planted::is("no_checksum_check") {
         options.set_verify_checksums(false);
     }
+    options
+}
+
+fn unverified(from: &[u8], to: &[u8]) -> ReadOptions {
+    let mut options = range(from, to);
+    options.set_verify_checksums(false);
+    // Other reads trust the cache.
+    options.fill_cache(false);
     options
 }
 

@@ -237,7 +237,9 @@ impl Group {
     }
 
     /// Makes the change. If the leader is to be removed, another node takes over first.
-    pub async fn change(&self, change: &Change) -> Result<(), Failure> {
+    /// `verify_within` limits the wait for the remaining replicas to verify their data.
+    pub async fn change(&self, change: &Change, verify_within: Duration) -> Result<(), Failure> {
+        let began = Instant::now();
         let change = async |leader: &Leader| {
             if change.remove.contains(&leader.id) {
                 leader.admin.transfer_leader(self.number, leader.successor(&change.remove)).await?;
@@ -246,8 +248,18 @@ impl Group {
             }
             let (promote, remove) = (change.promote.as_slice(), change.remove.as_slice());
             let only_if = Some(leader.members.log_index);
-            leader.admin.change_members(self.number, promote, remove, only_if).await?;
-            Ok(true)
+            loop {
+                match leader.admin.change_members(self.number, promote, remove, only_if).await {
+                    Err(error) if is_verifying(&error) && began.elapsed() < verify_within => {
+                        self.output.remark(&format!(
+                            "group {}: the other replicas are being verified",
+                            self.number
+                        ));
+                        tokio::time::sleep(error.retry_after()).await;
+                    }
+                    changed => return changed.map(|_| true),
+                }
+            }
         };
         for _ in 0..MAX_HAND_OVERS {
             if self.ask_leader(&change).await? {
@@ -268,6 +280,11 @@ impl Group {
         };
         self.ask_leader(hand_over).await
     }
+}
+
+/// Whether a removal only has to wait for the remaining replicas to read their data back.
+fn is_verifying(error: &Error) -> bool {
+    error.kind() == ErrorKind::Invalid && !error.retry_after().is_zero()
 }
 
 /// Whether another try may succeed, with another leader or when this one is ready.

@@ -148,7 +148,12 @@ async fn add(args: &AddArgs, global: &Global, output: Output) -> Result<(), Fail
     for group in &groups {
         group.wait_until_caught_up(args.id, args.node.catch_up_timeout).await?;
         if !args.learner {
-            group.change(&Change { promote: Some(args.id), remove: Vec::new() }).await?;
+            group
+                .change(
+                    &Change { promote: Some(args.id), remove: Vec::new() },
+                    args.node.catch_up_timeout,
+                )
+                .await?;
         }
     }
     let what = if args.learner { "a learner" } else { "a voter" };
@@ -195,7 +200,9 @@ async fn replace(args: &ReplaceArgs, global: &Global, output: Output) -> Result<
     }
     for group in &groups {
         group.wait_until_caught_up(new, args.catch_up_timeout).await?;
-        group.change(&Change { promote: Some(new), remove: vec![args.old] }).await?;
+        group
+            .change(&Change { promote: Some(new), remove: vec![args.old] }, args.catch_up_timeout)
+            .await?;
     }
     done(output, new, &groups, &format!("replaced node {} in", args.old))
 }
@@ -209,7 +216,7 @@ async fn give_place(args: &ReplaceArgs, global: &Global, output: Output) -> Resu
     let address = &member.ok_or_else(|| no_such_member(old, &before))?.client_address;
     check_waiting(address, global).await?;
     for group in &groups {
-        group.change(&Change { promote: None, remove: vec![old] }).await?;
+        group.change(&Change { promote: None, remove: vec![old] }, args.catch_up_timeout).await?;
     }
     let end = Instant::now() + args.catch_up_timeout;
     loop {

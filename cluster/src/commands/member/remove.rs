@@ -35,7 +35,7 @@ pub(super) async fn run(args: &RemoveArgs, global: &Global, output: Output) -> R
             check_enough_remain(&ids, &members[0], map)?;
             hand_on(&groups[0], &ids, args.catch_up_timeout, output).await?
         }
-        None => leave_each_group(&groups, &members, &ids).await?,
+        None => leave_each_group(&groups, &members, &ids, args.catch_up_timeout).await?,
     };
     let numbers: Vec<u32> = groups.iter().map(|group| group.number).collect();
     let document = serde_json::json!({
@@ -115,6 +115,7 @@ async fn leave_each_group(
     groups: &[Group],
     members: &[Vec<Member>],
     ids: &[u64],
+    timeout: Duration,
 ) -> Result<CriticalZones, Failure> {
     let mut voters: BTreeMap<u32, Vec<u64>> = BTreeMap::new();
     for (group, members) in groups.iter().zip(members) {
@@ -126,7 +127,7 @@ async fn leave_each_group(
             .advise("add a node first"));
     }
     for group in groups {
-        group.change(&Change { promote: None, remove: ids.to_vec() }).await?;
+        group.change(&Change { promote: None, remove: ids.to_vec() }, timeout).await?;
     }
     let zones = members[0].iter().map(|member| (member.node_id, member.zone.clone())).collect();
     Ok(CriticalZones::of(&zones, &voters))

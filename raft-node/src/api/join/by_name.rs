@@ -272,7 +272,12 @@ impl Joining {
             if_log_index: Some(groups[0].log_index),
             ..Change::default()
         };
-        let plan = group.plan_change(&change).await?;
+        let mut plan = group.plan_change(&change).await?;
+        if newcomer.rebuild && !replaces.is_empty() {
+            self.verify_without(&replaces, &groups).await?;
+            // A voter may have failed meanwhile.
+            plan = group.plan_change(&change).await?;
+        }
         let joined = Joined { name: newcomer.name.clone(), nonce: newcomer.nonce, replaces };
         let (address, joined) = (newcomer.address.clone(), Some(joined));
         let listed = groups[0].listed(Member { address, joined, ..Member::default() });

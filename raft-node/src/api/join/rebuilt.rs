@@ -2,13 +2,13 @@
 //! discard its data, so every group must have a majority without it; and its certificate may name
 //! its old id. The check of the groups also applies to a node that is replaced after a silence.
 
-use std::time::Duration;
+use std::{collections::BTreeSet, time::Duration};
 
 use quorate_proto::admin::v1::{
     GroupStatus, JoinByNameRequest, JoinByNameResponse, StatusRequest,
     admin_service_client::AdminServiceClient, join_by_name_response::Answer,
 };
-use quorate_state_machine::types::LogIndex;
+use quorate_state_machine::types::{GroupId, LogIndex};
 use tonic::Status;
 
 use super::{
@@ -22,8 +22,13 @@ use crate::{
         caught_up,
         change::{Change, Leading, Members},
     },
+    peer::transport::PeerAddress,
+    repair::remaining,
     runtime,
 };
+
+/// How long one request waits for the other replicas to verify their data.
+const VERIFY_WITHIN: Duration = Duration::from_secs(3);
 
 impl Joining {
     /// A place, with a certificate for its id.
@@ -43,6 +48,35 @@ impl Joining {
             place.authority = text;
         }
         Ok(answer)
+    }
+
+    /// Has the groups of the nodes `old` verify their other copies. `groups` are the members of
+    /// each group, or with placement those of group 0.
+    pub(super) async fn verify_without(
+        &self,
+        old: &BTreeSet<NodeId>,
+        groups: &[Members],
+    ) -> Result<(), ApiError> {
+        let verify =
+            |id, voters| self.context.repair.verify_remaining(GroupId(id), voters, VERIFY_WITHIN);
+        let mut checks = Vec::new();
+        for (id, members) in (0..).zip(groups) {
+            checks.push(verify(id, remaining::voters(members, old)));
+        }
+        for placed in &self.context.replicas.placement().unwrap_or_default().groups {
+            if old.iter().any(|node| placed.replica_on(*node).is_some()) {
+                let staying = placed.voters().filter(|id| !old.contains(id));
+                let voters = staying.filter_map(|node_id| {
+                    let address = groups[0].nodes.get(&node_id)?.address.peer.clone();
+                    Some(PeerAddress { node_id, address })
+                });
+                checks.push(verify(placed.group, voters.collect()));
+            }
+        }
+        let refusals = runtime::join_all(checks).await.into_iter().filter_map(Result::err);
+        // Damage is reported without a wait for the other groups.
+        let worst = refusals.min_by_key(remaining::Unverified::is_pending);
+        worst.map_or(Ok(()), |why| Err(not_now(why.to_string())))
     }
 
     /// Checks for each other group what the change of group 0 checks itself: that it has a majority

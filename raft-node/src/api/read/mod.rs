@@ -196,7 +196,12 @@ pub(super) async fn find<T>(
     let bookmark = consistency.as_ref().and_then(|consistency| consistency.bookmark);
     let mut requested = consistency::requested(context, &replica, Some(&name), consistency)?;
     if !requested.names_level {
-        requested.level = requested.level_for(consistency::own_level(replica.group(), &name)?);
+        requested.level = loop {
+            match consistency::own_level(replica.group(), &name) {
+                Ok(level) => break requested.level_for(level),
+                Err(error) => Box::pin(await_repair(&replica, error, deadline)).await?,
+            }
+        };
     }
     loop {
         let grant = grant(context, &replica, &requested, deadline).await;
@@ -218,7 +223,13 @@ pub(super) async fn find<T>(
         let (replica, name) = (&*replica, &name);
         let read =
             elsewhere::Granted { context, replica, name, requested: &requested, bookmark, grant };
-        let (view, log) = read.view(deadline).await?;
+        let (view, log) = match read.view(deadline).await {
+            Ok(seen) => seen,
+            Err(error) => {
+                Box::pin(await_repair(replica, error, deadline)).await?;
+                continue;
+            }
+        };
         let log = expected(log, name, incarnation)
             .map_err(|error| error.decided_by(header(context, group, &view.provenance, None)))?;
         match raised(&log) {
@@ -226,6 +237,18 @@ pub(super) async fn find<T>(
             None => return Ok(Found::View(view, log)),
         }
     }
+}
+
+/// Returns `error`, unless it reports damage and the state is replaced soon. Half of the time is
+/// left for another replica.
+async fn await_repair(
+    replica: &Replica,
+    error: ApiError,
+    deadline: Deadline,
+) -> Result<(), ApiError> {
+    let is_repaired = error.0.kind() == ErrorKind::Corrupt
+        && replica.group().state().is_replaced_within(deadline.left() / 2).await;
+    if is_repaired { Ok(()) } else { Err(error) }
 }
 
 /// Finds a log in a view.

@@ -1,10 +1,12 @@
 //! Where reads and tails get their batches: from memory if they are recent, otherwise from the state.
 
 use quorate_state_machine::{
+    limits::MAX_RECORD_BYTES,
     outcome::LogDescription,
     read::{LogRange, StoredBatch},
     store::ReadView,
     types::{Incarnation, Offset, TimestampMs},
+    view::ViewError,
 };
 
 use crate::{
@@ -46,15 +48,59 @@ impl<'a> Source<'a> {
     /// The offset of the first record of this time or later; the end of the log if there is none.
     pub(super) fn seek(&self, time: TimestampMs) -> Result<Option<Offset>, ApiError> {
         let Some((state, log)) = self.state else { return Ok(None) };
-        let found = state.offset_for_timestamp(log, time)?;
+        let found = self.search(state, log, time)?;
         Ok(Some(found.unwrap_or(log.next_offset).max(log.start_offset)))
     }
 
     /// The same by the records' own timestamps.
     pub(super) fn seek_record_time(&self, time_ms: i64) -> Result<Option<Offset>, ApiError> {
         let Some((state, log)) = self.state else { return Ok(None) };
-        let found = runtime::in_place(|| state.offset_for_record_time(log, time_ms))?;
+        let found = runtime::in_place(|| {
+            let by_batch = self.search(state, log, TimestampMs(time_ms.try_into().unwrap_or(0)))?;
+            let read = |from, to| self.stored(state, from, to, MAX_RECORD_BYTES);
+            state.offset_for_record_time_with(log, time_ms, by_batch, &read)
+        })?;
         Ok(Some(found.unwrap_or(log.next_offset)))
+    }
+
+    /// Searches by the batches' keys. If one is damaged, it searches by whole batches, which other
+    /// copies can supply.
+    fn search(
+        &self,
+        state: &ReadView,
+        log: &LogDescription,
+        time: TimestampMs,
+    ) -> Result<Option<Offset>, ViewError> {
+        let damage = match state.offset_for_timestamp(log, time) {
+            Err(error) if error.is_damage() => error,
+            found => return found,
+        };
+        let mut low = log.start_offset;
+        let mut high = log.next_offset;
+        while low < high {
+            let middle = Offset(low.0.midpoint(high.0));
+            match self.stored(state, middle, Offset(middle.0 + 1), 0)?.first() {
+                Some(batch) if batch.timestamp >= time => high = batch.first_offset,
+                Some(batch) => low = batch.next_offset(),
+                None => return Err(damage),
+            }
+        }
+        Ok((low < log.next_offset).then_some(low))
+    }
+
+    /// Batches from the state, or from another copy if they are damaged there.
+    fn stored(
+        &self,
+        state: &ReadView,
+        from: Offset,
+        to: Offset,
+        max_bytes: usize,
+    ) -> Result<Vec<StoredBatch>, ViewError> {
+        let read = state.find_batches(self.incarnation, from, to, max_bytes).and_then(|found| {
+            if found.on_disk() { runtime::in_place(|| found.read()) } else { found.read() }
+        });
+        let range = LogRange { log: self.incarnation, offsets: from..to };
+        read.or_else(|error| self.repair.read_around(self.group, state, &range, max_bytes, error))
     }
 
     /// The batches from `from` to `to` (exclusive) that fit into `max_bytes`, but at least one. The log has `from`.
@@ -69,13 +115,7 @@ impl<'a> Source<'a> {
             return Ok(Some(batches));
         }
         let Some((state, log)) = self.state else { return Ok(None) };
-        let read = state.find_batches(self.incarnation, from, to, max_bytes).and_then(|found| {
-            if found.on_disk() { runtime::in_place(|| found.read()) } else { found.read() }
-        });
-        let range = LogRange { log: self.incarnation, offsets: from..to };
-        let batches = read.or_else(|error| {
-            self.repair.read_around(self.group, state, &range, max_bytes, error)
-        })?;
+        let batches = self.stored(state, from, to, max_bytes)?;
         self.metrics.batches_read("disk", batches.len());
         if batches.is_empty() {
             return Err(ApiError::corrupt(format!(

@@ -74,6 +74,41 @@ fn a_torn_tail_is_cut_and_never_comes_back() {
 }
 
 #[test]
+fn any_wrong_byte_in_a_header_is_corrected() {
+    let dir = scratch();
+    let file = three_batches(dir.path());
+    let headers = (frame::BATCH_HEADER + frame::FRAME_HEADER) as u64;
+    for at in (0..60).chain((1..=3).flat_map(|block| block * 4096..block * 4096 + headers)) {
+        damage(&file, at);
+        let paths = [(1, file.clone())].into();
+        let read = recovery::read(dir.path(), paths, [0; 16], options().segment_bytes, true);
+        let mut read = read.unwrap_or_else(|error| panic!("byte {at}: {error}"));
+        assert!(read.segments[0].is_damaged(), "byte {at}");
+        let group = Arc::new(Group::new(0, read.tables.remove(&0).unwrap()));
+        let log = GroupLog { shared: Arc::new(Shared::new([].into())), group };
+        assert_eq!(all(&log), [(1, 0, 100), (1, 1, 100), (1, 2, 100)], "byte {at}");
+        damage(&file, at);
+    }
+}
+
+#[test]
+fn a_lost_block_before_a_later_segment_keeps_the_end_of_the_log() {
+    for (block, unreadable) in [(0, 2), (1, 1), (2, 2), (3, 2)] {
+        let dir = scratch();
+        let file = File::options().write(true).open(three_batches(dir.path())).unwrap();
+        open(dir.path()).close();
+        file.write_all_at(&[0; 4096], block * 4096).unwrap();
+        for _ in 0..3 {
+            let (store, _) =
+                open_with(dir.path(), Options { accepts_damaged_entries: true, ..options() });
+            assert_eq!(store.group(0).state().last, Some((1, 2)), "block {block}");
+            assert_eq!(store.group(0).last_damaged_entry(), Some(unreadable), "block {block}");
+            store.close();
+        }
+    }
+}
+
+#[test]
 fn a_missing_segment_is_noticed() {
     let dir = scratch();
     {

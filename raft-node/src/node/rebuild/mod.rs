@@ -3,7 +3,8 @@
 //!
 //! 1. Everything that can fail on this machine is prepared: the data directory, the ports, the certificate.
 //! 2. The others are asked for the place. The leader refuses as long as there is no majority without this node that
-//!    is up to date (`crate::api::join`). In the same step as it gives a new id, the old one leaves.
+//!    is up to date (`crate::api::join`), or a group has no other copy that is verified.
+//!    In the same step as it gives a new id, the old one leaves.
 //! 3. Only then is the old data moved or deleted (`crate::membership::given_up`).
 //!
 //! If it is interrupted, the command can be repeated: an id that was never used is replaced at once.
@@ -44,6 +45,7 @@ use crate::{
         remembered,
     },
     observe::exit::ExitCode,
+    repair::remaining::VERIFYING,
     runtime,
 };
 
@@ -193,7 +195,7 @@ async fn search(
     request: &quorate_proto::admin::v1::JoinByNameRequest,
     progress: impl Fn(&str),
 ) -> Result<(Place, Option<Certificate>), Fatal> {
-    let began = runtime::now();
+    let mut began = runtime::now();
     let mut said = String::new();
     loop {
         let mut reasons: BTreeMap<String, Vec<&str>> = BTreeMap::new();
@@ -214,6 +216,9 @@ async fn search(
         }
         let reasons = reasons.iter().map(|(why, from)| format!("{}: {why}", from.join(", ")));
         let why = reasons.collect::<Vec<_>>().join("; ");
+        if why.contains(VERIFYING) {
+            began = runtime::now();
+        }
         if began.elapsed() >= TIMEOUT || others.is_empty() {
             let none = "this node knows no other: name one with --ask HOST:PORT";
             let why = if others.is_empty() { none } else { &*why };

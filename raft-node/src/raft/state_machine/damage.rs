@@ -18,7 +18,7 @@ use openraft::storage::EntryResponder;
 use parking_lot::Mutex;
 use quorate_state_machine::{
     read::{Damage, LogRange},
-    store::{Store, StoreError},
+    store::{Store, StoreError, StoreOptions},
     types::LogPoint,
     view::ViewError,
 };
@@ -35,6 +35,10 @@ const MAX_REPORTS: usize = 1024;
 
 /// How long apply waits for a new state, not counting the time in which one is being made.
 const REPAIR_TIMEOUT: Duration = Duration::from_secs(15);
+
+/// Readers wait for the replacement of a state up to this size, and for at most this long.
+const QUICK_REPAIR_BYTES: u64 = 256 << 20;
+const QUICK_REPAIR: Duration = Duration::from_secs(10);
 
 const POLL: Duration = Duration::from_millis(50);
 
@@ -149,18 +153,36 @@ impl GroupState {
         is_replaced()
     }
 
+    /// Lets a reader that has met damage wait for a new state, if that can be made quickly.
+    pub async fn is_replaced_within(&self, timeout: Duration) -> bool {
+        let failed = self.store();
+        let replaced = async {
+            while Arc::ptr_eq(&failed, &self.store()) {
+                runtime::sleep(POLL).await;
+            }
+        };
+        self.damage.has_repairer.load(Ordering::Acquire)
+            && failed.approximate_disk_bytes() <= QUICK_REPAIR_BYTES
+            && runtime::timeout(timeout.min(QUICK_REPAIR), replaced).await.is_ok()
+    }
+
     /// Puts the closed, durable store in `new` in the place of `old`. The caller holds
     /// [`DamageSignals::applying`]. Does nothing if a snapshot has replaced `old` meanwhile.
     ///
     /// # Errors
     /// I/O and RocksDB errors.
-    pub fn exchange(&self, old: &Arc<OpenState>, new: &Path) -> io::Result<()> {
+    pub fn exchange(
+        &self,
+        old: &Arc<OpenState>,
+        new: &Path,
+        options: &StoreOptions,
+    ) -> io::Result<()> {
         let _alone = self.one_at_a_time.lock();
         if !Arc::ptr_eq(old, &self.store()) {
             return Ok(());
         }
         let next = generations::adopt_state(&self.dir, new)?;
-        let store = Store::open(&next, &self.options).map_err(io::Error::other)?;
+        let store = Store::open(&next, options).map_err(io::Error::other)?;
         // The damage may have kept the old state from making its child.
         self.fork_from(&store)?;
         generations::switch_to(&self.dir, &next)?;

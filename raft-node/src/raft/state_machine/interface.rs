@@ -273,7 +273,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
 
     async fn applied_state(&mut self) -> io::Result<(Option<RaftLogId>, StoredMembership)> {
         let store = self.state.store();
-        Ok((store.applied().map(to_log_id), self.state.membership(&store)?))
+        Ok((store.applied().map(to_log_id), GroupState::membership(&store)?))
     }
 
     async fn apply<Strm>(&mut self, entries: Strm) -> io::Result<()>

@@ -7,7 +7,11 @@ use std::{
     time::Instant,
 };
 
-use quorate_state_machine::{split::Phase, store::Store, types::LogIndex};
+use quorate_state_machine::{
+    split::Phase,
+    store::{Store, StoreOptions},
+    types::LogIndex,
+};
 
 use super::{GroupState, OpenState, access_revision_of, last_term, level_of, share_of, to_log_id};
 use crate::{
@@ -30,9 +34,28 @@ pub(super) struct Snapshot {
 /// # Errors
 /// The directory or the snapshot's metadata can't be read.
 pub fn snapshot_index_in(dir: &Path) -> io::Result<LogIndex> {
-    let Some((meta, _)) = generations::newest_snapshot(dir)? else { return Ok(LogIndex(0)) };
-    let meta: SnapshotMeta = serde_json::from_slice(&meta)?;
-    Ok(LogIndex(meta.last_log_id.map_or(0, |last| last.index)))
+    let last = Snapshot::newest(dir)?.and_then(|snapshot| snapshot.meta.last_log_id);
+    Ok(LogIndex(last.map_or(0, |last| last.index)))
+}
+
+fn meta_of(store: &Store) -> io::Result<SnapshotMeta> {
+    let last_membership = GroupState::membership(store)?;
+    Ok(SnapshotMeta { last_log_id: store.applied().map(to_log_id), last_membership })
+}
+
+impl Snapshot {
+    /// The snapshot in a replica's directory. The file with its metadata has no checksum, so it
+    /// counts only if the snapshot itself can't be read.
+    pub(super) fn newest(dir: &Path) -> io::Result<Option<Self>> {
+        let Some((file, dir)) = generations::newest_snapshot(dir)? else { return Ok(None) };
+        let store = Store::open_read_only(dir.path(), &StoreOptions::default());
+        let meta =
+            store.map_err(io::Error::other).and_then(|store| meta_of(&store)).or_else(|error| {
+                tracing::warn!(path = %dir.path().display(), %error, "the snapshot can't be read");
+                serde_json::from_slice(&file)
+            })?;
+        Ok(Some(Self { meta, dir }))
+    }
 }
 
 impl GroupState {
@@ -86,10 +109,7 @@ impl GroupState {
         if !forced && share_of(&frozen)?.is_some_and(|share| share.phase == Phase::Divided) {
             return Err(io::ErrorKind::WouldBlock.into());
         }
-        let meta = SnapshotMeta {
-            last_log_id: frozen.applied().map(to_log_id),
-            last_membership: self.membership(&frozen)?,
-        };
+        let meta = meta_of(&frozen)?;
         drop(frozen);
         let dir = generations::seal_snapshot(target, &serde_json::to_vec(&meta)?)?;
         crate::crash_point!("snapshot.build.sealed");
