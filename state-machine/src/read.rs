@@ -159,10 +159,15 @@ impl<V: View> Reader<V> {
 
     /// The version of the table of principals.
     pub fn access_revision(&self) -> Result<AccessRevision, ViewError> {
+        Ok(self.access_meta()?.revision)
+    }
+
+    /// The row about the principals.
+    pub fn access_meta(&self) -> Result<AccessMeta, ViewError> {
         let row = self.view.get(&keys::principal(""))?;
         let meta = row.map(|row| AccessMeta::decode(&row)).transpose();
         let meta = meta.map_err(ViewError::damaged("the row about principals"))?;
-        Ok(meta.unwrap_or_default().revision)
+        Ok(meta.unwrap_or_default())
     }
 
     /// Up to `limit` logs whose retention has to be checked by the time `until`, the most urgent first.

@@ -27,6 +27,7 @@ use std::{
 use parking_lot::{Mutex, RwLock};
 use quorate_proto::admin::v1::PlacementMap;
 use quorate_state_machine::{
+    access::AccessMeta,
     level::FormatLevel,
     split::Share,
     store::{Store, StoreError, StoreOptions},
@@ -74,6 +75,8 @@ pub struct GroupState {
     level: AtomicU32,
     /// The version of the table of principals that is applied.
     access_revision: AtomicU64,
+    /// Whether that table is enforced. It is set only when a restart would find the same.
+    access_enforced: AtomicBool,
     /// The share of what is applied.
     share: watch::Sender<Option<Arc<Share>>>,
     layout: OnceLock<Arc<KnownLayout>>,
@@ -137,7 +140,8 @@ impl GroupState {
         metrics.group_opened(group);
         let state_dir = generations::current(dir)?;
         let store = Store::open(&state_dir, &options).map_err(io::Error::other)?;
-        let (level, access_revision) = (level_of(&store)?, access_revision_of(&store)?);
+        let level = level_of(&store)?;
+        let access = access_of(&store)?;
         let (applied, share) = (store.applied().unwrap_or_default(), share_of(&store)?);
         recent.reset(last_term(&store)?);
         let snapshot = Snapshot::newest(dir)?;
@@ -152,7 +156,8 @@ impl GroupState {
             snapshot: Mutex::new(snapshot),
             one_at_a_time: Mutex::new(()),
             level: AtomicU32::new(level.0),
-            access_revision: AtomicU64::new(access_revision.0),
+            access_revision: AtomicU64::new(access.revision.0),
+            access_enforced: AtomicBool::new(access.enforced),
             share: watch::Sender::new(share),
             layout: OnceLock::new(),
             newer: Mutex::default(),
@@ -213,6 +218,17 @@ impl GroupState {
         AccessRevision(self.access_revision.load(Ordering::Acquire))
     }
 
+    /// Whether the applied table of principals is enforced.
+    #[must_use]
+    pub fn enforces_access(&self) -> bool {
+        self.access_enforced.load(Ordering::Acquire)
+    }
+
+    fn publish_access(&self, access: &AccessMeta) {
+        self.access_enforced.store(access.enforced, Ordering::Release);
+        self.access_revision.store(access.revision.0, Ordering::Release);
+    }
+
     /// Why this node has to stop, if an entry or a snapshot needs a later build.
     #[must_use]
     pub fn newer(&self) -> Option<String> {
@@ -268,8 +284,8 @@ fn last_term(store: &Store) -> io::Result<Option<(LogIndex, Term)>> {
     view.last_term().map_err(io::Error::other)
 }
 
-fn access_revision_of(store: &Store) -> io::Result<AccessRevision> {
-    store.view().map_err(io::Error::other)?.access_revision().map_err(io::Error::other)
+fn access_of(store: &Store) -> io::Result<AccessMeta> {
+    store.view().map_err(io::Error::other)?.access_meta().map_err(io::Error::other)
 }
 
 fn share_of(store: &Store) -> io::Result<Option<Arc<Share>>> {

@@ -1,12 +1,11 @@
 //! A node whose rules may be outdated refuses no caller with a final error.
 
 use quorate_local::until;
-use quorate_proto::v1::{Ack, AppendRequest, DescribeLogRequest, Effect, ErrorKind};
+use quorate_proto::v1::{DescribeLogRequest, Effect, ErrorKind};
 
 use super::{
     access::{by, change, closed, principal},
     cluster::{Cluster, TIMEOUT, detail},
-    part,
 };
 
 /// The kind of the first answer of node `n` that is final, or that is any refusal with `retryable`.
@@ -30,10 +29,6 @@ async fn answer(cluster: &Cluster, n: usize, caller: &str, retryable: bool) -> O
 async fn a_token_that_was_issued_while_a_node_was_down_is_never_called_revoked() {
     let (mut cluster, leader) = closed("").await;
     let late = (leader + 1) % 3;
-    // After this append, each node has the first rules even if it restarts without a leader.
-    let part = Some(part("prices", &["v"], Default::default()));
-    let append = AppendRequest { part, ack: Ack::AllApplied.into(), ..Default::default() };
-    cluster.logs(leader).append(by("root", append)).await.expect("an append");
     cluster.kill(late);
     let set = vec![principal("new", &[("read", "orders/*")])];
     // The change would wait for the missing node until its deadline.

@@ -53,14 +53,18 @@ struct Nodes<'a> {
     next: usize,
     /// The last refusal by another cluster. The leader may be in `all` under another address.
     foreign: Option<Error>,
+    /// The last report of a node that lacks a leader, or the latest rules.
+    report: Option<Error>,
     end: Instant,
 }
 
 impl Nodes<'_> {
     /// The error to report if `last` ends the attempts.
     fn reason(&mut self, last: Error) -> Error {
-        let is_redirect = last.kind() == ErrorKind::NotLeader && last.effect() == Effect::None;
-        self.foreign.take().filter(|_| is_redirect).unwrap_or(last)
+        // A redirect, or a node that is down, does not show why no other node has served the call.
+        let is_about_node = matches!(last.kind(), ErrorKind::NotLeader | ErrorKind::Unavailable);
+        let says_less = is_about_node && last.effect() == Effect::None && !last.no_leader();
+        self.foreign.take().or(self.report.take()).filter(|_| says_less).unwrap_or(last)
     }
 
     /// Where to try again after `error`. `None`: it is final.
@@ -75,6 +79,8 @@ impl Nodes<'_> {
         let leader = error.leader().and_then(|leader| self.client.node_at(&leader.address).ok());
         if error.is_wrong_cluster() {
             self.foreign = Some(error.clone());
+        } else if error.no_leader() {
+            self.report = Some(error.clone());
         }
         let foreign = self.foreign.as_ref().and_then(Error::endpoint);
         if leader.as_ref().is_some_and(|leader| Some(leader.as_str()) != foreign) {
@@ -99,7 +105,14 @@ impl Access {
 
     fn nodes(&self) -> Nodes<'_> {
         let end = Instant::now() + self.client.timeout();
-        Nodes { client: &self.client, all: self.client.endpoints(), next: 0, foreign: None, end }
+        Nodes {
+            client: &self.client,
+            all: self.client.endpoints(),
+            next: 0,
+            foreign: None,
+            report: None,
+            end,
+        }
     }
 
     /// Asks the first node that answers.

@@ -225,7 +225,9 @@ impl Access {
     /// Whether this node's rules are recent enough for it to serve callers.
     #[must_use]
     pub fn has_usable_rules(&self, context: &Context) -> bool {
-        self.is_proven() || self.is_enforced(context).is_ok_and(|enforced| !enforced)
+        let needs_no_proof =
+            |table: Arc<Table>| !table.enforced && self.check_still_open(context, &table).is_ok();
+        self.is_proven() || self.table(context).is_ok_and(needs_no_proof)
     }
 
     /// Whether the caller may do all that its request needs, by the rules that this node has. A
@@ -263,6 +265,7 @@ impl Access {
         }
         let table = self.table(context)?;
         if self.is_open(&table) {
+            self.check_still_open(context, &table)?;
             let shown =
                 request.is_audited().then(|| credentials.principal(&table, self.clock.wall_ms()));
             return Ok(Caller::unrestricted(shown.and_then(Result::ok)));

@@ -3,13 +3,15 @@
 //! Callers don't retry `NOT_AUTHENTICATED` or `NOT_ALLOWED`. So a node sends them only if its rules
 //! include every change that was acknowledged before the call. Calls that are allowed never wait.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use quorate_proto::v1::ErrorKind;
 use quorate_state_machine::types::GroupId;
 
-use super::{Access, ApiError, Caller, Context, Credentials, Needs};
-use crate::{api::context::Deadline, read::replica_freshness::ProofWait, runtime};
+use super::{Access, ApiError, Caller, Context, Credentials, Needs, Table};
+use crate::{
+    api::context::Deadline, read::replica_freshness::ProofWait, replicas::Replica, runtime,
+};
 
 /// The longest wait for the latest rules. After that, the caller does better at another node.
 const CATCH_UP_WITHIN: Duration = Duration::from_secs(1);
@@ -42,15 +44,38 @@ impl Access {
         };
         if may_be_outdated && self.salvage.get().is_none() {
             // Boxed, so that the futures of allowed calls don't grow.
-            Box::pin(self.catch_up(context, deadline)).await?;
+            Box::pin(self.catch_up(context, &refusal, deadline)).await?;
         }
         self.authorize(context, credentials, request)
     }
 
+    /// Refuses calls if another local group shows that `table` has missed the start of enforcement.
+    /// That group keeps getting records while this node hears nothing from group 0.
+    pub(super) fn check_still_open(
+        &self,
+        context: &Context,
+        table: &Table,
+    ) -> Result<(), ApiError> {
+        let is_closed = |replica: &Arc<Replica>| {
+            let state = replica.group().state();
+            state.access_revision() > table.revision && state.enforces_access()
+        };
+        if self.is_proven() || !context.replicas.running().iter().any(is_closed) {
+            return Ok(());
+        }
+        Err(ApiError::of(
+            ErrorKind::Unavailable,
+            "this cluster enforces permissions, but this node does not have the rules yet: it is \
+             catching up, or group 0 has no leader. Try again, or ask another node",
+        ))
+    }
+
     /// Waits until this node has applied all changes of the rules that were acknowledged so far.
+    /// If that fails, the error quotes `refusal`, which is the answer of the present rules.
     pub(super) async fn catch_up(
         &self,
         context: &Context,
+        refusal: &ApiError,
         deadline: Deadline,
     ) -> Result<(), ApiError> {
         let reader = &context.replicas.first().reader;
@@ -67,9 +92,11 @@ impl Access {
         }
         Err(ApiError::of(
             ErrorKind::Unavailable,
-            "this node's rules don't accept the call, but they may lack a new token or \
-             permission: the node is catching up, or group 0 has no leader. Try again, or ask \
-             another node",
+            format!(
+                "{}. This node's rules may be outdated, because it is catching up or group 0 has \
+                 no leader. If the token or permission is new, try again, or ask another node",
+                refusal.0.message
+            ),
         ))
     }
 }

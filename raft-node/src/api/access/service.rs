@@ -260,18 +260,23 @@ impl Admin {
     ) -> Result<wire::WhoAmIResponse, ApiError> {
         let access = &self.context.access;
         let mut table = access.table(&self.context)?;
-        if caller.principal.as_ref().is_some_and(|name| !table.principals.contains_key(name)) {
-            access.catch_up(&self.context, deadline).await?;
+        let unknown = |name: &PrincipalName| {
+            ApiError::of(ErrorKind::NotAllowed, format!("no principal is named {name}"))
+        };
+        if let Some(name) = &caller.principal
+            && !table.principals.contains_key(name)
+        {
+            access.catch_up(&self.context, &unknown(name), deadline).await?;
             table = access.table(&self.context)?;
         }
         let administrator = match &caller.principal {
             None => true,
             // A certificate outlives the principal that it names.
-            Some(name) => {
-                table.principals.get(name).map(Principal::is_administrator).ok_or_else(|| {
-                    ApiError::of(ErrorKind::NotAllowed, format!("no principal is named {name}"))
-                })?
-            }
+            Some(name) => table
+                .principals
+                .get(name)
+                .map(Principal::is_administrator)
+                .ok_or_else(|| unknown(name))?,
         };
         let name = caller.principal.as_ref().or(caller.shown.as_ref());
         Ok(wire::WhoAmIResponse {

@@ -23,7 +23,7 @@ use quorate_state_machine::{
 };
 
 use super::{
-    GroupState,
+    GroupState, access_of,
     logged::Locator,
     payloads::{self, Payloads, ReadPiece},
     reads::Reads,
@@ -173,7 +173,7 @@ impl StateMachine {
         assert_eq!(outcomes.len(), count, "each entry has its outcomes");
         self.raised(outcomes.iter().flatten()).await?;
         self.split(outcomes.iter().flatten()).await?;
-        self.access_set(outcomes.iter().flatten());
+        self.access_set(outcomes.iter().flatten()).await?;
         if outcomes
             .iter()
             .flatten()
@@ -192,14 +192,23 @@ impl StateMachine {
         Ok(())
     }
 
-    fn access_set<'a>(&self, outcomes: impl Iterator<Item = &'a Outcome>) {
-        let set = outcomes.filter_map(|outcome| match outcome.result {
-            Ok(Accepted::AccessSet(revision, _)) => Some(revision),
-            _ => None,
-        });
-        if let Some(revision) = set.last() {
-            self.state.access_revision.store(revision.0, Ordering::Release);
+    /// Makes the start of enforcement durable before this node confirms it. After a crash, the last
+    /// entries are applied again only when there is a leader, and until then the node would be open.
+    /// Later changes need no flush, because a restarted node uses enforced rules only with a proof.
+    async fn access_set(&self, mut outcomes: impl Iterator<Item = &Outcome>) -> io::Result<()> {
+        if !outcomes.any(|outcome| matches!(outcome.result, Ok(Accepted::AccessSet(..)))) {
+            return Ok(());
         }
+        let access = access_of(&self.state.store())?;
+        if access.enforced && !self.state.enforces_access() {
+            self.flush().await?;
+        }
+        self.state.publish_access(&access);
+        Ok(())
+    }
+
+    async fn flush(&self) -> io::Result<()> {
+        self.until_space(|state| state.store().flush().map(drop).map_err(io::Error::other)).await
     }
 
     /// Does what the steps of a split ask of this replica.
@@ -259,8 +268,7 @@ impl StateMachine {
             _ => None,
         });
         if let Some(level) = raised.max().filter(|level| *level > self.state.level()) {
-            self.until_space(|state| state.store().flush().map(drop).map_err(io::Error::other))
-                .await?;
+            self.flush().await?;
             self.state.level.store(level.0, Ordering::Release);
         }
         Ok(())

@@ -13,7 +13,7 @@ use quorate_state_machine::{
     types::LogIndex,
 };
 
-use super::{GroupState, OpenState, access_revision_of, last_term, level_of, share_of, to_log_id};
+use super::{GroupState, OpenState, access_of, last_term, level_of, share_of, to_log_id};
 use crate::{
     disk::remove,
     raft::{
@@ -176,7 +176,7 @@ impl GroupState {
     pub(super) fn publish(&self, store: Store, next: PathBuf) -> io::Result<()> {
         let applied = store.applied().unwrap_or_default();
         let level = level_of(&store)?;
-        let access_revision = access_revision_of(&store)?;
+        let access = access_of(&store)?;
         let term = last_term(&store)?;
         let share = share_of(&store)?;
         let old =
@@ -186,7 +186,7 @@ impl GroupState {
         self.publish_share(share);
         self.publish_placement(super::placement::read(&self.store())?);
         self.level.store(level.0, Ordering::Release);
-        self.access_revision.store(access_revision.0, Ordering::Release);
+        self.publish_access(&access);
         self.break_evidence();
         self.applied.send_replace(applied);
         // From here on, reads see the new state.
