@@ -1,6 +1,6 @@
 //! Consumer groups and their offsets, also while coordinators change.
 
-mod client;
+pub mod client;
 
 use kafka_protocol::{
     ResponseError::*,

@@ -2,7 +2,7 @@
 
 mod connections;
 mod fetch;
-mod groups;
+pub mod groups;
 pub mod harness;
 mod produce;
 mod security;

@@ -3,7 +3,9 @@
 mod archive;
 mod commands;
 mod first_group;
+mod kafka;
 mod mirror;
+mod permissions;
 
 use crate::{
     cluster::Cluster,

@@ -5,14 +5,14 @@ use std::{convert::Infallible, net::SocketAddr, sync::Arc, time::Duration};
 
 use parking_lot::Mutex;
 use quorate_client::{
-    Acknowledgement, Attributes, ClaimOptions, Client, CursorInfo, CursorMode, CursorPlace, Error,
-    ErrorKind, LogOptions,
+    Acknowledgement, Attributes, ClaimOptions, Client, Consistency, CursorInfo, CursorMode,
+    CursorPlace, Error, ErrorKind, LogOptions,
 };
 use rustix::time::{ClockId, clock_gettime};
 use tokio::time;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_128};
 
-use super::{Address, Broker, Brokers};
+use super::{Address, Broker, Brokers, outage::Outage};
 use crate::report::Reporter;
 
 const LOG: &str = "_kafka/brokers";
@@ -21,6 +21,9 @@ const LEASE: Duration = Duration::from_secs(6);
 const RELIABLE: Duration = Duration::from_secs(5);
 const RENEW_EVERY: Duration = Duration::from_millis(1500);
 const LIST_EVERY: Duration = Duration::from_millis(500);
+/// A lease with less time left than this has missed a renewal.
+const OVERDUE: Duration = Duration::from_secs(3);
+const _: () = assert!(RENEW_EVERY.as_millis() + OVERDUE.as_millis() < RELIABLE.as_millis());
 /// From this many ids on, a new gateway takes the id of one that is down.
 const MAX_IDS: usize = 100;
 
@@ -62,11 +65,53 @@ pub(super) struct Lease {
     options: ClaimOptions,
     /// The claim, and the boot time until which it is certainly live.
     held: Mutex<Option<(Acknowledgement, Duration)>>,
+    outage: Mutex<Outage>,
 }
 
 impl Lease {
     pub fn is_live(&self) -> bool {
-        self.held.lock().as_ref().is_some_and(|(_, until)| boot_time() < *until)
+        self.lasts(Duration::ZERO)
+    }
+
+    fn lasts(&self, time: Duration) -> bool {
+        self.held.lock().as_ref().is_some_and(|(_, until)| boot_time() + time < *until)
+    }
+
+    /// Whether the lease can neither be renewed nor expire, because its group has no majority.
+    pub fn is_suspended(&self) -> bool {
+        let is_held = self.held.lock().is_some();
+        is_held && self.outage.lock().continues(boot_time())
+    }
+
+    /// Whether the cluster serves other groups, but not that of the leases.
+    async fn is_group_missing(&self) -> Result<bool, Error> {
+        let newest = Consistency::linearizable();
+        let page = self.client.list_available_logs(LOG, 1, None, &newest).await?;
+        Ok(!page.missing_groups.is_empty() && page.logs.iter().all(|log| log.name != LOG))
+    }
+
+    /// Asks the cluster about the group of the leases, whenever renewals don't succeed.
+    async fn watch_for_outage(&self) -> Infallible {
+        let ticking = async {
+            loop {
+                self.outage.lock().tick(boot_time());
+                time::sleep(LIST_EVERY).await;
+            }
+        };
+        let asking = async {
+            loop {
+                time::sleep(LIST_EVERY).await;
+                let asked = boot_time();
+                // After an error, the last report expires. Renewals fail too, and report why.
+                if !self.lasts(OVERDUE) && self.is_group_missing().await.unwrap_or(false) {
+                    self.outage.lock().report(asked);
+                }
+            }
+        };
+        tokio::select! {
+            never = ticking => never,
+            never = asking => never,
+        }
     }
 
     /// Takes or renews the lease on `id`. `false`: another gateway has it.
@@ -78,7 +123,10 @@ impl Lease {
             claimed = self.client.claim(LOG, &cursor, &self.options).await;
         }
         let claimed = claimed?;
-        let Some(claim) = claimed.claim else { return Ok(false) };
+        let Some(claim) = claimed.claim else {
+            self.outage.lock().end();
+            return Ok(false);
+        };
         let (log, incarnation) = (LOG.to_owned(), Some(claimed.incarnation));
         let held = Acknowledgement { log, cursor, claim, incarnation, ..Default::default() };
         if claimed.state != self.address.as_bytes() {
@@ -86,6 +134,7 @@ impl Lease {
             self.client.acknowledge(&Acknowledgement { state, ..held.clone() }).await?;
         }
         *self.held.lock() = Some((held, asked + RELIABLE));
+        self.outage.lock().end();
         Ok(true)
     }
 }
@@ -122,7 +171,13 @@ impl Brokers {
             ..ClaimOptions::default()
         };
         let client = client.with_timeout(RELIABLE);
-        let lease = Lease { client, address: text, options, held: Mutex::default() };
+        let lease = Lease {
+            client,
+            address: text,
+            options,
+            held: Mutex::default(),
+            outage: Mutex::default(),
+        };
         if !lease.renew(id).await? {
             return Ok(Err(id));
         }
@@ -174,6 +229,7 @@ impl Brokers {
         tokio::select! {
             never = renewing => never,
             never = listing => never,
+            never = self.lease.watch_for_outage() => never,
         }
     }
 

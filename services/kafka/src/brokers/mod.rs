@@ -2,6 +2,7 @@
 //! and groups are fenced in the cluster, so a stale view costs a client at most a retry.
 
 mod lease;
+mod outage;
 
 use std::{fmt, str::FromStr, sync::Arc};
 
@@ -81,6 +82,11 @@ impl Brokers {
     /// Whether the other gateways certainly count this one as alive.
     pub fn has_lease(&self) -> bool {
         self.lease.is_live()
+    }
+
+    /// Whether the list of brokers is current enough to decide who coordinates a group.
+    pub fn may_coordinate(&self) -> bool {
+        self.has_lease() || self.lease.is_suspended()
     }
 }
 

@@ -56,7 +56,7 @@ pub(crate) async fn list_groups(call: &Call, request: ListGroupsRequest) -> List
         })
     });
     // A part of the list would pass for all of it. Here, clients don't retry NOT_COORDINATOR.
-    if listed.is_err() || !call.gateway.brokers.has_lease() {
+    if listed.is_err() || !call.gateway.brokers.may_coordinate() {
         return ListGroupsResponse::default()
             .with_error_code(Error::CoordinatorLoadInProgress.code());
     }

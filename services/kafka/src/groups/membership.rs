@@ -40,7 +40,7 @@ pub(crate) async fn find_coordinator(
 ) -> FindCoordinatorResponse {
     let (answer, brokers) = (FindCoordinatorResponse::default(), &call.gateway.brokers);
     let refusal = match request.key_type {
-        0 if brokers.has_lease() => {
+        0 if brokers.may_coordinate() => {
             let live = brokers.live();
             let log = names::log_name(names::hash(&request.key) % names::LOGS);
             let owner = brokers::owner(&live, &log);

@@ -55,7 +55,7 @@ pub(crate) struct Groups {
 
 fn owns(gateway: &Gateway, index: usize) -> bool {
     let live = gateway.brokers.live();
-    gateway.brokers.has_lease()
+    gateway.brokers.may_coordinate()
         && brokers::owner(&live, &names::log_name(index)).id == gateway.brokers.me().id
 }
 
@@ -136,6 +136,10 @@ async fn serve(gateway: &Gateway, index: usize) -> quorate_client::Result<()> {
             // If it was fenced, the coordinator has closed, and the next tick ends the tenure.
             if let Err(error) = coordinator.close_if_fenced().await {
                 gateway.report(&format!("can't check who coordinates {log}: {error}"));
+                // Without a lease, only this check shows that the groups have no other coordinator.
+                if !gateway.brokers.has_lease() {
+                    coordinator.close();
+                }
             }
         }
     };
