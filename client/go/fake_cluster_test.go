@@ -117,6 +117,11 @@ type fakeCluster struct {
 	appendOnly bool
 	// What calls have to show. Empty: nothing.
 	token string
+	// The nodes can't get the latest rules, so their refusal of a token is not final.
+	outdatedRules bool
+	// The log of group 2, and the nodes that can't reach that group.
+	remoteLog string
+	cutOff    [3]bool
 }
 
 // A cluster whose first node leads, and which has a log "l".

@@ -51,7 +51,12 @@ func (n *fakeNode) begin(ctx context.Context, leader bool) error {
 	case c.down[n.at]:
 		err = status.Error(codes.Unavailable, "scripted: this node is down")
 	case c.token != "" && (len(authorization) != 1 || authorization[0] != "Bearer "+c.token):
-		err = statusOf(refusal(pb.ErrorKind_ERROR_KIND_NOT_AUTHENTICATED))
+		detail := refusal(pb.ErrorKind_ERROR_KIND_NOT_AUTHENTICATED)
+		if c.outdatedRules {
+			detail = refusal(pb.ErrorKind_ERROR_KIND_UNAVAILABLE)
+			detail.Message = "the token is not known"
+		}
+		err = statusOf(detail)
 	case leader && c.leader != n.at:
 		err = statusOf(c.notLeader(pb.Effect_EFFECT_NONE))
 	}
@@ -381,8 +386,16 @@ func (n *fakeNode) ListLogs(ctx context.Context, request *pb.ListLogsRequest) (*
 	}
 	defer n.cluster.unlock()
 	answer := &pb.ListLogsResponse{}
+	isPartial := n.cluster.cutOff[n.at] || slices.Contains(request.SkipGroups, 2)
+	if isPartial {
+		if !request.AllowPartial {
+			return nil, statusOf(refusal(pb.ErrorKind_ERROR_KIND_UNAVAILABLE))
+		}
+		answer.MissingGroups = []uint32{2}
+	}
 	for _, name := range slices.Sorted(maps.Keys(n.cluster.state.logs)) {
-		if !strings.HasPrefix(name, request.Prefix) || name <= request.PageToken {
+		if !strings.HasPrefix(name, request.Prefix) || name <= request.PageToken ||
+			isPartial && name == n.cluster.remoteLog {
 			continue
 		}
 		if len(answer.Logs) == 2 {

@@ -238,13 +238,14 @@ func (f *feed) broke(err *Error) *Error {
 	behind := err.Kind == ErrOutOfRange
 	repairable := err.Retryable && !f.requested.prefers(err) || behind
 	if !repairable || f.client.outage == nil && time.Since(f.failingSince) >= f.resumeTimeout {
-		return err
+		return betterReason(f.reason, err)
 	}
 	if closed := f.client.outage.failed(err, false, f.failingSince); closed != nil {
 		return closed
 	}
 	f.client.blame(f.endpoint, f.requested, err, f.idle)
-	f.failure, f.reason = err, err
+	f.failure = err
+	f.reason = betterReason(f.reason, err)
 	return nil
 }
 

@@ -54,10 +54,17 @@ func wrongCluster(expected, found string) *Error {
 	return err
 }
 
-// The failure that best explains why a call takes long. A redirect does not show why the leader was not reached.
+// The failure that best explains why a call takes long. A redirect, a timeout or a node that is down does not show why
+// no other node has served the call.
 func betterReason(earlier, latest *Error) *Error {
-	saysLess := latest.Kind == ErrNotLeader || latest.Kind == ErrDeadline && !latest.fromNode
-	if earlier != nil && earlier.wrongCluster && saysLess {
+	if earlier == nil || latest.wrongCluster || !latest.Retryable {
+		return latest
+	}
+	isSilence := !latest.fromNode && (latest.Kind == ErrUnavailable || latest.Kind == ErrDeadline)
+	if earlier.wrongCluster && (isSilence || latest.Kind == ErrNotLeader) {
+		return earlier
+	}
+	if earlier.fromNode && earlier.Kind == ErrUnavailable && isSilence {
 		return earlier
 	}
 	return latest

@@ -587,6 +587,19 @@ impl Client {
         })
     }
 
+    /// One page, and the groups that are missing so far.
+    fn list_available_logs(
+        &self,
+        py: Python<'_>,
+        prefix: String,
+        page: Option<String>,
+    ) -> PyResult<Pending> {
+        self.call(py, |client| async move {
+            let newest = Consistency::linearizable();
+            client.list_available_logs(&prefix, 0, page.as_deref(), &newest).await
+        })
+    }
+
     fn trim_log(
         &self,
         py: Python<'_>,

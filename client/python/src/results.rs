@@ -6,8 +6,8 @@ use pyo3::{
     types::{PyBytes, PyDict, PyList},
 };
 use quorate_client::{
-    CreatedLog, CursorInfo, CursorMode, DeadLetter, Fenced, LogInfo, LogsPage, Missed, OnFull,
-    ReadHeader, Receipt, Retained, RetentionPolicy, Trimmed,
+    AvailableLogs, CreatedLog, CursorInfo, CursorMode, DeadLetter, Fenced, LogInfo, LogsPage,
+    Missed, OnFull, ReadHeader, Receipt, Retained, RetentionPolicy, Trimmed,
 };
 use quorate_proto::v1 as wire;
 
@@ -265,6 +265,13 @@ impl ToPython for LogsPage {
     fn to_python(&self, py: Python<'_>) -> PyResult<Py<PyAny>> {
         let logs = self.logs.iter().map(|log| log.to_python(py)).collect::<PyResult<Vec<_>>>()?;
         (logs, self.next_page.as_deref()).into_py_any(py)
+    }
+}
+
+impl ToPython for AvailableLogs {
+    fn to_python(&self, py: Python<'_>) -> PyResult<Py<PyAny>> {
+        let logs = self.logs.iter().map(|log| log.to_python(py)).collect::<PyResult<Vec<_>>>()?;
+        (logs, self.next_page.as_deref(), self.missing_groups.clone()).into_py_any(py)
     }
 }
 

@@ -152,6 +152,8 @@ def test_logs(client: Client, log: str) -> None:
         client.create_log(log + "-x")
     assert not client.create_log(log + "-x", if_absent=True).created
     assert [found.name for found in client.list_logs(log)] == [log, log + "-x"]
+    available = client.list_available_logs(log)
+    assert ([found.name for found in available.logs], available.missing_groups) == ([log, log + "-x"], [])
     assert client.set_read_level(log, "eventual").level == "eventual"
     client.append(log, ["0", "1"])
     client.append(log, ["2"], expected_offset=2)

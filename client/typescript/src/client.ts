@@ -192,6 +192,14 @@ export class Quorate {
     return logs.listLogs(this.#transport, prefix);
   }
 
+  /**
+   * Like `logs`, but leaves out the groups that stay unavailable for half of the gateway's timeout, and names them. A log
+   * that is not listed may exist in one of those groups. Needs release 0.9.0 of the gateway and the nodes.
+   */
+  availableLogs(prefix = ""): Promise<logs.AvailableLogs> {
+    return logs.listAvailableLogs(this.#transport, prefix);
+  }
+
   /** Starts a new writer epoch. From then on, the log refuses appends without it. */
   fence(log: string, options: logs.FenceOptions = {}): Promise<logs.Fenced> {
     return logs.fence(this.#transport, log, options);

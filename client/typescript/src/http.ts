@@ -50,6 +50,8 @@ export async function call<T>(
   let deadline = Date.now() + transport.timeoutMs + waitMs;
   // Whether an attempt before the last one may have taken effect.
   let doubtful = false;
+  // The gateway's last refusal, which says more than an attempt that the deadline cuts short.
+  let refusal: QuorateError | undefined;
   try {
     for (let attempt = 0; ; attempt++) {
       const connection = new Connection(request.signal);
@@ -59,7 +61,13 @@ export async function call<T>(
         );
       } catch (thrown) {
         request.signal?.throwIfAborted();
-        const error = classify(thrown, transport, request);
+        let error = classify(thrown, transport, request);
+        if (thrown instanceof QuorateError) {
+          refusal = thrown;
+        } else if (refusal !== undefined) {
+          const detail = `${error.problem.detail}; before that: ${refusal.problem.detail}`;
+          error = new QuorateError({ ...error.problem, detail }, { cause: thrown });
+        }
         const safe = request.repeatable || error.effect === "NONE";
         const pause = Math.max(backoff(attempt), error.problem.retry_after_ms ?? 0);
         if (outages?.unlimited === true) {

@@ -30,7 +30,7 @@ export type { Delivery, Failed, Retry } from "./delivery.js";
 export { QuorateError } from "./errors.js";
 export type { Effect, Problem } from "./errors.js";
 export type { Change, FollowOptions } from "./follow.js";
-export type { Fenced, FenceOptions, Log, LogSettings, Retention, TableInfo, TableLimits } from "./logs.js";
+export type { AvailableLogs, Fenced, FenceOptions, Log, LogSettings, Retention, TableInfo, TableLimits } from "./logs.js";
 export type { Freshness, LogState, Page, ReadOptions, Start } from "./read.js";
 export { withKey } from "./records.js";
 export type { Content, Header, LogRecord, NewHeaders, NewRecord, Value } from "./records.js";

@@ -77,6 +77,19 @@ interface WireLog {
 /** A description of a log. Each field is available in camelCase and in snake_case. */
 export type Log = BothSpellings<WireLog>;
 
+/** The logs of the groups that have answered. */
+export interface AvailableLogs {
+  /** Sorted by name. */
+  logs: Log[];
+  /** The groups whose logs may be left out. The list is complete if there are none. */
+  missingGroups: number[];
+}
+
+interface WirePage {
+  logs: WireLog[];
+  next_page: string | null;
+}
+
 /** Settings of a fence. */
 export interface FenceOptions {
   /** The new epoch is at least this. */
@@ -104,10 +117,26 @@ export async function* listLogs(transport: Transport, prefix: string): AsyncGene
   let page: string | null | undefined;
   do {
     const request: Request = { method: "GET", path: `/v1/logs${query({ prefix, page })}`, repeatable: true };
-    const answer = await callJson<{ logs: WireLog[]; next_page: string | null }>(transport, request);
+    const answer = await callJson<WirePage>(transport, request);
     yield* answer.logs.map(toLog);
     page = answer.next_page;
   } while (page !== null);
+}
+
+export async function listAvailableLogs(transport: Transport, prefix: string): Promise<AvailableLogs> {
+  const logs: Log[] = [];
+  let page: string | undefined;
+  for (;;) {
+    const path = `/v1/logs${query({ prefix, page, allow_partial: "true" })}`;
+    const request: Request = { method: "GET", path, repeatable: true };
+    const answer = await callJson<WirePage & { missing_groups: number[] }>(transport, request);
+    logs.push(...answer.logs.map(toLog));
+    if (answer.next_page === null) {
+      // A group stays missing on all later pages.
+      return { logs, missingGroups: answer.missing_groups };
+    }
+    page = answer.next_page;
+  }
 }
 
 export async function putLog(transport: Transport, log: string, settings: LogSettings): Promise<Log> {

@@ -51,6 +51,7 @@ from .errors import (
     Unavailable,
 )
 from .results import (
+    AvailableLogs,
     Bounded,
     CreatedLog,
     CursorClaim,
@@ -76,6 +77,7 @@ from .tables import Deleted, Found, FoundMany, Rescan, Row, Synced, Write
 __all__ = [
     "Acknowledgement",
     "Appended",
+    "AvailableLogs",
     "Batch",
     "Bounded",
     "Cache",

@@ -166,6 +166,15 @@ class Description:
 
 
 @dataclass(frozen=True)
+class AvailableLogs:
+    """The logs of the groups that have answered, sorted by name."""
+
+    logs: list[LogInfo]
+    missing_groups: list[int]
+    """The groups whose logs may be left out. The list is complete if there are none."""
+
+
+@dataclass(frozen=True)
 class CreatedLog:
     """A log that was created or already existed."""
 

@@ -9,6 +9,7 @@ from .. import _native
 from .._native import Appended, Position
 from ..claims import Acknowledgement
 from ..results import (
+    AvailableLogs,
     CreatedLog,
     Description,
     Fence,
@@ -329,6 +330,24 @@ class Calls:
                 yield log
             if page is None:
                 return
+
+    async def list_available_logs(self, prefix: str = "") -> AvailableLogs:
+        """Like `list_logs`, but leaves out the groups that stay unavailable for half of the timeout, and names them.
+
+        A log that is not listed may exist in one of those groups. Nodes before release 0.9.0 leave no group out.
+
+        >>> listed = await client.list_available_logs("ord")
+        >>> [log.name for log in listed.logs], listed.missing_groups
+        (['orders'], [])
+        """
+        found: list[LogInfo] = []
+        page = None
+        while True:
+            logs, page, missing_groups = await wait(self._client.list_available_logs(prefix, page))
+            found += logs
+            if page is None:
+                # A group stays missing on all later pages.
+                return AvailableLogs(found, missing_groups)
 
     async def trim_log(self, name: str, before_offset: int, *, incarnation: int | None = None) -> Trim:
         """Removes all records before an offset permanently. The others keep their offsets.

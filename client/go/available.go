@@ -1,0 +1,79 @@
+package quorate
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	pb "quorate/internal/quoratev1"
+)
+
+// AvailableLogs is the result of [Client.AvailableLogs].
+type AvailableLogs struct {
+	// Logs are sorted by name.
+	Logs []LogInfo
+	// MissingGroups have logs that may be left out. The list is complete if there are none.
+	MissingGroups []uint32
+}
+
+// AvailableLogs is like [Client.Logs], but leaves out the groups that stay unavailable for half of the call's timeout,
+// and names them. A log that is not listed may exist in one of those groups. It fails if no group is available, or if
+// one is unavailable and the nodes run a release before 0.9.0.
+func (c *Client) AvailableLogs(ctx context.Context, prefix string, consistency Consistency) (AvailableLogs, error) {
+	var all AvailableLogs
+	for page := ""; ; {
+		answer, err := c.mostCompletePage(ctx, consistency, &pb.ListLogsRequest{
+			Prefix: prefix, PageToken: page, Consistency: consistency.toWire(),
+			AllowPartial: true, SkipGroups: all.MissingGroups,
+		})
+		if err != nil {
+			return AvailableLogs{}, err
+		}
+		for _, log := range answer.Logs {
+			all.Logs = append(all.Logs, logFromWire(log))
+		}
+		// A node of an earlier release doesn't repeat what the earlier pages lacked.
+		missing := slices.Concat(all.MissingGroups, answer.MissingGroups)
+		slices.Sort(missing)
+		all.MissingGroups = slices.Compact(missing)
+		if page = answer.NextPage; page == "" {
+			return all, nil
+		}
+	}
+}
+
+// A partial answer counts as a failed attempt at first, because the group may be electing a leader, or the node may be
+// cut off from it.
+func (c *Client) mostCompletePage(
+	ctx context.Context, consistency Consistency, request *pb.ListLogsRequest,
+) (*pb.ListLogsResponse, *Error) {
+	began := time.Now()
+	timeout := c.timeout
+	if deadline, limited := ctx.Deadline(); limited {
+		timeout = min(timeout, deadline.Sub(began))
+	}
+	list := unary(c, false, func(ctx context.Context, stub pb.LogServiceClient) (*pb.ListLogsResponse, error) {
+		return stub.ListLogs(ctx, request)
+	})
+	isNew := func(group uint32) bool { return !slices.Contains(request.SkipGroups, group) }
+	var best *pb.ListLogsResponse
+	attempt := func(ctx context.Context, to endpoint) (*pb.ListLogsResponse, *Error) {
+		answer, err := list(ctx, to)
+		if err != nil {
+			return nil, err
+		}
+		if best == nil || len(answer.MissingGroups) <= len(best.MissingGroups) {
+			best = answer
+		}
+		if slices.ContainsFunc(answer.MissingGroups, isNew) && time.Since(began) < timeout/2 {
+			// This kind leads to the next node without ejecting this one.
+			return nil, newError(ErrNotLeader, "groups %v did not answer", answer.MissingGroups)
+		}
+		return best, nil
+	}
+	answer, _, err := perform(ctx, c, readCall(request.Prefix, consistency), attempt)
+	if err != nil && err.Retryable && best != nil && ctx.Err() != context.Canceled {
+		return best, nil
+	}
+	return answer, err
+}
