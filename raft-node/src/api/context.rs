@@ -231,6 +231,12 @@ impl Deadline {
         Self { timeout: DEFAULT_TIMEOUT, started: runtime::now() }
     }
 
+    /// Whether the caller has sent none, so that it may give up at any time.
+    #[must_use]
+    pub fn is_default(self) -> bool {
+        self.timeout == DEFAULT_TIMEOUT
+    }
+
     /// What is left of it.
     #[must_use]
     pub fn left(self) -> Duration {

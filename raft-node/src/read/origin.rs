@@ -18,6 +18,9 @@ use tokio::sync::watch;
 use super::proofs::{Proof, Proofs};
 use crate::clock::{BootInstant, Clock, SuspendDetector};
 
+/// A runner that works reports several times a second, so an older report is from one that is gone.
+const REPORT_COUNTS: Duration = Duration::from_secs(3);
+
 /// A group, and the generation of one of its links.
 pub type CopyId = (GroupId, u64);
 
@@ -133,6 +136,15 @@ impl Origins {
     pub fn runner(&self, copy: CopyId) -> Option<(Duration, RunnerReport)> {
         let (at, report) = self.valid().copies.get(&copy)?.runner.clone()?;
         Some((self.clock.boot().since(at), report))
+    }
+
+    /// The groups with which the runner's problem begins, such as "group 2 of the source". The rest
+    /// of that text is not for readers, because it may name other logs and the source's addresses.
+    #[must_use]
+    pub fn missing_groups(&self, copy: CopyId) -> Option<String> {
+        let (silent, report) = self.runner(copy)?;
+        let (subject, _) = report.problem.split_once(": ")?;
+        (silent <= REPORT_COUNTS && subject.starts_with("group")).then(|| subject.to_owned())
     }
 
     /// Changes with each new proof.

@@ -36,6 +36,32 @@ fn a_runner_starts_although_a_group_of_the_source_has_no_replica() {
 }
 
 #[test]
+fn only_the_groups_that_get_logs_from_a_missing_group_grow_old() {
+    let mut source = Site::of(with_logs(), "");
+    let copy = Site::with_groups(2);
+    copy.mirror("dr", &source, "*").stop();
+    let _runner = copy.run("dr", &source, &["--timeout", "3s"]);
+    let read =
+        |log| copy.quorate(&["read", log, "--consistency", "linearizable", "--timeout", "2s"]);
+    copy.wait("a proof of age", |_| read("yonder").status.success());
+    lose_group(&mut source.cluster);
+    append(&source, "here", "during");
+    copy.wait("a proof without group 2", |_| {
+        let output = read("here");
+        let is_served = output.status.success();
+        assert!(!is_served || text(&output.stdout) == "before\nduring\n", "{output:?}");
+        is_served
+    });
+    copy.wait("the cause in the refusal", |_| {
+        let output = read("yonder");
+        assert!(!output.status.success(), "{output:?}");
+        text(&output.stderr).contains("can't reach group 2 of the source")
+    });
+    source.cluster.start_node(4);
+    copy.wait("a proof with group 2", |_| read("yonder").status.success());
+}
+
+#[test]
 fn the_other_groups_of_a_copy_get_records_but_no_cursors_and_confirm_nothing() {
     let source = Site::with_groups(1);
     let mut copy = Site::of(apart(), "");

@@ -10,7 +10,15 @@ use crate::raft::group::Leader;
 
 impl ApiError {
     /// A copy is not proven to be as fresh as requested. The leader knows no more than this replica.
-    pub fn mirror_too_stale(link: &str, requested: ReadLevel, age: Option<Duration>) -> Self {
+    /// `missing` names the groups that the link's runner can't reach.
+    pub fn mirror_too_stale(
+        link: &str,
+        requested: ReadLevel,
+        age: Option<Duration>,
+        missing: Option<&str>,
+    ) -> Self {
+        let cause = missing.map(|groups| format!("The runner can't reach {groups}. "));
+        let cause = cause.unwrap_or_default();
         let offered = match age {
             Some(age) => format!("it may be up to {} ms old", age_ms(age)),
             None => "its age is unknown".to_owned(),
@@ -21,7 +29,7 @@ impl ApiError {
         };
         let message = format!(
             "this site has the log through link {link:?}, and can't prove that its copy is {requested}: {offered}. \
-             See `quorate mirror status`, read at the source, or allow an older answer (consistency `eventual`)"
+             {cause}See `quorate mirror status`, read at the source, or allow an older answer (consistency `eventual`)"
         );
         Self::of(ErrorKind::TooStale, message).with_offer(age, None)
     }

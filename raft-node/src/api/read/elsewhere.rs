@@ -149,10 +149,26 @@ impl Granted<'_> {
         };
         drop(view);
         // Boxed, so that the futures of other reads don't grow.
-        match runtime::timeout(limit, Box::pin(self.replica.while_present(self.wait()))).await {
+        let mut waiting = Box::pin(self.replica.while_present(self.wait()));
+        // A stream's caller sends no deadline, so it would only see its own timeout, and never
+        // learn which group is missing. SDKs retry the refusal.
+        while deadline.is_default() && limit.min(deadline.left()) > ROUND_TIMEOUT {
+            match runtime::timeout(ROUND_TIMEOUT, &mut waiting).await {
+                Ok(seen) => return seen?,
+                Err(_) if self.waits_for_missing_group()? => return self.unmet(),
+                Err(_) => {}
+            }
+        }
+        match runtime::timeout(limit.min(deadline.left()), waiting).await {
             Ok(seen) => seen?,
             Err(_) => self.unmet(),
         }
+    }
+
+    fn waits_for_missing_group(&self) -> Result<bool, ApiError> {
+        let ((view, _), Some(link)) = self.look()? else { return Ok(false) };
+        Ok(!self.shortfall(&view, self.grant.level).is_zero()
+            && self.missing_groups(&view.state, &link)?.is_some())
     }
 
     async fn wait(&self) -> Result<Seen, ApiError> {
@@ -212,6 +228,17 @@ impl Granted<'_> {
         error.decided_by(header(self.context, self.replica.group().id, &view.provenance, log))
     }
 
+    /// The groups that the runner of a link can't reach.
+    fn missing_groups(
+        &self,
+        state: &ReadView,
+        link: &LinkName,
+    ) -> Result<Option<String>, ApiError> {
+        let row = state.links()?.into_iter().find(|row| row.key.name == *link);
+        let group = self.replica.group().id;
+        Ok(row.and_then(|row| self.context.origins.missing_groups((group, row.generation))))
+    }
+
     /// The time is over: a marked answer if the caller accepts one, and otherwise the refusal.
     fn unmet(&self) -> Result<Seen, ApiError> {
         let ((mut view, log), link) = self.look()?;
@@ -222,7 +249,9 @@ impl Granted<'_> {
         let given = match link {
             Some(_) if !is_met(level) && marks && is_met(floor) => floor,
             Some(link) if !is_met(level) => {
-                return Err(ApiError::mirror_too_stale(link.as_str(), level, age()));
+                let missing = self.missing_groups(&view.state, &link)?;
+                let missing = missing.as_deref();
+                return Err(ApiError::mirror_too_stale(link.as_str(), level, age(), missing));
             }
             _ => level,
         };

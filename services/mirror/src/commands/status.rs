@@ -84,7 +84,7 @@ fn outage(link: &Link, missing: &[u32]) -> Option<String> {
     let (group, _) =
         runner.problem.split_once(OF_THE_SOURCE).filter(|_| link.role == Role::Copy)?;
     Some(format!(
-        "The runner works, but can't read {group} of the source, so the copy's age grows. Check \
+        "The runner works, but can't read {group} of the source, so those logs fall behind. Check \
          quorate --profile SOURCE --no-env status."
     ))
 }

@@ -5,7 +5,7 @@ use std::{collections::VecDeque, convert::Infallible, time::Duration};
 use quorate_client::copy::{Change, Cut, Export, ExportResponse, KnownLog, LogUpdate, Open};
 use tokio::time::{Instant, sleep, sleep_until};
 
-use super::{Backoff, Copied, LaneProgress, OF_THE_SOURCE, Run, Writer, omissions::Omissions};
+use super::{Backoff, Copied, LaneProgress, Run, Writer, omissions::Omissions};
 use crate::{
     Error, Event, Result,
     packer::{Packer, Request},
@@ -42,7 +42,7 @@ impl Run<'_> {
             }
             lane.update(|lane| {
                 let since = lane.problem.take().map_or_else(Instant::now, |(since, _)| since);
-                lane.problem = Some((since, format!("group {group}{OF_THE_SOURCE}{error}")));
+                lane.problem = Some((since, error.to_string()));
                 lane.behind_records = None;
             });
             lane.writer.flush().await?;

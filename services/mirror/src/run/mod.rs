@@ -4,6 +4,7 @@
 //! group without a quorum or a dead node delays nobody else.
 //! A run leaves out the target's groups that have no quorum, and ends when one of them returns.
 
+mod feeders;
 mod lane;
 mod omissions;
 mod prover;
@@ -36,7 +37,8 @@ use crate::{
 const NAME_BYTES: usize = 255;
 const PROBLEM_BYTES: usize = 1024;
 
-/// In a lane's problem, this follows the group and precedes the error.
+/// In a runner's problem, this follows the groups and precedes the error. Nodes quote the part
+/// before the colon when they refuse a read.
 pub(crate) const OF_THE_SOURCE: &str = " of the source: ";
 
 const INTERRUPTED: &str = "a switch was interrupted after it sealed the source, so logs have no \
@@ -90,8 +92,12 @@ impl Progress {
         self.lanes.iter().map(|lane| lane.behind_records).sum()
     }
 
-    fn problem(&self) -> Option<&(Instant, String)> {
-        self.lanes.iter().filter_map(|lane| lane.problem.as_ref()).min()
+    /// The oldest failure of a lane. Its text names the groups of all lanes that fail.
+    fn problem(&self) -> Option<(Instant, String)> {
+        let (since, error) = self.lanes.iter().filter_map(|lane| lane.problem.as_ref()).min()?;
+        let failing = (0..).zip(&self.lanes).filter(|(_, lane)| lane.problem.is_some());
+        let groups: Vec<u32> = failing.map(|(group, _)| group).collect();
+        Some((*since, format!("{}{OF_THE_SOURCE}{error}", name_groups(groups))))
     }
 }
 
@@ -196,7 +202,7 @@ impl<'a> Run<'a> {
         let missing = &self.target.missing_groups;
         let of_target =
             || format!("{} of the copy: no majority; the rest is copied", name_groups(missing));
-        let of_source = progress.problem().map(|(_, problem)| name_the_source(problem));
+        let of_source = progress.problem().map(|(_, problem)| name_the_source(&problem));
         of_source.or_else(|| (!missing.is_empty()).then(of_target))
     }
 
@@ -270,7 +276,7 @@ impl<'a> Run<'a> {
                 if let Some((since, problem)) = progress.problem()
                     && since.elapsed() > timeout
                 {
-                    return Err(Error::Stuck(name_the_source(problem)));
+                    return Err(Error::Stuck(name_the_source(&problem)));
                 }
             }
             changes.changed().await.expect("the run has the sender");

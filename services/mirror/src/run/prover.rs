@@ -2,18 +2,20 @@
 //!
 //! A ticket stands for a time on its node's clock. Cuts that were requested after the ticket arrived include everything
 //! that the source had acknowledged by that time. Only the order of events counts here, so no clock has to be right.
+//!
+//! While some lanes lag, the target's groups that get no logs from them have a second, newer proof.
 
 use std::{collections::VecDeque, convert::Infallible, time::Duration};
 
 use bytes::Bytes;
 use futures::{
     FutureExt,
-    future::{join_all, select_all},
+    future::{join_all, select_all, try_join},
 };
 use quorate_client::copy::{ProveRequest, ProveResponse};
 use tokio::time::{Instant, sleep, timeout_at};
 
-use super::{Backoff, Progress, Run};
+use super::{Backoff, Copied, Progress, Run, feeders::Feeders};
 use crate::{Event, Result, site::Site};
 
 /// How often the target's members are listed.
@@ -24,6 +26,9 @@ const NODE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Tickets collect while a lane is stuck or catching up.
 const MAX_TICKETS: usize = 256;
+
+/// A lane lags if its last cut is older than that of the best lane by this many intervals.
+const LAG_INTERVALS: u32 = 4;
 
 /// One node's tickets with the times of their arrival, oldest first.
 #[derive(Default)]
@@ -43,6 +48,11 @@ impl Tickets {
         let usable = self.0.partition_point(|(arrived, _)| *arrived < moment);
         self.0.drain(..usable.checked_sub(1)?);
         self.0.front().map(|(_, ticket)| ticket.clone())
+    }
+
+    /// The same, but keeps the older tickets for the lanes that lag.
+    fn peek_before(&self, moment: Instant) -> Option<Bytes> {
+        self.0.iter().rfind(|(arrived, _)| *arrived < moment).map(|(_, ticket)| ticket.clone())
     }
 
     /// Whether a ticket arrived from `from` on and before `to`.
@@ -98,6 +108,34 @@ impl Run<'_> {
         ProveRequest { link, groups, ..ProveRequest::default() }
     }
 
+    /// The proof for the groups that depend on no lagging lane. `None` if no lane lags, or if there
+    /// is no such group.
+    fn partial_proof(&self, progress: &Progress, tickets: &Tickets) -> Option<ProveRequest> {
+        let now = Instant::now();
+        let age = |cut: &Copied| Some(now - cut.requested + Duration::from_millis(cut.age_ms?));
+        let best = progress.lanes.iter().filter_map(|lane| age(&lane.copied?)).min()?;
+        let limit = best + self.mirror.timing.interval * LAG_INTERVALS;
+        let mut current = Vec::new();
+        let mut lagging = Vec::new();
+        for (group, lane) in (0..).zip(&progress.lanes) {
+            match lane.copied.filter(|cut| age(cut).is_some_and(|age| age <= limit)) {
+                Some(cut) => current.push(cut),
+                None => lagging.push(group),
+            }
+        }
+        if lagging.is_empty() {
+            return None;
+        }
+        let patterns = &self.key.patterns;
+        let feeders = Feeders { source: self.source.layout, target: self.target.layout, patterns };
+        let mut request = self.request(progress);
+        request.groups.retain(|to| lagging.iter().all(|from| !feeders.feeds(*from, to.group)));
+        request.ticket = tickets.peek_before(current.iter().map(|cut| cut.requested).min()?)?;
+        request.source_age_ms = current.iter().filter_map(|cut| cut.age_ms).max()?;
+        request.runner = Some(self.runner_status(progress));
+        (!request.groups.is_empty()).then_some(request)
+    }
+
     async fn prove_to(&self, node: &str) -> Result<Infallible> {
         let (mut tickets, mut backoff) = (Tickets::default(), None::<Backoff>);
         let mut changes = self.progress.subscribe();
@@ -113,8 +151,14 @@ impl Run<'_> {
                 }
                 (request, until)
             };
-            match self.call(node, request).await {
-                Ok(ProveResponse { ticket, links }) => {
+            let partial = self.partial_proof(&changes.borrow(), &tickets);
+            // A node keeps the newer of two proofs, whichever arrives first.
+            let prove_partly = async {
+                let Some(request) = partial else { return Ok(()) };
+                self.call(node, request).await.map(drop)
+            };
+            match try_join(self.call(node, request), prove_partly).await {
+                Ok((ProveResponse { ticket, links }, ())) => {
                     tickets.push(Instant::now(), ticket);
                     backoff = None;
                     self.check(&links)?;
@@ -164,6 +208,7 @@ mod tests {
         for (ms, ticket) in [(10, "a"), (20, "b"), (30, "c")] {
             tickets.push(at(ms), ticket.into());
         }
+        assert_eq!(tickets.peek_before(at(30)), Some("b".into()));
         assert_eq!(tickets.before(at(10)), None, "the order of simultaneous events is unknown");
         assert_eq!(tickets.before(at(30)), Some("b".into()));
         assert!(!tickets.any_between(Some(at(25)), Some(at(30))));
