@@ -80,7 +80,7 @@ alarms! {
         "To survive the loss of any zone, add nodes until three zones are equally large.";
     DataDamaged: "data_damaged" false 0
         "Stored data on a node is damaged, and is not repaired yet. The node keeps looking for an intact copy."
-        "Start the nodes that are down, and set `archive.url` if there is an archive. Don't remove or rebuild any node meanwhile: it may have the only intact copy of a record.";
+        "Start any nodes that are down. If no copy of a record is found, set `archive.url`. Don't remove or rebuild any node meanwhile: it may have the only intact copy of a record.";
     ReplicaBehind: "replica_behind" false 10
         "A replica is behind: it lacks entries that its leader committed a second ago."
         "If the lag is shrinking, wait. Otherwise check that node's disk and network.";

@@ -3,7 +3,7 @@
 use std::{
     collections::BTreeMap,
     future::poll_fn,
-    sync::{Arc, OnceLock},
+    sync::{Arc, OnceLock, atomic::Ordering},
     task::{self, Poll, ready},
     time::Duration,
 };
@@ -11,7 +11,7 @@ use std::{
 use futures::{FutureExt, future::BoxFuture};
 use quorate_proto::{
     copy::v1::Salvaged,
-    v1::{Effect, Stamp},
+    v1::{Effect, ErrorKind, Stamp},
 };
 use quorate_state_machine::{
     outcome::{Accepted, Outcome},
@@ -305,6 +305,13 @@ impl Context {
             return Err(ApiError::shutting_down());
         }
         let replica = self.replicas.get(group)?;
+        // Waiting commands would use up the admission that all groups share.
+        if replica.group().state().damage.blocks_apply.load(Ordering::Acquire) {
+            let why = format!(
+                "group {group} waits for a repair on this node; the request had no effect. Try again"
+            );
+            return Err(ApiError::of(ErrorKind::Unavailable, why));
+        }
         self.access.charge(self, &command)?;
         disk_space::check(&self.disk, replica.group(), &command)?;
         let permit: Permit = self

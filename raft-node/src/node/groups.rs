@@ -5,7 +5,7 @@
 
 use std::{
     collections::BTreeMap,
-    sync::{Arc, Weak},
+    sync::{Arc, Weak, atomic::Ordering},
     time::Duration,
 };
 
@@ -119,7 +119,13 @@ impl<L: RaftLog + LogSize> Parts<L> {
         let state = self.open_repaired(replica, &log).await?;
         let repair = self.repair.clone();
         let repairer = repair.map(|repair| edge.spawn(repair.repairer(state.clone(), log.clone())));
-        let core = self.open_core(replica, state, log.clone()).await;
+        let mut core = self.open_core(replica, state.clone(), log.clone()).await;
+        if core.is_err() && state.damage.blocked_start.load(Ordering::Acquire) {
+            // The other groups must start, and the peers may need this replica for their repairs.
+            tracing::error!(group = id.0, "the replica starts behind, and waits for its repair");
+            core = self.open_core(replica, state.clone(), log.clone()).await;
+        }
+        state.damage.has_started.store(true, Ordering::Release);
         let (group, catching_up) =
             core.inspect_err(|_| repairer.iter().for_each(runtime::Task::abort))?;
         let disks = &self.host.builds().disks;
@@ -279,7 +285,7 @@ impl<L: RaftLog + LogSize> Parts<L> {
             settings.me.node_id,
             Arc::new(raft_config),
             network,
-            LogStorage::new(log),
+            LogStorage::new(log).replaying(!state.damage.blocked_start.load(Ordering::Acquire)),
             machine,
         )
         .await

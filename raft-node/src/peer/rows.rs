@@ -25,7 +25,7 @@ use super::{
     transport::{PeerAddress, TransportError},
     wire::WireError,
 };
-use crate::runtime;
+use crate::{raft::inspection, runtime};
 
 /// Bytes of rows in one answer, which has at least one row.
 const ANSWER_BYTES: usize = 1 << 20;
@@ -62,7 +62,7 @@ pub(super) async fn answer(
 
 fn read(view: &ReadView, page: Page) -> Result<pb::Rows, pb::PeerError> {
     let rows = match page {
-        Page::FromKey(from) => view.other_rows(&from, ANSWER_BYTES),
+        Page::FromKey(from) => inspection::intact_rows(view, &from, ANSWER_BYTES),
         Page::Batches(range) => {
             let offsets = Offset(range.from_offset)..Offset(range.to_offset);
             view.batch_rows(

@@ -6,7 +6,7 @@
 use std::{fs, io, path::Path, sync::Arc};
 
 use quorate_state_machine::{
-    read::{CheckPosition, Damage},
+    read::{CheckPosition, Damage, StoredRow},
     store::{ReadView, Store, StoreOptions},
     view::ViewError,
 };
@@ -51,6 +51,23 @@ pub fn verify_except(
         }
     }
     Ok(expected)
+}
+
+/// A page of the rows that are not batches, which ends before any damage.
+///
+/// # Errors
+/// The first row can't be read.
+pub fn intact_rows(
+    view: &ReadView,
+    from: &[u8],
+    mut max_bytes: usize,
+) -> Result<Vec<StoredRow>, ViewError> {
+    loop {
+        match view.other_rows(from, max_bytes) {
+            Err(error) if error.is_damage() && max_bytes > 0 => max_bytes /= 4,
+            rows => return rows,
+        }
+    }
 }
 
 /// A view of a new checkpoint of `state`, which is removed when the view is dropped.

@@ -172,6 +172,7 @@ pub async fn continue_after(log: &impl RaftLog, first: LogPoint) -> io::Result<(
 #[derive(Clone)]
 pub struct LogStorage<L = GroupLog> {
     log: L,
+    replays: bool,
     /// How long this reader has waited at a damaged entry.
     waited: Duration,
 }
@@ -180,7 +181,14 @@ impl<L: RaftLog> LogStorage<L> {
     /// Wraps the group's part of the node's log store.
     #[must_use]
     pub fn new(log: L) -> Self {
-        Self { log, waited: Duration::ZERO }
+        Self { log, replays: true, waited: Duration::ZERO }
+    }
+
+    /// Whether a core applies the committed entries before it starts. Otherwise it learns from its
+    /// leader which those are.
+    #[must_use]
+    pub fn replaying(self, replays: bool) -> Self {
+        Self { replays, ..self }
     }
 }
 
@@ -336,6 +344,9 @@ impl<L: RaftLog> RaftLogStorage<TypeConfig> for LogStorage<L> {
     }
 
     async fn read_committed(&mut self) -> io::Result<Option<RaftLogId>> {
+        if !self.replays {
+            return Ok(None);
+        }
         Ok(seals::committed(&self.log).await?.map(|(t, i)| log_id(t, i)))
     }
 

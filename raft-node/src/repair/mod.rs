@@ -4,6 +4,7 @@
 //! - `findings`: what was found and repaired, for alarms, metrics and the status.
 //! - `repairer`: a replica's task, which takes reports of damage and replaces batches.
 //! - `replacement`: makes a whole new state, if replacing batches is not enough.
+//! - `patching`: combines the rows of two replicas that are both damaged.
 //! - `sources`: gets intact batches from this replica, its peers or the archive.
 //! - `remaining`: verifies the replicas that remain, before another one is dropped.
 //! - `reads`: serves a reader that has met damage.
@@ -13,6 +14,7 @@
 //! Nothing is dropped before its replacement is complete, verified and durable.
 
 pub mod findings;
+mod patching;
 mod reads;
 pub mod remaining;
 mod repairer;
@@ -68,7 +70,7 @@ pub enum RepairError {
     NoCopy(LogRange),
     #[error("no replica that answers has an intact state that is recent enough")]
     NoState,
-    #[error("a new state needs {0} bytes of free disk space")]
+    #[error("a new state needs {0} bytes of free disk space; free some, or enlarge the disk")]
     NoSpace(u64),
     #[error("the group is being split")]
     Splitting,

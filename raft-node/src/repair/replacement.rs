@@ -1,6 +1,7 @@
 //! Makes a new state for a replica, next to the damaged one.
 //!
 //! 1. All rows but the batches come from one view: this replica's if they are intact, or a peer's.
+//!    If all are damaged, `patching` combines two.
 //! 2. Each batch that those rows call for comes from any source that has it intact. If none
 //!    has, the damaged batch is carried over, so that it stops nothing but its own reads.
 //! 3. The result is read back from the disk.
@@ -19,7 +20,7 @@ use quorate_state_machine::{
     types::{Incarnation, LogIndex},
 };
 
-use super::{Repair, RepairError, sources::Sources};
+use super::{Repair, RepairError, patching, sources::Sources};
 use crate::{
     disk::volume,
     peer::rows::RemoteView,
@@ -33,6 +34,16 @@ use crate::{
     },
     runtime,
 };
+
+/// The least that stays free while a state is copied.
+const LEAST_HEADROOM_BYTES: u64 = 4 << 20;
+
+/// What must stay free next to a copy of `store`. The old state is freed afterwards, so a small one
+/// may borrow from the disk's reserve.
+fn headroom(repair: &Repair, store: &Store) -> u64 {
+    let reserve = repair.client.options().snapshot_reserve_bytes;
+    reserve.min(store.approximate_disk_bytes().max(LEAST_HEADROOM_BYTES))
+}
 
 /// A store that is being filled. It is removed unless its directory is renamed.
 pub(super) struct NewState {
@@ -73,7 +84,15 @@ impl NewState {
         needs: Needs,
     ) -> Result<Self, RepairError> {
         let new = Self::with_other_rows(sources, group_dir, needs).await?;
-        let reserve = sources.repair.client.options().snapshot_reserve_bytes;
+        Self::add_batches(new, sources, group_dir).await
+    }
+
+    /// Steps 2 and 3.
+    async fn add_batches(
+        new: Self,
+        sources: &mut Sources<'_>,
+        group_dir: &Path,
+    ) -> Result<Self, RepairError> {
         let mut rescued: Vec<LogRange> = Vec::new();
         let mut next_log = Incarnation(0);
         while let Some(mut rest) = runtime::in_place(|| new.store.view()?.next_log(next_log))? {
@@ -88,6 +107,7 @@ impl NewState {
                 };
                 rest.offsets.start = rows.last().expect("there is at least one").next_offset()?;
                 new.import(&rows).await?;
+                let reserve = headroom(sources.repair, &new.store);
                 if volume::free_bytes(group_dir)? < reserve {
                     return Err(RepairError::NoSpace(new.store.approximate_disk_bytes() + reserve));
                 }
@@ -161,7 +181,7 @@ impl NewState {
         Ok(())
     }
 
-    async fn import(&self, rows: &[StoredRow]) -> Result<(), RepairError> {
+    pub(super) async fn import(&self, rows: &[StoredRow]) -> Result<(), RepairError> {
         runtime::in_place(|| self.store.import(rows))?;
         // A copy from the local state has no other point at which its task can be stopped.
         tokio::task::yield_now().await;
@@ -208,7 +228,7 @@ pub(super) async fn replace(
     log: &impl RaftLog,
 ) -> Result<Replaced, RepairError> {
     let old = state.store();
-    let space = old.approximate_disk_bytes() + repair.client.options().snapshot_reserve_bytes;
+    let space = old.approximate_disk_bytes() + headroom(repair, &old);
     if volume::free_bytes(state.dir())? < space {
         return Err(RepairError::NoSpace(space));
     }
@@ -222,6 +242,10 @@ pub(super) async fn replace(
         Err(RepairError::NoCopy(_) | RepairError::NoState) if log.state().purged.is_none() => {
             sources.used = ["the Raft log".to_owned()].into();
             NewState::empty(repair, state.dir())?
+        }
+        Err(RepairError::NoState) => {
+            let new = patching::other_rows(&mut sources, state, log).await?;
+            NewState::add_batches(new, &mut sources, state.dir()).await?
         }
         // The others may have applied a trim that this replica can't apply.
         Err(lost @ RepairError::NoCopy(_)) if state.damage.blocks_apply.load(Ordering::Acquire) => {

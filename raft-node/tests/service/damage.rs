@@ -3,6 +3,7 @@
 mod dropping;
 mod lost;
 mod readers;
+mod rows;
 mod starts;
 
 use std::{

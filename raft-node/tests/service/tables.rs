@@ -25,7 +25,7 @@ async fn table(nodes: usize, settings: &str) -> (Cluster, Logs) {
     (cluster, logs)
 }
 
-fn put(
+pub(super) fn put(
     records: impl IntoIterator<Item = (String, Vec<u8>)>,
     keys: Vec<KeyCondition>,
 ) -> AppendRequest {

@@ -131,6 +131,20 @@ impl Group {
         }
     }
 
+    /// Warns of nodes that report damage, which can hold a removal up.
+    pub async fn warn_of_damage(&self) {
+        let answers = nodes::ask_all(&self.client).await;
+        for status in answers.iter().filter_map(|answer| answer.status.as_ref().ok()) {
+            if status.alarms.iter().any(|alarm| alarm.name == "data_damaged") {
+                self.output.remark(&format!(
+                    "warning: node {} reports damaged data. Keep all nodes running until the \
+                     removal has finished, because the repair may need them",
+                    status.node_id
+                ));
+            }
+        }
+    }
+
     /// Raises the format level as far as every member supports it.
     pub async fn raise_level(&self) -> Result<u32, Failure> {
         self.ask_leader(async |leader| leader.admin.raise_level(self.number).await).await

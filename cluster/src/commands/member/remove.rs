@@ -30,6 +30,7 @@ pub(super) async fn run(args: &RemoveArgs, global: &Global, output: Output) -> R
     if let Some(unknown) = ids.iter().find(|id| !members.iter().any(is_in(**id))) {
         return Err(no_such_member(*unknown, &members));
     }
+    groups[0].warn_of_damage().await;
     let zones = match &map {
         Some(map) => {
             check_enough_remain(&ids, &members[0], map)?;

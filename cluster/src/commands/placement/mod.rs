@@ -99,6 +99,13 @@ pub(super) async fn move_replica(
     let now = format!("group {group} is on nodes {}", list(&voters));
     if let Some(to) = args.to.filter(|to| !voters.contains(to)) {
         ended.obstacles.iter().for_each(|obstacle| output.remark(obstacle));
+        let is_about_damage =
+            |why: &String| why.contains(&format!("group {group} ")) && why.contains("is damaged");
+        if ended.obstacles.iter().any(is_about_damage) {
+            return Err(Failure::refused(format!("the move was cancelled; {now}")).advise(
+                "the sender repairs itself; repeat the move when quorate status shows no unrepaired damage",
+            ));
+        }
         let otherwise = if map.paused { "" } else { ", or balancing has undone it" };
         return Err(Failure::refused(format!("the move was cancelled{otherwise}; {now}"))
         .advise(format!(

@@ -210,6 +210,7 @@ impl Check<'_> {
             digest: group.majority().map_or(String::new(), |d| units::hex(&d.digest)),
             identical: identical && !group.digests.is_empty(),
         });
+        let known = report.differences.len();
         if !identical {
             self.narrow_down(&group, report).await?;
         } else if self.deep {
@@ -218,6 +219,9 @@ impl Check<'_> {
             }
             self.read_back_the_rest(&group, report).await?;
         }
+        // Equal digests say nothing about damage in the stored records.
+        report.groups.last_mut().expect("it was added above").identical &=
+            report.differences.len() == known;
         Ok(())
     }
 

@@ -33,8 +33,9 @@ use crate::{
 /// Further reports are dropped. The next read or scrub finds their damage again.
 const MAX_REPORTS: usize = 1024;
 
-/// How long apply waits for a new state, not counting the time in which one is being made.
-const REPAIR_TIMEOUT: Duration = Duration::from_secs(15);
+/// How long the start of a core waits for a new state, not counting the time in which one is being
+/// made. A running core waits without a limit, because its failure would end the node.
+const START_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Readers wait for the replacement of a state up to this size, and for at most this long.
 const QUICK_REPAIR_BYTES: u64 = 256 << 20;
@@ -79,6 +80,10 @@ pub struct DamageSignals {
     pub is_replacing: AtomicBool,
     /// Apply has met damage, and waits for a new state.
     pub blocks_apply: AtomicBool,
+    /// The core has applied the entries that it starts with.
+    pub has_started: AtomicBool,
+    /// Damage has kept it from that.
+    pub blocked_start: AtomicBool,
     /// Held while entries are applied, and while the state is exchanged.
     pub applying: tokio::sync::Mutex<()>,
     /// The state has entries that the core has not passed to apply yet.
@@ -138,8 +143,12 @@ impl GroupState {
         let is_replaced = || !Arc::ptr_eq(failed, &self.store());
         self.damage.blocks_apply.store(true, Ordering::Release);
         let mut waited = Duration::ZERO;
-        while !is_replaced() && waited < REPAIR_TIMEOUT && !self.stopped.load(Ordering::Relaxed) {
+        while !is_replaced() && !self.stopped.load(Ordering::Relaxed) {
             if !self.damage.report_wrapped(error) {
+                break;
+            }
+            if waited >= START_TIMEOUT && !self.damage.has_started.load(Ordering::Acquire) {
+                self.damage.blocked_start.store(true, Ordering::Release);
                 break;
             }
             // The disk answers, so the node stays in service for its other groups.

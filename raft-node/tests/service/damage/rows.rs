@@ -1,0 +1,80 @@
+//! Replicas repair each other's rows of tables, and a row that is lost everywhere ends no node.
+
+use quorate_proto::v1::{AppendRequest, CreateLogRequest, GetKeysRequest};
+
+use super::*;
+use crate::service::tables::put;
+
+fn set(keys: Range<u64>) -> AppendRequest {
+    put(keys.map(|key| (format!("{key:04}"), marker(key).repeat(20).into_bytes())), Vec::new())
+}
+
+/// A table in which each node has damage in one of these rows.
+async fn with_damaged_rows(keys: [u64; 3], settings: &str) -> Scene {
+    let mut scene = Scene::filled(BLOB, &format!("{NO_SCRUB}{SHORT_LOG}")).await;
+    let leader = scene.cluster.leader().await;
+    scene.cluster.wait_for(leader, "has tables", |now| now.level >= FormatLevel::TABLES.0).await;
+    let table = Some(Default::default());
+    let request = CreateLogRequest { name: "t".into(), table, ..Default::default() };
+    scene.cluster.logs(leader).create_log(request).await.expect("a table");
+    scene.cluster.logs(leader).append(set(0..1000)).await.expect("its rows");
+    scene.settle(0..3).await;
+    let damage = |scene: &Scene, n: usize| {
+        assert!(damage_text(&scene.state_files(n, "sst"), &marker(keys[n])))
+    };
+    scene.damage_all(settings, damage).await;
+    scene
+}
+
+/// Sends a write that may never be answered.
+async fn send(scene: &Scene, key: u64) {
+    let mut request = tonic::Request::new(set(key..key + 1));
+    request.set_timeout(std::time::Duration::from_millis(300));
+    drop(scene.cluster.logs(scene.cluster.leader().await).append(request).await);
+}
+
+async fn all_end_up_whole(mut scene: Scene) {
+    for n in 0..3 {
+        let keys = (0..1000).step_by(4).map(|key| format!("{key:04}").into()).collect();
+        let request = GetKeysRequest { log: "t".into(), keys, ..Default::default() };
+        let get = async || scene.cluster.logs(n).get_keys(request.clone()).await;
+        let answer = format!("{:?}", until(TIMEOUT, get).await.expect("the rows"));
+        assert!((0..1000).step_by(4).all(|key| answer.contains(&marker(key).repeat(20))));
+    }
+    scene.append(1).await;
+    for n in 0..3 {
+        scene.serves(n).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn replicas_with_different_damaged_rows_end_up_whole() {
+    all_end_up_whole(with_damaged_rows([400, 600, 800], SCRUB).await).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn replicas_that_stop_at_different_entries_end_up_whole() {
+    let keys = [400, 600, 800];
+    let scene = with_damaged_rows(keys, NO_SCRUB).await;
+    let leader = scene.cluster.leader().await;
+    // The leader stops last.
+    for step in 1..=3 {
+        send(&scene, keys[(leader + step) % 3]).await;
+    }
+    all_end_up_whole(scene).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_starts_although_its_replica_cannot_apply_an_entry() {
+    let mut scene = with_damaged_rows([400; 3], NO_SCRUB).await;
+    let meets_damage = async || {
+        send(&scene, 400).await;
+        scene.cluster.log(0).contains("found damage").then_some(()).ok_or("it was not applied")
+    };
+    until(TIMEOUT, meets_damage).await.expect("apply meets the damage");
+    scene.cluster.stop(0).await;
+    scene.cluster.run(0);
+    scene.alarm(0, "data_damaged").await;
+    scene.assert_whole(0).await;
+    assert!((0..3).all(|n| scene.cluster.is_running(n)));
+}
