@@ -251,7 +251,7 @@ fn limits_are_shown_enforced_and_changed_one_by_one() {
     assert_eq!(error(&cluster, &second)["kind"], "TABLE_FULL");
     let hint = cluster.fails(&words(&second), 1);
     cluster.paste_ok(&format!("{} t a", command_in(&hint, "quorate delete-key", "\n")));
-    cluster.fails(&words("get t a"), 1);
+    cluster.fails(&words("get t a"), 6);
     assert!(ok(&cluster, "read t").starts_with(&value), "the row's record stays in the log");
     let again = cluster.quorate(&words("log create t --table --if-absent --max-table-bytes 1KiB"));
     assert!(text(&again.stderr).contains("keeps its own limits: at most 100 B"), "{again:?}");
