@@ -17,7 +17,7 @@
 //! Reading order: `frame` (bytes), `segment` (files), `state`, `table` (where entries are), `group`
 //! (the functions), `shared` (the queue), `writer` (the thread), `evict` (the cache's bound),
 //! `read`, `tidy`, `spare` and `prepare` (segments that are used again), `recovery`, `frozen`
-//! (the log of a stopped node), `space` (a full disk), `damage`, `correction`, `gap`.
+//! (the log of a stopped node), `space` and `overtake` (a full disk), `damage`, `correction`, `gap`.
 //!
 //! Elsewhere: the bound on waiting bytes (`write::admission`), the meaning of entries, and when to
 //! purge (`raft::compaction`).
@@ -31,6 +31,7 @@ mod frame;
 mod frozen;
 mod gap;
 mod group;
+mod overtake;
 mod prepare;
 mod read;
 mod recovery;

@@ -31,7 +31,7 @@ use super::{
 use crate::disk::volume;
 
 /// Interval between attempts to allocate a segment on a full disk.
-const FULL_DISK_RETRY: Duration = Duration::from_millis(100);
+pub(super) const FULL_DISK_RETRY: Duration = Duration::from_millis(100);
 
 enum Job {
     /// Allocate or remove spares until their number is right.
@@ -137,35 +137,40 @@ impl Preparer {
         let _ = self.jobs.as_ref().expect("set until dropped").send(job);
     }
 
-    /// Takes a spare. Allocates one at once if none is ready, and waits while the disk is full.
+    /// Takes a spare, and waits while the disk is full.
     pub fn take(&self) -> io::Result<Spare> {
-        let ready = most_written(&mut self.pool.ready());
-        self.send(Job::Fill);
-        if let Some(spare) = ready {
-            return Ok(spare);
-        }
-        Counters::add(&self.pool.shared.counters.unprepared, 1);
-        let mut waits = false;
         loop {
-            // A purged segment may have become a spare meanwhile.
-            let ready = most_written(&mut self.pool.ready()).inspect(|_| self.send(Job::Fill));
-            let spare = ready.map_or_else(|| self.pool.make(), Ok);
-            self.pool.shared.lacks_segment.store(spare.is_err(), Ordering::Relaxed);
-            self.pool.shared.writes.advance();
-            match spare {
-                Ok(spare) => return Ok(spare),
-                Err(Failure::Temporary(error))
-                    if volume::reports_full_disk(&error.to_string())
-                        && !self.pool.shared.is_closing() =>
-                {
-                    if !waits {
-                        tracing::error!(%error, dir = %self.pool.dir.display(), "the Raft log is waiting for disk space");
-                    }
-                    waits = true;
-                    thread::sleep(FULL_DISK_RETRY);
-                }
-                Err(Failure::Temporary(error) | Failure::Final(error)) => return Err(error),
+            match self.try_take()? {
+                Some(spare) => return Ok(spare),
+                None => thread::sleep(FULL_DISK_RETRY),
             }
+        }
+    }
+
+    /// Takes a spare, or allocates one at once. Returns `None` if the disk is full.
+    pub fn try_take(&self) -> io::Result<Option<Spare>> {
+        let shared = &self.pool.shared;
+        let was_waiting = shared.lacks_segment.load(Ordering::Relaxed);
+        let ready = most_written(&mut self.pool.ready());
+        if ready.is_some() || !was_waiting {
+            self.send(Job::Fill);
+        }
+        Counters::add(&shared.counters.unprepared, u64::from(ready.is_none() && !was_waiting));
+        let spare = ready.map_or_else(|| self.pool.make(), Ok);
+        shared.lacks_segment.store(spare.is_err(), Ordering::Relaxed);
+        shared.writes.advance();
+        match spare {
+            Ok(spare) => Ok(Some(spare)),
+            Err(Failure::Temporary(error))
+                if volume::reports_full_disk(&error.to_string()) && !shared.is_closing() =>
+            {
+                if !was_waiting {
+                    let dir = self.pool.dir.display();
+                    tracing::error!(%error, %dir, "the Raft log is waiting for disk space");
+                }
+                Ok(None)
+            }
+            Err(Failure::Temporary(error) | Failure::Final(error)) => Err(error),
         }
     }
 

@@ -213,6 +213,11 @@ impl Shared {
         Ok(WriterWake((queue.ops.len() == 1).then_some(&self.wake)))
     }
 
+    /// Lends out the queued calls. `edit` must lock no table.
+    pub fn edit_queue<T>(&self, edit: impl FnOnce(&mut [Op]) -> T) -> T {
+        edit(&mut self.queue.lock().ops)
+    }
+
     /// Whether the log is about to be closed.
     pub fn is_closing(&self) -> bool {
         let queue = self.queue.lock();

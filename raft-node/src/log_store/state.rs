@@ -83,7 +83,7 @@ impl GroupLogState {
                 assert!(index >= self.first_index(), "a truncation stops at the purge point");
                 assert!(index <= self.next_index().unwrap_or(0), "a truncation adds no entries");
             }
-            Kind::Purge => assert!(index >= self.first_index(), "the purge point only advances"),
+            Kind::Purge => assert!(index + 1 >= self.first_index(), "the purge point never falls"),
             Kind::Vote | Kind::Committed | Kind::Drop => {}
         }
     }

@@ -2,6 +2,7 @@
 
 mod damage;
 mod failing_disk;
+mod full_disk;
 mod in_flight;
 mod power_loss;
 mod reads;

@@ -24,7 +24,7 @@ use super::{
     prepare::Preparer,
     segment::{self, Header, Segment},
     shared::{Counters, Op, Shared},
-    state::GroupLogState,
+    state::{GroupLogState, Point},
 };
 
 /// Maximum bytes of frames in one batch. Bounds the buffer, and how long the first call waits for
@@ -39,7 +39,7 @@ const CACHED_BYTES: usize = 128 << 10;
 
 /// A frame to write.
 pub(super) struct Piece {
-    frame: Frame,
+    pub frame: Frame,
     pub payload: Bytes,
     group: Arc<Group>,
     /// The serial number of an entry's slot.
@@ -156,7 +156,7 @@ impl Writer {
         }
         // Without a spare, all calls might have to wait for space.
         if seals && self.preparer.ready() > 0 {
-            self.roll()?;
+            self.roll(&mut pieces)?;
             self.shared.end.store(self.current().start + self.at, Ordering::Relaxed);
         }
         if !pieces.is_empty() || closing {
@@ -170,7 +170,7 @@ impl Writer {
         // A call without frames is done when all earlier calls are.
         while written < pieces.len() || !waiting.is_empty() {
             if written < pieces.len() {
-                let count = self.fitting(&pieces[written..])?;
+                let count = self.fitting(&mut pieces[written..])?;
                 let batch = &pieces[written..written + count];
                 self.write_batch(batch)?;
                 written += count;
@@ -187,11 +187,11 @@ impl Writer {
             }
         }
         if sheds_damage {
-            if self.current().is_damaged() { self.roll() } else { self.tidy() }?;
+            if self.current().is_damaged() { self.roll(&mut []) } else { self.tidy() }?;
         }
         // A new header repeats the votes, so that the next start can get past damage in this segment.
         if closing && self.options.accepts_damaged_entries && self.preparer.ready() > 0 {
-            self.roll()?;
+            self.roll(&mut [])?;
         }
         self.evictions.run(&self.shared, self.options.cache_bytes);
         Ok(())
@@ -215,13 +215,13 @@ impl Writer {
 
     /// How many of the pieces go into the next batch. Begins a new segment if the first one doesn't
     /// fit.
-    fn fitting(&mut self, pieces: &[Piece]) -> io::Result<usize> {
+    fn fitting(&mut self, pieces: &mut [Piece]) -> io::Result<usize> {
         let needed = |piece: &Piece| frame_len(piece.payload.len());
         let first = blocks(BATCH_HEADER + needed(&pieces[0])) as u64;
-        if self.at + first > self.options.segment_bytes {
-            self.roll()?;
+        if self.at + first > self.usable_bytes() {
+            self.roll(pieces)?;
         }
-        let space = (self.options.segment_bytes - self.at) as usize;
+        let space = (self.usable_bytes() - self.at) as usize;
         if first > space as u64 {
             return Err(io::Error::other(format!(
                 "an entry of {} bytes does not fit into a segment of {} bytes \
@@ -360,8 +360,9 @@ impl Writer {
         }
     }
 
-    fn roll(&mut self) -> io::Result<()> {
-        let spare = self.preparer.take()?;
+    /// Begins a segment. `unwritten` has all frames that have left the queue and are not written.
+    fn roll(&mut self, unwritten: &mut [Piece]) -> io::Result<()> {
+        let spare = self.wait_for_spare(unwritten)?;
         let header = Header {
             store_id: self.options.store_id,
             id: self.current().id + 1,
@@ -388,6 +389,11 @@ impl Writer {
 }
 
 impl Piece {
+    pub fn purge(group: Arc<Group>, (term, index): Point) -> Self {
+        let frame = Frame { kind: Kind::Purge, entry_kind: 0, group: group.number, term, index };
+        Self { frame, payload: Bytes::new(), group, serial: 0 }
+    }
+
     pub fn entry(group: &Arc<Group>, entry: RawEntry, serial: u32) -> Self {
         let frame = Frame {
             kind: Kind::Entry,

@@ -47,12 +47,17 @@ impl EarlyPurge {
             let vitals = self.group.vitals();
             let wanted = self.wanted(log, &vitals, applied_before);
             applied_before = vitals.applied_index;
-            let requested = match wanted.filter(|upto| *upto > vitals.purged_index) {
-                Some(upto) if upto > vitals.snapshot_index => self.group.trigger_snapshot().await,
-                Some(upto) => self.group.purge(upto).await,
-                None => Ok(()),
-            };
-            if requested.is_err() || vitals.stopped.is_some() {
+            let wanted = wanted.unwrap_or_default();
+            // While entries arrive, the snapshot is always a little older than what is wanted.
+            let possible = wanted.min(vitals.snapshot_index);
+            if possible > vitals.purged_index && self.group.purge(possible).await.is_err() {
+                return;
+            }
+            let needs_snapshot = wanted > possible.max(vitals.purged_index);
+            if needs_snapshot && self.group.trigger_snapshot().await.is_err() {
+                return;
+            }
+            if vitals.stopped.is_some() {
                 return;
             }
         }

@@ -22,7 +22,7 @@ fn round(store: &LogStore, next: &mut u64) {
 }
 
 /// Waits for the thread that frees segments.
-fn wait_for(what: &str, done: impl Fn() -> bool) {
+pub(super) fn wait_for(what: &str, done: impl Fn() -> bool) {
     let deadline = Instant::now() + Duration::from_secs(60);
     while !done() {
         assert!(Instant::now() < deadline, "{what}: not within a minute");

@@ -1,0 +1,48 @@
+//! A log that has filled its disk gets out of that by a purge.
+
+use std::{process::Command, sync::mpsc, time::Duration};
+
+use futures::FutureExt;
+
+use super::{super::*, all, append, entry, open_with, options, run, scratch, spares::wait_for};
+
+/// A disk for four segments, which is unmounted when this is dropped.
+struct SmallDisk(tempfile::TempDir);
+
+impl Drop for SmallDisk {
+    fn drop(&mut self) {
+        let _ = Command::new("umount").arg("-l").arg(self.0.path()).output();
+    }
+}
+
+#[test]
+fn purges_overtake_the_entries_that_wait_for_a_segment() {
+    let disk = SmallDisk(scratch());
+    let dir = disk.0.path();
+    let mut mount = Command::new("mount");
+    mount.args(["-t", "tmpfs", "-o", "size=18m", "none"]).arg(dir);
+    if !mount.output().is_ok_and(|done| done.status.success()) {
+        return quorate_local::skip("mount", "full disks need the right to mount");
+    }
+    let options = || Options { segment_bytes: 4 << 20, ..options() };
+    let (store, _) = open_with(dir, options());
+    let log = store.group(0);
+    // These are small enough to leave no block of a segment unused by chance.
+    let entries = (0..20_000).map(|index| entry(1, index, 1000)).collect();
+    let (sender, written) = mpsc::channel();
+    log.append(entries, Box::new(move |result| drop(sender.send(result))));
+    wait_for("a full disk", || {
+        store.segments() == 4 && store.inner.shared.lacks_segment.load(Ordering::Relaxed)
+    });
+
+    // The first frees no segment, and the second reaches past the written entries.
+    for index in [5, 19_998] {
+        log.purge(1, index).now_or_never().transpose().unwrap();
+    }
+    written.recv_timeout(Duration::from_secs(30)).expect("the log goes on").unwrap();
+    append(&log, vec![entry(1, 20_000, 10)]).unwrap();
+    run(log.purge(1, 19_999)).unwrap();
+    store.close();
+    let (store, _) = open_with(dir, options());
+    assert_eq!(all(&store.group(0)), [(1, 20_000, 10)]);
+}
