@@ -266,7 +266,10 @@ impl<L: RaftLog + LogSize> Parts<L> {
             let continued = log_storage::continue_after(&log, first).await;
             continued.map_err(|e| storage("the Raft log", e))?;
         }
-        state.report_splits(self.layout.clone());
+        let is_first_attempt = !state.damage.blocked_start.load(Ordering::Acquire);
+        if is_first_attempt {
+            state.report_splits(self.layout.clone());
+        }
         log_matches_state::check(&log.state(), state.store().applied())
             .map_err(|why| Fatal::new(ExitCode::Config, format!("group {id}: {why}")))?;
         let name = format!("{}/{id}", Uuid::from_bytes(settings.me.cluster_id));
@@ -285,7 +288,7 @@ impl<L: RaftLog + LogSize> Parts<L> {
             settings.me.node_id,
             Arc::new(raft_config),
             network,
-            LogStorage::new(log).replaying(!state.damage.blocked_start.load(Ordering::Acquire)),
+            LogStorage::new(log).replaying(is_first_attempt),
             machine,
         )
         .await

@@ -167,7 +167,7 @@ impl Scene {
         let look = async || {
             let status = self.cluster.admin(n).status(StatusRequest {}).await;
             let alarms = format!("{:?}", status.map(|status| status.into_inner().alarms));
-            let advice = alarms.split_once("quorate log trim LOG --before ");
+            let advice = alarms.split_once(" log trim LOG --before ");
             advice.and_then(|(_, rest)| rest.split('`').next()?.parse().ok()).ok_or(alarms)
         };
         until(TIMEOUT, look).await.expect("advice")

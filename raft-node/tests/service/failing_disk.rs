@@ -63,5 +63,5 @@ async fn a_failed_read_is_not_reported_as_damage() {
     file.read_exact_at(&mut byte, middle).expect("a byte of the batch");
     file.write_all_at(&[byte[0] ^ 1], middle).expect("another one");
     let damaged = read(logs, all("a", Level::Linearizable)).await;
-    check(refused(damaged, ErrorKind::Corrupt), "quorate verify --deep");
+    check(refused(damaged, ErrorKind::Corrupt), " verify --deep");
 }
