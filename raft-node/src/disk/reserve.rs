@@ -65,6 +65,7 @@ pub enum Space {
 pub struct Reserve {
     space: watch::Sender<Space>,
     is_full: AtomicBool,
+    bytes: AtomicU64,
     /// On the disk with the groups' states.
     free_bytes: AtomicU64,
     is_near: AtomicBool,
@@ -92,6 +93,7 @@ impl Default for Reserve {
         Self {
             space: watch::Sender::new(Space::Enough),
             is_full: AtomicBool::new(false),
+            bytes: AtomicU64::new(0),
             free_bytes: AtomicU64::new(u64::MAX),
             is_near: AtomicBool::new(false),
             deletion_bytes: AtomicU64::new(0),
@@ -144,6 +146,12 @@ impl Reserve {
     #[must_use]
     pub fn is_full(&self) -> bool {
         self.is_full.load(Ordering::Acquire)
+    }
+
+    /// The size of the reserve, which is smaller than the setting on a small disk.
+    #[must_use]
+    pub fn bytes(&self) -> u64 {
+        self.bytes.load(Ordering::Acquire)
     }
 
     /// Free bytes on the disk with the groups' states; `u64::MAX` if the disk isn't monitored.
@@ -249,6 +257,7 @@ impl Reserve {
                 Ok(found) => {
                     can_allocate = found.can_allocate;
                     self.report(before, found.space, &data_dir);
+                    self.bytes.store(found.reserve_bytes, Ordering::Release);
                     self.free_bytes.store(found.free_bytes, Ordering::Release);
                     self.deletion_bytes.store(found.deletion_bytes, Ordering::Release);
                     self.is_near.store(found.near, Ordering::Release);
@@ -288,6 +297,7 @@ impl Reserve {
 
 struct Found {
     space: Space,
+    reserve_bytes: u64,
     /// On the disk with the groups' states.
     free_bytes: u64,
     deletion_bytes: u64,
@@ -337,7 +347,7 @@ fn check(
         _ => {}
     }
     let free_bytes = volume::free_bytes(&dir.join(GROUPS_DIR)).unwrap_or(volume.free_bytes);
-    Ok(Found { space, free_bytes, deletion_bytes, near, can_allocate })
+    Ok(Found { space, reserve_bytes: reserve, free_bytes, deletion_bytes, near, can_allocate })
 }
 
 #[cfg(test)]

@@ -53,6 +53,18 @@ fn waiting_purges<'a>(pieces: &'a mut [Piece], queue: &'a mut [Op]) -> Vec<Waiti
     purges
 }
 
+/// Whether the waiting calls may take the last space. A group's core does nothing else while it waits
+/// for a vote or a truncation, and a few small entries may be deletions.
+fn is_urgent(pieces: &[Piece], queue: &[Op]) -> bool {
+    let bytes: usize = pieces.iter().map(|piece| piece.payload.len()).sum();
+    let is_awaited =
+        |op: &Op| matches!(op, Op::Vote { .. } | Op::Truncate { .. } | Op::Drop { .. } | Op::Close);
+    let mut kinds = pieces.iter().map(|piece| piece.frame.kind);
+    bytes <= BLOCK
+        || kinds.any(|kind| matches!(kind, Kind::Vote | Kind::Truncate | Kind::Drop))
+        || queue.iter().any(is_awaited)
+}
+
 impl WaitingPurge<'_> {
     /// How far it purges the written entries. The waiting ones must still follow those.
     fn within(&self, written: &GroupLogState) -> Option<Point> {
@@ -72,7 +84,8 @@ impl Writer {
     /// Waits for a spare. `unwritten` has all frames that have left the queue and are not written.
     pub fn wait_for_spare(&mut self, unwritten: &mut [Piece]) -> io::Result<Spare> {
         loop {
-            if let Some(spare) = self.preparer.try_take()? {
+            let is_urgent = self.shared.edit_queue(|queue| is_urgent(unwritten, queue));
+            if let Some(spare) = self.preparer.try_take(is_urgent)? {
                 return Ok(spare);
             }
             let points =

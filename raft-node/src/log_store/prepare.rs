@@ -140,7 +140,7 @@ impl Preparer {
     /// Takes a spare, and waits while the disk is full.
     pub fn take(&self) -> io::Result<Spare> {
         loop {
-            match self.try_take()? {
+            match self.try_take(true)? {
                 Some(spare) => return Ok(spare),
                 None => thread::sleep(FULL_DISK_RETRY),
             }
@@ -148,7 +148,7 @@ impl Preparer {
     }
 
     /// Takes a spare, or allocates one at once. Returns `None` if the disk is full.
-    pub fn try_take(&self) -> io::Result<Option<Spare>> {
+    pub fn try_take(&self, may_take_last_space: bool) -> io::Result<Option<Spare>> {
         let shared = &self.pool.shared;
         let was_waiting = shared.lacks_segment.load(Ordering::Relaxed);
         let ready = most_written(&mut self.pool.ready());
@@ -156,7 +156,13 @@ impl Preparer {
             self.send(Job::Fill);
         }
         Counters::add(&shared.counters.unprepared, u64::from(ready.is_none() && !was_waiting));
-        let spare = ready.map_or_else(|| self.pool.make(), Ok);
+        let spare = match ready {
+            Some(spare) => Ok(spare),
+            None if !may_take_last_space && self.pool.would_take_last_space()? => {
+                Err(Failure::Temporary(io::Error::from_raw_os_error(libc::ENOSPC)))
+            }
+            None => self.pool.make(),
+        };
         shared.lacks_segment.store(spare.is_err(), Ordering::Relaxed);
         shared.writes.advance();
         match spare {
@@ -280,11 +286,18 @@ impl Pool {
         filled.map(drop)
     }
 
-    /// Returns `false` if a spare would take the last space, which flushes and snapshots need.
+    /// Whether a new spare would leave too little for the flushes and snapshots that free space.
+    fn would_take_last_space(&self) -> io::Result<bool> {
+        let is_full = *self.shared.pressure.lock() >= Pressure::Full;
+        let needed = self.bytes + self.shared.headroom_bytes.load(Ordering::Relaxed);
+        Ok(is_full && volume::free_bytes(&self.dir)? < needed)
+    }
+
+    /// Returns `false` if a spare would take the last space.
     fn allocate_spares(&self, pressure: Pressure) -> Result<bool, Failure> {
         let wanted = if pressure == Pressure::None { self.wanted } else { self.wanted.min(1) };
         while self.ready().len() < wanted {
-            if pressure >= Pressure::Full && volume::free_bytes(&self.dir)? < self.bytes / 4 * 5 {
+            if self.would_take_last_space()? {
                 return Ok(false);
             }
             let spare = self.make()?;

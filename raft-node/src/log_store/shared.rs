@@ -162,6 +162,8 @@ pub(super) struct Shared {
     /// The work of the sync thread.
     pub writes: Activity,
     pub pressure: Mutex<Pressure>,
+    /// What a new segment has to leave free on a full disk.
+    pub headroom_bytes: AtomicU64,
     /// There is no spare, and no space for one.
     pub lacks_spare: AtomicBool,
     /// The sync thread is waiting for space.
@@ -184,6 +186,7 @@ impl Shared {
             written: Notify::new(),
             writes: Activity::default(),
             pressure: Mutex::default(),
+            headroom_bytes: AtomicU64::new(0),
             lacks_spare: AtomicBool::new(false),
             lacks_segment: AtomicBool::new(false),
         }

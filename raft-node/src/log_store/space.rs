@@ -39,7 +39,8 @@ impl LogStore {
 
 impl LogSpace {
     /// To be called regularly, so that a missing spare is allocated once there is space.
-    pub fn adapt(&self, pressure: Pressure) {
+    pub fn adapt(&self, pressure: Pressure, reserve_bytes: u64) {
+        self.shared.headroom_bytes.store((reserve_bytes / 2).max(self.segment_bytes / 4), Relaxed);
         let before = std::mem::replace(&mut *self.shared.pressure.lock(), pressure);
         if before != pressure || (pressure != Pressure::None && self.left() != Space::Enough) {
             request(&self.shared, Op::AdaptSpares);

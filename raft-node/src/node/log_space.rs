@@ -20,7 +20,7 @@ pub(super) async fn run(log: LogSpace, reserve: Arc<Reserve>) {
             Space::Enough if reserve.is_near() => pressure.min(Pressure::Eased),
             Space::Enough => Pressure::None,
         };
-        log.adapt(pressure);
+        log.adapt(pressure, reserve.bytes());
         reserve.set_log_space(log.left());
     }
 }

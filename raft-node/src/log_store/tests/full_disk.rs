@@ -17,6 +17,15 @@ impl Drop for SmallDisk {
 
 #[test]
 fn purges_overtake_the_entries_that_wait_for_a_segment() {
+    fill_and_purge(Pressure::None, 4);
+}
+
+#[test]
+fn entries_leave_half_of_the_reserve_free() {
+    fill_and_purge(Pressure::Full, 3);
+}
+
+fn fill_and_purge(pressure: Pressure, segments: u64) {
     let disk = SmallDisk(scratch());
     let dir = disk.0.path();
     let mut mount = Command::new("mount");
@@ -26,13 +35,14 @@ fn purges_overtake_the_entries_that_wait_for_a_segment() {
     }
     let options = || Options { segment_bytes: 4 << 20, ..options() };
     let (store, _) = open_with(dir, options());
+    store.space().adapt(pressure, 8 << 20);
     let log = store.group(0);
     // These are small enough to leave no block of a segment unused by chance.
     let entries = (0..20_000).map(|index| entry(1, index, 1000)).collect();
     let (sender, written) = mpsc::channel();
     log.append(entries, Box::new(move |result| drop(sender.send(result))));
     wait_for("a full disk", || {
-        store.segments() == 4 && store.inner.shared.lacks_segment.load(Ordering::Relaxed)
+        store.segments() == segments && store.inner.shared.lacks_segment.load(Ordering::Relaxed)
     });
 
     // The first frees no segment, and the second reaches past the written entries.
