@@ -7,7 +7,6 @@ use futures::{
     future::{Either, select},
 };
 use quorate_client::ErrorKind;
-use quorate_kit::target::Target;
 use tokio::time::sleep;
 
 use crate::{
@@ -95,7 +94,7 @@ impl Service<'_> {
         if let Error::Client(error) = error
             && self.mirror.other.endpoints().iter().any(|at| Some(at.as_str()) == error.endpoint())
         {
-            problem = Target::placeholder("OTHER_SITE").qualify(&problem);
+            problem = crate::run::with_profile("OTHER_SITE", &problem);
         }
         self.report(Event::Problem(problem));
     }

@@ -19,7 +19,6 @@ use futures::{
 use quorate_client::copy::{
     Change, Confirm, KnownLog, LinkKey, LinkStatus, ProvenGroup, RunnerStatus, StartRun,
 };
-use quorate_kit::target::Target;
 use quorate_proto::groups::name_groups;
 use tokio::{
     sync::watch,
@@ -121,9 +120,21 @@ pub(crate) fn jittered(bound: Duration) -> Duration {
 /// Keeps the commands in a lane's problem from naming the site at which it is shown.
 pub(crate) fn name_the_source(problem: &str) -> String {
     match problem.contains(OF_THE_SOURCE) {
-        true => Target::placeholder("SOURCE").qualify(problem),
+        true => with_profile("SOURCE", problem),
         false => problem.to_owned(),
     }
+}
+
+/// Gives each command in `text` a placeholder for its profile.
+#[cfg(feature = "commands")]
+pub(crate) fn with_profile(placeholder: &str, text: &str) -> String {
+    quorate_kit::target::Target::placeholder(placeholder).qualify(text)
+}
+
+/// Without the command line, no command gets a cluster.
+#[cfg(not(feature = "commands"))]
+pub(crate) fn with_profile(_placeholder: &str, text: &str) -> String {
+    text.to_owned()
 }
 
 fn shortened(text: &str, bytes: usize) -> String {
