@@ -66,6 +66,8 @@ pub fn batches(log_dir: &Path) -> Result<Vec<Found>> {
         let mut at = BLOCK;
         let mut current = None;
         while let Some((salt, number, length)) = bytes.get(at..).and_then(parse) {
+            // A start cuts a torn batch off, and begins a new segment with the same number.
+            all.pop_if(|torn| at == BLOCK && torn.number == number);
             // What follows may be left from an earlier use of the segment.
             if *current.get_or_insert(salt) != salt
                 || all.last().is_some_and(|b| number <= b.number)
