@@ -27,6 +27,7 @@ use std::{
 };
 
 use parking_lot::Mutex;
+use quorate_proto::zones::CriticalZones;
 use quorate_state_machine::types::{GroupId, LogIndex};
 
 use self::{
@@ -45,7 +46,6 @@ use crate::{
     membership::caught_up,
     observe::Metrics,
     peer::contact::Contact,
-    placement::Placement,
     raft::group::{Group, Role},
     runtime::{self, Task},
 };
@@ -72,7 +72,9 @@ pub struct Sources {
     pub groups: Box<dyn Fn() -> Vec<Watched> + Send + Sync>,
     /// Its replica of group 0.
     pub first: Group,
-    pub placement: Arc<Placement>,
+    /// What keeps placement from making progress.
+    pub placement_trouble: Box<dyn Fn() -> Option<String> + Send + Sync>,
+    pub critical_zones: Box<dyn Fn() -> CriticalZones + Send + Sync>,
     /// Its links to other sites.
     pub links: Box<dyn Fn() -> Vec<Link> + Send + Sync>,
     pub metrics: Arc<Metrics>,
@@ -177,8 +179,8 @@ impl Monitor {
                 map,
                 members: self.sources.first.members().nodes.into_keys().collect(),
             }),
-            placement_trouble: self.sources.placement.trouble(),
-            zones: self.sources.placement.critical_zones(),
+            placement_trouble: (self.sources.placement_trouble)(),
+            zones: (self.sources.critical_zones)(),
             silent: self.silent.nodes(),
             is_drained: (self.sources.is_drained)(),
             is_rebuilt: self

@@ -202,7 +202,14 @@ fn watch(
             }
         }),
         first: context.replicas.first().group().clone(),
-        placement: context.placement.clone(),
+        placement_trouble: Box::new({
+            let placement = context.placement.clone();
+            move || placement.trouble()
+        }),
+        critical_zones: Box::new({
+            let placement = context.placement.clone();
+            move || placement.critical_zones()
+        }),
         links: Box::new({
             let context = context.clone();
             move || match crate::api::links::statuses(&context) {
