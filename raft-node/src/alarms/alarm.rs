@@ -56,7 +56,7 @@ alarms! {
         "Start the nodes that are down. A majority of the voters must be up and able to reach each other.";
     DiskFull: "disk_full" true 0
         "The data disk has less than `disk.reserve_mb` free, so this node refuses appends."
-        "Trim or delete logs, or enlarge the disk; appends resume as soon as there is space. With placement, you can also add nodes.";
+        "Trim or delete logs, or enlarge the disk; appends resume as soon as there is space. With placement, you can also add nodes. A follower that stays full after a deletion has no space to receive it, and needs a larger disk.";
     DiskStalled: "disk_stalled" true 0
         "A write to the data disk has lasted 3 s and has not ended. The node is not ready, and hands its groups over."
         "Check the disk and the kernel's log. The node returns to service when the write ends; otherwise replace the disk.";

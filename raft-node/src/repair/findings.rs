@@ -196,9 +196,11 @@ impl Findings {
         let history = self.history.lock();
         let since_ms = self.now_ms().saturating_sub(DAY_MS);
         let recent = history.repaired.iter().filter(|done| done.repaired_ms > Some(since_ms));
+        // The sender of a snapshot reports its own repairs, and an alarm from here would hide them.
+        let recent = recent.filter(|done| done.subject.other_node().is_none());
         let alarm = |Finding { subject, repaired_ms, outcome, .. }: &Finding| match repaired_ms {
             Some(_) => (
-                (AlarmKind::DamageRepaired, subject.other_node(), None),
+                (AlarmKind::DamageRepaired, None, None),
                 format!("Node {me} found damage in {subject}: {outcome}."),
             ),
             None => (

@@ -101,10 +101,10 @@ impl RepairError {
 /// What an operator can do about records of which no copy is found.
 fn advice_on_loss(lost: &LogRange) -> String {
     format!(
-        "Start the nodes that are down, and set `archive.url` if there is an archive. Only if no \
-         copy is left: get the log's name from `quorate verify --deep`, save its earlier records \
-         with `quorate read`, and delete them with the damaged ones by `quorate log trim LOG \
-         --before {}`",
+        "Start the nodes that are down, and set `archive.url` if there is an archive. If the log has \
+         a mirror, save the records from there, because a trim reaches it too. Only if no other copy \
+         is left: get the log's name from `quorate verify --deep`, save its earlier records with \
+         `quorate read`, and delete them with the damaged ones by `quorate log trim LOG --before {}`",
         lost.offsets.end
     )
 }

@@ -168,6 +168,7 @@ impl Scene {
             let status = self.cluster.admin(n).status(StatusRequest {}).await;
             let alarms = format!("{:?}", status.map(|status| status.into_inner().alarms));
             let advice = alarms.split_once(" log trim LOG --before ");
+            assert!(advice.is_none_or(|(first, _)| first.contains("a mirror")), "{alarms}");
             advice.and_then(|(_, rest)| rest.split('`').next()?.parse().ok()).ok_or(alarms)
         };
         until(TIMEOUT, look).await.expect("advice")
@@ -315,6 +316,9 @@ async fn a_damaged_snapshot_is_never_installed() {
     scene.cluster.run(2);
     scene.cluster.wait_for(2, "catches up", |now| now.applied_index >= applied).await;
     scene.assert_whole(2).await;
+    // Only the sender has a repair to report.
+    let is_quiet = |now: &StatusResponse| now.alarms.iter().all(|a| !a.name.contains("damage"));
+    scene.wait(2, "has no alarm about damage", is_quiet).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

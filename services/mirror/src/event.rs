@@ -38,7 +38,7 @@ impl fmt::Display for Event {
             Self::Lost(loss) => write!(
                 f,
                 "the promotion in term {} lost records: {}, in logs: {}; lost deletions: {}. \
-                 Nothing is copied until `quorate mirror rejoin` has run",
+                 Nothing is copied until the old source has rejoined; `quorate mirror status` says how",
                 loss.term,
                 loss.records(),
                 loss.logs.len(),

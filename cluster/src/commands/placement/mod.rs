@@ -63,7 +63,7 @@ pub(super) async fn wait(
         if began.elapsed() >= timeout {
             let what = format!("not finished after {}: {state}", units::duration(timeout));
             return Err(Failure::refused(what)
-                .advise("the cluster continues; quorate placement shows each move"));
+                .advise("moves that are not cancelled continue; quorate placement shows what each waits for"));
         } else if reported.elapsed() >= REPORT_EVERY {
             output.remark(&state);
             reported = Instant::now();

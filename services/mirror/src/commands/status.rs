@@ -106,7 +106,7 @@ fn attention(link: &Link, groups: u32) -> Option<String> {
         }
         Role::Mixed if link.groups.iter().any(|group| group.forced) => format!(
             "A promotion or a rejoin was interrupted. Repeat quorate mirror promote {name} --force, \
-             or quorate mirror rejoin."
+             or quorate mirror rejoin {name} --from PROFILE --save-lost DIR."
         ),
         // A seal doesn't record whether a switch or a promotion has caused it.
         Role::Mixed => format!(
