@@ -430,7 +430,9 @@ impl Client {
                 self.note(op, &result);
                 // Sometimes it goes on appending although it was fenced.
                 let fenced = matches!(&result, Err(f) if f.kind == ErrorKind::Fenced);
-                if fenced && self.seed.one_in(3) {
+                // If the log has forgotten this epoch, the next fence shows that to the checker.
+                let forgotten = matches!(&result, Err(f) if f.kind == ErrorKind::EpochNotGranted);
+                if forgotten || (fenced && self.seed.one_in(3)) {
                     epoch = None;
                 }
             }
