@@ -91,12 +91,15 @@ pub fn check(config: &Config) -> Result<(), String> {
     if has_grown {
         let file = remembered::next_to_config(config).unwrap_or_default();
         let why = format!("{} lists members that the configuration lacks", file.display());
-        return refuse(why, "delete that file".to_owned());
+        return refuse(why, format!("delete {}", file.display()));
     }
     let permit = config.data_dir.join(PERMIT);
     if config.nodes.len() == 1 && is_set_up(config) && !permit.exists() && !has_old_permit(config) {
         let why = "`quorate-node init` has already created its cluster".to_owned();
-        return refuse(why, format!("create the empty file {}", permit.display()));
+        return refuse(
+            why,
+            format!("create the empty file {} and its directory", permit.display()),
+        );
     }
     Ok(())
 }

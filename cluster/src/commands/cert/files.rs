@@ -100,8 +100,10 @@ impl Pair {
 }
 
 fn exists(path: &Path) -> Failure {
-    Failure::refused(format!("{} exists already", path.display()))
-        .advise("choose another --dir. --force overwrites it, and its key can't be recovered")
+    Failure::refused(format!("{} exists already", path.display())).advise(
+        "choose another --dir. --force overwrites it, and its key can't be recovered. Overwriting \
+         an authority locks out every node and client whose certificate it has signed",
+    )
 }
 
 fn cannot_write(path: &Path, why: &io::Error) -> Failure {

@@ -1,7 +1,7 @@
 # The number of nodes: odd, because four tolerate no more failures than three. A new number also changes the
 # list of nodes in all pods, so they are restarted, one after the other.
 # Before you lower it, take the last node out of the cluster (quorate member remove ID), and delete its volume claim
-# afterwards: a node that was removed can't come back with its old disk.
+# only if that has succeeded: a node that was removed can't come back with its old disk.
 replicas: 3
 
 image:
