@@ -87,7 +87,7 @@ stage_format() {
 
 stage_scripts() {
   if apt_install shellcheck:shellcheck; then
-    shellcheck --external-sources .ci/run .ci/*.sh cluster/{lanes,prebuilt,rust-tests}.sh cluster/test-deps/check.sh \
+    shellcheck --external-sources .ci/run .ci/*.sh cluster/{lanes,prebuilt,rust-tests}.sh ci/test-deps/check.sh \
       cluster/tests/scripts/*.sh
   else
     skipped shellcheck 'it is not installed (Debian: shellcheck)'
@@ -102,7 +102,7 @@ stage_alerts() { cluster/observe/check.sh --optional; }
 
 stage_lints() {
   cargo clippy --version >/dev/null 2>&1 || rustup component add clippy
-  cluster/test-deps/check.sh
+  ci/test-deps/check.sh
   first_build
   with_progress workspace clippy --all-targets --features quorate-jepsen/ssh-hosts -- -D warnings
   (cd jepsen/sim && with_progress cargo clippy --profile quick --locked --all-targets -- -D warnings)

@@ -9,7 +9,7 @@ import (
 	"testing"
 )
 
-// These are the blocks of cluster/local/src/ports.rs, so that tests in all languages can run at the same time. A UDP
+// These are the blocks of local/src/ports.rs, so that tests in all languages can run at the same time. A UDP
 // socket on the first port of a block reserves that block.
 const (
 	firstPort     = 12_000

@@ -1,1 +1,1 @@
-../../../cluster/local/ports.py
+../../../local/ports.py

@@ -3,7 +3,7 @@ import { createSocket, type Socket } from "node:dgram";
 import { once } from "node:events";
 import { createServer } from "node:net";
 
-// These are the blocks of cluster/local/src/ports.rs, so that tests in all languages can run at the same time. A UDP
+// These are the blocks of local/src/ports.rs, so that tests in all languages can run at the same time. A UDP
 // socket on the first port of a block reserves that block.
 const FIRST = 12_000;
 const BLOCK = 32;

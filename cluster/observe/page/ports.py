@@ -1,1 +1,1 @@
-../../local/ports.py
+../../../local/ports.py

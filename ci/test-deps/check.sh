@@ -3,7 +3,7 @@
 # workspace has.
 set -euo pipefail
 # shellcheck source=cluster/lib.sh
-source "$(dirname "${BASH_SOURCE[0]}")/../lib.sh"
+source "$(dirname "${BASH_SOURCE[0]}")/../../cluster/lib.sh"
 need_cargo
 use_test_flags
 cd "$ROOT"
@@ -40,4 +40,4 @@ for member in $members; do
 done
 
 [[ $failed == no ]] || die "some dependencies would be compiled twice" \
-  "add the missing features to cluster/test-deps/Cargo.toml, and lock the same versions in all three Cargo.lock files"
+  "add the missing features to ci/test-deps/Cargo.toml, and lock the same versions in all three Cargo.lock files"

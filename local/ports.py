@@ -1,6 +1,6 @@
 """Free ports on loopback, for tests in Python. Each suite has a symbolic link to this file.
 
-It uses the locks of cluster/local/src/ports.rs, so that tests in all languages can run at the same time: a UDP socket
+It uses the locks of local/src/ports.rs, so that tests in all languages can run at the same time: a UDP socket
 on the first port of a block reserves that block.
 """
 
