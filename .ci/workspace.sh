@@ -1,4 +1,4 @@
-# The persistent workspace of .ci/run; sourced, not run. cluster/tests/scripts/workspace.sh tests it.
+# The persistent workspace of .ci/run; sourced, not run. ci/tests/workspace.sh tests it.
 # shellcheck shell=bash
 #
 # Cargo rebuilds a package if one of its files is newer than its last build. Checkouts that shared a target directory
@@ -14,7 +14,7 @@ WITHOUT_IGNORED='--filter=:- .gitignore'
 # Child processes inherit the lock. So a compiler that outlives a killed run keeps the next run waiting.
 lock_workspace() {
   [[ $CACHE/ != "$ROOT"/* && $ROOT/ != "$CACHE"/* ]] ||
-    die "this checkout and $CACHE overlap" "set XDG_CACHE_HOME to another folder, or run cluster/test.sh"
+    die "this checkout and $CACHE overlap" "set XDG_CACHE_HOME to another folder, or run ci/test.sh"
   mkdir -p "$CACHE"
   local lock
   exec {lock}>"$CACHE/lock"
@@ -43,13 +43,16 @@ untracked_inputs() (
   find . \( -name target -o -name node_modules -o -name .git \) -prune -o -type l -printf '%p -> %l\n' | sort
 )
 
+# No build reads a Python module, so a link to one can change without effect.
+without_python() { sed '/\.py -> /d'; }
+
 discard_unusable_build() {
   local target=$WORKSPACE/target limit_mb=${QUORATE_CI_CACHE_MB:-$DEFAULT_CACHE_MB} inputs reason=''
   [[ $limit_mb =~ ^[1-9][0-9]{0,8}$ ]] || die "QUORATE_CI_CACHE_MB must be a whole number of megabytes, such as 30000"
   inputs=$(untracked_inputs)
   if [[ -z $(ls -A "$target") ]]; then
     info "nothing is compiled yet"
-  elif [[ ! -e $target/inputs || $(<"$target/inputs") != "$inputs" ]]; then
+  elif [[ ! -e $target/inputs || $(without_python <"$target/inputs") != "$(without_python <<<"$inputs")" ]]; then
     reason="a compiler wrapper or a symbolic link has changed"
   elif [[ -n $(find "$target" -path '*/.fingerprint/*' -newer "$CACHE/copy-began" -print -quit) ]]; then
     reason="the clock was set back since the last build"

@@ -37,7 +37,7 @@ die() {
   exit 1
 }
 
-# skipped NAME WHY: a check that this machine can't run. cluster/test.sh collects these lines.
+# skipped NAME WHY: a check that this machine can't run. ci/test.sh collects these lines.
 skipped() { printf 'SKIPPED %s: %s\n' "$1" "$2"; }
 
 # ---- time ---------------------------------------------------------------------------------------

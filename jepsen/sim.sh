@@ -15,7 +15,7 @@ Usage: jepsen/sim.sh ARGUMENTS      runs `sim` with these arguments, such as
        jepsen/sim.sh nightly        determinism and planted faults, and many new seeds
 
 Simulates clusters, one for each seed; see jepsen/sim/README.md. QUORATE_BUILD_PROFILE=quick shares the build
-of cluster/test.sh.
+of ci/test.sh.
 TEXT
 }
 

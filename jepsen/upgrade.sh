@@ -17,7 +17,7 @@ then upgrades all nodes. Before its turn, the last node needs a snapshot with la
 The exit code is 0 if no append failed, nothing is lost or repeated, the replicas are equal, both clients still
 work, and all groups have reached the format level of this version.
 
-cluster/test.sh --full upgrades runs this for each release.
+ci/test.sh --full upgrades runs this for each release.
 
 Environment:
   QUORATE_RELEASED_BIN_DIR  programs of the released version; then it is not built

@@ -9,14 +9,14 @@ trap 'rm -rf "$cache"' EXIT
 
 types() { mypy --config-file "$settings" --cache-dir "$cache" "$@"; }
 
-cluster=(../../cluster/manual.py ../../cluster/observe/page ../../deploy/packages/check)
+scripts=(../../ci/manual.py ../../ci/observe/page ../../deploy/packages/check)
 kafka=../../services/kafka/clients
-ruff format --no-cache --config "$settings" --check . ../conformance ../bench "$kafka" "${cluster[@]}"
-ruff check --no-cache --config "$settings" --quiet . ../conformance ../bench "$kafka" "${cluster[@]}"
+ruff format --no-cache --config "$settings" --check . ../conformance ../bench "$kafka" "${scripts[@]}" ../../cluster/manual.py
+ruff check --no-cache --config "$settings" --quiet . ../conformance ../bench "$kafka" "${scripts[@]}" ../../cluster/manual.py
 python3 make_sync.py --check
 
 MYPYPATH=python:tests types python/quorate tests/*.py ./*.py
-types "${cluster[@]}"
+types "${scripts[@]}"
 # The Kafka libraries are installed only for the long tier.
 types --ignore-missing-imports "$kafka"/{run.py,suite,python}
 cd ../conformance

@@ -2,7 +2,7 @@
 
 use std::{env, path::PathBuf};
 
-/// The folder in memory that `cluster/test.sh` provides if the machine has enough, or else `on_disk`.
+/// The folder in memory that `ci/test.sh` provides if the machine has enough, or else `on_disk`.
 ///
 /// A sync returns at once in memory, so tests of durability and of the disk don't use this.
 #[must_use]

@@ -5,7 +5,7 @@ use std::{
     io::{self, Write as _},
 };
 
-/// Prints the line that `cluster/test.sh` collects. `name` is what `QUORATE_ALLOW_SKIPS` calls it.
+/// Prints the line that `ci/test.sh` collects. `name` is what `QUORATE_ALLOW_SKIPS` calls it.
 ///
 /// # Panics
 /// If stderr is closed: the skip must not go unnoticed.

@@ -1,7 +1,7 @@
 //! Programs written for a released protocol keep working: everything that `released/` lists still exists,
 //! with the same name, number and type. Additions are allowed.
 //!
-//! At a release, `RELEASE=0.8.0 cluster/test.sh released` writes the new list.
+//! At a release, `RELEASE=0.8.0 ci/test.sh released` writes the new list.
 
 use std::{collections::BTreeSet, fs, path::Path};
 

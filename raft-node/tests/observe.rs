@@ -1,7 +1,7 @@
 //! The alert rules and the Grafana board in `deploy/observe/` ask only for what a node reports: a
 //! misspelled metric, label or value has no series, so its alert would stay silent.
 //!
-//! `cluster/observe/check.sh` tests when the alerts fire.
+//! `ci/observe/check.sh` tests when the alerts fire.
 
 use std::{collections::BTreeSet, fs, path::Path};
 

@@ -1,7 +1,7 @@
 //! Programs written for a released version of this library keep compiling: everything that the
 //! lists in this folder name still exists, with the same signature. Additions are allowed.
 //!
-//! At a release, `RELEASE=0.8.0 cluster/test.sh released` writes the new list.
+//! At a release, `RELEASE=0.8.0 ci/test.sh released` writes the new list.
 
 mod listing;
 

@@ -1,7 +1,7 @@
 //! Scripts for a released version keep working: its commands, options and JSON fields still exist.
 //! `tests/released` lists them.
 //!
-//! At a release, `RELEASE=0.8.0 cluster/test.sh released` writes the new
+//! At a release, `RELEASE=0.8.0 ci/test.sh released` writes the new
 //! lists.
 
 use std::{collections::BTreeSet, fs, path::Path};

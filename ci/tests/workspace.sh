@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # .ci/run tests exactly the checkout that it is called in. Two checkouts of a tiny crate share a workspace here.
 set -euo pipefail
-# shellcheck source=cluster/tests/scripts/expect.sh
+# shellcheck source=ci/tests/expect.sh
 source "$(dirname "${BASH_SOURCE[0]}")/expect.sh"
 need_cargo
 apt_install rsync:rsync || { skipped rsync 'it is not installed (Debian: rsync)'; exit 0; }
@@ -12,19 +12,19 @@ unset RUSTC_WRAPPER QUORATE_CI_CACHE_MB
 # same length, and all files have the same old time, so only their contents differ.
 checkout() {
   local dir=$WORK/$1
-  mkdir -p "$dir"/{.cargo,cluster,src/bin}
+  mkdir -p "$dir"/{.cargo,ci,cluster,src/bin}
   cp -r "$ROOT/.ci" "$dir"
   cp "$ROOT"/cluster/{lib,prebuilt}.sh "$dir/cluster"
   printf '/target/\ndist/\n' >"$dir/.gitignore"
   printf '[package]\nname = "tiny"\nedition = "2024"\n[workspace]\n' >"$dir/Cargo.toml"
   echo "fn main() { println!(\"I am $1\"); }" >"$dir/src/main.rs"
-  cat >"$dir/cluster/test.sh" <<'SCRIPT'
+  cat >"$dir/ci/test.sh" <<'SCRIPT'
 #!/bin/sh -e
 cargo build --offline
 target/debug/tiny
 eval "$*"
 SCRIPT
-  chmod +x "$dir/cluster/test.sh"
+  chmod +x "$dir/ci/test.sh"
   find "$dir" -type f -exec touch --date 2020-01-01 {} +
 }
 checkout one
@@ -69,6 +69,14 @@ prints Compiling
 run 0 env QUORATE_CI_CACHE_MB=1 "$two"
 prints Compiling
 good "another compiler wrapper, --cold and a full cache each start from nothing"
+
+ln -s Cargo.toml "$WORK/two/module.py"
+run 0 "$two"
+does_not_print Compiling
+ln -s main.rs "$WORK/two/src/module.rs"
+run 0 "$two"
+prints 'a symbolic link has changed'
+good "a new symbolic link starts from nothing, unless it is a Python module"
 
 # The second run starts while the first one tests, and the first one continues only when the second one waits.
 mkfifo "$WORK/started"

@@ -15,7 +15,7 @@ from typing import Any
 
 TIMEOUT_S = 40
 ZONE = "America/New_York"
-CHROMIUM = Path(__file__).resolve().parents[2] / "chromium.sh"
+CHROMIUM = Path(__file__).resolve().parents[3] / "cluster/chromium.sh"
 WIDTHS = {"phone": 320, "tablet": 600, "window": 900, "desk": 1100}
 TOO_WIDE = """[...document.querySelectorAll('body *')]
     .filter(element => !element.closest('.box') && element.getBoundingClientRect().right > innerWidth + 1)

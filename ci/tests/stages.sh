@@ -1,18 +1,19 @@
 #!/usr/bin/env bash
-# cluster/test.sh misses no failure and no skip, and a filter selects the right test programs.
+# ci/test.sh misses no failure and no skip, and a filter selects the right test programs.
 set -euo pipefail
-# shellcheck source=cluster/tests/scripts/expect.sh
+# shellcheck source=ci/tests/expect.sh
 source "$(dirname "${BASH_SOURCE[0]}")/expect.sh"
-# shellcheck source=cluster/rust-tests.sh
-source "$ROOT/cluster/rust-tests.sh"
+# shellcheck source=ci/rust-tests.sh
+source "$ROOT/ci/rust-tests.sh"
 need_cargo
 export QUORATE_PREBUILT=no CI=true
 
-mkdir "$WORK/cluster"
-cp "$ROOT"/cluster/{lanes,lib,prebuilt,test}.sh "$ROOT/cluster/prebuilt.txt" "$WORK/cluster"
+mkdir "$WORK"/{ci,cluster}
+cp "$ROOT"/ci/{lanes,test}.sh "$WORK/ci"
+cp "$ROOT"/cluster/{lib,prebuilt,test}.sh "$ROOT/cluster/prebuilt.txt" "$WORK/cluster"
 ln -s /bin/true "$WORK/cluster/setup.sh"
 mkfifo "$WORK/meeting"
-cat >"$WORK/cluster/stages.sh" <<'SCRIPT'
+cat >"$WORK/ci/stages.sh" <<'SCRIPT'
 SHORT=(build left last right) LONG=() ON_REQUEST=() BLOCKING=(build) DECLARED_SKIPS=()
 LANES=('left last' right)
 step() { [[ ${FAIL:-} != "$1" ]]; [[ ${SKIP:-} != "$1" ]] || skipped "$1" why; echo "the end of $1"; }
@@ -22,7 +23,7 @@ stage_left() { timeout 60 sh -c 'echo >meeting'; step left; }
 stage_right() { timeout 60 cat meeting; step right; }
 stage_last() { step last; exit 0; }
 SCRIPT
-script=$WORK/cluster/test.sh
+script=$WORK/ci/test.sh
 
 run 0 "$script"
 for stage in build left last right; do prints "the end of $stage"; done
@@ -41,6 +42,15 @@ good "a failed command or a skip in any lane fails the run"
 run 1 env FAIL=build "$script"
 prints 'left did not run'
 good "a failed build ends the run"
+
+run 1 env FAIL=last "$WORK/cluster/test.sh" last
+prints '✗ last'
+does_not_print 'the end of build'
+for forwarder in observe/check.sh observe/page/check.sh; do
+  run 0 "$ROOT/cluster/$forwarder" --help
+  prints "Usage: ci/$forwarder"
+done
+good "the scripts in cluster/ forward their arguments and exit codes"
 
 cd "$ROOT"
 selects() { run 0 test "$(programs_with "$1")" = "$2"; }

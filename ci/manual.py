@@ -33,7 +33,7 @@ BLOCK = re.compile(r"^((?:<!-- [^\n]* -->\n)*)```console\n(.*?)^```$", re.MULTIL
 ENDLESS = re.compile(r"quorate (tail|consume) |curl -N ")
 # Commands that would reach beyond the test's directory and clusters.
 OUTSIDE = re.compile(
-    r"\b(sudo|systemctl|docker|helm|kubectl|cargo|pip)\b|/etc/|/var/|cluster/|deploy/|:7\d\d\d\b|\b10\.0\."
+    r"\b(sudo|systemctl|docker|helm|kubectl|cargo|pip)\b|/etc/|/var/|\bci/|cluster/|deploy/|:7\d\d\d\b|\b10\.0\."
 )
 TIMEOUT_S = 60
 # Checked between pages, so that each cluster stops its own processes.

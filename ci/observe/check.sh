@@ -2,13 +2,13 @@
 # Checks the alert rules and runs their tests, with Prometheus's promtool.
 set -euo pipefail
 # shellcheck source=cluster/lib.sh
-source "$(dirname "${BASH_SOURCE[0]}")/../lib.sh"
+source "$(dirname "${BASH_SOURCE[0]}")/../../cluster/lib.sh"
 
 usage() {
   cat <<'TEXT'
-Usage: cluster/observe/check.sh [--optional]
+Usage: ci/observe/check.sh [--optional]
 
-Checks the alert rules in this folder and runs their tests. That needs promtool, which comes with
+Checks the alert rules in deploy/observe and runs their tests. That needs promtool, which comes with
 Prometheus. On Debian and Ubuntu, a missing one is unpacked from its package into a temporary folder.
 
   --optional  without promtool, say so and succeed

@@ -1,4 +1,4 @@
-# Runs stages, alone or side by side, and records how each ended; sourced by cluster/test.sh.
+# Runs stages, alone or side by side, and records how each ended; sourced by ci/test.sh.
 # shellcheck shell=bash
 #
 # For each stage, the folder $RESULTS gets NAME.log with its output, NAME.time with its elapsed, user and system

@@ -1,4 +1,4 @@
-# Builds and runs Rust tests; sourced by cluster/stages.sh.
+# Builds and runs Rust tests; sourced by ci/stages.sh.
 # shellcheck shell=bash
 
 # Tests of real nodes mostly wait, so more of them run at once than there are cores.
@@ -31,7 +31,7 @@ run_tests() {
 }
 
 nextest() {
-  "$PREBUILT_DIR/nextest/bin/cargo-nextest" nextest "$1" --config-file "$ROOT/cluster/nextest.toml" \
+  "$PREBUILT_DIR/nextest/bin/cargo-nextest" nextest "$1" --config-file "$ROOT/ci/nextest.toml" \
     --cargo-profile quick --cargo-quiet --locked --workspace "${@:2}"
 }
 
@@ -40,7 +40,7 @@ nextest() {
 # test_names FOLDER [FILE]: the names of the tests in a crate's folder, or in a crate of one file.
 test_names() (
   cd "$1" || exit
-  find "${2:-.}" -name '*.rs' -exec awk -v single="${2:-}" -f "$ROOT/cluster/test-names.awk" {} +
+  find "${2:-.}" -name '*.rs' -exec awk -v single="${2:-}" -f "$ROOT/ci/test-names.awk" {} +
 )
 
 # Prints a line "PACKAGE CARGO_OPTION NAME" for each test of the workspace, without compiling anything.

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """A node that only serves its status page, with the overview of one of the files in verdicts/.
 
-    cluster/observe/page/page_server.py warning      # then open the address that it prints
+    ci/observe/page/page_server.py warning      # then open the address that it prints
 
 In those files, "-12m" stands for the moment 12 minutes before the start, and {-12m} in a text for its time in
 UTC. A series of the history is a list of [moment, value]: straight lines between them, with some noise; null

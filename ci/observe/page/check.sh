@@ -2,12 +2,12 @@
 # Tests a node's status page and the gateway's console in Chromium.
 set -euo pipefail
 # shellcheck source=cluster/lib.sh
-source "$(dirname "${BASH_SOURCE[0]}")/../../lib.sh"
+source "$(dirname "${BASH_SOURCE[0]}")/../../../cluster/lib.sh"
 
 usage() {
   cat <<'TEXT'
-Usage: cluster/observe/page/check.sh [--install] [--optional]
-       cluster/observe/page/check.sh --pictures
+Usage: ci/observe/page/check.sh [--install] [--optional]
+       ci/observe/page/check.sh --pictures
 
 Opens the status page in a headless Chromium, with each of the verdicts in verdicts/, and tests what it
 shows, at 320 px, in light and dark, when the node falls silent, and by keyboard. Nothing but a small server
@@ -48,7 +48,7 @@ fi
 
 # run SCRIPT PICTURE
 run() {
-  local script=$ROOT/cluster/observe/page/$1 picture=$ROOT/docs/pictures/$2
+  local script=$ROOT/ci/observe/page/$1 picture=$ROOT/docs/pictures/$2
   if [[ $pictures == yes ]]; then
     python3 "$script" --picture "$picture"
     pngquant --force --strip --nofs --output "$picture" 64 "$picture"

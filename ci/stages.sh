@@ -1,11 +1,11 @@
-# The stages of cluster/test.sh; sourced, not run. Stage NAME is the function stage_NAME.
+# The stages of ci/test.sh; sourced, not run. Stage NAME is the function stage_NAME.
 # shellcheck shell=bash
 #
 # The stage `build` compiles everything first, so nothing is compiled while tests that depend on time run. A check
 # that this machine can't run calls `skipped`. A download that fails is a failure.
 
-# shellcheck source=cluster/rust-tests.sh
-source "$ROOT/cluster/rust-tests.sh"
+# shellcheck source=ci/rust-tests.sh
+source "$ROOT/ci/rust-tests.sh"
 
 # The quickest failure first.
 SHORT=(format scripts python-lints alerts lints build rust go python typescript conformance kafka manual faults
@@ -87,18 +87,18 @@ stage_format() {
 
 stage_scripts() {
   if apt_install shellcheck:shellcheck; then
-    shellcheck --external-sources .ci/run .ci/*.sh cluster/{lanes,prebuilt,rust-tests}.sh ci/test-deps/check.sh \
-      cluster/tests/scripts/*.sh
+    shellcheck --external-sources .ci/run .ci/*.sh ci/{lanes,rust-tests}.sh ci/test-deps/check.sh \
+      ci/tests/*.sh cluster/{prebuilt,test}.sh {ci,cluster}/observe/{,page/}check.sh
   else
     skipped shellcheck 'it is not installed (Debian: shellcheck)'
   fi
   local script
-  for script in cluster/tests/scripts/*.sh; do [[ ! -x $script ]] || "$script"; done
+  for script in ci/tests/*.sh; do [[ ! -x $script ]] || "$script"; done
 }
 
 stage_python_lints() { client/python/lint.sh; }
 
-stage_alerts() { cluster/observe/check.sh --optional; }
+stage_alerts() { ci/observe/check.sh --optional; }
 
 stage_lints() {
   cargo clippy --version >/dev/null 2>&1 || rustup component add clippy
@@ -164,7 +164,7 @@ stage_kafka() {
 stage_manual() {
   apt_install python3:python3 curl:curl openssl:openssl kcat:kcat ||
     { skipped manual "it needs python3, curl, openssl and kcat"; return; }
-  in_memory with_programs cluster/manual.py
+  in_memory with_programs ci/manual.py
 }
 
 # fault_suite ARGUMENTS...: its exit code 254 means that a fault is impossible here, or that the arguments are wrong.
@@ -233,7 +233,7 @@ stage_kafka_clients() { with_programs services/kafka/clients/check.sh; }
 stage_kafka_faults() { with_programs jepsen/kafka.sh; }
 
 stage_browser() {
-  with_programs cluster/observe/page/check.sh --install --optional
+  with_programs ci/observe/page/check.sh --install --optional
   with_programs client/typescript/check.sh --browser
 }
 

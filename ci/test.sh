@@ -1,20 +1,20 @@
 #!/usr/bin/env bash
-# Runs stages of tests (cluster/stages.sh), and reports what passed, failed and was skipped. CI runs this (.ci/run).
+# Runs stages of tests (ci/stages.sh), and reports what passed, failed and was skipped. CI runs this (.ci/run).
 set -euo pipefail
 export QUORATE_BUILD_PROFILE=quick
 unset QUORATE_BIN_DIR
 # shellcheck source=cluster/lib.sh
-source "$(dirname "${BASH_SOURCE[0]}")/lib.sh"
-# shellcheck source=cluster/stages.sh
-source "$ROOT/cluster/stages.sh"
-# shellcheck source=cluster/lanes.sh
-source "$ROOT/cluster/lanes.sh"
+source "$(dirname "${BASH_SOURCE[0]}")/../cluster/lib.sh"
+# shellcheck source=ci/stages.sh
+source "$ROOT/ci/stages.sh"
+# shellcheck source=ci/lanes.sh
+source "$ROOT/ci/lanes.sh"
 
 usage() {
   cat <<TEXT
-Usage: cluster/test.sh [STAGE...]           the short tier, which CI runs; fixed seeds
-       cluster/test.sh --full [STAGE...]    the short and the long tier; fresh seeds
-       cluster/test.sh FILTER               the Rust tests whose names contain FILTER; takes cargo test's options
+Usage: ci/test.sh [STAGE...]           the short tier, which CI runs; fixed seeds
+       ci/test.sh --full [STAGE...]    the short and the long tier; fresh seeds
+       ci/test.sh FILTER               the Rust tests whose names contain FILTER; takes cargo test's options
 
 Each stage can run alone, and installs and builds what it needs. Nothing is retried. With a FILTER, only the test
 programs that have such a test are built.
@@ -33,10 +33,10 @@ Environment:
   QUORATE_PREBUILT     "no" compiles RocksDB and does without nextest, even where micromamba is installed [yes]
 
 Examples:
-  cluster/test.sh lints rust
-  cluster/test.sh service::tls
-  cluster/test.sh --full upgrades mutants
-  CI=true QUORATE_ALLOW_SKIPS=mount,netns cluster/test.sh
+  ci/test.sh lints rust
+  ci/test.sh service::tls
+  ci/test.sh --full upgrades mutants
+  CI=true QUORATE_ALLOW_SKIPS=mount,netns ci/test.sh
 
 Exit codes: 0 passed, 1 a stage failed or a skip was not declared, 2 wrong arguments.
 TEXT

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # When the scripts use a prebuilt RocksDB. A stand-in for micromamba writes the records of a real installation.
 set -euo pipefail
-# shellcheck source=cluster/tests/scripts/expect.sh
+# shellcheck source=ci/tests/expect.sh
 source "$(dirname "${BASH_SOURCE[0]}")/expect.sh"
 unset ROCKSDB_LIB_DIR QUORATE_PREBUILT CARGO_TARGET_DIR
 

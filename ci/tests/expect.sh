@@ -1,7 +1,7 @@
 # Assertions for the tests of our build scripts; sourced, not run.
 # shellcheck shell=bash
 # shellcheck source=cluster/lib.sh
-source "$(dirname "${BASH_SOURCE[0]}")/../../lib.sh"
+source "$(dirname "${BASH_SOURCE[0]}")/../../cluster/lib.sh"
 
 WORK=$(mktemp -d)
 trap 'rm -rf -- "$WORK"' EXIT
