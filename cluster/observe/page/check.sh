@@ -1,0 +1,3 @@
+#!/usr/bin/env bash
+# Forwards to ci/observe/page/check.sh, because the manuals of releases name this path.
+exec "$(dirname "${BASH_SOURCE[0]}")/../../../ci/observe/page/check.sh" "$@"
