@@ -40,11 +40,41 @@ impl Node {
         settings: &str,
         all: &[Self],
     ) -> String {
-        let Self { id, client, peer, http, .. } = self;
         let mut text = format!(
             "cluster_id = \"{cluster_id}\"  # the same on every node\n\
-             node_id = {id}  # unique; never use it again if this disk is lost\n\
-             data_dir = {}\n\
+             node_id = {}  # unique; never use it again if this disk is lost\n",
+            self.id,
+        );
+        text += &self.local_settings(data_dir, settings);
+        text += "\n# All nodes; the same list in every file.";
+        for Self { id, advertise_client, advertise_peer, .. } in all {
+            write!(
+                text,
+                "\n[[nodes]]\nid = {id}\npeer = \"{advertise_peer}\"\nclient = \"{advertise_client}\"\n"
+            )
+            .expect("a String takes all");
+        }
+        text
+    }
+
+    /// The text of its file if it joins by name, through the client addresses in `join`.
+    pub(crate) fn config_by_name(
+        &self,
+        name: &str,
+        join: &[String],
+        data_dir: &Path,
+        settings: &str,
+    ) -> String {
+        let join: Vec<String> = join.iter().map(|address| toml_string(address)).collect();
+        let rest = self.local_settings(data_dir, settings);
+        format!("name = {}\njoin = [{}]\n{rest}", toml_string(name), join.join(", "))
+    }
+
+    /// The lines that don't depend on how the node becomes a member.
+    fn local_settings(&self, data_dir: &Path, settings: &str) -> String {
+        let Self { client, peer, http, .. } = self;
+        let mut text = format!(
+            "data_dir = {}\n\
              {}\n\
              \n\
              [listen]\n\
@@ -60,14 +90,6 @@ impl Node {
             if advertised != listens {
                 writeln!(text, "advertise_{key} = \"{advertised}\"").expect("a String takes all");
             }
-        }
-        text += "\n# All nodes; the same list in every file.";
-        for Self { id, advertise_client, advertise_peer, .. } in all {
-            write!(
-                text,
-                "\n[[nodes]]\nid = {id}\npeer = \"{advertise_peer}\"\nclient = \"{advertise_client}\"\n"
-            )
-            .expect("a String takes all");
         }
         text
     }

@@ -6,21 +6,15 @@
 use std::{io, net::Ipv4Addr, time::Duration};
 
 use tokio::{
-    io::{AsyncReadExt as _, AsyncWriteExt as _},
-    net::{
-        TcpListener, TcpStream,
-        tcp::{ReadHalf, WriteHalf},
-    },
-    sync::{mpsc, watch},
+    net::{TcpListener, TcpStream},
+    sync::watch,
     task::JoinSet,
-    time::{Instant, sleep_until},
 };
+
+use crate::forward::{self, Direction, Policy, Transit};
 
 /// A node listens this far above the port that it advertises: between the client ports and the peer ports.
 const DIRECT_ABOVE: u16 = 50;
-const CHUNK_BYTES: usize = 256 * 1024;
-/// For each direction of a connection. The flow control of HTTP/2 is reached first.
-const CHUNKS_IN_FLIGHT: usize = 4096;
 
 /// The state of the path. Data that is held back arrives when the state changes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -33,11 +27,11 @@ pub enum Route {
     Cut,
 }
 
-/// See the module. It ends when it is dropped.
+/// The proxies in front of all nodes. They end when this is dropped.
 #[derive(Debug)]
 pub struct Relay {
     route: watch::Sender<Route>,
-    _listeners: JoinSet<io::Result<()>>,
+    _listeners: JoinSet<()>,
 }
 
 impl Relay {
@@ -46,11 +40,12 @@ impl Relay {
     /// # Errors
     /// A port is in use.
     pub async fn start(first_port: u16, count: u16) -> io::Result<Self> {
-        let (route, mut listeners) =
-            (watch::Sender::new(Route::Open(Duration::ZERO)), JoinSet::new());
+        let route = watch::Sender::new(Route::Open(Duration::ZERO));
+        let mut listeners = JoinSet::new();
         for port in first_port..first_port + count {
             let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, port)).await?;
-            listeners.spawn(listen(listener, Self::direct_port(port), route.subscribe()));
+            let path = Path { to: Self::direct_port(port), route: route.subscribe() };
+            listeners.spawn(forward::serve(listener, move |client, _| path.clone().carry(client)));
         }
         Ok(Self { route, _listeners: listeners })
     }
@@ -76,63 +71,49 @@ impl Relay {
     }
 }
 
-async fn listen(listener: TcpListener, to: u16, route: watch::Receiver<Route>) -> io::Result<()> {
-    let mut connections = JoinSet::new();
-    loop {
-        // After any error, both ends see their connection closed.
-        while connections.try_join_next().is_some() {}
-        connections.spawn(carry(listener.accept().await?.0, to, route.clone()));
+/// The path to one node.
+#[derive(Clone)]
+struct Path {
+    to: u16,
+    route: watch::Receiver<Route>,
+}
+
+impl Path {
+    async fn carry(self, client: TcpStream) -> io::Result<()> {
+        let node = TcpStream::connect((Ipv4Addr::LOCALHOST, self.to)).await?;
+        forward::carry(client, node, &self).await
     }
 }
 
-async fn carry(mut client: TcpStream, to: u16, route: watch::Receiver<Route>) -> io::Result<()> {
-    let mut node = TcpStream::connect((Ipv4Addr::LOCALHOST, to)).await?;
-    client.set_nodelay(true)?;
-    node.set_nodelay(true)?;
-    let ((from_client, to_client), (from_node, to_node)) = (client.split(), node.split());
-    // HTTP/2 doesn't use half-closed connections.
-    tokio::select! {
-        ended = pump(from_client, to_node, &route, |route| *route != Route::Cut) => ended,
-        ended = pump(from_node, to_client, &route, |route| matches!(route, Route::Open(_))) => ended,
-    }
-}
+impl Policy for Path {
+    const CHUNK_BYTES: usize = 256 * 1024;
+    /// The flow control of HTTP/2 is reached first.
+    const CHUNKS_IN_FLIGHT: usize = 4096;
 
-async fn pump(
-    mut from: ReadHalf<'_>,
-    mut to: WriteHalf<'_>,
-    route: &watch::Receiver<Route>,
-    passes: fn(&Route) -> bool,
-) -> io::Result<()> {
-    let (queue, mut in_flight) = mpsc::channel(CHUNKS_IN_FLIGHT);
-    let read = async move {
-        let mut buffer = vec![0; CHUNK_BYTES];
-        while let count @ 1.. = from.read(&mut buffer).await? {
-            let delay = match *route.borrow() {
-                Route::Open(round_trip) => round_trip / 2,
-                Route::OneWay | Route::Cut => Duration::ZERO,
-            };
-            let chunk = (Instant::now() + delay, buffer[..count].to_vec());
-            queue.send(chunk).await.map_err(io::Error::other)?;
+    fn transit(&self, _length: usize) -> Transit {
+        match *self.route.borrow() {
+            Route::Open(round_trip) => Transit { latency: round_trip / 2, ..Transit::default() },
+            Route::OneWay | Route::Cut => Transit::default(),
         }
-        io::Result::Ok(())
-    };
-    let write = async {
-        let mut route = route.clone();
-        while let Some((due, bytes)) = in_flight.recv().await {
-            // Even a timer that is due may take a millisecond.
-            if due > Instant::now() {
-                sleep_until(due).await;
-            }
-            route.wait_for(passes).await.map(drop).map_err(io::Error::other)?;
-            to.write_all(&bytes).await?;
-        }
-        io::Result::Ok(())
-    };
-    tokio::try_join!(read, write).map(drop)
+    }
+
+    async fn admit(&self, direction: Direction, _chunk: &[u8]) -> bool {
+        let passes = |route: &Route| match route {
+            Route::Open(_) => true,
+            Route::OneWay => direction == Direction::Requests,
+            Route::Cut => false,
+        };
+        self.route.clone().wait_for(passes).await.is_ok()
+    }
 }
 
 #[cfg(test)]
 mod tests {
+    use tokio::{
+        io::{AsyncReadExt as _, AsyncWriteExt as _},
+        time::Instant,
+    };
+
     use super::*;
     use crate::Ports;
 
