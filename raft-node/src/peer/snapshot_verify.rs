@@ -23,7 +23,7 @@ const LONGEST_PAUSE: Duration = Duration::from_secs(20);
 
 /// Checks the complete snapshot in `dir`. Blocks.
 pub(super) fn verify(dir: &Path) -> Result<(), ReceiveError> {
-    if planted::is("snapshot_not_verified") {
+    if planted::is("snapshot_not_verified") || planted::is("move_without_verification") {
         return Ok(());
     }
     match inspection::verify(dir) {

@@ -6,6 +6,7 @@ use std::{sync::Arc, time::Duration};
 use quorate_proto::raft::v1::{GroupReport, MoveStep, NodeReport, PlacementCall, ReplicaReport};
 use quorate_state_machine::{
     command::SplitStep,
+    planted,
     split::Phase,
     types::{GroupId, LogIndex},
 };
@@ -169,6 +170,9 @@ impl Placement {
 
     /// Holds back a step that drops a voter or a read replica without a successor.
     async fn verify_remaining(&self, group: &Group, step: MoveStep) -> anyhow::Result<()> {
+        if planted::is("move_without_verification") {
+            return Ok(());
+        }
         let members = group.members();
         let Some(leaving) = members.nodes.get(&step.remove) else { return Ok(()) };
         let was_arriving = !leaving.voter && leaving.placed.is_some_and(|placed| placed.as_voter);

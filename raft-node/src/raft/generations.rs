@@ -112,6 +112,16 @@ pub fn switch_to(dir: &Path, state: &Path) -> io::Result<()> {
     durable::replace(&dir.join(CURRENT), format!("{name}\n").as_bytes())
 }
 
+/// A planted fault: [`switch_to`] without its syncs.
+///
+/// On ext4, a missing sync of a directory rarely shows, because any later commit of the journal
+/// includes the names. The content of a new file stays in the page cache until it is written back.
+#[cfg(feature = "planted")]
+pub(super) fn switch_without_sync(dir: &Path, state: &Path) -> io::Result<()> {
+    let name = state.file_name().and_then(|n| n.to_str()).expect("generations have plain names");
+    fs::write(dir.join(CURRENT), format!("{name}\n"))
+}
+
 fn next_state(dir: &Path) -> io::Result<PathBuf> {
     let last = numbered(dir, STATE_PREFIX)?.last().map_or(0, |(n, _)| *n);
     Ok(dir.join(format!("{STATE_PREFIX}{}", last + 1)))

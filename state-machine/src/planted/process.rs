@@ -46,6 +46,9 @@ pub const FAULTS: &[(&str, &str)] = &[
     ("drain_counts_no_voters", "a node is drained whoever else is missing"),
     ("key_condition_outside_apply", "a key condition is checked before the append is ordered"),
     ("scan_offset_from_later_index", "a scan reports the offset of a later state than its rows"),
+    ("split_without_sync", "a split doesn't sync the file that names the child's state"),
+    ("move_without_verification", "a move drops a replica although no other copy was verified"),
+    ("stalled_leader_stays", "a leader whose disk hangs keeps its leadership"),
 ];
 
 static FAULT: OnceLock<&'static str> = OnceLock::new();

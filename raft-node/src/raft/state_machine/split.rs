@@ -76,7 +76,9 @@ impl GroupState {
             fs::rename(&unfinished, &dir)?;
             crate::crash_point!("split.forked");
         }
-        sync_dir(dir.parent().expect("a group's directory is inside the data directory"))?;
+        if !planted::is("split_without_sync") {
+            sync_dir(dir.parent().expect("a group's directory is inside the data directory"))?;
+        }
         Ok(())
     }
 
@@ -93,6 +95,10 @@ impl GroupState {
         adopt(&copy)?;
         copy.flush().map_err(io::Error::other)?;
         drop(copy);
+        #[cfg(feature = "planted")]
+        if planted::is("split_without_sync") {
+            return generations::switch_without_sync(dir, &state);
+        }
         sync_dir(&state)?;
         generations::switch_to(dir, &state)
     }
