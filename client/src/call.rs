@@ -11,6 +11,7 @@ use quorate_proto::v1 as wire;
 
 use crate::{
     append::AckLevel,
+    backoff::Backoff,
     client::{Client, Shared},
     consistency::{Consistency, Level, OnUnmet},
     errors::{Effect, Error, ErrorKind, Result},
@@ -234,7 +235,7 @@ impl Client {
         };
         match call.requested {
             Some(requested) if elsewhere(requested) => {
-                ATTEMPT_TIMEOUT.min(CATCH_UP.saturating_mul(1 << number.min(8)))
+                Backoff::new(CATCH_UP, ATTEMPT_TIMEOUT).doubled(number)
             }
             _ => ATTEMPT_TIMEOUT,
         }

@@ -82,7 +82,7 @@
 //! | module | content |
 //! |---|---|
 //! | `client`, `call` | settings; the loop of attempts behind every call |
-//! | `retry`, `routing` | whether, when and where to try again; which node leads |
+//! | `retry`, `backoff`, `routing` | whether, when and where to try again; which node leads |
 //! | `replicas`, `hedge` | which replica a read goes to; second attempts for slow reads |
 //! | `transport`, `runtime` | the seams to the network, and to tasks and time |
 //! | `security` | which nodes the client trusts, and how it authenticates |
@@ -109,6 +109,7 @@ mod append;
 mod arrival;
 mod attributes;
 mod available;
+mod backoff;
 mod batch;
 mod bookmark;
 mod borrowed;
@@ -157,6 +158,7 @@ pub use admin::{
 pub use append::{AckLevel, AppendOptions, AppendPart, Appended, IntoBatch, Receipt};
 pub use attributes::{Attributes, attributes_of};
 pub use available::AvailableLogs;
+pub use backoff::Backoff;
 pub use batch::{
     Batch, BatchBuilder, MAX_BATCH_BYTES, MAX_BATCH_RECORDS, MAX_HEADER_BYTES, MAX_HEADERS,
     MAX_KEY_BYTES, MAX_RECORD_BYTES, Record, RecordDetails,

@@ -13,6 +13,7 @@
 use std::time::Duration;
 
 use crate::{
+    backoff::{Backoff, jittered},
     consistency::{Consistency, Level},
     runtime::Instant,
     transport::Endpoint,
@@ -352,8 +353,8 @@ impl Replicas {
     ) {
         let Some(replica) = self.get(endpoint) else { return };
         replica.failures += 1;
-        let doubled = EJECTED.saturating_mul(1 << (replica.failures - 1).min(16)).min(EJECTED_MAX);
-        let until = now + doubled.mul_f64(0.5 + random.clamp(0.0, 1.0) / 2.0);
+        let doubled = Backoff::new(EJECTED, EJECTED_MAX).doubled(replica.failures - 1);
+        let until = now + jittered(doubled, random);
         replica.ejection = Some(Ejection { why, until, requested: requested.clone() });
     }
 

@@ -3,7 +3,10 @@
 
 use std::time::Duration;
 
-use crate::errors::{Effect, Error, ErrorKind};
+use crate::{
+    backoff::Backoff,
+    errors::{Effect, Error, ErrorKind},
+};
 
 /// The pauses between the attempts of a call. Each pause is a random part of a bound, which starts
 /// at `initial_backoff` and doubles up to `max_backoff`. [`ClientBuilder::request_timeout`] limits
@@ -119,9 +122,8 @@ impl RetryPolicy {
     /// Brooker, "Exponential Backoff And Jitter"). `random`: a random number from 0 to 1.
     #[must_use]
     pub fn backoff(&self, attempt: u32, random: f64) -> Duration {
-        let doubled =
-            self.initial_backoff.saturating_mul(1_u32.checked_shl(attempt).unwrap_or(u32::MAX));
-        doubled.min(self.max_backoff).mul_f64(random.clamp(0.0, 1.0))
+        let bound = Backoff::new(self.initial_backoff, self.max_backoff).doubled(attempt);
+        bound.mul_f64(random.clamp(0.0, 1.0))
     }
 }
 

@@ -24,10 +24,11 @@
 //! | `observe` | metrics, log lines, exit codes, and the HTTP port |
 //! | `connections`, `log_store` | incoming connections and their limits; the Raft log on disk |
 //! | `disk` | free space, the reserve, and what happens when a disk is full |
-//! | `advice`, `budget`, `clock`, `crash`, `durable`, `layout`, `member`, `runtime` | what many modules need |
+//! | `advice`, `backoff`, `budget`, `clock`, `crash`, `durable`, `layout`, `member`, `runtime` | what many modules need |
 mod advice;
 pub mod alarms;
 pub mod api;
+mod backoff;
 mod budget;
 mod certificates;
 pub mod cli;

@@ -15,7 +15,7 @@ use super::{
     store::Store,
 };
 use crate::{
-    Acknowledgement, AppendOptions, AppendPart, Appended, ClaimOptions, Claimed, Client,
+    Acknowledgement, AppendOptions, AppendPart, Appended, Backoff, ClaimOptions, Claimed, Client,
     Consistency, CursorMode, CursorPlace, Effect, Error, ErrorKind, ProducerId, runtime,
 };
 
@@ -32,7 +32,7 @@ pub struct Deliverer {
     producer: (ProducerId, u64),
     /// 0 once the log was full: a single batch may fit where several never do.
     append_bytes: u64,
-    pause: Duration,
+    backoff: Backoff,
     recover: bool,
 }
 
@@ -63,7 +63,7 @@ impl Deliverer {
             claim: new_claim(),
             producer,
             append_bytes: APPEND_BYTES,
-            pause: FIRST_PAUSE,
+            backoff: Backoff::new(FIRST_PAUSE, LONGEST_PAUSE),
             recover,
         }
     }
@@ -82,7 +82,7 @@ impl Deliverer {
                 .await;
             match self.step().await {
                 Ok(()) => {
-                    self.pause = FIRST_PAUSE;
+                    self.backoff.reset();
                     self.shared.status.send_modify(|status| status.waiting = None);
                 }
                 Err(OutboxError::Refused(error)) if is_temporary(&error) => self.wait(error).await,
@@ -100,8 +100,7 @@ impl Deliverer {
     }
 
     async fn wait(&mut self, error: Error) {
-        let pause = self.pause.mul_f64(0.5 + runtime::random() / 2.0).max(error.retry_after());
-        self.pause = (self.pause * 2).min(LONGEST_PAUSE);
+        let pause = self.backoff.next_pause(runtime::random()).max(error.retry_after());
         self.shared.status.send_modify(|status| status.waiting = Some(error));
         runtime::sleep(pause).await;
     }

@@ -25,6 +25,7 @@ use tokio::sync::{OwnedSemaphorePermit, oneshot};
 
 use crate::{
     append::{Appended, Receipt},
+    backoff::Backoff,
     batch::{Batch, MAX_BATCH_RECORDS},
     errors::{Effect, Error, ErrorKind, Result},
     runtime::{Instant, Moment},
@@ -402,7 +403,7 @@ pub(super) fn answer_timeout(in_a_row: u32) -> Duration {
     const FIRST: Duration = Duration::from_secs(3);
     /// As long as a node waits for a quorum.
     const LAST: Duration = Duration::from_secs(30);
-    FIRST.saturating_mul(1_u32.checked_shl(in_a_row).unwrap_or(u32::MAX)).min(LAST)
+    Backoff::new(FIRST, LAST).doubled(in_a_row)
 }
 
 #[cfg(test)]

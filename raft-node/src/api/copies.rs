@@ -27,11 +27,12 @@ use super::{
     errors::ApiError,
 };
 use crate::{
-    member::NodeId, observe::metrics::Name, raft::group::Role, replicas::Replica, runtime,
+    backoff::Backoff, member::NodeId, observe::metrics::Name, raft::group::Role, replicas::Replica,
+    runtime,
 };
 
-/// The first and the longest pause between checks of the replicas.
-const PAUSE: [Duration; 2] = [Duration::from_millis(1), Duration::from_millis(20)];
+/// The pauses between checks of the replicas.
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(1), Duration::from_millis(20));
 
 /// This many checks of the voters run immediately after each change in the group. A voter that is
 /// still missing after that is slow, and the many callers waiting for it must not all wake at every
@@ -74,10 +75,6 @@ struct Wait<'a> {
     seal: Option<LogIndex>,
     /// Members that have reported the entry as applied: since all have the seal, once there is one.
     applied: Mutex<BTreeSet<NodeId>>,
-}
-
-fn pauses() -> impl Iterator<Item = Duration> {
-    std::iter::successors(Some(PAUSE[0]), |pause| Some((*pause * 2).min(PAUSE[1])))
 }
 
 impl Wait<'_> {
@@ -131,7 +128,7 @@ impl Wait<'_> {
 
     /// Asks a member until it has applied the entry.
     async fn ask(&self, node: NodeId) {
-        for pause in pauses() {
+        for pause in BACKOFF.pauses() {
             if self.context.peer_facts.has_applied(self.replica.group(), node, self.index).await {
                 self.applied.lock().insert(node);
                 return;
@@ -157,7 +154,7 @@ impl Wait<'_> {
 
     /// Waits until nothing is missing, or this node can't tell any more.
     async fn settled(&mut self) -> Missing {
-        let mut looks = pauses().enumerate();
+        let mut looks = BACKOFF.pauses().enumerate();
         loop {
             let (look, pause) = looks.next().expect("the pauses don't end");
             let change = self.replica.group().next_change();
@@ -175,7 +172,7 @@ impl Wait<'_> {
                 Missing::Seal => {
                     self.seal = self.propose_seal().await;
                     match self.seal {
-                        Some(_) => looks = pauses().enumerate(),
+                        Some(_) => looks = BACKOFF.pauses().enumerate(),
                         None => runtime::sleep(pause).await,
                     }
                 }

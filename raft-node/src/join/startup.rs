@@ -17,6 +17,7 @@ use super::{
     introduction::Introduction,
 };
 use crate::{
+    backoff::Backoff,
     certificates::{self, Security},
     config::{Config, Node},
     listen::{self, ReservedPorts},
@@ -30,8 +31,8 @@ use crate::{
     runtime,
 };
 
-/// The first and the longest pause between rounds; it doubles each time.
-const PAUSES: [Duration; 2] = [Duration::from_millis(200), Duration::from_secs(2)];
+/// The pauses between rounds.
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(200), Duration::from_secs(2));
 
 /// Time between log lines while the reason stays the same.
 const REMIND: Duration = Duration::from_secs(60);
@@ -137,7 +138,7 @@ async fn search(
     // If they can't be read, `may_create` says so.
     let remembered = remembered::read(config).unwrap_or_default().into_iter().map(|n| n.client);
     addresses.extend(remembered.filter(|at| may_create.is_err() && !config.join.contains(at)));
-    let mut pause = PAUSES[0];
+    let mut backoff = BACKOFF;
     let mut logged: Option<(String, runtime::Instant)> = None;
     loop {
         let mut answers = BTreeMap::new();
@@ -169,8 +170,7 @@ async fn search(
             logged = Some((words, runtime::now()));
         }
         introduction.waits_for(why);
-        runtime::sleep(pause).await;
-        pause = (pause * 2).min(PAUSES[1]);
+        runtime::sleep(backoff.next_pause()).await;
     }
 }
 

@@ -22,6 +22,7 @@ use tonic::Request;
 
 use crate::{
     alarms::Monitor,
+    backoff::Backoff,
     config::{Config, Node},
     disk::reserve::Reserve,
     member::{NodeAddress, NodeId},
@@ -48,7 +49,10 @@ const CALL: Duration = Duration::from_secs(2);
 pub(super) const PAUSE: Duration = Duration::from_secs(5);
 
 /// Pause after the first round in which a node was down; it doubles with each further round.
-const SHORT_PAUSE: Duration = Duration::from_millis(200);
+const SHORT_PAUSE: Duration = Duration::from_millis(400);
+
+/// How long a changed members list may take to be published.
+const PUBLISH_DELAY: Duration = Duration::from_millis(20);
 
 /// A start raises its number each time this has passed, so that older backups are recognised.
 const RENEW: Duration = Duration::from_secs(30);
@@ -103,14 +107,14 @@ impl Neighbours {
             }
             // The list may be published a moment after the change.
             let _ = runtime::timeout(PAUSE, changed).await;
-            runtime::sleep(SHORT_PAUSE / 10).await;
+            runtime::sleep(PUBLISH_DELAY).await;
         }
     }
 
     async fn keep_in_touch(&self) {
         // Addresses of nodes that other nodes have reported.
         let mut reported = BTreeMap::new();
-        let mut pause = SHORT_PAUSE;
+        let mut backoff = Backoff::new(SHORT_PAUSE, PAUSE);
         let mut renewed = runtime::now();
         loop {
             if renewed.elapsed() >= RENEW {
@@ -122,15 +126,14 @@ impl Neighbours {
                 reported.extend(answer.whereabouts.iter().cloned());
             }
             let followed = self.follow(&round.answers).await;
-            pause = match round.missing || !followed {
-                true => (pause * 2).min(PAUSE),
-                false => PAUSE,
-            };
+            if followed && !round.missing {
+                backoff.skip_to_longest();
+            }
             tokio::select! {
-                () = runtime::sleep(pause) => {}
-                () = self.client.new_start() => pause = SHORT_PAUSE,
+                () = runtime::sleep(backoff.next_pause()) => {}
+                () = self.client.new_start() => backoff.reset(),
                 // Leaders have to know at once.
-                () = self.reserve.changed() => pause = SHORT_PAUSE,
+                () = self.reserve.changed() => backoff.reset(),
             }
         }
     }

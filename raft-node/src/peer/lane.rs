@@ -18,7 +18,10 @@ use tokio_util::sync::CancellationToken;
 use tonic::{Status, Streaming, transport::Channel};
 
 use super::{channel::Target, options::PeerOptions, stats::PeerStats, transport::TransportError};
-use crate::runtime::{self, Instant};
+use crate::{
+    backoff::Backoff,
+    runtime::{self, Instant},
+};
 
 /// What differs between lanes.
 pub(super) trait LaneKind: Send + Sync + 'static {
@@ -225,7 +228,7 @@ impl<K: LaneKind> Shared<K> {
 
     fn pause(&self, failures: u32) -> Duration {
         let (first, longest) = self.options.reconnect_backoff;
-        first.saturating_mul(1 << failures.min(10)).min(longest)
+        Backoff::new(first, longest).doubled(failures)
     }
 }
 

@@ -6,11 +6,10 @@ use std::{collections::BTreeMap, time::Duration};
 use quorate_proto::admin::v1::PlacementMap;
 
 use super::plan::FailedTarget;
-use crate::{member::NodeId, runtime::Instant};
+use crate::{backoff::Backoff, member::NodeId, runtime::Instant};
 
 /// The pause before a target is tried again. It doubles with each failure, up to the longest.
-const FIRST_PAUSE: Duration = Duration::from_secs(10);
-const LONGEST_PAUSE: Duration = Duration::from_secs(160);
+const BACKOFF: Backoff = Backoff::new(Duration::from_secs(10), Duration::from_secs(160));
 
 /// A target's failures are forgotten when it has not been tried for this long.
 const REMEMBER_FOR: Duration = Duration::from_secs(600);
@@ -30,7 +29,7 @@ pub(super) struct Setbacks(BTreeMap<(u32, NodeId), Setback>);
 impl Setbacks {
     pub fn note(&mut self, group: u32, to: NodeId, why: &str, now: Instant) {
         let before = self.failures(group, to);
-        let pause = FIRST_PAUSE.saturating_mul(2_u32.saturating_pow(before)).min(LONGEST_PAUSE);
+        let pause = BACKOFF.doubled(before);
         let text = format!("the move of group {group} to node {to} was given up: {why}");
         self.0.insert((group, to), Setback { failures: before + 1, retry_at: now + pause, text });
     }

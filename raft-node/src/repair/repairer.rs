@@ -19,6 +19,7 @@ use super::{
     Repair, RepairError, advice_on_loss, findings::Subject, replacement, sources::Sources,
 };
 use crate::{
+    backoff::Backoff,
     raft::{
         inspection::{self, PAGE_BYTES},
         log_storage::RaftLog,
@@ -50,7 +51,7 @@ struct Repairer<L> {
     open: Vec<Damage>,
     store: Weak<OpenState>,
     next_attempt: Instant,
-    pause: Duration,
+    backoff: Backoff,
     /// The records for which the last attempt has found no copy.
     lost: Option<LogRange>,
     /// Whether apply was waiting in the last round.
@@ -73,7 +74,7 @@ impl Repair {
             log,
             open: Vec::new(),
             next_attempt: runtime::now(),
-            pause: CHECK_EVERY,
+            backoff: Backoff::new(CHECK_EVERY, LONGEST_PAUSE),
             lost: None,
             blocked_apply: false,
         };
@@ -110,8 +111,7 @@ impl<L: RaftLog> Repairer<L> {
             self.open.clone().iter().for_each(|damage| self.blocked(damage, &error));
         }
         // An attempt that copies a large state before it fails must not keep the disk busy.
-        self.next_attempt = runtime::now() + self.pause.max(began.elapsed() * 4);
-        self.pause = (self.pause * 2).min(LONGEST_PAUSE);
+        self.next_attempt = runtime::now() + self.backoff.next_pause().max(began.elapsed() * 4);
     }
 
     /// Whether apply has begun to wait, or the lost records were trimmed.
@@ -154,7 +154,7 @@ impl<L: RaftLog> Repairer<L> {
         self.repair.findings.found(&self.subject(&damage), &damage.error);
         self.open.push(damage);
         self.next_attempt = runtime::now();
-        self.pause = CHECK_EVERY;
+        self.backoff.reset();
     }
 
     fn subject(&self, damage: &Damage) -> Subject {
@@ -168,7 +168,7 @@ impl<L: RaftLog> Repairer<L> {
         let mut why = error.summary();
         if let RepairError::NoCopy(lost) = error {
             self.lost = Some(lost.clone());
-            if self.pause >= ADVISE_AT {
+            if self.backoff.peek() >= ADVISE_AT {
                 why = format!("{why}. {}", advice_on_loss(lost));
             }
         }

@@ -6,12 +6,12 @@ use futures::{
     FutureExt,
     future::{Either, select},
 };
-use quorate_client::ErrorKind;
+use quorate_client::{Backoff, ErrorKind};
 use tokio::time::sleep;
 
 use crate::{
     Error, Event, Mirror, Result,
-    run::{Backoff, Run, jittered},
+    run::{BACKOFF, Run, back_off, jittered},
     site::Site,
     status,
 };
@@ -40,8 +40,8 @@ impl Mirror {
     /// Only if waiting can't help: the link doesn't exist or doesn't join these sites, or a site refuses the
     /// credentials from the start.
     pub async fn run(&self, runner: &str, stop: impl Future<Output = ()>) -> Result<()> {
-        let (admitted, reported, lost_in, backoff) = Default::default();
-        let mut service = Service { mirror: self, admitted, reported, lost_in, backoff };
+        let mut service =
+            Service { mirror: self, admitted: false, reported: None, lost_in: 0, backoff: BACKOFF };
         let mut stop = pin!(stop);
         loop {
             let (here, other, reversed) = tokio::select! {
@@ -106,7 +106,8 @@ impl Service<'_> {
             let error = match self.check().await {
                 Ok(Some(turn)) => return Ok(turn),
                 Ok(None) => {
-                    (failing, self.backoff) = Default::default();
+                    failing = None;
+                    self.backoff.reset();
                     sleep(jittered(POLL)).await;
                     continue;
                 }
@@ -122,7 +123,7 @@ impl Service<'_> {
                 self.report_problem(&error);
             }
             failing = error.kind();
-            self.backoff.pause().await;
+            back_off(&mut self.backoff).await;
         }
     }
 

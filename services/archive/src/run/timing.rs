@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use quorate_client::Backoff;
 use quorate_kit::{exit::Failure, output::units};
 
 /// The longest time between two reports, and between two looks at the list of chains.
@@ -52,7 +53,7 @@ impl Timing {
 
 /// How long to wait after this many failures in a row.
 pub fn backoff(failures: u32, max: Duration) -> Duration {
-    (Duration::from_millis(100) * (1 << failures.min(16))).min(max)
+    Backoff::new(Duration::from_millis(100), max).doubled(failures)
 }
 
 pub fn ms(time: Duration) -> u64 {

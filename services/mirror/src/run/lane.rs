@@ -2,10 +2,13 @@
 
 use std::{collections::VecDeque, convert::Infallible, time::Duration};
 
-use quorate_client::copy::{Change, Cut, Export, ExportResponse, KnownLog, LogUpdate, Open};
+use quorate_client::{
+    Backoff,
+    copy::{Change, Cut, Export, ExportResponse, KnownLog, LogUpdate, Open},
+};
 use tokio::time::{Instant, sleep, sleep_until};
 
-use super::{Backoff, Copied, LaneProgress, Run, Writer, omissions::Omissions};
+use super::{BACKOFF, Copied, LaneProgress, Run, Writer, back_off, omissions::Omissions};
 use crate::{
     Error, Event, Result,
     packer::{Packer, Request},
@@ -29,9 +32,10 @@ impl Run<'_> {
     pub(super) async fn lane(&self, group: u32, known: Vec<KnownLog>) -> Result<Infallible> {
         let packer = Packer::new(self.target.layout, known);
         let writer = Writer::new(self.target, &self.runs, group);
-        let (backoff, late_cursors) = Default::default();
+        let late_cursors = Vec::new();
         let omitted = Omissions::default();
-        let mut lane = Lane { run: self, group, packer, writer, backoff, omitted, late_cursors };
+        let mut lane =
+            Lane { run: self, group, packer, writer, backoff: BACKOFF, omitted, late_cursors };
         loop {
             let error = match lane.open().await {
                 Ok(export) => lane.follow(export).await?,
@@ -46,7 +50,7 @@ impl Run<'_> {
                 lane.behind_records = None;
             });
             lane.writer.flush().await?;
-            lane.backoff.pause().await;
+            back_off(&mut lane.backoff).await;
         }
     }
 
@@ -133,7 +137,7 @@ impl Lane<'_> {
         response: ExportResponse,
         requested: &mut VecDeque<Instant>,
     ) -> Result<()> {
-        self.backoff = Backoff::default();
+        self.backoff.reset();
         let batches = response.changes.iter().flat_map(|change| &change.batches);
         let records: u64 = batches.map(|batch| u64::from(batch.count)).sum();
         let mut requests = self.packer.add(response.changes);

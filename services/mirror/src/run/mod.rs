@@ -16,8 +16,9 @@ use futures::{
     FutureExt,
     future::{BoxFuture, select_all},
 };
-use quorate_client::copy::{
-    Change, Confirm, KnownLog, LinkKey, LinkStatus, ProvenGroup, RunnerStatus, StartRun,
+use quorate_client::{
+    Backoff,
+    copy::{Change, Confirm, KnownLog, LinkKey, LinkStatus, ProvenGroup, RunnerStatus, StartRun},
 };
 use quorate_proto::groups::name_groups;
 use tokio::{
@@ -101,15 +102,12 @@ impl Progress {
 }
 
 /// Pauses between attempts: short at first, and never so long that they prolong an outage much.
-#[derive(Default)]
-pub(crate) struct Backoff(u32);
+pub(crate) const BACKOFF: Backoff =
+    Backoff::new(Duration::from_millis(100), Duration::from_millis(1600));
 
-impl Backoff {
-    pub async fn pause(&mut self) {
-        let bound = Duration::from_millis(100 << self.0);
-        self.0 = (self.0 + 1).min(4);
-        sleep(jittered(bound)).await;
-    }
+/// Waits until it is time for the next attempt.
+pub(crate) async fn back_off(backoff: &mut Backoff) {
+    sleep(backoff.next_pause(rand::random())).await;
 }
 
 /// Between half of `bound` and all of it, so that runners that began together drift apart.
@@ -198,11 +196,11 @@ impl<'a> Run<'a> {
 
     /// Ends the run when a missing group of the target answers, so that the next run includes it.
     async fn await_return(&self, group: u32) -> Result<Infallible> {
-        let mut backoff = Backoff::default();
+        let mut backoff = BACKOFF;
         loop {
             match self.target.list_group(group, &self.key.patterns).await {
                 Ok(_) => return Err(Error::GroupReturned),
-                Err(Error::Client(error)) if error.is_retryable() => backoff.pause().await,
+                Err(Error::Client(error)) if error.is_retryable() => back_off(&mut backoff).await,
                 Err(error) => return Err(error),
             }
         }

@@ -15,7 +15,7 @@ use futures::{
 use quorate_client::copy::{ProveRequest, ProveResponse};
 use tokio::time::{Instant, sleep, timeout_at};
 
-use super::{Backoff, Copied, Progress, Run, feeders::Feeders};
+use super::{BACKOFF, Copied, Progress, Run, back_off, feeders::Feeders};
 use crate::{Event, Result, site::Site};
 
 /// How often the target's members are listed.
@@ -137,7 +137,8 @@ impl Run<'_> {
     }
 
     async fn prove_to(&self, node: &str) -> Result<Infallible> {
-        let (mut tickets, mut backoff) = (Tickets::default(), None::<Backoff>);
+        let mut tickets = Tickets::default();
+        let mut backoff = None;
         let mut changes = self.progress.subscribe();
         loop {
             let next = Instant::now() + self.mirror.timing.interval;
@@ -175,7 +176,7 @@ impl Run<'_> {
                         let problem = format!("a node of the copy got no proof of age: {error}");
                         self.mirror.emit(Event::Problem(problem));
                     }
-                    backoff.get_or_insert_default().pause().await;
+                    back_off(backoff.get_or_insert(BACKOFF)).await;
                 }
             }
             let better = changes.wait_for(|now| tickets.any_between(proven, now.copied_until()));
