@@ -3,6 +3,7 @@
 use std::{path::PathBuf, time::Duration};
 
 use clap::{Args, Subcommand, value_parser};
+use jiff::{SignedDuration, Span, SpanRelativeTo};
 
 use super::token::JoinToken;
 use crate::config::is_zone;
@@ -163,19 +164,21 @@ fn zone(text: &str) -> Result<String, String> {
 }
 
 fn duration(text: &str) -> Result<Duration, String> {
-    let number = text.trim_end_matches(|c: char| c.is_ascii_alphabetic());
-    let seconds = match &text[number.len()..] {
-        "s" => 1,
-        "m" => 60,
-        "h" => 3600,
-        "d" => 86_400,
-        _ => return Err("expected a number with s, m, h or d, for example 30m".to_owned()),
-    };
-    let number: u32 = number.parse().map_err(|_| format!("{number:?} is not a whole number"))?;
-    if number == 0 {
-        return Err("the token would never be valid".to_owned());
+    let time = signed_duration(text)
+        .map_err(|_| "expected a time with a unit, for example 30m, 1h 30m or 2d")?;
+    if time.as_secs() < 1 {
+        return Err("the token must be valid for at least a second".to_owned());
     }
-    Ok(Duration::from_secs(u64::from(number) * seconds))
+    Ok(time.unsigned_abs())
+}
+
+/// A `Span` knows days and weeks, but ends at 20,000 years. It is tried last, because a script may
+/// ask for `99999999d` to get a token that never expires.
+fn signed_duration(text: &str) -> Result<SignedDuration, jiff::Error> {
+    if let Some(Ok(days)) = text.strip_suffix('d').map(str::parse::<u32>) {
+        return Ok(SignedDuration::from_hours(24 * i64::from(days)));
+    }
+    text.parse().or_else(|_| text.parse::<Span>()?.to_duration(SpanRelativeTo::days_are_24_hours()))
 }
 
 #[cfg(test)]
@@ -187,7 +190,14 @@ mod tests {
         let seconds = |text| duration(text).map(|time| time.as_secs());
         assert_eq!([seconds("90s"), seconds("2m"), seconds("1h")], [Ok(90), Ok(120), Ok(3600)]);
         assert_eq!(seconds("2d"), Ok(172_800));
-        for bad in ["", "1", "h", "-1h", "1.5h", "0m", "1w", "99999999999d"] {
+        assert_eq!([seconds("1.5h"), seconds("1h 30m")], [Ok(5400), Ok(5400)]);
+        assert_eq!(seconds("1w"), seconds("7d"));
+        for (unit, length) in [("s", 1), ("m", 60), ("h", 3600), ("d", 86_400)] {
+            let length = Duration::from_secs(length);
+            assert_eq!(duration(&format!("+07{unit}")), Ok(length * 7));
+            assert_eq!(duration(&format!("{}{unit}", u32::MAX)), Ok(length * u32::MAX));
+        }
+        for bad in ["", "1", "h", "-1h", "1h ago", "0m", "0d", "5ms", "1mo", "99999999999d"] {
             assert!(duration(bad).is_err(), "{bad}");
         }
     }
