@@ -5,8 +5,10 @@
 //! this node asks the groups' leaders to add it, first as a learner, then as a voter.
 //!
 //! - `by_name`: the same for nodes that have a name and addresses in their configuration.
+//! - `arrivals`: brings those nodes into all groups, in the background.
 //! - `ids`: no id is given twice.
 //! - `rebuilt`: what is special about nodes that are rebuilt.
+mod arrivals;
 mod by_name;
 pub(super) mod ids;
 mod rebuilt;

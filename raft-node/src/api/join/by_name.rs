@@ -1,7 +1,7 @@
 //! Nodes that join by their name. The leader of group 0 decides (`crate::join::newcomer`) and adds
 //! the new node to group 0 before it answers: a change of the members can't be made by two leaders,
 //! so no id is given twice. In the same step the node that it replaces leaves. From then on the
-//! members list of group 0 says what remains to be done, and the leader of group 0 does it.
+//! members list of group 0 says what remains to be done, and `arrivals` does it.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -12,10 +12,8 @@ use std::{
 use parking_lot::Mutex;
 use quorate_proto::{
     admin::v1::{
-        ChangeMembersRequest, JoinByNameRequest, JoinByNameResponse, NodePlace,
-        TransferLeaderRequest, admin_service_client::AdminServiceClient,
-        join_by_name_response::Answer as Wire, join_service_client::JoinServiceClient,
-        join_service_server::JoinService,
+        JoinByNameRequest, JoinByNameResponse, NodePlace, join_by_name_response::Answer as Wire,
+        join_service_client::JoinServiceClient, join_service_server::JoinService,
     },
     v1::ErrorKind,
 };
@@ -23,14 +21,14 @@ use quorate_state_machine::types::Term;
 use tonic::{Request, Response, Status};
 use uuid::Uuid;
 
-use super::{CONNECT, Joining, REMIND, Target, ids};
+use super::{CONNECT, Joining, ids};
 use crate::{
     api::{context::Deadline, errors::ApiError, members},
     config::{Config, is_name},
     join::{
         by_name::{Asked, ask, nonce_of},
         founder::Answer,
-        newcomer::{Decision, Newcomer, NotYet, Witness, decide, is_arriving},
+        newcomer::{Decision, Newcomer, NotYet, Witness, decide},
     },
     member::{Joined, NodeAddress, NodeId},
     membership::change::{Change, Member, Members},
@@ -38,9 +36,6 @@ use crate::{
     raft::group::{Group, Role},
     runtime,
 };
-
-/// Time between checks of the members list.
-const CHECK_EVERY: Duration = Duration::from_millis(500);
 
 /// The rules for nodes that join by name.
 pub(super) struct Rules {
@@ -67,6 +62,10 @@ impl Rules {
             unheard: Mutex::default(),
             deciding: tokio::sync::Mutex::default(),
         }
+    }
+
+    pub(super) fn has_run(&self, node: NodeId, group: &Group) -> bool {
+        node == group.node_id() || self.book.known(node).is_some()
     }
 }
 
@@ -169,7 +168,7 @@ impl Joining {
         Ok(JoinByNameResponse { answer: Some(Wire::Place(place)) })
     }
 
-    fn first_group(&self) -> &Group {
+    pub(super) fn first_group(&self) -> &Group {
         self.context.replicas.first().group()
     }
 
@@ -291,93 +290,13 @@ impl Joining {
         }
         Ok(node)
     }
-
-    /// Brings the nodes that have joined by their names into all groups, wherever group 0 is led. Never
-    /// ends.
-    pub(super) async fn bring_in(self: Arc<Self>) {
-        // When a line about a node was written last.
-        let mut logged = BTreeMap::new();
-        while !self.context.stop.is_cancelled() {
-            runtime::sleep(CHECK_EVERY).await;
-            let group = self.first_group();
-            if group.role() != Role::Leader {
-                continue;
-            }
-            let groups: Vec<Members> = self.groups().map(|group| group.members()).collect();
-            let witness = Seen { joining: &self, group, members: &groups[0] };
-            for (node, member) in &groups[0].nodes {
-                // Notes since when it is silent.
-                let silence = witness.silence(*node);
-                let Some(joined) = &member.joined else { continue };
-                if self.context.replicas.placement().is_some()
-                    || !is_arriving(&groups, *node, joined)
-                {
-                    continue;
-                }
-                let target = Target { id: *node, address: member.address.clone() };
-                if let Err(why) = self.next_steps(&target, &joined.replaces).await {
-                    let noted = logged.entry(*node).or_insert_with(runtime::now);
-                    if noted.elapsed() >= REMIND {
-                        let (name, silent_s) = (&joined.name, silence.as_secs());
-                        tracing::warn!(
-                            node,
-                            name,
-                            silent_s,
-                            "the new node is not yet a voter in all groups: {why}"
-                        );
-                        *noted = runtime::now();
-                    }
-                }
-            }
-        }
-    }
-
-    async fn next_steps(&self, target: &Target, replaces: &BTreeSet<NodeId>) -> Result<(), String> {
-        let mut missing = Ok(());
-        for group in &self.context.replicas.all_groups().map_err(|why| why.to_string())? {
-            let members = group.members();
-            let step = match replaces.iter().find(|old| members.nodes.contains_key(old)) {
-                // At once: the new node may have the same addresses.
-                Some(old) => self.remove(group, *old).await,
-                None if !self.rules.has_run(target.id, group) => Err("it has not started".into()),
-                None => self.next_step(group, target).await.map(drop),
-            };
-            if let Err(why) = step {
-                missing = Err(format!("group {}: {why}", group.id));
-            }
-        }
-        missing
-    }
-
-    /// Removes a replaced node from another group.
-    async fn remove(&self, group: &Group, old: NodeId) -> Result<(), String> {
-        let leader = group.leader().ok_or("it has no leader")?;
-        let channel = self.dialer.channel(&leader.client_address, CONNECT);
-        let mut client = AdminServiceClient::new(channel.map_err(|why| why.to_string())?);
-        let group = group.id.0;
-        let answer = if leader.id == old {
-            // Only group 0 has lost it.
-            let request = TransferLeaderRequest { group, to: 0 };
-            client.transfer_leader(self.signed(request)).await.map(drop)
-        } else {
-            let request = ChangeMembersRequest { group, remove: vec![old], ..Default::default() };
-            client.change_members(self.signed(request)).await.map(drop)
-        };
-        answer.map_err(|status| status.message().to_owned())
-    }
-}
-
-impl Rules {
-    fn has_run(&self, node: NodeId, group: &Group) -> bool {
-        node == group.node_id() || self.book.known(node).is_some()
-    }
 }
 
 /// What this node, the leader of group 0, has seen of the members.
-struct Seen<'a> {
-    joining: &'a Joining,
-    group: &'a Group,
-    members: &'a Members,
+pub(super) struct Seen<'a> {
+    pub joining: &'a Joining,
+    pub group: &'a Group,
+    pub members: &'a Members,
 }
 
 impl Witness for Seen<'_> {

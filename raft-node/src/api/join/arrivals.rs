@@ -1,0 +1,101 @@
+//! The background loop that completes joins by name. The leader of group 0 adds each new node to
+//! the other groups, and removes the node that it replaces. It works from the members list alone,
+//! so the next leader can continue.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+    time::Duration,
+};
+
+use quorate_proto::admin::v1::{
+    ChangeMembersRequest, TransferLeaderRequest, admin_service_client::AdminServiceClient,
+};
+
+use super::{CONNECT, Joining, REMIND, Target, by_name::Seen};
+use crate::{
+    join::newcomer::{Witness, is_arriving},
+    member::NodeId,
+    membership::change::Members,
+    raft::group::{Group, Role},
+    runtime,
+};
+
+/// Time between checks of the members list.
+const CHECK_EVERY: Duration = Duration::from_millis(500);
+
+impl Joining {
+    /// Brings the nodes that have joined by their names into all groups, wherever group 0 is led.
+    /// Runs until the node stops.
+    pub(super) async fn bring_in(self: Arc<Self>) {
+        // When a line about a node was written last.
+        let mut logged = BTreeMap::new();
+        while !self.context.stop.is_cancelled() {
+            runtime::sleep(CHECK_EVERY).await;
+            let group = self.first_group();
+            if group.role() != Role::Leader {
+                continue;
+            }
+            let groups: Vec<Members> = self.groups().map(|group| group.members()).collect();
+            let witness = Seen { joining: &self, group, members: &groups[0] };
+            for (node, member) in &groups[0].nodes {
+                // Notes since when it is silent.
+                let silence = witness.silence(*node);
+                let Some(joined) = &member.joined else { continue };
+                if self.context.replicas.placement().is_some()
+                    || !is_arriving(&groups, *node, joined)
+                {
+                    continue;
+                }
+                let target = Target { id: *node, address: member.address.clone() };
+                if let Err(why) = self.next_steps(&target, &joined.replaces).await {
+                    let noted = logged.entry(*node).or_insert_with(runtime::now);
+                    if noted.elapsed() >= REMIND {
+                        let (name, silent_s) = (&joined.name, silence.as_secs());
+                        tracing::warn!(
+                            node,
+                            name,
+                            silent_s,
+                            "the new node is not yet a voter in all groups: {why}"
+                        );
+                        *noted = runtime::now();
+                    }
+                }
+            }
+        }
+    }
+
+    async fn next_steps(&self, target: &Target, replaces: &BTreeSet<NodeId>) -> Result<(), String> {
+        let mut missing = Ok(());
+        for group in &self.context.replicas.all_groups().map_err(|why| why.to_string())? {
+            let members = group.members();
+            let step = match replaces.iter().find(|old| members.nodes.contains_key(old)) {
+                // At once: the new node may have the same addresses.
+                Some(old) => self.remove(group, *old).await,
+                None if !self.rules.has_run(target.id, group) => Err("it has not started".into()),
+                None => self.next_step(group, target).await.map(drop),
+            };
+            if let Err(why) = step {
+                missing = Err(format!("group {}: {why}", group.id));
+            }
+        }
+        missing
+    }
+
+    /// Removes a replaced node from another group.
+    async fn remove(&self, group: &Group, old: NodeId) -> Result<(), String> {
+        let leader = group.leader().ok_or("it has no leader")?;
+        let channel = self.dialer.channel(&leader.client_address, CONNECT);
+        let mut client = AdminServiceClient::new(channel.map_err(|why| why.to_string())?);
+        let group = group.id.0;
+        let answer = if leader.id == old {
+            // Only group 0 has lost it.
+            let request = TransferLeaderRequest { group, to: 0 };
+            client.transfer_leader(self.signed(request)).await.map(drop)
+        } else {
+            let request = ChangeMembersRequest { group, remove: vec![old], ..Default::default() };
+            client.change_members(self.signed(request)).await.map(drop)
+        };
+        answer.map_err(|status| status.message().to_owned())
+    }
+}
