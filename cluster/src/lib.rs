@@ -4,7 +4,6 @@
 //! |---|---|
 //! | [`args`] | the arguments of each command, and their help |
 //! | [`commands`] | the commands, a file or folder for each |
-//! | `logs` | `quorate log`, with its arguments |
 //!
 //! `quorate gateway` is the crates `quorate_gateway` and `quorate_kafka`, `quorate bench` is `quorate_bench`,
 //! `quorate archive` and `quorate restore` are in `quorate_archiver`, and `quorate mirror` is in `quorate_mirror`;
@@ -13,7 +12,6 @@
 
 pub mod args;
 mod commands;
-mod logs;
 
 use std::ffi::OsString;
 

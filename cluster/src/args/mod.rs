@@ -1,6 +1,6 @@
 //! The command line: arguments and their help texts. No behaviour here.
 //!
-//! `quorate log`, `archive`, `restore`, `mirror`, `bench` and `gateway` have their arguments next to their code.
+//! `quorate archive`, `restore`, `mirror`, `bench` and `gateway` have their arguments next to their code.
 
 mod access;
 mod append;
@@ -12,6 +12,7 @@ mod dev;
 mod gateway;
 mod group;
 mod leaders;
+mod log;
 mod member;
 mod operate;
 mod placement;
@@ -39,6 +40,10 @@ pub use self::{
     gateway::GatewayArgs,
     group::{GroupArgs, GroupCommand, MoveArgs, SplitArgs},
     leaders::{LeadersArgs, LeadersCommand, PreferArgs, ShowLeadersArgs},
+    log::{
+        LogArgs, LogCommand, RetentionArgs, SetRetentionArgs, SetTableLimitsArgs, Switch,
+        TableLimit, TableLimitsArgs,
+    },
     member::{
         AddArgs, DrainArgs, LeadArgs, ListArgs, MemberArgs, MemberCommand, RemoveArgs, ReplaceArgs,
     },
@@ -47,9 +52,6 @@ pub use self::{
     read::{ReadArgs, Start, TailArgs},
     table::{ChangeArgs, DeleteKeyArgs, GetArgs, KeyForm, PutArgs, RowSource, ScanArgs},
     upgrade::{UpgradeArgs, UpgradeCommand},
-};
-pub use crate::logs::{
-    LogArgs, LogCommand, RetentionArgs, SetRetentionArgs, SetTableLimitsArgs, TableLimitsArgs,
 };
 
 const HELP: &str = "\

@@ -10,6 +10,7 @@ pub mod fence;
 mod gateway;
 pub mod group;
 pub mod leaders;
+mod logs;
 pub mod member;
 mod nodes;
 pub mod placement;
@@ -32,10 +33,7 @@ use quorate_kit::{
     target::{self, Target},
 };
 
-use crate::{
-    args::{Cli, Command, ConfigCommand},
-    logs,
-};
+use crate::args::{Cli, Command, ConfigCommand};
 
 /// The subcommands that are printed without the options of a cluster.
 const WITHOUT_CLUSTER: [&str; 9] = [

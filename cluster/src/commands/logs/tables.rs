@@ -1,8 +1,5 @@
 //! `quorate log table-limits`, and how `quorate log` shows a table.
 
-use std::time::Duration;
-
-use clap::{Args, ValueEnum};
 use quorate_client::{Client, Consistency, LogInfo, table::TableLimits};
 use quorate_kit::{
     exit::Failure,
@@ -10,62 +7,12 @@ use quorate_kit::{
     views::log::LogView,
 };
 
-/// Show or change the limits of a table.
-#[derive(Debug, Args)]
-#[command(after_help = "Examples:\n  \
-    quorate log table-limits users\n  \
-    quorate log table-limits users --max-table-bytes 20GiB\n  \
-    quorate log table-limits users --unset max-table-bytes\n\n\
-    Limits that you don't name stay as they are. No limit removes a row: a table that is too large \
-    only refuses to grow. The log's records have their own limits; see quorate log retention.")]
-pub struct SetTableLimitsArgs {
-    /// The table's name
-    pub name: String,
-    /// The new limits
-    #[command(flatten)]
-    pub limits: TableLimitsArgs,
-    /// Return this limit to its default; can be repeated
-    #[arg(long, value_enum, value_name = "LIMIT")]
-    unset: Vec<Limit>,
-}
+use crate::args::{SetTableLimitsArgs, TableLimit, TableLimitsArgs};
 
-/// Limits of a table.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Args)]
-pub struct TableLimitsArgs {
-    /// Refuse appends that would make the table's rows larger than this in total, for example 10GiB
-    /// [default: no limit]
-    #[arg(long, value_name = "SIZE", value_parser = units::parse_bytes)]
-    max_table_bytes: Option<u64>,
-    /// Remember deleted keys for this long, for programs that scan the table by offset [default: 1d]
-    #[arg(long, value_name = "TIME", value_parser = units::parse_duration_or_zero)]
-    keep_deletions: Option<Duration>,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-enum Limit {
-    MaxTableBytes,
-    KeepDeletions,
-}
-
-impl TableLimitsArgs {
-    /// Whether any limit is given.
-    pub(super) fn any(self) -> bool {
-        self != Self::default()
-    }
-
-    /// The given limits, and those of `base` for the rest.
-    pub(super) fn over(self, base: TableLimits) -> TableLimits {
-        TableLimits {
-            max_bytes: self.max_table_bytes.or(base.max_bytes),
-            keep_deletions: self.keep_deletions.or(base.keep_deletions),
-        }
-    }
-
-    /// Whether the table has all the given limits.
-    pub(super) fn hold_for(self, log: &LogInfo) -> bool {
-        let own = limits(log);
-        self.over(own) == own
-    }
+/// Whether the table has all the given limits.
+pub(super) fn has_limits(log: &LogInfo, given: TableLimitsArgs) -> bool {
+    let own = limits(log);
+    given.over(own) == own
 }
 
 fn limits(log: &LogInfo) -> TableLimits {
@@ -108,8 +55,8 @@ pub(super) async fn run(
 ) -> Result<(), Failure> {
     let SetTableLimitsArgs { name, limits: given, unset } = args;
     let both = |option: &str| Failure::usage(format!("{option} is both set and unset"));
-    let (unset_bytes, unset_deletions) =
-        (unset.contains(&Limit::MaxTableBytes), unset.contains(&Limit::KeepDeletions));
+    let unset_bytes = unset.contains(&TableLimit::MaxTableBytes);
+    let unset_deletions = unset.contains(&TableLimit::KeepDeletions);
     if unset_bytes && given.max_table_bytes.is_some() {
         return Err(both("--max-table-bytes"));
     }

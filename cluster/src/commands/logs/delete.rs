@@ -1,0 +1,67 @@
+//! `quorate log delete`, and its confirmation.
+
+use std::io::{self, BufRead, IsTerminal, Write};
+
+use quorate_client::{Client, Consistency, LogInfo};
+use quorate_kit::{
+    exit::Failure,
+    output::{Output, units},
+    views::log::{LogView, records},
+};
+
+use super::tables;
+
+/// Deletes exactly the log that was described, and shown to the user: not one that was created under
+/// the same name since.
+pub(super) async fn run(
+    client: &Client,
+    name: &str,
+    yes: bool,
+    if_unfinished: bool,
+    output: Output,
+) -> Result<(), Failure> {
+    let (log, _) = client.describe_log(name, &Consistency::linearizable()).await?;
+    if if_unfinished && log.copying.is_empty() {
+        return Err(Failure::refused(format!(
+            "{name} is not being restored, and may have new records; it was not deleted"
+        )));
+    }
+    if !yes {
+        confirm(&log)?;
+    }
+    client.delete_log(name, Some(log.incarnation)).await?;
+    output.answer(&serde_json::json!({ "deleted": LogView::of(&log) }), || {
+        format!("log {name} deleted ({})\n", contents(&log))
+    })
+}
+
+/// What is lost with a log. A table may have rows although all its records are trimmed.
+fn contents(log: &LogInfo) -> String {
+    let keys = tables::keys(log).map_or_else(String::new, |keys| format!(" and a table of {keys}"));
+    format!("{} records{keys}", units::grouped(records(log)))
+}
+
+fn confirm(log: &LogInfo) -> Result<(), Failure> {
+    let cannot_ask =
+        |why: String| Failure::refused(why).advise("add --yes to delete it without confirmation");
+    if !io::stdin().is_terminal() {
+        return Err(cannot_ask(
+            "can't ask for confirmation, because stdin is not a terminal".into(),
+        ));
+    }
+    let question = format!(
+        "Delete {} with {} ({})? [y/N] ",
+        log.name,
+        contents(log),
+        units::bytes(log.stored_bytes + log.table.as_ref().map_or(0, |table| table.bytes))
+    );
+    let mut answer = String::new();
+    let asked = io::stderr().write_all(question.as_bytes()).and_then(|()| io::stderr().flush());
+    asked
+        .and_then(|()| io::stdin().lock().read_line(&mut answer))
+        .map_err(|e| cannot_ask(format!("can't ask for confirmation: {e}")))?;
+    match answer.trim().to_ascii_lowercase().as_str() {
+        "y" | "yes" => Ok(()),
+        _ => Err(Failure::refused("not deleted")),
+    }
+}

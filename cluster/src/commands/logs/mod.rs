@@ -1,0 +1,115 @@
+//! `quorate log ...`. Subcommands that need more than one call have their own files.
+
+mod create;
+mod delete;
+mod render;
+mod retention;
+mod tables;
+
+use quorate_client::{Client, Consistency, Level, LogOptions, RetentionPolicy};
+use quorate_kit::{
+    exit::Failure,
+    listing::{Listing, unavailable},
+    options::Global,
+    output::Output,
+    sdk,
+    views::log::{LogView, level},
+};
+
+use self::render::{table, text};
+use super::read::required;
+use crate::args::{LogCommand, Switch};
+
+/// Runs `quorate log ...`.
+///
+/// # Errors
+/// The cluster refuses it.
+pub async fn run(command: &LogCommand, global: &Global, output: Output) -> Result<(), Failure> {
+    let client = sdk::client(global)?;
+    match command {
+        LogCommand::Create { name, if_absent, read_level, retention, table, table_limits } => {
+            if table_limits.any() && !table {
+                return Err(Failure::usage("--max-table-bytes and --keep-deletions need --table"));
+            }
+            let options = LogOptions {
+                if_absent: *if_absent,
+                read_level: (*read_level).map_or(Level::OfLog, Into::into),
+                retention: None,
+            };
+            let asked = retention.over(RetentionPolicy::default());
+            create::run(&client, name, &options, asked, table.then_some(*table_limits), output)
+                .await
+        }
+        LogCommand::Retention(args) => retention::run(&client, args, output).await,
+        LogCommand::TableLimits(args) => tables::run(&client, args, output).await,
+        LogCommand::ReadLevel { name, level } => {
+            set_level(&client, name, (*level).into(), output).await
+        }
+        LogCommand::ArchiveReads { name, state } => {
+            set_archive_reads(&client, name, *state == Switch::On, output).await
+        }
+        LogCommand::List { prefix, consistency, node } => {
+            let consistency = Consistency::new((*consistency).into());
+            let Some(node) = node else { return list(&client, prefix, &consistency, output).await };
+            let only = node.parse().map_err(|why| Failure::usage(format!("--node: {why}")))?;
+            let client = sdk::client(&Global { given_endpoints: Some(only), ..global.clone() })?;
+            list(&client, prefix, &consistency, output).await
+        }
+        LogCommand::Describe { name, consistency, bookmark } => {
+            let (log, _) = client.describe_log(name, &required(*consistency, *bookmark)).await?;
+            output.answer_verbatim(&LogView::of(&log), || text(&log))
+        }
+        LogCommand::Trim { name, before } => trim(&client, name, *before, output).await,
+        LogCommand::Delete { name, yes, if_unfinished } => {
+            delete::run(&client, name, *yes, *if_unfinished, output).await
+        }
+    }
+}
+
+async fn set_level(client: &Client, name: &str, new: Level, output: Output) -> Result<(), Failure> {
+    let log = client.set_read_level(name, new, None).await?;
+    output.answer(&LogView::of(&log), || {
+        let level = log.read_level.as_ref().map_or("linearizable".into(), level);
+        format!("the default read level of {name} is now {level}\n")
+    })
+}
+
+async fn set_archive_reads(
+    client: &Client,
+    name: &str,
+    enabled: bool,
+    output: Output,
+) -> Result<(), Failure> {
+    let log = client.set_archive_reads(name, enabled, None).await?;
+    output.answer(&LogView::of(&log), || match log.archive_reads {
+        true => format!("reads below the start of {name} now go to the archive\n"),
+        false => format!("expired records of {name} are not read from the archive\n"),
+    })
+}
+
+async fn list(
+    client: &Client,
+    prefix: &str,
+    consistency: &Consistency,
+    output: Output,
+) -> Result<(), Failure> {
+    let Listing { logs, missing_groups } = Listing::of(client, prefix, consistency).await?;
+    let views: Vec<_> = logs.iter().map(LogView::of).collect();
+    if !missing_groups.is_empty() {
+        let document = serde_json::json!({ "logs": views, "missing_groups": missing_groups });
+        output.answer(&document, || table(&logs).render(output.color))?;
+        return Err(unavailable(&missing_groups, "the list is incomplete"));
+    }
+    if logs.is_empty() && !output.is_json() {
+        output.note("there are no logs");
+        return Ok(());
+    }
+    output.answer(&serde_json::json!({ "logs": views }), || table(&logs).render(output.color))
+}
+
+async fn trim(client: &Client, name: &str, before: u64, output: Output) -> Result<(), Failure> {
+    let answer = client.trim_log(name, before, None).await?;
+    output.answer(&serde_json::json!({ "start_offset": answer.start_offset }), || {
+        format!("{name} now starts at offset {}\n", answer.start_offset)
+    })
+}
