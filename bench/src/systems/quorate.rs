@@ -1,10 +1,12 @@
 //! Starts Quorate.
 
+use std::{io, path::Path};
+
 use quorate_kit::{
     exit::Failure,
-    local_config::{self, LocalArgs},
+    local_config::{HTTP_PORT_ABOVE, PEER_PORT_ABOVE},
 };
-use quorate_local::relay::Relay;
+use quorate_local::{Builder, Machine, Membership, config::Node, relay::Relay};
 
 use super::{Id, NODES, Program, Running};
 
@@ -49,45 +51,22 @@ pub async fn start(program: &Program<'_>, shape: &Shape) -> Result<(Running, Acc
     if let Some(profile) = crate::profiles::of_program(program.path) {
         version += &format!(" (profile {profile})");
     }
-    let arguments = LocalArgs {
-        nodes: shape.nodes,
-        dir: program.dir.clone(),
-        groups: shape.groups,
-        // A node's other two ports are 100 and 200 higher.
-        base_port: program.ports(200 + shape.nodes + shape.spares)?,
-        cluster_id: Some(uuid::Uuid::new_v4()),
-        force: true,
+    let base_port = program.ports(HTTP_PORT_ABOVE + shape.nodes + shape.spares)?;
+    let cluster = configure(&program.dir, shape, base_port)
+        .map_err(|e| program.failed(&"its configuration", &e))?;
+    let machines = &cluster.machines;
+    let mut access = Access {
+        http: machines.iter().map(|machine| machine.node.http.clone()).collect(),
+        direct: machines.iter().map(|machine| format!("http://{}", machine.node.client)).collect(),
+        relay: None,
     };
-    let written = local_config::write(&arguments)?;
-    // A spare's file lists the first members and the spares.
-    let all = LocalArgs {
-        nodes: shape.nodes + shape.spares,
-        dir: program.dir.join("spares"),
-        ..arguments
-    };
-    let more = (shape.spares > 0).then(|| local_config::write(&all)).transpose()?;
-    let all = more.as_ref().unwrap_or(&written);
-    let port = |id: u32| arguments.base_port + id as u16 - 1;
-    let words = |(id, config): (u32, &std::path::Path)| {
-        let mut words = vec!["--config".to_owned(), config.display().to_string()];
-        let settings =
-            shape.settings.iter().map(|setting| setting.replace("{id}", &id.to_string()));
-        words.extend(settings.flat_map(|setting| ["--set".to_owned(), setting]));
-        words.extend(shape.has_relay.then(|| Relay::arguments(port(id))).into_iter().flatten());
-        words
-    };
-    let http = all.http().map(str::to_owned).collect();
-    let mut access = Access { http, direct: all.endpoints.clone(), relay: None };
     if shape.has_relay {
-        let relay = Relay::start(port(1), NODES).await;
+        let relay = Relay::start(base_port, shape.nodes + shape.spares).await;
         access.relay = Some(relay.map_err(|e| program.failed(&"its relay", &e))?);
-        let direct = |id| format!("http://127.0.0.1:{}", Relay::direct_port(port(id)));
-        access.direct = (1..=NODES.into()).map(direct).collect();
     }
-    let configs = written.configs().chain(all.configs().skip(shape.nodes.into()));
-    let arguments: Vec<Vec<String>> = (1..).zip(configs).map(words).collect();
+    let arguments: Vec<_> = machines.iter().map(|machine| arguments(machine, shape)).collect();
     let mut nodes = program.start_all(&arguments[..shape.nodes.into()])?;
-    let endpoints = written.endpoints;
+    let endpoints = cluster.endpoints();
     let client = quorate_client::Client::builder().endpoints(endpoints.iter().cloned()).build()?;
     program.ready(&nodes, || async { Ok(client.create_log("ready", true).await?) }).await?;
     client.delete_log("ready", None).await?;
@@ -111,4 +90,40 @@ pub async fn start(program: &Program<'_>, shape: &Shape) -> Result<(Running, Acc
         arguments,
     };
     Ok((running, access))
+}
+
+/// Writes the configurations, with the same distances between ports as `quorate config local`.
+fn configure(dir: &Path, shape: &Shape, base_port: u16) -> io::Result<Builder> {
+    // The nodes start in another directory, so their paths must be absolute.
+    let dir = dir.canonicalize()?;
+    if dir.to_str().is_none() {
+        return Err(io::Error::other(format!("the path {} is not UTF-8", dir.display())));
+    }
+    let mut cluster = Builder::new(uuid::Uuid::new_v4(), dir);
+    cluster.settings = format!("groups = {}", shape.groups);
+    let spares = shape.nodes..shape.nodes + shape.spares;
+    for index in 0..spares.end {
+        let port = base_port + index;
+        let ports = [port, port + PEER_PORT_ABOVE, port + HTTP_PORT_ABOVE];
+        let mut node = Node::on_loopback(u64::from(index) + 1, ports);
+        if shape.has_relay {
+            node.client = format!("127.0.0.1:{}", Relay::direct_port(port));
+        }
+        let membership = match spares.contains(&index) {
+            true => Membership::Later { also_lists: spares.clone().map(usize::from).collect() },
+            false => Membership::First,
+        };
+        cluster.add(node, membership);
+    }
+    cluster.write_all()?;
+    Ok(cluster)
+}
+
+/// A node's arguments. [`Program`] starts it, in the same way as the nodes of the other systems.
+fn arguments(machine: &Machine, shape: &Shape) -> Vec<String> {
+    let mut words = vec!["--config".to_owned(), machine.config.display().to_string()];
+    for setting in &shape.settings {
+        words.extend(["--set".to_owned(), setting.replace("{id}", &machine.node.id.to_string())]);
+    }
+    words
 }

@@ -7,7 +7,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use quorate_local::{Ports, Process, config::Node, program, ready, scratch};
+use quorate_local::{Builder, Machine, Membership, Process, program, ready, scratch};
 
 /// The limit for everything that should happen. It is long, because tests share busy machines.
 pub const TIMEOUT: Duration = Duration::from_secs(60);
@@ -27,15 +27,12 @@ const MAX_NODES: usize = 5;
 /// A cluster. When it is dropped, its nodes are killed and their data is removed.
 pub struct Cluster {
     nodes: Vec<Process>,
-    /// The addresses of all possible nodes.
-    addresses: Vec<Node>,
+    /// It has a machine for each possible node.
+    builder: Builder,
     endpoints: String,
-    /// For each configuration; `{id}` is the node's.
-    settings: String,
     /// What `quorate` shows to the nodes: variables and files.
     credentials: Vec<(&'static str, PathBuf)>,
     dir: tempfile::TempDir,
-    _ports: Ports,
 }
 
 impl Cluster {
@@ -51,31 +48,31 @@ impl Cluster {
 
     /// The same. The nodes tell clients other addresses, which `advertised` makes from the real ones.
     pub fn behind(nodes: usize, mut advertised: impl FnMut(&str) -> String) -> Self {
-        let mut cluster = Self::prepare();
-        for node in &mut cluster.addresses[..nodes] {
+        let mut cluster = Self::prepare(nodes);
+        for Machine { node, .. } in &mut cluster.builder.machines[..nodes] {
             node.advertise_client = advertised(&node.client);
         }
-        (1..=nodes).for_each(|node| cluster.configure(node, nodes));
+        (1..=nodes).for_each(|node| cluster.prepare_node(node));
         cluster.start_all();
         cluster
     }
 
     /// Starts this many nodes. Their settings begin with these, in which `{id}` is the node's.
     pub fn configured(nodes: usize, settings: &str) -> Self {
-        let mut cluster = Self::prepare();
-        cluster.settings.insert_str(0, settings);
-        (1..=nodes).for_each(|node| cluster.configure(node, nodes));
+        let mut cluster = Self::prepare(nodes);
+        cluster.builder.settings.insert_str(0, settings);
+        (1..=nodes).for_each(|node| cluster.prepare_node(node));
         cluster.start_all();
         cluster
     }
 
     /// Starts this many nodes, after `edit` has changed the configuration of each.
     pub fn edited(nodes: usize, edit: impl Fn(usize, String) -> String) -> Self {
-        let mut cluster = Self::prepare();
+        let mut cluster = Self::prepare(nodes);
         for node in 1..=nodes {
-            cluster.configure(node, nodes);
-            let text = std::fs::read_to_string(cluster.config(node)).expect("a file");
-            std::fs::write(cluster.config(node), edit(node, text)).expect("a file");
+            let text = edit(node, cluster.builder.config(node - 1));
+            cluster.machine(node).write(&text).expect("a file");
+            cluster.add(node);
         }
         cluster.start_all();
         cluster
@@ -83,12 +80,10 @@ impl Cluster {
 
     /// Starts one node with this many groups, in a cluster whose id no other kind of cluster has.
     pub fn another(groups: u32) -> Self {
-        let mut cluster = Self::prepare();
-        cluster.settings.insert_str(0, &format!("groups = {groups}\n"));
-        cluster.configure(1, 1);
-        let text = std::fs::read_to_string(cluster.config(1)).expect("a file");
-        let id = format!("{groups:08x}{}", &ID[8..]);
-        std::fs::write(cluster.config(1), text.replace(ID, &id)).expect("a file");
+        let mut cluster = Self::prepare(1);
+        cluster.builder.settings.insert_str(0, &format!("groups = {groups}\n"));
+        cluster.builder.id = format!("{groups:08x}{}", &ID[8..]);
+        cluster.prepare_node(1);
         cluster.start_all();
         cluster
     }
@@ -101,7 +96,7 @@ impl Cluster {
 
     /// The same with this many nodes, and with this cluster id.
     pub fn secured_as(id: &str, nodes: usize) -> Self {
-        let mut cluster = Self::prepare();
+        let mut cluster = Self::prepare(nodes);
         let dir = cluster.path("certs");
         let dir = dir.to_str().expect("UTF-8");
         let mut lines = vec![format!("init --cluster-id {id}"), "client root".to_owned()];
@@ -110,7 +105,7 @@ impl Cluster {
             let words = ["cert"].into_iter().chain(line.split(' ')).chain(["--dir", dir]);
             cluster.ok(&words.collect::<Vec<_>>());
         }
-        cluster.settings += &format!(
+        cluster.builder.settings += &format!(
             "[auth]\nadministrators = [\"root\"]\n[tls]\ncertificate = \"{dir}/node-{{id}}.pem\"\n\
              key = \"{dir}/node-{{id}}.key\"\nca = \"{dir}/ca.pem\"\n"
         );
@@ -120,11 +115,8 @@ impl Cluster {
             ("QUORATE_CERTIFICATE", file("client-root.pem")),
             ("QUORATE_KEY", file("client-root.key")),
         ];
-        for node in 1..=nodes {
-            cluster.configure(node, nodes);
-            let text = std::fs::read_to_string(cluster.config(node)).expect("a file");
-            std::fs::write(cluster.config(node), text.replace(ID, id)).expect("a file");
-        }
+        cluster.builder.id = id.to_owned();
+        (1..=nodes).for_each(|node| cluster.prepare_node(node));
         cluster.start_all();
         cluster
     }
@@ -138,7 +130,7 @@ impl Cluster {
 
     /// The same nodes, stopped.
     pub fn unpacked(release: &str) -> Self {
-        let mut cluster = Self::prepare();
+        let mut cluster = Self::prepare(3);
         let archive = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/stored");
         let archive = archive.join(format!("{release}.tar.gz"));
         let unpacked =
@@ -151,7 +143,7 @@ impl Cluster {
             let mut text = text.replace(&format!("\"node{node}\""), &format!("{folder:?}"));
             // In two steps, because a new address may be the same as another node's old one.
             text = text.replace("127.0.0.1:", "then:");
-            for (n, node) in (1..=3).zip(&cluster.addresses) {
+            for (n, Machine { node, .. }) in (1..=3).zip(&cluster.builder.machines) {
                 let places = [(15300, &node.client), (15400, &node.peer), (15500, &node.http)];
                 for (then, now) in places {
                     text = text.replace(&format!("then:{}\"", then + n), &format!("{now}\""));
@@ -163,22 +155,19 @@ impl Cluster {
         cluster
     }
 
-    fn prepare() -> Self {
+    fn prepare(first_members: usize) -> Self {
         let folder = scratch::in_memory_or(env!("CARGO_TARGET_TMPDIR"));
         let dir = tempfile::tempdir_in(folder).expect("a directory");
-        let ports = Ports::reserve(3 * MAX_NODES as u16).expect("free ports");
-        let first = |id: u64| ports.first() + 3 * (id as u16 - 1);
-        let address = |id| Node::on_loopback(id, [0, 1, 2].map(|n| first(id) + n));
-        let addresses = (1..=MAX_NODES as u64).map(address).collect();
-        Self {
-            nodes: Vec::new(),
-            addresses,
-            endpoints: String::new(),
-            settings: SMALL.to_owned(),
-            credentials: Vec::new(),
-            dir,
-            _ports: ports,
+        let mut builder = Builder::new(ID, dir.path());
+        builder.settings = SMALL.to_owned();
+        for index in 0..MAX_NODES {
+            let membership = match index < first_members {
+                true => Membership::First,
+                false => Membership::Later { also_lists: (first_members..index).collect() },
+            };
+            builder.add_on_loopback(membership).expect("free ports");
         }
+        Self { nodes: Vec::new(), builder, endpoints: String::new(), credentials: Vec::new(), dir }
     }
 
     /// Starts all nodes, and waits until `quorate status` reports no problem.
@@ -193,41 +182,34 @@ impl Cluster {
         is_whole.unwrap_or_else(|error| panic!("the cluster is not ready: {error}"));
     }
 
-    /// Configures one more node. Its list of nodes has the present ones and itself.
+    /// Configures one more node. It lists the first members, the other present nodes and itself.
     pub fn prepare_node(&mut self, node: usize) {
-        self.configure(node, node);
+        self.builder.write(node - 1).expect("a file");
+        self.add(node);
     }
 
     /// Gives a node an empty disk, and a configuration with nothing but a name and addresses.
     pub fn empty_node(&mut self, node: usize) {
-        let Node { client, peer, http, .. } = &self.addresses[node - 1];
-        let (data, join) = (self.path(&format!("empty{node}")), self.endpoints.split(','));
-        let text = format!(
-            "name = \"node-{node}\"\njoin = {:?}\ndata_dir = {data:?}\n[listen]\nclient = \"{client}\"\n\
-             peer = \"{peer}\"\nhttp = \"{http}\"\n{SMALL}",
-            join.collect::<Vec<_>>(),
-        );
-        std::fs::write(self.config(node), text).expect("a file");
+        let join = self.endpoints.split(',').map(str::to_owned).collect();
+        let machine = &mut self.builder.machines[node - 1];
+        machine.membership = Membership::ByName { name: format!("node-{node}"), join };
+        machine.data_dir = self.dir.path().join(format!("empty{node}"));
+        self.machine(node).write(&self.builder.config_with(node - 1, SMALL)).expect("a file");
     }
 
-    /// Writes the configuration of a node in a cluster of `nodes`.
-    fn configure(&mut self, node: usize, nodes: usize) {
-        let (data, all) = (self.path(&format!("node{node}")), &self.addresses[..nodes]);
-        let settings = self.settings.replace("{id}", &node.to_string());
-        let text = self.addresses[node - 1].config(ID, &data, &settings, all);
-        std::fs::write(self.config(node), text).expect("a file");
-        self.add(node);
+    fn machine(&self, node: usize) -> &Machine {
+        &self.builder.machines[node - 1]
     }
 
     fn add(&mut self, node: usize) {
         assert_eq!(node, self.nodes.len() + 1, "nodes are added in the order of their ids");
-        self.nodes.push(Process::new(self.path(&format!("node{node}.log"))));
+        self.nodes.push(self.machine(node).process());
         let comma = if node == 1 { "" } else { "," };
         self.endpoints += &format!("{comma}{}", self.address(node));
     }
 
     fn config(&self, node: usize) -> PathBuf {
-        self.path(&format!("node{node}.toml"))
+        self.machine(node).config.clone()
     }
 
     /// The path of a file in this cluster's directory.
@@ -237,23 +219,22 @@ impl Cluster {
 
     /// A node's address for clients.
     pub fn address(&self, node: usize) -> String {
-        self.addresses[node - 1].client.clone()
+        self.machine(node).node.client.clone()
     }
 
     /// A node's address for metrics and probes.
     pub fn http_address(&self, node: usize) -> String {
-        self.addresses[node - 1].http.clone()
+        self.machine(node).node.http.clone()
     }
 
     /// A node's address for its peers.
     pub fn peer_address(&self, node: usize) -> String {
-        self.addresses[node - 1].peer.clone()
+        self.machine(node).node.peer.clone()
     }
 
     /// Starts a node.
     pub fn start_node(&mut self, node: usize) {
-        let mut command = program::command(program::node().expect("the server"));
-        command.arg("--config").arg(self.config(node));
+        let command = self.machine(node).command().expect("the server");
         self.nodes[node - 1].start(command).expect("a node starts");
     }
 

@@ -1,25 +1,27 @@
 //! A proxy in front of a node, which can delay and lose answers.
 
-use std::{
-    io::{Read as _, Write as _},
-    net::{Shutdown, TcpListener, TcpStream},
-    sync::{Arc, Condvar, Mutex},
-    thread,
+use std::{io, sync::Arc, thread};
+
+use parking_lot::Mutex;
+use quorate_local::forward::{self, Direction, Policy};
+use tokio::{
+    net::{TcpListener, TcpStream},
+    sync::watch,
 };
 
 struct Shared {
-    state: Mutex<State>,
-    changed: Condvar,
+    node: String,
+    state: watch::Sender<State>,
+    /// Checked whenever an answer has arrived, until it is true once.
+    hold_when: Mutex<Option<Box<dyn Fn() -> bool + Send>>>,
 }
 
 #[derive(Default)]
 struct State {
     /// Whether answers are held back.
     held: bool,
-    /// Checked whenever an answer has arrived, until it is true once.
-    hold_when: Option<Box<dyn Fn() -> bool + Send>>,
-    /// The client's and the node's side of all connections.
-    ends: Vec<TcpStream>,
+    /// Connections of an earlier generation are broken.
+    generation: u64,
 }
 
 /// It runs until the end of the test process.
@@ -32,72 +34,87 @@ pub struct Proxy {
 impl Proxy {
     /// A proxy for `node`.
     pub fn to(node: String) -> Self {
-        let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+        let runtime = runtime.expect("a runtime");
+        let listener = runtime.block_on(TcpListener::bind("127.0.0.1:0")).expect("a free port");
         let address = listener.local_addr().expect("it listens").to_string();
-        let shared = Arc::new(Shared { state: Mutex::default(), changed: Condvar::new() });
-        let of_thread = shared.clone();
-        thread::spawn(move || {
-            for client in listener.incoming() {
-                let (Ok(client), Ok(server)) = (client, TcpStream::connect(&node)) else {
-                    continue;
-                };
-                of_thread.carry(client, server);
-            }
+        let state = watch::Sender::new(State::default());
+        let shared = Arc::new(Shared { node, state, hold_when: Mutex::default() });
+        let proxy = Self { address, shared: shared.clone() };
+        let serve = forward::serve(listener, move |client, _| {
+            let generation = shared.state.borrow().generation;
+            Connection { shared: shared.clone(), generation }.carry(client)
         });
-        Self { address, shared }
+        thread::spawn(move || runtime.block_on(serve));
+        proxy
     }
 
     /// Holds back answers from now on.
     pub fn hold_answers(&self) {
-        self.shared.state.lock().unwrap().held = true;
+        self.shared.state.send_modify(|state| state.held = true);
     }
 
     /// Holds back the first answer on whose arrival the condition is true, and all later ones.
     pub fn hold_answers_when(&self, condition: impl Fn() -> bool + Send + 'static) {
-        self.shared.state.lock().unwrap().hold_when = Some(Box::new(condition));
+        *self.shared.hold_when.lock() = Some(Box::new(condition));
     }
 
     pub fn holds_answers(&self) -> bool {
-        self.shared.state.lock().unwrap().held
+        self.shared.state.borrow().held
     }
 
     /// Passes them on.
     pub fn release_answers(&self) {
-        self.shared.state.lock().unwrap().held = false;
-        self.shared.changed.notify_all();
+        self.shared.state.send_modify(|state| state.held = false);
     }
 
     /// Breaks all connections, so that the answers that are held back are lost. New connections work.
     pub fn lose_answers(&self) {
-        for end in self.shared.state.lock().unwrap().ends.drain(..) {
-            // It may already be closed.
-            let _ = end.shutdown(Shutdown::Both);
-        }
+        self.shared.state.send_modify(|state| state.generation += 1);
         self.release_answers();
     }
 }
 
 impl Shared {
-    fn carry(self: &Arc<Self>, client: TcpStream, server: TcpStream) {
-        let copy = |stream: &TcpStream| stream.try_clone().expect("a descriptor");
-        self.state.lock().unwrap().ends.extend([copy(&client), copy(&server)]);
-        let (mut from, mut to) = (copy(&client), copy(&server));
-        thread::spawn(move || {
-            let _ = std::io::copy(&mut from, &mut to);
-            let _ = to.shutdown(Shutdown::Write);
-        });
-        let (shared, mut from, mut to) = (self.clone(), server, client);
-        thread::spawn(move || {
-            let mut bytes = [0; 4096];
-            while let Ok(have @ 1..) = from.read(&mut bytes) {
-                let mut state = shared.state.lock().unwrap();
-                state.held |= state.hold_when.take_if(|condition| condition()).is_some();
-                drop(shared.changed.wait_while(state, |state| state.held).unwrap());
-                if to.write_all(&bytes[..have]).is_err() {
-                    break;
-                }
-            }
-            let _ = to.shutdown(Shutdown::Both);
-        });
+    fn check_condition(&self) {
+        // The lock keeps the answers of other connections waiting until `held` is set.
+        let mut hold_when = self.hold_when.lock();
+        if hold_when.take_if(|condition| condition()).is_some() {
+            self.state.send_modify(|state| state.held = true);
+        }
+    }
+}
+
+struct Connection {
+    shared: Arc<Shared>,
+    generation: u64,
+}
+
+impl Connection {
+    async fn carry(self, client: TcpStream) -> io::Result<()> {
+        let node = TcpStream::connect(&self.shared.node).await?;
+        let mut state = self.shared.state.subscribe();
+        tokio::select! {
+            ended = forward::carry(client, node, &self) => ended,
+            _ = state.wait_for(|state| state.generation != self.generation) => Ok(()),
+        }
+    }
+}
+
+impl Policy for Connection {
+    /// The node must notice soon that its answers are not read.
+    const CHUNK_BYTES: usize = 4096;
+    const CHUNKS_IN_FLIGHT: usize = 1;
+
+    async fn admit(&self, direction: Direction, _chunk: &[u8]) -> bool {
+        if direction == Direction::Answers {
+            // The condition may block, for example to run a program.
+            let shared = self.shared.clone();
+            let checked = tokio::task::spawn_blocking(move || shared.check_condition());
+            checked.await.expect("the condition does not panic");
+        }
+        let mut state = self.shared.state.subscribe();
+        let released = state.wait_for(|state| direction == Direction::Requests || !state.held);
+        released.await.is_ok_and(|state| state.generation == self.generation)
     }
 }

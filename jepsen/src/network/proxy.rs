@@ -1,4 +1,4 @@
-//! A proxy: one listener, and a pump for each direction of its connections.
+//! A proxy in front of a node, which applies the condition of each caller's link.
 
 use std::{
     net::SocketAddr,
@@ -9,16 +9,12 @@ use std::{
     time::Duration,
 };
 
+use parking_lot::Mutex;
 use quorate_jepsen_core::{ids::Node, seed::Seed};
+use quorate_local::forward::{self, Direction, Policy, Transit};
 use tokio::{
-    io::{AsyncReadExt as _, AsyncWriteExt as _},
-    net::{
-        TcpListener, TcpStream,
-        tcp::{OwnedReadHalf, OwnedWriteHalf},
-    },
-    sync::{mpsc, watch},
-    task::JoinSet,
-    time::Instant,
+    net::{TcpListener, TcpStream},
+    sync::watch,
 };
 
 use super::{
@@ -26,25 +22,12 @@ use super::{
     link::{Condition, Gate, Link, Way},
 };
 
-/// Largest read.
-const CHUNK: usize = 64 * 1024;
-
-/// The most chunks on their way. No delay holds as many, at the rate of a run.
-const ON_THE_WAY: usize = 256;
-
 pub(super) async fn run(listener: TcpListener, node: Node, to: SocketAddr, shared: Arc<Shared>) {
-    let mut connections = JoinSet::new();
-    loop {
-        while connections.try_join_next().is_some() {}
-        // This fails if the caller has reset the connection, or if there are too many open files. The next
-        // one may succeed.
-        let Ok((stream, from)) = listener.accept().await else { continue };
+    forward::serve(listener, move |stream, from| {
         let shared = shared.clone();
-        connections.spawn(async move {
-            // After any error, both ends see the connection closed.
-            let _ = connection(stream, from, node, to, &shared).await;
-        });
-    }
+        async move { connection(stream, from, node, to, &shared).await }
+    })
+    .await;
 }
 
 async fn connection(
@@ -67,17 +50,14 @@ async fn connection(
         // The node is down: the caller sees the same as without a proxy.
         Err(_) => return refuse(&stream, &link),
     };
-    stream.set_nodelay(true)?;
-    onward.set_nodelay(true)?;
-    let (from_caller, to_caller) = stream.into_split();
-    let (from_node, to_node) = onward.into_split();
+    // Jitter only affects times, so it need not be reproducible.
+    let line = Line { link: &link, jitter: Mutex::new(Seed::new(from.port().into())) };
     let reset = {
         let mut condition = link.watch();
         async move { condition.wait_for(Condition::is_reset).await.is_ok() }
     };
     tokio::select! {
-        _ = pump(from_caller, to_node, &link, Way::Calls) => {}
-        _ = pump(from_node, to_caller, &link, Way::Replies) => {}
+        ended = forward::carry(stream, onward, &line) => ended?,
         true = reset => {
             link.counters.reset.fetch_add(1, Ordering::Relaxed);
         }
@@ -119,60 +99,38 @@ fn held(link: &Link, way: Way) -> &AtomicU64 {
     }
 }
 
-/// Carries one direction until either end is closed.
-async fn pump(
-    mut from: OwnedReadHalf,
-    mut to: OwnedWriteHalf,
-    link: &Link,
-    way: Way,
-) -> std::io::Result<()> {
-    let (queue, mut due) = mpsc::channel::<(Instant, Vec<u8>)>(ON_THE_WAY);
-    let mut condition = link.watch();
-    let mut reads = link.watch();
-    let reading = async move {
-        // Jitter only affects times, so it need not be reproducible.
-        let mut seed = Seed::new(std::ptr::from_ref(link) as u64);
-        let mut last = Instant::now();
-        loop {
-            let mut bytes = vec![0; CHUNK];
-            let count = from.read(&mut bytes).await?;
-            bytes.truncate(count);
-            let now = reads.borrow_and_update().clone();
-            let mut wait = now.delay;
-            if !now.jitter.is_zero() {
-                wait += Duration::from_micros(seed.below(now.jitter.as_micros() as u64 + 1));
-            }
-            // Jitter must not change the order.
-            let mut at = last.max(Instant::now() + wait);
-            if now.bytes_per_s > 0 {
-                at += Duration::from_secs_f64(count as f64 / now.bytes_per_s as f64);
-            }
-            if !wait.is_zero() || now.bytes_per_s > 0 {
-                link.counters.delayed.fetch_add(1, Ordering::Relaxed);
-            }
-            last = at;
-            if queue.send((at, bytes)).await.is_err() || count == 0 {
-                return Ok::<(), std::io::Error>(());
-            }
+/// One connection over a link.
+struct Line<'a> {
+    link: &'a Link,
+    jitter: Mutex<Seed>,
+}
+
+impl Policy for Line<'_> {
+    fn transit(&self, length: usize) -> Transit {
+        let now = self.link.watch().borrow().clone();
+        let mut transit = Transit { latency: now.delay, transmission: Duration::ZERO };
+        if !now.jitter.is_zero() {
+            let jitter_us = self.jitter.lock().below(now.jitter.as_micros() as u64 + 1);
+            transit.latency += Duration::from_micros(jitter_us);
         }
-    };
-    let writing = async {
-        while let Some((at, bytes)) = due.recv().await {
-            tokio::time::sleep_until(at).await;
-            if bytes.is_empty() || !open(&mut condition, way, link).await {
-                break;
-            }
-            to.write_all(&bytes).await?;
-            link.counters.passed.fetch_add(1, Ordering::Relaxed);
+        if now.bytes_per_s > 0 {
+            transit.transmission = Duration::from_secs_f64(length as f64 / now.bytes_per_s as f64);
         }
-        Ok::<(), std::io::Error>(())
-    };
-    // When one direction ends, the connection does, as HTTP/2 does not use half-closed ones. Data that was
-    // read before is still delivered.
-    tokio::pin!(writing);
-    tokio::select! {
-        written = &mut writing => return written,
-        read = reading => read?,
+        if !transit.latency.is_zero() || now.bytes_per_s > 0 {
+            self.link.counters.delayed.fetch_add(1, Ordering::Relaxed);
+        }
+        transit
     }
-    writing.await
+
+    async fn admit(&self, direction: Direction, _chunk: &[u8]) -> bool {
+        let way = match direction {
+            Direction::Requests => Way::Calls,
+            Direction::Answers => Way::Replies,
+        };
+        open(&mut self.link.watch(), way, self.link).await
+    }
+
+    fn delivered(&self) {
+        self.link.counters.passed.fetch_add(1, Ordering::Relaxed);
+    }
 }

@@ -1,13 +1,14 @@
 //! Real nodes as processes, on free loopback ports.
 
 use std::{
+    net::SocketAddr,
     path::{Path, PathBuf},
     time::Duration,
 };
 
 use quorate_local::{
-    Ports, Process, config::Node, metrics, metrics::Metrics, program::command, ready, scratch,
-    until,
+    Builder, Membership, Process, config::Node, metrics, metrics::Metrics, program::command, ready,
+    scratch, until,
 };
 use quorate_proto::{
     admin::v1::{GroupStatus, StatusRequest, admin_service_client::AdminServiceClient},
@@ -20,21 +21,19 @@ use super::proxy::Proxy;
 
 pub const TIMEOUT: Duration = Duration::from_secs(60);
 
+/// The id of every cluster.
+const ID: &str = "4c5d9f0e-6f3a-4e0e-9a51-1d2f0b3c7a10";
+
 /// Nodes that are killed when this is dropped. Then their folder is removed.
 pub struct Cluster {
     nodes: Vec<Process>,
-    ports: Vec<Ports>,
-    addresses: Vec<Node>,
-    dir: TempDir,
-    /// The limit on open files of each node; `None`: the same as for this process.
-    open_files: Option<u32>,
+    builder: Builder,
+    _dir: TempDir,
 }
 
-/// Free addresses for a node, and one more port, for a proxy.
-fn free_addresses(id: u64) -> (Ports, Node) {
-    let ports = Ports::reserve(4).expect("free ports");
-    let first = ports.first();
-    (ports, Node::on_loopback(id, [first, first + 1, first + 2]))
+/// The stage `mutants` runs some tests with a fault that they have to find.
+fn planted_fault() -> Option<String> {
+    std::env::var("QUORATE_PLANTED").ok()
 }
 
 impl Cluster {
@@ -49,18 +48,25 @@ impl Cluster {
 
     fn prepare_in(folder: &Path, count: usize) -> Self {
         let dir = TempDir::new_in(folder).expect("a directory");
-        let (nodes, ports, addresses) = (Vec::new(), Vec::new(), Vec::new());
-        let mut this = Self { nodes, ports, addresses, dir, open_files: None };
-        (1..=count as u64).for_each(|id| this.add(id));
+        let builder = Builder::new(ID, dir.path());
+        let mut this = Self { nodes: Vec::new(), builder, _dir: dir };
+        (1..=count as u64).for_each(|id| this.add(id, Membership::First));
         this
     }
 
-    fn add(&mut self, id: u64) {
-        let (ports, addresses) = free_addresses(id);
-        self.ports.push(ports);
-        self.addresses.push(addresses);
-        let log = self.dir.path().join(format!("n{}.log", self.ports.len()));
-        self.nodes.push(Process::new(log));
+    fn add(&mut self, id: u64, membership: Membership) {
+        let program = match planted_fault() {
+            Some(_) => concat!(env!("CARGO_BIN_EXE_quorate-node"), "-planted"),
+            None => env!("CARGO_BIN_EXE_quorate-node"),
+        };
+        let machine = self.builder.add_on_loopback(membership).expect("free ports");
+        machine.node.id = id;
+        machine.program = Some(program.into());
+        self.nodes.push(machine.process());
+    }
+
+    fn node(&self, n: usize) -> &Node {
+        &self.builder.machines[n].node
     }
 
     pub async fn start(nodes: usize, settings: &str) -> Self {
@@ -81,7 +87,10 @@ impl Cluster {
     /// Starts nodes that may have at most this many files open.
     pub async fn start_with_files(nodes: usize, open_files: u32) -> Self {
         let mut this = Self::prepare(nodes);
-        this.open_files = Some(open_files);
+        let script = format!("ulimit -n {open_files} && exec \"$0\" \"$@\"");
+        for machine in &mut this.builder.machines {
+            machine.wrapper = ["sh", "-c", &script].map(str::to_owned).into();
+        }
         this.run_all("").await;
         this
     }
@@ -95,9 +104,10 @@ impl Cluster {
     ) -> (Self, Vec<P>) {
         let mut this = Self::prepare(nodes);
         let mut proxies = Vec::new();
-        for (ports, addresses) in this.ports.iter().zip(&mut this.addresses) {
-            let (listens, called) = (ports.first() + 1, ports.first() + 3);
-            addresses.advertise_peer = format!("127.0.0.1:{called}");
+        for n in 0..nodes {
+            let [_, listens, _] = this.ports(n);
+            let [called] = this.builder.free_ports().expect("a free port");
+            this.builder.machines[n].node.advertise_peer = format!("127.0.0.1:{called}");
             proxies.push(proxy(called, listens).await);
         }
         this.run_all(settings).await;
@@ -108,9 +118,9 @@ impl Cluster {
     pub async fn start_advertising(nodes: usize, to: u16) -> (Self, Vec<Proxy>) {
         let mut this = Self::prepare(nodes);
         let mut proxies = Vec::new();
-        for (ports, addresses) in this.ports.iter().zip(&mut this.addresses) {
-            let advertised = ports.first() + 3;
-            addresses.advertise_client = format!("127.0.0.1:{advertised}");
+        for n in 0..nodes {
+            let [advertised] = this.builder.free_ports().expect("a free port");
+            this.builder.machines[n].node.advertise_client = format!("127.0.0.1:{advertised}");
             proxies.push(Proxy::start(advertised, to).await);
         }
         (this.started("").await, proxies)
@@ -128,7 +138,7 @@ impl Cluster {
     /// number of the copy, which is not started.
     pub fn copy(&mut self, n: usize) -> usize {
         let copy = self.nodes.len();
-        self.add(self.addresses[n].id);
+        self.add(self.node(n).id, Membership::LATER);
         copy_dir(&self.data_dir(n), &self.data_dir(copy));
         self.write_config(copy, "");
         copy
@@ -137,14 +147,15 @@ impl Cluster {
     /// Gives stopped nodes new addresses, in their own configuration and in that of `informed`.
     pub fn relocate(&mut self, nodes: &[usize], informed: &[usize]) {
         for n in nodes {
-            (self.ports[*n], self.addresses[*n]) = free_addresses(self.addresses[*n].id);
+            let ports = self.builder.free_ports().expect("free ports");
+            self.builder.machines[*n].node = Node::on_loopback(self.node(*n).id, ports);
         }
         nodes.iter().chain(informed).for_each(|n| self.write_config(*n, ""));
     }
 
     /// A node's addresses for peers and for clients.
     pub fn addresses(&self, n: usize) -> (String, String) {
-        let addresses = &self.addresses[n];
+        let addresses = self.node(n);
         (addresses.advertise_peer.clone(), addresses.client.clone())
     }
 
@@ -159,7 +170,7 @@ impl Cluster {
 
     /// A node's configuration file.
     pub fn config(&self, n: usize) -> PathBuf {
-        self.dir.path().join(format!("n{}.toml", n + 1))
+        self.builder.machines[n].config.clone()
     }
 
     /// `settings` are keys of the top level first, then sections. `{id}` stands for the node's id.
@@ -172,15 +183,8 @@ impl Cluster {
         let disk = if settings.contains("[disk]") { "" } else { "[disk]\nreserve_mb = 1" };
         // A node fills three segments with zeros when it starts.
         let log = if settings.contains("[log]") { "" } else { "[log]\nsegment_mb = 16" };
-        let own = &self.addresses[n];
-        let settings = settings.replace("{id}", &own.id.to_string());
-        // In its own list a copy takes the place of the original.
-        let originals = (1..).zip(&self.addresses).take_while(|(id, node)| node.id == *id);
-        let all = originals.map(|(id, node)| if id == own.id { own } else { node }.clone());
-        let id = "4c5d9f0e-6f3a-4e0e-9a51-1d2f0b3c7a10";
-        let settings = format!("{settings}\n{raft}\n{log}\n{disk}");
-        let text = own.config(id, &self.data_dir(n), &settings, &all.collect::<Vec<_>>());
-        std::fs::write(self.config(n), text).expect("writing the configuration");
+        let text = self.builder.config_with(n, &format!("{settings}\n{raft}\n{log}\n{disk}"));
+        self.builder.machines[n].write(&text).expect("writing the configuration");
     }
 
     pub fn run(&mut self, n: usize) {
@@ -189,22 +193,9 @@ impl Cluster {
 
     /// Starts a node with these environment variables.
     pub fn run_with(&mut self, n: usize, variables: &[(&str, &str)]) {
-        // The stage `mutants` runs some tests with a fault that they have to find.
-        let fault = std::env::var("QUORATE_PLANTED").ok();
-        let node = match fault {
-            Some(_) => concat!(env!("CARGO_BIN_EXE_quorate-node"), "-planted"),
-            None => env!("CARGO_BIN_EXE_quorate-node"),
-        };
-        let mut command = match self.open_files {
-            None => command(node),
-            Some(limit) => {
-                let mut shell = command("sh");
-                shell.args(["-c", &format!("ulimit -n {limit} && exec \"$0\" \"$@\""), node]);
-                shell
-            }
-        };
-        command.arg("--config").arg(self.config(n)).envs(variables.iter().copied());
-        command.envs(fault.map(|fault| ("QUORATE_PLANTED", fault)));
+        let mut command = self.builder.machines[n].command().expect("it names its program");
+        command.envs(variables.iter().copied());
+        command.envs(planted_fault().map(|fault| ("QUORATE_PLANTED", fault)));
         self.nodes[n].start(command).expect("the node's binary was built for this test");
     }
 
@@ -237,17 +228,17 @@ impl Cluster {
 
     /// Status code and body of a GET at a node's HTTP address.
     pub async fn get(&self, n: usize, path: &str) -> (u16, String) {
-        metrics::get(&self.addresses[n].http, path).await.expect("the node answers")
+        metrics::get(&self.node(n).http, path).await.expect("the node answers")
     }
 
     /// The same; `None` while nobody listens there.
     pub async fn try_get(&self, n: usize, path: &str) -> Option<(u16, String)> {
-        metrics::get(&self.addresses[n].http, path).await.ok()
+        metrics::get(&self.node(n).http, path).await.ok()
     }
 
     /// A value from a node's metrics; 0 while there is none.
     pub async fn metric(&self, n: usize, series: &str) -> f64 {
-        Metrics::of(&self.addresses[n].http).await.expect("the node answers").get(series)
+        Metrics::of(&self.node(n).http).await.expect("the node answers").get(series)
     }
 
     /// Waits until at least this many appends are admitted and not yet answered.
@@ -262,7 +253,7 @@ impl Cluster {
 
     /// A node's data directory.
     pub fn data_dir(&self, n: usize) -> PathBuf {
-        self.dir.path().join(format!("n{}", n + 1))
+        self.builder.machines[n].data_dir.clone()
     }
 
     /// Waits until a node has exited on its own. Returns its exit code and its last log line.
@@ -295,8 +286,9 @@ impl Cluster {
 
     /// A node's ports for clients, peers and operators.
     pub fn ports(&self, n: usize) -> [u16; 3] {
-        let first = self.ports[n].first();
-        [first, first + 1, first + 2]
+        let Node { client, peer, http, .. } = self.node(n);
+        [client, peer, http]
+            .map(|address| address.parse::<SocketAddr>().expect("an address").port())
     }
 
     /// A node's process.
@@ -311,12 +303,12 @@ impl Cluster {
     }
 
     pub fn url(&self, n: usize) -> String {
-        format!("http://{}", self.addresses[n].client)
+        format!("http://{}", self.node(n).client)
     }
 
     /// A channel to the listener that serves this RPC.
     pub fn channel_for(&self, n: usize, path: &str) -> Channel {
-        let Node { client, peer, .. } = &self.addresses[n];
+        let Node { client, peer, .. } = self.node(n);
         let address = if path.starts_with("/quorate.raft.") { peer } else { client };
         Channel::from_shared(format!("http://{address}")).expect("a URL").connect_lazy()
     }

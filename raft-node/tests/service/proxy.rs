@@ -1,5 +1,6 @@
 //! A TCP proxy in front of a node's port, which can be cut.
 
+use quorate_local::forward::{self, Transparent};
 use tokio::{
     io,
     net::{TcpListener, TcpStream},
@@ -16,19 +17,16 @@ impl Proxy {
     pub async fn start(from: u16, to: u16) -> Self {
         let listener = TcpListener::bind(("127.0.0.1", from)).await.expect("a free port");
         let (cut, is_cut) = watch::channel(false);
-        quorate_raft_node::runtime::spawn(async move {
-            loop {
-                let (caller, _) = listener.accept().await.expect("a caller");
-                let mut is_cut = is_cut.clone();
-                quorate_raft_node::runtime::spawn(async move {
-                    tokio::select! {
-                        // Dropping both connections cuts them.
-                        _ = is_cut.wait_for(|cut| *cut) => {}
-                        _ = pass(caller, to) => {}
-                    }
-                });
+        quorate_raft_node::runtime::spawn(forward::serve(listener, move |caller, _| {
+            let mut is_cut = is_cut.clone();
+            async move {
+                tokio::select! {
+                    // Dropping both connections cuts them.
+                    _ = is_cut.wait_for(|cut| *cut) => Ok(()),
+                    ended = pass(caller, to) => ended,
+                }
             }
-        });
+        }));
         Self { cut }
     }
 
@@ -42,9 +40,7 @@ impl Proxy {
     }
 }
 
-async fn pass(mut caller: TcpStream, to: u16) -> io::Result<()> {
-    let mut node = TcpStream::connect(("127.0.0.1", to)).await?;
-    caller.set_nodelay(true)?;
-    node.set_nodelay(true)?;
-    io::copy_bidirectional(&mut caller, &mut node).await.map(drop)
+async fn pass(caller: TcpStream, to: u16) -> io::Result<()> {
+    let node = TcpStream::connect(("127.0.0.1", to)).await?;
+    forward::carry(caller, node, &Transparent).await
 }

@@ -1,4 +1,4 @@
-//! Writes the configuration of a cluster on this machine, for `quorate config local` and the benchmarks.
+//! Writes the configuration of a cluster on this machine, for `quorate config local`.
 
 use std::{
     fs,
@@ -69,18 +69,6 @@ impl WrittenNode {
             advertise_client: self.client.clone(),
             advertise_peer: self.peer.clone(),
         }
-    }
-}
-
-impl Written {
-    /// The configuration files, ordered by node id.
-    pub fn configs(&self) -> impl Iterator<Item = &Path> {
-        self.nodes.iter().map(|node| node.config.as_path())
-    }
-
-    /// `HOST:PORT` of each node's metrics, ordered by node id.
-    pub fn http(&self) -> impl Iterator<Item = &str> {
-        self.nodes.iter().map(|node| node.http.as_str())
     }
 }
 
@@ -229,10 +217,10 @@ client = "127.0.0.1:9001"
         let commands: Vec<&str> =
             text.lines().filter(|l| l.starts_with("  quorate-node")).collect();
         assert_eq!(commands.len(), 3, "{text}");
-        for (config, command) in written.configs().zip(commands) {
+        for (node, command) in written.nodes.iter().zip(commands) {
             let script = format!("quorate-node() {{ printf %s \"$2\"; }}; {command}");
             let output = std::process::Command::new("bash").args(["-c", &script]).output().unwrap();
-            assert_eq!(String::from_utf8(output.stdout).unwrap(), config.to_str().unwrap());
+            assert_eq!(String::from_utf8(output.stdout).unwrap(), node.config.to_str().unwrap());
         }
     }
 

@@ -1,12 +1,12 @@
 //! The processes of the nodes and the gateway.
 
-use std::{env, fs, io, path::PathBuf, process::Command, time::Duration};
+use std::{env, io, path::PathBuf, process::Command, time::Duration};
 
 use futures::future::try_join_all;
 use quorate_client::Client;
 use quorate_gateway::Origin;
 use quorate_kit::exit::Failure;
-use quorate_local::{Process, config::Node, program, until};
+use quorate_local::{Builder, Membership, Process, config::Node, program, until};
 
 use super::{
     addresses::{Addresses, NodeAddresses},
@@ -93,10 +93,7 @@ impl<'a> Servers<'a> {
     pub async fn start(&mut self, origins: &[Origin], timeout: Duration) -> Result<(), Failure> {
         let nodes: Vec<Node> =
             (1..).zip(&self.addresses.nodes).map(|(id, at)| self.describe(id, at)).collect();
-        for node in &nodes {
-            let server = self.start_node(node, &nodes)?;
-            self.nodes.push(server);
-        }
+        self.start_nodes(&nodes)?;
         let endpoints = self.addresses.local_endpoints();
         let client = Client::builder().endpoints(endpoints.clone()).build()?;
         let cluster_id = self.folder.cluster.id;
@@ -120,16 +117,20 @@ impl<'a> Servers<'a> {
         }
     }
 
-    fn start_node(&self, node: &Node, all: &[Node]) -> Result<Server, Failure> {
-        let name = format!("node{}", node.id);
-        let data_dir = self.folder.path.join(&name);
-        let file = data_dir.with_extension("toml");
-        let config = node.config(self.folder.cluster.id, &data_dir, SETTINGS, all);
-        fs::write(&file, format!("{HEADING}{config}"))
-            .map_err(|why| Failure::refused(format!("can't write {}: {why}", file.display())))?;
-        let mut command = program::command(&self.programs.node);
-        command.arg("--config").arg(file);
-        self.spawn(name, command)
+    fn start_nodes(&mut self, nodes: &[Node]) -> Result<(), Failure> {
+        let failed = |why: io::Error| Failure::refused(why.to_string());
+        let mut cluster = Builder::new(self.folder.cluster.id, &self.folder.path);
+        cluster.settings = SETTINGS.to_owned();
+        for node in nodes {
+            cluster.add(node.clone(), Membership::First).program = Some(self.programs.node.clone());
+        }
+        for (index, machine) in cluster.machines.iter().enumerate() {
+            machine.write(&format!("{HEADING}{}", cluster.config(index))).map_err(failed)?;
+            let command = machine.command().map_err(failed)?;
+            let server = self.spawn(format!("node{}", machine.node.id), command)?;
+            self.nodes.push(server);
+        }
+        Ok(())
     }
 
     fn start_gateway(&self, origins: &[Origin]) -> Result<Server, Failure> {

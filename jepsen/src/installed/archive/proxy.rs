@@ -9,8 +9,8 @@ use std::{
 
 use parking_lot::Mutex;
 use quorate_jepsen_core::seed::Seed;
+use quorate_local::forward::{self, Direction, Policy};
 use tokio::{
-    io::{AsyncReadExt as _, AsyncWriteExt as _},
     net::{TcpListener, TcpStream},
     task::JoinSet,
 };
@@ -53,7 +53,7 @@ impl State {
 pub(super) struct Proxy {
     pub address: SocketAddr,
     state: Arc<Mutex<State>>,
-    _listener: JoinSet<io::Result<()>>,
+    _listener: JoinSet<()>,
 }
 
 impl Proxy {
@@ -62,7 +62,8 @@ impl Proxy {
         let address = listener.local_addr()?;
         let state = Arc::new(Mutex::new(State { trouble: None, hits: 0, seed }));
         let mut task = JoinSet::new();
-        task.spawn(listen(listener, server, state.clone()));
+        let path = Path { server, state: state.clone() };
+        task.spawn(forward::serve(listener, move |client, _| path.clone().carry(client)));
         Ok(Self { address, state, _listener: task })
     }
 
@@ -77,43 +78,29 @@ impl Proxy {
     }
 }
 
-async fn listen(
-    listener: TcpListener,
+/// The path to the server.
+#[derive(Clone)]
+struct Path {
     server: SocketAddr,
     state: Arc<Mutex<State>>,
-) -> io::Result<()> {
-    let mut connections = JoinSet::new();
-    loop {
-        // After any error, both ends see their connection closed.
-        while connections.try_join_next().is_some() {}
-        connections.spawn(carry(listener.accept().await?.0, server, state.clone()));
+}
+
+impl Path {
+    async fn carry(self, client: TcpStream) -> io::Result<()> {
+        forward::carry(client, TcpStream::connect(self.server).await?, &self).await
     }
 }
 
-/// HTTP/1.1 sends in one direction at a time, so one loop serves both.
-async fn carry(
-    mut client: TcpStream,
-    server: SocketAddr,
-    state: Arc<Mutex<State>>,
-) -> io::Result<()> {
-    let mut server = TcpStream::connect(server).await?;
-    client.set_nodelay(true)?;
-    server.set_nodelay(true)?;
-    let (mut request, mut answer) = (vec![0; 1 << 16], vec![0; 1 << 16]);
-    loop {
-        let (count, is_answer) = tokio::select! {
-            count = client.read(&mut request) => (count?, false),
-            count = server.read(&mut answer) => (count?, true),
-        };
-        let (bytes, to) = match is_answer {
-            true => (&answer[..count], &mut client),
-            false => (&request[..count], &mut server),
-        };
-        let delay = if count == 0 { None } else { state.lock().judge(bytes, is_answer) };
-        let Some(delay) = delay else { return Ok(()) };
+impl Policy for Path {
+    /// The delays of chunks add up, and reading ahead would cut a message into more of them.
+    const CHUNKS_IN_FLIGHT: usize = 1;
+
+    async fn admit(&self, direction: Direction, chunk: &[u8]) -> bool {
+        let delay = self.state.lock().judge(chunk, direction == Direction::Answers);
+        let Some(delay) = delay else { return false };
         if !delay.is_zero() {
             tokio::time::sleep(delay).await;
         }
-        to.write_all(bytes).await?;
+        true
     }
 }
