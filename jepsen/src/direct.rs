@@ -28,10 +28,10 @@ use tonic::{
     transport::{Channel, Endpoint},
 };
 
-use crate::endpoints::Endpoints;
+use crate::world::endpoints::Endpoints;
 pub use failure::{Failure, NO_ANSWER, stamp_of};
 pub use read::{Asked, Shown};
-pub use table::{id_of, row_of};
+pub use table::row_of;
 
 /// Connections to all nodes, of which one is used next.
 #[derive(Clone, Debug)]
@@ -91,7 +91,7 @@ impl Direct {
     /// The node that gets the next request.
     #[must_use]
     pub fn aimed(&self) -> Node {
-        Node(self.current as u64 + 1)
+        self.endpoints.node(self.current)
     }
 
     fn client(&self) -> LogServiceClient<Channel> {

@@ -13,11 +13,7 @@ use anyhow::{Result, ensure};
 use quorate_jepsen_core::seed::Seed;
 use quorate_local::{Ports, Process};
 
-use crate::{
-    cluster::{TIMEOUT, Unhealthy},
-    record::Recorder,
-    sdk::gateway_command,
-};
+use crate::{finding::Unhealthy, record::Recorder, sdk::gateway_command, wait::TIMEOUT};
 
 /// The history's note of a kill begins like this.
 pub const KILLED: &str = "kill gateway";

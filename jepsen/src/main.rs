@@ -1,29 +1,31 @@
 //! `jepsen`: fault tests of Quorate on real processes.
 
-use std::{path::PathBuf, process::ExitCode, sync::Arc};
+use std::{collections::BTreeSet, path::PathBuf, process::ExitCode, sync::Arc};
 
 use anyhow::{Context as _, Result};
 use clap::{Args, Parser, Subcommand, ValueEnum};
 use quorate_jepsen::{
-    installed::{Archive, Installed, Scale, Sites},
-    nemesis::{fault::Kind, schedule::Schedule},
-    network::Lab,
+    nemesis::fault::Kind,
+    operations::{Course, Operation},
+    plan::{Plan, schedule::Schedule},
     run::chosen_seed,
+    say::say,
     sdk::{Runner, Sdk},
     suite::{
-        backend::{self, Needs},
-        doctor, drive,
+        backend, doctor, drive,
         exit::{BAD_ARGUMENTS, BROKEN, code, worse},
         hosts::HostOptions,
         mutants::{self, Hunt},
         nightly::Long,
-        options::{Backend, Options, Workload},
-        results,
-        say::say,
+        options::{Backend, Options},
+        presets::{archive::Archive, installed::Installed, scale::Scale, sites::Sites},
         scenarios::{self, Scenario},
         serve,
         summary::Summary,
     },
+    verdict::results,
+    workload::kinds::Workload,
+    world::{needs::Need, network::Lab, topology::Service},
 };
 
 /// Fault tests of Quorate on real processes.
@@ -181,27 +183,30 @@ fn prepare(command: &mut Command) -> Result<()> {
         backend::own_mounts()?;
     }
     if let Command::TestAll { options, .. } = command {
-        anyhow::ensure!(options.sdk.is_none(), "--sdk is for the command test");
+        anyhow::ensure!(options.clients.sdk.is_none(), "--sdk is for the command test");
     }
     match command {
         Command::TestAll { options, long } if long.is_asked() => {
             let kinds = long.kinds();
-            let missing = doctor::missing(&options.store, &kinds)?;
+            let needs = needs_of(&kinds);
+            let missing = doctor::missing(&options.store, &needs)?;
             anyhow::ensure!(
                 missing.is_empty(),
                 "not possible on this machine: {} (see --without)",
                 missing.join("; ")
             );
             check_backend(options, &Schedule::default(), &kinds)?;
-            backend::settle(options, Needs::of(&Schedule::default(), &kinds))
+            backend::settle(options, &needs)
         }
         Command::Test(options) | Command::TestAll { options, .. } => {
-            check_possible(options)?;
+            if let Some(path) = &options.plan {
+                options.seed = options.seed.or(Some(Plan::read(path)?.seed));
+            }
+            let needs = check_possible(options)?;
             // Before this program moves to a host of its own, where it can't download anything.
-            options.runner = options.sdk.map(Runner::find).transpose()?.map(Arc::new);
-            let schedule = drive::schedule(options, 0)?;
-            let asked = options.kinds().map_err(anyhow::Error::msg)?;
-            backend::settle(options, Needs::of(&schedule, &asked))
+            options.runner =
+                options.plan(0)?.clients.sdk.map(Runner::find).transpose()?.map(Arc::new);
+            backend::settle(options, &needs)
         }
         Command::Ci(ci) => ci.settle(),
         Command::Scenarios { names, runs } => {
@@ -233,19 +238,36 @@ fn check_backend(options: &Options, schedule: &Schedule, kinds: &[Kind]) -> Resu
     Ok(())
 }
 
-/// A requested fault that is impossible here is an error; it is never skipped.
-fn check_possible(options: &Options) -> Result<()> {
-    if let Some(name) = &options.mutant {
-        mutants::known(name)?;
-        mutants::program()?;
+fn needs_of(kinds: &[Kind]) -> BTreeSet<Need> {
+    kinds.iter().flat_map(|kind| kind.needs()).copied().collect()
+}
+
+/// Returns what the runs need. A requested fault that is impossible here is an error, never skipped.
+fn check_possible(options: &Options) -> Result<BTreeSet<Need>> {
+    let plan = options.plan(0)?;
+    if let Some(name) = &plan.mutant {
+        mutants::known(name)?.program.planted()?;
     }
-    let schedule = drive::schedule(options, 0)?;
     let asked = options.kinds().map_err(anyhow::Error::msg)?;
-    check_backend(options, &schedule, &asked)?;
-    let kinds = schedule.kinds();
-    let missing = doctor::missing(&options.store, &[kinds, asked].concat())?;
+    check_backend(options, &plan.schedule, &asked)?;
+    for kind in &asked {
+        if let Some(unmet) = kind.needs().iter().find_map(|need| need.unmet_by(&plan.topology)) {
+            anyhow::bail!("this plan is impossible: the fault {kind} needs {unmet}");
+        }
+    }
+    plan.check()?;
+    let topology = &plan.topology;
+    let has_only_nodes =
+        topology.is_plain() && topology.services.is_empty() && topology.set.is_empty();
+    anyhow::ensure!(
+        backend::chosen(options)? != Some(Backend::Ssh)
+            || (has_only_nodes && plan.schedule.steps.is_empty()),
+        "--backend ssh runs one group without TLS, settings, services or operations"
+    );
+    let needs = &plan.needs() | &needs_of(&asked);
+    let missing = doctor::missing(&options.store, &needs)?;
     anyhow::ensure!(missing.is_empty(), "not possible on this machine: {}", missing.join("; "));
-    Ok(())
+    Ok(needs)
 }
 
 async fn test(options: &Options) -> Result<u8> {
@@ -281,8 +303,8 @@ async fn series(all: Vec<Options>, first: u64) -> Result<u8> {
 }
 
 async fn test_all(options: &Options) -> Result<u8> {
-    let workloads = Workload::value_variants();
-    let all = workloads.iter().map(|w| Options { workload: *w, ..options.clone() }).collect();
+    let all =
+        Workload::basic().into_iter().map(|workload| options.with_workload(workload)).collect();
     series(all, options.seed.map_or_else(chosen_seed, Ok)?).await
 }
 
@@ -293,7 +315,7 @@ impl Ci {
             "this command does not support ssh; use: test --scenario NAME --hosts ..."
         );
         let mut common = self.options();
-        backend::settle(&mut common, Needs { slow_links: true, newcomers: 0 })?;
+        backend::settle(&mut common, &[Need::SlowLinks].into())?;
         (self.backend, self.lab) = (common.backend, common.lab);
         Ok(())
     }
@@ -319,12 +341,11 @@ async fn scenarios(names: &[String], runs: &Ci) -> Result<u8> {
 async fn ci(ci: &Ci) -> Result<u8> {
     let common = ci.options();
     let run = |workload, nemesis: &str, time_limit| Options {
-        workload,
         nemesis: nemesis.to_owned(),
         time_limit,
-        ..common.clone()
+        ..common.with_workload(workload)
     };
-    let powerless = doctor::missing(&common.store, &[Kind::PowerAll])?;
+    let powerless = doctor::missing(&common.store, &[Need::Power].into())?;
     let crash = match powerless.as_slice() {
         [] => "power-all",
         why => {
@@ -359,7 +380,10 @@ fn doctor(store: &std::path::Path, backend: Option<Backend>, hosts: HostOptions)
     }
     let mut all = true;
     for probe in doctor::probe(store)? {
-        let faults: Vec<_> = probe.for_faults.iter().map(|kind| kind.name()).collect();
+        let is_among = |needs: &[Need]| probe.need.is_some_and(|need| needs.contains(&need));
+        let faults = Kind::ALL.iter().filter(|kind| is_among(kind.needs())).map(|kind| kind.name());
+        let operations = Operation::all().filter(|operation| is_among(operation.needs));
+        let faults: Vec<_> = faults.chain(operations.map(|operation| operation.name)).collect();
         let needed = if faults.is_empty() { "every run".to_owned() } else { faults.join(", ") };
         let backend = if probe.backend.is_some() { " (--backend netns)" } else { "" };
         let (works, what) = match &probe.outcome {
@@ -378,7 +402,7 @@ fn probe_hosts(mut options: Options) -> Result<u8> {
     let line = |works: &str, name: &str, what: &str| {
         say(&format!("{works:<4} {name:<24} {what}\n"));
     };
-    if let Err(why) = backend::settle(&mut options, Needs::default()) {
+    if let Err(why) = backend::settle(&mut options, &BTreeSet::new()) {
         line("NO", "hosts", &format!("{why:#}"));
         return Ok(BAD_ARGUMENTS);
     }
@@ -405,6 +429,11 @@ fn list(stored: &std::path::Path) -> Result<u8> {
     for kind in Kind::ALL {
         let ssh = if Backend::Ssh.lacks(*kind).is_none() { "" } else { " [not with ssh]" };
         text += &format!("  {:<16} {}{ssh}\n", kind.name(), kind.what());
+    }
+    text += &format!("\nServices\n{}\nOperations\n", values::<Service>());
+    for operation in Operation::all() {
+        let scripted = if operation.course == Course::Open { "" } else { " [has its own faults]" };
+        text += &format!("  {:<18} {}{scripted}\n", operation.name, operation.what);
     }
     text += &format!("\nBackends\n{}\nScenarios\n", values::<Backend>());
     for scenario in scenarios::ALL {

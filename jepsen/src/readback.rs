@@ -9,16 +9,20 @@ use quorate_jepsen_core::{
 };
 
 use crate::{
-    cluster::{Cluster, TIMEOUT, until},
-    node_api::NodeApi,
+    finding::Unhealthy,
     record::Recorder,
+    wait::{TIMEOUT, until},
+    world::{
+        cluster::{Cluster, REPLICAS},
+        node_api::NodeApi,
+    },
 };
 
 /// Waits until all replicas have caught up, reads them, and checks the history.
 ///
 /// # Errors
 /// They do not converge or answer, or the verdict is not [`Verdict::Valid`].
-pub async fn verify(cluster: &mut Cluster, recorder: &Recorder, logs: &[String]) -> Result<Report> {
+pub async fn verify(cluster: &Cluster, recorder: &Recorder, logs: &[String]) -> Result<Report> {
     collect(cluster, recorder, logs).await?;
     let history = recorder.history()?;
     let report = check(&history);
@@ -38,11 +42,21 @@ pub async fn verify(cluster: &mut Cluster, recorder: &Recorder, logs: &[String])
 ///
 /// # Errors
 /// They do not converge or answer.
-pub async fn collect(cluster: &mut Cluster, recorder: &Recorder, logs: &[String]) -> Result<()> {
-    let leader = cluster.wait_converged().await?;
-    recorder.fault(format!("converged; n{} leads term {}", leader.node, leader.term));
-    let apis = cluster.nodes().into_iter().map(|node| cluster.api(node));
-    read_replicas(&apis.collect::<Result<Vec<_>>>()?, recorder, logs).await
+pub async fn collect(cluster: &Cluster, recorder: &Recorder, logs: &[String]) -> Result<()> {
+    let view = cluster.wait_converged().await?;
+    recorder.fault("converged");
+    let replicas = if cluster.is_placed() { REPLICAS } else { cluster.nodes().len() };
+    recorder.add(Event::Expect { replicas });
+    for group in 0..view.groups() {
+        let nodes =
+            if cluster.is_placed() && group > 0 { view.voters(group) } else { cluster.nodes() };
+        let apis = nodes.into_iter().map(|node| cluster.api(node)).collect::<Result<Vec<_>>>()?;
+        let own = logs.iter().filter(|log| view.layout().group_of(log) == group);
+        let own: Vec<_> = own.cloned().collect();
+        let read = read_group(group, &apis, recorder, &own).await;
+        read.map_err(|why| Unhealthy(format!("reading group {group} back: {why:#}")))?;
+    }
+    Ok(())
 }
 
 /// The same for these replicas, once they have applied a new entry.

@@ -6,16 +6,37 @@ use std::{
     io::{BufWriter, Write as _},
     path::{Path, PathBuf},
     sync::Arc,
-    time::Instant,
+    time::{Duration, Instant},
 };
 
 use anyhow::{Context as _, Result};
 use parking_lot::{Mutex, MutexGuard};
 use quorate_jepsen_core::{
     history::{Event, History, write_event},
-    ids::{Moment, OpId, Process, RecordId, Stamp},
+    ids::{Moment, Offset, OpId, Process, RecordId, Stamp},
     op::{Answer, Call},
+    seed::Seed,
 };
+
+use crate::finding::Finding;
+
+/// Something that belongs into the results, and that the history doesn't show.
+#[derive(Clone, Debug)]
+pub enum Remark {
+    /// It makes the run invalid.
+    Failure(Moment, String),
+    /// It makes the verdict unknown.
+    Gap(String),
+    /// It is only printed.
+    Summary(String),
+}
+
+/// The first record of an acknowledged append.
+#[derive(Clone, Debug)]
+pub struct Acknowledged {
+    pub log: String,
+    pub offset: Offset,
+}
 
 /// The history of a run that goes on, shared by all clients.
 #[derive(Clone, Debug)]
@@ -33,7 +54,12 @@ struct State {
     next_op: u64,
     next_process: u32,
     next_record: u64,
-    acknowledged: usize,
+    /// The log of each append that has no answer yet.
+    open: BTreeMap<OpId, String>,
+    acknowledged: Vec<Acknowledged>,
+    /// When an append was last refused.
+    refused: Option<Instant>,
+    remarks: Vec<Remark>,
     events: Vec<Event>,
     file: BufWriter<File>,
 }
@@ -50,7 +76,10 @@ impl Recorder {
             next_op: 0,
             next_process: 0,
             next_record: 0,
-            acknowledged: 0,
+            open: BTreeMap::new(),
+            acknowledged: Vec::new(),
+            refused: None,
+            remarks: Vec::new(),
             events: Vec::new(),
             file: BufWriter::new(file),
         };
@@ -149,7 +178,47 @@ impl Recorder {
     /// The number of appends that were acknowledged so far.
     #[must_use]
     pub fn acknowledged(&self) -> usize {
-        self.state().acknowledged
+        self.state().acknowledged.len()
+    }
+
+    /// One of the acknowledged appends.
+    #[must_use]
+    pub fn any_acknowledged(&self, seed: &mut Seed) -> Option<Acknowledged> {
+        let state = self.state();
+        (!state.acknowledged.is_empty()).then(|| seed.pick(&state.acknowledged).clone())
+    }
+
+    /// Whether an append was refused so recently.
+    #[must_use]
+    pub fn was_refused_within(&self, time: Duration) -> bool {
+        self.state().refused.is_some_and(|at| at.elapsed() < time)
+    }
+
+    /// Makes the run invalid, without ending it.
+    pub fn found(&self, finding: &Finding) {
+        self.failed(finding.to_string());
+    }
+
+    /// The same for a failure that is given as text.
+    pub fn failed(&self, what: String) {
+        self.fault(format!("FAILED: {what}"));
+        self.state().remarks.push(Remark::Failure(self.now(), what));
+    }
+
+    /// Records that the run has not covered something that it should, so that it is no pass.
+    pub fn not_covered(&self, what: String) {
+        self.state().remarks.push(Remark::Gap(what));
+    }
+
+    /// Adds a line to the results.
+    pub fn summarize(&self, what: String) {
+        self.state().remarks.push(Remark::Summary(what));
+    }
+
+    /// The remarks so far.
+    #[must_use]
+    pub fn remarks(&self) -> Vec<Remark> {
+        self.state().remarks.clone()
     }
 
     /// The logs and stamps of the acknowledged appends that were called after this moment.
@@ -185,8 +254,18 @@ impl Recorder {
 impl State {
     fn push(&mut self, event: Event) {
         write_event(&mut self.file, &event).expect("the history must be written");
-        if matches!(event, Event::Return { answer: Answer::Appended { .. }, .. }) {
-            self.acknowledged += 1;
+        match &event {
+            Event::Invoke { op, call: Call::Append(append), .. } => {
+                self.open.insert(*op, append.log.clone());
+            }
+            Event::Return { op, answer, .. } => match (self.open.remove(op), answer) {
+                (Some(log), Answer::Appended { first_offset, .. }) => {
+                    self.acknowledged.push(Acknowledged { log, offset: *first_offset });
+                }
+                (Some(_), Answer::Refused { .. }) => self.refused = Some(Instant::now()),
+                _ => {}
+            },
+            _ => {}
         }
         self.events.push(event);
     }

@@ -6,11 +6,15 @@ use anyhow::{Context as _, Result};
 use quorate_jepsen_core::{check::Report, history::History, ids::Node, seed::Seed};
 
 use crate::{
-    cluster::{Cluster, Settings, TIMEOUT, Unhealthy, was_killed},
-    disk::state_segments,
     readback,
     record::Recorder,
-    workload::{Mix, Workload},
+    wait::{TIMEOUT, progress},
+    workload::{DirectLoad, Mix},
+    world::{
+        cluster::{Cluster, Settings},
+        disk::state_segments,
+        machine::was_killed,
+    },
 };
 
 /// A cluster under load.
@@ -21,7 +25,7 @@ pub struct Run {
     /// The source of all random choices.
     pub seed: Seed,
     /// The clients.
-    pub workload: Workload,
+    pub workload: DirectLoad,
 }
 
 /// The seed in `QUORATE_SEED`, or a new one.
@@ -44,24 +48,6 @@ fn fresh_seed() -> Result<u64> {
     Ok(u64::from(now.subsec_nanos()) ^ now.as_secs() << 20)
 }
 
-/// Waits until this many more appends were acknowledged.
-///
-/// # Errors
-/// They were not in time.
-pub async fn progress(recorder: &Recorder, appends: usize) -> Result<()> {
-    let target = recorder.acknowledged() + appends;
-    let what = format!("{appends} more acknowledged appends");
-    crate::cluster::until(&what, TIMEOUT, || {
-        let now = recorder.acknowledged();
-        async move {
-            anyhow::ensure!(now >= target, "{} are missing", target - now);
-            Ok(())
-        }
-    })
-    .await
-    .map_err(|why| Unhealthy(format!("{why:#}")).into())
-}
-
 impl Run {
     /// Starts nodes, waits for a leader, and starts the clients.
     ///
@@ -70,15 +56,15 @@ impl Run {
     pub async fn start(name: &str, settings: Settings, mix: &Mix) -> Result<Self> {
         let number = chosen_seed()?;
         let seed = Seed::new(number);
-        let mut cluster = Cluster::new(name, settings)?;
+        let cluster = Cluster::new(name, settings)?;
         let recorder = Recorder::new(cluster.dir(), name, number)?;
         println!("{name}: QUORATE_SEED={number}, in {}", cluster.dir().display());
         for node in cluster.nodes() {
             cluster.start_node(node)?;
         }
-        let leader = cluster.wait_leader().await?;
+        let leader = cluster.wait_leader(0).await?;
         recorder.fault(format!("n{} leads term {}", leader.node, leader.term));
-        let workload = Workload::start(cluster.endpoints(), &recorder, &seed, mix).await?;
+        let workload = DirectLoad::start(cluster.endpoints(), &recorder, &seed, mix).await?;
         Ok(Self { cluster, recorder, seed, workload })
     }
 
@@ -97,7 +83,7 @@ impl Run {
     pub async fn wait_segments(&mut self) -> Result<()> {
         for node in self.cluster.nodes() {
             let dir = self.cluster.data_dir(node);
-            crate::cluster::until(&format!("a segment in the state of n{node}"), TIMEOUT, || {
+            crate::wait::until(&format!("a segment in the state of n{node}"), TIMEOUT, || {
                 let found = state_segments(&dir);
                 async move {
                     anyhow::ensure!(!found?.is_empty(), "it has none");
@@ -130,7 +116,7 @@ impl Run {
     pub async fn make_leader(&mut self, node: Node) -> Result<()> {
         let start = std::time::Instant::now();
         loop {
-            let leader = self.cluster.wait_leader().await?;
+            let leader = self.cluster.wait_leader(0).await?;
             if leader.node == node {
                 self.recorder.fault(format!("n{node} leads term {}", leader.term));
                 return Ok(());
@@ -162,18 +148,18 @@ impl Run {
         self,
         also: impl FnOnce(&Report, &History) -> Result<()>,
     ) -> Result<Report> {
-        let Self { mut cluster, recorder, workload, .. } = self;
+        let Self { cluster, recorder, workload, .. } = self;
         workload.stop().await?;
         for node in cluster.nodes() {
-            if let Some(status) = cluster.exited(node)
+            if let Some(status) = cluster.machine(node).exited()
                 && !was_killed(status)
             {
-                let log = cluster.log_since_start(node)?;
+                let log = cluster.machine(node).output()?;
                 let last = log.lines().last().unwrap_or_default().to_owned();
                 anyhow::bail!("node {node} exited unexpectedly, {status}: {last}");
             }
         }
-        let report = readback::verify(&mut cluster, &recorder, &Workload::logs()).await?;
+        let report = readback::verify(&cluster, &recorder, &DirectLoad::logs()).await?;
         also(&report, &recorder.history()?)?;
         cluster.finish();
         Ok(report)

@@ -19,10 +19,7 @@ use tokio::{
     process::{Child, ChildStdin, ChildStdout, Command},
 };
 
-use crate::{
-    cluster::{TIMEOUT, Unhealthy},
-    gateways::Gateways,
-};
+use crate::{finding::Unhealthy, gateways::Gateways, wait::TIMEOUT};
 
 /// Says how to start the program of an SDK.
 const SCRIPT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../client/conformance/runner.sh");

@@ -5,9 +5,10 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
 use quorate_jepsen::{
-    cluster::{Settings, TIMEOUT, until},
     run::Run,
+    wait::{TIMEOUT, until},
     workload::Mix,
+    world::cluster::Settings,
 };
 
 const MIB: u64 = 1024 * 1024;
@@ -50,7 +51,7 @@ async fn by_snapshot_under_load_with_bounded_memory_and_disk() -> Result<()> {
     let mix = Mix { record_bytes: 16 * 1024, ..Mix::default() };
     let mut run = Run::start("catch-up", settings, &mix).await?;
     run.progress(20).await?;
-    let leader = run.cluster.wait_leader().await?.node;
+    let leader = run.cluster.wait_leader(0).await?.node;
     let nodes = run.cluster.nodes();
     let away = *nodes.iter().find(|node| **node != leader).context("no follower")?;
     let behind = run.cluster.api(away)?.status().await?;
@@ -62,7 +63,7 @@ async fn by_snapshot_under_load_with_bounded_memory_and_disk() -> Result<()> {
     let before = run.recorder.acknowledged();
     let mut most_log = 0;
     loop {
-        let leader = run.cluster.wait_leader().await?.node;
+        let leader = run.cluster.wait_leader(0).await?.node;
         let status = run.cluster.api(leader)?.status().await?;
         let (group, disk) =
             (status.groups.first().context("no group")?, status.disk.unwrap_or_default());
@@ -90,15 +91,15 @@ async fn by_snapshot_under_load_with_bounded_memory_and_disk() -> Result<()> {
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
 
-    let leader = run.cluster.wait_leader().await?.node;
-    let before = run.cluster.usage(leader)?.resident_bytes;
+    let leader = run.cluster.wait_leader(0).await?.node;
+    let before = run.cluster.machine(leader).usage()?.resident_bytes;
     run.cluster.start_node(away)?;
     let start = Instant::now();
     let acknowledged = run.recorder.acknowledged();
     let (mut most_sender, mut most_receiver) = (0, 0);
     loop {
-        most_sender = most_sender.max(run.cluster.usage(leader)?.resident_bytes);
-        most_receiver = most_receiver.max(run.cluster.usage(away)?.resident_bytes);
+        most_sender = most_sender.max(run.cluster.machine(leader).usage()?.resident_bytes);
+        most_receiver = most_receiver.max(run.cluster.machine(away).usage()?.resident_bytes);
         if run.recorder.acknowledged() - acknowledged > APPENDS_AT_SPEED {
             run.workload.set_pause(Duration::from_millis(200));
         }
@@ -115,7 +116,7 @@ async fn by_snapshot_under_load_with_bounded_memory_and_disk() -> Result<()> {
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
     let meanwhile = run.recorder.acknowledged() - acknowledged;
-    let log = run.cluster.log_since_start(away)?;
+    let log = run.cluster.machine(away).output()?;
     let installed = log.lines().filter(|line| line.contains("snapshot installed")).count();
     run.recorder.fault(format!(
         "n{away} caught up in {} ms by {installed} snapshot(s), {meanwhile} appends meanwhile; \
@@ -126,7 +127,7 @@ async fn by_snapshot_under_load_with_bounded_memory_and_disk() -> Result<()> {
         most_receiver / MIB,
         most_log / MIB
     ));
-    let leader = run.cluster.wait_leader().await?.node;
+    let leader = run.cluster.wait_leader(0).await?.node;
     let api = run.cluster.api(leader)?;
     until("the Raft log back to its retention", TIMEOUT, || {
         let mut api = api.clone();

@@ -7,7 +7,7 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
-use quorate_jepsen::{cluster::Settings, run::Run, workload::Mix};
+use quorate_jepsen::{run::Run, workload::Mix, world::cluster::Settings};
 use quorate_jepsen_core::plan::kill_rounds;
 
 const ROUNDS: usize = 9;

@@ -6,10 +6,13 @@ use std::process::ExitStatus;
 
 use anyhow::{Context as _, Result, ensure};
 use quorate_jepsen::{
-    cluster::{Settings, TIMEOUT, until},
-    disk::{Fault, FaultyDisk, Stored, batches, damage, find_large_records, tear},
     run::Run,
+    wait::{TIMEOUT, until},
     workload::{Mix, SHARED},
+    world::{
+        cluster::Settings,
+        disk::{Fault, FaultyDisk, Stored, batches, damage, find_large_records, tear},
+    },
 };
 use quorate_jepsen_core::ids::Node;
 
@@ -18,8 +21,8 @@ const IO_EXIT: i32 = 74;
 
 /// Waits until the node has exited. Returns its last log line, too.
 async fn ended(run: &mut Run, node: Node) -> Result<(ExitStatus, String)> {
-    let status = run.cluster.wait_exit(node, TIMEOUT).await?;
-    let log = run.cluster.log_since_start(node)?;
+    let status = run.cluster.machine(node).wait_exit(TIMEOUT).await?;
+    let log = run.cluster.machine(node).output()?;
     Ok((status, log.lines().last().unwrap_or_default().to_owned()))
 }
 
@@ -65,7 +68,7 @@ async fn damaged_middle(run: &mut Run, node: Node) -> Result<()> {
 
 /// Injects `fault` into the disk of a leader or a follower.
 async fn failing(run: &mut Run, fault: Fault, durability: &str, leads: bool) -> Result<()> {
-    let leader = run.cluster.wait_leader().await?.node;
+    let leader = run.cluster.wait_leader(0).await?.node;
     let other = run.cluster.nodes().into_iter().find(|node| *node != leader);
     let node = other.context("no follower")?;
     let disk =
@@ -73,7 +76,7 @@ async fn failing(run: &mut Run, fault: Fault, durability: &str, leads: bool) -> 
     let mut environment = disk.environment()?;
     environment.push(("QUORATE_LOG_DURABILITY".to_owned(), durability.to_owned()));
     run.kill(&[node]).await?;
-    run.cluster.start_node_with(node, &environment)?;
+    run.cluster.machine(node).start_with(&environment)?;
     run.cluster.wait_converged().await?;
     if leads {
         run.make_leader(node).await?;
@@ -99,7 +102,7 @@ async fn torn_damaged_and_failing_disks() -> Result<()> {
     let mut run = Run::start("disks", Settings::default(), &Mix::default()).await?;
     run.progress(100).await?;
     torn_tails(&mut run).await?;
-    let leader = run.cluster.wait_leader().await?.node;
+    let leader = run.cluster.wait_leader(0).await?.node;
     let follower = run.cluster.nodes().into_iter().find(|node| *node != leader);
     damaged_middle(&mut run, follower.context("no follower")?).await?;
     for (fault, durability, leads) in [
@@ -123,7 +126,7 @@ async fn a_flipped_bit_in_a_segment_of_the_state_is_not_served() -> Result<()> {
     let mut run = Run::start("segment-rot", Settings::default(), &mix).await?;
     run.wait_segments().await?;
     run.progress(200).await?;
-    let leader = run.cluster.wait_leader().await?.node;
+    let leader = run.cluster.wait_leader(0).await?.node;
     let follower = run.cluster.nodes().into_iter().find(|node| *node != leader);
     let node = follower.context("no follower")?;
     let mut api = run.cluster.api(node)?;
@@ -142,7 +145,7 @@ async fn a_flipped_bit_in_a_segment_of_the_state_is_not_served() -> Result<()> {
     ensure!(records.all(Option::is_some), "n{node} served damaged bytes");
     until("a repair", TIMEOUT, async || {
         api.read_all(SHARED).await?;
-        ensure!(run.cluster.log_since_start(node)?.contains("were copied from node"), "none yet");
+        ensure!(run.cluster.machine(node).output()?.contains("were copied from node"), "none yet");
         Ok(())
     })
     .await?;

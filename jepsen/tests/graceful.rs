@@ -11,7 +11,7 @@ use std::{
 
 use anyhow::{Context as _, Result, ensure};
 use quorate_jepsen::{
-    cluster::Settings, direct::NO_ANSWER, record::Recorder, run::Run, workload::Mix,
+    direct::NO_ANSWER, record::Recorder, run::Run, workload::Mix, world::cluster::Settings,
 };
 use quorate_jepsen_core::op::Answer;
 
@@ -44,15 +44,15 @@ async fn sigterm_on_each_node_in_turn() -> Result<()> {
     // Each node twice, and then the current leader, so that at least one leader is stopped.
     let mut turns = run.cluster.nodes();
     turns.extend(run.cluster.nodes());
-    turns.push(run.cluster.wait_leader().await?.node);
+    turns.push(run.cluster.wait_leader(0).await?.node);
     for node in turns {
-        let leads = run.cluster.wait_leader().await?.node == node;
+        let leads = run.cluster.wait_leader(0).await?.node == node;
         let stop = Arc::new(AtomicBool::new(false));
         let watch = tokio::spawn(longest_pause(run.recorder.clone(), stop.clone()));
         run.recorder.fault(format!("SIGTERM n{node}"));
         let start = Instant::now();
-        run.cluster.terminate(node)?;
-        let status = run.cluster.wait_exit(node, STOP_WITHIN).await?;
+        run.cluster.machine(node).signal(libc::SIGTERM)?;
+        let status = run.cluster.machine(node).wait_exit(STOP_WITHIN).await?;
         let ended = start.elapsed();
         ensure!(status.success(), "n{node} ended by {status}");
         run.progress(50).await.with_context(|| format!("after SIGTERM on n{node}"))?;

@@ -12,9 +12,10 @@ use std::{
 
 use anyhow::{Context as _, Result, bail, ensure};
 use quorate_jepsen::{
-    cluster::{Settings, TIMEOUT, until, was_killed},
     run::Run,
+    wait::{TIMEOUT, until},
     workload::Mix,
+    world::{cluster::Settings, machine::was_killed},
 };
 use quorate_jepsen_core::{ids::Node, seed::Seed};
 
@@ -71,7 +72,7 @@ async fn last_index(run: &Run, node: Node) -> Result<u64> {
 }
 
 async fn follower(run: &mut Run, seed: &mut Seed) -> Result<Node> {
-    let leader = run.cluster.wait_leader().await?.node;
+    let leader = run.cluster.wait_leader(0).await?.node;
     let others: Vec<_> = run.cluster.nodes().into_iter().filter(|node| *node != leader).collect();
     Ok(*seed.pick(&others))
 }
@@ -79,14 +80,15 @@ async fn follower(run: &mut Run, seed: &mut Seed) -> Result<Node> {
 /// Starts a node that will crash at `point`.
 fn start_armed(run: &mut Run, node: Node, point: &str) -> Result<()> {
     run.recorder.fault(format!("starting n{node}, to crash at {point}"));
-    run.cluster.start_node_with(node, &[("QUORATE_CRASH_AT".to_owned(), point.to_owned())])
+    run.cluster.machine(node).start_with(&[("QUORATE_CRASH_AT".to_owned(), point.to_owned())])
 }
 
 /// Waits for a node to exit, which must be a crash at the point.
 async fn must_crash(run: &mut Run, node: Node, point: &str) -> Result<()> {
     let status = run
         .cluster
-        .wait_exit(node, TIMEOUT)
+        .machine(node)
+        .wait_exit(TIMEOUT)
         .await
         .with_context(|| format!("n{node} never reached {point}"))?;
     ensure!(was_killed(status), "n{node} ended with {status} instead of a crash at {point}");
@@ -110,8 +112,8 @@ async fn under_load(
     if lead {
         // It may crash before it leads, which also is a valid test of the point.
         let deadline = Instant::now() + Duration::from_secs(10);
-        while run.cluster.exited(node).is_none() && Instant::now() < deadline {
-            let Ok(leader) = run.cluster.leader().await else { continue };
+        while run.cluster.machine(node).exited().is_none() && Instant::now() < deadline {
+            let Ok(leader) = run.cluster.view().await.leader(0) else { continue };
             if leader.node == node {
                 run.recorder.fault(format!("n{node} leads"));
                 break;
@@ -128,7 +130,7 @@ async fn in_an_election(run: &mut Run, seed: &mut Seed, point: &str) -> Result<(
     run.kill(&[node]).await?;
     start_armed(run, node, &format!("{point}:1"))?;
     // It may vote at once if an election is going on.
-    let leader = run.cluster.wait_leader().await?.node;
+    let leader = run.cluster.wait_leader(0).await?.node;
     if leader != node {
         run.kill(&[leader]).await?;
     }
@@ -139,11 +141,11 @@ async fn in_an_election(run: &mut Run, seed: &mut Seed, point: &str) -> Result<(
 async fn in_a_conflict(run: &mut Run, point: &str) -> Result<()> {
     // It is a race whether the others had read all entries of the leader before they were paused.
     for _ in 0..10 {
-        let leader = run.cluster.wait_leader().await?.node;
+        let leader = run.cluster.wait_leader(0).await?.node;
         let mut others = run.cluster.nodes();
         others.retain(|node| *node != leader);
         for node in &others {
-            run.cluster.signal(*node, libc::SIGSTOP)?;
+            run.cluster.machine(*node).signal(libc::SIGSTOP)?;
         }
         // Requests of the clients fill the leader's log up to its limit of entries in flight.
         let api = run.cluster.api(leader)?;
@@ -163,7 +165,7 @@ async fn in_a_conflict(run: &mut Run, point: &str) -> Result<()> {
         for node in others {
             run.cluster.start_node(node)?;
         }
-        run.cluster.wait_leader().await?;
+        run.cluster.wait_leader(0).await?;
         run.progress(20).await?;
         let (last, committed) = alone;
         run.recorder.fault(format!("n{leader} had entries to {last}, committed to {committed}"));
@@ -171,7 +173,7 @@ async fn in_a_conflict(run: &mut Run, point: &str) -> Result<()> {
         // Either it crashes, or the others have the same entries after all.
         let start = Instant::now();
         loop {
-            if run.cluster.exited(leader).is_some() {
+            if run.cluster.machine(leader).exited().is_some() {
                 return must_crash(run, leader, point).await;
             }
             let status = run.cluster.api(leader)?.status().await;
@@ -192,12 +194,12 @@ async fn after_a_purge(run: &mut Run, seed: &mut Seed, point: &str) -> Result<()
     let node = follower(run, seed).await?;
     run.kill(&[node]).await?;
     let gone_at = {
-        let leader = run.cluster.wait_leader().await?.node;
+        let leader = run.cluster.wait_leader(0).await?.node;
         last_index(run, leader).await?
     };
     let start = Instant::now();
     loop {
-        let leader = run.cluster.wait_leader().await?.node;
+        let leader = run.cluster.wait_leader(0).await?.node;
         let status = run.cluster.api(leader)?.status().await?;
         let purged = status.groups.first().context("no group")?.purged_index;
         if purged > gone_at {

@@ -8,7 +8,7 @@ use quorate_jepsen_core::{
 use quorate_proto::v1::{Effect, ErrorDetail, ErrorKind};
 use tonic::Status;
 
-use crate::node_api::header_stamp;
+use crate::wire::header_stamp;
 
 /// The kind of a failure without an answer from a node: the connection broke, or the deadline passed.
 pub const NO_ANSWER: &str = "NO_ANSWER";

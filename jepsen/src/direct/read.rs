@@ -15,7 +15,7 @@ use quorate_proto::v1::{
 use tonic::Status;
 
 use super::{Direct, Failure, LATE};
-use crate::node_api::{batch_of, header_stamp};
+use crate::wire::{batch_of, header_stamp};
 
 /// The required consistency of a read.
 #[derive(Clone, Debug)]

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use quorate_jepsen_core::{
-    ids::{Offset, RecordId},
+    ids::Offset,
     op::Answer,
     payload,
     table::{Keyed, Query, Row},
@@ -14,7 +14,7 @@ use quorate_proto::v1::{
 use tonic::Status;
 
 use super::{Asked, Direct, Failure, Shown};
-use crate::node_api::header_stamp;
+use crate::wire::{header_stamp, id_of};
 
 impl Direct {
     /// Gets or scans rows.
@@ -98,15 +98,6 @@ fn shown(header: ReadHeader, rows: Vec<wire::Row>) -> Shown {
 pub fn row_of(key: &[u8], offset: u64, value: &[u8]) -> Row {
     let key = String::from_utf8_lossy(key).into_owned();
     Row { key, offset: Offset(offset), record: payload::decode(value) }
-}
-
-/// The id of a record. A deletion can't have a value, so its payload is in a header.
-#[must_use]
-pub fn id_of(record: &Record) -> Option<RecordId> {
-    match record.deleted {
-        true => payload::decode(&record.headers.first()?.value),
-        false => payload::decode(&record.value),
-    }
 }
 
 /// Gives the records their keys, and returns the conditions.

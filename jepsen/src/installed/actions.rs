@@ -9,7 +9,7 @@ use super::{
     Finding, SECOND_CLUSTER, commands,
     site::{EVENTUALLY, MACHINES, Site},
 };
-use crate::{cluster::until, suite::say::say};
+use crate::{say::say, wait::until};
 
 /// For a node to show that it would be ready although it must not.
 const WRONGLY_READY: Duration = Duration::from_secs(4);

@@ -8,7 +8,7 @@ use super::{
     commands,
     site::{EVENTUALLY, MACHINES, Site},
 };
-use crate::cluster::until;
+use crate::wait::until;
 
 const REFUSED: &str = "certificates-refused";
 

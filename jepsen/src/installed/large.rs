@@ -10,7 +10,7 @@ use super::{
     Finding, commands,
     site::{MACHINES, Site},
 };
-use crate::disk::state_segments;
+use crate::world::disk::state_segments;
 
 /// The log, and the operator's file with all of its lines.
 const LOG: &str = "large";

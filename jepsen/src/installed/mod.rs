@@ -16,7 +16,7 @@
 mod actions;
 mod archive;
 mod certificates;
-mod commands;
+use crate::world::commands;
 mod large;
 mod open;
 mod scale;
@@ -42,8 +42,9 @@ use crate::{
     readback,
     record::Recorder,
     run::chosen_seed,
-    suite::{mutants, say::say},
-    workload::{Mix, Workload},
+    say::say,
+    suite::mutants,
+    workload::{DirectLoad, Mix},
 };
 
 /// Actions of a round, unless they are given.
@@ -179,7 +180,7 @@ async fn operate(site: &mut Site, recorder: &Recorder, actions: &[Action]) -> Re
     let small = Mix { large_one_in: 0, ..Mix::default() };
     let mix = Mix { producers: 2, plain: 1, fenced: 1, readers: 1, pause, ..small };
     let workload =
-        Workload::start(&site.endpoints, recorder, &site.seed.fork("clients"), &mix).await?;
+        DirectLoad::start(&site.endpoints, recorder, &site.seed.fork("clients"), &mix).await?;
     for action in actions {
         site.append_large().await.with_context(|| format!("before {action:?}"))?;
         site.act(*action).await.with_context(|| format!("{action:?}"))?;
@@ -187,7 +188,7 @@ async fn operate(site: &mut Site, recorder: &Recorder, actions: &[Action]) -> Re
         site.check_large().await.with_context(|| format!("after {action:?}"))?;
     }
     workload.stop().await?;
-    readback::read_replicas(&site.replicas().await?, recorder, &Workload::logs()).await?;
+    readback::read_replicas(&site.replicas().await?, recorder, &DirectLoad::logs()).await?;
     let report = check(&recorder.history()?);
     match report.verdict() {
         Verdict::Valid => Ok(()),

@@ -23,11 +23,11 @@ use uuid::Uuid;
 
 use super::{Finding, commands};
 use crate::{
-    cluster::{Clock, until},
-    endpoints::Endpoints,
-    node_api::NodeApi,
     record::Recorder,
-    suite::{mutants, say::say},
+    say::say,
+    suite::mutants,
+    wait::until,
+    world::{clock::Clock, endpoints::Endpoints, node_api::NodeApi},
 };
 
 /// How many a cluster begins with.
@@ -305,7 +305,8 @@ impl Site {
     ) -> Result<String> {
         if self.can_interrupt
             && !self.seed.one_in(4)
-            && let Some(printed) = commands::interrupt(&command(self)?, &mut self.seed).await?
+            && let Ok(printed) =
+                commands::run(commands::killed(&command(self)?, &mut self.seed)).await
         {
             return Ok(printed);
         }

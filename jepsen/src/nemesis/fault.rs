@@ -2,58 +2,19 @@
 
 use std::fmt;
 
-use quorate_jepsen_core::{ids::Node, named};
+use quorate_jepsen_core::named;
 use serde::{Deserialize, Serialize};
 
 use super::{
     members::{Change, Meanwhile},
     shape::Shape,
+    target::Target,
 };
-use crate::network::Gate;
-
-/// The nodes that a fault hits. They are resolved when it starts, as only then the leader is known.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-pub enum Target {
-    /// The node that leads when the fault starts.
-    Leader,
-    /// The follower with this number, from 0, modulo the number of followers.
-    Follower(usize),
-    /// As many followers as can fail without stopping the cluster, starting with this one.
-    Minority(usize),
-    /// All nodes.
-    All,
-}
-
-impl fmt::Display for Target {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Leader => f.write_str("leader"),
-            Self::Follower(_) => f.write_str("follower"),
-            Self::Minority(_) => f.write_str("minority"),
-            Self::All => f.write_str("all"),
-        }
-    }
-}
-
-impl Target {
-    /// The nodes that it hits under this leader.
-    #[must_use]
-    pub fn resolve(self, nodes: &[Node], leader: Node) -> Vec<Node> {
-        let followers: Vec<_> = nodes.iter().copied().filter(|node| *node != leader).collect();
-        match self {
-            Self::Leader => vec![leader],
-            Self::Follower(number) => {
-                followers.get(number % followers.len().max(1)).copied().into_iter().collect()
-            }
-            Self::Minority(first) => {
-                let count = (nodes.len() - 1) / 2;
-                (0..count).map(|n| followers[(first + n) % followers.len()]).collect()
-            }
-            Self::All => nodes.to_vec(),
-        }
-    }
-}
+use crate::world::{
+    needs::Need,
+    network::Gate,
+    topology::{Service, Topology},
+};
 
 #[expect(clippy::trivially_copy_pass_by_ref, reason = "serde's signature")]
 fn is_zero(number: &u64) -> bool {
@@ -154,6 +115,19 @@ pub enum Fault {
     SyncError { target: Target },
     /// A snapshot on every node, after which the log is purged.
     Snapshot,
+    /// The leader's writes and syncs hang until another node leads.
+    HungDisk,
+    /// A bit of a stored record is flipped while its node runs. The cluster has to repair it.
+    RottenByte { target: Target },
+    /// A service can't call any node.
+    Isolate { target: Target, gate: Gate },
+    /// The line between a service and the nodes is long and narrow.
+    SlowLine {
+        target: Target,
+        /// In each direction.
+        delay_ms: u64,
+        bytes_per_s: u64,
+    },
     /// The members change.
     Member {
         change: Change,
@@ -165,13 +139,24 @@ pub enum Fault {
 }
 
 impl Fault {
-    /// Whether it needs links that can be made slow.
+    /// What its kind needs, and what its parameters need.
     #[must_use]
-    pub fn slows_links(&self) -> bool {
-        match self {
-            Self::Delay { .. } | Self::SlowLink { .. } => true,
-            Self::Pause { delay_ms, .. } => *delay_ms > 0,
-            _ => false,
+    pub fn needs(&self) -> Vec<Need> {
+        let mut needs = self.kind().needs().to_vec();
+        if let Self::Pause { delay_ms: 1.., .. } = self {
+            needs.push(Need::SlowLinks);
+        }
+        needs.extend(self.service().map(Need::Service));
+        needs
+    }
+
+    /// The service that its target names.
+    #[must_use]
+    pub fn service(&self) -> Option<Service> {
+        let target = serde_json::to_value(self).ok()?.get_mut("target")?.take();
+        match serde_json::from_value(target).ok()? {
+            Target::Service(service, _) => Some(service),
+            _ => None,
         }
     }
 
@@ -188,6 +173,15 @@ impl Fault {
             Self::Partition { shape: Shape::LeaderMute | Shape::LeaderDeaf, .. } => Kind::OneWay,
             Self::Partition { shape: Shape::OldLeaderAside | Shape::AsideMute, .. } => Kind::Aside,
             Self::Partition { .. } => Kind::Partition,
+            Self::Kill { target: Target::Majority } => Kind::NoMajority,
+            Self::Kill { target: Target::Zone } => Kind::KillZone,
+            Self::Kill { target: Target::Service(..) } => Kind::KillService,
+            Self::Pause { target: Target::Service(..), .. } => Kind::PauseService,
+            Self::ClockJump { target: Target::Service(..), .. } => Kind::ServiceClock,
+            Self::Isolate { .. } => Kind::IsolateService,
+            Self::SlowLine { .. } => Kind::SlowLine,
+            Self::HungDisk => Kind::HungDisk,
+            Self::RottenByte { .. } => Kind::RottenByte,
             Self::Kill { .. } => Kind::Kill,
             Self::Pause { .. } => Kind::Pause,
             Self::ReplyLoss { .. } => Kind::ReplyLoss,
@@ -214,10 +208,54 @@ impl Fault {
     }
 }
 
+/// Its kind and its parameters as in its JSON, without punctuation.
+impl fmt::Display for Fault {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let json = serde_json::to_value(self).map_err(|_| fmt::Error)?;
+        write!(f, "{}", self.kind())?;
+        for (key, value) in
+            json.as_object().into_iter().flatten().filter(|(key, _)| *key != "fault")
+        {
+            let value =
+                value.to_string().replace(['"', '{', '}', '[', ']'], "").replace([':', ','], " ");
+            write!(f, " {}={value}", key.replace('_', "-"))?;
+        }
+        Ok(())
+    }
+}
+
 impl Kind {
-    /// The kinds that need a library between a node and its disk.
-    pub const BY_PRELOAD: &[Self] =
-        &[Self::SlowDisk, Self::StallDisk, Self::DiskFull, Self::SyncError, Self::QuickRestart];
+    /// What a fault of this kind needs.
+    #[must_use]
+    pub fn needs(self) -> &'static [Need] {
+        match self {
+            Self::Kill | Self::KillAll | Self::NoMajority | Self::Pause | Self::RollingRestart => {
+                &[]
+            }
+            Self::Transfer | Self::Snapshot | Self::FallBehind => &[],
+            Self::KillZone => &[Need::Placement],
+            Self::Partition | Self::OneWay | Self::Aside | Self::ReplyLoss => &[Need::Links],
+            Self::Delay | Self::SlowLink => &[Need::SlowLinks],
+            Self::StallApply => &[Need::Tracing],
+            Self::ClockJump | Self::FastClock => &[Need::Clocks],
+            Self::SlowDisk | Self::StallDisk | Self::HungDisk => &[Need::FaultyDisks],
+            Self::DiskFull | Self::SyncError | Self::QuickRestart => &[Need::FaultyDisks],
+            Self::BitFlip | Self::BitRot | Self::RottenByte => &[Need::Files],
+            Self::PowerAll => &[Need::Power],
+            Self::Member => &[Need::Newcomers, Need::Links],
+            Self::KillService | Self::PauseService => &[Need::AnyService],
+            Self::IsolateService => &[Need::AnyService, Need::Links],
+            Self::SlowLine => &[Need::AnyService, Need::SlowLinks],
+            Self::ServiceClock => &[Need::AnyService, Need::Clocks],
+        }
+    }
+
+    /// The kinds that are possible in a topology.
+    #[must_use]
+    pub fn possible_in(topology: &Topology) -> Vec<Self> {
+        let is_met = |need: &Need| need.unmet_by(topology).is_none();
+        Self::ALL.iter().copied().filter(|kind| kind.needs().iter().all(is_met)).collect()
+    }
 }
 
 named! {
@@ -275,6 +313,24 @@ named! {
         ClockJump = "clock-jump",
         /// Makes all clocks of a node run fast (needs libfaketime).
         FastClock = "fast-clock",
+        /// Makes the disk of a leader hang until it is replaced.
+        HungDisk = "hung-disk",
+        /// Flips a bit of a stored record under a running node, which must repair it.
+        RottenByte = "rotten-byte",
+        /// Kills a majority of one group, until an alarm reports that.
+        NoMajority = "no-majority",
+        /// Kills all nodes in the zone of a leader.
+        KillZone = "kill-zone",
+        /// Kills a service (SIGKILL).
+        KillService = "kill-service",
+        /// Pauses a service (SIGSTOP).
+        PauseService = "pause-service",
+        /// Cuts a service off from all nodes.
+        IsolateService = "isolate-service",
+        /// Gives a service a long and narrow line to the nodes.
+        SlowLine = "slow-line",
+        /// Sets the wall clock of a service forward or back by up to an hour (needs libfaketime).
+        ServiceClock = "service-clock",
     }
 }
 
@@ -287,23 +343,5 @@ impl std::str::FromStr for Kind {
             let names: Vec<_> = Self::ALL.iter().map(|kind| kind.name()).collect();
             format!("there is no fault {text:?}; the faults are {}", names.join(", "))
         })
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn nodes(count: u64) -> Vec<Node> {
-        (1..=count).map(Node).collect()
-    }
-
-    #[test]
-    fn targets_resolve_to_nodes() {
-        let all = nodes(5);
-        assert_eq!(Target::Leader.resolve(&all, Node(3)), [Node(3)]);
-        assert_eq!(Target::Follower(2).resolve(&all, Node(3)), [Node(4)]);
-        assert_eq!(Target::Minority(3).resolve(&all, Node(3)), [Node(5), Node(1)]);
-        assert_eq!(Target::All.resolve(&all, Node(3)), all);
     }
 }

@@ -1,381 +1,167 @@
-//! Injects faults into a cluster and heals them.
+//! Draws the parameters of each kind of fault, and calls the function that injects it.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use anyhow::{Context as _, Result, ensure};
-use quorate_jepsen_core::ids::Node;
+use anyhow::Result;
+use quorate_jepsen_core::seed::Seed;
 
 use super::{
-    effect::Effect,
-    fault::{Fault, Target},
-    links,
-    members::{Change, Changing, Meanwhile, Step},
-    rot,
+    clocks, consensus, disks,
+    fault::{Fault, Kind},
+    links, members, processes, rot,
+    rotten_byte::{self, Place},
     shape::Shape,
+    strike::{Effect, Strike},
+    target::Target,
 };
-use crate::{
-    cluster::{Cluster, FrozenThreads},
+use crate::world::{
     disk,
-    network::{Caller, Condition, Gate},
+    network::{Condition, Gate},
+    topology::{Service, Topology},
 };
 
-/// A fault that is on.
-#[derive(Debug)]
-pub struct Ongoing {
-    pub(super) fault: Fault,
-    /// The nodes that it hit.
-    pub hit: Vec<Node>,
-    /// Whether the leader was among them.
-    pub hit_leader: bool,
-    pub(super) links: Vec<(Caller, Node)>,
-    pub(super) before: u64,
-    pub(super) down: Vec<Node>,
-    pub(super) repeated: Option<Instant>,
-    /// Nodes that can't prove anything while it is on.
-    pub apart: Vec<Node>,
-    pub(super) frozen: Vec<FrozenThreads>,
-    damaged: Vec<disk::Found>,
-    pub(super) rotten: Vec<disk::Stored>,
-    /// The result of the last search for the damage.
-    pub(super) met: Option<rot::Met>,
-    pub(super) changing: Option<Changing>,
-    /// Nodes that are paused while the members change.
-    paused: Vec<Node>,
-    /// The last log index of a node that is kept down until it needs a snapshot.
-    pub(super) log_end: u64,
-}
-
-/// A node has to exit on its own within this time.
-pub(super) const STOP_WITHIN: Duration = Duration::from_secs(30);
-
-impl Ongoing {
-    /// Injects a fault.
-    ///
-    /// # Errors
-    /// It can't be injected. That is an error of the run; faults are never skipped.
-    pub async fn begin(cluster: &mut Cluster, fault: Fault) -> Result<Self> {
-        let leader = cluster.wait_leader().await?.node;
-        let nodes = cluster.nodes();
-        let hit = match &fault {
-            Fault::Kill { target }
-            | Fault::Pause { target, .. }
-            | Fault::ReplyLoss { target, .. }
-            | Fault::StallApply { target }
-            | Fault::ClockJump { target, .. }
-            | Fault::FastClock { target, .. }
-            | Fault::SlowDisk { target, .. }
-            | Fault::StallDisk { target }
-            | Fault::DiskFull { target }
-            | Fault::BitFlip { target }
-            | Fault::BitRot { target }
-            | Fault::QuickRestart { target, .. }
-            | Fault::SyncError { target } => target.resolve(&nodes, leader),
-            Fault::Member { change: Change::Remove(target) | Change::Replace(target), .. } => {
-                target.resolve(&nodes, leader)
-            }
-            Fault::Member { change: Change::Add, .. } => Vec::new(),
-            Fault::FallBehind { follower } => Target::Follower(*follower).resolve(&nodes, leader),
-            Fault::Partition { .. } | Fault::Transfer => vec![leader],
-            _ => Target::All.resolve(&nodes, leader),
+impl Fault {
+    /// The `turn`-th variant of a kind. Leader and followers take turns, because a run that hits followers only
+    /// proves little.
+    #[must_use]
+    pub fn draw(kind: Kind, turn: usize, topology: &Topology, seed: &mut Seed) -> Self {
+        let some = seed.below(16) as usize;
+        let target = match turn % 2 {
+            0 => Target::Leader,
+            _ => *seed.pick(&[Target::Follower(some), Target::Minority(some)]),
         };
-        let hit_leader = hit.contains(&leader);
-        let mut ongoing = Self {
-            links: links::of(&fault, cluster, &hit, leader)?,
-            hit,
-            hit_leader,
-            before: 0,
-            down: Vec::new(),
-            repeated: None,
-            apart: match &fault {
-                Fault::Partition { shape, .. } => shape.apart(&nodes, leader),
-                _ => Vec::new(),
+        let one = if turn.is_multiple_of(2) { Target::Leader } else { Target::Follower(some) };
+        let services = topology.running_services();
+        // Without services, the plan is refused for lack of one.
+        let service =
+            services.get(turn % services.len().max(1)).copied().unwrap_or(Service::Archiver);
+        let service = Target::Service(service, some);
+        match kind {
+            Kind::Partition => {
+                let shapes =
+                    [Shape::LeaderAlone, Shape::Halves, Shape::Bridge, Shape::MajoritiesRing];
+                let gate = if seed.one_in(3) { Gate::Reset } else { Gate::Hold };
+                Self::Partition { shape: shapes[turn % shapes.len()], gate }
+            }
+            Kind::OneWay => {
+                let shapes = [Shape::LeaderMute, Shape::LeaderDeaf];
+                Self::Partition { shape: shapes[turn % shapes.len()], gate: Gate::Hold }
+            }
+            Kind::Aside => {
+                let shapes = [Shape::OldLeaderAside, Shape::AsideMute];
+                Self::Partition { shape: shapes[turn % shapes.len()], gate: Gate::Hold }
+            }
+            Kind::StallApply => Self::StallApply { target },
+            Kind::ClockJump => {
+                let seconds = *seed.pick(&[-3600, -60, 60, 3600]);
+                Self::ClockJump { target, seconds }
+            }
+            Kind::FastClock => Self::FastClock { target, percent: *seed.pick(&[110, 150, 200]) },
+            Kind::FallBehind => Self::FallBehind { follower: some },
+            Kind::Kill => Self::Kill { target },
+            Kind::Pause => Self::Pause { target, delay_ms: 0 },
+            // Replies of the leader to its clients come first: they are the best source of unknown outcomes.
+            Kind::ReplyLoss => match turn % 3 {
+                0 => Self::ReplyLoss { target: Target::Leader, clients: true },
+                1 => Self::ReplyLoss { target: Target::Minority(some), clients: false },
+                _ => Self::ReplyLoss { target: Target::All, clients: true },
             },
-            frozen: Vec::new(),
-            damaged: Vec::new(),
-            rotten: Vec::new(),
-            met: None,
-            changing: None,
-            paused: Vec::new(),
-            log_end: 0,
-            fault,
-        };
-        ongoing.before = ongoing.measure(cluster)?;
-        ongoing.install(cluster).await?;
-        Ok(ongoing)
+            Kind::Delay => {
+                let delay_ms = *seed.pick(&[5, 20, 60, 150]);
+                Self::Delay { delay_ms, jitter_ms: delay_ms / 2 }
+            }
+            Kind::SlowLink => Self::SlowLink { bytes_per_s: *seed.pick(&[16_384, 131_072]) },
+            Kind::KillAll => Self::KillAll,
+            Kind::PowerAll => Self::PowerAll,
+            Kind::RollingRestart => Self::RollingRestart,
+            Kind::Transfer => Self::Transfer,
+            Kind::SlowDisk => Self::SlowDisk { target, stall_ms: *seed.pick(&[5, 50, 300]) },
+            // At most a minority: the others must go on.
+            Kind::StallDisk => Self::StallDisk { target },
+            Kind::DiskFull => Self::DiskFull { target: one },
+            Kind::BitFlip => Self::BitFlip { target: one },
+            Kind::SyncError => Self::SyncError { target: one },
+            Kind::BitRot => Self::BitRot { target: one },
+            Kind::QuickRestart => {
+                Self::QuickRestart { target: one, stall_ms: *seed.pick(&[20, 100, 300]) }
+            }
+            Kind::Snapshot => Self::Snapshot,
+            Kind::Member => members::draw(turn, seed),
+            Kind::HungDisk => Self::HungDisk,
+            Kind::RottenByte => Self::RottenByte { target: one },
+            Kind::NoMajority => Self::Kill { target: Target::Majority },
+            Kind::KillZone => Self::Kill { target: Target::Zone },
+            Kind::KillService => Self::Kill { target: service },
+            Kind::PauseService => Self::Pause { target: service, delay_ms: 0 },
+            Kind::IsolateService => {
+                Self::Isolate { target: service, gate: *seed.pick(&[Gate::Hold, Gate::Reset]) }
+            }
+            Kind::SlowLine => Self::SlowLine {
+                target: service,
+                delay_ms: 100,
+                bytes_per_s: *seed.pick(&[32_768, 131_072]),
+            },
+            Kind::ServiceClock => {
+                Self::ClockJump { target: service, seconds: *seed.pick(&[-3600, -60, 60, 3600]) }
+            }
+        }
     }
 
-    async fn install(&mut self, cluster: &mut Cluster) -> Result<()> {
-        match &self.fault {
-            Fault::Partition { gate, .. } => {
-                self.set_links(cluster, &Condition { calls: *gate, ..Condition::default() })?;
+    /// Injects it, lets it last, and heals it. A fault that can't be injected is an error, never skipped.
+    pub async fn inject(&self, strike: &mut Strike<'_>) -> Result<Effect> {
+        match *self {
+            Self::Partition { shape, gate } => links::partition(strike, shape, gate).await,
+            Self::ReplyLoss { target, clients } => {
+                links::lose_replies(strike, target, clients).await
             }
-            Fault::ReplyLoss { .. } => {
-                let condition = Condition { replies: Gate::Lose, ..Condition::default() };
-                self.set_links(cluster, &condition)?;
+            Self::Isolate { target, gate } => links::isolate(strike, target, gate).await,
+            Self::Delay { delay_ms, jitter_ms } => {
+                links::slow_down(strike, Target::All, slow(delay_ms, jitter_ms, 0)).await
             }
-            Fault::Delay { delay_ms, jitter_ms } => {
-                let (delay, jitter) =
-                    (Duration::from_millis(*delay_ms), Duration::from_millis(*jitter_ms));
-                self.set_links(cluster, &Condition { delay, jitter, ..Condition::default() })?;
+            Self::SlowLink { bytes_per_s } => {
+                links::slow_down(strike, Target::All, slow(0, 0, bytes_per_s)).await
             }
-            Fault::SlowLink { bytes_per_s } => {
-                let condition = Condition { bytes_per_s: *bytes_per_s, ..Condition::default() };
-                self.set_links(cluster, &condition)?;
+            Self::SlowLine { target, delay_ms, bytes_per_s } => {
+                links::slow_down(strike, target, slow(delay_ms, 0, bytes_per_s)).await
             }
-            Fault::Kill { .. } | Fault::KillAll => {
-                cluster.kill(&self.hit).await?;
-                self.down.clone_from(&self.hit);
+            Self::Kill { target: Target::Majority } => processes::lose_majority(strike).await,
+            Self::Kill { target } => processes::kill(strike, target).await,
+            Self::KillAll => processes::kill(strike, Target::All).await,
+            Self::Pause { target, delay_ms } => processes::pause(strike, target, delay_ms).await,
+            Self::StallApply { target } => processes::stall_apply(strike, target).await,
+            Self::RollingRestart => processes::rolling_restart(strike).await,
+            Self::ClockJump { target, seconds } => clocks::jump(strike, target, seconds).await,
+            Self::FastClock { target, percent } => clocks::run_fast(strike, target, percent).await,
+            Self::Transfer => consensus::transfer(strike).await,
+            Self::Snapshot => consensus::snapshot(strike).await,
+            Self::FallBehind { follower } => consensus::fall_behind(strike, follower).await,
+            Self::PowerAll => disks::lose_power(strike).await,
+            Self::SlowDisk { target, stall_ms } => disks::stall(strike, target, stall_ms).await,
+            Self::StallDisk { target } => disks::stall(strike, target, u32::MAX).await,
+            Self::HungDisk => disks::hang(strike).await,
+            Self::QuickRestart { target, stall_ms } => {
+                disks::quick_restart(strike, target, stall_ms).await
             }
-            Fault::Pause { delay_ms, .. } => {
-                if *delay_ms > 0 {
-                    let delay = Duration::from_millis(*delay_ms);
-                    self.set_links(cluster, &Condition { delay, ..Condition::default() })?;
-                    // After some round trips, all messages on their way were sent over slow links.
-                    tokio::time::sleep(delay * 8).await;
-                }
-                for node in &self.hit {
-                    cluster.signal(*node, libc::SIGSTOP)?;
-                }
+            Self::DiskFull { target } => {
+                disks::fail(strike, target, disk::Fault::WriteError(libc::ENOSPC)).await
             }
-            Fault::StallApply { .. } => {
-                for node in &self.hit {
-                    self.frozen.push(FrozenThreads::freeze(cluster.pid(*node)?, APPLY_THREAD)?);
-                }
+            Self::SyncError { target } => {
+                disks::fail(strike, target, disk::Fault::SyncError(libc::EIO)).await
             }
-            Fault::ClockJump { seconds, .. } => {
-                for node in &self.hit {
-                    cluster.clock(*node)?.set(*seconds)?;
-                }
-            }
-            Fault::FastClock { percent, .. } => {
-                let percent = *percent;
-                for node in self.hit.clone() {
-                    restart(cluster, node, percent).await?;
-                }
-            }
-            Fault::FallBehind { .. } => {
-                for node in &self.hit {
-                    self.log_end = last_log_index(cluster, *node).await?;
-                }
-                cluster.kill(&self.hit).await?;
-                self.down.clone_from(&self.hit);
-            }
-            Fault::PowerAll => {
-                cluster.lose_power(&self.hit).await?;
-                self.down.clone_from(&self.hit);
-            }
-            Fault::SlowDisk { stall_ms, .. } | Fault::QuickRestart { stall_ms, .. } => {
-                for node in &self.hit {
-                    cluster.disk(*node)?.set(disk::Fault::Stall(*stall_ms))?;
-                }
-            }
-            Fault::StallDisk { .. } => {
-                for node in &self.hit {
-                    cluster.disk(*node)?.set(disk::Fault::Stall(u32::MAX))?;
-                }
-            }
-            Fault::DiskFull { .. } => {
-                for node in &self.hit {
-                    cluster.disk(*node)?.set(disk::Fault::WriteError(libc::ENOSPC))?;
-                }
-            }
-            Fault::SyncError { .. } => {
-                for node in &self.hit {
-                    cluster.disk(*node)?.set(disk::Fault::SyncError(libc::EIO))?;
-                }
-            }
-            Fault::BitFlip { .. } => {
-                cluster.kill(&self.hit).await?;
-                for node in self.hit.clone() {
-                    let mut batches = disk::batches(&cluster.log_dir(node))?;
-                    ensure!(batches.len() > 1, "the log of n{node} is too short to damage it");
-                    // A start gets past damage in any segment but the newest.
-                    let batch = batches.swap_remove(batches.len() - 2);
-                    disk::damage(&batch)?;
-                    self.damaged.push(batch);
-                    cluster.start_node(node)?;
-                }
-            }
-            Fault::Member { change, meanwhile, after_ms } => {
-                let (change, meanwhile, after_ms) = (*change, *meanwhile, *after_ms);
-                let goes = self.hit.first().copied();
-                let mut changing = Changing::begin(cluster, change, goes).await?;
-                let comes = changing.comes;
-                self.hit.extend(comes);
-                let killed_early = meanwhile == Meanwhile::KillNewcomer;
-                let step = if killed_early { Step::Learner } else { Step::Votes };
-                changing.reached(step).await?;
-                self.changing = Some(changing);
-                tokio::time::sleep(Duration::from_millis(after_ms)).await;
-                self.meanwhile(cluster, meanwhile, comes).await?;
-            }
-            Fault::BitRot { .. } => {
-                for node in self.hit.clone() {
-                    let stored = rot::stop_and_choose(cluster, node).await?;
-                    stored.iter().try_for_each(disk::Stored::damage)?;
-                    self.rotten.extend(stored);
-                    cluster.start_node(node)?;
-                }
-            }
-            Fault::RollingRestart | Fault::Transfer | Fault::Snapshot => {}
-        }
-        Ok(())
-    }
-
-    /// Injects another fault while the members change.
-    async fn meanwhile(
-        &mut self,
-        cluster: &mut Cluster,
-        meanwhile: Meanwhile,
-        comes: Option<Node>,
-    ) -> Result<()> {
-        let victim = match meanwhile {
-            Meanwhile::Nothing => return Ok(()),
-            Meanwhile::KillNewcomer => comes.context("no new node to kill")?,
-            // The current leader. A leader that is removed has transferred the leadership already.
-            _ => {
-                self.hit_leader = true;
-                cluster.wait_leader().await?.node
-            }
-        };
-        match meanwhile {
-            Meanwhile::Nothing => {}
-            Meanwhile::KillLeader | Meanwhile::KillNewcomer => {
-                cluster.kill(&[victim]).await?;
-                self.down.push(victim);
-            }
-            Meanwhile::PauseLeader => {
-                cluster.signal(victim, libc::SIGSTOP)?;
-                self.paused.push(victim);
-            }
-            Meanwhile::LeaderAlone => {
-                let all: Vec<_> = cluster.nodes().into_iter().chain(comes).collect();
-                let cut = Shape::LeaderAlone.cut(&all, victim);
-                self.links = cut.into_iter().map(|(from, to)| (Caller::Node(from), to)).collect();
-                self.apart = Shape::LeaderAlone.apart(&all, victim);
-                self.set_links(cluster, &Condition { calls: Gate::Hold, ..Condition::default() })?;
+            Self::BitFlip { target } => disks::flip_bit(strike, target).await,
+            Self::BitRot { target } if strike.is_only_group() => rot::rot(strike, target).await,
+            // Among several groups and sites, the clients' records may all be elsewhere.
+            Self::BitRot { target } => rotten_byte::rot(strike, target, Place::Table).await,
+            Self::RottenByte { target } => rotten_byte::rot(strike, target, Place::Segment).await,
+            Self::Member { change, meanwhile, after_ms } => {
+                members::change(strike, change, meanwhile, after_ms).await
             }
         }
-        if !self.hit.contains(&victim) {
-            self.hit.push(victim);
-        }
-        Ok(())
-    }
-
-    /// Heals the fault.
-    ///
-    /// # Errors
-    /// It can't be healed, or a node did not react as it must.
-    pub async fn end(mut self, cluster: &mut Cluster) -> Result<Effect> {
-        // A change of members can only complete after the other fault was healed.
-        if let Some(changing) = self.changing.take() {
-            return self.end_change(cluster, changing).await;
-        }
-        if matches!(self.fault, Fault::FallBehind { .. }) {
-            self.leave_behind(cluster).await?;
-        }
-        let effect = self.effect(cluster).await?;
-        match &self.fault {
-            Fault::Partition { .. }
-            | Fault::ReplyLoss { .. }
-            | Fault::Delay { .. }
-            | Fault::SlowLink { .. } => cluster.network()?.heal()?,
-            Fault::Pause { delay_ms, .. } => {
-                for node in &self.hit {
-                    cluster.signal(*node, libc::SIGCONT)?;
-                }
-                if *delay_ms > 0 {
-                    cluster.network()?.heal()?;
-                }
-            }
-            Fault::StallApply { .. } => self.frozen.clear(),
-            Fault::ClockJump { .. } => {
-                for node in &self.hit {
-                    cluster.clock(*node)?.set(0)?;
-                }
-            }
-            Fault::FastClock { .. } => {
-                for node in self.hit.clone() {
-                    restart(cluster, node, 100).await?;
-                }
-            }
-            Fault::BitRot { .. } => {
-                for node in &self.hit {
-                    // It may have noticed the damage and exited.
-                    if cluster.running().contains(node) {
-                        cluster.kill(&[*node]).await?;
-                    } else {
-                        cluster.wait_exit(*node, STOP_WITHIN).await?;
-                    }
-                    self.down.push(*node);
-                }
-                self.rotten.iter().try_for_each(disk::Stored::damage)?;
-            }
-            Fault::QuickRestart { .. } => {
-                for node in self.hit.clone() {
-                    cluster.kill(&[node]).await?;
-                    cluster.disk(node)?.heal()?;
-                    cluster.start_node(node)?;
-                }
-            }
-            Fault::PowerAll => cluster.restore_power(&self.hit)?,
-            Fault::SlowDisk { .. }
-            | Fault::StallDisk { .. }
-            | Fault::DiskFull { .. }
-            | Fault::SyncError { .. } => {
-                for node in &self.hit {
-                    cluster.disk(*node)?.heal()?;
-                }
-            }
-            // Flipping the bit again restores it.
-            Fault::BitFlip { .. } => self.damaged.iter().try_for_each(disk::damage)?,
-            _ => {}
-        }
-        for node in std::mem::take(&mut self.down) {
-            cluster.start_node(node)?;
-        }
-        Ok(effect)
-    }
-
-    async fn end_change(mut self, cluster: &mut Cluster, changing: Changing) -> Result<Effect> {
-        for node in std::mem::take(&mut self.paused) {
-            ensure!(cluster.is_paused(node)?, "n{node} was not paused");
-            cluster.signal(node, libc::SIGCONT)?;
-        }
-        if !self.links.is_empty() {
-            cluster.network()?.heal()?;
-        }
-        for node in std::mem::take(&mut self.down) {
-            cluster.start_node(node)?;
-        }
-        let what = changing.end(cluster).await?;
-        Ok(Effect { count: 1, what })
-    }
-
-    fn set_links(&self, cluster: &Cluster, condition: &Condition) -> Result<()> {
-        cluster.network()?.set(&self.links, condition)
     }
 }
 
-/// The name of the threads that do consensus and apply.
-const APPLY_THREAD: &str = "raft";
-
-/// Restarts a node with clocks that run at this rate.
-async fn restart(cluster: &mut Cluster, node: Node, percent: u32) -> Result<()> {
-    stop(cluster, node).await?;
-    cluster.clock(node)?.run_at(percent);
-    cluster.start_node(node)
-}
-
-/// Stops a node with SIGTERM.
-pub(super) async fn stop(cluster: &mut Cluster, node: Node) -> Result<()> {
-    cluster.terminate(node)?;
-    let status = cluster.wait_exit(node, STOP_WITHIN).await?;
-    ensure!(status.success(), "n{node} ended with {status} after SIGTERM");
-    Ok(())
-}
-
-async fn last_log_index(cluster: &Cluster, node: Node) -> Result<u64> {
-    let status = cluster.api(node)?.status().await?;
-    Ok(status.groups.first().context("the node reports no group")?.last_log_index)
+fn slow(delay_ms: u64, jitter_ms: u64, bytes_per_s: u64) -> Condition {
+    let delay = Duration::from_millis(delay_ms);
+    let jitter = Duration::from_millis(jitter_ms);
+    Condition { delay, jitter, bytes_per_s, ..Condition::default() }
 }

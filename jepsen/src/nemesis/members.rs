@@ -8,15 +8,25 @@
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail, ensure};
-use quorate_jepsen_core::ids::Node;
+use quorate_jepsen_core::{ids::Node, seed::Seed};
 use quorate_proto::{admin::v1::Members, v1::Role};
 use serde::{Deserialize, Serialize};
 use tokio::{sync::watch, task::JoinHandle};
 
-use super::fault::Target;
+use super::{
+    fault::Fault,
+    shape::Shape,
+    strike::{Effect, Strike},
+    target::Target,
+};
 use crate::{
-    cluster::{Cluster, TIMEOUT, Unhealthy},
-    node_api::NodeApi,
+    finding::Unhealthy,
+    wait::TIMEOUT,
+    world::{
+        cluster::Cluster,
+        network::{Caller, Condition, Gate},
+        node_api::NodeApi,
+    },
 };
 
 /// A change of members.
@@ -56,6 +66,101 @@ pub enum Meanwhile {
     KillNewcomer,
 }
 
+/// Changes of members, in pairs: a cluster that has grown shrinks again. Whichever pair comes first, none
+/// removes a node from a cluster that is smaller than at the start.
+const CHANGES: [[Change; 2]; 3] = [
+    [Change::Add, Change::Remove(Target::Leader)],
+    [Change::Replace(Target::Follower(0)), Change::Replace(Target::Leader)],
+    [Change::Add, Change::Remove(Target::Follower(0))],
+];
+
+/// The `turn`-th change of members. After twice as many turns as there are pairs, they start over.
+pub(super) fn draw(turn: usize, seed: &mut Seed) -> Fault {
+    let change = CHANGES[turn / 2 % CHANGES.len()][turn % 2];
+    let mut all = vec![
+        Meanwhile::Nothing,
+        Meanwhile::KillLeader,
+        Meanwhile::PauseLeader,
+        Meanwhile::LeaderAlone,
+    ];
+    if change.takes_newcomer() {
+        all.push(Meanwhile::KillNewcomer);
+    }
+    let change = match change {
+        Change::Remove(Target::Follower(_)) => Change::Remove(Target::Follower(follower(seed))),
+        Change::Replace(Target::Follower(_)) => Change::Replace(Target::Follower(follower(seed))),
+        other => other,
+    };
+    let (meanwhile, after_ms) = (*seed.pick(&all), *seed.pick(&[0, 1, 3, 10, 30]));
+    Fault::Member { change, meanwhile, after_ms }
+}
+
+fn follower(seed: &mut Seed) -> usize {
+    seed.below(16) as usize
+}
+
+pub(super) async fn change(
+    strike: &mut Strike<'_>,
+    change: Change,
+    meanwhile: Meanwhile,
+    after_ms: u64,
+) -> Result<Effect> {
+    let site = strike.site.clone();
+    if let Change::Remove(target) | Change::Replace(target) = change {
+        strike.aim(target).await?;
+    }
+    let mut changing = Changing::begin(&site, change, strike.trace.hit.first().copied()).await?;
+    strike.trace.hit.extend(changing.comes);
+    let is_early = meanwhile == Meanwhile::KillNewcomer;
+    changing.reached(if is_early { Step::Learner } else { Step::Votes }).await?;
+    tokio::time::sleep(Duration::from_millis(after_ms)).await;
+    disturb(strike, meanwhile, changing.comes).await?;
+    // A change of members can only complete after the other fault was healed.
+    Ok(Effect { count: 1, what: changing.end(&site).await? })
+}
+
+/// Injects another fault while the members change, and heals it.
+async fn disturb(strike: &mut Strike<'_>, meanwhile: Meanwhile, comes: Option<Node>) -> Result<()> {
+    let victim = match meanwhile {
+        Meanwhile::Nothing => {
+            strike.last().await;
+            return Ok(());
+        }
+        Meanwhile::KillNewcomer => comes.context("no new node to kill")?,
+        // A leader that is removed has transferred the leadership already.
+        _ => strike.leader().await?,
+    };
+    strike.trace.hit_leader |= meanwhile != Meanwhile::KillNewcomer;
+    if !strike.trace.hit.contains(&victim) {
+        strike.trace.hit.push(victim);
+    }
+    let machine = strike.site.machine(victim);
+    machine.set_impaired(true);
+    match meanwhile {
+        Meanwhile::PauseLeader => {
+            machine.signal(libc::SIGSTOP)?;
+            strike.last().await;
+            ensure!(machine.is_paused()?, "n{victim} was not paused");
+            machine.signal(libc::SIGCONT)
+        }
+        Meanwhile::LeaderAlone => {
+            let all: Vec<_> = strike.site.nodes().into_iter().chain(comes).collect();
+            let cut = Shape::LeaderAlone.cut(&all, victim).into_iter();
+            let links: Vec<_> = cut.map(|(from, to)| (Caller::Node(from), to)).collect();
+            let network = strike.world.rack.network()?;
+            network.set(&links, &Condition { calls: Gate::Hold, ..Condition::default() })?;
+            strike.trace.apart = vec![victim];
+            strike.last().await;
+            network.set(&links, &Condition::default())
+        }
+        _ => {
+            machine.take_down(libc::SIGKILL).await?;
+            strike.last().await;
+            machine.release()
+        }
+    }
+}
+
 /// How far a change has come.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Step {
@@ -87,27 +192,27 @@ const ASK_EVERY: Duration = Duration::from_millis(50);
 impl Changing {
     /// Begins a change that removes the node `goes`, if any.
     pub(super) async fn begin(
-        cluster: &mut Cluster,
+        cluster: &Cluster,
         change: Change,
         goes: Option<Node>,
     ) -> Result<Self> {
         let left = cluster.nodes().len() - usize::from(matches!(change, Change::Remove(_)));
         ensure!(left >= 2, "at least two nodes must stay");
         if let (Change::Replace(_), Some(dead)) = (change, goes) {
-            cluster.kill(&[dead]).await?;
-            cluster.left(dead);
             cluster.discard(dead).await?;
         }
         let comes = match change.takes_newcomer() {
-            true => Some(cluster.start_newcomer()?),
+            true => Some(cluster.add_machine()?),
             false => None,
         };
-        goes.iter().for_each(|node| cluster.leaves(*node));
+        comes.iter().try_for_each(|node| cluster.start_node(*node))?;
+        // A removed node exits when it learns of that.
+        goes.iter().for_each(|node| cluster.machine(*node).set_reserved(true));
         // Clients call it from the start, when it has no data yet.
         comes.iter().for_each(|node| cluster.endpoints().add(*node));
         let all = cluster.nodes().into_iter().chain(comes);
         let apis = all.map(|node| cluster.api(node)).collect::<Result<Vec<_>>>()?;
-        let wanted = Wanted { comes: comes.map(|node| (node, cluster.places(node))), goes };
+        let wanted = Wanted { comes: comes.map(|node| (node, cluster.addresses(node))), goes };
         let (progress, step) = watch::channel(Step::Begun);
         let task = tokio::spawn(async move {
             while !wanted.advance(&apis, &progress).await.unwrap_or_default() {
@@ -129,7 +234,7 @@ impl Changing {
     }
 
     /// Waits until the change is complete, and updates the list of members.
-    pub(super) async fn end(mut self, cluster: &mut Cluster) -> Result<String> {
+    pub(super) async fn end(mut self, cluster: &Cluster) -> Result<String> {
         match tokio::time::timeout(TIMEOUT, &mut self.task).await {
             Ok(ended) => ended.context("the change of members panicked")?,
             Err(_) => {
@@ -141,7 +246,6 @@ impl Changing {
         if let Some(node) = self.goes
             && cluster.nodes().contains(&node)
         {
-            cluster.left(node);
             cluster.discard(node).await?;
         }
         let members: Vec<_> = cluster.nodes().iter().map(|node| format!("n{node}")).collect();
@@ -166,7 +270,7 @@ impl Drop for Changing {
 #[derive(Debug)]
 struct Wanted {
     /// With its addresses, for nodes and for clients.
-    comes: Option<(Node, (String, String))>,
+    comes: Option<(Node, quorate_local::config::Node)>,
     goes: Option<Node>,
 }
 
@@ -187,10 +291,12 @@ impl Wanted {
             return Ok(true);
         }
         let mut promote = Vec::new();
-        if let Some((node, (peer, client))) = &self.comes {
+        if let Some((node, addresses)) = &self.comes {
             let member = members.nodes.iter().find(|member| member.node_id == node.0);
             if member.is_none() {
-                leader.add_learner(0, *node, peer, client).await?;
+                leader
+                    .add_learner(0, *node, &addresses.advertise_peer, &addresses.advertise_client)
+                    .await?;
                 return Ok(false);
             }
             progress.send_if_modified(|step| forward(step, Step::Learner));

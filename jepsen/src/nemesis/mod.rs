@@ -1,14 +1,19 @@
-//! Faults: as data ([`fault`]), as a schedule ([`schedule`]), and injected into a cluster ([`inject`]).
+//! Faults.
 //!
-//! `links` and [`shape`] are for faults of the network, [`members`] for changes of members, `rot` for damaged
-//! records, and `repeated` for faults that go on acting. [`effect`] finds out what a fault really did.
+//! [`fault`] has them as data, with their names and needs. [`inject`] draws their parameters and
+//! calls their functions. Each function injects its fault, waits, heals it, and returns the effect
+//! that it saw. A [`strike::Strike`] gives it its victims ([`target`]) and its time.
 
-pub mod effect;
+mod clocks;
+mod consensus;
+mod disks;
 pub mod fault;
 pub mod inject;
 mod links;
 pub mod members;
-mod repeated;
+mod processes;
 mod rot;
-pub mod schedule;
+mod rotten_byte;
 pub mod shape;
+pub mod strike;
+pub mod target;

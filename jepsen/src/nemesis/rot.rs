@@ -14,22 +14,28 @@ use quorate_jepsen_core::{
 use quorate_proto::v1::ErrorKind;
 use tonic::Status;
 
-use super::inject::stop;
+use super::{
+    processes::{release, stop, take_down},
+    strike::{Effect, Strike},
+    target::Target,
+};
 use crate::{
-    cluster::Cluster,
     direct::Failure,
-    disk::{self, Stored},
-    node_api::NodeApi,
     record::Recorder,
-    workload::{RECREATED, SHARED, Workload},
+    workload::{DirectLoad, RECREATED, SHARED},
+    world::{
+        cluster::Cluster,
+        disk::{self, Stored},
+        node_api::NodeApi,
+    },
 };
 
 /// How a node or RocksDB reports a damaged state in the node's log.
-const DAMAGED: [&str; 3] = [" is damaged: ", "damaged state: ", "Corruption: "];
+pub(super) const DAMAGED: [&str; 3] = [" is damaged: ", "damaged state: ", "Corruption: "];
 
 /// The result of a search for the damage.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct Met {
+struct Met {
     /// Logs that a node refused to serve because of damage, repaired, or served with damaged bytes.
     pub damaged: u64,
     /// Nodes that exited because of damage.
@@ -49,12 +55,12 @@ impl AddAssign for Met {
 
 impl Met {
     /// How often the damage was found.
-    pub(super) fn count(self) -> u64 {
+    fn count(self) -> u64 {
         self.damaged + self.stopped
     }
 
     /// The same as text.
-    pub(super) fn in_words(self) -> String {
+    fn in_words(self) -> String {
         let read = format!("{} damaged logs found by readers", self.damaged);
         let stopped = format!("{} nodes stopped because of damage", self.stopped);
         match (self.damaged, self.stopped) {
@@ -65,18 +71,44 @@ impl Met {
     }
 }
 
+pub(super) async fn rot(strike: &mut Strike<'_>, target: Target) -> Result<Effect> {
+    let machines = strike.aim(target).await?;
+    let mut rotten = Vec::new();
+    for machine in &machines {
+        let stored = stop_and_choose(&strike.site, machine.number).await?;
+        stored.iter().try_for_each(Stored::damage)?;
+        rotten.extend(stored);
+        machine.try_start()?;
+    }
+    let mut last = None;
+    while strike.is_on().await {
+        if look_again(last) {
+            let met = last.insert(Met::default());
+            for machine in &machines {
+                *met += look(&strike.site, machine.number, &strike.world.recorder).await?;
+            }
+        }
+    }
+    take_down(strike, &machines).await?;
+    // Flipping the bits again restores them.
+    rotten.iter().try_for_each(Stored::damage)?;
+    release(&machines)?;
+    let met = last.unwrap_or_default();
+    Ok(Effect { count: met.count(), what: met.in_words() })
+}
+
 /// Stops a node and chooses records in its state: about every second time in a segment, otherwise in RocksDB's files.
 ///
 /// # Errors
 /// It does not answer or stop, or has stored no record.
-pub(super) async fn stop_and_choose(cluster: &mut Cluster, node: Node) -> Result<Vec<Stored>> {
+async fn stop_and_choose(cluster: &Cluster, node: Node) -> Result<Vec<Stored>> {
     let mut api = cluster.api(node)?;
     // A segment also has records that were refused or trimmed, which no read would find. This log is never trimmed.
     let batches = api.read_all(SHARED).await?.batches;
     let served = batches.into_iter().flat_map(|batch| batch.records).flatten().collect();
     // A snapshot moves the stored records from memory to files.
     let index = api.trigger_snapshot(0).await?;
-    stop(cluster, node).await?;
+    stop(&cluster.machine(node)).await?;
     let dir = cluster.data_dir(node);
     if index.is_multiple_of(2) {
         let large = disk::find_large_records(&dir, &served)?;
@@ -88,7 +120,7 @@ pub(super) async fn stop_and_choose(cluster: &mut Cluster, node: Node) -> Result
 }
 
 /// Whether to search again after this result: yes, if the damage may be in a log without a result.
-pub(super) fn look_again(last: Option<Met>) -> bool {
+fn look_again(last: Option<Met>) -> bool {
     last.is_none_or(|met| met.count() == 0 && met.unknown > 0)
 }
 
@@ -96,18 +128,18 @@ pub(super) fn look_again(last: Option<Met>) -> bool {
 ///
 /// # Errors
 /// Its log can't be read.
-pub(super) async fn look(cluster: &mut Cluster, node: Node, recorder: &Recorder) -> Result<Met> {
+async fn look(cluster: &Cluster, node: Node, recorder: &Recorder) -> Result<Met> {
     let mut api = cluster.api(node)?;
     if api.status().await.is_ok() {
         let met = read_everything(&mut api, recorder).await;
         // A node that has served the records from another copy says so only in its log.
-        let log = cluster.log_since_start(node)?;
+        let log = cluster.machine(node).output()?;
         let is_logged = DAMAGED.iter().any(|word| log.contains(word));
         return Ok(Met { damaged: met.damaged.max(is_logged.into()), ..met });
     }
     // Not up yet, or stopped.
-    let Some(status) = cluster.exited(node) else { return Ok(of_end(false)) };
-    Ok(of_end(ended_over_damage(status, &cluster.log_since_start(node)?)))
+    let Some(status) = cluster.machine(node).exited() else { return Ok(of_end(false)) };
+    Ok(of_end(ended_over_damage(status, &cluster.machine(node).output()?)))
 }
 
 /// The result for a node that is not up.
@@ -120,7 +152,7 @@ fn of_end(over_damage: bool) -> Met {
 async fn read_everything(api: &mut NodeApi, recorder: &Recorder) -> Met {
     let process = recorder.process();
     let mut met = Met::default();
-    for log in Workload::logs() {
+    for log in DirectLoad::logs() {
         let at = recorder.moment();
         match api.show_all(&log).await {
             Ok((replica, _)) if replica.incarnation.is_none() => {}
@@ -249,7 +281,7 @@ mod tests {
         socket.bind("127.0.0.1:0".parse()?)?;
         let url = format!("http://{}", socket.local_addr()?);
         let mut api = NodeApi::new(quorate_jepsen_core::ids::Node(1), &url)?;
-        let logs = Workload::logs().len() as u64;
+        let logs = DirectLoad::logs().len() as u64;
         let met = read_everything(&mut api, &recorder).await;
         assert_eq!(met, Met { unknown: logs, ..Met::default() });
         assert!(look_again(Some(met)), "it may come up later");

@@ -12,7 +12,7 @@ use super::{
     plot::{Plot, Scale},
     rows,
 };
-use crate::suite::{
+use crate::verdict::{
     results::line,
     timeline::{self, FaultMark, Mark, NodeSample},
 };

@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 use quorate_jepsen_core::{check::claim, history::History};
 
 use super::{charts::Charts, escape, head::ordered, legend, rows, story};
-use crate::suite::{
+use crate::verdict::{
     results::{self, Results},
     timeline::Mark,
 };

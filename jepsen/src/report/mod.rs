@@ -11,7 +11,7 @@ use std::fmt::Write as _;
 
 use quorate_jepsen_core::history::History;
 
-use crate::suite::{
+use crate::verdict::{
     results::{self, Results},
     timeline::Mark,
 };
@@ -115,7 +115,7 @@ mod tests {
     use quorate_jepsen_core::ids::{Moment, Node};
 
     use super::*;
-    use crate::suite::timeline::NodeSample;
+    use crate::verdict::timeline::NodeSample;
 
     #[test]
     fn a_page_explains_what_it_shows() {

@@ -2,7 +2,7 @@
 
 use std::fmt::Write as _;
 
-use crate::suite::timeline::FaultMark;
+use crate::verdict::timeline::FaultMark;
 
 const WIDTH: f64 = 1000.0;
 const LEFT: f64 = 64.0;

@@ -8,7 +8,7 @@ use quorate_jepsen_core::ids::{Moment, Node};
 use super::{charts::seconds, plot::Plot};
 use crate::{
     nemesis::fault::Kind,
-    suite::{
+    verdict::{
         sides,
         timeline::{self, Mark, NodeSample},
     },
@@ -155,7 +155,7 @@ fn cuts(marks: &[Mark], node: Node) -> Vec<(Moment, Moment)> {
 #[cfg(test)]
 mod tests {
     use super::{super::plot::Scale, *};
-    use crate::suite::timeline::FaultMark;
+    use crate::verdict::timeline::FaultMark;
 
     const N: Node = Node(1);
 
@@ -183,6 +183,7 @@ mod tests {
             hit_leader: true,
             healing: Some(ms(healing)),
             apart: apart.to_vec(),
+            group: None,
             count: 1,
             effect: String::new(),
         })

@@ -1,6 +1,6 @@
 //! Chooses how the nodes of all runs are connected, once, before the program has threads.
 
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
 use anyhow::{Context as _, Result, ensure};
 use clap::ValueEnum as _;
@@ -9,51 +9,25 @@ use rustix::{
     mount::{MountPropagationFlags, mount_change},
 };
 
-use super::{
-    mutants,
-    options::{Backend, Options},
-    say::say,
-};
+use super::options::{Backend, Options};
 use crate::{
-    hosts::Fleet,
-    nemesis::{
-        fault::Kind,
-        schedule::{NEWCOMERS, Schedule},
+    nemesis::fault::Kind,
+    plan::schedule::Schedule,
+    say::say,
+    world::{
+        needs::Need,
+        network::{Lab, hosts::Fleet},
+        programs::Program,
+        rack::MACHINES,
     },
-    network::Lab,
 };
-
-/// The most nodes that a run can start with.
-const HOSTS: u8 = 6;
-
-/// What runs need from their hosts.
-#[derive(Clone, Copy, Debug, Default)]
-pub struct Needs {
-    /// Links that can be made slow.
-    pub slow_links: bool,
-    /// The most nodes that join during a run.
-    pub newcomers: usize,
-}
-
-impl Needs {
-    /// The needs of runs with this schedule, or with faults drawn from these kinds.
-    #[must_use]
-    pub fn of(schedule: &Schedule, kinds: &[Kind]) -> Self {
-        let drawn = if kinds.contains(&Kind::Member) { NEWCOMERS } else { 0 };
-        Self {
-            slow_links: schedule.windows.iter().any(|window| window.fault.slows_links())
-                || kinds.iter().any(|kind| [Kind::Delay, Kind::SlowLink].contains(kind)),
-            newcomers: schedule.newcomers().max(drawn),
-        }
-    }
-}
 
 /// Chooses the backend and makes its hosts. With `netns`, this also moves the program to a host of its
 /// own; call it while the program has a single thread, as only later threads move with it.
 ///
 /// # Errors
 /// The requested backend is not possible here.
-pub fn settle(options: &mut Options, needs: Needs) -> Result<()> {
+pub fn settle(options: &mut Options, needs: &BTreeSet<Need>) -> Result<()> {
     options.backend = chosen(options)?;
     if options.backend == Some(Backend::Ssh) {
         return reach(options);
@@ -82,11 +56,11 @@ fn reach(options: &mut Options) -> Result<()> {
     let fleet = Fleet::connect(&request)?;
     // If it does not start there, that is an error now and not in the middle of a run.
     let program = match &options.mutant {
-        Some(_) => mutants::program()?,
+        Some(_) => Program::Node.planted()?,
         None => quorate_local::program::node()?,
     };
     fleet.install(&program)?;
-    options.nodes = request.places.len() as u64;
+    options.topology.nodes = request.places.len() as u64;
     options.fleet = Some(Arc::new(fleet));
     Ok(())
 }
@@ -118,30 +92,7 @@ impl Backend {
         if self != Self::Ssh {
             return None;
         }
-        match kind {
-            Kind::Partition
-            | Kind::OneWay
-            | Kind::Aside
-            | Kind::ReplyLoss
-            | Kind::Kill
-            | Kind::Pause
-            | Kind::KillAll
-            | Kind::RollingRestart
-            | Kind::Transfer
-            | Kind::Snapshot
-            | Kind::FallBehind => None,
-            Kind::Delay | Kind::SlowLink => Some("a packet filter can't slow links down"),
-            Kind::StallApply => Some("the runner can't trace processes there"),
-            Kind::ClockJump | Kind::FastClock => Some("no library is preloaded there"),
-            Kind::SlowDisk
-            | Kind::StallDisk
-            | Kind::DiskFull
-            | Kind::SyncError
-            | Kind::QuickRestart => Some("no library is preloaded there"),
-            Kind::BitFlip | Kind::BitRot => Some("the runner has no access to the files there"),
-            Kind::PowerAll => Some("the runner can't cut off the hosts' disks"),
-            Kind::Member => Some("no host is left for one more node"),
-        }
+        kind.needs().iter().find_map(|need| need.unmet_by_ssh())
     }
 
     /// The faults among these that this backend does not support, each with the reason.
@@ -149,7 +100,12 @@ impl Backend {
     pub fn refuses(self, schedule: &Schedule, kinds: &[Kind]) -> Vec<String> {
         let mut all: Vec<_> = schedule.kinds().into_iter().chain(kinds.iter().copied()).collect();
         // Stopping a process between a question and its answer takes slow links.
-        all.extend(schedule.windows.iter().filter(|w| w.fault.slows_links()).map(|_| Kind::Delay));
+        all.extend(
+            schedule
+                .faults()
+                .filter(|fault| fault.needs().contains(&Need::SlowLinks))
+                .map(|_| Kind::Delay),
+        );
         all.sort_unstable();
         all.dedup();
         let lacking = |kind: Kind| self.lacks(kind).map(|why| format!("{kind} ({why})"));
@@ -176,9 +132,9 @@ pub fn own_mounts() -> Result<()> {
     Ok(())
 }
 
-fn lab(needs: Needs) -> Result<Lab> {
-    let lab = Lab::build(HOSTS + u8::try_from(needs.newcomers)?)?;
-    if needs.slow_links {
+fn lab(needs: &BTreeSet<Need>) -> Result<Lab> {
+    let lab = Lab::build(MACHINES)?;
+    if needs.contains(&Need::SlowLinks) {
         lab.open_slow_lane()?;
     }
     lab.enter()?;

@@ -6,10 +6,8 @@ use std::path::Path;
 use anyhow::{Context as _, Result};
 use serde::{Deserialize, Serialize};
 
-use super::{
-    drive::{self, Finished},
-    results,
-};
+use super::drive::{self, Finished};
+use crate::verdict::results;
 
 /// The file in a run's folder.
 pub const FILE: &str = "counterpart.json";
@@ -71,7 +69,10 @@ mod tests {
     use quorate_jepsen_core::history::History;
 
     use super::*;
-    use crate::suite::{mutant_table, options::Options, results::Results, timeline};
+    use crate::{
+        suite::{mutant_table, options::Options},
+        verdict::{results::Results, timeline},
+    };
 
     #[test]
     fn a_run_is_known_by_its_name_and_time_and_read_back() {

@@ -1,16 +1,22 @@
 //! Tries which faults work on this machine.
 
-use std::{path::Path, process::Command, sync::Arc};
+use std::{collections::BTreeSet, path::Path, process::Command, sync::Arc};
 
 use anyhow::{Context as _, Result, ensure};
+use quorate_jepsen_core::seed::Seed;
 
 use crate::{
-    cluster::{Between, Clock, Cluster, FrozenThreads, Settings},
-    disk::{Fault, FaultyDisk, LoopDisk},
-    hosts::Fleet,
-    nemesis::fault::Kind,
-    network::lab,
     suite::options::Backend,
+    world::{
+        clock::Clock,
+        cluster::{Cluster, Settings},
+        disk::{Fault, FaultyDisk, LoopDisk},
+        needs::Need,
+        network::{hosts::Fleet, lab},
+        programs::Programs,
+        rack::{Between, Rack},
+        threads::FrozenThreads,
+    },
 };
 
 /// One requirement of faults, and whether this machine meets it.
@@ -20,8 +26,8 @@ pub struct Probe {
     pub name: &'static str,
     /// The backend that needs it; `None` if all do.
     pub backend: Option<Backend>,
-    /// The faults that need it; empty if every run does.
-    pub for_faults: &'static [Kind],
+    /// The need that it meets; `None` if every run has it.
+    pub need: Option<Need>,
     /// What was seen to work, or why it does not.
     pub outcome: Result<String>,
 }
@@ -30,37 +36,33 @@ pub struct Probe {
 struct Trial {
     name: &'static str,
     backend: Option<Backend>,
-    for_faults: &'static [Kind],
+    need: Option<Need>,
     run: fn(&Path) -> Result<String>,
 }
 
 const TRIALS: &[Trial] = &[
-    Trial::any("server binary", &[], |_| server()),
-    Trial::netns("partitions", &[], |_| lab::probe::partition()),
-    Trial::netns("one-way partitions", &[Kind::OneWay, Kind::Aside], |_| lab::probe::one_way()),
-    Trial::netns("lost replies", &[Kind::ReplyLoss], |_| lab::probe::reply_loss()),
-    Trial::netns("slow links", &[Kind::Delay, Kind::SlowLink], |_| lab::probe::slow()),
-    Trial::any("preloaded disk faults", Kind::BY_PRELOAD, preload),
-    Trial::any("power loss", &[Kind::PowerAll], power),
-    Trial::any("paused threads", &[Kind::StallApply], |_| threads()),
-    Trial::any("wrong clocks", &[Kind::ClockJump, Kind::FastClock], clocks),
+    Trial::any("server binary", None, |_| server()),
+    Trial::netns("partitions", None, |_| lab::probe::partition()),
+    Trial::netns("one-way partitions", Some(Need::Links), |_| lab::probe::one_way()),
+    Trial::netns("lost replies", Some(Need::Links), |_| lab::probe::reply_loss()),
+    Trial::netns("slow links", Some(Need::SlowLinks), |_| lab::probe::slow()),
+    Trial::any("preloaded disk faults", Some(Need::FaultyDisks), preload),
+    Trial::any("power loss", Some(Need::Power), power),
+    Trial::any("paused threads", Some(Need::Tracing), |_| threads()),
+    Trial::any("wrong clocks", Some(Need::Clocks), clocks),
 ];
 
 impl Trial {
-    const fn any(
-        name: &'static str,
-        for_faults: &'static [Kind],
-        run: fn(&Path) -> Result<String>,
-    ) -> Self {
-        Self { name, backend: None, for_faults, run }
+    const fn any(name: &'static str, need: Option<Need>, run: fn(&Path) -> Result<String>) -> Self {
+        Self { name, backend: None, need, run }
     }
 
     const fn netns(
         name: &'static str,
-        for_faults: &'static [Kind],
+        need: Option<Need>,
         run: fn(&Path) -> Result<String>,
     ) -> Self {
-        Self { name, backend: Some(Backend::Netns), for_faults, run }
+        Self { name, backend: Some(Backend::Netns), need, run }
     }
 }
 
@@ -79,7 +81,7 @@ fn tried(store: &Path, wanted: impl Fn(&Trial) -> bool) -> Result<Vec<Probe>> {
     let probe = |trial: &Trial| Probe {
         name: trial.name,
         backend: trial.backend,
-        for_faults: trial.for_faults,
+        need: trial.need,
         outcome: (trial.run)(&dir),
     };
     let probes = TRIALS.iter().filter(|trial| wanted(trial)).map(probe).collect();
@@ -102,12 +104,12 @@ fn on_hosts(
     worked: &mut Vec<(&'static str, String)>,
 ) -> Result<()> {
     let dir = store.join(format!("doctor-{}", std::process::id()));
-    let network = Between::Fleet(fleet.clone());
-    let settings = Settings { nodes: fleet.capacity(), network, ..Settings::default() };
+    let rack = Rack::new(Between::Fleet(fleet.clone()), Programs::default(), BTreeSet::new())?;
+    let settings = Settings { nodes: fleet.capacity(), ..Settings::default() };
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     // The cluster needs one.
     let _entered = runtime.enter();
-    let mut cluster = Cluster::in_dir(dir, settings)?;
+    let cluster = Cluster::in_rack(rack, dir, settings, Seed::new(0))?;
     let nodes = cluster.nodes();
     nodes.iter().try_for_each(|node| cluster.start_node(*node))?;
     let outcome = (|| -> Result<()> {
@@ -116,7 +118,7 @@ fn on_hosts(
         worked.extend(fleet.try_cuts()?);
         fleet.signal(&nodes, libc::SIGSTOP)?;
         for node in &nodes {
-            ensure!(cluster.is_paused(*node)?, "n{node} was not paused");
+            ensure!(cluster.machine(*node).is_paused()?, "n{node} was not paused");
         }
         fleet.signal(&nodes, libc::SIGCONT)?;
         worked.push(("pauses", "paused and resumed".to_owned()));
@@ -129,16 +131,14 @@ fn on_hosts(
     Ok(())
 }
 
-/// What is missing for these faults; empty if all are possible. Only what they need is tried. What a
+/// What is missing for these needs; empty if all are possible. Only what they need is tried. What a
 /// backend needs was tried when it was chosen.
 ///
 /// # Errors
 /// As [`probe`].
-pub fn missing(store: &Path, kinds: &[Kind]) -> Result<Vec<String>> {
+pub fn missing(store: &Path, needs: &BTreeSet<Need>) -> Result<Vec<String>> {
     let probes = tried(store, |trial| {
-        trial.backend.is_none()
-            && (trial.for_faults.is_empty()
-                || trial.for_faults.iter().any(|kind| kinds.contains(kind)))
+        trial.backend.is_none() && trial.need.is_none_or(|need| needs.contains(&need))
     })?;
     Ok(probes
         .into_iter()

@@ -2,7 +2,7 @@
 
 use quorate_jepsen_core::check::Verdict;
 
-use super::results;
+use crate::verdict::results;
 
 /// The request is impossible: there is no such fault, or not on this machine.
 pub const BAD_ARGUMENTS: u8 = 254;

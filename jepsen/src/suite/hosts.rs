@@ -6,7 +6,7 @@ use anyhow::{Context as _, Result, ensure};
 use clap::Args;
 use serde::{Deserialize, Serialize};
 
-use crate::hosts::{
+use crate::world::network::hosts::{
     Request,
     place::{self, Place},
 };

@@ -2,23 +2,19 @@
 
 pub mod backend;
 pub mod counterpart;
-pub mod coverage;
 pub mod doctor;
 pub mod drive;
 pub mod exit;
 pub mod hosts;
-pub mod lines;
 pub mod mutant_table;
 pub mod mutants;
 pub mod nightly;
 pub mod options;
+mod play;
+pub mod presets;
 pub mod repeat_command;
-pub mod results;
-pub mod say;
 pub mod scenarios;
 pub mod serve;
-pub mod settings;
-pub mod sides;
+mod settings;
 pub mod store;
 pub mod summary;
-pub mod timeline;

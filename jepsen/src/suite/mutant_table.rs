@@ -1,19 +1,39 @@
 //! The planted faults, each with the run that must find it.
 
-use quorate_jepsen_core::check::Kind as Anomaly;
-
-use super::{mutants::Mutant, options::Workload};
+use super::mutants::Mutant;
 use crate::{
-    nemesis::{
-        fault::{Fault, Target},
-        schedule::Window,
-        shape::Shape,
+    nemesis::{fault::Fault, shape::Shape, target::Target},
+    plan::{
+        Plan,
+        schedule::{Schedule, Window},
     },
-    network::Gate,
+    workload::kinds::{Clients, Workload},
+    world::{network::Gate, programs::Program, topology::Topology},
 };
 
-const fn window(at_ms: u64, for_ms: u64, fault: Fault) -> Window {
-    Window { at_ms, for_ms, fault }
+/// A run on three nodes with one group.
+struct Plain<'a> {
+    workload: Workload,
+    concurrency: u64,
+    rate: u64,
+    windows: &'a [Window],
+    time_limit: u64,
+}
+
+impl Plain<'_> {
+    fn plan(self, seed: u64) -> Plan {
+        Plan {
+            topology: Topology::default(),
+            clients: Clients {
+                concurrency: self.concurrency,
+                ..Clients::of(&[self.workload], self.rate)
+            },
+            schedule: Schedule { windows: self.windows.to_vec(), steps: Vec::new() },
+            time_limit: self.time_limit,
+            seed,
+            mutant: None,
+        }
+    }
 }
 
 const LEADER_ALONE: Fault = Fault::Partition { shape: Shape::LeaderAlone, gate: Gate::Hold };
@@ -26,7 +46,7 @@ const DAMAGED_FOLLOWER: Fault = Fault::BitRot { target: Target::Follower(0) };
 const SLOW_FOLLOWER: Fault = Fault::SlowDisk { target: Target::Follower(0), stall_ms: 300 };
 
 /// An acknowledged append is missing, or is elsewhere.
-const LOST: &[Anomaly] = &[Anomaly::LostAppend, Anomaly::MovedAppend];
+const LOST: &[&str] = &["lost-append", "moved-append"];
 
 /// All of them.
 pub const ALL: &[Mutant] = &[
@@ -34,261 +54,386 @@ pub const ALL: &[Mutant] = &[
         name: "skip_log_fsync",
         what: "the Raft log calls entries durable that are only written",
         breaks: "P3",
-        workload: Workload::Idempotent,
-        concurrency: 12,
-        rate: 500,
-        windows: &[window(3_000, 1_500, Fault::PowerAll), window(9_000, 1_500, Fault::PowerAll)],
-        time_limit: 14,
+        program: Program::Node,
+        plan: |seed| {
+            Plain {
+                workload: Workload::Idempotent,
+                concurrency: 12,
+                rate: 500,
+                windows: &[
+                    Window::new(3_000, 1_500, Fault::PowerAll),
+                    Window::new(9_000, 1_500, Fault::PowerAll),
+                ],
+                time_limit: 14,
+            }
+            .plan(seed)
+        },
         caught_as: LOST,
     },
     Mutant {
         name: "skip_vote_fsync",
         what: "a vote is granted before it is on the disk",
         breaks: "P1, P3, P12",
-        workload: Workload::Idempotent,
-        concurrency: 12,
-        rate: 500,
-        windows: &[
-            window(3_000, 1_500, POWER_LOSS),
-            window(7_500, 1_500, POWER_LOSS),
-            window(12_000, 1_500, POWER_LOSS),
-        ],
-        time_limit: 16,
-        caught_as: &[
-            Anomaly::ReplicasDiffer,
-            Anomaly::DigestsDiffer,
-            Anomaly::LostAppend,
-            Anomaly::MovedAppend,
-        ],
+        program: Program::Node,
+        plan: |seed| {
+            Plain {
+                workload: Workload::Idempotent,
+                concurrency: 12,
+                rate: 500,
+                windows: &[
+                    Window::new(3_000, 1_500, POWER_LOSS),
+                    Window::new(7_500, 1_500, POWER_LOSS),
+                    Window::new(12_000, 1_500, POWER_LOSS),
+                ],
+                time_limit: 16,
+            }
+            .plan(seed)
+        },
+        caught_as: &["replicas-differ", "digests-differ", "lost-append", "moved-append"],
     },
     Mutant {
         name: "ack_on_send",
         what: "a leader counts an entry as stored by a follower once it is sent",
         breaks: "P3, P6",
-        workload: Workload::Append,
-        concurrency: 12,
-        rate: 500,
-        windows: &[window(3_000, 5_000, LEADER_ALONE)],
-        time_limit: 12,
+        program: Program::Node,
+        plan: |seed| {
+            Plain {
+                workload: Workload::Append,
+                concurrency: 12,
+                rate: 500,
+                windows: &[Window::new(3_000, 5_000, LEADER_ALONE)],
+                time_limit: 12,
+            }
+            .plan(seed)
+        },
         caught_as: LOST,
     },
     Mutant {
         name: "stale_leader_read",
         what: "a leader answers linearizable reads without checking that it still leads",
         breaks: "P6",
-        workload: Workload::Append,
-        concurrency: 24,
-        rate: 500,
-        windows: &[window(3_000, 6_000, LEADER_ALONE)],
-        time_limit: 12,
-        caught_as: &[Anomaly::StaleRead],
+        program: Program::Node,
+        plan: |seed| {
+            Plain {
+                workload: Workload::Append,
+                concurrency: 24,
+                rate: 500,
+                windows: &[Window::new(3_000, 6_000, LEADER_ALONE)],
+                time_limit: 12,
+            }
+            .plan(seed)
+        },
+        caught_as: &["stale-read"],
     },
     Mutant {
         name: "lease_ignores_pause",
         what: "a leader's lease does not include the time in which its process was paused",
         breaks: "P6",
-        workload: Workload::Append,
-        // The wrong answers are to requests that wait in the sockets of the paused leader. With more
-        // clients, their cancelled requests would make the server close the connections.
-        concurrency: 18,
-        rate: 2000,
-        windows: &[
-            window(2_500, 3_000, PAUSED_LEADER),
-            window(8_500, 3_000, PAUSED_LEADER),
-            window(14_500, 3_000, PAUSED_LEADER),
-            window(20_500, 3_000, PAUSED_LEADER),
-        ],
-        time_limit: 26,
-        caught_as: &[Anomaly::StaleRead],
+        program: Program::Node,
+        plan: |seed| {
+            Plain {
+                workload: Workload::Append,
+                // The wrong answers are to requests that wait in the sockets of the paused leader. With more
+                // clients, their cancelled requests would make the server close the connections.
+                concurrency: 18,
+                rate: 2000,
+                windows: &[
+                    Window::new(2_500, 3_000, PAUSED_LEADER),
+                    Window::new(8_500, 3_000, PAUSED_LEADER),
+                    Window::new(14_500, 3_000, PAUSED_LEADER),
+                    Window::new(20_500, 3_000, PAUSED_LEADER),
+                ],
+                time_limit: 26,
+            }
+            .plan(seed)
+        },
+        caught_as: &["stale-read"],
     },
     Mutant {
         name: "no_dedupe",
         what: "a producer's retry is stored as a new batch",
         breaks: "P4",
-        workload: Workload::Idempotent,
-        concurrency: 12,
-        rate: 500,
-        windows: &[window(2_500, 3_000, LOST_REPLIES)],
-        time_limit: 9,
-        caught_as: &[Anomaly::DuplicateRecord],
+        program: Program::Node,
+        plan: |seed| {
+            Plain {
+                workload: Workload::Idempotent,
+                concurrency: 12,
+                rate: 500,
+                windows: &[Window::new(2_500, 3_000, LOST_REPLIES)],
+                time_limit: 9,
+            }
+            .plan(seed)
+        },
+        caught_as: &["duplicate-record"],
     },
     Mutant {
         name: "batch_split_on_retry",
         what: "a retried batch is stored as two",
         breaks: "P2, P3",
-        workload: Workload::Idempotent,
-        concurrency: 12,
-        rate: 500,
-        windows: &[window(2_500, 2_500, KILLED_LEADER), window(7_500, 2_500, KILLED_LEADER)],
-        time_limit: 14,
-        caught_as: &[Anomaly::TornBatch],
+        program: Program::Node,
+        plan: |seed| {
+            Plain {
+                workload: Workload::Idempotent,
+                concurrency: 12,
+                rate: 500,
+                windows: &[
+                    Window::new(2_500, 2_500, KILLED_LEADER),
+                    Window::new(7_500, 2_500, KILLED_LEADER),
+                ],
+                time_limit: 14,
+            }
+            .plan(seed)
+        },
+        caught_as: &["torn-batch"],
     },
     Mutant {
         name: "no_checksum_check",
         what: "stored batches are served without a check of their checksums",
         breaks: "P14",
-        workload: Workload::Append,
-        concurrency: 12,
-        rate: 500,
-        windows: &[window(3_000, 4_000, DAMAGED_FOLLOWER)],
-        time_limit: 10,
-        caught_as: &[Anomaly::DamagedRecord, Anomaly::ReadRewritten],
+        program: Program::Node,
+        plan: |seed| {
+            Plain {
+                workload: Workload::Append,
+                concurrency: 12,
+                rate: 500,
+                windows: &[Window::new(3_000, 4_000, DAMAGED_FOLLOWER)],
+                time_limit: 10,
+            }
+            .plan(seed)
+        },
+        caught_as: &["damaged-record", "read-rewritten"],
     },
     Mutant {
         name: "ignore_fence",
         what: "an append with a lower writer epoch succeeds",
         breaks: "P8",
-        workload: Workload::Fencing,
-        concurrency: 6,
-        rate: 500,
-        windows: &[],
-        time_limit: 6,
-        caught_as: &[Anomaly::FencedAppend, Anomaly::StaleEpoch],
+        program: Program::Node,
+        plan: |seed| {
+            Plain {
+                workload: Workload::Fencing,
+                concurrency: 6,
+                rate: 500,
+                windows: &[],
+                time_limit: 6,
+            }
+            .plan(seed)
+        },
+        caught_as: &["fenced-append", "stale-epoch"],
     },
     Mutant {
         name: "fence_not_persisted",
         what: "writer epochs are lost when a node restarts",
         breaks: "P8",
-        workload: Workload::Fencing,
-        concurrency: 6,
-        rate: 500,
-        windows: &[window(3_000, 3_000, Fault::RollingRestart)],
-        time_limit: 12,
-        caught_as: &[
-            Anomaly::EpochGrantedTwice,
-            Anomaly::EpochBackwards,
-            Anomaly::FencedAppend,
-            Anomaly::StaleEpoch,
-        ],
+        program: Program::Node,
+        plan: |seed| {
+            Plain {
+                workload: Workload::Fencing,
+                concurrency: 6,
+                rate: 500,
+                windows: &[Window::new(3_000, 3_000, Fault::RollingRestart)],
+                time_limit: 12,
+            }
+            .plan(seed)
+        },
+        caught_as: &["epoch-granted-twice", "epoch-backwards", "fenced-append", "stale-epoch"],
     },
     Mutant {
         name: "expected_offset_by_leader",
         what: "an expected offset is checked before the append has its place in the log",
         breaks: "P7",
-        workload: Workload::ExpectedOffset,
-        concurrency: 12,
-        rate: 500,
-        windows: &[],
-        time_limit: 6,
-        caught_as: &[Anomaly::ExpectedOffsetIgnored],
+        program: Program::Node,
+        plan: |seed| {
+            Plain {
+                workload: Workload::ExpectedOffset,
+                concurrency: 12,
+                rate: 500,
+                windows: &[],
+                time_limit: 6,
+            }
+            .plan(seed)
+        },
+        caught_as: &["expected-offset-ignored"],
     },
     Mutant {
         name: "age_from_receive_time",
         what: "a follower measures its age from the leader's answer, not from its own question",
         breaks: "P10",
-        workload: Workload::FollowerRead,
-        concurrency: 16,
-        rate: 500,
-        // The leader's answer to a probe waits in the socket of a paused node, or on a slow link, while the
-        // others go on.
-        windows: &[
-            window(2_500, 700, PAUSED_FOLLOWER),
-            window(4_000, 700, PAUSED_FOLLOWER),
-            window(5_500, 700, PAUSED_FOLLOWER),
-            window(7_000, 5_000, Fault::Delay { delay_ms: 150, jitter_ms: 75 }),
-        ],
-        time_limit: 14,
-        caught_as: &[Anomaly::StaleBeyondBound],
+        program: Program::Node,
+        plan: |seed| {
+            Plain {
+                workload: Workload::FollowerRead,
+                concurrency: 16,
+                rate: 500,
+                // The leader's answer to a probe waits in the socket of a paused node, or on a slow link, while the
+                // others go on.
+                windows: &[
+                    Window::new(2_500, 700, PAUSED_FOLLOWER),
+                    Window::new(4_000, 700, PAUSED_FOLLOWER),
+                    Window::new(5_500, 700, PAUSED_FOLLOWER),
+                    Window::new(7_000, 5_000, Fault::Delay { delay_ms: 150, jitter_ms: 75 }),
+                ],
+                time_limit: 14,
+            }
+            .plan(seed)
+        },
+        caught_as: &["stale-beyond-bound"],
     },
     Mutant {
         name: "no_leadership_confirmation",
         what: "a leader confirms the age of data without checking that it still leads",
         breaks: "P10",
-        workload: Workload::FollowerRead,
-        concurrency: 16,
-        rate: 500,
-        windows: &[window(2_500, 6_000, LEADER_ALONE)],
-        time_limit: 11,
-        caught_as: &[Anomaly::StaleBeyondBound],
+        program: Program::Node,
+        plan: |seed| {
+            Plain {
+                workload: Workload::FollowerRead,
+                concurrency: 16,
+                rate: 500,
+                windows: &[Window::new(2_500, 6_000, LEADER_ALONE)],
+                time_limit: 11,
+            }
+            .plan(seed)
+        },
+        caught_as: &["stale-beyond-bound"],
     },
     Mutant {
         name: "no_wait_for_apply",
         what: "a read does not wait until the entries that prove its age are applied",
         breaks: "P10",
-        workload: Workload::FollowerRead,
-        concurrency: 16,
-        rate: 500,
-        windows: &[window(2_500, 6_000, SLOW_FOLLOWER)],
-        time_limit: 11,
-        caught_as: &[Anomaly::StaleBeyondBound],
+        program: Program::Node,
+        plan: |seed| {
+            Plain {
+                workload: Workload::FollowerRead,
+                concurrency: 16,
+                rate: 500,
+                windows: &[Window::new(2_500, 6_000, SLOW_FOLLOWER)],
+                time_limit: 11,
+            }
+            .plan(seed)
+        },
+        caught_as: &["stale-beyond-bound"],
     },
     Mutant {
         name: "token_ignored",
         what: "a read does not wait for the position that its client has seen",
         breaks: "P11",
-        workload: Workload::Session,
-        concurrency: 12,
-        rate: 500,
-        windows: &[window(2_500, 6_000, SLOW_FOLLOWER)],
-        time_limit: 11,
-        caught_as: &[Anomaly::SessionBroken],
+        program: Program::Node,
+        plan: |seed| {
+            Plain {
+                workload: Workload::Session,
+                concurrency: 12,
+                rate: 500,
+                windows: &[Window::new(2_500, 6_000, SLOW_FOLLOWER)],
+                time_limit: 11,
+            }
+            .plan(seed)
+        },
+        caught_as: &["session-broken"],
     },
     Mutant {
         name: "hold_ignored",
         what: "a log trims records that a cursor holds",
         breaks: "P17",
-        workload: Workload::Retention,
-        concurrency: 12,
-        rate: 500,
-        windows: &[],
-        time_limit: 10,
-        caught_as: &[Anomaly::HoldIgnored],
+        program: Program::Node,
+        plan: |seed| {
+            Plain {
+                workload: Workload::Retention,
+                concurrency: 12,
+                rate: 500,
+                windows: &[],
+                time_limit: 10,
+            }
+            .plan(seed)
+        },
+        caught_as: &["hold-ignored"],
     },
     Mutant {
         name: "ack_by_cursor",
         what: "any worker's acknowledgement counts as the claim holder's",
         breaks: "P18",
-        workload: Workload::Retention,
-        concurrency: 12,
-        rate: 500,
-        windows: &[],
-        time_limit: 12,
-        caught_as: &[Anomaly::LostClaimAcknowledged],
+        program: Program::Node,
+        plan: |seed| {
+            Plain {
+                workload: Workload::Retention,
+                concurrency: 12,
+                rate: 500,
+                windows: &[],
+                time_limit: 12,
+            }
+            .plan(seed)
+        },
+        caught_as: &["lost-claim-acknowledged"],
     },
     Mutant {
         name: "lease_lost_at_election",
         what: "all leases end when a leader is elected",
         breaks: "P18",
-        workload: Workload::Queue,
-        concurrency: 12,
-        rate: 500,
-        windows: &[window(2_500, 2_500, KILLED_LEADER), window(7_500, 2_500, KILLED_LEADER)],
-        time_limit: 14,
-        caught_as: &[Anomaly::LeaseCutShort],
+        program: Program::Node,
+        plan: |seed| {
+            Plain {
+                workload: Workload::Queue,
+                concurrency: 12,
+                rate: 500,
+                windows: &[
+                    Window::new(2_500, 2_500, KILLED_LEADER),
+                    Window::new(7_500, 2_500, KILLED_LEADER),
+                ],
+                time_limit: 14,
+            }
+            .plan(seed)
+        },
+        caught_as: &["lease-cut-short"],
     },
     Mutant {
         name: "all_is_a_quorum",
         what: "an append that asks for all voters is acknowledged by a quorum",
         breaks: "P20",
-        workload: Workload::Copies,
-        concurrency: 12,
-        rate: 500,
-        // The others elect a leader, and the old one is a voter that gets nothing.
-        windows: &[window(2_500, 6_000, LEADER_ALONE)],
-        time_limit: 12,
-        caught_as: &[Anomaly::CopyMissing],
+        program: Program::Node,
+        plan: |seed| {
+            Plain {
+                workload: Workload::Copies,
+                concurrency: 12,
+                rate: 500,
+                // The others elect a leader, and the old one is a voter that gets nothing.
+                windows: &[Window::new(2_500, 6_000, LEADER_ALONE)],
+                time_limit: 12,
+            }
+            .plan(seed)
+        },
+        caught_as: &["copy-missing"],
     },
     Mutant {
         name: "key_condition_outside_apply",
         what: "key conditions are checked before the append has its place in the log",
         breaks: "P22",
-        workload: Workload::Table,
-        concurrency: 12,
-        rate: 500,
-        windows: &[],
-        time_limit: 6,
-        caught_as: &[Anomaly::KeyConditionIgnored],
+        program: Program::Node,
+        plan: |seed| {
+            Plain {
+                workload: Workload::Table,
+                concurrency: 12,
+                rate: 500,
+                windows: &[],
+                time_limit: 6,
+            }
+            .plan(seed)
+        },
+        caught_as: &["key-condition-ignored"],
     },
     Mutant {
         name: "scan_offset_from_later_index",
         what: "a scan's header has the next offset of a later state than its rows",
         breaks: "P21",
-        workload: Workload::Table,
-        concurrency: 24,
-        rate: 1000,
-        windows: &[],
-        time_limit: 8,
-        caught_as: &[Anomaly::ScanDiffers],
+        program: Program::Node,
+        plan: |seed| {
+            Plain {
+                workload: Workload::Table,
+                concurrency: 24,
+                rate: 1000,
+                windows: &[],
+                time_limit: 8,
+            }
+            .plan(seed)
+        },
+        caught_as: &["scan-differs"],
     },
 ];
 
@@ -303,18 +448,21 @@ mod tests {
     fn faults_fit_into_their_runs() {
         for mutant in ALL {
             let mut free_from = QUIET_MS;
-            for window in mutant.windows {
+            let plan = (mutant.plan)(0);
+            for window in &plan.schedule.windows {
                 assert!(window.at_ms >= free_from, "{}", mutant.name);
                 free_from = window.at_ms + window.for_ms;
             }
-            assert!(free_from + QUIET_MS <= mutant.time_limit * 1000, "{}", mutant.name);
+            assert!(free_from + QUIET_MS <= plan.time_limit * 1000, "{}", mutant.name);
         }
     }
 
     #[test]
-    fn names_are_unique() {
-        for (at, mutant) in ALL.iter().enumerate() {
-            assert!(ALL[at + 1..].iter().all(|other| other.name != mutant.name));
+    fn names_are_unique_and_plans_are_possible() {
+        use crate::suite::mutants::all;
+        for mutant in all() {
+            assert_eq!(all().filter(|other| other.name == mutant.name).count(), 1);
+            (mutant.plan)(0).check().unwrap();
             assert!(!mutant.caught_as.is_empty(), "{}", mutant.name);
         }
     }

@@ -4,28 +4,25 @@
 //! The simulation has more of them, and finds them with many seeds. Those here need real processes, disks
 //! and sockets, or show a complete anomaly as clients see it.
 
-use std::{path::PathBuf, time::Instant};
+use std::{
+    collections::BTreeSet,
+    path::{Path, PathBuf},
+    time::Instant,
+};
 
 use anyhow::{Context as _, Result};
 use clap::{Args, ValueEnum};
-use quorate_jepsen_core::check::{Kind as Anomaly, Verdict};
+use quorate_jepsen_core::check::Verdict;
 use serde::Serialize;
 
 use super::{
     counterpart, doctor, drive,
     exit::BAD_ARGUMENTS,
     mutant_table as table,
-    options::{Backend, Options, Workload},
-    results,
-    say::say,
+    options::{Backend, Options},
+    presets,
 };
-use crate::{
-    nemesis::{
-        fault::Kind,
-        schedule::{Schedule, Window},
-    },
-    run::chosen_seed,
-};
+use crate::{plan::Plan, run::chosen_seed, say::say, verdict::results, world::programs::Program};
 
 /// The options of `jepsen mutants`.
 #[derive(Debug, Args)]
@@ -57,6 +54,13 @@ enum Output {
 }
 
 impl Hunt {
+    /// The options for these mutants.
+    #[must_use]
+    pub fn of(mutants: &[Mutant], seed: Option<u64>, store: &Path) -> Self {
+        let only = mutants.iter().map(|mutant| mutant.name.to_owned()).collect();
+        Self { only, list: false, output: Output::Table, seed, store: store.to_owned() }
+    }
+
     /// Checks the requested planted faults, and returns the exit code.
     ///
     /// # Errors
@@ -73,13 +77,13 @@ impl Hunt {
         // Proxies on loopback work on every machine, and their timing is known.
         let backend = Some(Backend::Process);
         let common = Options { store: self.store.clone(), backend, ..Options::default() };
-        let needed: Vec<Kind> = all.iter().flat_map(|mutant| mutant.schedule().kinds()).collect();
+        let needed: BTreeSet<_> = all.iter().flat_map(|mutant| (mutant.plan)(0).needs()).collect();
         // If the schedules are impossible here, nothing is proved.
         let missing = doctor::missing(&common.store, &needed)?;
         if !missing.is_empty() {
             return Ok(impossible(&anyhow::anyhow!("{}", missing.join("; "))));
         }
-        if let Err(why) = program() {
+        if let Some(why) = all.iter().find_map(|mutant| mutant.program.planted().err()) {
             return Ok(impossible(&why));
         }
         let seed = self.seed.map_or_else(chosen_seed, Ok)?;
@@ -109,25 +113,16 @@ pub struct Mutant {
     pub what: &'static str,
     /// The properties it breaks, as `jepsen/README.md` numbers them.
     pub breaks: &'static str,
-    /// What clients do.
-    pub workload: Workload,
-    /// The number of clients.
-    pub concurrency: u64,
-    /// Operations a second by all clients together.
-    pub rate: u64,
-    /// The faults that are injected into the cluster.
-    pub windows: &'static [Window],
-    /// The duration of the load in seconds.
-    pub time_limit: u64,
+    /// The program that has it.
+    pub program: Program,
+    /// The run that must find it, for a seed.
+    pub plan: fn(u64) -> Plan,
     /// The names under which it may be found.
-    pub caught_as: &'static [Anomaly],
+    pub caught_as: &'static [&'static str],
 }
 
 /// The most seeds that are tried, as the timing of requests depends on chance.
 const TRIES: u64 = 5;
-
-/// The server with planted faults.
-pub const PROGRAM: &str = "quorate-node-planted";
 
 /// The environment variable that selects the planted fault.
 pub const VARIABLE: &str = "QUORATE_PLANTED";
@@ -164,6 +159,17 @@ impl Hunted {
     }
 }
 
+/// All mutants.
+pub fn all() -> impl Iterator<Item = &'static Mutant> {
+    let of_presets = [
+        presets::installed::MUTANTS,
+        presets::archive::MUTANTS,
+        presets::sites::MUTANTS,
+        presets::scale::MUTANTS,
+    ];
+    table::ALL.iter().chain(of_presets.into_iter().flatten())
+}
+
 /// The mutants with these names, in the order of the table; all if there are no names.
 ///
 /// # Errors
@@ -173,7 +179,7 @@ pub fn named(names: &[String]) -> Result<Vec<&'static Mutant>> {
         known(name)?;
     }
     let wanted = |mutant: &&Mutant| names.is_empty() || names.iter().any(|n| n == mutant.name);
-    Ok(table::ALL.iter().filter(wanted).collect())
+    Ok(all().filter(wanted).collect())
 }
 
 /// The mutant with this name.
@@ -181,8 +187,8 @@ pub fn named(names: &[String]) -> Result<Vec<&'static Mutant>> {
 /// # Errors
 /// There is none; the message lists all names.
 pub fn known(name: &str) -> Result<&'static Mutant> {
-    table::ALL.iter().find(|mutant| mutant.name == name).with_context(|| {
-        let names: Vec<_> = table::ALL.iter().map(|mutant| mutant.name).collect();
+    all().find(|mutant| mutant.name == name).with_context(|| {
+        let names: Vec<_> = all().map(|mutant| mutant.name).collect();
         format!("there is no mutant {name:?}; the mutants are {}", names.join(", "))
     })
 }
@@ -192,25 +198,19 @@ pub fn known(name: &str) -> Result<&'static Mutant> {
 /// # Errors
 /// It was not built; the message says how to build it.
 pub fn program() -> Result<PathBuf> {
-    let build =
-        "cargo build --release -p quorate-raft-node --features planted --bin quorate-node-planted";
-    Ok(quorate_local::program::sibling(PROGRAM, build)?)
+    Program::Node.planted()
 }
 
 /// The mutant to which a run with these options belongs, with or without the planted fault.
-///
-/// # Errors
-/// The options can't be serialized.
-pub fn hunted(options: &Options) -> Result<Option<&'static Mutant>> {
-    let these = serde_json::to_value(options)?;
-    for mutant in table::ALL {
-        for planted in [true, false] {
-            if serde_json::to_value(mutant.options(options, planted))? == these {
-                return Ok(Some(mutant));
-            }
-        }
-    }
-    Ok(None)
+#[must_use]
+pub fn hunted(options: &Options) -> Option<&'static Mutant> {
+    let name = options.name.as_deref()?.strip_prefix("mutant-")?;
+    known(name.trim_end_matches("-absent")).ok()
+}
+
+/// The name with which the text of an anomaly or a failure begins.
+fn name_of(found: &str) -> &str {
+    found.split([' ', ':']).next().unwrap_or_default()
 }
 
 impl Mutant {
@@ -224,24 +224,19 @@ impl Mutant {
     /// nodes.
     fn names(&self) -> Vec<&'static str> {
         let failure = self.breaks.contains("P12").then_some(results::TWO_LEADERS);
-        self.caught_as.iter().map(|kind| kind.name()).chain(failure).collect()
+        self.caught_as.iter().copied().chain(failure).collect()
     }
 
-    /// The injected faults.
-    #[must_use]
-    pub fn schedule(&self) -> Schedule {
-        Schedule { windows: self.windows.to_vec() }
+    async fn run(&self, common: &Options, planted: bool, seed: u64) -> Result<drive::Finished> {
+        let options = self.options(common, planted);
+        drive::run_plan(&options, &Plan { mutant: options.mutant.clone(), ..(self.plan)(seed) })
+            .await
     }
 
     /// The options of its run, with or without the planted fault.
     #[must_use]
     pub fn options(&self, common: &Options, planted: bool) -> Options {
         Options {
-            workload: self.workload,
-            concurrency: self.concurrency,
-            rate: self.rate,
-            nemesis: "none".to_owned(),
-            time_limit: self.time_limit,
             mutant: planted.then(|| self.name.to_owned()),
             name: Some(format!("mutant-{}{}", self.name, if planted { "" } else { "-absent" })),
             ..common.clone()
@@ -270,16 +265,15 @@ impl Mutant {
             (hunted.runs, hunted.seed) = (hunted.runs + 1, seed);
             eprintln!("\n{}: {} (breaks {})", self.name, self.what, self.breaks);
             let mut planted = None;
-            match drive::run_as(&self.options(common, true), &self.schedule(), seed).await {
+            match self.run(common, true, seed).await {
                 Ok(run) => {
                     eprint!("\n{}", run.results);
                     hunted.dir = run.dir.display().to_string();
                     let kinds = run.results.report.kinds();
                     let found = kinds.iter().map(|(kind, count)| format!("{kind} x {count}"));
                     hunted.found = found.chain(run.results.failures.iter().cloned()).collect();
-                    hunted.caught = hunted.found.iter().any(|found| {
-                        found.split(' ').next().is_some_and(|name| hunted.expected.contains(&name))
-                    });
+                    hunted.caught =
+                        hunted.found.iter().any(|found| hunted.expected.contains(&name_of(found)));
                     planted = Some(run);
                 }
                 Err(why) => {
@@ -290,8 +284,7 @@ impl Mutant {
             hunted.seconds = start.elapsed().as_secs();
             if let Some(planted) = planted.filter(|_| hunted.caught) {
                 eprintln!("\n{}: the same run with the real server", self.name);
-                let without = self.options(common, false);
-                let clean = drive::run_as(&without, &self.schedule(), seed).await?;
+                let clean = self.run(common, false, seed).await?;
                 eprint!("\n{}", clean.results);
                 counterpart::join(&planted, &clean)?;
                 hunted.clean = Some(results::name(clean.results.verdict()));
@@ -310,13 +303,11 @@ pub fn report(all: &[Hunted]) -> String {
         "mutant", "breaks", "caught by", "seconds", "runs", "without", "seed, run"
     );
     for hunted in all {
-        let right = |found: &&String| {
-            hunted.expected.iter().any(|name| found.split(' ').next() == Some(name))
-        };
-        // The text of a failure starts with its name.
-        let name = |found: &String| match found.split_once(" of ") {
-            Some((name, _)) => name.to_owned(),
-            None => found.clone(),
+        let right = |found: &&String| hunted.expected.contains(&name_of(found));
+        // An anomaly keeps its count, and a failure loses its text.
+        let name = |found: &String| {
+            let name = name_of(found);
+            if found[name.len()..].starts_with(" x ") { found.clone() } else { name.to_owned() }
         };
         let mut caught = hunted.found.iter().filter(right).map(name);
         text += &format!(

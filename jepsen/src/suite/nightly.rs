@@ -17,12 +17,13 @@ use serde::{Deserialize, Serialize};
 use super::{
     drive,
     exit::{code_of, worse},
-    options::{Options, Workload},
-    results,
-    say::say,
+    options::Options,
     summary::{self, Summary},
 };
-use crate::nemesis::fault::Kind;
+use crate::{
+    nemesis::fault::Kind, say::say, verdict::results, workload::kinds::Workload,
+    world::topology::Topology,
+};
 
 /// The approximate duration of a part in seconds. With the reserve for busy machines, it is an hour.
 const PART_S: u64 = 48 * 60;
@@ -176,13 +177,14 @@ pub struct Done {
 /// Every workload with each fault alone, with the most common ones together, and with all.
 #[must_use]
 pub fn matrix(without: &[Kind], seed: u64) -> Vec<Cell> {
-    let kinds = Kind::ALL.iter().copied().filter(|kind| !without.contains(kind));
+    let kinds =
+        Kind::possible_in(&Topology::default()).into_iter().filter(|kind| !without.contains(kind));
     let kinds: Vec<_> = kinds.collect();
     let usual = [Kind::Partition, Kind::Kill, Kind::Pause, Kind::ReplyLoss];
     let usual = usual.into_iter().filter(|kind| kinds.contains(kind)).collect();
     let mut sets: Vec<Vec<Kind>> = kinds.iter().map(|kind| vec![*kind]).collect();
     sets.extend([usual, kinds]);
-    let workloads = Workload::value_variants();
+    let workloads = Workload::basic();
     let all = sets.iter().flat_map(|faults| workloads.iter().map(move |w| (*w, faults.clone())));
     (seed..).zip(all).map(|(seed, (workload, faults))| Cell { workload, faults, seed }).collect()
 }
@@ -192,7 +194,7 @@ impl Part {
     #[must_use]
     pub fn cells(self, all: Vec<Cell>) -> Vec<Cell> {
         // Distributed workload by workload, so that each part has the same number of each.
-        let workloads = Workload::value_variants().len();
+        let workloads = Workload::basic().len();
         let sets = all.len() / workloads;
         let place = |at: usize| (at % workloads * sets + at / workloads) % self.of;
         let mine = all.into_iter().enumerate().filter(|(at, _)| place(*at) == self.number - 1);
@@ -213,10 +215,9 @@ impl Cell {
     pub fn options(&self, common: &Options, load_s: u64) -> Options {
         let names: Vec<_> = self.faults.iter().map(|kind| kind.name()).collect();
         Options {
-            workload: self.workload,
             nemesis: names.join(","),
             time_limit: load_s,
-            ..common.clone()
+            ..common.with_workload(self.workload)
         }
     }
 }
@@ -309,7 +310,7 @@ mod tests {
                     cells.len(),
                     all.len()
                 );
-                for workload in Workload::value_variants().iter().filter(|_| of <= 8) {
+                for workload in Workload::basic().iter().filter(|_| of <= 8) {
                     assert!(cells.iter().any(|cell| cell.workload == *workload), "{of} parts");
                 }
                 assert!((load_s(cells.len()) + AROUND_S) * cells.len() as u64 <= 3_600 || of < 5);

@@ -1,133 +1,27 @@
 //! The options of a run, which are stored with it.
 
-use std::{path::PathBuf, sync::Arc, time::Duration};
+use std::{path::PathBuf, sync::Arc};
 
+use anyhow::Context as _;
 use clap::{Args, ValueEnum};
+use quorate_jepsen_core::seed::Seed;
 use serde::{Deserialize, Serialize};
 
-use super::hosts::HostOptions;
+use super::{hosts::HostOptions, scenarios::Scenario};
 use crate::{
-    hosts::Fleet,
     nemesis::fault::Kind,
-    network::Lab,
+    operations::Operation,
+    plan::{
+        Plan,
+        schedule::{Request, Schedule},
+    },
     sdk::{Runner, Sdk},
-    workload::{self, KEEPER, LATE, Mix, PARTITIONS, PIPE, QUEUE, SPREAD},
+    workload::kinds::{Clients, Workload},
+    world::{
+        network::{Lab, hosts::Fleet},
+        topology::Topology,
+    },
 };
-
-/// What clients do.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-pub enum Workload {
-    /// Plain appends without retries, and linearizable reads.
-    Append,
-    /// Producers that retry a batch until it is acknowledged.
-    Idempotent,
-    /// Appends that succeed only at the offset that their writer expects.
-    ExpectedOffset,
-    /// Writers that take over a log from each other by raising its epoch.
-    Fencing,
-    /// Plain appends, and reads with a staleness bound from any node.
-    FollowerRead,
-    /// Sessions that write and read at any node, and must see what they have seen before.
-    Session,
-    /// Appends and trims of one log.
-    Trim,
-    /// Appends to a log that is deleted and recreated.
-    CreateDelete,
-    /// Logs that trim their oldest records, with readers and workers that come late.
-    Retention,
-    /// Workers that share the records of a log, and sometimes leave or stall.
-    Queue,
-    /// Workers that append a result of each record and acknowledge the record in the same step.
-    Pipe,
-    /// All of the above together.
-    Mixed,
-    /// Plain appends, and appends that wait for all voters, which are then asked what they have.
-    Copies,
-    /// Puts, deletions and compare-and-set on a table, with gets, scans, followers and trims.
-    Table,
-}
-
-impl Workload {
-    /// How many clients of each kind there are, and how fast they are.
-    #[must_use]
-    pub fn mix(self, concurrency: usize, rate: u64) -> Mix {
-        let readers = (concurrency / 6).max(1);
-        let writers = concurrency.saturating_sub(readers).max(1);
-        let none = Mix {
-            producers: 0,
-            plain: 0,
-            fenced: 0,
-            readers,
-            followers: 0,
-            sessions: 0,
-            trimmers: 0,
-            recreators: 0,
-            ..Mix::default()
-        };
-        let pause = Duration::from_micros(concurrency as u64 * 1_000_000 / rate.max(1));
-        let mix = match self {
-            Self::Append => Mix { plain: writers, expect_one_in: 0, ..none },
-            Self::Idempotent => Mix { producers: writers, ..none },
-            Self::ExpectedOffset => Mix { plain: writers, expect_one_in: 1, ..none },
-            Self::Fencing => Mix { fenced: writers, ..none },
-            Self::FollowerRead => {
-                let followers = writers.div_ceil(2);
-                Mix { plain: writers - followers + 1, expect_one_in: 0, followers, ..none }
-            }
-            Self::Copies => {
-                let wary = writers.div_ceil(3);
-                Mix { plain: writers - wary, expect_one_in: 0, wary, ..none }
-            }
-            Self::Table => {
-                let table_readers = (writers / 4).max(1);
-                let table_writers = writers.saturating_sub(table_readers).max(2);
-                Mix { table_writers, table_readers, table_followers: 2, max_records: 3, ..none }
-            }
-            Self::Trim => Mix { trimmers: writers, ..none },
-            Self::CreateDelete => Mix { recreators: writers, ..none },
-            Self::Session => Mix { sessions: writers, ..none },
-            Self::Retention => {
-                let third = (writers / 3).max(1);
-                let feeders = writers.saturating_sub(2 * third).max(1);
-                let jobs = [KEEPER, LATE].into_iter().cycle().take(third.max(2)).collect();
-                Mix { feeders, latecomers: third, jobs, ..none }
-            }
-            Self::Queue => {
-                let feeders = (writers / 4).max(1);
-                let jobs = vec![QUEUE; writers.saturating_sub(feeders).max(2)];
-                Mix { feeders, jobs, ..none }
-            }
-            Self::Pipe => {
-                let feeders = (writers / 4).max(1);
-                let workers = writers.saturating_sub(feeders).max(4);
-                let jobs = [PIPE, SPREAD].into_iter().cycle().take(workers).collect();
-                Mix { feeders, jobs, ..none }
-            }
-            Self::Mixed => {
-                let fenced = (writers / 5).max(2);
-                let (followers, sessions) = (1, (writers / 6).max(1));
-                let rest = writers.saturating_sub(fenced + followers + sessions).max(2);
-                let producers = rest.div_ceil(2);
-                let plain = rest - producers;
-                Mix {
-                    producers,
-                    plain,
-                    fenced,
-                    followers,
-                    sessions,
-                    trimmers: 1,
-                    recreators: 1,
-                    feeders: 2,
-                    latecomers: 1,
-                    jobs: vec![KEEPER, QUEUE, QUEUE, PIPE, PIPE],
-                    ..none
-                }
-            }
-        };
-        Mix { pause, ..mix }
-    }
-}
 
 /// Where nodes run, and how they are connected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum, Serialize, Deserialize)]
@@ -144,20 +38,27 @@ pub enum Backend {
 /// Options of a run.
 #[derive(Clone, Debug, Args, Serialize, Deserialize)]
 pub struct Options {
-    /// What clients do.
-    #[arg(long, value_enum, default_value = "mixed")]
-    pub workload: Workload,
-    /// Test an SDK: clients append and read through it.
-    #[arg(long, value_enum, conflicts_with = "workload")]
-    #[serde(default)]
-    pub sdk: Option<Sdk>,
+    #[command(flatten)]
+    #[serde(flatten)]
+    pub topology: Topology,
+    #[command(flatten)]
+    #[serde(flatten)]
+    pub clients: Clients,
     /// The program of the SDK, once it was found.
     #[arg(skip)]
     #[serde(skip)]
     pub runner: Option<Arc<Runner>>,
-    /// Faults, separated by commas, or "none"; `jepsen list` shows all.
+    /// Faults, separated by commas, or "none" or "all"; `jepsen list` shows all.
     #[arg(long, default_value = "partition,kill,pause")]
     pub nemesis: String,
+    /// What an operator does, separated by commas; `jepsen list` shows all. Each is done under each fault.
+    #[arg(long, value_delimiter = ',')]
+    #[serde(default)]
+    pub operations: Vec<Operation>,
+    /// Run a stored plan, such as plan.json of an earlier run.
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["Topology", "Clients", "nemesis", "operations", "schedule", "scenario", "time_limit"])]
+    #[serde(default)]
+    pub plan: Option<PathBuf>,
     /// How nodes are connected [default: netns if this machine supports it, else process].
     #[arg(long, value_enum)]
     pub backend: Option<Backend>,
@@ -173,18 +74,9 @@ pub struct Options {
     #[arg(skip)]
     #[serde(skip)]
     pub fleet: Option<Arc<Fleet>>,
-    /// Nodes of the cluster; with --hosts, one for each host.
-    #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u64).range(3..=6))]
-    pub nodes: u64,
-    /// Seconds of load and faults.
+    /// Seconds of load and faults. Operations take as long as they need.
     #[arg(long, default_value_t = 30, value_parser = clap::value_parser!(u64).range(5..))]
     pub time_limit: u64,
-    /// At most this many operations a second, by all clients together.
-    #[arg(long, default_value_t = 500, value_parser = clap::value_parser!(u64).range(1..))]
-    pub rate: u64,
-    /// Number of clients.
-    #[arg(long, default_value_t = 12, value_parser = clap::value_parser!(u64).range(3..=512))]
-    pub concurrency: u64,
     /// Seconds from the start of one fault to the start of the next, on average.
     #[arg(long, default_value_t = 5.0)]
     pub nemesis_interval: f64,
@@ -196,10 +88,10 @@ pub struct Options {
     #[arg(long)]
     pub seed: Option<u64>,
     /// Take the faults from a file, such as schedule.json of a stored run.
-    #[arg(long)]
+    #[arg(long, conflicts_with = "operations")]
     pub schedule: Option<PathBuf>,
     /// Take the faults from a scenario; `jepsen list` shows all.
-    #[arg(long, conflicts_with = "schedule")]
+    #[arg(long, conflicts_with_all = ["schedule", "operations"])]
     #[serde(default)]
     pub scenario: Option<String>,
     /// Number of runs, each with the next seed.
@@ -243,13 +135,60 @@ impl Default for Options {
 }
 
 impl Options {
+    /// The plan of a run with these options.
+    pub fn plan(&self, seed: u64) -> anyhow::Result<Plan> {
+        if let Some(path) = &self.plan {
+            let stored = Plan::read(path)?;
+            return Ok(Plan { seed, mutant: self.mutant.clone().or(stored.mutant), ..stored });
+        }
+        Ok(Plan {
+            topology: self.topology.clone(),
+            clients: self.clients.clone(),
+            schedule: self.schedule(seed)?,
+            time_limit: self.time_limit,
+            seed,
+            mutant: self.mutant.clone(),
+        })
+    }
+
+    /// The schedule: from a file, from a scenario, or drawn.
+    fn schedule(&self, seed: u64) -> anyhow::Result<Schedule> {
+        if let Some(path) = &self.schedule {
+            let bytes =
+                std::fs::read(path).with_context(|| format!("opening {}", path.display()))?;
+            return serde_json::from_slice(&bytes)
+                .with_context(|| format!("{} is not a schedule", path.display()));
+        }
+        if let Some(name) = &self.scenario {
+            return Scenario::named(name)?.schedule();
+        }
+        let request = Request {
+            topology: self.topology.clone(),
+            kinds: self.kinds().map_err(anyhow::Error::msg)?,
+            operations: self.operations.clone(),
+            time_limit_ms: self.time_limit * 1000,
+            interval_ms: (self.nemesis_interval * 1000.0) as u64,
+        };
+        Ok(Schedule::draw(&Seed::new(seed), &request))
+    }
+
+    /// The same options with one workload.
+    #[must_use]
+    pub fn with_workload(&self, workload: Workload) -> Self {
+        let clients = Clients { workload: vec![workload], ..self.clients.clone() };
+        Self { clients, ..self.clone() }
+    }
+
     /// The requested kinds of faults; none if the faults are fixed.
     ///
     /// # Errors
     /// One does not exist; the message names it.
     pub fn kinds(&self) -> Result<Vec<Kind>, String> {
-        if self.scenario.is_some() || self.schedule.is_some() {
+        if self.scenario.is_some() || self.schedule.is_some() || self.plan.is_some() {
             return Ok(Vec::new());
+        }
+        if self.nemesis == "all" {
+            return Ok(Kind::possible_in(&self.topology));
         }
         let names = self.nemesis.split(',').map(str::trim).filter(|name| !name.is_empty());
         let mut kinds = names
@@ -261,29 +200,6 @@ impl Options {
         Ok(kinds)
     }
 
-    /// The clients, which do at most `rate` operations a second.
-    #[must_use]
-    pub fn mix(&self, rate: u64) -> Mix {
-        let workload = if self.sdk.is_some() { Workload::Idempotent } else { self.workload };
-        let mix = workload.mix(self.concurrency as usize, rate);
-        let runner = self.runner.clone();
-        match self.sdk {
-            // Kafka's clients decide which records share a batch. The topic refuses the large ones.
-            Some(sdk) if sdk.is_kafka() => Mix { runner, max_records: 1, large_one_in: 200, ..mix },
-            Some(_) => Mix { runner, large_one_in: 0, ..mix },
-            None => mix,
-        }
-    }
-
-    /// The logs to read back from every replica at the end.
-    #[must_use]
-    pub fn logs(&self) -> Vec<String> {
-        match self.sdk {
-            Some(sdk) if sdk.is_kafka() => PARTITIONS.map(str::to_owned).into(),
-            _ => workload::Workload::logs(),
-        }
-    }
-
     /// The name under which runs like this are stored.
     ///
     /// # Errors
@@ -293,8 +209,12 @@ impl Options {
             return Ok(name.clone());
         }
         let kinds: Vec<_> = self.kinds()?.iter().map(|kind| kind.name()).collect();
-        let workload = self.workload.to_possible_value().expect("no workload is hidden");
-        let clients = self.sdk.map_or_else(|| workload.get_name().to_owned(), Sdk::name);
+        if self.plan.is_some() {
+            return Ok("plan".to_owned());
+        }
+        let workloads: Vec<_> =
+            self.clients.workload.iter().map(|workload| workload.name()).collect();
+        let clients = self.clients.sdk.map_or_else(|| workloads.join("+"), Sdk::name);
         let faults = match &self.schedule {
             _ if self.scenario.is_some() => self.scenario.clone().unwrap_or_default(),
             Some(_) => "schedule".to_owned(),

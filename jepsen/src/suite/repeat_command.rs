@@ -13,7 +13,7 @@ const LEFT_OUT: [&str; 4] = ["store", "test_count", "seed", "keep_data"];
 /// # Errors
 /// The options can't be serialized.
 pub fn of(options: &Options, seed: u64) -> Result<String> {
-    if let Some(mutant) = mutants::hunted(options)? {
+    if let Some(mutant) = mutants::hunted(options) {
         return Ok(format!("jepsen/run.sh mutants --only {} --seed {seed}", mutant.name));
     }
     let mut words = vec!["jepsen/run.sh".to_owned(), "test".to_owned()];
@@ -40,6 +40,7 @@ fn flags(given: &Value, default: &Value) -> Vec<String> {
 /// A flag with its value; for a list, once for each element.
 fn flag(name: &str, value: &Value) -> Vec<String> {
     match value {
+        Value::Bool(true) => vec![name.to_owned()],
         Value::Null => Vec::new(),
         Value::Array(all) => all.iter().flat_map(|one| flag(name, one)).collect(),
         Value::String(text) => vec![name.to_owned(), quoted(text)],
@@ -78,6 +79,7 @@ mod tests {
     fn it_has_the_same_options() {
         for words in [
             &["--nemesis", "none"][..],
+            &["--install", "secured", "--placement", "--sites", "2", "--workload", "table,queue"],
             &["--workload", "fencing", "--nemesis", "kill,pause", "--nemesis-interval", "2.5"],
             &["--nodes", "5", "--rate", "200", "--time-limit", "50", "--backend", "process"],
             &["--sdk", "python", "--nemesis", "kill"],

@@ -3,8 +3,12 @@
 
 use anyhow::{Context as _, Result};
 
-use super::options::{Options, Workload};
-use crate::nemesis::schedule::Schedule;
+use super::options::Options;
+use crate::{
+    plan::schedule::Schedule,
+    workload::kinds::{Clients, Workload},
+    world::topology::Topology,
+};
 
 /// A run with fixed faults.
 #[derive(Debug)]
@@ -61,11 +65,11 @@ impl Scenario {
     #[must_use]
     pub fn options(&self, common: &Options) -> Options {
         Options {
-            workload: Workload::FollowerRead,
+            clients: Clients::of(&[Workload::FollowerRead], 200),
             scenario: Some(self.name.to_owned()),
-            nodes: 5,
+            topology: Topology { nodes: 5, ..Topology::default() },
             time_limit: 25,
-            rate: 200,
+
             ..common.clone()
         }
     }

@@ -1,11 +1,20 @@
-//! The settings of a run's nodes: what its faults need, and the requested program.
+//! What the faults of a plan mean for the machines, the nodes and the clients.
+
+use std::{sync::Arc, time::Duration};
 
 use anyhow::Result;
 
 use super::{mutants, options::Options};
 use crate::{
-    cluster::{Between, Settings},
-    nemesis::{fault::Kind, schedule::Schedule},
+    nemesis::fault::Kind,
+    plan::Plan,
+    workload::loads::Hazards,
+    world::{
+        cluster::Settings,
+        needs::Need,
+        programs::{Planted, Programs},
+        rack::{Between, Rack},
+    },
 };
 
 /// The timing for small machines, which tolerates 1.5 s of silence. With the default timing, a leader that
@@ -13,41 +22,36 @@ use crate::{
 const SLOW_ELECTIONS: &str =
     "\n[raft]\nheartbeat_ms = 100\nelection_min_ms = 500\nelection_max_ms = 1000\n";
 
-/// The settings for these options and faults.
-///
-/// # Errors
-/// The program with planted faults was not built.
-pub fn settings(options: &Options, schedule: &Schedule) -> Result<Settings> {
-    let kinds = schedule.kinds();
-    let any = |wanted: &[Kind]| kinds.iter().any(|kind| wanted.contains(kind));
-    let (program, environment) = match &options.mutant {
-        Some(name) => {
-            (Some(mutants::program()?), vec![(mutants::VARIABLE.to_owned(), name.clone())])
-        }
-        None => (None, Vec::new()),
+/// The machines for a plan, on the backend of these options.
+pub(super) fn rack(options: &Options, plan: &Plan) -> Result<Arc<Rack>> {
+    let needs = plan.needs();
+    let has_link_faults = needs.contains(&Need::Links) || needs.contains(&Need::SlowLinks);
+    let between = match (&options.lab, &options.fleet) {
+        (Some(lab), _) => Between::Lab(lab.clone()),
+        (_, Some(fleet)) => Between::Fleet(fleet.clone()),
+        _ if has_link_faults || plan.topology.is_plain() => Between::Proxies,
+        _ => Between::Nothing,
     };
-    Ok(Settings {
-        nodes: options.nodes as usize,
-        newcomers: schedule.newcomers(),
-        network: match &options.lab {
-            Some(lab) => Between::Lab(lab.clone()),
-            None => match &options.fleet {
-                Some(fleet) => Between::Fleet(fleet.clone()),
-                None => Between::Proxies,
-            },
-        },
-        faulty_disks: any(Kind::BY_PRELOAD),
-        power: any(&[Kind::PowerAll]),
-        clocks: any(&[Kind::ClockJump, Kind::FastClock]),
-        sections: sections(&kinds),
-        program,
-        environment,
-        ..Settings::default()
-    })
+    let mutant = plan.mutant.as_deref().map(mutants::known).transpose()?;
+    let planted = mutant.map(|mutant| Planted { program: mutant.program, name: mutant.name });
+    Rack::new(between, Programs { planted }, needs)
+}
+
+pub(super) fn hazards(plan: &Plan) -> Hazards {
+    let kinds = plan.schedule.kinds();
+    let needs = plan.needs();
+    let pauses = plan.schedule.windows.iter().filter(|window| window.fault.kind() == Kind::Pause);
+    Hazards {
+        purges: kinds.contains(&Kind::FallBehind) && plan.topology.is_plain(),
+        no_large_batches: kinds.contains(&Kind::SlowLink) || needs.contains(&Need::SmallDisks),
+        fast_clocks: kinds.contains(&Kind::FastClock),
+        wrong_clocks: needs.contains(&Need::Clocks),
+        longest_pause: Duration::from_millis(pauses.map(|window| window.for_ms).max().unwrap_or(0)),
+    }
 }
 
 /// Sections of the configuration for a run with these faults.
-fn sections(kinds: &[Kind]) -> String {
+pub(super) fn sections(kinds: &[Kind]) -> String {
     let mut sections = Settings::default().sections;
     if kinds.contains(&Kind::FallBehind) {
         sections = sections.replacen("[log]\n", "[log]\nretain_mb = 16\n", 1);

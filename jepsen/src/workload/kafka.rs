@@ -16,9 +16,10 @@ use tokio::task::JoinSet;
 
 use super::{Client, through_sdk::batch};
 use crate::{
-    cluster::{TIMEOUT, Unhealthy},
+    finding::Unhealthy,
     gateways::Gateways,
     sdk::{self, Said},
+    wait::TIMEOUT,
 };
 
 /// The logs of the topic's partitions. The first one has the topic's name.

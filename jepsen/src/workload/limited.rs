@@ -14,9 +14,9 @@ use quorate_proto::v1::Retention;
 
 use super::{Client, Mix, workers::Job};
 use crate::{
-    cluster::{TIMEOUT, until},
     direct::Direct,
     record::Recorder,
+    wait::{TIMEOUT, until},
 };
 
 /// A worker of a log that trims records whether it has seen them or not.

@@ -107,6 +107,31 @@ impl Default for Mix {
 }
 
 impl Mix {
+    /// The clients of both.
+    pub(super) fn and(self, other: Self) -> Self {
+        Self {
+            producers: self.producers + other.producers,
+            plain: self.plain + other.plain,
+            wary: self.wary + other.wary,
+            fenced: self.fenced + other.fenced,
+            readers: self.readers + other.readers,
+            followers: self.followers + other.followers,
+            sessions: self.sessions + other.sessions,
+            trimmers: self.trimmers + other.trimmers,
+            recreators: self.recreators + other.recreators,
+            latecomers: self.latecomers + other.latecomers,
+            feeders: self.feeders + other.feeders,
+            table_writers: self.table_writers + other.table_writers,
+            table_readers: self.table_readers + other.table_readers,
+            table_followers: self.table_followers + other.table_followers,
+            expect_one_in: if self.plain > 0 { self.expect_one_in } else { other.expect_one_in },
+            session_logs: [self.session_logs, other.session_logs].concat(),
+            jobs: [self.jobs, other.jobs].concat(),
+            max_records: self.max_records.min(other.max_records),
+            ..self
+        }
+    }
+
     /// The size of each record of an append. It depends only on their ids, so a retry sends the same bytes.
     pub(super) fn record_bytes_in(&self, append: &Append) -> usize {
         let Some(first) = append.records.first() else { return self.record_bytes };

@@ -18,7 +18,9 @@
 //! In a run that tests an SDK, producers and readers use that instead. A Kafka client also has a consumer group.
 
 mod kafka;
+pub mod kinds;
 mod limited;
+pub mod loads;
 mod mix;
 mod readers;
 mod recreated;
@@ -51,10 +53,11 @@ use workers::Worker;
 pub use workers::{Job, PIPE, QUEUE, SPREAD};
 
 use crate::{
-    cluster::{TIMEOUT, Unhealthy, until},
     direct::{Direct, Failure},
-    endpoints::Endpoints,
+    finding::Unhealthy,
     record::Recorder,
+    wait::{TIMEOUT, until},
+    world::endpoints::Endpoints,
 };
 
 /// The log of producers, plain writers and sessions.
@@ -73,7 +76,7 @@ pub const TABLE: &str = "table";
 
 /// Running clients.
 #[derive(Debug)]
-pub struct Workload {
+pub struct DirectLoad {
     stop: Arc<AtomicBool>,
     pause_us: Arc<AtomicU64>,
     clients: JoinSet<()>,
@@ -96,7 +99,7 @@ struct Client {
     pause_us: Arc<AtomicU64>,
 }
 
-impl Workload {
+impl DirectLoad {
     /// The logs that exist from the start.
     #[must_use]
     pub fn created_first() -> [&'static str; 3] {

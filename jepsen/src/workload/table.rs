@@ -19,8 +19,9 @@ use tokio::time::{sleep, timeout};
 
 use super::{Client, TABLE};
 use crate::{
-    cluster::{TIMEOUT, Unhealthy, until},
     direct::{Asked, Failure, Shown, row_of},
+    finding::Unhealthy,
+    wait::{TIMEOUT, until},
 };
 
 /// Each key starts with one of these.

@@ -14,8 +14,8 @@ use tokio::task::JoinSet;
 
 use super::{Client, Mix, PARTITIONS, SHARED, kafka::Kafka};
 use crate::{
-    endpoints::Endpoints,
     sdk::{self, Runner, Said, Through},
+    world::endpoints::Endpoints,
 };
 
 /// How long appends may take. After the shortest time, the SDK often can't know their outcome.

@@ -26,10 +26,7 @@ use quorate_local::program;
 
 use self::stage::Stage;
 use super::report_mutant;
-use crate::{
-    run::chosen_seed,
-    suite::{mutants, say::say},
-};
+use crate::{run::chosen_seed, say::say, suite::mutants};
 
 /// A planted fault, and the program that has it.
 #[derive(Clone, Copy, Debug)]

@@ -9,8 +9,8 @@ use super::{
     restore::{add, read},
 };
 use crate::{
-    cluster::until,
     installed::{Finding, site::EVENTUALLY},
+    wait::until,
 };
 
 /// Reads and tails [`RETAINED`] on each node, before and after a trim. `all` are its records since offset 0.

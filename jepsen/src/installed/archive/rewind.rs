@@ -17,11 +17,11 @@ use super::{
     store::Store,
 };
 use crate::{
-    cluster::until,
     installed::{
         Finding, commands,
         site::{EVENTUALLY, Site},
     },
+    wait::until,
 };
 
 /// The longest time until retention trims a log that exceeds its limits.

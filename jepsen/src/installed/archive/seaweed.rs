@@ -12,8 +12,8 @@ use quorate_local::{Ports, Process, program};
 use serde_json::json;
 
 use crate::{
-    cluster::until,
     installed::{commands, site::EVENTUALLY},
+    wait::until,
 };
 
 pub(super) const BUCKET: &str = "backups";

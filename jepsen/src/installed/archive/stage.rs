@@ -21,12 +21,12 @@ use super::{
     store::Store,
 };
 use crate::{
-    cluster::until,
     installed::{
         Finding, commands,
         site::{EVENTUALLY, Layout, MACHINES, Site},
     },
     record::Recorder,
+    wait::until,
 };
 
 /// Of the archived cluster, and of those that it is restored into.

@@ -5,11 +5,11 @@ use quorate_proto::admin::v1::StatusResponse;
 
 use super::stage::{Group, Stage, until};
 use crate::{
-    cluster::was_killed,
     installed::{
         commands,
         site::{EVENTUALLY, Site},
     },
+    world::machine::was_killed,
 };
 
 /// A command may end before it can be killed.

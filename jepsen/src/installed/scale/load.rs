@@ -15,11 +15,11 @@ use crate::{
     readback,
     record::Recorder,
     sdk::{Runner, Said},
-    workload::{Mix, PIPE, QUEUE, SPREAD, TABLE, Workload},
+    workload::{DirectLoad, Mix, PIPE, QUEUE, SPREAD, TABLE},
 };
 
 pub(super) struct Load {
-    workload: Workload,
+    workload: DirectLoad,
     recorder: Recorder,
     runner: Arc<Runner>,
 }
@@ -59,7 +59,7 @@ impl Load {
             ..Mix::default()
         };
         let workload =
-            Workload::start(&site.endpoints, recorder, &site.seed.fork("clients"), &mix).await?;
+            DirectLoad::start(&site.endpoints, recorder, &site.seed.fork("clients"), &mix).await?;
         let this = Self { workload, recorder: recorder.clone(), runner };
         this.until_all_append().await?;
         Ok(this)
@@ -68,7 +68,7 @@ impl Load {
     /// Waits until each log has another acknowledged append, and so has the SDK.
     pub(super) async fn until_all_append(&self) -> Result<()> {
         const SDK: &str = "the SDK";
-        let logs = Workload::created_first().into_iter().chain([TABLE, QUEUE.log, PIPE.log, SDK]);
+        let logs = DirectLoad::created_first().into_iter().chain([TABLE, QUEUE.log, PIPE.log, SDK]);
         let logs = logs.chain(PIPE.output).map(String::from);
         let mut missing: BTreeSet<_> = logs.chain(in_all_groups("session")).collect();
         let since = self.recorder.moment();
@@ -114,7 +114,7 @@ impl Load {
         for group in &placement.groups {
             let mut nodes: Vec<_> = stage.members.values().cloned().collect();
             nodes.retain(|node| group.group == 0 || group.voters.contains(&node.node().0));
-            let mut logs = [Workload::logs(), in_all_groups("session")].concat();
+            let mut logs = [DirectLoad::logs(), in_all_groups("session")].concat();
             logs.retain(|log| placement.layout().group_of(log) == group.group);
             let read = readback::read_group(group.group, &nodes, &self.recorder, &logs).await;
             read.with_context(|| format!("reading {group:?}"))?;

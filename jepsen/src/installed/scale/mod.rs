@@ -24,7 +24,7 @@ use quorate_jepsen_core::seed::Seed;
 use quorate_local::program;
 
 use self::{load::Load, stage::Stage};
-use crate::{record::Recorder, run::chosen_seed, suite::say::say};
+use crate::{record::Recorder, run::chosen_seed, say::say};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum Fault {

@@ -11,13 +11,12 @@ use quorate_proto::{admin::v1::StatusResponse, route};
 use serde::Deserialize;
 
 use crate::{
-    cluster::{self, was_killed},
     installed::{
         Finding, commands,
         site::{EVENTUALLY, Layout, MACHINES, Site},
     },
-    node_api::NodeApi,
     record::Recorder,
+    world::{machine::was_killed, node_api::NodeApi},
 };
 
 pub(super) const REPLICAS: usize = 3;
@@ -84,7 +83,7 @@ pub(super) fn in_all_groups(prefix: &str) -> Vec<String> {
     (0..MOST_GROUPS).filter_map(name).collect()
 }
 
-/// As [`cluster::until`], for attempts that would slow the nodes down if they were frequent.
+/// As [`crate::wait::until`], for attempts that would slow the nodes down if they were frequent.
 pub(super) async fn until<T>(
     what: &str,
     within: Duration,
@@ -97,7 +96,7 @@ pub(super) async fn until<T>(
         }
         result
     };
-    cluster::until(what, within, paced).await
+    crate::wait::until(what, within, paced).await
 }
 
 pub(super) struct Stage {
@@ -183,7 +182,7 @@ impl Stage {
             ensure!(!process.is_running() || has_begun(node.status().await?), "it has no effect");
             Ok(())
         };
-        cluster::until(line, EVENTUALLY, begun).await?;
+        crate::wait::until(line, EVENTUALLY, begun).await?;
         let status = process.kill()?;
         ensure!(
             status.success() || was_killed(status),

@@ -13,11 +13,11 @@ use super::{
     stage::{FAR, LINK, NEAR, Stage},
 };
 use crate::{
-    cluster::until,
     installed::{
         Finding, commands,
         site::{EVENTUALLY, MACHINES},
     },
+    wait::until,
 };
 
 impl Stage {

@@ -19,8 +19,8 @@ use super::{
     stage::{FAR, NEAR, Stage},
 };
 use crate::{
-    cluster::until,
     installed::site::{EVENTUALLY, MACHINES},
+    wait::until,
 };
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]

@@ -25,7 +25,7 @@ use quorate_jepsen_core::{
 };
 use tokio::{task::JoinSet, time::sleep};
 
-use crate::{cluster::until, installed::site::EVENTUALLY, record::Recorder};
+use crate::{installed::site::EVENTUALLY, record::Recorder, wait::until};
 
 pub(super) const PATTERN: &str = "dr/*";
 /// Producers write these, and readers read them.

@@ -23,10 +23,7 @@ use super::{
     archive::{Planted, planted_program},
     report_mutant,
 };
-use crate::{
-    run::chosen_seed,
-    suite::{mutants, say::say},
-};
+use crate::{run::chosen_seed, say::say, suite::mutants};
 
 /// Planted faults, the fault that has to reveal each, and the name under which it must.
 const MUTANTS: [(Planted, Fault, &str); 7] = [

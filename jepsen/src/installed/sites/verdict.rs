@@ -17,8 +17,8 @@ use super::{
     stage::Stage,
 };
 use crate::{
-    cluster::until,
     installed::{Finding, commands, site::EVENTUALLY},
+    wait::until,
 };
 
 impl Stage {

@@ -3,7 +3,7 @@
 use quorate_jepsen_core::{ids::Moment, op::Op};
 
 use super::super::charts::seconds;
-use crate::suite::timeline::{self, FaultMark, Mark};
+use crate::verdict::timeline::{self, FaultMark, Mark};
 
 /// The faults that matter for a counterexample.
 struct Around<'a> {
@@ -94,7 +94,7 @@ mod tests {
     };
 
     use super::*;
-    use crate::{nemesis::fault::Kind, suite::timeline::NodeSample};
+    use crate::{nemesis::fault::Kind, verdict::timeline::NodeSample};
 
     const S: u64 = 1_000_000_000;
 
@@ -125,6 +125,7 @@ mod tests {
             hit_leader: true,
             healing: None,
             apart: Vec::new(),
+            group: None,
             count: 1,
             effect: "1 killed".to_owned(),
         })

@@ -134,7 +134,7 @@ pub(super) mod tests {
             history.ops.push(Op { id, invoked: at, returned: None, call, answer, ..between });
         }
         history.ops.sort_by_key(|op| (op.invoked, op.id));
-        let lines = crate::suite::results::around(&history, "orders", &[OpId(1), OpId(2)]);
+        let lines = crate::verdict::results::around(&history, "orders", &[OpId(1), OpId(2)]);
         let marked = lines.iter().filter(|line| line.starts_with("->")).count();
         assert_eq!(marked, 2, "{lines:#?}");
         assert!(lines.iter().any(|line| line.contains("... 160 operations")), "{lines:#?}");

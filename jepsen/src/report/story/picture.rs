@@ -14,7 +14,7 @@ use super::{
     },
     words::answered,
 };
-use crate::suite::results::line;
+use crate::verdict::results::line;
 
 /// Clients in the chart besides those involved: enough to see that others were served.
 const OTHERS: usize = 6;

@@ -10,7 +10,7 @@ use super::{
     super::{charts::seconds, plot::escape},
     SHOWN,
 };
-use crate::suite::lines::spans;
+use crate::verdict::lines::spans;
 
 /// A sentence for each operation.
 #[must_use]

@@ -21,10 +21,8 @@ use axum::{
 use tokio::net::TcpListener;
 use tokio_stream::wrappers::ReceiverStream;
 
-use super::{
-    say::say,
-    summary::{self, Summary},
-};
+use super::summary::{self, Summary};
+use crate::say::say;
 
 /// The most pieces of a file in memory, if the socket is slower than the disk.
 const IN_FLIGHT: usize = 8;

@@ -1,0 +1,46 @@
+//! What the product promises beyond the history: during a run, after each healing, and at the end.
+//!
+//! Every run has three checks, for which [`watch`] asks the nodes:
+//! - `readable`: a record with a good copy on a live node stays readable.
+//! - `progress`: a group with a healthy majority makes progress.
+//! - `alarms`: if clients fail for long, an alarm says why, and after healing the alarms clear.
+
+mod alarms;
+mod outage;
+mod progress;
+mod readable;
+pub mod watch;
+
+use anyhow::{Result, ensure};
+
+use crate::{finding::Finding, readback, workload::loads::Loads, world::World};
+
+/// Checks what must hold before the first fault or operation, and soon after each.
+pub async fn after_healing(world: &World, loads: &Loads) -> Result<()> {
+    for (_, site) in world.sites() {
+        site.wait_converged().await?;
+    }
+    world.other_machines().iter().try_for_each(|machine| machine.check_alive())?;
+    loads.until_served(world).await?;
+    alarms::until_cleared(world).await
+}
+
+/// Adds the final state of all replicas to the history, and checks what must hold after the load.
+/// This also runs after a failure, because the replicas may show its cause.
+pub async fn at_end(world: &World, loads: &Loads) -> Result<()> {
+    let source = world.site(world.source());
+    if !source.is_retired() {
+        readback::collect(&source, &world.recorder, &loads.logs).await?;
+    }
+    no_panics(world)
+}
+
+fn no_panics(world: &World) -> Result<()> {
+    for machine in world.machines() {
+        let log = machine.log_path();
+        let has_panic =
+            log.exists() && String::from_utf8_lossy(&std::fs::read(&log)?).contains("panicked");
+        ensure!(!has_panic, Finding { name: "panic", what: format!("see {}", log.display()) });
+    }
+    Ok(())
+}

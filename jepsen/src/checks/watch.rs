@@ -1,0 +1,111 @@
+//! Watches the nodes during a run: samples them for the timeline, and does the checks of every run.
+
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
+
+use anyhow::{Context as _, Result};
+use futures::future::join_all;
+use quorate_proto::v1::Role;
+use tokio::{
+    task::JoinSet,
+    time::{Instant, sleep_until},
+};
+
+use super::{
+    alarms::Silence,
+    progress::{Progress, stuck_groups},
+    readable::Readable,
+};
+use crate::{
+    verdict::timeline::{Mark, NodeSample, Timeline},
+    world::World,
+};
+
+/// Between two samples of a plain cluster. Larger ones get fewer, to leave the processors to them.
+const SAMPLE_EVERY: Duration = Duration::from_millis(200);
+
+const CHECK_EVERY: Duration = Duration::from_secs(1);
+
+/// The tasks that watch. Their findings go to the recorder.
+#[derive(Debug)]
+pub struct Watch(JoinSet<Result<()>>);
+
+impl Watch {
+    #[must_use]
+    pub fn start(world: &Arc<World>, timeline: &Timeline) -> Self {
+        let mut tasks = JoinSet::new();
+        tasks.spawn(sample(world.clone(), timeline.clone()));
+        tasks.spawn(check(world.clone()));
+        Self(tasks)
+    }
+
+    pub async fn stop(mut self) -> Result<()> {
+        self.0.abort_all();
+        while let Some(ended) = self.0.join_next().await {
+            match ended {
+                Err(why) if why.is_cancelled() => {}
+                ended => ended.context("watching the nodes")??,
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Samples group 0 of the first site.
+async fn sample(world: Arc<World>, timeline: Timeline) -> Result<()> {
+    let every = if world.topology.is_plain() { SAMPLE_EVERY } else { CHECK_EVERY };
+    loop {
+        let next = Instant::now() + every;
+        let at = world.recorder.moment();
+        let view = world.site(0).view_within(every).await;
+        let mut nodes = Vec::new();
+        for (node, replica) in view.replicas(0) {
+            nodes.push(NodeSample {
+                node,
+                leads: replica.role() == Role::Leader,
+                term: replica.term,
+                committed: replica.commit_index,
+                applied: replica.applied_index,
+                age_ms: replica.age_ms,
+            });
+        }
+        timeline.add(&Mark::Sample { at, nodes })?;
+        sleep_until(next).await;
+    }
+}
+
+#[derive(Default)]
+struct Site {
+    progress: Progress,
+    silence: Silence,
+}
+
+async fn check(world: Arc<World>) -> Result<()> {
+    let recorder = &world.recorder;
+    let mut watched: BTreeMap<usize, Site> = BTreeMap::new();
+    let mut readable = Readable::new(world.seed.fork("readable"));
+    let mut acknowledged = 0;
+    loop {
+        let next = Instant::now() + CHECK_EVERY;
+        let probes = world.sites().into_iter().map(|(number, site)| async move {
+            let view = site.view_within(CHECK_EVERY).await;
+            let stuck = stuck_groups(&site, &view).await;
+            (number, site, view, stuck)
+        });
+        for (number, site, view, stuck) in join_all(probes).await {
+            let own = watched.entry(number).or_default();
+            let mut findings = own.progress.observe(&site, &view, &stuck);
+            let mut refuses = false;
+            if number == world.source() {
+                let before = std::mem::replace(&mut acknowledged, recorder.acknowledged());
+                refuses = acknowledged == before && recorder.was_refused_within(3 * CHECK_EVERY);
+                findings.extend(readable.observe(&site, &view, recorder).await);
+            }
+            findings.extend(own.silence.observe(&view, &stuck, refuses));
+            for mut finding in findings {
+                finding.what = format!("site {number}: {}", finding.what);
+                recorder.found(&finding);
+            }
+        }
+        sleep_until(next).await;
+    }
+}

@@ -1,0 +1,5 @@
+//! Operations: archive.
+
+use super::Operation;
+
+pub(super) const ALL: &[Operation] = &[];

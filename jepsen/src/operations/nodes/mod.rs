@@ -1,0 +1,5 @@
+//! Operations: nodes.
+
+use super::Operation;
+
+pub(super) const ALL: &[Operation] = &[];

@@ -1,0 +1,5 @@
+//! Operations: scale.
+
+use super::Operation;
+
+pub(super) const ALL: &[Operation] = &[];

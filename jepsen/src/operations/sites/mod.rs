@@ -1,0 +1,5 @@
+//! Operations: sites.
+
+use super::Operation;
+
+pub(super) const ALL: &[Operation] = &[];

@@ -1,0 +1,108 @@
+//! A run as one value, which is stored as `plan.json`.
+
+pub mod schedule;
+
+use std::{collections::BTreeSet, path::Path};
+
+use anyhow::{Context as _, Result};
+use serde::{Deserialize, Serialize};
+
+use self::schedule::Schedule;
+use crate::{
+    operations::Course,
+    workload::kinds::Clients,
+    world::{needs::Need, topology::Topology},
+};
+
+/// The file in a run's folder.
+pub const FILE: &str = "plan.json";
+
+/// Everything that determines a run, apart from the machine that it runs on.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Plan {
+    pub topology: Topology,
+    pub clients: Clients,
+    pub schedule: Schedule,
+    /// The load lasts for this many seconds, or until the schedule has ended.
+    pub time_limit: u64,
+    pub seed: u64,
+    /// The name of a planted fault.
+    #[serde(default)]
+    pub mutant: Option<String>,
+}
+
+/// Why a plan can't run anywhere.
+#[derive(Debug, thiserror::Error)]
+#[error("this plan is impossible: {}", .0.join("; "))]
+pub struct Impossible(pub Vec<String>);
+
+impl Plan {
+    /// Reads a stored plan.
+    pub fn read(path: &Path) -> Result<Self> {
+        let text = std::fs::read_to_string(path);
+        let text = text.with_context(|| format!("opening {}", path.display()))?;
+        // Some editors begin a file with a byte order mark.
+        serde_json::from_str(text.trim_start_matches('\u{feff}'))
+            .with_context(|| format!("{} is not a plan", path.display()))
+    }
+
+    /// Each part of the plan by its name, with what it needs.
+    fn parts(&self) -> Vec<(String, Vec<Need>)> {
+        let mut parts = Vec::new();
+        for service in &self.topology.services {
+            parts.push((format!("the service {}", service.name()), vec![Need::Service(*service)]));
+        }
+        for workload in &self.clients.workload {
+            parts.push((format!("the workload {}", workload.name()), workload.needs().to_vec()));
+        }
+        for fault in self.schedule.faults() {
+            parts.push((format!("the fault {}", fault.kind()), fault.needs()));
+        }
+        for step in &self.schedule.steps {
+            let operation = step.operation;
+            parts.push((format!("the operation {}", operation.name), operation.needs.to_vec()));
+        }
+        parts
+    }
+
+    /// What any part of it needs.
+    #[must_use]
+    pub fn needs(&self) -> BTreeSet<Need> {
+        self.parts().into_iter().flat_map(|(_, needs)| needs).collect()
+    }
+
+    /// Checks that its parts go together.
+    pub fn check(&self) -> Result<(), Impossible> {
+        let mut reasons = BTreeSet::new();
+        for (part, needs) in self.parts() {
+            let unmet = needs.into_iter().filter_map(|need| need.unmet_by(&self.topology));
+            reasons.extend(unmet.map(|options| format!("{part} needs {options}")));
+        }
+        let topology = &self.topology;
+        if !(1..=3).contains(&topology.sites) || topology.nodes < 3 || topology.first_groups() == 0
+        {
+            reasons.insert("it needs one to three sites, three nodes, and a group".to_owned());
+        }
+        let needs = self.needs();
+        if needs.contains(&Need::Power) && needs.contains(&Need::SmallDisks) {
+            reasons.insert("disks that are filled are in memory, and can't lose power".to_owned());
+        }
+        for (number, step) in (1..).zip(&self.schedule.steps) {
+            let name = step.operation.name;
+            let workload = step.operation.workload;
+            if let Some(workload) = workload.filter(|own| !self.clients.workload.contains(own)) {
+                reasons
+                    .insert(format!("the operation {name} needs --workload {}", workload.name()));
+            }
+            if step.operation.course != Course::Open && step.meanwhile.is_some() {
+                reasons.insert(format!("{name} has faults of its own, and takes no other"));
+            }
+            let is_last = number == self.schedule.steps.len()
+                && self.schedule.windows.iter().all(|window| window.at_ms <= step.at_ms);
+            if step.operation.course == Course::Final && !is_last {
+                reasons.insert(format!("{name} ends the run, so nothing can follow it"));
+            }
+        }
+        if reasons.is_empty() { Ok(()) } else { Err(Impossible(reasons.into_iter().collect())) }
+    }
+}

@@ -1,0 +1,194 @@
+//! The workloads that a plan can have.
+
+use std::time::Duration;
+
+use clap::{Args, ValueEnum};
+use serde::{Deserialize, Deserializer, Serialize};
+
+use super::{KEEPER, LATE, Mix, PIPE, QUEUE, SPREAD};
+use crate::{sdk::Sdk, world::needs::Need};
+
+/// The clients of a run.
+#[derive(Clone, Debug, PartialEq, Eq, Args, Serialize, Deserialize)]
+pub struct Clients {
+    /// What clients do, separated by commas.
+    #[arg(long, value_enum, value_delimiter = ',', default_value = "mixed")]
+    #[serde(deserialize_with = "one_or_many")]
+    pub workload: Vec<Workload>,
+    /// Test an SDK: clients append and read through it.
+    #[arg(long, value_enum, conflicts_with = "workload")]
+    #[serde(default)]
+    pub sdk: Option<Sdk>,
+    /// At most this many operations a second, by all clients together.
+    #[arg(long, default_value_t = 500, value_parser = clap::value_parser!(u64).range(1..))]
+    pub rate: u64,
+    /// Number of clients.
+    #[arg(long, default_value_t = 12, value_parser = clap::value_parser!(u64).range(3..=512))]
+    pub concurrency: u64,
+}
+
+/// Runs of version 0.8.0 and earlier have stored a single workload.
+fn one_or_many<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<Workload>, D::Error> {
+    let value = serde_json::Value::deserialize(from)?;
+    let list = if value.is_array() { value } else { vec![value].into() };
+    serde_json::from_value(list).map_err(serde::de::Error::custom)
+}
+
+impl Clients {
+    /// These workloads, with twelve clients that do `rate` operations a second together.
+    #[must_use]
+    pub fn of(workloads: &[Workload], rate: u64) -> Self {
+        Self { workload: workloads.to_vec(), sdk: None, rate, concurrency: 12 }
+    }
+
+    /// The clients of all workloads that have a [`Mix`]. They share the rate and the concurrency.
+    #[must_use]
+    pub fn mix(&self, rate: u64) -> Option<Mix> {
+        let workloads =
+            if self.sdk.is_some() { &[Workload::Idempotent][..] } else { &self.workload };
+        let count = workloads.len().max(1) as u64;
+        let concurrency = (self.concurrency / count).max(3) as usize;
+        let mixes = workloads.iter().filter_map(|workload| workload.mix(concurrency, rate / count));
+        let mix = mixes.reduce(Mix::and)?;
+        Some(match self.sdk {
+            // Kafka's clients decide which records share a batch. The topic refuses the large ones.
+            Some(sdk) if sdk.is_kafka() => Mix { max_records: 1, large_one_in: 200, ..mix },
+            Some(_) => Mix { large_one_in: 0, ..mix },
+            None => mix,
+        })
+    }
+}
+
+/// What clients do.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Workload {
+    /// Plain appends without retries, and linearizable reads.
+    Append,
+    /// Producers that retry a batch until it is acknowledged.
+    Idempotent,
+    /// Appends that succeed only at the offset that their writer expects.
+    ExpectedOffset,
+    /// Writers that take over a log from each other by raising its epoch.
+    Fencing,
+    /// Plain appends, and reads with a staleness bound from any node.
+    FollowerRead,
+    /// Sessions that write and read at any node, and must see what they have seen before.
+    Session,
+    /// Appends and trims of one log.
+    Trim,
+    /// Appends to a log that is deleted and recreated.
+    CreateDelete,
+    /// Logs that trim their oldest records, with readers and workers that come late.
+    Retention,
+    /// Workers that share the records of a log, and sometimes leave or stall.
+    Queue,
+    /// Workers that append a result of each record and acknowledge the record in the same step.
+    Pipe,
+    /// All of the above together.
+    Mixed,
+    /// Plain appends, and appends that wait for all voters, which are then asked what they have.
+    Copies,
+    /// Puts, deletions and compare-and-set on a table, with gets, scans, followers and trims.
+    Table,
+}
+
+impl Workload {
+    /// Its name on the command line.
+    #[must_use]
+    pub fn name(self) -> String {
+        self.to_possible_value().expect("no workload is hidden").get_name().to_owned()
+    }
+
+    /// What it needs of the run.
+    #[must_use]
+    pub fn needs(self) -> &'static [Need] {
+        &[]
+    }
+
+    /// The workloads that need nothing but nodes.
+    #[must_use]
+    pub fn basic() -> Vec<Self> {
+        Self::value_variants().iter().copied().filter(|own| own.needs().is_empty()).collect()
+    }
+
+    /// How many clients of each kind there are, and how fast they are. `None` for a workload with
+    /// clients of its own.
+    #[must_use]
+    pub fn mix(self, concurrency: usize, rate: u64) -> Option<Mix> {
+        let readers = (concurrency / 6).max(1);
+        let writers = concurrency.saturating_sub(readers).max(1);
+        let none = Mix {
+            producers: 0,
+            plain: 0,
+            fenced: 0,
+            readers,
+            followers: 0,
+            sessions: 0,
+            trimmers: 0,
+            recreators: 0,
+            ..Mix::default()
+        };
+        let pause = Duration::from_micros(concurrency as u64 * 1_000_000 / rate.max(1));
+        let mix = match self {
+            Self::Append => Mix { plain: writers, expect_one_in: 0, ..none },
+            Self::Idempotent => Mix { producers: writers, ..none },
+            Self::ExpectedOffset => Mix { plain: writers, expect_one_in: 1, ..none },
+            Self::Fencing => Mix { fenced: writers, ..none },
+            Self::FollowerRead => {
+                let followers = writers.div_ceil(2);
+                Mix { plain: writers - followers + 1, expect_one_in: 0, followers, ..none }
+            }
+            Self::Copies => {
+                let wary = writers.div_ceil(3);
+                Mix { plain: writers - wary, expect_one_in: 0, wary, ..none }
+            }
+            Self::Table => {
+                let table_readers = (writers / 4).max(1);
+                let table_writers = writers.saturating_sub(table_readers).max(2);
+                Mix { table_writers, table_readers, table_followers: 2, max_records: 3, ..none }
+            }
+            Self::Trim => Mix { trimmers: writers, ..none },
+            Self::CreateDelete => Mix { recreators: writers, ..none },
+            Self::Session => Mix { sessions: writers, ..none },
+            Self::Retention => {
+                let third = (writers / 3).max(1);
+                let feeders = writers.saturating_sub(2 * third).max(1);
+                let jobs = [KEEPER, LATE].into_iter().cycle().take(third.max(2)).collect();
+                Mix { feeders, latecomers: third, jobs, ..none }
+            }
+            Self::Queue => {
+                let feeders = (writers / 4).max(1);
+                let jobs = vec![QUEUE; writers.saturating_sub(feeders).max(2)];
+                Mix { feeders, jobs, ..none }
+            }
+            Self::Pipe => {
+                let feeders = (writers / 4).max(1);
+                let workers = writers.saturating_sub(feeders).max(4);
+                let jobs = [PIPE, SPREAD].into_iter().cycle().take(workers).collect();
+                Mix { feeders, jobs, ..none }
+            }
+            Self::Mixed => {
+                let fenced = (writers / 5).max(2);
+                let (followers, sessions) = (1, (writers / 6).max(1));
+                let rest = writers.saturating_sub(fenced + followers + sessions).max(2);
+                let producers = rest.div_ceil(2);
+                let plain = rest - producers;
+                Mix {
+                    producers,
+                    plain,
+                    fenced,
+                    followers,
+                    sessions,
+                    trimmers: 1,
+                    recreators: 1,
+                    feeders: 2,
+                    latecomers: 1,
+                    jobs: vec![KEEPER, QUEUE, QUEUE, PIPE, PIPE],
+                    ..none
+                }
+            }
+        };
+        Some(Mix { pause, ..mix })
+    }
+}

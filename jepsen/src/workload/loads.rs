@@ -1,0 +1,119 @@
+//! All clients of a run. They write one history.
+
+use std::{sync::Arc, time::Duration};
+
+use anyhow::Result;
+use quorate_jepsen_core::ids::Moment;
+use tokio::sync::Mutex;
+
+use super::{DirectLoad, PARTITIONS, kinds::Clients};
+use crate::{sdk::Runner, wait::progress, world::World};
+
+/// The size of records if logs must be purged within seconds. Logs are purged in whole files, which
+/// have at least 16 MiB.
+const BYTES_TO_PURGE: usize = 8 * 1024;
+
+/// The most operations a second if logs must be purged, which is about 6 MB/s. A leader keeps its log
+/// for a node that installs a snapshot, up to eight times the retention. A node that takes longer
+/// needs another snapshot.
+const RATE_TO_PURGE: u64 = 250;
+
+/// What clients have to know about the faults of their run.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Hazards {
+    /// They must write enough for the Raft log to be purged.
+    pub purges: bool,
+    /// A large batch would occupy a slow link, or fill a small disk.
+    pub no_large_batches: bool,
+    pub fast_clocks: bool,
+    pub wrong_clocks: bool,
+    pub longest_pause: Duration,
+}
+
+/// Another site has become the one that accepts appends.
+#[derive(Clone, Copy, Debug)]
+pub struct Handover {
+    pub from: usize,
+    pub to: usize,
+    /// After a forced promotion, what the old site has acknowledged since then may be lost.
+    pub may_lose_since: Option<Moment>,
+}
+
+/// The archive was restored into a new site, while the original one continues.
+#[derive(Clone, Copy, Debug)]
+pub struct Restored {
+    pub site: usize,
+    /// The restore claims to have everything that was acknowledged before this moment.
+    pub complete_until: Moment,
+}
+
+/// The running clients.
+pub struct Loads {
+    /// The logs to read back from every replica at the end.
+    pub logs: Vec<String>,
+    direct: Mutex<Option<DirectLoad>>,
+}
+
+impl Loads {
+    /// Creates the logs, and starts the clients.
+    pub async fn start(
+        world: &Arc<World>,
+        clients: &Clients,
+        runner: Option<Arc<Runner>>,
+        hazards: Hazards,
+    ) -> Result<Self> {
+        let mut logs = Vec::new();
+        let mut direct = None;
+        let rate = if hazards.purges { clients.rate.min(RATE_TO_PURGE) } else { clients.rate };
+        if let Some(mut mix) = clients.mix(rate) {
+            let site = world.site(0);
+            if hazards.purges {
+                mix.record_bytes = BYTES_TO_PURGE;
+            }
+            if hazards.no_large_batches {
+                mix.large_one_in = 0;
+            }
+            mix.fast_clocks = hazards.fast_clocks;
+            mix.wrong_clocks = hazards.wrong_clocks;
+            let outlasts_deadline = hazards.longest_pause > mix.deadline;
+            mix.long_deadline = outlasts_deadline.then_some(hazards.longest_pause + mix.deadline);
+            mix.runner = runner;
+            mix.table_sdk = Some(site.client()?);
+            logs = if mix.is_kafka() {
+                PARTITIONS.map(String::from).into()
+            } else {
+                DirectLoad::logs()
+            };
+            direct = Some(
+                DirectLoad::start(site.endpoints(), &world.recorder, &world.seed, &mix).await?,
+            );
+        }
+        Ok(Self { logs, direct: Mutex::new(direct) })
+    }
+
+    /// Waits until the clients succeed again, after a fault or an operation.
+    pub async fn until_served(&self, world: &World) -> Result<()> {
+        if self.direct.lock().await.is_some() {
+            progress(&world.recorder, 5).await?;
+        }
+        Ok(())
+    }
+
+    /// Moves the clients to the site that accepts appends now.
+    pub async fn hand_over(&self, _world: &World, _handover: Handover) -> Result<()> {
+        Ok(())
+    }
+
+    /// Checks that the clients could continue on a restored site.
+    pub async fn try_restored(&self, _world: &World, _restored: Restored) -> Result<()> {
+        Ok(())
+    }
+
+    /// Stops the clients, and lets workers do what is left. A second call does nothing.
+    pub async fn stop(&self, _world: &World) -> Result<()> {
+        if let Some(direct) = self.direct.lock().await.take() {
+            direct.stop().await?;
+        }
+        Ok(())
+    }
+}

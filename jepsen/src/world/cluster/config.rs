@@ -1,0 +1,133 @@
+//! The settings of a cluster, and the configuration of its nodes.
+
+use std::{net::SocketAddr, path::PathBuf};
+
+use anyhow::{Context as _, Result};
+use quorate_jepsen_core::ids::Node;
+use quorate_local::config;
+
+use super::Cluster;
+use crate::world::{
+    programs::Program,
+    rack::{Between, Port},
+    topology::Install,
+};
+
+/// The voters of a placed group. Each is in a zone of its own.
+pub const REPLICAS: usize = 3;
+
+const ZONES: [&str; REPLICAS] = ["a", "b", "c"];
+
+/// The settings of a cluster.
+#[derive(Clone, Debug)]
+pub struct Settings {
+    pub install: Install,
+    /// The number of nodes.
+    pub nodes: usize,
+    /// How many nodes can join while it runs, each on a new machine.
+    pub newcomers: usize,
+    /// The number of Raft groups that it begins with.
+    pub groups: u32,
+    /// Whether placement is enabled when it is installed.
+    pub placement: bool,
+    pub has_zones: bool,
+    /// More sections of configuration files, as TOML: `[log]`, `[state]`, `[limits]`, `[raft]`.
+    pub sections: String,
+    /// Settings for the command line of all nodes, as `KEY=VALUE`. The last one of a key counts.
+    pub set: Vec<String>,
+}
+
+impl Default for Settings {
+    fn default() -> Self {
+        // Small segments and tables, so that rolling, recycling and flushing happen in a short run.
+        let sections = "[log]\nsegment_mb = 16\ncache_mb = 16\n\n[state]\nmemtable_mb = 8\n\
+                        block_cache_mb = 16\n";
+        Self {
+            install: Install::Files,
+            nodes: 3,
+            newcomers: 0,
+            groups: 1,
+            placement: false,
+            has_zones: false,
+            sections: sections.to_owned(),
+            set: Vec::new(),
+        }
+    }
+}
+
+impl Settings {
+    /// The number of nodes that begin the cluster. With placement, the others join afterwards.
+    pub(super) fn founders(&self) -> usize {
+        if self.placement { REPLICAS } else { self.nodes }
+    }
+
+    pub(super) fn url(&self, address: SocketAddr) -> String {
+        let scheme = if self.install == Install::Secured { "https" } else { "http" };
+        format!("{scheme}://{address}")
+    }
+}
+
+impl Cluster {
+    /// The zone of a machine, if the cluster has zones.
+    #[must_use]
+    pub fn zone(&self, node: Node) -> Option<&'static str> {
+        let place = (node.0 - self.numbers.start) as usize;
+        self.settings.has_zones.then_some(ZONES[place % ZONES.len()])
+    }
+
+    /// A node's configuration file.
+    #[must_use]
+    pub fn config_path(&self, node: Node) -> PathBuf {
+        match self.settings.install {
+            Install::Files => self.dir.join(format!("node{node}.toml")),
+            Install::Secured => self.machine(node).dir().join("node.toml"),
+        }
+    }
+
+    /// Gives a machine its node's command, and its configuration unless `init` or `join` writes it.
+    pub(super) fn configure(&self, node: Node) -> Result<()> {
+        let mut set = self.settings.set.clone();
+        if !self.is_secured() {
+            self.write_config(node)?;
+        } else if matches!(self.rack.between, Between::Proxies) {
+            for (key, port) in [("client", Port::Client), ("peer", Port::Peer)] {
+                set.push(format!("listen.{key}={}", self.rack.listening(node, port)));
+                set.push(format!("listen.advertise_{key}={}", self.rack.advertised(node, port)));
+            }
+        }
+        let mut command = self.rack.programs.command(Program::Node)?;
+        command.args(set.iter().flat_map(|setting| ["--set", setting]));
+        command.arg("--config").arg(self.config_path(node));
+        self.machine(node).install(&command);
+        Ok(())
+    }
+
+    fn write_config(&self, node: Node) -> Result<()> {
+        // A node that joins a running cluster is also in its own list.
+        let mut listed: Vec<_> =
+            self.numbers.clone().take(self.settings.founders()).map(Node).collect();
+        if !listed.contains(&node) {
+            listed.push(node);
+        }
+        let listed: Vec<_> = listed.into_iter().map(|node| self.addresses(node)).collect();
+        let zone = self.zone(node).map(|zone| format!("zone = '{zone}'\n")).unwrap_or_default();
+        let more = format!("groups = {}\n{zone}\n{}", self.settings.groups, self.settings.sections);
+        let text =
+            self.addresses(node).config(self.cluster_id, &self.data_dir(node), &more, &listed);
+        let path = self.config_path(node);
+        std::fs::write(&path, text).with_context(|| format!("writing {}", path.display()))
+    }
+
+    /// The addresses of a machine, and the id that a configuration file gives its node.
+    #[must_use]
+    pub fn addresses(&self, node: Node) -> config::Node {
+        config::Node {
+            id: node.0,
+            client: self.rack.listening(node, Port::Client).to_string(),
+            peer: self.rack.listening(node, Port::Peer).to_string(),
+            http: self.rack.listening(node, Port::Http).to_string(),
+            advertise_client: self.rack.advertised(node, Port::Client).to_string(),
+            advertise_peer: self.rack.advertised(node, Port::Peer).to_string(),
+        }
+    }
+}

@@ -1,0 +1,76 @@
+//! What a fault, an operation or a workload needs.
+//!
+//! A need of the topology is checked before the run starts. A need of the equipment makes the run
+//! provide it, and `doctor` checks that this machine can.
+
+use super::topology::{Install, Service, Topology};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Need {
+    /// TLS and principals.
+    Secured,
+    /// Placement, and a node to move a replica to.
+    Placement,
+    /// This service.
+    Service(Service),
+    /// Any service.
+    AnyService,
+
+    /// Links that can be cut.
+    Links,
+    /// Links that can be made slow.
+    SlowLinks,
+    /// Disks that fail on command.
+    FaultyDisks,
+    /// Disks that can lose power.
+    Power,
+    /// Small disks in memory, which can be filled.
+    SmallDisks,
+    /// Clocks that can be set wrong.
+    Clocks,
+    /// The right to pause single threads.
+    Tracing,
+    /// Commands that change files are usually killed at a random step first.
+    KilledCommands,
+    /// Access to the files of nodes.
+    Files,
+    /// Machines for more nodes.
+    Newcomers,
+}
+
+impl Need {
+    /// The options that this topology lacks for it.
+    #[must_use]
+    pub fn unmet_by(self, topology: &Topology) -> Option<String> {
+        let can_move = (topology.placement && topology.nodes > 3) || topology.spares > 0;
+        match self {
+            Self::Secured if topology.install != Install::Secured => {
+                Some("--install secured".to_owned())
+            }
+            Self::Placement if !can_move => Some("--placement and --nodes 4 or more".to_owned()),
+            Self::Service(Service::Mirror) if topology.sites < 2 => Some("--sites 2".to_owned()),
+            Self::Service(service) if !topology.has(service) => {
+                Some(format!("--services {}", service.name()))
+            }
+            Self::AnyService if topology.running_services().is_empty() => {
+                Some("--services".to_owned())
+            }
+            _ => None,
+        }
+    }
+
+    /// Why the user's hosts can't meet it.
+    #[must_use]
+    pub fn unmet_by_ssh(self) -> Option<&'static str> {
+        match self {
+            Self::Links => None,
+            Self::SlowLinks => Some("a packet filter can't slow links down"),
+            Self::Tracing => Some("the runner can't trace processes there"),
+            Self::Clocks | Self::FaultyDisks => Some("no library is preloaded there"),
+            Self::Files => Some("the runner has no access to the files there"),
+            Self::Power => Some("the runner can't cut off the hosts' disks"),
+            Self::Newcomers => Some("no host is left for one more node"),
+            _ => Some("the hosts run only nodes without TLS"),
+        }
+    }
+}

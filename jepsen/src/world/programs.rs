@@ -1,0 +1,77 @@
+//! The programs under test, or their builds with planted faults.
+
+use std::{ffi::OsString, path::PathBuf, process::Command};
+
+use anyhow::Result;
+use quorate_local::program;
+
+/// The environment variable that selects the planted fault.
+const PLANTED: &str = "QUORATE_PLANTED";
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Program {
+    /// `quorate-node`.
+    Node,
+    /// `quorate`, which also runs the services.
+    Cli,
+}
+
+impl Program {
+    /// The path of its build with planted faults. If it is missing, the error says how to build it.
+    pub fn planted(self) -> Result<PathBuf> {
+        let name = match self {
+            Self::Node => "quorate-node-planted",
+            Self::Cli => "quorate-planted",
+        };
+        Ok(program::sibling(name, "jepsen/run.sh mutants --list")?)
+    }
+}
+
+/// A fault in one of the programs.
+#[derive(Clone, Copy, Debug)]
+pub struct Planted {
+    pub program: Program,
+    pub name: &'static str,
+}
+
+/// The programs of a run.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Programs {
+    pub planted: Option<Planted>,
+}
+
+impl Programs {
+    /// A command without arguments.
+    pub fn command(self, which: Program) -> Result<Command> {
+        let planted = self.planted.filter(|planted| planted.program == which);
+        let path = match which {
+            _ if planted.is_some() => which.planted()?,
+            Program::Node => program::node()?,
+            Program::Cli => program::sibling("quorate", "jepsen/run.sh list")?,
+        };
+        let mut command = program::command(path);
+        command.envs(planted.map(|planted| (PLANTED, planted.name)));
+        Ok(command)
+    }
+}
+
+/// A command that can be started repeatedly.
+#[derive(Clone, Debug)]
+pub(super) struct Launch {
+    pub(super) program: PathBuf,
+    pub(super) arguments: Vec<OsString>,
+    pub(super) environment: Vec<(String, String)>,
+}
+
+impl Launch {
+    pub(super) fn of(command: &Command) -> Self {
+        let environment = command.get_envs().filter_map(|(name, value)| {
+            Some((name.display().to_string(), value?.display().to_string()))
+        });
+        Self {
+            program: command.get_program().into(),
+            arguments: command.get_args().map(OsString::from).collect(),
+            environment: environment.collect(),
+        }
+    }
+}

@@ -1,0 +1,60 @@
+//! Installs the sites of a topology, and starts its services.
+
+use anyhow::Result;
+use futures::future::try_join_all;
+
+use super::{World, cluster::Settings};
+
+/// The groups of the second and the third site. Mirrors must work between different numbers.
+const FURTHER_GROUPS: [u32; 2] = [3, 1];
+
+/// The manual's times for shared machines, and files that fit on small disks.
+const SHARED_MACHINE: [&str; 9] = [
+    "raft.heartbeat_ms=100",
+    "raft.election_min_ms=500",
+    "raft.election_max_ms=1000",
+    "raft.threads=3",
+    "log.segment_mb=16",
+    "log.retain_mb=4",
+    "state.memtable_mb=4",
+    "disk.reserve_mb=16",
+    // All nodes share a disk, which may be nearly full.
+    "placement.max_disk_percent=100",
+];
+
+impl World {
+    /// The settings for a site of three nodes with this many groups.
+    #[must_use]
+    pub fn site_settings(&self, groups: u32) -> Settings {
+        let mut set = Vec::new();
+        if !self.topology.is_plain() {
+            set.extend(SHARED_MACHINE.map(String::from));
+        }
+        set.extend(self.topology.set.iter().cloned());
+        Settings { install: self.topology.install, groups, set, ..Settings::default() }
+    }
+
+    /// Installs the sites. `newcomers` can join each of them, and `sections` are for the
+    /// configuration files of the first.
+    pub async fn start(&self, newcomers: usize, sections: String) -> Result<()> {
+        let topology = &self.topology;
+        let first = Settings {
+            nodes: topology.nodes as usize,
+            newcomers: newcomers + topology.spares,
+            placement: topology.placement,
+            has_zones: topology.placement || topology.spares > 0,
+            sections,
+            ..self.site_settings(topology.first_groups())
+        };
+        let further = FURTHER_GROUPS[..usize::from(topology.sites) - 1].iter();
+        let further = further.map(|groups| Settings { newcomers, ..self.site_settings(*groups) });
+        let all = [first].into_iter().chain(further);
+        try_join_all(all.map(|settings| self.add_site(settings))).await?;
+        Ok(())
+    }
+
+    /// Starts the services of the topology.
+    pub async fn start_services(&self) -> Result<()> {
+        Ok(())
+    }
+}
