@@ -27,6 +27,9 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
 from pathlib import Path
 
+sys.path.append(str(Path(__file__).resolve().parents[1] / "local"))
+from launcher import Launcher
+
 ROOT = Path(__file__).resolve().parents[1]
 BLOCK = re.compile(r"^((?:<!-- [^\n]* -->\n)*)```console\n(.*?)^```$", re.MULTILINE | re.DOTALL)
 # Commands that run until they are stopped.
@@ -88,6 +91,7 @@ class Cluster:
         self.gateway, self.kafka = f"127.0.0.1:{port + 9}", f"127.0.0.1:{port + 8}"
         self.env = {"HOME": str(home), "PATH": f"{programs}:{os.environ['PATH']}", "LANG": "C.UTF-8"}
         self.env["QUORATE_ENDPOINTS"] = f"127.0.0.1:{port},{port + 1},{port + 2}"
+        self.programs = programs
         self.processes = contextlib.ExitStack()
         home.mkdir()
         (home / ".curlrc").write_text("no-progress-meter\n")
@@ -118,17 +122,17 @@ class Cluster:
                 os.killpg(process.pid, signal.SIGKILL)
             process.wait()
 
-    def start_node(self, number: int, *arguments: str) -> None:
-        self.processes.enter_context(self.spawn(self.home / f"node{number}.log", "quorate-node", *arguments))
+    def launcher(self, *options: str) -> Launcher:
+        launcher = Launcher(self.programs, self.home, *options, env=self.env)
+        self.processes.callback(launcher.close)
+        return launcher
 
     def start_open(self) -> None:
         # An empty profile hides that of a cluster on this machine.
         profile = self.home / "profile.toml"
         profile.touch()
         self.env["QUORATE_PROFILE"] = str(profile)
-        self.run("quorate", "config", "local", "--dir", str(self.home), "--base-port", str(self.port))
-        for number in 1, 2, 3:
-            self.start_node(number, "--config", f"node{number}.toml", "--set", f"zone=eu-{number}")
+        self.launcher("--base-port", str(self.port), "--set", "zone=eu-{id}").start_nodes()
         self.wait_for_voters(3)
 
     def start_secured(self) -> None:
@@ -143,10 +147,11 @@ class Cluster:
 
         printed = self.run("quorate-node", "init", *options(1), "--no-start")
         token = re.findall(r"quorate-join\.\S+", printed)[0]
-        self.start_node(1, "--config", str(first / "node.toml"))
+        launcher = self.launcher("--nodes", "0")
+        launcher.launch("node1", "quorate-node", "--config", str(first / "node.toml"))
         self.wait_for_voters(1)
         for number in 2, 3:
-            self.start_node(number, "join", token, *options(number))
+            launcher.launch(f"node{number}", "quorate-node", "join", token, *options(number))
             self.wait_for_voters(number)
 
     def wait_for_voters(self, count: int) -> None:

@@ -88,7 +88,7 @@ stage_format() {
 stage_scripts() {
   if apt_install shellcheck:shellcheck; then
     shellcheck --external-sources .ci/run .ci/*.sh ci/{lanes,rust-tests}.sh ci/test-deps/check.sh \
-      ci/tests/*.sh cluster/{prebuilt,test}.sh {ci,cluster}/observe/{,page/}check.sh
+      ci/tests/*.sh cluster/{prebuilt,test}.sh {ci,cluster}/observe/{,page/}check.sh local/*.sh
   else
     skipped shellcheck 'it is not installed (Debian: shellcheck)'
   fi

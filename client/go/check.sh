@@ -2,6 +2,7 @@
 # Every check of the Go client. With QUORATE_BIN_DIR, the folder with `quorate-node` and `quorate`, it also tests with
 # three real nodes. With --cross, it only compiles the client for another system.
 set -euo pipefail
+if [[ -n ${QUORATE_BIN_DIR:-} ]]; then QUORATE_BIN_DIR=$(cd "$QUORATE_BIN_DIR" && pwd); fi
 cd "$(dirname "${BASH_SOURCE[0]}")"
 PATH=$PATH:/usr/local/go/bin  # where Go is, unless it is somewhere better
 

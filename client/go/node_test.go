@@ -25,13 +25,12 @@ type realCluster struct {
 	binaries  string
 	dir       string
 	endpoints []string
-	nodes     [3]*exec.Cmd
+	launcher  *launcher
+	// The names by which the launcher knows the nodes.
+	nodes []string
 }
 
 const clusterID = "6a5f0c44-93a1-4a5e-9d5a-0a2b3c4d5e6f"
-
-// `quorate config local` spreads three nodes over this many ports.
-const localPorts = 203
 
 func newRealCluster(t testing.TB) *realCluster {
 	t.Helper()
@@ -65,21 +64,20 @@ func startDev(t testing.TB) *realCluster {
 func startNodes(t testing.TB, prepare ...func(*realCluster)) *realCluster {
 	t.Helper()
 	c := newRealCluster(t)
-	basePort := reservePorts(t, localPorts)
-	c.quorate("config", "local", "--nodes", "3", "--dir", c.dir, "--base-port", strconv.Itoa(basePort),
-		"--cluster-id", clusterID)
+	options := []string{"--cluster-id", clusterID}
+	// Tests need little disk space, but benchmarks measure the default settings.
+	if _, isBenchmark := t.(*testing.B); !isBenchmark {
+		options = append(options, "--small-files")
+	}
+	c.launcher = newLauncher(t, c.binaries, c.dir, options...)
+	c.endpoints = c.launcher.ask(t, "endpoints")
+	c.nodes = []string{"node1", "node2", "node3"}
 	for _, prepare := range prepare {
 		prepare(c)
 	}
 	for at := range c.nodes {
-		c.endpoints = append(c.endpoints, fmt.Sprintf("127.0.0.1:%d", basePort+at))
 		c.start(at)
 	}
-	t.Cleanup(func() {
-		for at := range c.nodes {
-			c.end(at, os.Kill)
-		}
-	})
 	return c
 }
 
@@ -98,31 +96,14 @@ func (c *realCluster) quorate(arguments ...string) string {
 
 func (c *realCluster) start(at int) {
 	c.t.Helper()
-	name := filepath.Join(c.dir, fmt.Sprint("node", at+1))
-	node := exec.Command(filepath.Join(c.binaries, "quorate-node"), "--config", name+".toml")
-	// Tests need little disk space, but benchmarks measure the default settings.
-	if _, isBenchmark := c.t.(*testing.B); !isBenchmark {
-		node.Args = append(node.Args, "--set", "log.segment_mb=16", "--set", "disk.reserve_mb=0")
-	}
-	log, err := os.OpenFile(name+".log", os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
-	check(c.t, err)
-	defer log.Close()
-	node.Stdout, node.Stderr = log, log
-	check(c.t, node.Start())
-	c.nodes[at] = node
+	c.launcher.ask(c.t, "start", c.nodes[at])
 }
 
 // Ends a node: at once with SIGKILL, or in an orderly way with SIGTERM.
 func (c *realCluster) end(at int, signal os.Signal) {
-	if c.nodes[at] == nil {
-		return
-	}
-	if err := c.nodes[at].Process.Signal(signal); err != nil {
-		c.t.Errorf("node %d: %v", at+1, err)
-	}
-	// The only error is that it was killed.
-	_ = c.nodes[at].Wait()
-	c.nodes[at] = nil
+	c.t.Helper()
+	c.launcher.ask(c.t, "signal", c.nodes[at], strconv.Itoa(int(signal.(syscall.Signal))))
+	c.launcher.ask(c.t, "wait", c.nodes[at])
 }
 
 func (c *realCluster) client() *quorate.Client {

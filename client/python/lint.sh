@@ -7,9 +7,9 @@ settings=$PWD/pyproject.toml
 cache=$(mktemp -d)
 trap 'rm -rf "$cache"' EXIT
 
-types() { mypy --config-file "$settings" --cache-dir "$cache" "$@"; }
+types() { MYPYPATH=${MYPYPATH:+$MYPYPATH:}$ROOT/local mypy --config-file "$settings" --cache-dir "$cache" "$@"; }
 
-scripts=(../../ci/manual.py ../../ci/observe/page ../../deploy/packages/check)
+scripts=(../../ci/manual.py ../../ci/observe/page ../../deploy/packages/check ../../local/launcher.py)
 kafka=../../services/kafka/clients
 ruff format --no-cache --config "$settings" --check . ../conformance ../bench "$kafka" "${scripts[@]}" ../../cluster/manual.py
 ruff check --no-cache --config "$settings" --quiet . ../conformance ../bench "$kafka" "${scripts[@]}" ../../cluster/manual.py

@@ -2,6 +2,7 @@
 # Every check of the TypeScript client. With QUORATE_BIN_DIR, the folder with `quorate-node` and `quorate`, it also tests
 # with a real gateway and three real nodes. With --browser, it also tests in Chromium, and all ways to install.
 set -euo pipefail
+if [[ -n ${QUORATE_BIN_DIR:-} ]]; then QUORATE_BIN_DIR=$(cd "$QUORATE_BIN_DIR" && pwd); fi
 cd "$(dirname "${BASH_SOURCE[0]}")"
 
 # shellcheck source=cluster/lib.sh

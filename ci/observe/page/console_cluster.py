@@ -6,6 +6,7 @@ import json
 import os
 import socket
 import subprocess
+import sys
 import tempfile
 import threading
 import time
@@ -17,8 +18,18 @@ from urllib.parse import quote
 
 from ports import reserve
 
+sys.path.append(str(Path(__file__).resolve().parents[3] / "local"))
+from launcher import Launched, Launcher
+
 CLUSTER_ID = "4c5d9f0e-6f3a-4e0e-9a51-1d2f0b3c7a10"
 TIMEOUT_S = 120
+SECURED = [
+    "listen.plaintext=forbid",
+    "auth.administrators=root",
+    "tls.ca=certs/ca.pem",
+    "tls.certificate=certs/node-{id}.pem",
+    "tls.key=certs/node-{id}.key",
+]
 
 
 def until(done: Callable[[], bool], otherwise: str) -> None:
@@ -35,68 +46,43 @@ class Cluster:
         self.folder = folder
         self.secured = secured
         self.programs = Path(os.environ["QUORATE_BIN_DIR"]).resolve()
-        self.processes: dict[str, subprocess.Popen[bytes]] = {}
-        self.ports = {id: {use: reserve(1) for use in ["client", "peer", "http"]} for id in range(1, nodes + 1)}
+        options = ["--nodes", str(nodes), "--cluster-id", CLUSTER_ID, "--small-files"]
+        if secured:
+            for setting in SECURED:
+                options += ["--set", setting]
+        self.launcher = Launcher(self.programs, folder, *options)
         self.port = reserve(1)
         self.url = f"http://127.0.0.1:{self.port}/"
         self.token: str | None = None
-        endpoints = ",".join(f"127.0.0.1:{ports['client']}" for ports in self.ports.values())
+        endpoints = ",".join(self.launcher.endpoints)
         self.options = ["--profile", "/dev/null", "--endpoints", endpoints, "--timeout", "60s"]
 
     def start(self) -> None:
         if self.secured:
             self.quorate("cert", "init", "--cluster-id", CLUSTER_ID)
-            for id in self.ports:
+            for id in self.launcher.nodes:
                 self.quorate("cert", "node", str(id), "--address", "127.0.0.1")
             self.quorate("cert", "client", "root")
             self.options += ["--ca", "certs/ca.pem"]
             self.options += ["--certificate", "certs/client-root.pem", "--key", "certs/client-root.key"]
-        for id in self.ports:
-            (self.folder / f"node{id}.toml").write_text(self.settings(id))
-            self.spawn(f"node{id}", "quorate-node", "--config", f"node{id}.toml")
+        self.launcher.start_nodes()
         until(lambda: self.run("log", "create", "first").returncode == 0, "the nodes don't start")
         # Cursors need a format level that a new cluster takes a moment to reach.
         until(lambda: self.run("cursor", "move", "first", "c", "--to", "end").returncode == 0, "there are no cursors")
         self.quorate("log", "delete", "first", "--yes")
         if self.secured:
             self.token = self.quorate("access", "token", "root").strip()
-        self.start_gateway()
-
-    def settings(self, id: int) -> str:
-        lines = [f'cluster_id = "{CLUSTER_ID}"', f"node_id = {id}", f'data_dir = "{self.folder}/node{id}"']
-        lines += ["[log]", "segment_mb = 16", "[disk]", "reserve_mb = 0", "[listen]"]
-        lines += [f'{use} = "127.0.0.1:{port}"' for use, port in self.ports[id].items()]
-        if self.secured:
-            certs = self.folder / "certs"
-            lines += ['plaintext = "forbid"', "[auth]", 'administrators = ["root"]', "[tls]", f'ca = "{certs}/ca.pem"']
-            lines += [f'certificate = "{certs}/node-{id}.pem"', f'key = "{certs}/node-{id}.key"']
-        for other, ports in self.ports.items():
-            lines += [
-                "[[nodes]]",
-                f"id = {other}",
-                *(f'{use} = "127.0.0.1:{ports[use]}"' for use in ["client", "peer"]),
-            ]
-        return "\n".join(lines) + "\n"
-
-    def spawn(self, name: str, program: str, *arguments: str) -> None:
-        with (self.folder / f"{name}.log").open("ab") as log:
-            command = [str(self.programs / program), *arguments]
-            self.processes[name] = subprocess.Popen(command, cwd=self.folder, stdout=log, stderr=log)
+        required = ["--require-token"] if self.secured else []
+        words = [*self.options, "gateway", "--listen", f"127.0.0.1:{self.port}", *required]
+        self.gateway = self.launcher.launch("gateway", "quorate", *words)
+        self.gateway.wait_until_ready()
 
     def kill(self, name: str) -> None:
-        process = self.processes.pop(name)
-        process.kill()
-        process.wait()
+        Launched(self.launcher, name).kill()
 
     def start_gateway(self) -> None:
-        required = ["--require-token"] if self.secured else []
-        self.spawn("gateway", "quorate", *self.options, "gateway", "--listen", f"127.0.0.1:{self.port}", *required)
-
-        def listens() -> bool:
-            with socket.socket() as probe:
-                return probe.connect_ex(("127.0.0.1", self.port)) == 0
-
-        until(listens, "the gateway doesn't start")
+        self.gateway.start()
+        self.gateway.wait_until_ready()
 
     def run(self, *arguments: str, stdin: str = "") -> subprocess.CompletedProcess[str]:
         command = [str(self.programs / "quorate"), *self.options, *arguments]
@@ -133,8 +119,7 @@ def running(nodes: int, secured: bool = False) -> Iterator[Cluster]:
             cluster.start()
             yield cluster
         finally:
-            for name in list(cluster.processes):
-                cluster.kill(name)
+            cluster.launcher.close()
 
 
 @contextlib.contextmanager

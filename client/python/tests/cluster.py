@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import atexit
 import os
 import signal
 import subprocess
+import sys
 import time
 from collections.abc import Callable
 from pathlib import Path
@@ -14,10 +16,10 @@ import pytest
 import quorate
 from ports import reserve
 
+sys.path.append(str(Path(__file__).resolve().parents[3] / "local"))
+from launcher import Launched, Launcher
+
 CLUSTER_ID = "6a5f0c44-93a1-4a5e-9d5a-0a2b3c4d5e6f"
-# `quorate config local` spreads three nodes over this many ports.
-LOCAL_PORTS = 203
-SMALL_FILES = ("--set", "log.segment_mb=16", "--set", "disk.reserve_mb=0")
 # The port is reserved, so no other test listens on it.
 NOWHERE = f"127.0.0.1:{reserve(1)}"
 
@@ -53,14 +55,12 @@ class MortalCluster(Cluster):
     """Three nodes that a test configures, starts and kills itself."""
 
     def __init__(self, folder: Path) -> None:
-        base_port = reserve(LOCAL_PORTS)
-        super().__init__([f"127.0.0.1:{base_port + node}" for node in range(3)])
-        self.folder = folder
-        self.nodes: dict[int, subprocess.Popen[bytes]] = {}
-        self.run(
-            *("config", "local", "--nodes", "3", "--dir", str(folder)),
-            *("--base-port", str(base_port), "--cluster-id", CLUSTER_ID),
-        )
+        programs = Path(program("quorate")).parent
+        self._launcher = Launcher(programs, folder, "--cluster-id", CLUSTER_ID, "--small-files")
+        # A test may start its nodes again after it has ended them all.
+        atexit.register(self._launcher.close)
+        super().__init__(self._launcher.endpoints)
+        self.nodes: dict[int, Launched] = {}
 
     def run(self, *arguments: str) -> str:
         """Runs the command line and returns what it prints."""
@@ -70,17 +70,16 @@ class MortalCluster(Cluster):
     def start(self, *nodes: int) -> None:
         """Starts nodes, 1 to 3."""
         for node in nodes:
-            command = [program("quorate-node"), "--config", str(self.folder / f"node{node}.toml"), *SMALL_FILES]
-            with (self.folder / f"node{node}.log").open("ab") as log:
-                self.nodes[node] = subprocess.Popen(command, stdout=log, stderr=log)
+            self.nodes[node] = self._launcher.nodes[node]
+            self.nodes[node].start()
 
     def end(self, *nodes: int, how: signal.Signals = signal.SIGKILL) -> None:
         """Ends nodes."""
         running = [self.nodes.pop(node) for node in nodes]
         for process in running:
-            process.send_signal(how)
+            process.signal(how)
         for process in running:
-            process.wait()
+            process.wait_for_exit()
 
     def wait_for_features(self) -> None:
         """Waits until each node of a new cluster knows that the others have cursors and tables, too."""

@@ -1,38 +1,45 @@
-import { type ChildProcess, execFileSync, spawn } from "node:child_process";
-import { mkdtempSync, openSync, rmSync } from "node:fs";
+import { type ChildProcess, execFileSync } from "node:child_process";
+import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { createInterface } from "node:readline";
 
 import { Quorate, QuorateError } from "../src/index.js";
 import { until } from "./expect.js";
+import { Launcher } from "./launcher.js";
 import { reservePorts } from "./ports.js";
 
-/** The first node's port. Others are up to 202 higher. */
-const PORT = await reservePorts(203);
-const GATEWAY = `127.0.0.1:${PORT + 90}`;
+const PORT = await reservePorts(2);
+const GATEWAY = `127.0.0.1:${PORT}`;
 /** Web pages from here may use the gateway. */
-export const ORIGIN = `http://127.0.0.1:${PORT + 91}`;
+export const ORIGIN = `http://127.0.0.1:${PORT + 1}`;
 
 /** Three nodes and a gateway on this machine. The tests kill both, which `quorate dev` does not survive. */
 export class RealGateway {
   readonly url = `http://${GATEWAY}`;
   readonly #dir = mkdtempSync(join(tmpdir(), "quorate-typescript-"));
-  readonly #nodes = new Map<number, ChildProcess>();
-  #gateway: ChildProcess | undefined;
+  #launched: Launcher | undefined;
+  #endpoints = "";
 
   /** `programs`: the folder with `quorate` and `quorate-node`. */
   constructor(readonly programs: string) {}
 
+  /** The launcher starts on first use, because tests with the fake gateway have no programs. */
+  get #launcher(): Launcher {
+    return (this.#launched ??= new Launcher(this.programs, this.#dir, "--small-files"));
+  }
+
   #quorate(words: string[], input = ""): string {
-    const endpoints = [0, 1, 2].map((node) => PORT + node).join(",");
-    const global = ["--profile", "/dev/null", "--endpoints", endpoints];
+    const global = ["--profile", "/dev/null", "--endpoints", this.#endpoints];
     return execFileSync(join(this.programs, "quorate"), [...words, ...global], { encoding: "utf8", input, stdio: "pipe" });
   }
 
   async start(): Promise<void> {
-    this.#quorate(["config", "local", "--dir", this.#dir, "--base-port", String(PORT)]);
-    [1, 2, 3].forEach((node) => { this.startNode(node); });
+    this.#endpoints = (await this.#launcher.ask("endpoints")).join(",");
+    for (const node of ["node1", "node2", "node3"]) {
+      await this.#launcher.ask("start", node);
+    }
+    const options = ["--listen", GATEWAY, "--allow-origin", ORIGIN, "--endpoints", this.#endpoints];
+    await this.#launcher.ask("add", "gateway", "quorate", "gateway", ...options);
     await this.startGateway();
     // A new cluster raises its format level once the nodes have heard from each other.
     const newest = { table: {} };
@@ -50,36 +57,15 @@ export class RealGateway {
   }
 
   async startGateway(): Promise<void> {
-    const words = ["gateway", "--listen", GATEWAY, "--allow-origin", ORIGIN, "--profile", "/dev/null"];
-    const endpoints = ["--endpoints", [0, 1, 2].map((node) => PORT + node).join(",")];
-    const gateway = spawn(join(this.programs, "quorate"), [...words, ...endpoints], {
-      stdio: ["ignore", "pipe", "inherit"],
-    });
-    this.#gateway = gateway;
-    // Its first line says that it listens.
-    for await (const line of createInterface(gateway.stdout)) {
-      if (line.startsWith("listening")) {
-        return;
-      }
-    }
-    throw new Error("the gateway has ended");
-  }
-
-  startNode(node: number): void {
-    const log = openSync(join(this.#dir, `node${node}.log`), "a");
-    const config = join(this.#dir, `node${node}.toml`);
-    const words = ["--config", config, "--set", "log.segment_mb=16", "--set", "disk.reserve_mb=0"];
-    this.#nodes.set(node, spawn(join(this.programs, "quorate-node"), words, { stdio: ["ignore", log, log] }));
+    await this.#launcher.ask("start", "gateway");
+    await this.#launcher.ask("ready", "gateway");
   }
 
   /** Ends the node that leads, and starts it again. */
   async replaceLeader(): Promise<void> {
-    const members = JSON.parse(this.#quorate(["member", "list", "--output", "json"])) as {
-      members: { node: number; leader: boolean }[];
-    };
-    const leader = members.members.find((member) => member.leader)?.node ?? 1;
-    await end(this.#nodes.get(leader));
-    this.startNode(leader);
+    const leader = `node${(await this.#launcher.ask("leader")).join("")}`;
+    await this.#launcher.kill(leader);
+    await this.#launcher.ask("start", leader);
   }
 
   /** Appends without the gateway. */
@@ -94,11 +80,11 @@ export class RealGateway {
 
   /** Ends the gateway, with all its connections. */
   async endGateway(): Promise<void> {
-    await end(this.#gateway);
+    await this.#launcher.kill("gateway");
   }
 
   async stop(): Promise<void> {
-    await Promise.all([this.#gateway, ...this.#nodes.values()].map(end));
+    await this.#launched?.close();
     rmSync(this.#dir, { recursive: true, force: true });
   }
 }

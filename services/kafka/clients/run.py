@@ -14,7 +14,7 @@ from pathlib import Path
 
 from suite import connect, console, kcat, libraries, processors, verifiable
 from suite.processes import Failure
-from suite.servers import Apache, Quorate, Server
+from suite.servers import Apache, LaunchError, Quorate, Server
 from suite.trial import Trial
 
 SERVERS = {server.name: server for server in (Apache, Quorate)}
@@ -35,7 +35,7 @@ def passes(name: str, server: Server) -> bool:
     trial.folder.mkdir()
     try:
         CHECKS[name](trial)
-    except Failure as failure:
+    except (Failure, LaunchError) as failure:
         print(f"  ✗ {failure}")
         return False
     print(f"    {time.monotonic() - began:.0f} s")

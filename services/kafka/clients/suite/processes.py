@@ -79,9 +79,6 @@ class Process:
         except Failure as failure:
             raise Failure(f"{failure}\n{self.output()[-3000:]}") from None
 
-    def signal(self, number: int) -> None:
-        self._child.send_signal(number)
-
     def stop(self) -> None:
         """Lets the process shut down in order."""
         self._child.terminate()

@@ -1,16 +1,20 @@
-"""The two servers that clients run against. Both listen on loopback, on ports from `PORT` to `PORT` + 103."""
+"""The two servers that clients run against. Both listen on free ports of loopback."""
 
 from __future__ import annotations
 
 import os
-import urllib.error
-import urllib.request
+import sys
 from contextlib import ExitStack
 from pathlib import Path
 
 from .ports import reserve
-from .processes import Process, attempt, run, until
+from .processes import attempt, run, until
 from .tap import Tap
+
+sys.path.append(str(Path(__file__).resolve().parents[4] / "local"))
+from launcher import Launched, Launcher, LaunchError
+
+__all__ = ["PORT", "ROOT", "Apache", "LaunchError", "Launched", "Quorate", "Server", "address"]
 
 ROOT = Path(__file__).resolve().parents[4]
 PORT = reserve(104)
@@ -81,11 +85,12 @@ class Quorate(Server):
         super().__init__(folder, cleanup)
         self._programs = Path(os.environ["QUORATE_BIN_DIR"])
         self._env = {"HOME": str(folder), "QUORATE_PROFILE": os.devnull}
-        self._endpoints = ("--endpoints", ",".join(address(node) for node in range(3)))
+        self._launcher = Launcher(self._programs, folder, "--small-files", env=self._env)
+        cleanup.callback(self._launcher.close)
+        self._endpoints = ("--endpoints", ",".join(self._launcher.endpoints))
         self._secured = ("--profile", str(folder / "secured/profile.toml"))
 
-        self._quorate("config", "local", "--dir", str(folder), "--base-port", str(PORT))
-        self.nodes = [self._start_node(node, folder / f"node{node + 1}.toml") for node in range(3)]
+        self._launcher.start_nodes()
         self._start_secured()
         self.wait_for_nodes()
         taps = [self._tap(30 + number, 20 + number) for number in range(2)]
@@ -97,8 +102,9 @@ class Quorate(Server):
         home = self.folder / "secured"
         where = ("--address", "127.0.0.1", "--base-port", str(PORT + 3), "--dir", str(home))
         run(self._programs / "quorate-node", "init", *where, "--no-start", env=self._env)
-        node = self._start_node(3, home / "node.toml")
-        node.until("the secured node", lambda: self._works(*self._secured, "status"))
+        settings = ("--set", f"listen.http={address(13)}", "--set", "log.segment_mb=16", "--set", "disk.reserve_mb=0")
+        self._launcher.launch("secured", "quorate-node", "--config", str(home / "node.toml"), *settings)
+        until(f"the secured node (see {home}.log)", lambda: self._works(*self._secured, "status"))
 
         def root(*arguments: str) -> str:
             return self._quorate(*self._secured, *arguments)
@@ -115,36 +121,21 @@ class Quorate(Server):
         self._start_gateway(22, *self._secured, *credentials, "--kafka-certificate", certificate, "--kafka-key", key)
         self.secure_address = address(22)
 
-    def _start_node(self, offset: int, config: Path) -> Process:
-        small_files = ("--set", "log.segment_mb=16", "--set", "disk.reserve_mb=0")
-        settings = ("--set", f"listen.http={address(10 + offset)}", *small_files)
-        return self._start(f"node{offset + 1}", "quorate-node", "--config", str(config), *settings)
-
-    def _start_gateway(self, offset: int, *options: str) -> Process:
-        gateway = self._start(f"gateway{offset - 19}", "quorate", "gateway", "--kafka", address(offset), *options)
+    def _start_gateway(self, offset: int, *options: str) -> Launched:
+        words = ("gateway", "--kafka", address(offset), *options)
+        gateway = self._launcher.launch(f"gateway{offset - 19}", "quorate", *words)
         self.wait_for_gateway(gateway)
         return gateway
 
-    def _start(self, name: str, program: str, *arguments: str) -> Process:
-        log = self.folder / f"{name}.log"
-        return self._cleanup.enter_context(Process(log, self._programs / program, *arguments, env=self._env))
-
-    def wait_for_gateway(self, gateway: Process) -> None:
-        gateway.until("its listener", lambda: "listening for Kafka clients" in gateway.output())
+    def wait_for_gateway(self, gateway: Launched) -> None:
+        gateway.wait_until_ready()
 
     def wait_for_nodes(self) -> None:
         until("all nodes", lambda: self._works(*self._endpoints, "status"))
 
-    def leader(self) -> Process:
-        def leads(node: int) -> bool:
-            try:
-                urllib.request.urlopen(f"http://{address(10 + node)}/leader?local=1").close()
-            except urllib.error.HTTPError:
-                return False
-            return True
-
+    def leader(self) -> Launched:
         self.wait_for_nodes()
-        return until("a leader", lambda: next((process for n, process in enumerate(self.nodes) if leads(n)), None))
+        return self._launcher.nodes[self._launcher.leader()]
 
     def command(self, *arguments: str, stdin: str = "") -> str:
         """Runs `quorate` on the cluster of `address`."""

@@ -12,7 +12,7 @@ from collections.abc import Callable
 from typing import Any
 
 from .processes import Process
-from .servers import Quorate
+from .servers import Launched, Quorate
 from .trial import Trial, java
 
 # Longer than a gateway's lease, and than an election.
@@ -71,12 +71,12 @@ def check(trial: Trial) -> None:
 
 
 def inject_faults(server: Quorate, progress: Callable[[], None]) -> None:
-    def kill(process: Process) -> None:
+    def kill(process: Launched) -> None:
         process.kill()
         progress()
         process.start()
 
-    def pause(process: Process) -> None:
+    def pause(process: Launched) -> None:
         process.signal(signal.SIGSTOP)
         time.sleep(PAUSE_S)
         process.signal(signal.SIGCONT)
