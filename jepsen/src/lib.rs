@@ -7,7 +7,8 @@
 //! - [`record`]: the history that they write. [`readback`] adds the final state of all replicas.
 //! - [`nemesis`]: faults.
 //! - [`operations`]: what an operator does, while a fault may strike.
-//! - [`checks`]: promises that the history doesn't show. A broken one is a [`finding`].
+//! - [`checks`]: promises that the history doesn't show. A broken one is a [`finding`], unless it
+//!   is [`known`].
 //! - [`verdict`], [`report`]: the results of a run, and its page.
 //! - [`suite`]: the `jepsen` program, with the driver, the presets and the mutants.
 //! - [`run`]: a cluster with clients, for the tests of this crate.
@@ -19,6 +20,7 @@ pub mod direct;
 pub mod finding;
 pub mod gateways;
 pub mod installed;
+pub mod known;
 pub mod nemesis;
 pub mod operations;
 pub mod plan;
