@@ -30,8 +30,9 @@ fi
 
 # Installs the missing tools that some faults need. Without them, `jepsen` reports what is impossible.
 need_tools() {
-  apt_install ip:iproute2 nft:nftables iptables:iptables faketime:faketime mkfs.ext4:e2fsprogs >&2 ||
-    echo "some faults need the packages iproute2, nftables, iptables, faketime and e2fsprogs" >&2
+  apt_install ip:iproute2 nft:nftables iptables:iptables faketime:faketime mkfs.ext4:e2fsprogs \
+    strace:strace curl:curl >&2 ||
+    echo "some faults need the packages iproute2, nftables, iptables, faketime, e2fsprogs, strace and curl" >&2
 }
 case ${1:-} in
   installed | scale) apt_install strace:strace curl:curl >&2 || echo "this needs the packages strace and curl" >&2 ;;

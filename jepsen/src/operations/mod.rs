@@ -5,7 +5,7 @@
 
 mod archive;
 mod context;
-mod nodes;
+pub mod nodes;
 mod scale;
 mod sites;
 

@@ -49,6 +49,9 @@ impl Plan {
     /// Each part of the plan by its name, with what it needs.
     fn parts(&self) -> Vec<(String, Vec<Need>)> {
         let mut parts = Vec::new();
+        if self.topology.small_disks {
+            parts.push(("the topology".to_owned(), vec![Need::SmallDisks]));
+        }
         for service in &self.topology.services {
             parts.push((format!("the service {}", service.name()), vec![Need::Service(*service)]));
         }

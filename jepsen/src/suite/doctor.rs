@@ -10,7 +10,8 @@ use crate::{
     world::{
         clock::Clock,
         cluster::{Cluster, Settings},
-        disk::{Fault, FaultyDisk, LoopDisk},
+        commands,
+        disk::{Fault, FaultyDisk, LoopDisk, SmallDisk},
         needs::Need,
         network::{hosts::Fleet, lab},
         programs::Programs,
@@ -50,6 +51,8 @@ const TRIALS: &[Trial] = &[
     Trial::any("power loss", Some(Need::Power), power),
     Trial::any("paused threads", Some(Need::Tracing), |_| threads()),
     Trial::any("wrong clocks", Some(Need::Clocks), clocks),
+    Trial::any("small disks", Some(Need::SmallDisks), small_disk),
+    Trial::any("killed commands", Some(Need::KilledCommands), |_| commands::try_killing()),
 ];
 
 impl Trial {
@@ -137,9 +140,10 @@ fn on_hosts(
 /// # Errors
 /// As [`probe`].
 pub fn missing(store: &Path, needs: &BTreeSet<Need>) -> Result<Vec<String>> {
-    let probes = tried(store, |trial| {
-        trial.backend.is_none() && trial.need.is_none_or(|need| needs.contains(&need))
-    })?;
+    // A run does without killed commands if it has to.
+    let is_required = |need| needs.contains(&need) && need != Need::KilledCommands;
+    let probes =
+        tried(store, |trial| trial.backend.is_none() && trial.need.is_none_or(is_required))?;
     Ok(probes
         .into_iter()
         .filter_map(|probe| probe.outcome.err().map(|why| format!("{}: {why:#}", probe.name)))
@@ -179,6 +183,14 @@ fn power(dir: &Path) -> Result<String> {
     let left = std::fs::read(&path).unwrap_or_default();
     ensure!(left.is_empty(), "data that was not synced survived");
     Ok("data that was not synced was gone".to_owned())
+}
+
+fn small_disk(dir: &Path) -> Result<String> {
+    let below = dir.join("small");
+    std::fs::create_dir_all(&below)?;
+    let _disk = SmallDisk::at(&below)?;
+    let size = rustix::fs::statvfs(&below)?;
+    Ok(format!("a disk of {} MiB was mounted", (size.f_blocks * size.f_frsize) >> 20))
 }
 
 fn threads() -> Result<String> {

@@ -11,6 +11,7 @@ use crate::{
     workload::loads::Hazards,
     world::{
         cluster::Settings,
+        commands,
         needs::Need,
         programs::{Planted, Programs},
         rack::{Between, Rack},
@@ -24,7 +25,11 @@ const SLOW_ELECTIONS: &str =
 
 /// The machines for a plan, on the backend of these options.
 pub(super) fn rack(options: &Options, plan: &Plan) -> Result<Arc<Rack>> {
-    let needs = plan.needs();
+    let mut needs = plan.needs();
+    if needs.contains(&Need::KilledCommands) && commands::try_killing().is_err() {
+        quorate_local::skip("strace", "without it, no command is killed");
+        needs.remove(&Need::KilledCommands);
+    }
     let has_link_faults = needs.contains(&Need::Links) || needs.contains(&Need::SlowLinks);
     let between = match (&options.lab, &options.fleet) {
         (Some(lab), _) => Between::Lab(lab.clone()),

@@ -5,6 +5,8 @@ use std::process::{Command, Output};
 use anyhow::{Context as _, Result, ensure};
 use quorate_jepsen_core::seed::Seed;
 
+use super::machine::was_killed;
+
 /// System calls with which a command changes files.
 const STEPS: [&str; 4] = ["fsync", "rename,renameat,renameat2", "unlink,unlinkat", "mkdir,mkdirat"];
 
@@ -44,6 +46,16 @@ pub fn killed(command: &Command, seed: &mut Seed) -> Command {
     traced.arg(command.get_program()).args(command.get_args());
     traced.envs(command.get_envs().filter_map(|(name, value)| Some((name, value?))));
     traced
+}
+
+/// Tries whether this machine lets `strace` kill a command.
+pub fn try_killing() -> Result<String> {
+    let mut traced = Command::new("strace");
+    traced.args(["-o", "/dev/null", "-e", "inject=exit_group:signal=KILL", "true"]);
+    let ended = traced.output().context("starting strace")?;
+    let complaint = String::from_utf8_lossy(&ended.stderr);
+    ensure!(was_killed(ended.status), "strace has ended with {}: {complaint}", ended.status);
+    Ok("a command was killed at a system call".to_owned())
 }
 
 /// Whether this machine lets `strace` kill a command.

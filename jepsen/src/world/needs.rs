@@ -30,7 +30,8 @@ pub enum Need {
     Clocks,
     /// The right to pause single threads.
     Tracing,
-    /// Commands that change files are usually killed at a random step first.
+    /// Commands that change files are usually killed at a random step first. A machine without
+    /// `strace` skips that, and says so.
     KilledCommands,
     /// Access to the files of nodes.
     Files,

@@ -3,7 +3,7 @@
 use anyhow::Result;
 use futures::future::try_join_all;
 
-use super::{World, cluster::Settings};
+use super::{World, cluster::Settings, needs::Need};
 
 /// The groups of the second and the third site. Mirrors must work between different numbers.
 const FURTHER_GROUPS: [u32; 2] = [3, 1];
@@ -27,7 +27,7 @@ impl World {
     #[must_use]
     pub fn site_settings(&self, groups: u32) -> Settings {
         let mut set = Vec::new();
-        if !self.topology.is_plain() {
+        if !self.topology.is_plain() || self.rack.provides(Need::SmallDisks) {
             set.extend(SHARED_MACHINE.map(String::from));
         }
         set.extend(self.topology.set.iter().cloned());

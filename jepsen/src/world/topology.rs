@@ -63,6 +63,9 @@ pub struct Topology {
     /// A setting for all nodes.
     #[arg(long, value_name = "KEY=VALUE")]
     pub set: Vec<String>,
+    /// The disks of the nodes are small, even if no operation fills them.
+    #[arg(skip)]
+    pub small_disks: bool,
     /// Machines that operations can add to the first site. With any, its nodes have zones.
     #[arg(skip)]
     pub spares: usize,
@@ -78,6 +81,7 @@ impl Default for Topology {
             sites: 1,
             services: Vec::new(),
             set: Vec::new(),
+            small_disks: false,
             spares: 0,
         }
     }

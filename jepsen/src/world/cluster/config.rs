@@ -89,17 +89,26 @@ impl Cluster {
         let mut set = self.settings.set.clone();
         if !self.is_secured() {
             self.write_config(node)?;
-        } else if matches!(self.rack.between, Between::Proxies) {
-            for (key, port) in [("client", Port::Client), ("peer", Port::Peer)] {
-                set.push(format!("listen.{key}={}", self.rack.listening(node, port)));
-                set.push(format!("listen.advertise_{key}={}", self.rack.advertised(node, port)));
-            }
         }
+        set.extend(self.listen_settings(node));
         let mut command = self.rack.programs.command(Program::Node)?;
         command.args(set.iter().flat_map(|setting| ["--set", setting]));
         command.arg("--config").arg(self.config_path(node));
         self.machine(node).install(&command);
         Ok(())
+    }
+
+    /// The settings that put a node behind its proxies, if its configuration file lacks them.
+    #[must_use]
+    pub fn listen_settings(&self, node: Node) -> Vec<String> {
+        let mut set = Vec::new();
+        if self.is_secured() && matches!(self.rack.between, Between::Proxies) {
+            for (key, port) in [("client", Port::Client), ("peer", Port::Peer)] {
+                set.push(format!("listen.{key}={}", self.rack.listening(node, port)));
+                set.push(format!("listen.advertise_{key}={}", self.rack.advertised(node, port)));
+            }
+        }
+        set
     }
 
     fn write_config(&self, node: Node) -> Result<()> {

@@ -97,7 +97,7 @@ impl Cluster {
         let mut invite = self.server(&["join-token", "--nodes", "1", "--dir"])?;
         invite.arg(other.dir());
         self.join(node, &other.run(invite).await?).await?;
-        Ok(fs::remove_file(key)?)
+        other.remove_files("ca.key")
     }
 
     /// Joins with the token in what a command has `printed`, and starts the node.

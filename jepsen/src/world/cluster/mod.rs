@@ -6,6 +6,7 @@
 //! The cluster's folder has the disk and the log of each machine. It is on a real file system,
 //! because an fsync on tmpfs proves nothing.
 
+mod certificates;
 mod config;
 mod install;
 mod lifecycle;

@@ -18,7 +18,7 @@ use quorate_tls::{
 };
 
 use super::Cluster;
-use crate::world::{commands, needs::Need, programs::Program};
+use crate::world::{commands, disk::replace_file, needs::Need, programs::Program};
 
 /// The folder of the operator's files, below that of the cluster.
 pub(super) const FOLDER: &str = "operator";
@@ -43,11 +43,17 @@ impl Cluster {
     }
 
     pub(super) fn write_profile(&self) -> Result<()> {
-        let mut text = format!("endpoints = {:?}\n", self.urls());
+        replace_file(&self.profile(), &self.profile_text(&self.urls()))
+    }
+
+    /// The text of a profile for the administrator that names these nodes.
+    #[must_use]
+    pub fn profile_text(&self, urls: &[String]) -> String {
+        let mut text = format!("endpoints = {urls:?}\n");
         if self.is_secured() {
             text += "ca = 'ca.pem'\ncertificate = 'client-root.pem'\nkey = 'client-root.key'\n";
         }
-        Ok(fs::write(self.profile(), text)?)
+        text
     }
 
     /// Adds a principal with these rules, and returns a profile that names its token, `NAME.token`.

@@ -22,7 +22,19 @@ use crate::world::preload;
 pub use power::LoopDisk;
 pub use segment::{Found, batches, damage, tear};
 pub use small::SmallDisk;
-pub use stored::{Stored, find_copies, find_large_records, find_record, state_segments};
+pub use stored::{
+    Stored, find_copies, find_large_records, find_record, group_segments, state_segments,
+};
+
+/// Replaces a file durably and in one step, because a program may read it at any time.
+pub fn replace_file(path: &Path, text: &str) -> Result<()> {
+    let dir = path.parent().context("a file is in a folder")?;
+    let new = tempfile::NamedTempFile::new_in(dir)?;
+    new.as_file().write_all_at(text.as_bytes(), 0)?;
+    new.as_file().sync_all()?;
+    new.persist(path)?;
+    Ok(File::open(dir)?.sync_all()?)
+}
 
 /// A fault of the preloaded library; see its source.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -55,7 +55,12 @@ pub fn find_record(dir: &Path) -> Result<Stored> {
 /// # Errors
 /// The state can't be read, or is being replaced.
 pub fn state_segments(data_dir: &Path) -> Result<Vec<PathBuf>> {
-    let group = data_dir.join("groups/0");
+    group_segments(data_dir, 0)
+}
+
+/// The segments in the state of a node's replica of this group.
+pub fn group_segments(data_dir: &Path, group: u32) -> Result<Vec<PathBuf>> {
+    let group = data_dir.join(format!("groups/{group}"));
     let state = group.join(std::fs::read_to_string(group.join("CURRENT"))?.trim_end());
     let mut files = Vec::new();
     for entry in std::fs::read_dir(state)? {

@@ -30,6 +30,23 @@ impl Machine {
         }
     }
 
+    /// Deletes the files and folders on its disk whose names begin with `prefix`.
+    pub fn remove_files(&self, prefix: &str) -> Result<()> {
+        ensure!(self.state.lock().has_power, "{} has no power", self.name);
+        for entry in std::fs::read_dir(&self.dir)? {
+            let entry = entry?;
+            if !entry.file_name().to_string_lossy().starts_with(prefix) {
+                continue;
+            }
+            if entry.file_type()?.is_dir() {
+                std::fs::remove_dir_all(entry.path())?;
+            } else {
+                std::fs::remove_file(entry.path())?;
+            }
+        }
+        Ok(())
+    }
+
     /// Runs a command until it exits, whatever the result. Dropping the future kills it.
     pub async fn output_of(&self, mut command: Command) -> Result<Output> {
         ensure!(self.state.lock().has_power, "{} has no power", self.name);
