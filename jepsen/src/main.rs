@@ -21,7 +21,7 @@ use quorate_jepsen::{
         presets::{archive::Archive, installed::Installed, scale::Scale, sites::Sites},
         scenarios::{self, Scenario},
         serve,
-        summary::Summary,
+        summary::Summary, swarm::Swarm,
     },
     verdict::results,
     workload::kinds::Workload,
@@ -42,8 +42,12 @@ struct Cli {
 #[derive(Debug, Subcommand)]
 enum Command {
     /// Run one test: start a cluster, put load and faults on it, and check what its clients saw.
-    #[command(after_help = "Example:\n  jepsen/run.sh test --workload append --nemesis \
-                            partition,kill,pause,reply-loss --time-limit 25")]
+    #[command(after_help = "Examples:\n  jepsen/run.sh test --workload append --nemesis \
+                            partition,kill,pause,reply-loss --time-limit 25\n  \
+                            jepsen/run.sh test --install secured --nodes 6 --placement --sites 2 \\\n    \
+                            --services archiver,mirror,kafka --workload table,queue \\\n    \
+                            --nemesis partition,power-all --operations split,move,switch\n  \
+                            jepsen/run.sh test --plan jepsen/store/latest/plan.json")]
     Test(Options),
     /// Run every workload once with the given faults, or run a part of a long profile.
     TestAll {
@@ -82,6 +86,11 @@ enum Command {
     #[command(after_help = "Examples:\n  jepsen/run.sh scale --rounds 3\n  \
                             jepsen/run.sh scale --nodes 6 --faults split,move,zone-loss")]
     Scale(Scale),
+    /// Run random plans, so that every feature meets every fault, and show the grid of these pairs.
+    #[command(after_help = "Examples:\n  jepsen/run.sh swarm --time-limit 3600 --parallel 2\n  \
+                            jepsen/run.sh swarm --time-limit 0 --output json\n  \
+                            jepsen/run.sh swarm --reduce jepsen/store/latest")]
+    Swarm(Swarm),
     /// Check that the suite finds servers with planted faults.
     Mutants(Hunt),
     /// Check a stored run again.
@@ -162,6 +171,7 @@ fn main() -> ExitCode {
         Command::Archive(archive) => runtime.block_on(archive.run()),
         Command::Sites(sites) => runtime.block_on(sites.run()),
         Command::Scale(scale) => runtime.block_on(scale.run()),
+Command::Swarm(swarm) => runtime.block_on(swarm.run()),
         Command::Mutants(hunt) => runtime.block_on(hunt.run()),
         Command::Analyze { run, store } => analyze(&run.unwrap_or_else(|| store.join("latest"))),
         Command::Serve { port, store } => runtime.block_on(serve::serve(&store, port)).map(|()| 0),

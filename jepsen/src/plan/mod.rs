@@ -2,7 +2,7 @@
 
 pub mod schedule;
 
-use std::{collections::BTreeSet, path::Path};
+use std::{collections::BTreeSet, fmt, path::Path};
 
 use anyhow::{Context as _, Result};
 use serde::{Deserialize, Serialize};
@@ -11,7 +11,7 @@ use self::schedule::Schedule;
 use crate::{
     operations::Course,
     workload::kinds::Clients,
-    world::{needs::Need, topology::Topology},
+    world::{needs::Need, topology::{Install, Topology}},
 };
 
 /// The file in a run's folder.
@@ -107,5 +107,20 @@ impl Plan {
             }
         }
         if reasons.is_empty() { Ok(()) } else { Err(Impossible(reasons.into_iter().collect())) }
+    }
+}
+
+/// Its outline, in one line.
+impl fmt::Display for Plan {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let topology = &self.topology;
+        let mut parts = vec![format!("{} nodes", topology.nodes)];
+        parts.extend((topology.install == Install::Secured).then(|| "secured".to_owned()));
+        parts.extend(topology.placement.then(|| "placement".to_owned()));
+        parts.extend(topology.running_services().iter().map(|service| service.name().to_owned()));
+        parts.extend(self.clients.workload.iter().map(|workload| workload.name()));
+        let turns: Vec<_> = self.schedule.turns().iter().map(ToString::to_string).collect();
+        let turns = if turns.is_empty() { "no faults".to_owned() } else { turns.join(", ") };
+        write!(f, "{}; {turns}", parts.join(", "))
     }
 }

@@ -6,13 +6,28 @@ use std::{collections::BTreeMap, fmt::Write as _};
 use quorate_jepsen_core::check::{Kind, claim};
 
 use super::plot::escape;
-use crate::suite::{counterpart::Counterpart, mutants};
+use super::Counterpart;
+
+/// The mutant of a run.
+#[derive(Clone, Debug)]
+pub struct Planted {
+    pub name: String,
+    /// `None` if this version of the suite has no such mutant.
+    pub fault: Option<PlantedFault>,
+}
+
+/// What a mutant does wrong, and the properties that it breaks.
+#[derive(Clone, Copy, Debug)]
+pub struct PlantedFault {
+    pub what: &'static str,
+    pub breaks: &'static str,
+}
 
 /// What a page says about its run apart from its history.
 #[derive(Clone, Debug, Default)]
 pub struct About {
     /// The fault that was planted in the server, if any.
-    pub planted: Option<String>,
+    pub planted: Option<Planted>,
     /// The same run without the planted fault, or with it if this one is without.
     pub counterpart: Option<Counterpart>,
     /// The command that repeats the run.
@@ -26,10 +41,10 @@ pub fn about(about: &About) -> String {
     let mut add = |text: std::fmt::Arguments<'_>| {
         out.write_fmt(text).expect("a String takes everything");
     };
-    if let Some(name) = &about.planted {
-        let what = match mutants::known(name) {
-            Ok(mutant) => format!("{}. It breaks {}", mutant.what, in_words(mutant.breaks)),
-            Err(_) => "this version of the suite does not know it".to_owned(),
+    if let Some(Planted { name, fault }) = &about.planted {
+        let what = match fault {
+            Some(mutant) => format!("{}. It breaks {}", mutant.what, in_words(mutant.breaks)),
+            None => "this version of the suite does not know it".to_owned(),
         };
         add(format_args!(
             "<p class=\"planted\">A fault was planted in this server, to check that the suite finds it. \
@@ -109,6 +124,12 @@ pub fn ordered(kinds: &BTreeMap<Kind, usize>) -> Vec<(Kind, usize)> {
 mod tests {
     use super::*;
 
+    fn planted(name: &str) -> Option<Planted> {
+        let known = crate::suite::mutants::known(name).ok();
+        let fault = known.map(|mutant| PlantedFault { what: mutant.what, breaks: mutant.breaks });
+        Some(Planted { name: name.to_owned(), fault })
+    }
+
     #[test]
     fn properties_have_their_claims() {
         let text = kinds(&[(Kind::DuplicateRecord, 62)]);
@@ -122,7 +143,7 @@ mod tests {
     fn the_page_of_a_planted_fault_links_to_the_run_without_it() {
         let other = Counterpart { verdict: "valid".to_owned(), run: "a-absent/1".to_owned() };
         let mut of_mutant = About {
-            planted: Some("no_dedupe".to_owned()),
+            planted: planted("no_dedupe"),
             counterpart: Some(other),
             repeat: "jepsen/run.sh mutants --only no_dedupe --seed 7".to_owned(),
         };

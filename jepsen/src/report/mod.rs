@@ -2,6 +2,7 @@
 
 mod charts;
 mod counterexample;
+pub mod counterpart;
 mod head;
 mod plot;
 mod rows;
@@ -16,7 +17,8 @@ use crate::verdict::{
     timeline::Mark,
 };
 use charts::Charts;
-pub use head::About;
+pub use counterpart::Counterpart;
+pub use head::{About, Planted, PlantedFault};
 pub use plot::escape;
 
 /// The style sheet of all pages.

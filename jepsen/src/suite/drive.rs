@@ -10,20 +10,20 @@ use anyhow::{Context as _, Result};
 use quorate_jepsen_core::{check::Verdict, edn, history::History, seed::Seed};
 
 use super::{
-    counterpart::Counterpart, options::Options, play::Player, repeat_command, settings, store,
+    mutants, options::Options, play::Player, repeat_command, settings, store,
 };
 use crate::{
     checks::{self, watch::Watch},
     finding::as_result,
     plan::{self, Plan},
     record::{Recorder, Remark},
-    report::{self, About},
+    report::{self, About, Counterpart, Planted, PlantedFault},
     verdict::{
         results::{self, Results},
         timeline::{self, Mark, Timeline},
     },
     workload::loads::Loads,
-    world::{World, programs::Program},
+    world::{World, programs::{self, Program}},
 };
 
 /// A stored run and its verdict.
@@ -170,7 +170,7 @@ fn evaluate(dir: &Path, history: &History, options: &Options) -> Result<Results>
     edn("elle.edn", |history, to| edn::elle::write(history, to))?;
     std::fs::write(dir.join("results.txt"), results.to_string())?;
     let about = About {
-        planted: options.mutant.clone(),
+planted: options.mutant.as_ref().map(|name| Planted { name: name.clone(), fault: mutants::known(name).ok().map(|mutant| PlantedFault { what: mutant.what, breaks: mutant.breaks }) }),
         counterpart: Counterpart::read(dir)?,
         repeat: repeat_command::of(options, history.seed)?,
     };
@@ -185,6 +185,7 @@ fn versions(world: &World) -> Result<serde_json::Value> {
     Ok(serde_json::json!({
         "node": String::from_utf8_lossy(&output.stdout).trim(),
         "runner": env!("CARGO_PKG_VERSION"),
+        "build": programs::build()?,
         "kernel": kernel.trim(),
     }))
 }

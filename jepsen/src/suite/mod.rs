@@ -18,3 +18,4 @@ pub mod serve;
 mod settings;
 pub mod store;
 pub mod summary;
+pub mod swarm;

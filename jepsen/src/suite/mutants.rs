@@ -46,7 +46,7 @@ pub struct Hunt {
 
 /// A format of results.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-enum Output {
+pub(super) enum Output {
     /// A table.
     Table,
     /// JSON; all other output goes to standard error.

@@ -49,7 +49,7 @@ fn flag(name: &str, value: &Value) -> Vec<String> {
 }
 
 /// Quotes text so that a shell takes it as one word.
-fn quoted(text: &str) -> String {
+pub(super) fn quoted(text: &str) -> String {
     let plain = |c: char| c.is_ascii_alphanumeric() || "-_+.,:/=@%".contains(c);
     if !text.is_empty() && text.chars().all(plain) {
         text.to_owned()

@@ -24,8 +24,10 @@ pub const FILE: &str = "timeline.jsonl";
 pub enum Mark {
     /// A fault, after it was healed.
     Fault(FaultMark),
-    /// The start of a turn of the schedule, counted from 0.
+    /// The start of a turn of the schedule, counted from 0. One more marks the end of the last.
     Turn { at: Moment, number: usize },
+    /// The site at which the fault of a turn aims, and whether that site accepts appends.
+    Aim { turn: usize, site: usize, is_source: bool },
     /// An operation, after it has ended.
     Operation { name: String, from: Moment, to: Moment },
     /// Something that the run should have covered, and did not.

@@ -55,6 +55,15 @@ impl Programs {
     }
 }
 
+/// A text that changes whenever the node, the command line or the suite is built again.
+pub fn build() -> Result<String> {
+    let dir = program::dir()?;
+    let files = [program::node()?, dir.join("quorate"), dir.join("jepsen")];
+    // A plain run needs no command line.
+    let times = files.map(|path| path.metadata().and_then(|file| file.modified()).ok());
+    Ok(format!("{:08x}", crc32c::crc32c(format!("{times:?}").as_bytes())))
+}
+
 /// A command that can be started repeatedly.
 #[derive(Clone, Debug)]
 pub(super) struct Launch {
