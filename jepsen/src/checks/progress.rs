@@ -28,6 +28,7 @@ pub(super) struct Progress {
 #[derive(Debug, Default)]
 struct Group {
     outage: Outage,
+    stalled_leader: Outage,
     /// By term.
     leaders: BTreeMap<u64, Node>,
 }
@@ -58,6 +59,13 @@ impl Progress {
                 );
                 findings.push(Finding { name: "no-progress", what });
             }
+            // Its followers commit without its disk, but only until its memory is full.
+            let stalled = view.leader(number).ok().filter(|leader| is_stalled(view, leader.node));
+            let could_move = stalled.is_some() && site.has_healthy_majority(view, number);
+            if group.stalled_leader.observe(could_move, Instant::now()) {
+                let what = format!("a node whose disk hangs has led group {number} for {LIMIT:?}");
+                findings.push(Finding { name: "stalled-leader", what });
+            }
             for (node, replica) in view.replicas(number) {
                 if replica.role() == Role::Leader
                     && let Some(other) = group.leaders.insert(replica.term, node)
@@ -71,4 +79,12 @@ impl Progress {
         }
         findings
     }
+}
+
+fn is_stalled(view: &View, node: Node) -> bool {
+    let status = &view.statuses[&node];
+    status
+        .alarms
+        .iter()
+        .any(|alarm| alarm.name == "disk_stalled" && alarm.node_id == status.node_id)
 }

@@ -35,7 +35,6 @@ async fn apply(
     let count = || anyhow::Ok(network.traffic(links)?.iter().map(counter).sum::<u64>());
     let before = count()?;
     network.set(links, condition)?;
-    // An operation may change other links meanwhile, which resets the counters of a packet filter.
     strike.last().await;
     let after = count()?;
     network.set(links, &Condition::default())?;

@@ -11,7 +11,10 @@ use self::schedule::Schedule;
 use crate::{
     operations::Course,
     workload::kinds::Clients,
-    world::{needs::Need, topology::{Install, Topology}},
+    world::{
+        needs::Need,
+        topology::{Install, Topology},
+    },
 };
 
 /// The file in a run's folder.

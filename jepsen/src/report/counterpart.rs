@@ -40,4 +40,3 @@ impl Counterpart {
             .with_context(|| format!("writing {}", path.display()))
     }
 }
-

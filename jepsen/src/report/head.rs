@@ -5,8 +5,8 @@ use std::{collections::BTreeMap, fmt::Write as _};
 
 use quorate_jepsen_core::check::{Kind, claim};
 
-use super::plot::escape;
 use super::Counterpart;
+use super::plot::escape;
 
 /// The mutant of a run.
 #[derive(Clone, Debug)]

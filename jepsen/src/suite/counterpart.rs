@@ -1,19 +1,17 @@
 //! A run with a planted fault is compared with the same run without it. Each of the two names the other, so
 //! that their pages can link to each other.
 
-
 use anyhow::Result;
 
 use super::drive::{self, Finished};
 use crate::{report::Counterpart, verdict::results};
 
-    /// The entry for this run.
-    fn entry(run: &Finished) -> Counterpart {
-        let parts: Vec<_> =
-            run.dir.iter().rev().take(2).map(|part| part.to_string_lossy()).collect();
-        let run_of = parts.iter().rev().map(AsRef::as_ref).collect::<Vec<&str>>().join("/");
-        Counterpart { verdict: results::name(run.results.verdict()).to_owned(), run: run_of }
-    }
+/// The entry for this run.
+fn entry(run: &Finished) -> Counterpart {
+    let parts: Vec<_> = run.dir.iter().rev().take(2).map(|part| part.to_string_lossy()).collect();
+    let run_of = parts.iter().rev().map(AsRef::as_ref).collect::<Vec<&str>>().join("/");
+    Counterpart { verdict: results::name(run.results.verdict()).to_owned(), run: run_of }
+}
 
 /// Makes each of two runs name the other, and writes their pages again.
 ///

@@ -9,9 +9,7 @@ use std::{
 use anyhow::{Context as _, Result};
 use quorate_jepsen_core::{check::Verdict, edn, history::History, seed::Seed};
 
-use super::{
-    mutants, options::Options, play::Player, repeat_command, settings, store,
-};
+use super::{mutants, options::Options, play::Player, repeat_command, settings, store};
 use crate::{
     checks::{self, watch::Watch},
     finding::as_result,
@@ -23,7 +21,10 @@ use crate::{
         timeline::{self, Mark, Timeline},
     },
     workload::loads::Loads,
-    world::{World, programs::{self, Program}},
+    world::{
+        World,
+        programs::{self, Program},
+    },
 };
 
 /// A stored run and its verdict.
@@ -61,7 +62,7 @@ pub async fn run_plan(options: &Options, plan: &Plan) -> Result<Finished> {
     let timeline = Timeline::create(&dir)?;
     let rack = settings::rack(&options, plan)?;
     let world = World::new(
-        plan.topology.clone(),
+        settings::topology(plan),
         rack,
         dir.clone(),
         recorder.clone(),
@@ -170,7 +171,12 @@ fn evaluate(dir: &Path, history: &History, options: &Options) -> Result<Results>
     edn("elle.edn", |history, to| edn::elle::write(history, to))?;
     std::fs::write(dir.join("results.txt"), results.to_string())?;
     let about = About {
-planted: options.mutant.as_ref().map(|name| Planted { name: name.clone(), fault: mutants::known(name).ok().map(|mutant| PlantedFault { what: mutant.what, breaks: mutant.breaks }) }),
+        planted: options.mutant.as_ref().map(|name| Planted {
+            name: name.clone(),
+            fault: mutants::known(name)
+                .ok()
+                .map(|mutant| PlantedFault { what: mutant.what, breaks: mutant.breaks }),
+        }),
         counterpart: Counterpart::read(dir)?,
         repeat: repeat_command::of(options, history.seed)?,
     };

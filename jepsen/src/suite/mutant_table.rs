@@ -440,8 +440,17 @@ pub const ALL: &[Mutant] = &[
         what: "a leader whose disk hangs keeps its groups",
         breaks: "P15",
         program: Program::Node,
-        plan: |seed| Plain { workload: Workload::Append, concurrency: 12, rate: 200, windows: &[Window::new(3_000, 3_000, Fault::HungDisk)], time_limit: 10 }.plan(seed),
-        caught_as: &["no-progress"],
+        plan: |seed| {
+            Plain {
+                workload: Workload::Append,
+                concurrency: 12,
+                rate: 200,
+                windows: &[Window::new(3_000, 3_000, Fault::HungDisk)],
+                time_limit: 10,
+            }
+            .plan(seed)
+        },
+        caught_as: &["stalled-leader", "no-progress"],
     },
 ];
 

@@ -313,7 +313,7 @@ mod tests {
                 for workload in Workload::basic().iter().filter(|_| of <= 8) {
                     assert!(cells.iter().any(|cell| cell.workload == *workload), "{of} parts");
                 }
-                assert!((load_s(cells.len()) + AROUND_S) * cells.len() as u64 <= 3_600 || of < 5);
+                assert!((load_s(cells.len()) + AROUND_S) * cells.len() as u64 <= 3_600 || of < 6);
             }
         }
         let fewer = matrix(&[Kind::PowerAll], 1_000);

@@ -53,8 +53,8 @@ impl Player<'_> {
             let healthy = checks::after_healing(self.world, self.loads).await;
             healthy.with_context(|| format!("after {turn}"))?;
         }
-let number = plan.schedule.turns().len();
-self.timeline.add(&Mark::Turn { at: self.world.recorder.moment(), number })?;
+        let number = plan.schedule.turns().len();
+        self.timeline.add(&Mark::Turn { at: self.world.recorder.moment(), number })?;
         sleep_until(start + Duration::from_secs(plan.time_limit)).await;
         self.loads.until_served(self.world).await
     }
@@ -124,8 +124,8 @@ self.timeline.add(&Mark::Turn { at: self.world.recorder.moment(), number })?;
             phase,
             trace: Trace::default(),
         };
-let is_source = place.site == self.world.source();
-self.timeline.add(&Mark::Aim { turn, site: place.site, is_source })?;
+        let is_source = place.site == self.world.source();
+        self.timeline.add(&Mark::Aim { turn, site: place.site, is_source })?;
         phase.send_replace(Phase::Injecting);
         let effect = fault.inject(&mut strike).await.with_context(|| format!("during {fault}"))?;
         self.world.machines().iter().for_each(|machine| machine.set_impaired(false));

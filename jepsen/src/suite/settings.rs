@@ -15,6 +15,7 @@ use crate::{
         needs::Need,
         programs::{Planted, Programs},
         rack::{Between, Rack},
+        topology::Topology,
     },
 };
 
@@ -40,6 +41,16 @@ pub(super) fn rack(options: &Options, plan: &Plan) -> Result<Arc<Rack>> {
     let mutant = plan.mutant.as_deref().map(mutants::known).transpose()?;
     let planted = mutant.map(|mutant| Planted { program: mutant.program, name: mutant.name });
     Rack::new(between, Programs { planted }, needs)
+}
+
+/// The topology of a plan, with the settings that its faults need.
+pub(super) fn topology(plan: &Plan) -> Topology {
+    let mut topology = plan.topology.clone();
+    if plan.schedule.kinds().contains(&Kind::RottenByte) {
+        // Otherwise a read would not reach the damaged file.
+        topology.set.insert(0, "reads.cache_mb=0".to_owned());
+    }
+    topology
 }
 
 pub(super) fn hazards(plan: &Plan) -> Hazards {

@@ -7,7 +7,7 @@ use std::{
 
 use anyhow::Result;
 
-use super::store;
+use super::{store, swarm::PAGE as GRID};
 use crate::report::{STYLE, escape};
 
 /// A stored run, as a row of the list.
@@ -92,6 +92,10 @@ pub fn page(runs: &[Summary], files: &str, zip: Option<&str>) -> String {
     let mut add = |text: std::fmt::Arguments<'_>| {
         out.write_fmt(text).expect("a String takes everything");
     };
+    let store = runs.first().and_then(|run| run.dir.parent()?.parent());
+    if store.is_some_and(|store| store.join(GRID).is_file()) {
+        add(format_args!("<p><a href=\"{files}{GRID}\">Features by faults</a></p>\n"));
+    }
     add(format_args!(
         "<table class=\"runs\"><tr><th>verdict</th><th>run</th><th>time (UTC)</th><th>seed</th>\
          <th>records</th><th>found</th><th>files</th></tr>\n"
@@ -110,6 +114,7 @@ pub fn page(runs: &[Summary], files: &str, zip: Option<&str>) -> String {
             ("history.txt", "history"),
             ("history.edn", "edn"),
             ("schedule.json", "schedule"),
+            ("plan.json", "plan"),
         ] {
             links += &link(file, name);
         }

@@ -31,6 +31,7 @@ use anyhow::{Context as _, Result};
 use parking_lot::Mutex;
 use quorate_jepsen_core::{ids::Node, seed::Seed};
 
+pub use self::start::CROWDED_MACHINE;
 use self::{
     cluster::{Cluster, Settings},
     machine::Machine,

@@ -22,6 +22,14 @@ const SHARED_MACHINE: [&str; 9] = [
     "placement.max_disk_percent=100",
 ];
 
+/// The times for many nodes on one machine, where the answer to a heartbeat is often late.
+pub const CROWDED_MACHINE: [&str; 4] = [
+    "raft.heartbeat_ms=250",
+    "raft.election_min_ms=750",
+    "raft.election_max_ms=1250",
+    "raft.threads=2",
+];
+
 impl World {
     /// The settings for a site of three nodes with this many groups.
     #[must_use]
@@ -29,6 +37,9 @@ impl World {
         let mut set = Vec::new();
         if !self.topology.is_plain() || self.rack.provides(Need::SmallDisks) {
             set.extend(SHARED_MACHINE.map(String::from));
+        }
+        if self.topology.placement || self.topology.sites > 1 {
+            set.extend(CROWDED_MACHINE.map(String::from));
         }
         set.extend(self.topology.set.iter().cloned());
         Settings { install: self.topology.install, groups, set, ..Settings::default() }

@@ -25,7 +25,12 @@ pub(super) struct Ended {
 }
 
 /// Stores the run under `name`, next to a file with the output.
-pub(super) async fn run(plan: &Plan, store: &Path, name: &str, backend: Option<Backend>) -> Result<Ended> {
+pub(super) async fn run(
+    plan: &Plan,
+    store: &Path,
+    name: &str,
+    backend: Option<Backend>,
+) -> Result<Ended> {
     let dir = store.join(name);
     std::fs::create_dir_all(&dir).with_context(|| format!("creating {}", dir.display()))?;
     std::fs::write(dir.join(plan::FILE), serde_json::to_string_pretty(plan)?)?;
@@ -39,7 +44,9 @@ pub(super) async fn run(plan: &Plan, store: &Path, name: &str, backend: Option<B
         Ok(status) => status?,
         Err(_) => process.kill()?,
     };
-    let code = status.code().filter(|code| (0..=2).contains(code)).map_or(BROKEN, |code| code as u8);
-    let run = if code == BROKEN { None } else { Stored::read(&dir.join("latest").canonicalize()?)? };
+    let code =
+        status.code().filter(|code| (0..=2).contains(code)).map_or(BROKEN, |code| code as u8);
+    let run =
+        if code == BROKEN { None } else { Stored::read(&dir.join("latest").canonicalize()?)? };
     Ok(Ended { code, run, last_line: process.last_lines(1) })
 }

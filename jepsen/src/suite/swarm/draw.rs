@@ -14,6 +14,7 @@ use crate::{
     },
     workload::kinds::{Clients, Workload},
     world::{
+        CROWDED_MACHINE,
         needs::Need,
         topology::{Install, Service, Topology},
     },
@@ -72,6 +73,7 @@ fn empty_plan(number: u64, seed: &mut Seed) -> Plan {
         placement,
         sites: 1 + u8::from(services.contains(&Service::Mirror)),
         services,
+        set: CROWDED_MACHINE.map(String::from).into(),
         ..Topology::default()
     };
     let possible = WORKLOADS.into_iter().filter(|workload| are_met(workload.needs(), &topology));
@@ -80,7 +82,14 @@ fn empty_plan(number: u64, seed: &mut Seed) -> Plan {
         workloads.push(Workload::Mixed);
     }
     let clients = Clients::of(&workloads, RATE);
-    Plan { topology, clients, schedule: Schedule::default(), time_limit: 15, seed: number, mutant: None }
+    Plan {
+        topology,
+        clients,
+        schedule: Schedule::default(),
+        time_limit: 15,
+        seed: number,
+        mutant: None,
+    }
 }
 
 fn are_met(needs: &[Need], topology: &Topology) -> bool {
@@ -95,7 +104,8 @@ fn fill(mut plan: Plan, wanted: &BTreeSet<Pair>, seed: &mut Seed) -> Drawn {
     let mut choices = Vec::new();
     for kind in Kind::possible_in(&plan.topology) {
         if wanted.iter().any(|pair| pair.fault == kind) {
-            choices.extend(operations.iter().map(|operation| choice(&plan, *operation, kind, seed)));
+            choices
+                .extend(operations.iter().map(|operation| choice(&plan, *operation, kind, seed)));
         }
     }
     choices.iter_mut().for_each(|choice| choice.pairs.retain(|pair| wanted.contains(pair)));

@@ -39,7 +39,8 @@ pub(super) fn open_operations() -> impl Iterator<Item = Operation> {
 
 impl Feature {
     pub(super) fn all() -> Vec<Self> {
-        let mut all = vec![Self::Install(Install::Files), Self::Install(Install::Secured), Self::Placement];
+        let mut all =
+            vec![Self::Install(Install::Files), Self::Install(Install::Secured), Self::Placement];
         all.extend(SERVICES.map(Self::Service));
         all.extend(WORKLOADS.map(Self::Workload));
         all.extend(open_operations().map(Self::Operation));
@@ -63,7 +64,8 @@ impl Feature {
 
     /// Why no plan can have both this feature and the fault.
     pub(super) fn excludes(self, fault: Kind) -> Option<&'static str> {
-        let lacks_tls = self == Self::Install(Install::Files) && fault.needs().contains(&Need::Secured);
+        let lacks_tls =
+            self == Self::Install(Install::Files) && fault.needs().contains(&Need::Secured);
         lacks_tls.then_some("the fault needs TLS and principals")
     }
 }
@@ -86,7 +88,9 @@ pub(super) fn pairs(plan: &Plan, turn: Turn<'_>, struck: Struck) -> Vec<Pair> {
         Feature::Placement => plan.topology.placement && struck.first_site,
         // A fault of one service says nothing about the others.
         Feature::Service(own) if service.is_some() => service == Some(own),
-        Feature::Service(Service::Archiver) => plan.topology.has(Service::Archiver) && struck.first_site,
+        Feature::Service(Service::Archiver) => {
+            plan.topology.has(Service::Archiver) && struck.first_site
+        }
         Feature::Service(own) => plan.topology.has(own) && struck.source,
         Feature::Workload(own) => {
             plan.clients.sdk.is_none() && plan.clients.workload.contains(&own) && struck.source

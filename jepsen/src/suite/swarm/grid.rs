@@ -50,9 +50,18 @@ impl Grid {
         let mut cells = BTreeMap::new();
         for feature in Feature::all() {
             for fault in Kind::ALL.iter().copied() {
-                let reason = feature.excludes(fault).map(String::from).or(lacking.get(&fault).cloned());
+                let reason =
+                    feature.excludes(fault).map(String::from).or(lacking.get(&fault).cloned());
                 let state = if reason.is_some() { State::Impossible } else { State::NeverRun };
-                let cell = Cell { feature: feature.name(), fault, state, turns: 0, run: None, reason, build: String::new() };
+                let cell = Cell {
+                    feature: feature.name(),
+                    fault,
+                    state,
+                    turns: 0,
+                    run: None,
+                    reason,
+                    build: String::new(),
+                };
                 cells.insert(feature.with(fault), cell);
             }
         }

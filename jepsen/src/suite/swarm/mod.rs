@@ -33,9 +33,16 @@ use super::{
     doctor,
     exit::{BAD_ARGUMENTS, worse},
     mutants::Output,
-options::Backend, repeat_command::quoted,
+    options::Backend,
+    repeat_command::quoted,
 };
-use crate::{nemesis::fault::Kind, plan::{self, Plan}, run::chosen_seed, say::say, world::programs};
+use crate::{
+    nemesis::fault::Kind,
+    plan::{self, Plan},
+    run::chosen_seed,
+    say::say,
+    world::programs,
+};
 
 /// A pair that this many plans have failed to cover is not preferred any more.
 const ATTEMPTS: usize = 4;
@@ -80,15 +87,21 @@ impl Swarm {
             return Ok(BAD_ARGUMENTS);
         }
         if let Some(dir) = &self.reduce {
-            let run = Stored::read(dir)?.with_context(|| format!("{} has no run with a plan and results", dir.display()))?;
-            ensure!(!run.symptoms().is_empty(), "this run has not failed, so there is nothing to reduce");
+            let run = Stored::read(dir)?
+                .with_context(|| format!("{} has no run with a plan and results", dir.display()))?;
+            ensure!(
+                !run.symptoms().is_empty(),
+                "this run has not failed, so there is nothing to reduce"
+            );
             return self.reduce(&run).await.map(|()| 0);
         }
         let lacking = self.lacking()?;
         let mut code = self.explore(&lacking).await?;
         let grid = self.grid(&lacking)?;
         match self.output {
-            Output::Table => say(&format!("\n{}{}\n", grid.text(), self.store.join(PAGE).display())),
+            Output::Table => {
+                say(&format!("\n{}{}\n", grid.text(), self.store.join(PAGE).display()))
+            }
             Output::Json => {
                 let cells: Vec<_> = grid.cells.values().collect();
                 say(&(serde_json::to_string_pretty(&cells)? + "\n"));
@@ -133,7 +146,9 @@ impl Swarm {
         loop {
             let grid = self.grid(lacking)?;
             eprintln!("{:>5} s  {}", began.elapsed().as_secs(), grid.totals());
-            while running.len() < self.parallel.into() && began.elapsed().as_secs() < self.time_limit {
+            while running.len() < self.parallel.into()
+                && began.elapsed().as_secs() < self.time_limit
+            {
                 let open = grid.open(&build).filter(|pair| attempts.get(pair) < Some(&ATTEMPTS));
                 let mut wanted = &open.cloned().collect::<BTreeSet<_>>() - &in_flight;
                 if wanted.is_empty() && !self.until_covered {
@@ -182,7 +197,8 @@ impl Swarm {
                 return Ok(Attempt::OutOfTime);
             }
             eprintln!("plan {seed}: looking for {symptom} in: {plan}");
-            let ended = child::run(plan, &self.store, &format!("reduced-{seed}"), self.backend).await?;
+            let ended =
+                child::run(plan, &self.store, &format!("reduced-{seed}"), self.backend).await?;
             let Some(smaller) = ended.run.filter(|run| run.symptoms().contains(&symptom)) else {
                 return Ok(Attempt::Passes);
             };
@@ -194,7 +210,10 @@ impl Swarm {
         };
         let reduced = reduce::reduce(run.plan.clone(), run.failed_turn(), attempt).await?;
         eprintln!("plan {seed}: the smallest that was seen to fail is: {reduced}");
-        eprintln!("  jepsen/run.sh test --plan {}", quoted(&last_failed.join(plan::FILE).to_string_lossy()));
+        eprintln!(
+            "  jepsen/run.sh test --plan {}",
+            quoted(&last_failed.join(plan::FILE).to_string_lossy())
+        );
         Ok(())
     }
 }

@@ -26,7 +26,8 @@ pub(super) async fn reduce(
     suspect: Option<usize>,
     mut attempt: impl AsyncFnMut(&Plan) -> Result<Attempt>,
 ) -> Result<Plan> {
-    let mut first: Vec<_> = suspect.iter().flat_map(|turn| [*turn..turn + 1, 0..turn + 1]).collect();
+    let mut first: Vec<_> =
+        suspect.iter().flat_map(|turn| [*turn..turn + 1, 0..turn + 1]).collect();
     let mut tried = vec![plan.clone()];
     'smaller: loop {
         let kept = first.drain(..).map(|range| with_turns(&plan, |turn| range.contains(&turn)));
@@ -128,7 +129,10 @@ mod tests {
             Ok(if fails { Attempt::Fails } else { Attempt::Passes })
         };
         let reduced = reduce(large(), Some(5), attempt).await.unwrap();
-        assert_eq!((reduced.schedule.kinds(), reduced.schedule.turns().len()), (needed.to_vec(), 2));
+        assert_eq!(
+            (reduced.schedule.kinds(), reduced.schedule.turns().len()),
+            (needed.to_vec(), 2)
+        );
         let topology = reduced.topology;
         assert_eq!((topology.install, topology.sites, topology.nodes), (Install::Files, 1, 3));
         assert!(topology.placement);

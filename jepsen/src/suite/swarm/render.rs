@@ -37,7 +37,9 @@ impl State {
 impl Grid {
     /// The number of cells in each state, with its sign.
     pub(super) fn totals(&self) -> String {
-        STATES.map(|state| format!("{} {} ({})", self.count(state), state.name(), state.sign())).join(", ")
+        STATES
+            .map(|state| format!("{} {} ({})", self.count(state), state.name(), state.sign()))
+            .join(", ")
     }
 
     /// Each feature's name stands at the top of its column, as a staircase.
@@ -49,7 +51,8 @@ impl Grid {
             text += &format!("{:width$}  {}{}\n", "", "|  ".repeat(column), feature.name());
         }
         for fault in Kind::ALL {
-            let signs = features.iter().map(|feature| self.cells[&feature.with(*fault)].state.sign());
+            let signs =
+                features.iter().map(|feature| self.cells[&feature.with(*fault)].state.sign());
             text += &format!("{:width$}  {}\n", fault.name(), signs.collect::<Vec<_>>().join("  "));
         }
         text += &format!("\n{}\n", self.totals());
@@ -83,7 +86,9 @@ fn cell(cell: &Cell) -> String {
     let detail = cell.reason.clone().unwrap_or_else(|| format!("{} turns", cell.turns));
     let sign = cell.state.sign();
     let content = match &cell.run {
-        Some(run) => format!("<a href=\"./{}/index.html\">{sign}</a>", escape(&run.to_string_lossy())),
+        Some(run) => {
+            format!("<a href=\"./{}/index.html\">{sign}</a>", escape(&run.to_string_lossy()))
+        }
         None => sign.to_owned(),
     };
     format!("<td class=\"{state}\" title=\"{state}: {}\">{content}</td>", escape(&detail))

@@ -110,7 +110,8 @@ impl Stored {
         }
         let mut judged = Vec::new();
         for (number, turn) in self.plan.schedule.turns().into_iter().enumerate() {
-            let fault = timeline::faults(&self.marks).find(|fault| self.turn_at(fault.from) == Some(number));
+            let fault = timeline::faults(&self.marks)
+                .find(|fault| self.turn_at(fault.from) == Some(number));
             let had_effect = fault.is_some_and(|fault| fault.count > 0);
             let is_invalid = failed_turn == Some(number) || (suspects_all && had_effect);
             let is_valid = had_effect
@@ -157,8 +158,17 @@ mod tests {
             marks.push(Mark::Turn { at, number });
             marks.push(Mark::Aim { turn: number, site: 0, is_source: true });
             marks.push(Mark::Fault(FaultMark {
-                kind: fault.kind(), what: String::new(), from: at, to: at, hit: Vec::new(), hit_leader: true,
-                healing: None, apart: Vec::new(), group: None, count: u64::from(number != 1), effect: String::new(),
+                kind: fault.kind(),
+                what: String::new(),
+                from: at,
+                to: at,
+                hit: Vec::new(),
+                hit_leader: true,
+                healing: None,
+                apart: Vec::new(),
+                group: None,
+                count: u64::from(number != 1),
+                effect: String::new(),
             }));
         }
         marks.push(Mark::Turn { at: Moment(30), number: 3 });
