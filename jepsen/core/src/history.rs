@@ -13,6 +13,7 @@ use serde::{Deserialize, Serialize};
 use crate::{
     ids::{Moment, OpId, Process},
     op::{Answer, Asked, Call, Claim, Identity, Op, ReplicaDigest, ReplicaLog, VoterLog},
+    restore::{Receipt, Restore},
     table::Mismatch,
     work::Limits,
 };
@@ -54,6 +55,10 @@ pub enum Event {
     VoterLog(VoterLog),
     /// Why an append with key conditions was refused.
     Mismatch(Mismatch),
+    /// What was stored with an append.
+    Receipt(Receipt),
+    /// The logs were restored into a new site.
+    Restore(Restore),
     /// A log's retention limits. Without such a line, only trims remove any.
     Limits(Limits),
     /// How far the nodes' clocks may run wrong; not at all if there is no such line.
@@ -97,6 +102,10 @@ pub struct History {
     pub voter_logs: Vec<VoterLog>,
     /// Why appends with key conditions were refused.
     pub mismatches: Vec<Mismatch>,
+    /// What was stored with appends.
+    pub receipts: Vec<Receipt>,
+    /// The restores into new sites.
+    pub restores: Vec<Restore>,
     /// The retention limits of logs.
     pub limits: Vec<Limits>,
     /// How far the nodes' clocks may have run wrong, in millionths.
@@ -158,6 +167,8 @@ impl History {
                 Event::Claim(claim) => history.claims.push(claim),
                 Event::VoterLog(log) => history.voter_logs.push(log),
                 Event::Mismatch(mismatch) => history.mismatches.push(mismatch),
+                Event::Receipt(receipt) => history.receipts.push(receipt),
+                Event::Restore(restore) => history.restores.push(restore),
                 Event::Limits(limits) => history.limits.push(limits),
                 Event::Clocks { error_ppm } => history.clock_error_ppm = error_ppm,
                 Event::Fault { at, what } => history.faults.push((at, what)),
@@ -214,6 +225,8 @@ impl History {
         events.extend(self.claims.iter().cloned().map(Event::Claim));
         events.extend(self.voter_logs.iter().cloned().map(Event::VoterLog));
         events.extend(self.mismatches.iter().cloned().map(Event::Mismatch));
+        events.extend(self.receipts.iter().copied().map(Event::Receipt));
+        events.extend(self.restores.iter().copied().map(Event::Restore));
         events.extend(self.limits.iter().cloned().map(Event::Limits));
         if self.clock_error_ppm > 0 {
             events.push(Event::Clocks { error_ppm: self.clock_error_ppm });

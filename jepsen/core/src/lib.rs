@@ -8,6 +8,7 @@
 //! - [`op`]: a call, its answer, and the three kinds of outcome (done, refused, unknown).
 //! - [`work`]: claims and acknowledgements of workers, and the limits of logs with retention.
 //! - [`table`]: keys and conditions of appends, and the rows that clients saw.
+//! - [`restore`]: what a restored site has to keep, and what it may lack.
 //! - [`history`]: events as JSON lines, and their pairing into operations.
 //! - [`payload`]: record payloads that identify themselves, so that a reader notices damage.
 //! - [`check`]: the checkers, one property per file, and the verdict.
@@ -31,6 +32,7 @@ mod named;
 pub mod op;
 pub mod payload;
 pub mod plan;
+pub mod restore;
 pub mod seed;
 pub mod table;
 pub mod work;

@@ -6,6 +6,7 @@
 //! - `alarms`: if clients fail for long, an alarm says why, and after healing the alarms clear.
 
 mod alarms;
+pub mod archive;
 mod outage;
 mod progress;
 mod readable;
@@ -13,7 +14,12 @@ pub mod watch;
 
 use anyhow::{Result, ensure};
 
-use crate::{finding::Finding, readback, workload::loads::Loads, world::World};
+use crate::{
+    finding::Finding,
+    readback,
+    workload::loads::Loads,
+    world::{World, cluster::Cluster},
+};
 
 /// Checks what must hold before the first fault or operation, and soon after each.
 pub async fn after_healing(world: &World, loads: &Loads) -> Result<()> {
@@ -22,6 +28,7 @@ pub async fn after_healing(world: &World, loads: &Loads) -> Result<()> {
     }
     world.other_machines().iter().try_for_each(|machine| machine.check_alive())?;
     loads.until_served(world).await?;
+    archive::after_healing(world).await?;
     alarms::until_cleared(world).await
 }
 
@@ -32,6 +39,14 @@ pub async fn at_end(world: &World, loads: &Loads) -> Result<()> {
     if !source.is_retired() {
         readback::collect(&source, &world.recorder, &loads.logs).await?;
     }
+    archive::at_end(world).await?;
+    no_panics(world)
+}
+
+/// Checks that a site has recovered from its faults, before an operation retires it.
+pub async fn before_retiring(world: &World, site: &Cluster) -> Result<()> {
+    site.wait_converged().await?;
+    alarms::until_cleared(world).await?;
     no_panics(world)
 }
 

@@ -119,6 +119,10 @@ pub enum Fault {
     HungDisk,
     /// A bit of a stored record is flipped while its node runs. The cluster has to repair it.
     RottenByte { target: Target },
+    /// A bit of an archived record is flipped. The archiver has to replace its chain.
+    ArchiveRot,
+    /// The store refuses the archiver's commits, and the archiver is killed.
+    RefuseCommits,
     /// A service can't call any node.
     Isolate { target: Target, gate: Gate },
     /// The line between a service and the nodes is long and narrow.
@@ -180,6 +184,8 @@ impl Fault {
             Self::ClockJump { target: Target::Service(..), .. } => Kind::ServiceClock,
             Self::Isolate { .. } => Kind::IsolateService,
             Self::SlowLine { .. } => Kind::SlowLine,
+            Self::ArchiveRot => Kind::ArchiveRot,
+            Self::RefuseCommits => Kind::RefuseCommits,
             Self::HungDisk => Kind::HungDisk,
             Self::RottenByte { .. } => Kind::RottenByte,
             Self::Kill { .. } => Kind::Kill,
@@ -241,6 +247,7 @@ impl Kind {
             Self::SlowDisk | Self::StallDisk | Self::HungDisk => &[Need::FaultyDisks],
             Self::DiskFull | Self::SyncError | Self::QuickRestart => &[Need::FaultyDisks],
             Self::BitFlip | Self::BitRot | Self::RottenByte => &[Need::Files],
+            Self::ArchiveRot | Self::RefuseCommits => &[Need::Service(Service::Archiver)],
             Self::PowerAll => &[Need::Power],
             Self::Member => &[Need::Newcomers, Need::Links],
             Self::KillService | Self::PauseService => &[Need::AnyService],
@@ -317,6 +324,10 @@ named! {
         HungDisk = "hung-disk",
         /// Flips a bit of a stored record under a running node, which must repair it.
         RottenByte = "rotten-byte",
+        /// Flips a bit in an archive, which must be reported and replaced by a new full copy.
+        ArchiveRot = "archive-rot",
+        /// Makes the store refuse the commits of an archiver, which is then killed.
+        RefuseCommits = "refuse-commits",
         /// Kills a majority of one group, until an alarm reports that.
         NoMajority = "no-majority",
         /// Kills all nodes in the zone of a leader.

@@ -6,7 +6,7 @@ use anyhow::Result;
 use quorate_jepsen_core::seed::Seed;
 
 use super::{
-    clocks, consensus, disks,
+    archives, clocks, consensus, disks,
     fault::{Fault, Kind},
     links, members, processes, rot,
     rotten_byte::{self, Place},
@@ -87,6 +87,8 @@ impl Fault {
             }
             Kind::Snapshot => Self::Snapshot,
             Kind::Member => members::draw(turn, seed),
+            Kind::ArchiveRot => Self::ArchiveRot,
+            Kind::RefuseCommits => Self::RefuseCommits,
             Kind::HungDisk => Self::HungDisk,
             Kind::RottenByte => Self::RottenByte { target: one },
             Kind::NoMajority => Self::Kill { target: Target::Majority },
@@ -138,6 +140,8 @@ impl Fault {
             Self::PowerAll => disks::lose_power(strike).await,
             Self::SlowDisk { target, stall_ms } => disks::stall(strike, target, stall_ms).await,
             Self::StallDisk { target } => disks::stall(strike, target, u32::MAX).await,
+            Self::ArchiveRot => archives::rot(strike).await,
+            Self::RefuseCommits => archives::refuse_commits(strike).await,
             Self::HungDisk => disks::hang(strike).await,
             Self::QuickRestart { target, stall_ms } => {
                 disks::quick_restart(strike, target, stall_ms).await

@@ -4,6 +4,7 @@
 //! calls their functions. Each function injects its fault, waits, heals it, and returns the effect
 //! that it saw. A [`strike::Strike`] gives it its victims ([`target`]) and its time.
 
+mod archives;
 mod clocks;
 mod consensus;
 mod disks;

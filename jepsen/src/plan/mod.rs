@@ -1,5 +1,6 @@
 //! A run as one value, which is stored as `plan.json`.
 
+mod archive;
 pub mod schedule;
 
 use std::{collections::BTreeSet, fmt, path::Path};
@@ -89,6 +90,7 @@ impl Plan {
         {
             reasons.insert("it needs one to three sites, three nodes, and a group".to_owned());
         }
+        reasons.extend(archive::conflicts(self));
         let needs = self.needs();
         if needs.contains(&Need::Power) && needs.contains(&Need::SmallDisks) {
             reasons.insert("disks that are filled are in memory, and can't lose power".to_owned());

@@ -6,7 +6,10 @@ use clap::{Args, ValueEnum};
 use serde::{Deserialize, Deserializer, Serialize};
 
 use super::{KEEPER, LATE, Mix, PIPE, QUEUE, SPREAD};
-use crate::{sdk::Sdk, world::needs::Need};
+use crate::{
+    sdk::Sdk,
+    world::{needs::Need, topology::Service},
+};
 
 /// The clients of a run.
 #[derive(Clone, Debug, PartialEq, Eq, Args, Serialize, Deserialize)]
@@ -91,6 +94,8 @@ pub enum Workload {
     Copies,
     /// Puts, deletions and compare-and-set on a table, with gets, scans, followers and trims.
     Table,
+    /// Atomic appends, a worker, retention, trims and deletions, which a restore has to reproduce.
+    Archive,
 }
 
 impl Workload {
@@ -103,7 +108,10 @@ impl Workload {
     /// What it needs of the run.
     #[must_use]
     pub fn needs(self) -> &'static [Need] {
-        &[]
+        match self {
+            Self::Archive => &[Need::Service(Service::Archiver)],
+            _ => &[],
+        }
     }
 
     /// The workloads that need nothing but nodes.
@@ -148,6 +156,7 @@ impl Workload {
                 let table_writers = writers.saturating_sub(table_readers).max(2);
                 Mix { table_writers, table_readers, table_followers: 2, max_records: 3, ..none }
             }
+            Self::Archive => return None,
             Self::Trim => Mix { trimmers: writers, ..none },
             Self::CreateDelete => Mix { recreators: writers, ..none },
             Self::Session => Mix { sessions: writers, ..none },

@@ -6,7 +6,11 @@ use anyhow::Result;
 use quorate_jepsen_core::ids::Moment;
 use tokio::sync::Mutex;
 
-use super::{DirectLoad, PARTITIONS, kinds::Clients};
+use super::{
+    DirectLoad, PARTITIONS,
+    archive::ArchiveLoad,
+    kinds::{Clients, Workload},
+};
 use crate::{sdk::Runner, wait::progress, world::World};
 
 /// The size of records if logs must be purged within seconds. Logs are purged in whole files, which
@@ -51,6 +55,8 @@ pub struct Restored {
 pub struct Loads {
     /// The logs to read back from every replica at the end.
     pub logs: Vec<String>,
+    /// Final operations end these clients themselves.
+    pub archive: Mutex<Option<ArchiveLoad>>,
     direct: Mutex<Option<DirectLoad>>,
 }
 
@@ -88,12 +94,17 @@ impl Loads {
                 DirectLoad::start(site.endpoints(), &world.recorder, &world.seed, &mix).await?,
             );
         }
-        Ok(Self { logs, direct: Mutex::new(direct) })
+        let mut archive = None;
+        if clients.workload.contains(&Workload::Archive) {
+            logs.extend(ArchiveLoad::logs());
+            archive = Some(ArchiveLoad::start(world, rate / clients.workload.len() as u64).await?);
+        }
+        Ok(Self { logs, archive: Mutex::new(archive), direct: Mutex::new(direct) })
     }
 
     /// Waits until the clients succeed again, after a fault or an operation.
     pub async fn until_served(&self, world: &World) -> Result<()> {
-        if self.direct.lock().await.is_some() {
+        if self.direct.lock().await.is_some() || self.archive.lock().await.is_some() {
             progress(&world.recorder, 5).await?;
         }
         Ok(())
@@ -113,6 +124,9 @@ impl Loads {
     pub async fn stop(&self, _world: &World) -> Result<()> {
         if let Some(direct) = self.direct.lock().await.take() {
             direct.stop().await?;
+        }
+        if let Some(archive) = self.archive.lock().await.take() {
+            archive.stop().await?;
         }
         Ok(())
     }

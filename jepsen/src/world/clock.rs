@@ -8,7 +8,7 @@
 use std::{
     fs,
     path::{Path, PathBuf},
-    sync::atomic::{AtomicU32, Ordering},
+    sync::atomic::{AtomicBool, AtomicU32, Ordering},
 };
 
 use anyhow::{Context as _, Result, bail};
@@ -27,6 +27,7 @@ pub struct Clock {
     offset: PathBuf,
     /// Percent of the true rate, from the next start on.
     percent: AtomicU32,
+    was_wrong: AtomicBool,
 }
 
 /// Environment variables.
@@ -41,7 +42,7 @@ impl Clock {
         let first = preload::library(dir, preload::CLOCK)?;
         let libraries = format!("{}:{}", first.display(), library()?);
         let offset = dir.join(format!("{name}.clock"));
-        let clock = Self { libraries, offset, percent: 100.into() };
+        let clock = Self { libraries, offset, percent: 100.into(), was_wrong: false.into() };
         clock.set(0)?;
         Ok(clock)
     }
@@ -51,6 +52,7 @@ impl Clock {
     /// # Errors
     /// The file can't be written.
     pub fn set(&self, seconds: i64) -> Result<()> {
+        self.was_wrong.fetch_or(seconds != 0, Ordering::Relaxed);
         // A rename, so that the node never reads an incomplete file.
         let new = self.offset.with_extension("new");
         fs::write(&new, format!("{seconds:+}\n"))?;
@@ -60,6 +62,13 @@ impl Clock {
     /// Makes all clocks run at this rate from the next start on.
     pub fn run_at(&self, percent: u32) {
         self.percent.store(percent, Ordering::Relaxed);
+        self.was_wrong.fetch_or(percent != 100, Ordering::Relaxed);
+    }
+
+    /// Whether it was ever set wrong, or made to run fast.
+    #[must_use]
+    pub fn was_wrong(&self) -> bool {
+        self.was_wrong.load(Ordering::Relaxed)
     }
 
     /// The variables that the node needs in its environment.

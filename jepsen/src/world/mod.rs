@@ -4,11 +4,13 @@
 //! - [`rack`], [`machine`]: machines, each with a [`disk`], a [`clock`] and one of the [`programs`].
 //! - [`network`]: links between machines that can be cut, each direction separately.
 //! - [`cluster`]: the nodes of one site, and its operator's [`commands`].
+//! - [`archive`]: the archivers, and their stores.
 //! - [`node_api`], [`endpoints`]: how the runner and the clients reach nodes.
 //!
 //! The driver owns the [`World`]. A fault and an operation use it at the same time, so all of its
 //! methods take `&self`.
 
+pub mod archive;
 pub mod clock;
 pub mod cluster;
 pub mod commands;
@@ -55,6 +57,7 @@ pub struct World {
 #[derive(Debug, Default)]
 struct State {
     sites: Vec<Arc<Cluster>>,
+    archives: Vec<Arc<archive::Archive>>,
     source: usize,
     others: Vec<Other>,
     /// How many of those were ever added.
@@ -107,10 +110,13 @@ impl World {
     }
 
     /// Installs one more site, and returns its number. [`Cluster::remove_data`] retires it.
-    pub async fn add_site(&self, settings: Settings) -> Result<usize> {
+    pub async fn add_site(&self, mut settings: Settings) -> Result<usize> {
         let number = {
             let mut state = self.state.lock();
             let number = state.sites.len();
+            settings
+                .set
+                .extend(state.archives.get(number).iter().flat_map(|own| own.store.settings()));
             let name = format!("site{number}");
             let dir = if number == 0 { self.dir.clone() } else { self.dir.join(&name) };
             let site = Cluster::in_rack(self.rack.clone(), dir, settings, self.seed.fork(&name))?;
@@ -176,5 +182,6 @@ impl World {
     pub fn remove_data(&self) {
         self.other_machines().iter().for_each(|machine| machine.scrap());
         self.sites().iter().for_each(|(_, site)| site.remove_data());
+        self.archives().iter().for_each(|archive| archive.store.remove_data());
     }
 }

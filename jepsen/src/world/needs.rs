@@ -13,6 +13,8 @@ pub enum Need {
     Placement,
     /// This service.
     Service(Service),
+    /// Archives in S3.
+    S3,
     /// Any service.
     AnyService,
 
@@ -52,6 +54,9 @@ impl Need {
             Self::Service(Service::Mirror) if topology.sites < 2 => Some("--sites 2".to_owned()),
             Self::Service(service) if !topology.has(service) => {
                 Some(format!("--services {}", service.name()))
+            }
+            Self::S3 if topology.archiving.weed.is_none() => {
+                Some("S3, as in `archive --weed`".to_owned())
             }
             Self::AnyService if topology.running_services().is_empty() => {
                 Some("--services".to_owned())

@@ -48,6 +48,7 @@ impl World {
     /// Installs the sites. `newcomers` can join each of them, and `sections` are for the
     /// configuration files of the first.
     pub async fn start(&self, newcomers: usize, sections: String) -> Result<()> {
+        self.open_archives().await?;
         let topology = &self.topology;
         let first = Settings {
             nodes: topology.nodes as usize,
@@ -66,6 +67,7 @@ impl World {
 
     /// Starts the services of the topology.
     pub async fn start_services(&self) -> Result<()> {
+        self.start_archivers().await?;
         Ok(())
     }
 }

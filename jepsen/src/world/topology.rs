@@ -3,6 +3,8 @@
 use clap::{Args, ValueEnum, value_parser};
 use serde::{Deserialize, Serialize};
 
+use super::archive::Archiving;
+
 /// How the nodes of a site are installed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
@@ -60,6 +62,9 @@ pub struct Topology {
     /// Services, separated by commas.
     #[arg(long, value_enum, value_delimiter = ',')]
     pub services: Vec<Service>,
+    /// How the archiver works, if it runs.
+    #[arg(skip)]
+    pub archiving: Archiving,
     /// A setting for all nodes.
     #[arg(long, value_name = "KEY=VALUE")]
     pub set: Vec<String>,
@@ -80,6 +85,7 @@ impl Default for Topology {
             placement: false,
             sites: 1,
             services: Vec::new(),
+            archiving: Archiving::default(),
             set: Vec::new(),
             small_disks: false,
             spares: 0,
