@@ -8,6 +8,7 @@
 mod alarms;
 pub mod archive;
 mod outage;
+pub mod placement;
 mod progress;
 mod readable;
 pub mod watch;
@@ -25,6 +26,7 @@ use crate::{
 pub async fn after_healing(world: &World, loads: &Loads) -> Result<()> {
     for (_, site) in world.sites() {
         site.wait_converged().await?;
+        placement::until_placed(&site).await?;
     }
     world.other_machines().iter().try_for_each(|machine| machine.check_alive())?;
     loads.until_served(world).await?;

@@ -68,6 +68,12 @@ impl<'a> Context<'a> {
         Seed::new(self.seed.lock().next_u64())
     }
 
+    /// When the fault strikes, if there is one.
+    #[must_use]
+    pub fn cue(&self) -> Option<Cue> {
+        self.cue
+    }
+
     /// Adds a line to the history, and prints it.
     pub fn note(&self, what: impl Into<String>) {
         self.world.recorder.fault(what);

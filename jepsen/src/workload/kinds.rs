@@ -1,6 +1,6 @@
 //! The workloads that a plan can have.
 
-use std::time::Duration;
+use std::{path::PathBuf, time::Duration};
 
 use clap::{Args, ValueEnum};
 use serde::{Deserialize, Deserializer, Serialize};
@@ -22,6 +22,10 @@ pub struct Clients {
     #[arg(long, value_enum, conflicts_with = "workload")]
     #[serde(default)]
     pub sdk: Option<Sdk>,
+    /// For the workload `groups`: a program on any version of the Rust SDK.
+    #[arg(skip)]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub program: Option<PathBuf>,
     /// At most this many operations a second, by all clients together.
     #[arg(long, default_value_t = 500, value_parser = clap::value_parser!(u64).range(1..))]
     pub rate: u64,
@@ -41,7 +45,7 @@ impl Clients {
     /// These workloads, with twelve clients that do `rate` operations a second together.
     #[must_use]
     pub fn of(workloads: &[Workload], rate: u64) -> Self {
-        Self { workload: workloads.to_vec(), sdk: None, rate, concurrency: 12 }
+        Self { workload: workloads.to_vec(), sdk: None, program: None, rate, concurrency: 12 }
     }
 
     /// The clients of all workloads that have a [`Mix`]. They share the rate and the concurrency.
@@ -92,6 +96,8 @@ pub enum Workload {
     Mixed,
     /// Plain appends, and appends that wait for all voters, which are then asked what they have.
     Copies,
+    /// A session in each of 16 groups, and a few clients of most other kinds.
+    Groups,
     /// Puts, deletions and compare-and-set on a table, with gets, scans, followers and trims.
     Table,
     /// Atomic appends, a worker, retention, trims and deletions, which a restore has to reproduce.
@@ -157,6 +163,7 @@ impl Workload {
                 Mix { table_writers, table_readers, table_followers: 2, max_records: 3, ..none }
             }
             Self::Archive => return None,
+            Self::Groups => return Some(super::groups::mix(rate)),
             Self::Trim => Mix { trimmers: writers, ..none },
             Self::CreateDelete => Mix { recreators: writers, ..none },
             Self::Session => Mix { sessions: writers, ..none },

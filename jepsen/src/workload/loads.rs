@@ -9,6 +9,7 @@ use tokio::sync::Mutex;
 use super::{
     DirectLoad, PARTITIONS,
     archive::ArchiveLoad,
+    groups::GroupsLoad,
     kinds::{Clients, Workload},
 };
 use crate::{sdk::Runner, wait::progress, world::World};
@@ -53,6 +54,7 @@ pub struct Restored {
 
 /// The running clients.
 pub struct Loads {
+    groups: Option<GroupsLoad>,
     /// The logs to read back from every replica at the end.
     pub logs: Vec<String>,
     /// Final operations end these clients themselves.
@@ -70,6 +72,7 @@ impl Loads {
     ) -> Result<Self> {
         let mut logs = Vec::new();
         let mut direct = None;
+        let mut groups = None;
         let rate = if hazards.purges { clients.rate.min(RATE_TO_PURGE) } else { clients.rate };
         if let Some(mut mix) = clients.mix(rate) {
             let site = world.site(0);
@@ -90,6 +93,10 @@ impl Loads {
             } else {
                 DirectLoad::logs()
             };
+            if clients.workload.contains(&Workload::Groups) {
+                logs.extend(mix.session_logs.clone());
+                groups = Some(GroupsLoad::new(&site, clients.program.as_deref(), &mut mix));
+            }
             direct = Some(
                 DirectLoad::start(site.endpoints(), &world.recorder, &world.seed, &mix).await?,
             );
@@ -99,13 +106,16 @@ impl Loads {
             logs.extend(ArchiveLoad::logs());
             archive = Some(ArchiveLoad::start(world, rate / clients.workload.len() as u64).await?);
         }
-        Ok(Self { logs, archive: Mutex::new(archive), direct: Mutex::new(direct) })
+        Ok(Self { groups, logs, archive: Mutex::new(archive), direct: Mutex::new(direct) })
     }
 
     /// Waits until the clients succeed again, after a fault or an operation.
     pub async fn until_served(&self, world: &World) -> Result<()> {
         if self.direct.lock().await.is_some() || self.archive.lock().await.is_some() {
             progress(&world.recorder, 5).await?;
+            if let Some(groups) = &self.groups {
+                groups.until_served(&world.recorder).await?;
+            }
         }
         Ok(())
     }
@@ -121,9 +131,12 @@ impl Loads {
     }
 
     /// Stops the clients, and lets workers do what is left. A second call does nothing.
-    pub async fn stop(&self, _world: &World) -> Result<()> {
+    pub async fn stop(&self, world: &World) -> Result<()> {
         if let Some(direct) = self.direct.lock().await.take() {
             direct.stop().await?;
+            if let Some(groups) = &self.groups {
+                groups.check_every_address(&world.site(0)).await?;
+            }
         }
         if let Some(archive) = self.archive.lock().await.take() {
             archive.stop().await?;

@@ -18,6 +18,7 @@
 //! In a run that tests an SDK, producers and readers use that instead. A Kafka client also has a consumer group.
 
 pub mod archive;
+pub mod groups;
 mod kafka;
 pub mod kinds;
 mod limited;

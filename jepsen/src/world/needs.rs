@@ -5,12 +5,19 @@
 
 use super::topology::{Install, Service, Topology};
 
+/// The setting for [`Need::QuickRepairs`].
+pub const QUICK_REPAIRS: &str = "membership.replace_after_s=20";
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Need {
     /// TLS and principals.
     Secured,
     /// Placement, and a node to move a replica to.
     Placement,
+    /// Spare machines, and no placement yet.
+    Spares,
+    /// The replicas of a silent node are rebuilt soon.
+    QuickRepairs,
     /// This service.
     Service(Service),
     /// Archives in S3.
@@ -51,6 +58,12 @@ impl Need {
                 Some("--install secured".to_owned())
             }
             Self::Placement if !can_move => Some("--placement and --nodes 4 or more".to_owned()),
+            Self::Spares if topology.spares == 0 || topology.placement => {
+                Some("the spare machines of `jepsen scale`".to_owned())
+            }
+            Self::QuickRepairs if !topology.set.iter().any(|set| set == QUICK_REPAIRS) => {
+                Some(format!("--set {QUICK_REPAIRS}"))
+            }
             Self::Service(Service::Mirror) if topology.sites < 2 => Some("--sites 2".to_owned()),
             Self::Service(service) if !topology.has(service) => {
                 Some(format!("--services {}", service.name()))

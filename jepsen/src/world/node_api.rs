@@ -9,9 +9,11 @@ use quorate_jepsen_core::{
 };
 use quorate_proto::{
     admin::v1::{
-        AddLearnerRequest, ChangeMembersRequest, DigestAtRequest, DigestAtResponse,
-        MarkDigestRequest, MarkDigestResponse, StatusRequest, StatusResponse,
-        TransferLeaderRequest, TriggerSnapshotRequest, admin_service_client::AdminServiceClient,
+        AddLearnerRequest, ChangeMembersRequest, ChangePlacementRequest, DigestAtRequest,
+        DigestAtResponse, GetPlacementRequest, GetPlacementResponse, MarkDigestRequest,
+        MarkDigestResponse, MoveReplica, StatusRequest, StatusResponse, TransferLeaderRequest,
+        TriggerSnapshotRequest, admin_service_client::AdminServiceClient,
+        change_placement_request::Change,
     },
     v1::{
         Consistency, Level, ReadFrom, ReadHeader, ReadRequest, ReadResponse,
@@ -137,6 +139,18 @@ impl NodeApi {
             if_log_index: Some(if_log_index),
         };
         self.admin().change_members(request).await?;
+        Ok(())
+    }
+
+    /// The replicas and their moves, if the node leads group 0.
+    pub async fn placement(&mut self) -> Result<GetPlacementResponse> {
+        Ok(self.admin().get_placement(GetPlacementRequest {}).await?.into_inner())
+    }
+
+    /// Asks the leader of group 0 to begin a move.
+    pub async fn move_replica(&mut self, request: MoveReplica) -> Result<()> {
+        let change = Some(Change::MoveReplica(request));
+        self.admin().change_placement(ChangePlacementRequest { change }).await?;
         Ok(())
     }
 

@@ -15,9 +15,12 @@ use crate::{
     world::{cluster::Cluster, commands},
 };
 
-/// The longest election with the times for shared machines: the followers' lease, a timeout, a
-/// split vote, and a second for clients to find the leader.
-const ELECTION: &str = "4s";
+/// The longest election, in election timeouts: the followers' lease, a timeout, a split vote, and
+/// one for clients to find the leader.
+const ELECTION: u64 = 4;
+
+/// The election timeout for shared machines. Clusters with a shorter one get the same time.
+const ELECTION_MAX_MS: u64 = 1_000;
 
 /// How long a node is watched that must not become ready.
 pub(super) const WRONGLY_READY: Duration = Duration::from_secs(4);
@@ -121,8 +124,7 @@ impl<'a> Operator<'a> {
             self.until_ready(node).await?;
         }
         if self.site.is_placed() {
-            let settle = async || self.site.run("placement --wait 2m").await;
-            self.insist("waiting for placement", settle).await?;
+            self.site.settle_placement().await?;
         }
         Ok(())
     }
@@ -135,9 +137,12 @@ impl<'a> Operator<'a> {
 
     /// Appends a record in each group. It has to be acknowledged within the time of an election.
     pub(super) async fn try_appends(&self) -> Result<()> {
+        let mut set = self.site.settings.set.iter().rev();
+        let own = set.find_map(|set| set.strip_prefix("raft.election_max_ms=")?.parse().ok());
+        let timeout = &format!("{}ms", ELECTION * ELECTION_MAX_MS.max(own.unwrap_or_default()));
         let logs = (0..self.layout.groups()).filter_map(|group| self.log_in(group, PROBE));
         let appends = logs.map(|log| async move {
-            let mut append = self.cli(&["append", &log, "--create", "--timeout", ELECTION])?;
+            let mut append = self.cli(&["append", &log, "--create", "--timeout", timeout])?;
             append.arg(self.site.own(PROBE));
             commands::run(append).await
         });

@@ -16,6 +16,9 @@ use crate::world::{
 /// The voters of a placed group. Each is in a zone of its own.
 pub const REPLICAS: usize = 3;
 
+/// The exit code of a node that was removed.
+pub const REMOVED: i32 = 78;
+
 const ZONES: [&str; REPLICAS] = ["a", "b", "c"];
 
 /// The settings of a cluster.
@@ -56,11 +59,6 @@ impl Default for Settings {
 }
 
 impl Settings {
-    /// The number of nodes that begin the cluster. With placement, the others join afterwards.
-    pub(super) fn founders(&self) -> usize {
-        if self.placement { REPLICAS } else { self.nodes }
-    }
-
     pub(super) fn url(&self, address: SocketAddr) -> String {
         let scheme = if self.install == Install::Secured { "https" } else { "http" };
         format!("{scheme}://{address}")
@@ -113,8 +111,7 @@ impl Cluster {
 
     fn write_config(&self, node: Node) -> Result<()> {
         // A node that joins a running cluster is also in its own list.
-        let mut listed: Vec<_> =
-            self.numbers.clone().take(self.settings.founders()).map(Node).collect();
+        let mut listed: Vec<_> = self.numbers.clone().take(self.settings.nodes).map(Node).collect();
         if !listed.contains(&node) {
             listed.push(node);
         }

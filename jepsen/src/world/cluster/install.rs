@@ -5,7 +5,7 @@ use std::{fs, process::Command};
 use anyhow::{Context as _, Result, ensure};
 use quorate_jepsen_core::ids::Node;
 
-use super::{Cluster, REPLICAS};
+use super::Cluster;
 use crate::{
     wait::{TIMEOUT, until},
     world::rack::Port,
@@ -34,19 +34,7 @@ impl Cluster {
         until("all nodes have a vote", TIMEOUT, all_vote).await?;
         if self.settings.placement {
             self.enable_placement().await?;
-            for _ in REPLICAS..self.settings.nodes {
-                self.add_node().await?;
-            }
-            self.run("placement --wait 3m").await?;
         }
-        Ok(())
-    }
-
-    /// Enables placement, which moves the logs of group 0 to a new group.
-    pub async fn enable_placement(&self) -> Result<()> {
-        let heir = self.view().await.groups();
-        self.run(&format!("placement enable --replicas {REPLICAS} --wait 1m")).await?;
-        self.state.lock().heir = heir;
         Ok(())
     }
 
@@ -63,6 +51,7 @@ impl Cluster {
             fs::copy(first.dir().join(name), self.own(name))?;
         }
         first.start()?;
+        // One after the other, so that the ids of the nodes are in the order of their machines.
         for node in &nodes[1..] {
             self.join(*node, &printed).await?;
         }
@@ -86,6 +75,7 @@ impl Cluster {
         }
         self.until_ready(node).await?;
         self.joined(node);
+        self.write_profile()?;
         Ok(node)
     }
 

@@ -14,6 +14,7 @@ mod members;
 mod observer;
 mod on_hosts;
 mod operator;
+mod placement;
 mod view;
 mod wait;
 
@@ -35,7 +36,7 @@ use uuid::Uuid;
 
 use self::observer::Observer;
 pub use self::{
-    config::{REPLICAS, Settings},
+    config::{REMOVED, REPLICAS, Settings},
     view::{Leader, View},
 };
 use super::{
@@ -108,13 +109,13 @@ impl Cluster {
         let numbers = rack.reserve(settings.nodes + settings.newcomers)?;
         let url = |number| settings.url(rack.advertised(Node(number), Port::Client));
         let urls = numbers.clone().map(url).collect();
-        let mut endpoints = Endpoints::new(urls, settings.founders()).numbered_from(numbers.start);
+        let mut endpoints = Endpoints::new(urls, settings.nodes).numbered_from(numbers.start);
         if settings.install == Install::Secured {
             endpoints = endpoints.secured(operator::connector(&own));
         }
         let state = Mutex::new(State {
             machines: BTreeMap::new(),
-            members: numbers.clone().take(settings.founders()).map(Node).collect(),
+            members: numbers.clone().take(settings.nodes).map(Node).collect(),
             observers: BTreeMap::new(),
             ids: BTreeMap::new(),
             heir: 0,
@@ -124,7 +125,7 @@ impl Cluster {
         });
         let cluster_id = Uuid::new_v4();
         let cluster = Self { settings, rack, dir, numbers, cluster_id, endpoints, state };
-        for _ in 0..cluster.settings.founders() {
+        for _ in 0..cluster.settings.nodes {
             cluster.add_machine()?;
         }
         cluster.write_profile()?;

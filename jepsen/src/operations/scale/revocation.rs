@@ -1,0 +1,75 @@
+//! A principal loses its permissions (G12), also at the nodes that only relay its reads.
+
+use anyhow::{Context as _, Result};
+use quorate_client::{Client, Consistency, ErrorKind, TailEvent, Tailer};
+
+use super::admin::{Admin, probes};
+use crate::{finding::Finding, nemesis::strike::OWN_LOGS, wait::TIMEOUT};
+
+/// An open tail of one log at one node.
+struct Reader {
+    node: Client,
+    log: String,
+    tail: Tailer,
+    /// The log and the node, for messages.
+    at: String,
+}
+
+pub(super) async fn revoke(admin: &Admin<'_>) -> Result<()> {
+    let site = &admin.site;
+    let name = format!("guest-{}", admin.context.world.recorder.process());
+    admin.run(&format!("access add {name} --allow read,append:{OWN_LOGS}*")).await?;
+    let token = admin.run(&format!("access token {name} --valid 1h")).await?;
+    let guest = Client::builder().endpoints(site.urls()).ca_file(site.own("ca.pem"));
+    let guest = guest.token(token.trim()).build()?;
+    let mut readers = Vec::new();
+    for log in probes() {
+        let last = guest.append(&log, ["before"]).await?.first_offset;
+        for url in site.urls() {
+            let node = guest.pinned_to(&guest.node_at(&url)?);
+            let at = format!("{log} at {url}");
+            let open = async || {
+                node.read(&log).open().await?.collect().await?;
+                let mut tail = node.tail(&log).from_offset(last).open().await?;
+                next_batch(&mut tail).await?;
+                Ok(tail)
+            };
+            let tail = admin.context.until(&at, open).await?;
+            readers.push(Reader { node, log: log.clone(), tail, at });
+        }
+    }
+
+    admin.run(&format!("access revoke {name}")).await?;
+    let root = site.client()?;
+    for log in probes() {
+        refused(&format!("appending to {log}"), guest.append(&log, ["revoked"]).await)?;
+        root.append(&log, ["after"]).await?;
+    }
+    for Reader { node, log, mut tail, at } in readers {
+        let next = tokio::time::timeout(TIMEOUT, next_batch(&mut tail)).await;
+        let what = format!("the open tail of {at}");
+        refused(&what, next.with_context(|| what.clone())?)?;
+        refused(&format!("appending to {at}"), node.append(&log, ["revoked"]).await)?;
+        let read = node.read(&log).consistency(Consistency::eventual());
+        refused(&format!("reading {at}"), read.open().await)?;
+        refused(&format!("tailing {at}"), node.tail(&log).open().await)?;
+    }
+    Ok(())
+}
+
+/// Checks that a call was refused because of its caller.
+fn refused<T>(what: &str, result: quorate_client::Result<T>) -> Result<()> {
+    let what = match result {
+        Err(why) if matches!(why.kind(), ErrorKind::NotAuthenticated | ErrorKind::NotAllowed) => {
+            return Ok(());
+        }
+        Err(why) => return Err(why).context(what.to_owned()),
+        Ok(_) => format!("{what} has succeeded"),
+    };
+    Err(Finding { name: "revocation-ignored", what }.into())
+}
+
+async fn next_batch(tail: &mut Tailer) -> quorate_client::Result<()> {
+    while !matches!(tail.next().await?, TailEvent::Batch(_)) {}
+    Ok(())
+}
