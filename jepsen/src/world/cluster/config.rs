@@ -2,9 +2,9 @@
 
 use std::{net::SocketAddr, path::PathBuf};
 
-use anyhow::{Context as _, Result};
+use anyhow::Result;
 use quorate_jepsen_core::ids::Node;
-use quorate_local::config;
+use quorate_local::{Builder, Membership, config};
 
 use super::Cluster;
 use crate::world::{
@@ -110,18 +110,20 @@ impl Cluster {
     }
 
     fn write_config(&self, node: Node) -> Result<()> {
-        // A node that joins a running cluster is also in its own list.
-        let mut listed: Vec<_> = self.numbers.clone().take(self.settings.nodes).map(Node).collect();
-        if !listed.contains(&node) {
-            listed.push(node);
+        let mut cluster = Builder::new(self.cluster_id, &self.dir);
+        let founders = self.numbers.clone().take(self.settings.nodes).map(Node);
+        let is_founder = founders.clone().any(|founder| founder == node);
+        let membership = if is_founder { Membership::First } else { Membership::LATER };
+        let own = cluster.add(self.addresses(node), membership);
+        own.data_dir = self.data_dir(node);
+        own.config = self.config_path(node);
+        for other in founders.filter(|founder| *founder != node) {
+            cluster.add(self.addresses(other), Membership::First);
         }
-        let listed: Vec<_> = listed.into_iter().map(|node| self.addresses(node)).collect();
         let zone = self.zone(node).map(|zone| format!("zone = '{zone}'\n")).unwrap_or_default();
-        let more = format!("groups = {}\n{zone}\n{}", self.settings.groups, self.settings.sections);
-        let text =
-            self.addresses(node).config(self.cluster_id, &self.data_dir(node), &more, &listed);
-        let path = self.config_path(node);
-        std::fs::write(&path, text).with_context(|| format!("writing {}", path.display()))
+        cluster.settings =
+            format!("groups = {}\n{zone}\n{}", self.settings.groups, self.settings.sections);
+        Ok(cluster.write(0)?)
     }
 
     /// The addresses of a machine, and the id that a configuration file gives its node.

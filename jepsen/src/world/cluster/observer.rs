@@ -8,6 +8,7 @@ use std::{
 
 use anyhow::Result;
 use quorate_jepsen_core::ids::Node;
+use quorate_local::forward::{self, Transparent};
 use tokio::{
     net::{TcpListener, TcpSocket, TcpStream},
     task::JoinSet,
@@ -21,7 +22,7 @@ use crate::world::node_api::{ANSWER, NodeApi};
 #[derive(Debug)]
 pub(super) struct Observer {
     channel: Channel,
-    _detour: JoinSet<io::Result<()>>,
+    _detour: JoinSet<()>,
 }
 
 impl Cluster {
@@ -45,7 +46,8 @@ impl Cluster {
             let listener = std::net::TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?;
             listener.set_nonblocking(true)?;
             let onward = std::mem::replace(&mut address, listener.local_addr()?);
-            detour.spawn(accept(TcpListener::from_std(listener)?, source, onward));
+            let listener = TcpListener::from_std(listener)?;
+            detour.spawn(forward::serve(listener, move |caller, _| carry(caller, source, onward)));
         }
         let endpoint = Endpoint::from_shared(self.settings.url(address))?
             .connect_timeout(Duration::from_secs(2))
@@ -55,20 +57,8 @@ impl Cluster {
     }
 }
 
-async fn accept(listener: TcpListener, source: IpAddr, onward: SocketAddr) -> io::Result<()> {
-    let mut connections = JoinSet::new();
-    loop {
-        // After any error, both ends see their connection closed.
-        while connections.try_join_next().is_some() {}
-        connections.spawn(carry(listener.accept().await?.0, source, onward));
-    }
-}
-
-async fn carry(mut caller: TcpStream, source: IpAddr, onward: SocketAddr) -> io::Result<()> {
+async fn carry(caller: TcpStream, source: IpAddr, onward: SocketAddr) -> io::Result<()> {
     let socket = TcpSocket::new_v4()?;
     socket.bind((source, 0).into())?;
-    let mut node = socket.connect(onward).await?;
-    caller.set_nodelay(true)?;
-    node.set_nodelay(true)?;
-    tokio::io::copy_bidirectional(&mut caller, &mut node).await.map(drop)
+    forward::carry(caller, socket.connect(onward).await?, &Transparent).await
 }
