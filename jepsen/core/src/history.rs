@@ -11,6 +11,7 @@ use std::{
 use serde::{Deserialize, Serialize};
 
 use crate::{
+    handover::{Abandoned, Handover},
     ids::{Moment, OpId, Process},
     op::{Answer, Asked, Call, Claim, Identity, Op, ReplicaDigest, ReplicaLog, VoterLog},
     restore::{Receipt, Restore},
@@ -72,6 +73,10 @@ pub enum Event {
         /// What, for people.
         what: String,
     },
+    /// The clients have moved to another site.
+    Handover(Handover),
+    /// What the old site had after a forced promotion.
+    Abandoned(Abandoned),
     /// What one replica serves of one log after the run.
     Replica(ReplicaLog),
     /// One replica's digest at a log index.
@@ -112,6 +117,10 @@ pub struct History {
     pub clock_error_ppm: u64,
     /// Faults, in words.
     pub faults: Vec<(Moment, String)>,
+    /// The changes of the site that accepts appends, by time.
+    pub handovers: Vec<Handover>,
+    /// What the old site had after each forced promotion.
+    pub abandoned: Vec<Abandoned>,
     /// The replicas' final logs.
     pub replicas: Vec<ReplicaLog>,
     /// The replicas' final digests.
@@ -172,6 +181,8 @@ impl History {
                 Event::Limits(limits) => history.limits.push(limits),
                 Event::Clocks { error_ppm } => history.clock_error_ppm = error_ppm,
                 Event::Fault { at, what } => history.faults.push((at, what)),
+                Event::Handover(handover) => history.handovers.push(handover),
+                Event::Abandoned(site) => history.abandoned.push(site),
                 Event::Replica(replica) => history.replicas.push(replica),
                 Event::Digest(digest) => history.digests.push(digest),
                 Event::Expect { replicas } => history.expected_replicas = replicas,
@@ -183,6 +194,7 @@ impl History {
         }
         history.ops = ops.into_values().collect();
         history.ops.sort_by_key(|op| (op.invoked, op.id));
+        history.handovers.sort_by_key(|handover| handover.at);
         Ok(history)
     }
 
@@ -233,6 +245,8 @@ impl History {
         }
         let faults = self.faults.iter().cloned();
         events.extend(faults.map(|(at, what)| Event::Fault { at, what }));
+        events.extend(self.handovers.iter().cloned().map(Event::Handover));
+        events.extend(self.abandoned.iter().cloned().map(Event::Abandoned));
         events.push(Event::Expect { replicas: self.expected_replicas });
         events.extend(self.replicas.iter().cloned().map(Event::Replica));
         events.extend(self.digests.iter().cloned().map(Event::Digest));

@@ -10,6 +10,7 @@
 //! - [`table`]: keys and conditions of appends, and the rows that clients saw.
 //! - [`restore`]: what a restored site has to keep, and what it may lack.
 //! - [`history`]: events as JSON lines, and their pairing into operations.
+//! - [`handover`]: switches and promotions between sites, and what they may lose.
 //! - [`payload`]: record payloads that identify themselves, so that a reader notices damage.
 //! - [`check`]: the checkers, one property per file, and the verdict.
 //! - [`seed`]: the one source of randomness; [`plan`]: fault rounds drawn from a seed.
@@ -26,6 +27,7 @@
 
 pub mod check;
 pub mod edn;
+pub mod handover;
 pub mod history;
 pub mod ids;
 mod named;

@@ -240,6 +240,22 @@ impl Answer {
             Self::AppliedUnplaced { .. } | Self::Unknown { .. } => None,
         }
     }
+
+    pub(crate) fn stamp_mut(&mut self) -> Option<&mut Stamp> {
+        match self {
+            Self::Appended { stamp, .. }
+            | Self::Created { stamp, .. }
+            | Self::Deleted { stamp }
+            | Self::Fenced { stamp, .. }
+            | Self::Trimmed { stamp, .. }
+            | Self::Read { stamp, .. }
+            | Self::Rows { stamp, .. }
+            | Self::Acknowledged { stamp, .. }
+            | Self::Refused { stamp, .. } => stamp.as_mut(),
+            Self::Claimed(grant) => grant.stamp.as_mut(),
+            Self::AppliedUnplaced { .. } | Self::Unknown { .. } => None,
+        }
+    }
 }
 
 /// Separates the id and the epoch of a producer whose sequences count records, as Kafka's do.

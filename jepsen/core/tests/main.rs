@@ -6,4 +6,5 @@ mod common;
 mod damage;
 mod edn;
 mod golden;
+mod handover;
 mod large;

@@ -11,6 +11,7 @@ mod outage;
 pub mod placement;
 mod progress;
 mod readable;
+pub mod sites;
 pub mod watch;
 
 use anyhow::{Result, ensure};
@@ -30,6 +31,7 @@ pub async fn after_healing(world: &World, loads: &Loads) -> Result<()> {
     }
     world.other_machines().iter().try_for_each(|machine| machine.check_alive())?;
     loads.until_served(world).await?;
+    sites::until_copied(world).await?;
     archive::after_healing(world).await?;
     alarms::until_cleared(world).await
 }
@@ -41,6 +43,7 @@ pub async fn at_end(world: &World, loads: &Loads) -> Result<()> {
     if !source.is_retired() {
         readback::collect(&source, &world.recorder, &loads.logs).await?;
     }
+    sites::compare(world).await?;
     archive::at_end(world).await?;
     no_panics(world)
 }

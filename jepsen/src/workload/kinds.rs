@@ -102,6 +102,8 @@ pub enum Workload {
     Table,
     /// Atomic appends, a worker, retention, trims and deletions, which a restore has to reproduce.
     Archive,
+    /// Producers and a worker that retry across sites, and readers at every node of every site.
+    Sites,
 }
 
 impl Workload {
@@ -116,6 +118,7 @@ impl Workload {
     pub fn needs(self) -> &'static [Need] {
         match self {
             Self::Archive => &[Need::Service(Service::Archiver)],
+            Self::Sites => &[Need::Service(Service::Mirror)],
             _ => &[],
         }
     }
@@ -145,6 +148,7 @@ impl Workload {
         };
         let pause = Duration::from_micros(concurrency as u64 * 1_000_000 / rate.max(1));
         let mix = match self {
+            Self::Sites => return None,
             Self::Append => Mix { plain: writers, expect_one_in: 0, ..none },
             Self::Idempotent => Mix { producers: writers, ..none },
             Self::ExpectedOffset => Mix { plain: writers, expect_one_in: 1, ..none },

@@ -20,10 +20,10 @@ use crate::{
 };
 
 /// A worker of a log that trims records whether it has seen them or not.
-pub const LATE: Job = Job { log: "limited", cursor: "late", shared: false, output: None };
+pub const LATE: Job = Job { log: "work/limited", cursor: "late", shared: false, output: None };
 
 /// A worker whose cursor keeps the records that it has not seen yet.
-pub const KEEPER: Job = Job { log: "held", cursor: "keeper", shared: false, output: None };
+pub const KEEPER: Job = Job { log: "work/held", cursor: "keeper", shared: false, output: None };
 
 /// This many of the newest records stay.
 const KEPT: u64 = 50;

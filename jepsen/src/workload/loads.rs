@@ -1,16 +1,21 @@
 //! All clients of a run. They write one history.
 
-use std::{sync::Arc, time::Duration};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use anyhow::Result;
-use quorate_jepsen_core::ids::Moment;
-use tokio::sync::Mutex;
+use quorate_jepsen_core::{
+    handover::{self, Fork, Loss},
+    history::Event,
+    ids::Moment,
+};
+use tokio::sync::{MappedMutexGuard, Mutex, MutexGuard};
 
 use super::{
     DirectLoad, PARTITIONS,
     archive::ArchiveLoad,
     groups::GroupsLoad,
     kinds::{Clients, Workload},
+    sites::{self, SitesLoad},
 };
 use crate::{sdk::Runner, wait::progress, world::World};
 
@@ -60,6 +65,7 @@ pub struct Loads {
     /// Final operations end these clients themselves.
     pub archive: Mutex<Option<ArchiveLoad>>,
     direct: Mutex<Option<DirectLoad>>,
+    sites: Mutex<Option<SitesLoad>>,
 }
 
 impl Loads {
@@ -106,7 +112,23 @@ impl Loads {
             logs.extend(ArchiveLoad::logs());
             archive = Some(ArchiveLoad::start(world, rate / clients.workload.len() as u64).await?);
         }
-        Ok(Self { groups, logs, archive: Mutex::new(archive), direct: Mutex::new(direct) })
+        let mut sites = None;
+        if clients.workload.contains(&Workload::Sites) {
+            logs.extend(sites::LOGS.map(String::from));
+            sites = Some(SitesLoad::start(world, rate).await?);
+        }
+        Ok(Self {
+            groups,
+            logs,
+            archive: Mutex::new(archive),
+            direct: Mutex::new(direct),
+            sites: Mutex::new(sites),
+        })
+    }
+
+    /// The clients that use all sites, if they run.
+    pub async fn sites(&self) -> Option<MappedMutexGuard<'_, SitesLoad>> {
+        MutexGuard::try_map(self.sites.lock().await, Option::as_mut).ok()
     }
 
     /// Waits until the clients succeed again, after a fault or an operation.
@@ -117,11 +139,52 @@ impl Loads {
                 groups.until_served(&world.recorder).await?;
             }
         }
+        if let Some(mut sites) = self.sites().await {
+            sites.until_served(world).await?;
+        }
         Ok(())
     }
 
-    /// Moves the clients to the site that accepts appends now.
-    pub async fn hand_over(&self, _world: &World, _handover: Handover) -> Result<()> {
+    /// Moves the clients to the site that accepts appends now. Only a promotion has `forks`. A fault
+    /// may still be on.
+    pub async fn hand_over(
+        &self,
+        world: &World,
+        handover: Handover,
+        forks: BTreeMap<String, Fork>,
+    ) -> Result<()> {
+        self.begin_era(world, handover, forks).await?;
+        Ok(())
+    }
+
+    /// Adds the handover to the history, between the clients of the old site and those of the new one.
+    async fn begin_era(
+        &self,
+        world: &World,
+        handover: Handover,
+        forks: BTreeMap<String, Fork>,
+    ) -> Result<()> {
+        let Handover { from, to, may_lose_since } = handover;
+        let recorder = &world.recorder;
+        let mut direct = self.direct.lock().await;
+        let mix = match direct.take() {
+            Some(old) => Some(old.interrupt().await?),
+            None => None,
+        };
+        let sites = self.sites().await;
+        let stragglers = sites.iter().flat_map(|load| load.processes()).collect();
+        let loss = may_lose_since.map(|since| Loss { since, forks, stragglers });
+        recorder.fault(format!("the clients move from site {from} to site {to}"));
+        recorder.add(Event::Handover(handover::Handover { at: recorder.moment(), from, to, loss }));
+        if let Some(mut mix) = mix {
+            let site = world.site(to);
+            let seed = world.seed.fork(&format!("clients after {}", recorder.process()));
+            mix.table_sdk = Some(site.client()?);
+            *direct = Some(DirectLoad::start(site.endpoints(), recorder, &seed, &mix).await?);
+        }
+        if let Some(mut sites) = sites.filter(|_| may_lose_since.is_some()) {
+            sites.restart(world).await?;
+        }
         Ok(())
     }
 
@@ -140,6 +203,9 @@ impl Loads {
         }
         if let Some(archive) = self.archive.lock().await.take() {
             archive.stop().await?;
+        }
+        if let Some(sites) = self.sites.lock().await.take() {
+            sites.stop(world).await?;
         }
         Ok(())
     }

@@ -69,6 +69,8 @@ pub struct Mix {
     /// Every second reader with a staleness bound waits for this long instead, to get an answer that a node
     /// had begun before it was paused.
     pub long_deadline: Option<Duration>,
+    /// The clients take over from those of another site, so the logs exist and have their settings.
+    pub continues: bool,
 }
 
 impl Default for Mix {
@@ -102,6 +104,7 @@ impl Default for Mix {
             pause: Duration::from_millis(2),
             deadline: Duration::from_secs(2),
             long_deadline: None,
+            continues: false,
         }
     }
 }

@@ -26,6 +26,7 @@ pub mod loads;
 mod mix;
 mod readers;
 mod recreated;
+pub mod sites;
 mod table;
 mod through_sdk;
 mod workers;
@@ -87,6 +88,7 @@ pub struct DirectLoad {
     last: Vec<Worker>,
     direct: Direct,
     limited: bool,
+    mix: Mix,
     /// Scans the table at the end, at this many nodes.
     last_scanner: Option<(Client, usize)>,
 }
@@ -133,7 +135,7 @@ impl DirectLoad {
         let direct = Direct::new(endpoints, mix.deadline)?;
         let logs = Self::created_first().into_iter().chain(mix.worked_on());
         let logs = logs.chain(mix.has_table().then_some(TABLE)).map(String::from);
-        for log in logs.chain(mix.session_logs.clone()) {
+        for log in logs.chain(mix.session_logs.clone()).filter(|_| !mix.continues) {
             let log = log.as_str();
             let table = (log == TABLE).then(TableLimits::default);
             let mut direct = direct.clone();
@@ -147,7 +149,7 @@ impl DirectLoad {
             .await?;
         }
         let limited = mix.fed().contains(&LATE.log) || mix.fed().contains(&KEEPER.log);
-        if limited {
+        if limited && !mix.continues {
             limited::limit(&direct, recorder, seed, mix).await?;
         }
         let stop = Arc::new(AtomicBool::new(false));
@@ -171,7 +173,7 @@ impl DirectLoad {
             None => (ThroughSdk::default(), mix.producers, mix.readers),
         };
         for number in 0..producers {
-            clients.spawn(client("producer", number).produce(format!("producer-{number}")));
+            clients.spawn(client("producer", number).produce());
         }
         for number in 0..mix.plain {
             clients.spawn(client("plain", number).write_plainly());
@@ -237,12 +239,36 @@ impl DirectLoad {
         let last = jobs.into_iter().enumerate();
         let last = last.map(|(number, job)| Worker::new(client("last-worker", number), job, false));
         let last = last.collect();
-        Ok(Self { stop, pause_us, clients, through_sdk, last, direct, limited, last_scanner })
+        Ok(Self {
+            stop,
+            pause_us,
+            clients,
+            through_sdk,
+            last,
+            direct,
+            limited,
+            mix: mix.clone(),
+            last_scanner,
+        })
     }
 
     /// Changes the average pause between two operations of a client.
     pub fn set_pause(&self, pause: Duration) {
         self.pause_us.store(pause.as_micros() as u64, Ordering::Relaxed);
+    }
+
+    /// Ends the clients at once, which leaves their open calls without an answer. Returns the mix for
+    /// the clients that continue at another site.
+    async fn interrupt(mut self) -> Result<Mix> {
+        self.clients.abort_all();
+        while let Some(ended) = self.clients.join_next().await {
+            match ended {
+                Err(why) if why.is_cancelled() => {}
+                ended => ended.context("a client panicked")?,
+            }
+        }
+        self.through_sdk.interrupt().await?;
+        Ok(Mix { continues: true, ..self.mix })
     }
 
     /// Stops the clients after their current operations, and does what workers have left.
@@ -363,8 +389,9 @@ impl Client {
     }
 
     /// Retries each append with the same producer id and sequence until its outcome is known.
-    async fn produce(mut self, base: String) {
+    async fn produce(mut self) {
         let process = self.recorder.process();
+        let base = format!("producer-{process}");
         let mut id = uuid::Uuid::new_v4();
         let (mut name, mut restarts, mut sequence) = (base.clone(), 0, 0);
         while !self.stopped() {

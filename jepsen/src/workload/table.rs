@@ -158,6 +158,10 @@ impl Client {
             let op = self.recorder.invoke(process, call);
             let result = self.direct.read_from(TABLE, read_to, 0, &Bytes::new()).await;
             self.note(op, &result);
+            if let Ok(Answer::Trimmed { start, .. }) = result {
+                // The trimmer of another site has read and trimmed these.
+                read_to = start;
+            }
             let Ok(Answer::Read { next_offset, .. }) = result else {
                 // This replica may be behind the last one.
                 self.direct.rotate();

@@ -79,6 +79,15 @@ impl ThroughSdk {
         Ok(Self { clients, _through: through, kafka })
     }
 
+    /// Ends all at once, and fails if one of them has.
+    pub(super) async fn interrupt(mut self) -> Result<()> {
+        while let Some(ended) = self.clients.try_join_next() {
+            ended.context("a client panicked")??;
+        }
+        self.clients.shutdown().await;
+        Ok(())
+    }
+
     /// Waits until all have ended, after the load. They have time limits of their own.
     pub(super) async fn ended(&mut self) -> Result<()> {
         let clients = async {

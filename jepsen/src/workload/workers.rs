@@ -44,15 +44,19 @@ pub struct Job {
 }
 
 /// Many workers share the records of a log.
-pub const QUEUE: Job = Job { log: "queue", cursor: "workers", shared: true, output: None };
+pub const QUEUE: Job = Job { log: "work/queue", cursor: "workers", shared: true, output: None };
 
 /// Results go to another log in the order of the records.
-pub const PIPE: Job =
-    Job { log: "{pipe}-in", cursor: "in-order", shared: false, output: Some("{pipe}-out") };
+pub const PIPE: Job = Job {
+    log: "work/{pipe}-in",
+    cursor: "in-order",
+    shared: false,
+    output: Some("work/{pipe}-out"),
+};
 
 /// Results go to another log, by many workers.
 pub const SPREAD: Job =
-    Job { log: "{pipe}-in", cursor: "by-many", shared: true, output: Some("{pipe}-any") };
+    Job { log: "work/{pipe}-in", cursor: "by-many", shared: true, output: Some("work/{pipe}-any") };
 
 /// A worker, and what it remembers between two claims.
 #[derive(Debug)]

@@ -5,6 +5,7 @@
 //! - [`network`]: links between machines that can be cut, each direction separately.
 //! - [`cluster`]: the nodes of one site, and its operator's [`commands`].
 //! - [`archive`]: the archivers, and their stores.
+//! - [`mirror`]: the links between the sites.
 //! - [`node_api`], [`endpoints`]: how the runner and the clients reach nodes.
 //!
 //! The driver owns the [`World`]. A fault and an operation use it at the same time, so all of its
@@ -17,6 +18,7 @@ pub mod commands;
 pub mod disk;
 pub mod endpoints;
 pub mod machine;
+pub mod mirror;
 pub mod needs;
 pub mod network;
 pub mod node_api;

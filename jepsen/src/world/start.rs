@@ -68,6 +68,7 @@ impl World {
     /// Starts the services of the topology.
     pub async fn start_services(&self) -> Result<()> {
         self.start_archivers().await?;
+        super::mirror::start(self).await?;
         Ok(())
     }
 }

@@ -23,9 +23,13 @@ mod stamps;
 mod tables;
 mod trims;
 
-use std::{collections::BTreeMap, fmt};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt,
+};
 
 use crate::{
+    handover::Branches,
     history::History,
     ids::{Offset, OpId},
     op::{Answer, Call},
@@ -170,6 +174,26 @@ impl Findings {
 /// Checks a history.
 #[must_use]
 pub fn check(history: &History) -> Report {
+    let branches = Branches::of(history);
+    let mut report = check_branch(&branches.surviving, true);
+    let identify = |it: &Anomaly| (it.kind, it.log.clone(), it.what.clone(), it.ops.clone());
+    let mut known: BTreeSet<_> = report.anomalies.iter().map(identify).collect();
+    for (number, branch) in (1..).zip(&branches.abandoned) {
+        let own = check_branch(branch, false);
+        let place = format!("at the site that promotion {number} has abandoned");
+        report.missing.extend(own.missing.iter().map(|what| format!("{what}, {place}")));
+        // The branches have a common beginning.
+        for anomaly in own.anomalies.into_iter().filter(|it| known.insert(identify(it))) {
+            report
+                .anomalies
+                .push(Anomaly { what: format!("{}, {place}", anomaly.what), ..anomaly });
+        }
+    }
+    report
+}
+
+/// Checks a history without handovers. If it `is_finished`, workers have done all that was left.
+fn check_branch(history: &History, is_finished: bool) -> Report {
     let mut found = Findings::default();
     let mut missing = replicas::check(history, &mut found);
     let mut logs = FinalLog::of(history);
@@ -215,7 +239,7 @@ pub fn check(history: &History) -> Report {
         limits::check(history, &cursors, (log, ops.as_slice()), &mut found);
         untrimmed.extend(table);
     }
-    missing.extend(cursors::check(&cursors, &logs, &mut found));
+    missing.extend(cursors::check(&cursors, &logs, is_finished, &mut found));
     if history.replicas.is_empty() && history.restores.iter().any(|it| it.is_original_lost) {
         // The restored logs were checked in place of the replicas.
         missing.clear();

@@ -16,6 +16,7 @@ use std::{
 use super::{Edn, Type, end, error, event, free_process, lines};
 use crate::{
     check::FinalLog,
+    handover::Branches,
     history::History,
     ids::{Offset, RecordId},
     op::{Answer, Batch, Call, Op},
@@ -25,11 +26,12 @@ use crate::{
 /// first offset on.
 pub const WIDTH: u64 = 10;
 
-/// Writes the history.
+/// Writes the history, without what promotions have lost.
 ///
 /// # Errors
 /// Whatever the writer fails with.
 pub fn write(history: &History, mut to: impl Write) -> io::Result<()> {
+    let history = &*Branches::of(history).surviving;
     let finals = FinalLog::of(history);
     // Elle's lists never lose elements.
     let losing = |op: &&Op| matches!(op.call, Call::Trim { .. } | Call::Delete { .. });

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use super::{Acked, Cursor, Granted, covered};
 use crate::{
     check::{FinalLog, Findings, Kind},
+    handover::era_of,
     ids::{Moment, Offset, OpId},
     work::Span,
 };
@@ -139,6 +140,10 @@ fn leases_are_kept(
     for (held, holders) in holders {
         for pair in holders.windows(2) {
             let (old, new) = (pair[0], pair[1]);
+            // A new source hands out again what was with workers (docs/sites.md).
+            if era_of(old.granted.index) != era_of(new.granted.index) {
+                continue;
+            }
             let acks = cursor.acks.get(&old.claim).map(Vec::as_slice).unwrap_or_default();
             let gave_back = acks.iter().any(|acked| {
                 let back = &acked.ack.back;

@@ -114,6 +114,7 @@ fn covered<'s>(spans: impl Iterator<Item = &'s Span>, end: Offset) -> Vec<bool> 
 pub(super) fn check(
     cursors: &Cursors<'_>,
     logs: &BTreeMap<String, FinalLog>,
+    is_finished: bool,
     found: &mut Findings,
 ) -> Vec<String> {
     let mut missing = Vec::new();
@@ -123,7 +124,7 @@ pub(super) fn check(
             continue;
         };
         let position = cursor.position();
-        if position < log.next {
+        if is_finished && position < log.next {
             let log_name = &log.name;
             missing.push(format!(
                 "cursor {name:?} of log {log_name:?} was at {position} in the end, and not at {}",
