@@ -9,11 +9,12 @@ use tokio::time::sleep;
 use super::strike::{Effect, OWN_LOGS, Strike};
 use crate::{
     finding::Finding,
+    known,
     wait::{TIMEOUT, until_slowly},
     world::{
         World,
         archive::{
-            Archive,
+            Archive, FUTURE_STICKS,
             records::{Records, is_refused_as, read},
             store::Store,
         },
@@ -73,13 +74,7 @@ pub(super) async fn rot(strike: &mut Strike<'_>) -> Result<Effect> {
         }
         strike.last().await;
         victim.replace_chain(&object).await?;
-        let restores = async || match victim.restore().await {
-            Ok(Some(complaint)) if !complaint.contains(&object) => bail!(complaint),
-            ended => Ok(ended),
-        };
-        if let Some(what) = until_slowly("restoring from a new chain", TIMEOUT, restores).await?? {
-            bail!(Finding { name: "archive-not-healed", what });
-        }
+        victim.check_restorable(&object).await?;
         victim.delete(&victim.log).await
     }
     .await;
@@ -147,6 +142,22 @@ impl<'a> Victim<'a> {
             machine.release()?;
         }
         archive.until_current().await.context("replacing a damaged chain")
+    }
+
+    /// Checks that a restore succeeds without the damaged object.
+    async fn check_restorable(&self, object: &str) -> Result<()> {
+        let is_outranked = self.archive.is_outranked()?;
+        let attempt = async || match self.restore().await {
+            // An operation may have interrupted it.
+            Ok(Some(complaint)) if !complaint.contains(object) && !is_outranked => bail!(complaint),
+            ended => Ok(ended),
+        };
+        match until_slowly("restoring from a new chain", TIMEOUT, attempt).await?? {
+            None => {}
+            seen if is_outranked => known::judge(&self.world.recorder, FUTURE_STICKS, seen),
+            Some(what) => bail!(Finding { name: "archive-not-healed", what }),
+        }
+        Ok(())
     }
 
     async fn until_reported(&self, object: &str) -> Result<()> {

@@ -11,12 +11,6 @@ use crate::{record::Recorder, world::archive::records::Stored};
 
 const NS_PER_MS: u64 = 1_000_000;
 
-/// The time on the runner's wall clock, which no fault changes.
-#[must_use]
-pub fn now_ms() -> u64 {
-    now_ns() / NS_PER_MS
-}
-
 fn now_ns() -> u64 {
     jiff::Timestamp::now().as_nanosecond() as u64
 }

@@ -19,11 +19,12 @@ use tokio::time::{Instant, sleep};
 use self::ledger::Ledger;
 use crate::{
     finding::Finding,
+    known,
     nemesis::strike::OWN_LOGS,
     workload::archive::RETAINED,
     world::{
         World,
-        archive::{Archive, Gap, store::Store},
+        archive::{Archive, FUTURE_STICKS, Gap, Status, now_ms, store::Store},
     },
 };
 
@@ -54,7 +55,12 @@ pub async fn at_end(world: &World) -> Result<()> {
             let what = format!("site {}: {}: {}", archive.site, damage.object, damage.problem);
             bail!(Finding { name: "archive-damaged", what });
         }
-        let gaps = archive.status(world).await?.gaps;
+        let Status { gaps, complete_until_ms } = archive.status(world).await?;
+        let ahead_ms = complete_until_ms.and_then(|ms| ms.checked_sub(now_ms()));
+        if archive.future_chains()?.contains(&archive.chain()) {
+            let seen = ahead_ms.map(|ms| format!("it claims to have the next {} s", ms / 1000));
+            known::judge(&world.recorder, FUTURE_STICKS, seen);
+        }
         let ledger = Ledger::of(&world.recorder)?;
         // A mirror follows the trims of its source, whatever its own archiver holds.
         let has_holds = world.topology.sites == 1;

@@ -2,16 +2,29 @@
 //! without an answer, keys and headers, and the logs of gateways.
 
 use anyhow::{Result, bail};
+use futures::future::try_join_all;
 use quorate_client::{Client, Consistency, ErrorKind};
 
 use super::{is_foreign, ledger::Ledger, restored::Shown};
 use crate::{
     finding::Finding,
+    wait::{TIMEOUT, until_slowly},
     world::archive::records::{is_refused_as, read},
 };
 
-/// An error that is no finding may pass, because clients trim the logs while they are read.
-pub async fn compare(original: &Client, ledger: &Ledger, log: &Shown) -> Result<()> {
+pub async fn compare(original: &Client, ledger: &Ledger, logs: &[Shown]) -> Result<()> {
+    let comparisons = logs.iter().map(async |log| {
+        // A read fails if a client trims or deletes the log meanwhile.
+        let attempt = async || match compare_log(original, ledger, log).await {
+            Err(why) if !why.is::<Finding>() => Err(why),
+            verdict => Ok(verdict),
+        };
+        until_slowly("reading an original log", TIMEOUT, attempt).await?
+    });
+    try_join_all(comparisons).await.map(drop)
+}
+
+async fn compare_log(original: &Client, ledger: &Ledger, log: &Shown) -> Result<()> {
     let name = &log.original;
     let Some(restored) = &log.records else { return Ok(()) };
     let is_recreated = ledger.knows(name) && ledger.only_life(name).is_none();

@@ -12,14 +12,17 @@ use tokio::time::{Instant, sleep};
 use super::{install_target, printed::Plan};
 use crate::{
     checks::archive::{
-        ledger::{Ledger, WallClock, now_ms},
+        ledger::{Ledger, WallClock},
         restored::{self, Extent, Promise, Shown},
         watch,
     },
     operations::Context,
     wait::TIMEOUT,
     workload::archive::{ArchiveLoad, MIXED},
-    world::{archive::Archive, cluster::Cluster},
+    world::{
+        archive::{Archive, now_ms},
+        cluster::Cluster,
+    },
 };
 
 /// The node whose disk survives.

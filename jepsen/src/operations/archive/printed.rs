@@ -3,6 +3,7 @@
 use std::process::Command;
 
 use anyhow::{Context as _, Result, ensure};
+use futures::future::try_join_all;
 use quorate_client::{Client, Consistency};
 use serde::Deserialize;
 
@@ -23,6 +24,7 @@ pub(super) struct Plan {
 
 #[derive(Clone, Copy, Debug, Deserialize)]
 pub(super) struct Round {
+    pub chain: u64,
     pub round: u64,
     pub complete_until_ms: u64,
     pub completed_ms: u64,
@@ -70,22 +72,21 @@ impl Plan {
 
     /// The logs as the target cluster serves them.
     pub(super) async fn read_back(&self, target: &Client, prefix: &str) -> Result<Vec<Shown>> {
-        let mut logs = Vec::new();
-        for planned in &self.logs {
+        let reads = self.logs.iter().map(async |planned| {
             let name = format!("{prefix}{}", planned.original);
             let (info, _) = target.describe_log(&name, &Consistency::linearizable()).await?;
             ensure!(info.copying.is_empty(), Finding { name: "restore-unfinished", what: name });
             let cursors = target.cursors(&name).await?.into_iter();
-            logs.push(Shown {
+            Ok(Shown {
                 created_ms: info.created_ms,
                 start_offset: info.start_offset,
                 next_offset: info.next_offset,
                 cursors: cursors.map(|c| Cursor { name: c.name, offset: c.offset }).collect(),
                 records: Some(read(target.read(&name)).await?),
                 ..planned.clone()
-            });
-        }
-        Ok(logs)
+            })
+        });
+        try_join_all(reads).await
     }
 
     /// Checks that the logs which were read back are those of the plan.

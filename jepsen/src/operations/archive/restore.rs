@@ -8,14 +8,18 @@ use crate::{
     checks::{
         self,
         archive::{
-            ledger::{Ledger, WallClock, now_ms},
+            ledger::{Ledger, WallClock},
             original,
             restored::{self, Extent, Promise},
         },
     },
+    known,
     operations::{Context, Place},
     workload::loads::Restored,
-    world::{archive::Archive, cluster::Cluster},
+    world::{
+        archive::{Archive, FUTURE_STICKS, now_ms},
+        cluster::Cluster,
+    },
 };
 
 pub(super) async fn run(context: &Context<'_>) -> Result<()> {
@@ -26,6 +30,8 @@ pub(super) async fn run(context: &Context<'_>) -> Result<()> {
     let (site, ()) = tokio::try_join!(install_target(world), archive.until_current())?;
     let target = world.site(site);
 
+    let chain = archive.chain();
+    let is_outranked = archive.is_outranked()?;
     let group = context.seed().below(TARGET_GROUPS.into()) as u32;
     context.begin(Place { site, group }).await;
     let plan = restore(context, &archive, &target).await?;
@@ -37,6 +43,12 @@ pub(super) async fn run(context: &Context<'_>) -> Result<()> {
     }
     // The worst moment is now, when the operator relies on the result.
     context.healed().await;
+    if let Some(round) = plan.archive.filter(|round| is_outranked && round.chain < chain) {
+        let seen = format!("a restore takes chain {} instead of chain {chain}", round.chain);
+        known::judge(recorder, FUTURE_STICKS, Some(seen));
+        target.remove_data();
+        return Ok(());
+    }
 
     let client = target.client()?;
     let read_back = async || plan.read_back(&client, "").await;
@@ -45,10 +57,7 @@ pub(super) async fn run(context: &Context<'_>) -> Result<()> {
     restored::logs(&ledger, &logs, |_| promise)?;
     plan.check_against(&logs)?;
     let source = world.site(archive.site).client()?;
-    for log in &logs {
-        let compare = async || original::compare(&source, &ledger, log).await;
-        context.until("reading an original log", compare).await?;
-    }
+    original::compare(&source, &ledger, &logs).await?;
     let records: u64 = logs.iter().map(|log| log.next_offset - log.start_offset).sum();
     context.note(format!("site {site} has {records} restored records in {} logs", logs.len()));
 

@@ -13,14 +13,14 @@ use crate::{
     checks::{
         self,
         archive::{
-            ledger::{Ledger, now_ms},
+            ledger::Ledger,
             original, reads,
             restored::{self, Extent, Promise},
         },
     },
     operations::Context,
     world::{
-        archive::{Archive, archiver::Claim},
+        archive::{Archive, archiver::Claim, now_ms},
         cluster::Cluster,
     },
 };
@@ -138,10 +138,7 @@ impl Rewind<'_> {
         restored::logs(self.ledger, &logs, |_| promise)?;
         plan.check_against(&logs)?;
         let source = self.context.world.site(self.archive.site).client()?;
-        for log in &logs {
-            let compare = async || original::compare(&source, self.ledger, log).await;
-            self.context.until("reading an original log", compare).await?;
-        }
+        original::compare(&source, self.ledger, &logs).await?;
         Ok(took)
     }
 }

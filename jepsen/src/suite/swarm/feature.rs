@@ -89,7 +89,7 @@ pub(super) fn pairs(plan: &Plan, turn: Turn<'_>, struck: Struck) -> Vec<Pair> {
         // A fault of one service says nothing about the others.
         Feature::Service(own) if service.is_some() => service == Some(own),
         Feature::Service(Service::Archiver) => {
-            plan.topology.has(Service::Archiver) && struck.first_site
+            plan.topology.has(Service::Archiver) && (struck.first_site || struck.source)
         }
         Feature::Service(own) => plan.topology.has(own) && struck.source,
         Feature::Workload(own) => {

@@ -11,7 +11,13 @@ pub mod records;
 mod seaweed;
 pub mod store;
 
-use std::{collections::BTreeMap, path::PathBuf, process::Command, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    path::PathBuf,
+    process::Command,
+    sync::Arc,
+    time::Duration,
+};
 
 use anyhow::{Context as _, Result, bail, ensure};
 use parking_lot::Mutex;
@@ -29,6 +35,15 @@ use crate::{finding::Finding, wait::TIMEOUT};
 const ALARM_AFTER: Duration = Duration::from_secs(10);
 
 const POLL: Duration = Duration::from_millis(50);
+
+/// A known failure: one round with a clock that is ahead dates all later ones of its chain.
+pub const FUTURE_STICKS: &str = "archive-future-sticks";
+
+/// The time on the runner's wall clock, which no fault changes.
+#[must_use]
+pub fn now_ms() -> u64 {
+    jiff::Timestamp::now().as_millisecond().cast_unsigned()
+}
 
 /// How the sites of a topology are archived.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -182,6 +197,23 @@ impl Archive {
         let state = self.state.lock();
         let mut clocks = state.archivers.iter().filter_map(|own| own.machine.clock().ok());
         !clocks.any(super::clock::Clock::was_wrong)
+    }
+
+    /// The chains with a round that a wrong clock has dated after the present.
+    pub fn future_chains(&self) -> Result<BTreeSet<u64>> {
+        let claims = self.claims()?;
+        let now_ms = now_ms();
+        let ahead = claims.iter().filter(|claim| claim.stored && claim.complete_until_ms > now_ms);
+        Ok(ahead.map(|claim| claim.chain).collect())
+    }
+
+    /// Whether a chain that was replaced has a later date than the last round of its successor.
+    pub fn is_outranked(&self) -> Result<bool> {
+        let mut claims = self.claims()?;
+        claims.retain(|claim| claim.stored);
+        let Some(last) = claims.last() else { return Ok(false) };
+        let mut older = claims.iter().filter(|claim| claim.chain < last.chain);
+        Ok(older.any(|claim| claim.complete_until_ms > last.complete_until_ms))
     }
 
     /// The chain that gets the rounds. Only damage begins another one.

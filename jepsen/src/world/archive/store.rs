@@ -3,7 +3,7 @@
 use std::{
     fs,
     net::SocketAddr,
-    os::unix::fs::FileExt as _,
+    os::unix::fs::{FileExt as _, symlink},
     path::{Path, PathBuf},
     process::Command,
 };
@@ -144,9 +144,9 @@ impl Store {
     /// Begins or ends a time in which a chain that doesn't exist yet can't get its full copy.
     pub fn refuse_chain(&self, chain: u64, refuses: bool) -> Result<()> {
         let Self::Folder(path) = self else { return self.refuse_commits(chain, refuses) };
-        // A file takes the place of the chain's folder.
+        // A dangling link takes the place of the chain's folder. A file would be listed as a chain.
         let path = path.join(format!("{chain:06}"));
-        Ok(if refuses { fs::write(path, "") } else { fs::remove_file(path) }?)
+        Ok(if refuses { symlink("nowhere", path) } else { fs::remove_file(path) }?)
     }
 
     /// Deletes the objects after a valid run.
