@@ -27,7 +27,9 @@ impl Metrics {
         }
     }
 
-    fn parse(text: &str) -> Self {
+    /// Reads the text of a scrape.
+    #[must_use]
+    pub fn parse(text: &str) -> Self {
         let samples = text.lines().filter(|line| !line.starts_with('#'));
         let samples = samples.filter_map(|line| {
             // Label values of this server hold no blanks.

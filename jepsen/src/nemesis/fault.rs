@@ -123,6 +123,14 @@ pub enum Fault {
     ArchiveRot,
     /// The store refuses the archiver's commits, and the archiver is killed.
     RefuseCommits,
+    /// A node's certificate expires. It is renewed when the fault ends.
+    ExpiringCertificate {
+        target: Target,
+        /// Whether the node restarts with it, which closes the connections of its clients.
+        restarts: bool,
+    },
+    /// The token of a service expires. It is replaced when the fault ends.
+    ExpiringToken { target: Target },
     /// A service can't call any node.
     Isolate { target: Target, gate: Gate },
     /// The line between a service and the nodes is long and narrow.
@@ -182,6 +190,8 @@ impl Fault {
             Self::Kill { target: Target::Service(..) } => Kind::KillService,
             Self::Pause { target: Target::Service(..), .. } => Kind::PauseService,
             Self::ClockJump { target: Target::Service(..), .. } => Kind::ServiceClock,
+            Self::ExpiringCertificate { .. } => Kind::ExpiringCertificate,
+            Self::ExpiringToken { .. } => Kind::ExpiringToken,
             Self::Isolate { .. } => Kind::IsolateService,
             Self::SlowLine { .. } => Kind::SlowLine,
             Self::ArchiveRot => Kind::ArchiveRot,
@@ -249,6 +259,8 @@ impl Kind {
             Self::BitFlip | Self::BitRot | Self::RottenByte => &[Need::Files],
             Self::ArchiveRot | Self::RefuseCommits => &[Need::Service(Service::Archiver)],
             Self::PowerAll => &[Need::Power],
+            Self::ExpiringCertificate => &[Need::Secured],
+            Self::ExpiringToken => &[Need::Secured, Need::AnyService],
             Self::Member => &[Need::Newcomers, Need::Links],
             Self::KillService | Self::PauseService => &[Need::AnyService],
             Self::IsolateService => &[Need::AnyService, Need::Links],
@@ -332,6 +344,10 @@ named! {
         NoMajority = "no-majority",
         /// Kills all nodes in the zone of a leader.
         KillZone = "kill-zone",
+        /// Lets the certificate of a node expire, and renews it.
+        ExpiringCertificate = "expiring-certificate",
+        /// Lets the token of a service expire, and replaces it.
+        ExpiringToken = "expiring-token",
         /// Kills a service (SIGKILL).
         KillService = "kill-service",
         /// Pauses a service (SIGSTOP).

@@ -6,7 +6,7 @@ use anyhow::Result;
 use quorate_jepsen_core::seed::Seed;
 
 use super::{
-    archives, clocks, consensus, disks,
+    archives, clocks, consensus, credentials, disks,
     fault::{Fault, Kind},
     links, members, processes, rot,
     rotten_byte::{self, Place},
@@ -93,6 +93,10 @@ impl Fault {
             Kind::RottenByte => Self::RottenByte { target: one },
             Kind::NoMajority => Self::Kill { target: Target::Majority },
             Kind::KillZone => Self::Kill { target: Target::Zone },
+            Kind::ExpiringCertificate => {
+                Self::ExpiringCertificate { target: one, restarts: !seed.one_in(3) }
+            }
+            Kind::ExpiringToken => Self::ExpiringToken { target: service },
             Kind::KillService => Self::Kill { target: service },
             Kind::PauseService => Self::Pause { target: service, delay_ms: 0 },
             Kind::IsolateService => {
@@ -134,6 +138,10 @@ impl Fault {
             Self::RollingRestart => processes::rolling_restart(strike).await,
             Self::ClockJump { target, seconds } => clocks::jump(strike, target, seconds).await,
             Self::FastClock { target, percent } => clocks::run_fast(strike, target, percent).await,
+            Self::ExpiringCertificate { target, restarts } => {
+                credentials::expire_certificate(strike, target, restarts).await
+            }
+            Self::ExpiringToken { target } => credentials::expire_token(strike, target).await,
             Self::Transfer => consensus::transfer(strike).await,
             Self::Snapshot => consensus::snapshot(strike).await,
             Self::FallBehind { follower } => consensus::fall_behind(strike, follower).await,

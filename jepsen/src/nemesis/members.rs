@@ -4,6 +4,9 @@
 //! caught up; in the same change, the old node is removed, after it has transferred the leadership if it
 //! has it. Each step is requested from the current leader, and repeated until it is done, because the
 //! answer or the leader may be lost.
+//!
+//! That times the other fault exactly, but works only on a single group without TLS that nothing else
+//! changes. All other sites use [`member_commands`].
 
 use std::time::Duration;
 
@@ -15,6 +18,7 @@ use tokio::{sync::watch, task::JoinHandle};
 
 use super::{
     fault::Fault,
+    member_commands,
     shape::Shape,
     strike::{Effect, Strike},
     target::Target,
@@ -23,7 +27,7 @@ use crate::{
     finding::Unhealthy,
     wait::TIMEOUT,
     world::{
-        cluster::Cluster,
+        cluster::{Cluster, REPLICAS},
         network::{Caller, Condition, Gate},
         node_api::NodeApi,
     },
@@ -106,6 +110,11 @@ pub(super) async fn change(
     after_ms: u64,
 ) -> Result<Effect> {
     let site = strike.site.clone();
+    // The addition that a removal is paired with may have been a change that stands alone.
+    let is_too_small = matches!(change, Change::Remove(_)) && site.nodes().len() <= REPLICAS;
+    if !strike.is_only_group() || strike.is_during_operation || site.has_new_ids() || is_too_small {
+        return member_commands::change(strike, change, meanwhile, after_ms).await;
+    }
     if let Change::Remove(target) | Change::Replace(target) = change {
         strike.aim(target).await?;
     }

@@ -7,10 +7,12 @@
 mod archives;
 mod clocks;
 mod consensus;
+mod credentials;
 mod disks;
 pub mod fault;
 pub mod inject;
 mod links;
+mod member_commands;
 pub mod members;
 mod processes;
 mod rot;

@@ -80,6 +80,8 @@ pub struct Strike<'a> {
     /// The fault with its parameters, as text.
     pub what: String,
     pub length: Duration,
+    /// Whether an operator is at work meanwhile.
+    pub is_during_operation: bool,
     pub phase: &'a watch::Sender<Phase>,
     pub trace: Trace,
 }

@@ -63,8 +63,7 @@ impl Player<'_> {
         let sites = usize::from(self.world.topology.sites);
         let site = (self.world.source() + window.aim.site) % sites;
         let group = window.aim.group % self.world.site(site).view().await.groups();
-        let phase = watch::Sender::new(Phase::Waiting);
-        self.strike(&window.fault, window.for_ms, Place { site, group }, &phase, turn).await
+        self.strike(&window.fault, window.for_ms, Place { site, group }, None, turn).await
     }
 
     async fn operate(&self, step: &Step, turn: usize) -> Result<()> {
@@ -96,7 +95,7 @@ impl Player<'_> {
                     return Ok(());
                 }
             };
-            self.strike(&meanwhile.fault, meanwhile.for_ms, place, &context.phase, turn).await
+            self.strike(&meanwhile.fault, meanwhile.for_ms, place, Some(&context), turn).await
         };
         // A failed fault ends the operation. After a failed operation, the fault is still healed.
         let (operated, ()) = tokio::try_join!(async { Ok(operation.await) }, fault)?;
@@ -110,9 +109,11 @@ impl Player<'_> {
         fault: &Fault,
         for_ms: u64,
         place: Place,
-        phase: &watch::Sender<Phase>,
+        during: Option<&Context<'_>>,
         turn: usize,
     ) -> Result<()> {
+        let own_phase = watch::Sender::new(Phase::Waiting);
+        let phase = during.map_or(&own_phase, |context| &context.phase);
         let recorder = &self.world.recorder;
         let mut strike = Strike {
             world: self.world,
@@ -121,6 +122,7 @@ impl Player<'_> {
             seed: self.world.seed.fork(&format!("fault {turn}")),
             what: fault.to_string(),
             length: Duration::from_millis(for_ms),
+            is_during_operation: during.is_some(),
             phase,
             trace: Trace::default(),
         };

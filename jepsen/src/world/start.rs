@@ -42,24 +42,28 @@ impl World {
             set.extend(CROWDED_MACHINE.map(String::from));
         }
         set.extend(self.topology.set.iter().cloned());
-        Settings { install: self.topology.install, groups, set, ..Settings::default() }
+        // Changes of members that stand alone share one spare machine.
+        let newcomers = self.rack.provides(Need::Newcomers).into();
+        Settings { install: self.topology.install, newcomers, groups, set, ..Settings::default() }
     }
 
-    /// Installs the sites. `newcomers` can join each of them, and `sections` are for the
-    /// configuration files of the first.
+    /// Installs the sites. `newcomers` can join a plain cluster, each on a new machine. `sections`
+    /// are for the configuration files of the first site.
     pub async fn start(&self, newcomers: usize, sections: String) -> Result<()> {
         self.open_archives().await?;
         let topology = &self.topology;
+        let common = self.site_settings(topology.first_groups());
+        let newcomers = common.newcomers + if topology.is_plain() { newcomers } else { 0 };
         let first = Settings {
             nodes: topology.nodes as usize,
             newcomers: newcomers + topology.spares,
             placement: topology.placement,
             has_zones: topology.placement || topology.spares > 0,
             sections,
-            ..self.site_settings(topology.first_groups())
+            ..common
         };
         let further = FURTHER_GROUPS[..usize::from(topology.sites) - 1].iter();
-        let further = further.map(|groups| Settings { newcomers, ..self.site_settings(*groups) });
+        let further = further.map(|groups| self.site_settings(*groups));
         let all = [first].into_iter().chain(further);
         try_join_all(all.map(|settings| self.add_site(settings))).await?;
         Ok(())

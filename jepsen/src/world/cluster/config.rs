@@ -70,7 +70,8 @@ impl Cluster {
     #[must_use]
     pub fn zone(&self, node: Node) -> Option<&'static str> {
         let place = (node.0 - self.numbers.start) as usize;
-        self.settings.has_zones.then_some(ZONES[place % ZONES.len()])
+        let chosen = self.state.lock().zones.get(&node).copied();
+        self.settings.has_zones.then_some(chosen.unwrap_or(ZONES[place % ZONES.len()]))
     }
 
     /// A node's configuration file.
@@ -111,13 +112,12 @@ impl Cluster {
 
     fn write_config(&self, node: Node) -> Result<()> {
         let mut cluster = Builder::new(self.cluster_id, &self.dir);
-        let founders = self.numbers.clone().take(self.settings.nodes).map(Node);
-        let is_founder = founders.clone().any(|founder| founder == node);
-        let membership = if is_founder { Membership::First } else { Membership::LATER };
+        let members = self.nodes();
+        let membership = if members.contains(&node) { Membership::First } else { Membership::LATER };
         let own = cluster.add(self.addresses(node), membership);
         own.data_dir = self.data_dir(node);
         own.config = self.config_path(node);
-        for other in founders.filter(|founder| *founder != node) {
+        for other in members.into_iter().filter(|member| *member != node) {
             cluster.add(self.addresses(other), Membership::First);
         }
         let zone = self.zone(node).map(|zone| format!("zone = '{zone}'\n")).unwrap_or_default();
@@ -130,7 +130,7 @@ impl Cluster {
     #[must_use]
     pub fn addresses(&self, node: Node) -> config::Node {
         config::Node {
-            id: node.0,
+            id: self.state.lock().ids.get(&node).copied().unwrap_or(node.0),
             client: self.rack.listening(node, Port::Client).to_string(),
             peer: self.rack.listening(node, Port::Peer).to_string(),
             http: self.rack.listening(node, Port::Http).to_string(),

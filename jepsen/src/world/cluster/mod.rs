@@ -68,6 +68,8 @@ struct State {
     observers: BTreeMap<Node, Observer>,
     /// The id that the node of each machine has last reported.
     ids: BTreeMap<Node, u64>,
+    /// The zones of spare machines. Those of the others follow from their numbers.
+    zones: BTreeMap<Node, &'static str>,
     /// The group that has taken over the logs of group 0; 0 without placement.
     heir: u32,
     groups: u32,
@@ -118,6 +120,7 @@ impl Cluster {
             members: numbers.clone().take(settings.nodes).map(Node).collect(),
             observers: BTreeMap::new(),
             ids: BTreeMap::new(),
+            zones: BTreeMap::new(),
             heir: 0,
             groups: settings.groups,
             seed,

@@ -81,13 +81,19 @@ impl Cluster {
 
     /// Whether a node reports that it is ready.
     pub async fn is_ready(&self, node: Node) -> Result<bool> {
+        Ok(commands::output(self.curl(node, "/readyz")).await?.status.success())
+    }
+
+    /// A command that gets a page from a node's HTTP port.
+    #[must_use]
+    pub fn curl(&self, node: Node, path: &str) -> Command {
         let mut curl = Command::new("curl");
         curl.args(["--fail", "--silent", "--noproxy", "*", "--max-time", "5"]);
         if self.is_secured() {
             curl.arg("--cacert").arg(self.own("ca.pem"));
         }
-        curl.arg(self.settings.url(self.rack.advertised(node, Port::Http)) + "/readyz");
-        Ok(commands::output(curl).await?.status.success())
+        curl.arg(self.settings.url(self.rack.advertised(node, Port::Http)) + path);
+        curl
     }
 
     /// Whether the node is ready at some moment within this time. Returns at once if it does not run.
