@@ -11,7 +11,10 @@ use super::{
     strike::{Effect, Strike},
     target::Target,
 };
-use crate::wait::{TIMEOUT, until_slowly};
+use crate::{
+    wait::{TIMEOUT, until_slowly},
+    world::cluster::View,
+};
 
 /// Between two transfers of the leadership.
 const TRANSFER_EVERY: Duration = Duration::from_millis(650);
@@ -64,6 +67,13 @@ pub(super) async fn fall_behind(strike: &mut Strike<'_>, follower: usize) -> Res
     strike.prefer_logs().await;
     let site = strike.site.clone();
     let group = strike.group;
+    // The others can get ahead only with a majority, which a rebuild may have to restore first.
+    let can_spare_one = |view: &View| {
+        view.voters(group).iter().filter(|node| view.statuses.contains_key(node)).count() > 2
+    };
+    if strike.is_during_operation && !can_spare_one(&site.view().await) {
+        strike.last_until(can_spare_one).await;
+    }
     // In a plain cluster, the clients write enough.
     let ballast = if strike.is_only_group() { None } else { Some(strike.create_log().await?) };
     let machines = strike.aim(Target::Follower(follower)).await?;
