@@ -2,7 +2,7 @@
 
 use std::{fs, path::Path};
 
-use anyhow::{Result, ensure};
+use anyhow::Result;
 use quorate_jepsen_core::ids::Node;
 
 use super::Operator;
@@ -104,16 +104,7 @@ async fn reload(operator: &Operator<'_>, node: Node) -> Result<()> {
     if !context.is_disturbed() && context.seed().one_in(4) {
         return operator.restart(node).await;
     }
-    let machine = operator.site.machine(node);
-    let reload = async || {
-        // The fault may have started it between an interrupted command and its repetition, when it
-        // had the new key and the old certificate.
-        if machine.exited().is_some() && machine.last_lines(3).contains("node.key") {
-            ensure!(context.is_disturbed(), "n{node} has exited: {}", machine.last_lines(3));
-            operator.start(node)?;
-        }
-        operator.site.reload_certificates(node).await
-    };
+    let reload = async || operator.site.reload_certificates(node).await;
     operator.insist("reloading certificates", reload).await?;
     operator.check_appends("certificates-refused").await
 }

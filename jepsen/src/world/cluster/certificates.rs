@@ -5,7 +5,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Context as _, Result, bail, ensure};
 use quorate_jepsen_core::ids::Node;
 use quorate_tls::{
     UnixTime,
@@ -14,7 +14,7 @@ use quorate_tls::{
 };
 
 use super::Cluster;
-use crate::wait::{TIMEOUT, until};
+use crate::wait::{TIMEOUT, until_slowly};
 
 impl Cluster {
     /// The file with a node's certificate. Its key is next to it.
@@ -53,18 +53,20 @@ impl Cluster {
         let pid = machine.pid()?;
         ensure!(handles_hang_up(pid)?, "n{node} is still starting");
         let known = machine.output()?.len();
-        machine.signal(libc::SIGHUP)?;
         let answer = async || {
             if machine.pid().ok() != Some(pid) {
                 return Ok(None);
             }
             let output = machine.output()?;
             let mut new = output.get(known..).unwrap_or_default().lines();
-            let line =
-                new.find(|line| line.contains(" in force")).context("no answer in the log")?;
+            let Some(line) = new.find(|line| line.contains(" in force")) else {
+                // A node that starts ignores the signal until it has first read its files.
+                machine.signal(libc::SIGHUP)?;
+                bail!("no answer in the log");
+            };
             Ok(Some(line.to_owned()))
         };
-        let answer = until("a node reads its certificates", TIMEOUT, answer).await?;
+        let answer = until_slowly("a node reads its certificates", TIMEOUT, answer).await?;
         let answer = answer.with_context(|| format!("n{node} has exited"))?;
         ensure!(!answer.contains("are not used"), "n{node}: {answer}");
         Ok(())

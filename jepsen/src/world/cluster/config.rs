@@ -113,7 +113,8 @@ impl Cluster {
     fn write_config(&self, node: Node) -> Result<()> {
         let mut cluster = Builder::new(self.cluster_id, &self.dir);
         let members = self.nodes();
-        let membership = if members.contains(&node) { Membership::First } else { Membership::LATER };
+        let membership =
+            if members.contains(&node) { Membership::First } else { Membership::LATER };
         let own = cluster.add(self.addresses(node), membership);
         own.data_dir = self.data_dir(node);
         own.config = self.config_path(node);
