@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use anyhow::Result;
 use quorate_jepsen_core::{
+    handover::Branches,
     history::History,
     ids::{Incarnation, OpId},
     op::{Answer, Call, Identity, Op},
@@ -25,9 +26,10 @@ struct Source<'a> {
 }
 
 impl Ledger {
-    /// The ledger of the history so far.
+    /// The ledger of the history so far, without what promotions have lost.
     pub fn of(recorder: &Recorder) -> Result<Self> {
-        Ok(Self::derive(&recorder.history()?, WallClock::of(recorder)))
+        let history = recorder.history()?;
+        Ok(Self::derive(&Branches::of(&history).surviving, WallClock::of(recorder)))
     }
 
     fn derive(history: &History, clock: WallClock) -> Self {
