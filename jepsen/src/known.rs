@@ -15,10 +15,44 @@ pub struct Known {
 }
 
 /// The list.
-pub const ALL: &[Known] = &[Known {
-    name: "archive-future-sticks",
-    what: "an archive keeps the time of an archiver whose clock was ahead",
-}];
+pub const ALL: &[Known] = &[
+    Known {
+        name: "archive-future-sticks",
+        what: "an archive keeps the time of an archiver whose clock was ahead",
+    },
+    Known {
+        name: "topic-mirrored-in-part",
+        what: "a link that names a topic copies only partition 0",
+    },
+    Known {
+        name: "topic-archived-in-part",
+        what: "an archive that names a topic stores only partition 0",
+    },
+    Known {
+        name: "topic-restored-in-part",
+        what: "a restore that names a topic brings back only partition 0",
+    },
+    Known {
+        name: "promotion-unnoticed",
+        what: "a promotion keeps the leader epoch, so Kafka's consumers can't notice the fork",
+    },
+    Known {
+        name: "restore-unnoticed",
+        what: "a restore keeps the leader epoch, so Kafka's consumers can't notice the fork",
+    },
+    Known {
+        name: "group-left-behind",
+        what: "a switch carries a consumer group's offsets, but not the group",
+    },
+    Known {
+        name: "key-compacted-early",
+        what: "an update hides its key's compacted record before min.compaction.lag.ms",
+    },
+    Known {
+        name: "tombstone-dropped-early",
+        what: "a reader within delete.retention.ms gets a value, but not its old tombstone",
+    },
+];
 
 /// Records the result of the case with this name. `failure` is what it saw, or `None` if it passed.
 /// A case that goes wrong in any other way must report that under another name.

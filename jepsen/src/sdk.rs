@@ -2,10 +2,12 @@
 //! them, a line of JSON each.
 
 use std::{
+    ffi::OsString,
     fs::File,
     io,
     path::{Path, PathBuf},
     process::Stdio,
+    sync::Arc,
 };
 
 use anyhow::{Context as _, Result, ensure};
@@ -19,10 +21,23 @@ use tokio::{
     process::{Child, ChildStdin, ChildStdout, Command},
 };
 
-use crate::{finding::Unhealthy, gateways::Gateways, wait::TIMEOUT};
+use crate::{
+    finding::Unhealthy,
+    wait::TIMEOUT,
+    world::{
+        World,
+        kafka::{RUNNER_SCRIPT, client_program},
+        needs::Need,
+        topology::Service,
+    },
+};
 
-/// Says how to start the program of an SDK.
-const SCRIPT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../client/conformance/runner.sh");
+/// The variables from which every SDK takes its credentials, and the administrator's files.
+const CREDENTIALS: [(&str, &str); 3] = [
+    ("QUORATE_CA", "ca.pem"),
+    ("QUORATE_CERTIFICATE", "client-root.pem"),
+    ("QUORATE_KEY", "client-root.key"),
+];
 
 /// The SDKs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum, Serialize, Deserialize)]
@@ -38,7 +53,7 @@ pub enum Sdk {
     Typescript,
     /// The Rust SDK, but an append whose answer is lost is sent again as a new one, so the run is invalid.
     Careless,
-    /// franz-go, through three Kafka gateways that are killed and paused, with a consumer group.
+    /// franz-go, through Kafka gateways that are killed and paused, with a consumer group.
     Kafka,
     /// The same without idempotence, and with wrong commits, so the run is invalid.
     CarelessKafka,
@@ -51,6 +66,12 @@ impl Sdk {
         matches!(self, Self::Kafka | Self::CarelessKafka)
     }
 
+    /// What its clients need of the run.
+    #[must_use]
+    pub fn needs(self) -> &'static [Need] {
+        if self.is_kafka() { &[Need::Service(Service::Kafka)] } else { &[] }
+    }
+
     /// Its name on the command line.
     #[must_use]
     pub fn name(self) -> String {
@@ -59,15 +80,15 @@ impl Sdk {
 }
 
 /// How to start the program of an SDK.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Runner {
     sdk: Sdk,
     /// A line for a shell.
     command: String,
     /// What was built for it.
-    _folder: Option<TempDir>,
+    _folder: Option<Arc<TempDir>>,
     /// Variables for that line and the program.
-    files: Vec<(&'static str, PathBuf)>,
+    variables: Vec<(&'static str, OsString)>,
     /// Each client gets the address of only one node.
     has_one_address: bool,
 }
@@ -79,9 +100,9 @@ impl Runner {
     /// Something was not built; the message says what.
     pub fn find(sdk: Sdk) -> Result<Self> {
         let folder = tempfile::tempdir()?;
-        let mut script = std::process::Command::new(SCRIPT);
+        let mut script = std::process::Command::new(RUNNER_SCRIPT);
         script.arg(sdk.name()).arg(folder.path()).env("QUORATE_BIN_DIR", program::dir()?);
-        let output = script.output().context(SCRIPT)?;
+        let output = script.output().context(RUNNER_SCRIPT)?;
         let why = String::from_utf8_lossy(&output.stderr);
         ensure!(output.status.success(), "--sdk {} is not possible: {}", sdk.name(), why.trim());
         if sdk == Sdk::Typescript || sdk.is_kafka() {
@@ -90,8 +111,8 @@ impl Runner {
         Ok(Self {
             sdk,
             command: String::from_utf8(output.stdout)?,
-            _folder: Some(folder),
-            files: Vec::new(),
+            _folder: Some(Arc::new(folder)),
+            variables: Vec::new(),
             has_one_address: false,
         })
     }
@@ -101,7 +122,19 @@ impl Runner {
     pub fn with_one_address(program: &Path, mut files: Vec<(&'static str, PathBuf)>) -> Self {
         files.push(("PROGRAM", program.to_owned()));
         let command = r#""$PROGRAM""#.to_owned();
-        Self { sdk: Sdk::Rust, command, _folder: None, files, has_one_address: true }
+        let variables = files.into_iter().map(|(name, file)| (name, file.into())).collect();
+        Self { sdk: Sdk::Rust, command, _folder: None, variables, has_one_address: true }
+    }
+
+    /// The Kafka client of the workload `application`.
+    pub fn of_application() -> Result<Self> {
+        Ok(Self {
+            sdk: Sdk::Kafka,
+            command: r#""$PROGRAM" application"#.to_owned(),
+            _folder: None,
+            variables: vec![("PROGRAM", client_program()?.into())],
+            has_one_address: false,
+        })
     }
 
     /// The SDK whose program this is.
@@ -110,7 +143,24 @@ impl Runner {
         self.sdk
     }
 
-    /// Starts clients of these nodes, and the gateways that they need. What they report goes into files in `dir`.
+    /// The same program with the credentials and the Kafka gateways of a site.
+    #[must_use]
+    pub fn at(&self, world: &World, site: usize) -> Self {
+        let mut runner = self.clone();
+        let cluster = world.site(site);
+        if cluster.is_secured() {
+            runner
+                .variables
+                .extend(CREDENTIALS.map(|(name, file)| (name, cluster.own(file).into())));
+        }
+        if let Some(gateways) = world.gateways(site) {
+            runner.variables.extend(gateways.client_variables());
+        }
+        runner
+    }
+
+    /// Starts clients of these nodes, and the HTTP gateway if they need one. What they report goes
+    /// into files in `dir`.
     ///
     /// # Errors
     /// One can't be started.
@@ -119,40 +169,33 @@ impl Runner {
         count: usize,
         nodes: &str,
         dir: &Path,
-    ) -> Result<(Vec<Client>, Through)> {
-        let (gateway, (name, value)) = if self.sdk == Sdk::Typescript {
-            let (gateway, url) = gateway(nodes, dir).await?;
-            (Through::Http(gateway), ("QUORATE_URL", url))
-        } else if self.sdk.is_kafka() {
-            let gateways = Gateways::start(nodes, dir).await?;
-            let addresses = gateways.addresses();
-            (Through::Kafka(gateways), ("KAFKA_BROKERS", addresses))
-        } else {
-            (Through::Nothing, ("QUORATE_ENDPOINTS", nodes.to_owned()))
-        };
-        let log = File::create(dir.join("clients.log"))?;
-        let client = |number| {
-            let one = value.split(',').cycle().nth(number).filter(|_| self.has_one_address);
-            let mut command = program::command("sh");
-            command.args(["-c", &format!("exec {}", self.command)]);
-            command.env(name, one.unwrap_or(&value)).envs(self.files.clone());
-            command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(log.try_clone()?);
-            Client::start(command)
-        };
-        Ok(((0..count).map(client).collect::<io::Result<_>>()?, gateway))
+    ) -> Result<(Vec<Client>, Option<Process>)> {
+        if self.sdk == Sdk::Typescript {
+            let (gateway, url) = gateway(nodes, &self.variables, dir).await?;
+            let clients = (0..count).map(|_| self.client(&[("QUORATE_URL", &url)], dir));
+            return Ok((clients.collect::<io::Result<_>>()?, Some(gateway)));
+        }
+        let clients = nodes.split(',').cycle().take(count).map(|one| {
+            self.client(
+                &[("QUORATE_ENDPOINTS", if self.has_one_address { one } else { nodes })],
+                dir,
+            )
+        });
+        Ok((clients.collect::<io::Result<_>>()?, None))
+    }
+
+    /// Starts one client with further variables. What it reports goes into a file in `dir`.
+    pub fn client(&self, variables: &[(&str, &str)], dir: &Path) -> io::Result<Client> {
+        let log = File::options().create(true).append(true).open(dir.join("clients.log"))?;
+        let mut command = program::command("sh");
+        command.args(["-c", &format!("exec {}", self.command)]);
+        command.envs(variables.iter().copied()).envs(self.variables.clone());
+        command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(log);
+        Client::start(command)
     }
 }
 
-/// What is between the clients and the nodes.
-#[derive(Debug, Default)]
-pub enum Through {
-    #[default]
-    Nothing,
-    Http(Process),
-    Kafka(Gateways),
-}
-
-pub(crate) fn gateway_command() -> io::Result<std::process::Command> {
+fn gateway_command() -> io::Result<std::process::Command> {
     let program = program::sibling("quorate", "cargo build --release -p quorate-cluster")?;
     let mut command = program::command(program);
     command.args(["gateway", "--profile", "/dev/null"]);
@@ -160,10 +203,14 @@ pub(crate) fn gateway_command() -> io::Result<std::process::Command> {
 }
 
 /// A gateway to these nodes, and its URL.
-async fn gateway(nodes: &str, dir: &Path) -> Result<(Process, String)> {
+async fn gateway(
+    nodes: &str,
+    variables: &[(&str, OsString)],
+    dir: &Path,
+) -> Result<(Process, String)> {
     let mut gateway = [Process::new(dir.join("gateway.log"))];
     let mut command = gateway_command()?;
-    command.args(["--listen", "127.0.0.1:0", "--endpoints", nodes]);
+    command.args(["--listen", "127.0.0.1:0", "--endpoints", nodes]).envs(variables.to_vec());
     gateway[0].start(command)?;
     let url = quorate_local::ready(&gateway, TIMEOUT, async || {
         let output = gateway[0].output()?;
@@ -230,20 +277,23 @@ impl Client {
     /// # Errors
     /// [`Unhealthy`]: the client has exited, or does not answer.
     pub async fn ask(&mut self, command: &Value) -> Result<Said> {
+        let mut answer = self.exchange(command).await?;
+        // Reads also report what they have skipped, and this workload trims nothing.
+        if let Some(fields) = answer.as_object_mut() {
+            fields.retain(|name, value| name != "gaps" || value[0] != Value::Null);
+        }
+        Said::deserialize(&answer).with_context(|| format!("the answer {answer}"))
+    }
+
+    /// As [`Client::ask`], for an answer of any form.
+    pub async fn exchange(&mut self, command: &Value) -> Result<Value> {
         let answer = async {
             self.commands.write_all(format!("{command}\n").as_bytes()).await?;
             self.answers.next_line().await
         };
         let wrong = match tokio::time::timeout(TIMEOUT, answer).await {
             Ok(Ok(Some(line))) => {
-                let said = serde_json::from_str(&line).and_then(|mut answer: Value| {
-                    // Reads also report what they have skipped, and this workload trims nothing.
-                    if let Some(fields) = answer.as_object_mut() {
-                        fields.retain(|name, value| name != "gaps" || value[0] != Value::Null);
-                    }
-                    serde_json::from_value(answer)
-                });
-                return said.with_context(|| format!("the answer {line}"));
+                return serde_json::from_str(&line).with_context(|| format!("the answer {line}"));
             }
             Ok(_) => "has ended; clients.log may say why".to_owned(),
             Err(_) => format!("has not answered within {TIMEOUT:?}"),

@@ -25,11 +25,14 @@ type polled struct {
 
 // A consumer group. Its members share a process, so that their commits and assignments are timed by one clock.
 type group struct {
+	name  string
 	topic string
 	sync.Mutex
 	members int
 	commits map[int32]commits
 	polled  []polled
+	// The last commit of each partition that was acknowledged since the last report.
+	unreported map[int32]int64
 }
 
 // A partition that a member holds.
@@ -40,8 +43,12 @@ type held struct {
 }
 
 // One member stays. The others keep being replaced, so that rebalances coincide with faults.
-func startGroup(topic string) *group {
-	g := &group{topic: topic, commits: map[int32]commits{}, polled: []polled{}}
+// The offsets are those that the group has committed before, by partition.
+func startGroup(name, topic string, offsets []int64) *group {
+	g := &group{name: name, topic: topic, commits: map[int32]commits{}, polled: []polled{}, unreported: map[int32]int64{}}
+	for partition, offset := range offsets {
+		g.commits[int32(partition)] = commits{{offset: offset, acknowledged: time.Now()}}
+	}
 	go g.member(ctx)
 	for range groupSize - 1 {
 		go func() {
@@ -64,13 +71,26 @@ func (g *group) take() []polled {
 	return taken
 }
 
+// Returns what the members have received and committed since the last call. The last report keeps
+// the lock, so that no member receives or commits anything further.
+func (g *group) report(last bool) answer {
+	g.Lock()
+	if !last {
+		defer g.Unlock()
+	}
+	report := answer{"polled": g.polled, "commits": g.unreported}
+	g.polled = []polled{}
+	g.unreported = map[int32]int64{}
+	return report
+}
+
 func (g *group) member(life context.Context) {
 	g.Lock()
 	g.members++
 	id := g.members
 	g.Unlock()
 	partitions := map[int32]*held{}
-	client := connect(kgo.ConsumerGroup("group"), kgo.ConsumeTopics(g.topic), kgo.DisableAutoCommit(),
+	client := connect(kgo.ConsumerGroup(g.name), kgo.ConsumeTopics(g.topic), kgo.DisableAutoCommit(),
 		kgo.SessionTimeout(6*time.Second), kgo.HeartbeatInterval(500*time.Millisecond), kgo.RebalanceTimeout(10*time.Second),
 		// By default, the client hides an offset that is out of range, and continues elsewhere.
 		kgo.ConsumeStartOffset(kgo.NewOffset().AtStart()), kgo.ConsumeResetOffset(kgo.NoResetOffset()),
@@ -145,7 +165,8 @@ func (g *group) commit(client *kgo.Client, member int, last map[int32]*kgo.Recor
 	}
 	g.Lock()
 	defer g.Unlock()
-	for _, c := range sent {
+	for at, c := range sent {
+		g.unreported[records[at].Partition] = c.offset
 		c.acknowledged = time.Now()
 	}
 }

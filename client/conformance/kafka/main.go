@@ -2,6 +2,8 @@
 // JSON each, and answers in the same way. It knows only the commands of that suite, and plays no scenarios.
 //
 // With the argument `careless`, it is wrong on purpose: it produces without idempotence, and commits other offsets than it claims.
+// With `application`, it chooses partitions by key. With `brokers`, it only asks one gateway for all
+// topics, and prints the brokers that it names.
 package main
 
 import (
@@ -25,12 +27,17 @@ import (
 )
 
 type command struct {
-	Do              string   `json:"do"`
-	Log             string   `json:"log"`
-	Records         []string `json:"records"`
-	From            int64    `json:"from"`
-	Count           int32    `json:"count"`
-	MaxMessageBytes int      `json:"max_message_bytes"`
+	Do      string            `json:"do"`
+	Log     string            `json:"log"`
+	Records []string          `json:"records"`
+	From    int64             `json:"from"`
+	Count   int32             `json:"count"`
+	Configs map[string]string `json:"configs"`
+	Entries []entry           `json:"entries"`
+	Epoch   int32             `json:"epoch"`
+	Group   string            `json:"group"`
+	Offsets []int64           `json:"offsets"`
+	Last    bool              `json:"last"`
 }
 
 type answer map[string]any
@@ -43,6 +50,7 @@ var (
 // The timeouts are shorter than a gateway's longest pause, so that a retry can overtake the first attempt.
 func connect(options ...kgo.Opt) *kgo.Client {
 	prefix := func() string { return fmt.Sprintf("%s %d ", time.Now().Format("15:04:05.000"), os.Getpid()) }
+	options = append(options, security()...)
 	client, err := kgo.NewClient(append(options,
 		kgo.SeedBrokers(strings.Split(os.Getenv("KAFKA_BROKERS"), ",")...),
 		kgo.WithLogger(kgo.BasicLogger(os.Stderr, kgo.LogLevelWarn, prefix)),
@@ -55,7 +63,14 @@ func connect(options ...kgo.Opt) *kgo.Client {
 }
 
 func main() {
-	options := []kgo.Opt{kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerLinger(0)}
+	if slices.Contains(os.Args[1:], "brokers") {
+		printBrokers()
+		return
+	}
+	options := []kgo.Opt{kgo.ProducerLinger(0)}
+	if !slices.Contains(os.Args[1:], "application") {
+		options = append(options, kgo.RecordPartitioner(kgo.ManualPartitioner()))
+	}
 	if careless {
 		options = append(options, kgo.DisableIdempotentWrite())
 	}
@@ -79,15 +94,30 @@ func main() {
 			said = read(client, c)
 		case "consume":
 			if members == nil {
-				members = startGroup(c.Log)
+				members = startGroup("group", c.Log, nil)
 			}
 			said = answer{"polled": members.take()}
+		case "report":
+			if members == nil {
+				members = startGroup(c.Group, c.Log, c.Offsets)
+			}
+			said = answer{"ok": members.report(c.Last)}
 		default:
-			log.Fatalf("there is no command %q", c.Do)
+			said = forApplication(client, c)
 		}
 		if err := answers.Encode(said); err != nil {
 			log.Fatal(err)
 		}
+	}
+}
+
+func printBrokers() {
+	response, err := kmsg.NewPtrMetadataRequest().RequestWith(ctx, anyGateway(connect()))
+	if err != nil {
+		log.Fatal(err)
+	}
+	for _, broker := range response.Brokers {
+		fmt.Printf("%s:%d\n", broker.Host, broker.Port)
 	}
 }
 
@@ -118,10 +148,11 @@ func partitionOf(name string) (string, int32) {
 
 func create(client *kgo.Client, c command) answer {
 	request := kmsg.NewPtrCreateTopicsRequest()
-	request.Topics = []kmsg.CreateTopicsRequestTopic{{
-		Topic: c.Log, NumPartitions: c.Count, ReplicationFactor: -1,
-		Configs: []kmsg.CreateTopicsRequestTopicConfig{{Name: "max.message.bytes", Value: new(fmt.Sprint(c.MaxMessageBytes))}},
-	}}
+	topic := kmsg.CreateTopicsRequestTopic{Topic: c.Log, NumPartitions: c.Count, ReplicationFactor: -1}
+	for name, value := range c.Configs {
+		topic.Configs = append(topic.Configs, kmsg.CreateTopicsRequestTopicConfig{Name: name, Value: &value})
+	}
+	request.Topics = append(request.Topics, topic)
 	response, err := request.RequestWith(ctx, client)
 	if err == nil {
 		err = kerr.ErrorForCode(response.Topics[0].ErrorCode)
@@ -152,17 +183,37 @@ func produce(client *kgo.Client, c command) answer {
 	return answer{"results": results}
 }
 
+func anyGateway(client *kgo.Client) *kgo.Broker {
+	seeds := client.SeedBrokers()
+	return seeds[rand.N(len(seeds))]
+}
+
+// Fetches once from any gateway. It also returns the offset at which to continue.
+func fetch(ctx context.Context, client *kgo.Client, name string, offset int64, maxBytes, waitMs int32) (kgo.FetchPartition, int64, error) {
+	topic, partition := partitionOf(name)
+	request, from := kmsg.NewPtrFetchRequest(), kmsg.NewFetchRequestTopicPartition()
+	from.Partition, from.FetchOffset, from.PartitionMaxBytes = partition, offset, maxBytes
+	request.MinBytes, request.MaxWaitMillis = 1, waitMs
+	request.Topics = []kmsg.FetchRequestTopic{{Topic: topic, Partitions: []kmsg.FetchRequestTopicPartition{from}}}
+	response, err := request.RequestWith(ctx, anyGateway(client))
+	if err != nil {
+		return kgo.FetchPartition{}, offset, err
+	}
+	options := kgo.ProcessFetchPartitionOpts{Offset: offset, Topic: topic, Partition: partition}
+	fetched, next := kgo.ProcessFetchPartition(options, &response.Topics[0].Partitions[0], kgo.DefaultDecompressor(), nil)
+	return fetched, next, fetched.Err
+}
+
 // Asks for the end of a partition, and fetches up to there. Both go to any gateway, because each serves every partition.
 func read(client *kgo.Client, c command) answer {
 	limited, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
 	topic, partition := partitionOf(c.Log)
-	anyGateway := func() *kgo.Broker { seeds := client.SeedBrokers(); return seeds[rand.N(len(seeds))] }
 
 	list, latest := kmsg.NewPtrListOffsetsRequest(), kmsg.NewListOffsetsRequestTopicPartition()
 	latest.Partition, latest.Timestamp = partition, -1
 	list.Topics = []kmsg.ListOffsetsRequestTopic{{Topic: topic, Partitions: []kmsg.ListOffsetsRequestTopicPartition{latest}}}
-	listed, err := list.RequestWith(limited, anyGateway())
+	listed, err := list.RequestWith(limited, anyGateway(client))
 	if err == nil {
 		err = kerr.ErrorForCode(listed.Topics[0].Partitions[0].ErrorCode)
 	}
@@ -177,20 +228,11 @@ func read(client *kgo.Client, c command) answer {
 
 	values := []string{}
 	for next := c.From; next < end; {
-		fetch, from := kmsg.NewPtrFetchRequest(), kmsg.NewFetchRequestTopicPartition()
-		from.Partition, from.FetchOffset, from.PartitionMaxBytes = partition, next, 1+rand.Int32N(16<<10)
-		fetch.MinBytes, fetch.MaxWaitMillis = 1, 500
-		fetch.Topics = []kmsg.FetchRequestTopic{{Topic: topic, Partitions: []kmsg.FetchRequestTopicPartition{from}}}
-		response, err := fetch.RequestWith(limited, anyGateway())
-		if err != nil {
-			return failure(err)
-		}
-		options := kgo.ProcessFetchPartitionOpts{Offset: next, Topic: topic, Partition: partition}
-		fetched, _ := kgo.ProcessFetchPartition(options, &response.Topics[0].Partitions[0], kgo.DefaultDecompressor(), nil)
-		if errors.Is(fetched.Err, kerr.OffsetOutOfRange) {
+		fetched, _, err := fetch(limited, client, c.Log, next, 1+rand.Int32N(16<<10), 500)
+		if errors.Is(err, kerr.OffsetOutOfRange) {
 			log.Fatalf("%s ends at %d, and offset %d is out of range", c.Log, end, next)
-		} else if fetched.Err != nil {
-			return failure(fetched.Err)
+		} else if err != nil {
+			return failure(err)
 		}
 		for _, record := range fetched.Records {
 			if record.Offset != next {

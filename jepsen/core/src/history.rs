@@ -77,6 +77,8 @@ pub enum Event {
     Handover(Handover),
     /// What the old site had after a forced promotion.
     Abandoned(Abandoned),
+    /// What a client of the workload `application` has seen. It is judged during the run.
+    Application { at: Moment, site: usize, seen: serde_json::Value },
     /// What one replica serves of one log after the run.
     Replica(ReplicaLog),
     /// One replica's digest at a log index.
@@ -183,6 +185,7 @@ impl History {
                 Event::Fault { at, what } => history.faults.push((at, what)),
                 Event::Handover(handover) => history.handovers.push(handover),
                 Event::Abandoned(site) => history.abandoned.push(site),
+                Event::Application { .. } => {}
                 Event::Replica(replica) => history.replicas.push(replica),
                 Event::Digest(digest) => history.digests.push(digest),
                 Event::Expect { replicas } => history.expected_replicas = replicas,

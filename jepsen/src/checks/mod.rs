@@ -30,6 +30,9 @@ pub async fn after_healing(world: &World, loads: &Loads) -> Result<()> {
         placement::until_placed(&site).await?;
     }
     world.other_machines().iter().try_for_each(|machine| machine.check_alive())?;
+    for gateways in world.sites().into_iter().filter_map(|(site, _)| world.gateways(site)) {
+        gateways.until_answering().await?;
+    }
     loads.until_served(world).await?;
     sites::until_copied(world).await?;
     archive::after_healing(world).await?;

@@ -1,6 +1,7 @@
 //! A run as one value, which is stored as `plan.json`.
 
 mod archive;
+mod gateways;
 pub mod schedule;
 
 use std::{collections::BTreeSet, fmt, path::Path};
@@ -61,6 +62,9 @@ impl Plan {
         }
         for workload in &self.clients.workload {
             parts.push((format!("the workload {}", workload.name()), workload.needs().to_vec()));
+        }
+        if let Some(sdk) = self.clients.sdk {
+            parts.push((format!("--sdk {}", sdk.name()), sdk.needs().to_vec()));
         }
         for fault in self.schedule.faults() {
             parts.push((format!("the fault {}", fault.kind()), fault.needs()));

@@ -15,10 +15,12 @@ use crate::{
     plan::schedule::Schedule,
     say::say,
     world::{
+        kafka,
         needs::Need,
         network::{Lab, hosts::Fleet},
         programs::Program,
         rack::MACHINES,
+        topology::Service,
     },
 };
 
@@ -31,6 +33,9 @@ pub fn settle(options: &mut Options, needs: &BTreeSet<Need>) -> Result<()> {
     options.backend = chosen(options)?;
     if options.backend == Some(Backend::Ssh) {
         return reach(options);
+    }
+    if needs.contains(&Need::Service(Service::Kafka)) {
+        kafka::client_program()?;
     }
     let lab = match options.backend {
         Some(Backend::Process | Backend::Ssh) => None,

@@ -141,14 +141,15 @@ impl Options {
             let stored = Plan::read(path)?;
             return Ok(Plan { seed, mutant: self.mutant.clone().or(stored.mutant), ..stored });
         }
-        Ok(Plan {
+        let plan = Plan {
             topology: self.topology.clone(),
             clients: self.clients.clone(),
             schedule: self.schedule(seed)?,
             time_limit: self.time_limit,
             seed,
             mutant: self.mutant.clone(),
-        })
+        };
+        Ok(plan.with_gateway_faults())
     }
 
     /// The schedule: from a file, from a scenario, or drawn.

@@ -15,11 +15,7 @@ use super::{
     sides::Sides,
     timeline::{self, Mark},
 };
-use crate::{
-    gateways::{KILLED, PAUSED},
-    nemesis::fault::Kind,
-    workload::PARTITIONS,
-};
+use crate::{nemesis::fault::Kind, workload::PARTITIONS, world::topology::Service};
 
 /// A run with fewer acknowledged appends proves nothing.
 const ENOUGH: usize = 50;
@@ -114,14 +110,17 @@ pub struct Kafka {
 
 impl Kafka {
     /// `None` for a run without a Kafka client.
-    fn of(history: &History) -> Option<Self> {
+    fn of(history: &History, marks: &[Mark]) -> Option<Self> {
         history.ops.iter().find(|op| PARTITIONS.contains(&op.call.log()))?;
-        let times = |fault: &str| -> Vec<Moment> {
-            let notes = history.faults.iter().filter(|(_, what)| what.starts_with(fault));
-            notes.map(|(at, _)| *at).collect()
+        let times = |kind: Kind| -> Vec<Moment> {
+            timeline::faults(marks)
+                .filter(|fault| fault.kind == kind && fault.what.contains(Service::Kafka.name()))
+                .map(|fault| fault.from)
+                .collect()
         };
-        let kills = times(KILLED);
-        let (gateways_killed, gateways_paused) = (kills.len(), times(PAUSED).len());
+        let kills = times(Kind::KillService);
+        let gateways_killed = kills.len();
+        let gateways_paused = times(Kind::PauseService).len();
         let mut kafka = Self { gateways_killed, gateways_paused, ..Self::default() };
         let mut members = BTreeMap::new();
         for op in &history.ops {
@@ -193,7 +192,8 @@ pub struct Coverage {
 
 /// All of it except `sides`.
 pub(super) fn of(history: &History, marks: &[Mark]) -> Coverage {
-    let (table, kafka) = (Table::of(history), Kafka::of(history));
+    let table = Table::of(history);
+    let kafka = Kafka::of(history, marks);
     let mut coverage = Coverage { table, kafka, ..Coverage::default() };
     for fault in timeline::faults(marks) {
         let done = coverage.faults.entry(fault.kind).or_default();

@@ -1,5 +1,5 @@
-//! What a run with a Kafka client has in addition to producers and readers: a topic, a consumer group, and faults of
-//! the gateways.
+//! What a run with a Kafka client has in addition to producers and readers: a topic and a consumer
+//! group.
 
 use std::{
     collections::{BTreeSet, HashMap},
@@ -17,7 +17,6 @@ use tokio::task::JoinSet;
 use super::{Client, through_sdk::batch};
 use crate::{
     finding::Unhealthy,
-    gateways::Gateways,
     sdk::{self, Said},
     wait::TIMEOUT,
 };
@@ -28,11 +27,10 @@ pub const PARTITIONS: [&str; 6] = ["topic", "topic/1", "topic/2", "topic/3", "to
 /// Less than a large batch, so that the gateway refuses each of those.
 const MAX_MESSAGE_BYTES: usize = 16 << 10;
 
-/// The consumer group and the gateways' faults, while they run.
+/// The consumer group, while it runs.
 #[derive(Debug)]
 pub(super) struct Kafka {
     group: JoinSet<Result<Group>>,
-    faults: JoinSet<Result<Gateways>>,
 }
 
 impl Kafka {
@@ -41,7 +39,7 @@ impl Kafka {
             "do": "create",
             "log": PARTITIONS[0],
             "count": PARTITIONS.len(),
-            "max_message_bytes": MAX_MESSAGE_BYTES,
+            "configs": {"max.message.bytes": MAX_MESSAGE_BYTES.to_string()},
         });
         let said = sdk.ask(&create).await?;
         ensure!(said == Said::Offset(0), Unhealthy(format!("creating the topic: {said:?}")));
@@ -49,11 +47,8 @@ impl Kafka {
     }
 
     /// Lets `sdk` run the members of the group.
-    pub(super) fn start(client: Client, sdk: sdk::Client, gateways: Gateways) -> Self {
-        let mut kafka = Self { group: JoinSet::new(), faults: JoinSet::new() };
-        let (seed, stop) = (client.seed.fork("gateways"), client.stop.clone());
-        let faults = gateways.disturb(seed, client.recorder.clone(), stop);
-        kafka.faults.spawn(client.recorder.clone().noting_failure(faults));
+    pub(super) fn start(client: Client, sdk: sdk::Client) -> Self {
+        let mut kafka = Self { group: JoinSet::new() };
         let recorder = client.recorder.clone();
         let mut group = Group { client, sdk, members: HashMap::new(), seen: BTreeSet::new() };
         kafka.group.spawn(recorder.noting_failure(async move {
@@ -65,17 +60,11 @@ impl Kafka {
         kafka
     }
 
-    /// After the load, waits for the other clients, and then until the group has every acknowledged record.
-    pub(super) async fn end(mut self, others: impl Future<Output = Result<()>>) -> Result<()> {
-        let gateways = joined(&mut self.faults).await?;
-        others.await?;
-        joined(&mut self.group).await?.finish().await?;
-        gateways.check_alive()
+    /// After the other clients have ended, waits until the group has every acknowledged record.
+    pub(super) async fn end(mut self) -> Result<()> {
+        let ended = self.group.join_next().await.expect("it was spawned");
+        ended.context("a client panicked")??.finish().await
     }
-}
-
-async fn joined<T: 'static>(only: &mut JoinSet<Result<T>>) -> Result<T> {
-    only.join_next().await.expect("it was spawned").context("a client panicked")?
 }
 
 /// The members run in one program, which compares the offset where each resumes with the commits of all.

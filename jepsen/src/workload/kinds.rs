@@ -104,6 +104,8 @@ pub enum Workload {
     Archive,
     /// Producers and a worker that retry across sites, and readers at every node of every site.
     Sites,
+    /// A Kafka topic with a consumer group, a compacted topic, a table, and a queue with dead letters.
+    Application,
 }
 
 impl Workload {
@@ -119,6 +121,7 @@ impl Workload {
         match self {
             Self::Archive => &[Need::Service(Service::Archiver)],
             Self::Sites => &[Need::Service(Service::Mirror)],
+            Self::Application => &[Need::Service(Service::Kafka)],
             _ => &[],
         }
     }
@@ -150,6 +153,8 @@ impl Workload {
         let mix = match self {
             Self::Sites => return None,
             Self::Append => Mix { plain: writers, expect_one_in: 0, ..none },
+            // These run next to its own clients, because the checks of every run watch appends.
+            Self::Application => Mix { producers: 3, readers: 1, ..none },
             Self::Idempotent => Mix { producers: writers, ..none },
             Self::ExpectedOffset => Mix { plain: writers, expect_one_in: 1, ..none },
             Self::Fencing => Mix { fenced: writers, ..none },

@@ -12,6 +12,7 @@ use tokio::sync::{MappedMutexGuard, Mutex, MutexGuard};
 
 use super::{
     DirectLoad, PARTITIONS,
+    application::Application,
     archive::ArchiveLoad,
     groups::GroupsLoad,
     kinds::{Clients, Workload},
@@ -60,6 +61,7 @@ pub struct Restored {
 /// The running clients.
 pub struct Loads {
     groups: Option<GroupsLoad>,
+    application: Option<Mutex<Application>>,
     /// The logs to read back from every replica at the end.
     pub logs: Vec<String>,
     /// Final operations end these clients themselves.
@@ -76,6 +78,10 @@ impl Loads {
         runner: Option<Arc<Runner>>,
         hazards: Hazards,
     ) -> Result<Self> {
+        let mut application = None;
+        if clients.workload.contains(&Workload::Application) {
+            application = Some(Mutex::new(Application::start(world).await?));
+        }
         let mut logs = Vec::new();
         let mut direct = None;
         let mut groups = None;
@@ -92,7 +98,7 @@ impl Loads {
             mix.wrong_clocks = hazards.wrong_clocks;
             let outlasts_deadline = hazards.longest_pause > mix.deadline;
             mix.long_deadline = outlasts_deadline.then_some(hazards.longest_pause + mix.deadline);
-            mix.runner = runner;
+            mix.runner = runner.map(|runner| Arc::new(runner.at(world, 0)));
             mix.table_sdk = Some(site.client()?);
             logs = if mix.is_kafka() {
                 PARTITIONS.map(String::from).into()
@@ -119,6 +125,7 @@ impl Loads {
         }
         Ok(Self {
             groups,
+            application,
             logs,
             archive: Mutex::new(archive),
             direct: Mutex::new(direct),
@@ -133,6 +140,9 @@ impl Loads {
 
     /// Waits until the clients succeed again, after a fault or an operation.
     pub async fn until_served(&self, world: &World) -> Result<()> {
+        if let Some(application) = &self.application {
+            application.lock().await.until_served().await?;
+        }
         if self.direct.lock().await.is_some() || self.archive.lock().await.is_some() {
             progress(&world.recorder, 5).await?;
             if let Some(groups) = &self.groups {
@@ -154,6 +164,9 @@ impl Loads {
         forks: BTreeMap<String, Fork>,
     ) -> Result<()> {
         self.begin_era(world, handover, forks).await?;
+        if let Some(application) = &self.application {
+            application.lock().await.move_to(world, handover.to, handover.may_lose_since).await?;
+        }
         Ok(())
     }
 
@@ -189,7 +202,10 @@ impl Loads {
     }
 
     /// Checks that the clients could continue on a restored site.
-    pub async fn try_restored(&self, _world: &World, _restored: Restored) -> Result<()> {
+    pub async fn try_restored(&self, world: &World, restored: Restored) -> Result<()> {
+        if let Some(application) = &self.application {
+            application.lock().await.try_at(world, restored.site, restored.complete_until).await?;
+        }
         Ok(())
     }
 
@@ -206,6 +222,9 @@ impl Loads {
         }
         if let Some(sites) = self.sites.lock().await.take() {
             sites.stop(world).await?;
+        }
+        if let Some(application) = &self.application {
+            application.lock().await.stop().await?;
         }
         Ok(())
     }

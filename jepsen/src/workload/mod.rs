@@ -17,6 +17,7 @@
 //!
 //! In a run that tests an SDK, producers and readers use that instead. A Kafka client also has a consumer group.
 
+mod application;
 pub mod archive;
 pub mod groups;
 mod kafka;

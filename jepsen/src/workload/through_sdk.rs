@@ -9,12 +9,13 @@ use quorate_jepsen_core::{
     op::{Answer, Append, Batch, Call},
     payload,
 };
+use quorate_local::Process;
 use serde_json::json;
 use tokio::task::JoinSet;
 
 use super::{Client, Mix, PARTITIONS, SHARED, kafka::Kafka};
 use crate::{
-    sdk::{self, Runner, Said, Through},
+    sdk::{self, Runner, Said},
     world::endpoints::Endpoints,
 };
 
@@ -31,7 +32,7 @@ const AHEAD: u64 = 200;
 #[derive(Debug, Default)]
 pub(super) struct ThroughSdk {
     clients: JoinSet<Result<()>>,
-    _through: Through,
+    _http_gateway: Option<Process>,
     kafka: Option<Kafka>,
 }
 
@@ -49,7 +50,7 @@ impl ThroughSdk {
         let dir = recorder.path().parent().context("a history is in a folder")?;
         let count = mix.producers + mix.readers;
         let groups = usize::from(mix.is_kafka());
-        let (mut sdks, through) = runner.start(count + groups, &nodes.join(","), dir).await?;
+        let (mut sdks, http_gateway) = runner.start(count + groups, &nodes.join(","), dir).await?;
         let logs: &[&str] = if mix.is_kafka() { &PARTITIONS } else { &[SHARED] };
         if mix.is_kafka() {
             Kafka::create_topic(&mut sdks[0]).await?;
@@ -59,13 +60,8 @@ impl ThroughSdk {
             let answer = answer?;
             ensure!(answer == Said::Records(Vec::new()), "an empty log is read as {answer:?}");
         }
-        let (through, kafka) = match through {
-            Through::Kafka(gateways) => {
-                let group = sdks.pop().expect("one more was started");
-                (Through::Nothing, Some(Kafka::start(client(count), group, gateways)))
-            }
-            other => (other, None),
-        };
+        let group = sdks.pop_if(|_| mix.is_kafka());
+        let kafka = group.map(|sdk| Kafka::start(client(count), sdk));
         let mut clients = JoinSet::new();
         for (number, sdk) in sdks.into_iter().enumerate() {
             // One partition each, so that a gateway's fault doesn't hold up the clients of the other gateways.
@@ -76,7 +72,7 @@ impl ThroughSdk {
                 false => clients.spawn(recorder.noting_failure(client.read_through(sdk, log))),
             };
         }
-        Ok(Self { clients, _through: through, kafka })
+        Ok(Self { clients, _http_gateway: http_gateway, kafka })
     }
 
     /// Ends all at once, and fails if one of them has.
@@ -90,15 +86,12 @@ impl ThroughSdk {
 
     /// Waits until all have ended, after the load. They have time limits of their own.
     pub(super) async fn ended(&mut self) -> Result<()> {
-        let clients = async {
-            while let Some(ended) = self.clients.join_next().await {
-                ended.context("a client panicked")??;
-            }
-            Ok(())
-        };
+        while let Some(ended) = self.clients.join_next().await {
+            ended.context("a client panicked")??;
+        }
         match self.kafka.take() {
-            Some(kafka) => kafka.end(clients).await,
-            None => clients.await,
+            Some(kafka) => kafka.end().await,
+            None => Ok(()),
         }
     }
 }

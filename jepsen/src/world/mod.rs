@@ -6,6 +6,7 @@
 //! - [`cluster`]: the nodes of one site, and its operator's [`commands`].
 //! - [`archive`]: the archivers, and their stores.
 //! - [`mirror`]: the links between the sites.
+//! - [`kafka`]: the gateways of each site.
 //! - [`node_api`], [`endpoints`]: how the runner and the clients reach nodes.
 //!
 //! The driver owns the [`World`]. A fault and an operation use it at the same time, so all of its
@@ -17,6 +18,7 @@ pub mod cluster;
 pub mod commands;
 pub mod disk;
 pub mod endpoints;
+pub mod kafka;
 pub mod machine;
 pub mod mirror;
 pub mod needs;
@@ -29,7 +31,7 @@ mod start;
 pub mod threads;
 pub mod topology;
 
-use std::{path::PathBuf, sync::Arc};
+use std::{collections::BTreeMap, path::PathBuf, sync::Arc};
 
 use anyhow::{Context as _, Result};
 use parking_lot::Mutex;
@@ -62,6 +64,8 @@ struct State {
     archives: Vec<Arc<archive::Archive>>,
     source: usize,
     others: Vec<Other>,
+    /// By the number of their site.
+    gateways: BTreeMap<usize, kafka::Gateways>,
     /// How many of those were ever added.
     added: usize,
     expected_alarms: Vec<&'static str>,

@@ -73,6 +73,7 @@ impl World {
     pub async fn start_services(&self) -> Result<()> {
         self.start_archivers().await?;
         super::mirror::start(self).await?;
+        self.start_gateways().await?;
         Ok(())
     }
 }

@@ -1,0 +1,169 @@
+//! How a client of the application reaches a site: with franz-go, and with the Rust SDK.
+
+use std::{path::PathBuf, time::Duration};
+
+use anyhow::{Context as _, Result, bail};
+use quorate_client::{Client, Record};
+use serde::de::DeserializeOwned;
+use serde_json::{Value, json};
+
+use super::seen::{Change, Contents, DEAD, DONE, Entry, GROUP, Place, Rows, Stream, apply};
+use crate::{
+    sdk::{self, Runner},
+    world::World,
+};
+
+const CALL_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Each method makes one attempt.
+#[derive(Debug)]
+pub(super) struct Connection {
+    pub(super) sdk: Client,
+    runner: Runner,
+    dir: PathBuf,
+    /// It starts at the first use.
+    kafka: Option<sdk::Client>,
+}
+
+/// What a reader of the compacted topic has read so far.
+#[derive(Debug, Default)]
+pub(super) struct Cache {
+    rows: Rows,
+    next_offsets: Vec<u64>,
+}
+
+/// The name of a partition's log.
+pub(super) fn log_of(topic: &str, partition: usize) -> String {
+    if partition == 0 { topic.to_owned() } else { format!("{topic}/{partition}") }
+}
+
+pub(super) fn text(bytes: &[u8]) -> String {
+    String::from_utf8_lossy(bytes).into_owned()
+}
+
+fn entry(key: &[u8], value: &[u8], offset: u64) -> Entry {
+    Entry { key: text(key), value: Some(text(value)), place: Place { partition: 0, offset } }
+}
+
+impl Connection {
+    pub(super) fn to(world: &World, site: usize) -> Result<Self> {
+        Ok(Self {
+            sdk: world.site(site).client()?.with_timeout(CALL_TIMEOUT),
+            runner: Runner::of_application()?.at(world, site),
+            dir: world.dir.clone(),
+            kafka: None,
+        })
+    }
+
+    /// Gives the Kafka client a command. After an error, the next command gets a new client, because
+    /// a producer that has given up a batch can't promise the order of later ones.
+    pub(super) async fn ask<T: DeserializeOwned>(&mut self, command: Value) -> Result<T> {
+        let mut kafka = match self.kafka.take() {
+            Some(kafka) => kafka,
+            None => self.runner.client(&[], &self.dir)?,
+        };
+        let mut answer = kafka.exchange(&command).await?;
+        if let Some(error) = answer.get("error") {
+            bail!("{} {}: {}", command["do"], command["log"], error["kind"]);
+        }
+        self.kafka = Some(kafka);
+        serde_json::from_value(answer["ok"].take())
+            .with_context(|| format!("the answer to {command}"))
+    }
+
+    pub(super) async fn create_topic(
+        &mut self,
+        topic: &str,
+        partitions: usize,
+        configs: Value,
+    ) -> Result<()> {
+        self.ask(json!({"do": "create", "log": topic, "count": partitions, "configs": configs}))
+            .await
+    }
+
+    pub(super) async fn produce(&mut self, topic: &str, changes: &[Change]) -> Result<Vec<Place>> {
+        self.ask(json!({"do": "send", "log": topic, "entries": changes})).await
+    }
+
+    /// Reads a partition from an offset to its end.
+    pub(super) async fn fetch(
+        &mut self,
+        topic: &str,
+        partition: usize,
+        from: u64,
+    ) -> Result<Vec<Entry>> {
+        self.ask(json!({"do": "load", "log": log_of(topic, partition), "from": from})).await
+    }
+
+    /// The leader epoch of each partition of the orders.
+    pub(super) async fn epochs(&mut self) -> Result<Vec<i32>> {
+        self.ask(json!({"do": "epochs", "log": Stream::Orders.name()})).await
+    }
+
+    /// Writes a batch. After an error, any of its records may be stored.
+    pub(super) async fn write(&mut self, stream: Stream, changes: &[Change]) -> Result<Vec<Place>> {
+        let appended = match stream {
+            Stream::Orders | Stream::Profiles => return self.produce(stream.name(), changes).await,
+            Stream::Accounts => {
+                let mut write = self.sdk.table(stream.name()).write();
+                for Change { key, value } in changes.iter().cloned() {
+                    write = match value {
+                        Some(value) => write.put(key, value),
+                        None => write.delete(key),
+                    };
+                }
+                write.commit().await?
+            }
+            Stream::Jobs => {
+                let job = |job: Change| {
+                    Record::new(job.value.expect("no job is deleted")).with_key(job.key)
+                };
+                let jobs: Vec<_> = changes.iter().cloned().map(job).collect();
+                self.sdk.append(stream.name(), jobs).await?
+            }
+        };
+        let offsets = appended.first_offset..appended.next_offset;
+        Ok(offsets.map(|offset| Place { partition: 0, offset }).collect())
+    }
+
+    /// Scans the table, or brings a cache of the compacted topic up to date.
+    pub(super) async fn rows(&mut self, stream: Stream, cache: &mut Cache) -> Result<Rows> {
+        if stream == Stream::Accounts {
+            let rows = self.sdk.table(stream.name()).scan().open().await?.collect().await?;
+            let rows =
+                rows.iter().map(|row| (text(&row.key), entry(&row.key, &row.value, row.offset)));
+            return Ok(rows.collect());
+        }
+        cache.next_offsets.resize(stream.partitions(), 0);
+        for (partition, next) in cache.next_offsets.iter_mut().enumerate() {
+            let entries = self.fetch(stream.name(), partition, *next).await?;
+            *next = entries.last().map_or(*next, |last| last.place.offset + 1);
+            apply(&mut cache.rows, entries);
+        }
+        Ok(cache.rows.clone())
+    }
+
+    /// Reads a whole log with the SDK.
+    pub(super) async fn read(&self, log: &str) -> Result<Vec<Entry>> {
+        let all = self.sdk.read(log).from_offset(0).open().await?.collect().await?;
+        let entries = all.into_iter().map(|read| {
+            entry(&read.record.key.unwrap_or_default(), &read.record.value, read.offset)
+        });
+        Ok(entries.collect())
+    }
+
+    pub(super) async fn contents(&mut self) -> Result<Contents> {
+        let topic = Stream::Orders.name();
+        let mut contents = Contents::default();
+        for partition in 0..Stream::Orders.partitions() {
+            let ask = json!({"do": "committed", "log": log_of(topic, partition), "group": GROUP});
+            contents.committed.push(self.ask(ask).await?);
+            contents.orders.extend(self.fetch(topic, partition, 0).await?);
+        }
+        for log in [DONE, DEAD] {
+            contents.outcomes.extend(self.read(log).await?.into_iter().filter_map(|job| job.value));
+        }
+        contents.jobs = self.read(Stream::Jobs.name()).await?;
+        Ok(contents)
+    }
+}

@@ -1,0 +1,139 @@
+//! An application: a topic with a consumer group, a compacted topic, a table, and a queue with dead
+//! letters. It is judged only by what its clients see.
+//!
+//! - `seen`: its data, and the observations. `ledger` has the rules for them.
+//! - `clients`: its loops, each with a `connection`. They report to a `journal`.
+//! - `instance`: all clients at one site.
+//! - `cases`: provoke the [known](crate::known) failures, which the load itself avoids.
+
+mod cases;
+mod clients;
+mod connection;
+mod instance;
+mod journal;
+mod ledger;
+#[cfg(test)]
+mod ledger_tests;
+mod seen;
+
+use anyhow::Result;
+use quorate_client::table::TableOptions;
+use quorate_jepsen_core::ids::Moment;
+use serde_json::json;
+
+use self::{
+    connection::Connection,
+    instance::{Instance, insist},
+    journal::Journal,
+    seen::{DEAD, DONE, Seen, Stream},
+};
+use crate::world::World;
+
+/// The compacted topic keeps all records for this long, and then only the latest of each key.
+const COMPACT_AFTER_MS: &str = "5000";
+
+/// The application of a run.
+#[derive(Debug)]
+pub(super) struct Application {
+    journal: Journal,
+    running: Option<Instance>,
+    /// The leader epochs of the orders, as its consumers know them.
+    epochs: Vec<i32>,
+    has_moved: bool,
+    was_restored: bool,
+}
+
+impl Application {
+    /// Creates the application's data at the site that accepts appends, and starts it there.
+    pub(super) async fn start(world: &World) -> Result<Self> {
+        let site = world.source();
+        let mut connection = Connection::to(world, site)?;
+        create(&mut connection).await.map_err(instance::stalled)?;
+        if world.topology.sites > 1 {
+            cases::mirror_by_name(world).await.map_err(instance::stalled)?;
+        }
+        let epochs = insist("describing the orders", async || connection.epochs().await).await?;
+        let journal = Journal::new(world.recorder.clone(), site);
+        let running = Some(Instance::start(world, &journal).await?);
+        Ok(Self { journal, running, epochs, has_moved: false, was_restored: false })
+    }
+
+    pub(super) async fn until_served(&self) -> Result<()> {
+        match &self.running {
+            Some(instance) => instance.until_served().await,
+            None => Ok(()),
+        }
+    }
+
+    /// Restarts the application at another site, as docs/sites.md tells an operator to.
+    pub(super) async fn move_to(
+        &mut self,
+        world: &World,
+        site: usize,
+        may_lose_since: Option<Moment>,
+    ) -> Result<()> {
+        let Some(mut old) = self.running.take() else { return Ok(()) };
+        old.interrupt().await?;
+        self.journal = self.journal.continued_at(site);
+        // At a later move, the site may know the group from an earlier stay.
+        if !std::mem::replace(&mut self.has_moved, true) && may_lose_since.is_none() {
+            cases::list_group(world, site).await?;
+        }
+        if let Some(since) = may_lose_since {
+            self.journal.add(&Seen::Fork { since });
+        }
+        let new = self.running.insert(Instance::start(world, &self.journal).await?);
+        if may_lose_since.is_some() {
+            cases::find_fork(world, "promotion-unnoticed", new, &self.epochs).await?;
+        }
+        self.epochs =
+            insist("describing the orders", async || new.connection.epochs().await).await?;
+        Ok(())
+    }
+
+    /// Runs a second instance at a restored site, until it has done all work that it finds there.
+    pub(super) async fn try_at(
+        &mut self,
+        world: &World,
+        site: usize,
+        complete_until: Moment,
+    ) -> Result<()> {
+        let tried = async {
+            world.add_gateways(site, 1).await?;
+            let journal = self.journal.continued_at(site);
+            journal.add(&Seen::Fork { since: complete_until });
+            let mut second = Instance::start(world, &journal).await?;
+            second.until_served().await?;
+            cases::find_fork(world, "restore-unnoticed", &mut second, &self.epochs).await?;
+            second.finish().await?;
+            if !std::mem::replace(&mut self.was_restored, true) {
+                cases::at_spare_site(world, site).await?;
+            }
+            Ok(())
+        };
+        let result = tried.await;
+        world.remove_gateways(site);
+        result
+    }
+
+    /// Ends the application, and checks its data. A second call does nothing.
+    pub(super) async fn stop(&mut self) -> Result<()> {
+        match self.running.take() {
+            Some(instance) => instance.finish().await,
+            None => Ok(()),
+        }
+    }
+}
+
+async fn create(connection: &mut Connection) -> Result<()> {
+    let compacted = json!({"cleanup.policy": "compact", "segment.ms": COMPACT_AFTER_MS});
+    for (topic, configs) in [(Stream::Orders, json!({})), (Stream::Profiles, compacted)] {
+        connection.create_topic(topic.name(), topic.partitions(), configs).await?;
+    }
+    let options = TableOptions { if_absent: true, ..TableOptions::default() };
+    connection.sdk.create_table(Stream::Accounts.name(), &options).await?;
+    for log in [Stream::Jobs.name(), DONE, DEAD] {
+        connection.sdk.create_log(log, true).await?;
+    }
+    Ok(())
+}
