@@ -92,19 +92,22 @@ pub(crate) use read_rpc;
 /// Counts as a read in flight at a replica until it is dropped.
 pub(crate) struct Load {
     shared: Arc<Shared>,
-    endpoint: Endpoint,
+    /// `None` for a read from a node that the client didn't know. It may learn of it meanwhile.
+    counted_at: Option<Endpoint>,
 }
 
 impl Load {
     pub(crate) fn at(client: &Client, endpoint: &Endpoint) -> Self {
-        client.shared.routing.began(endpoint);
-        Self { shared: client.shared.clone(), endpoint: endpoint.clone() }
+        let counted_at = client.shared.routing.began(endpoint).then(|| endpoint.clone());
+        Self { shared: client.shared.clone(), counted_at }
     }
 }
 
 impl Drop for Load {
     fn drop(&mut self) {
-        self.shared.routing.ended(&self.endpoint);
+        if let Some(endpoint) = &self.counted_at {
+            self.shared.routing.ended(endpoint);
+        }
     }
 }
 
@@ -481,4 +484,24 @@ async fn send(shared: Arc<Shared>, log: String, probe: Probe) {
     }
     tracing::debug!(%endpoint, answered, "a replica was probed");
     shared.routing.probed(&endpoint, answered.then(|| began.elapsed()));
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_read_can_end_at_a_node_that_became_known_during_it() {
+        let client = Client::builder().endpoints(["127.0.0.1:9101"]).build().unwrap();
+        let routing = &client.shared.routing;
+        let newcomer = routing.named("127.0.0.1:9102").unwrap();
+        let first = Load::at(&client, &newcomer);
+        assert_eq!(routing.nodes(), 1);
+        routing.learn_holders("orders", &["127.0.0.1:9102".to_owned()]);
+        assert_eq!(routing.nodes(), 2);
+        let second = Load::at(&client, &newcomer);
+        // `Replicas` asserts that no more reads end than it has counted.
+        drop(first);
+        drop(second);
+    }
 }

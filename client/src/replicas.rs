@@ -291,14 +291,14 @@ impl Replicas {
         due
     }
 
-    /// Counts a read that begins.
-    pub(crate) fn began(&mut self, endpoint: &Endpoint) {
-        if let Some(replica) = self.get(endpoint) {
-            replica.in_flight += 1;
-        }
+    /// Counts a read that begins, if its node is known. Returns whether it was counted.
+    pub(crate) fn began(&mut self, endpoint: &Endpoint) -> bool {
+        let Some(replica) = self.get(endpoint) else { return false };
+        replica.in_flight += 1;
+        true
     }
 
-    /// Counts the end of a read, successful or not.
+    /// Counts the end of a read that was counted, successful or not.
     pub(crate) fn ended(&mut self, endpoint: &Endpoint) {
         if let Some(replica) = self.get(endpoint) {
             assert!(replica.in_flight > 0, "every read that ends has begun");

@@ -154,9 +154,9 @@ impl Routing {
         (chosen, state.replicas.due(route, runtime::now()))
     }
 
-    /// Counts a read that is sent to `endpoint`.
-    pub(crate) fn began(&self, endpoint: &Endpoint) {
-        self.state().replicas.began(endpoint);
+    /// Counts a read that is sent to `endpoint`, if that is known. Returns whether it was counted.
+    pub(crate) fn began(&self, endpoint: &Endpoint) -> bool {
+        self.state().replicas.began(endpoint)
     }
 
     /// Counts the end of that read.
