@@ -260,14 +260,16 @@ fn check_possible(options: &Options) -> Result<BTreeSet<Need>> {
         mutants::known(name)?.program.planted()?;
     }
     let asked = options.kinds().map_err(anyhow::Error::msg)?;
-    check_backend(options, &plan.schedule, &asked)?;
+    // Every backend has the gateways and the faults that `--sdk kafka` implies.
+    let requested = options.requested_plan(0)?;
+    check_backend(options, &requested.schedule, &asked)?;
     for kind in &asked {
         if let Some(unmet) = kind.needs().iter().find_map(|need| need.unmet_by(&plan.topology)) {
             anyhow::bail!("this plan is impossible: the fault {kind} needs {unmet}");
         }
     }
     plan.check()?;
-    let topology = &plan.topology;
+    let topology = &requested.topology;
     let has_only_nodes =
         topology.is_plain() && topology.services.is_empty() && topology.set.is_empty();
     anyhow::ensure!(

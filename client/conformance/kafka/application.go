@@ -15,7 +15,7 @@ import (
 )
 
 // It outlasts a gateway's lease, so that the client's own retries reach the successor.
-const commandTimeout = 15 * time.Second
+const commandTimeout = 30 * time.Second
 
 // A fetch has only a few records, so that a topic can be compacted between two fetches of a reader.
 const fetchBytes = 4 << 10

@@ -28,7 +28,8 @@ const APPLY_THREAD: &str = "raft";
 pub(super) async fn take_down(strike: &Strike<'_>, machines: &[Arc<Machine>]) -> Result<u64> {
     machines.iter().for_each(|machine| machine.hold());
     let running: Vec<_> = machines.iter().filter(|machine| machine.is_running()).collect();
-    if let Between::Fleet(fleet) = &strike.world.rack.between {
+    let around = running.first().map(|machine| strike.world.rack.around(machine.number));
+    if let Some(Between::Fleet(fleet)) = around {
         let numbers: Vec<_> = running.iter().map(|machine| machine.number).collect();
         fleet.signal(&numbers, libc::SIGKILL)?;
     } else {

@@ -15,7 +15,7 @@ use crate::{
     workload::kinds::Clients,
     world::{
         needs::Need,
-        topology::{Install, Topology},
+        topology::{Install, Service, Topology},
     },
 };
 
@@ -108,6 +108,13 @@ impl Plan {
             }
             if step.operation.course != Course::Open && step.meanwhile.is_some() {
                 reasons.insert(format!("{name} has faults of its own, and takes no other"));
+            }
+            if self.clients.sdk.is_some()
+                && step.operation.needs.contains(&Need::Service(Service::Mirror))
+            {
+                reasons.insert(format!(
+                    "the clients of --sdk know only one site, and {name} needs two"
+                ));
             }
             let is_last = number == self.schedule.steps.len()
                 && self.schedule.windows.iter().all(|window| window.at_ms <= step.at_ms);

@@ -137,19 +137,24 @@ impl Default for Options {
 impl Options {
     /// The plan of a run with these options.
     pub fn plan(&self, seed: u64) -> anyhow::Result<Plan> {
+        let requested = self.requested_plan(seed)?;
+        Ok(if self.plan.is_some() { requested } else { requested.with_gateway_faults() })
+    }
+
+    /// The same without what its clients imply.
+    pub fn requested_plan(&self, seed: u64) -> anyhow::Result<Plan> {
         if let Some(path) = &self.plan {
             let stored = Plan::read(path)?;
             return Ok(Plan { seed, mutant: self.mutant.clone().or(stored.mutant), ..stored });
         }
-        let plan = Plan {
+        Ok(Plan {
             topology: self.topology.clone(),
             clients: self.clients.clone(),
             schedule: self.schedule(seed)?,
             time_limit: self.time_limit,
             seed,
             mutant: self.mutant.clone(),
-        };
-        Ok(plan.with_gateway_faults())
+        })
     }
 
     /// The schedule: from a file, from a scenario, or drawn.

@@ -86,12 +86,21 @@ impl Rack {
         self.network.as_ref().context("the run was started on a network that can't be cut")
     }
 
+    /// The network of one machine. The user's hosts run the nodes, and further machines are processes
+    /// next to the runner.
+    #[must_use]
+    pub fn around(&self, machine: Node) -> &Between {
+        match &self.between {
+            Between::Fleet(fleet) if machine.0 > fleet.capacity() as u64 => &Between::Nothing,
+            between => between,
+        }
+    }
+
     /// Reserves consecutive numbers for machines.
     pub(super) fn reserve(&self, count: usize) -> Result<Range<u64>> {
         let capacity = match &self.between {
             Between::Lab(lab) => lab.capacity(),
-            Between::Fleet(fleet) => fleet.capacity(),
-            Between::Nothing | Between::Proxies => MACHINES.into(),
+            Between::Nothing | Between::Proxies | Between::Fleet(_) => MACHINES.into(),
         } as u64;
         let mut taken = self.taken.lock();
         let mut ranges = (1..=capacity).map(|first| first..first + count as u64);
@@ -111,7 +120,7 @@ impl Rack {
     #[must_use]
     pub fn advertised(&self, machine: Node, port: Port) -> SocketAddr {
         let above = port as u16 * PORTS_APART;
-        match &self.between {
+        match self.around(machine) {
             Between::Lab(lab) => lab.of_node(machine, CLIENT_PORT + above),
             Between::Fleet(fleet) => fleet.of_node(machine, port as u16),
             Between::Nothing | Between::Proxies => {

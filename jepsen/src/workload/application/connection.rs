@@ -10,12 +10,14 @@ use serde_json::{Value, json};
 use super::seen::{Change, Contents, DEAD, DONE, Entry, GROUP, Place, Rows, Stream, apply};
 use crate::{
     sdk::{self, Runner},
+    wait::{TIMEOUT, until_slowly},
     world::World,
 };
 
-const CALL_TIMEOUT: Duration = Duration::from_secs(10);
+/// It outlasts most faults, so that few writes have an unknown outcome.
+const CALL_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Each method makes one attempt.
+/// Reads and writes are not repeated, except by the client libraries.
 #[derive(Debug)]
 pub(super) struct Connection {
     pub(super) sdk: Client,
@@ -55,34 +57,41 @@ impl Connection {
         })
     }
 
-    /// Gives the Kafka client a command. After an error, the next command gets a new client, because
-    /// a producer that has given up a batch can't promise the order of later ones.
+    /// Gives the Kafka client a command.
     pub(super) async fn ask<T: DeserializeOwned>(&mut self, command: Value) -> Result<T> {
         let mut kafka = match self.kafka.take() {
             Some(kafka) => kafka,
             None => self.runner.client(&[], &self.dir)?,
         };
         let mut answer = kafka.exchange(&command).await?;
+        self.kafka = Some(kafka);
         if let Some(error) = answer.get("error") {
             bail!("{} {}: {}", command["do"], command["log"], error["kind"]);
         }
-        self.kafka = Some(kafka);
         serde_json::from_value(answer["ok"].take())
             .with_context(|| format!("the answer to {command}"))
     }
 
+    /// Repeats the request until the topic exists.
     pub(super) async fn create_topic(
         &mut self,
         topic: &str,
         partitions: usize,
         configs: Value,
     ) -> Result<()> {
-        self.ask(json!({"do": "create", "log": topic, "count": partitions, "configs": configs}))
-            .await
+        let command =
+            json!({"do": "create", "log": topic, "count": partitions, "configs": configs});
+        let create = async || match self.ask(command.clone()).await {
+            Err(why) if why.to_string().contains("TOPIC_ALREADY_EXISTS") => Ok(()),
+            result => result,
+        };
+        until_slowly("creating a topic", TIMEOUT, create).await
     }
 
     pub(super) async fn produce(&mut self, topic: &str, changes: &[Change]) -> Result<Vec<Place>> {
-        self.ask(json!({"do": "send", "log": topic, "entries": changes})).await
+        let sent = self.ask(json!({"do": "send", "log": topic, "entries": changes})).await;
+        // A producer that has given up a batch can't promise the order of later ones.
+        sent.inspect_err(|_| self.kafka = None)
     }
 
     /// Reads a partition from an offset to its end.

@@ -130,7 +130,7 @@ impl Machine {
         let own = [launch.environment, variables.to_vec()];
         launch.environment = clock::joined(own.into_iter().chain(disk).chain(clock));
         self.rack.plug_in(self.number)?;
-        state.process.start(&launch, Host::of(&self.rack.between, &launch.program)?)?;
+        state.process.start(&launch, Host::of(self.rack.around(self.number), &launch.program)?)?;
         state.last_exit = None;
         // It may have exited already, which the caller finds out in other ways.
         if let Ok(pid) = state.process.id() {
@@ -214,7 +214,7 @@ impl Machine {
 
     /// Whether the program is paused (SIGSTOP).
     pub fn is_paused(&self) -> Result<bool> {
-        match &self.rack.between {
+        match self.rack.around(self.number) {
             Between::Fleet(fleet) => Ok(fleet.state(self.number)?.contains("(stopped)")),
             _ => Ok(self.state.lock().process.is_paused()?),
         }

@@ -12,6 +12,7 @@ use crate::{
     known,
     workload::application::{
         connection::Connection,
+        instance::insist,
         seen::{Change, Entry, Rows, apply},
     },
     world::World,
@@ -22,6 +23,10 @@ const KEEP_TOMBSTONES: Duration = Duration::from_secs(2);
 
 fn put(key: &str) -> Change {
     Change { key: key.into(), value: Some("value".into()) }
+}
+
+async fn read(connection: &mut Connection, topic: &str, from: u64) -> Result<Vec<Entry>> {
+    insist("reading a compacted topic", async || connection.fetch(topic, 0, from).await).await
 }
 
 /// The keys that a reader of these records ends with.
@@ -54,7 +59,7 @@ pub(super) async fn read_to_noted_end(world: &World, site: usize) -> Result<()> 
     let end = connection.produce(TOPIC, &[put("kept"), put("updated")]).await?.len() as u64;
     connection.sdk.trim_log(TOPIC, end, None).await?;
     connection.produce(TOPIC, &[put("updated")]).await?;
-    let all = connection.fetch(TOPIC, 0, 0).await?;
+    let all = read(&mut connection, TOPIC, 0).await?;
     let keys = keys(all.into_iter().filter(|entry| entry.place.offset < end));
     judge(world, "key-compacted-early", &keys, &["kept", "updated"], &["kept"])
 }
@@ -73,12 +78,12 @@ pub(super) async fn read_across_trim(world: &World, site: usize) -> Result<()> {
         sleep(keep + keep / 10).await;
 
         let began = Instant::now();
-        let mut entries = connection.fetch(&topic, 0, 0).await?;
+        let mut entries = read(&mut connection, &topic, 0).await?;
         entries.truncate(1);
         connection.sdk.trim_log(&topic, changes.len() as u64, None).await?;
         // An idle partition keeps its tombstones.
         connection.produce(&topic, &[put("kept")]).await?;
-        entries.extend(connection.fetch(&topic, 0, 1).await?);
+        entries.extend(read(&mut connection, &topic, 1).await?);
         if began.elapsed() < keep {
             return judge(
                 world,

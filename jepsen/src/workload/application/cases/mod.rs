@@ -15,7 +15,11 @@ use crate::world::World;
 
 /// The cases that delete and trim logs. They need a site that is neither archived nor mirrored.
 pub(super) async fn at_spare_site(world: &World, site: usize) -> Result<()> {
-    topics::restore_by_name(world, site).await?;
-    compaction::read_to_noted_end(world, site).await?;
-    compaction::read_across_trim(world, site).await
+    tokio::try_join!(
+        topics::archive_by_name(world, site),
+        topics::restore_by_name(world, site),
+        compaction::read_to_noted_end(world, site),
+        compaction::read_across_trim(world, site),
+    )?;
+    Ok(())
 }

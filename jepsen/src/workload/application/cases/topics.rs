@@ -39,31 +39,41 @@ pub(in crate::workload::application) async fn mirror_by_name(world: &World) -> R
     commands::run(mirror("delete", &["--delete-copies"])?).await.map(drop)
 }
 
-/// Deletes two topics and brings them back. One is archived by its name, and the other is restored
-/// by its name. The other command of each names all partitions.
+/// Archives a topic by its name, deletes it, and restores all of that archive.
+pub(super) async fn archive_by_name(world: &World, site: usize) -> Result<()> {
+    const TOPIC: &str = "app-archived";
+    let copy = bring_back(world, site, TOPIC, &[TOPIC], "*").await?;
+    judge(world, "topic-archived-in-part", &copy, TOPIC).await
+}
+
+/// Archives all partitions of a topic, deletes it, and restores it by its name.
 pub(super) async fn restore_by_name(world: &World, site: usize) -> Result<()> {
-    const ARCHIVED: &str = "app-archived";
-    const RESTORED: &str = "app-restored";
+    const TOPIC: &str = "app-restored";
+    let copy = bring_back(world, site, TOPIC, &[TOPIC, &format!("{TOPIC}/*")], TOPIC).await?;
+    judge(world, "topic-restored-in-part", &copy, TOPIC).await
+}
+
+/// Creates, archives, deletes and restores a topic, with these patterns for the two commands.
+async fn bring_back(
+    world: &World,
+    site: usize,
+    topic: &str,
+    archived: &[&str],
+    restored: &str,
+) -> Result<Connection> {
     let cluster = world.site(site);
-    let run = async |words: &[&str], whole: &str| {
-        let mut command = cluster.cli(words)?;
-        command.arg(cluster.own("topics"));
-        command.args(["--logs", ARCHIVED, "--logs", RESTORED, "--logs", &format!("{whole}/*")]);
-        commands::run(command).await
-    };
     let mut connection = Connection::to(world, site)?;
-    for topic in [ARCHIVED, RESTORED] {
-        create(&mut connection, topic).await?;
+    create(&mut connection, topic).await?;
+    let mut archive = cluster.cli(&["archive", "run", "--once", "--hold-bytes", "0", "--to"])?;
+    archive.arg(cluster.own(topic)).args(archived.iter().flat_map(|pattern| ["--logs", pattern]));
+    commands::run(archive).await?;
+    for partition in 0..PARTITIONS {
+        connection.sdk.delete_log(&log_of(topic, partition), None).await?;
     }
-    run(&["archive", "run", "--once", "--hold-bytes", "0", "--to"], RESTORED).await?;
-    for topic in [ARCHIVED, RESTORED] {
-        for partition in 0..PARTITIONS {
-            connection.sdk.delete_log(&log_of(topic, partition), None).await?;
-        }
-    }
-    run(&["restore", "--yes", "--from"], ARCHIVED).await?;
-    judge(world, "topic-archived-in-part", &connection, ARCHIVED).await?;
-    judge(world, "topic-restored-in-part", &connection, RESTORED).await
+    let mut restore = cluster.cli(&["restore", "--yes", "--logs", restored, "--from"])?;
+    restore.arg(cluster.own(topic));
+    commands::run(restore).await?;
+    Ok(connection)
 }
 
 /// Creates a topic in which each partition has its own name as its only record.
