@@ -16,7 +16,7 @@ use quorate_proto::{
         change_placement_request::Change,
     },
     v1::{
-        Consistency, Level, ReadFrom, ReadHeader, ReadRequest, ReadResponse,
+        Consistency, Level, OnUnmet, ReadFrom, ReadHeader, ReadRequest, ReadResponse,
         log_service_client::LogServiceClient, read_from::From,
     },
 };
@@ -162,6 +162,8 @@ impl NodeApi {
             max_records: 1,
             consistency: Some(Consistency {
                 level: Level::Eventual.into(),
+                // With placement, a replica without a majority serves only such reads.
+                on_unmet: OnUnmet::ServeAndMark.into(),
                 ..Consistency::default()
             }),
             ..ReadRequest::default()
