@@ -9,14 +9,15 @@ source "$ROOT/ci/rust-tests.sh"
 
 # The quickest failure first.
 SHORT=(format scripts python-lints alerts lints build rust go python typescript conformance kafka manual faults
-  installed archive sites simulation)
+  simulation)
 LONG=(rustdoc long-rust benchmarks cross sdk-faults kafka-faults kafka-clients browser packages ssh
+  basic-faults installed archive sites swarm
   long-installed long-archive long-sites long-scale long-simulation mutants upgrades dist install)
 ON_REQUEST=(repeat)
 # If one of these fails, the run ends.
 BLOCKING=(format lints build)
 # These lanes run side by side. The first two mostly wait, and the simulation takes the processor time that they leave.
-LANES=('faults installed archive sites' 'go python typescript conformance kafka manual' simulation)
+LANES=(faults 'go python typescript conformance kafka manual' simulation)
 
 # Skips that no machine can avoid.
 DECLARED_SKIPS=()
@@ -176,24 +177,9 @@ fault_suite() {
   }
 }
 
+# The plan reports its own skips, so no exit code is excused.
 stage_faults() {
-  build_tests
-  fault_suite ci
-}
-
-stage_installed() {
-  build_tests
-  fault_suite installed --actions all
-}
-
-stage_archive() {
-  build_tests
-  fault_suite archive --scenarios rewind,deposed-leader
-}
-
-stage_sites() {
-  build_tests
-  fault_suite sites --faults cut,kill-nodes,killed-switch,outbox,max-loss
+  with_programs jepsen/run.sh ci
 }
 
 # Its time is simulated, so it can yield to every other test.
@@ -253,6 +239,31 @@ stage_ssh() {
   workspace test --features quorate-raft-node/planted,quorate-jepsen/ssh-hosts --test ssh -- --test-threads 2
 }
 
+stage_basic_faults() {
+  build_tests
+  fault_suite ci --basic
+}
+
+stage_installed() {
+  build_tests
+  fault_suite installed --actions all
+}
+
+stage_archive() {
+  build_tests
+  fault_suite archive --scenarios rewind,deposed-leader
+}
+
+stage_sites() {
+  build_tests
+  fault_suite sites --faults cut,kill-nodes,killed-switch,outbox,max-loss
+}
+
+stage_swarm() {
+  build_tests
+  fault_suite swarm --time-limit 3600 --parallel "$(nproc)"
+}
+
 stage_long_installed() {
   build_tests
   fault_suite installed --rounds 100 --parallel "$(nproc)"
@@ -264,9 +275,6 @@ stage_long_archive() {
   fault_suite archive --passes 15 --restores 50
   # With the archiver's default interval, these measure the recovery points in docs/backup.md.
   fault_suite archive --scenarios all-disks,follower,lagging-follower,leader --every-ms 5000
-  with_progress workspace build --features quorate-raft-node/planted,quorate-cluster/planted \
-    --bin quorate-node-planted --bin quorate-planted --example conformance
-  fault_suite archive --mutants
   local peer=$TARGET_DIR/peers/seaweedfs-$SEAWEEDFS_VERSION
   if [[ ! -x $peer/bin/weed ]]; then
     command -v micromamba >/dev/null || { skipped s3 "installing SeaweedFS needs micromamba"; return; }
@@ -280,9 +288,6 @@ stage_long_sites() {
   build_tests
   fault_suite sites --rounds 3
   fault_suite sites --rounds 2 --chain
-  with_progress workspace build --features quorate-raft-node/planted,quorate-cluster/planted \
-    --bin quorate-node-planted --bin quorate-planted --example conformance
-  fault_suite sites --mutants
 }
 
 stage_long_scale() {
@@ -308,9 +313,9 @@ stage_long_simulation() {
 stage_mutants() {
   jepsen/sim.sh mutants --from "$QUORATE_SEED" --seeds 1500
   build_tests
-  with_progress workspace build --features quorate-raft-node/planted --bin quorate-node-planted --example conformance
+  with_progress workspace build --features quorate-raft-node/planted,quorate-cluster/planted \
+    --bin quorate-node-planted --bin quorate-planted --example conformance
   fault_suite mutants
-  fault_suite installed --mutants
   damage_mutant snapshot_not_verified a_damaged_snapshot_is_never_installed
   damage_mutant check_skips_batches a_damaged_snapshot_is_never_installed
   damage_mutant repair_not_stored three_replicas_with_damaged_segments_end_up_whole

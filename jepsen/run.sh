@@ -21,7 +21,7 @@ if [[ -z ${QUORATE_BIN_DIR:-} ]]; then
       # These programs have other names than the real ones, which stay as they are.
       (cd "$ROOT" && with_progress cargo build --profile "$PROFILE" --locked -p quorate-raft-node \
         --features planted --bin quorate-node-planted) >&2
-      [[ $1 != archive && $1 != sites ]] || (cd "$ROOT" && with_progress cargo build --profile "$PROFILE" --locked \
+      [[ $1 == installed || $1 == scale ]] || (cd "$ROOT" && with_progress cargo build --profile "$PROFILE" --locked \
         -p quorate-cluster --features planted --bin quorate-planted) >&2
       break
     fi
@@ -38,12 +38,14 @@ case ${1:-} in
   installed | scale) apt_install strace:strace curl:curl >&2 || echo "this needs the packages strace and curl" >&2 ;;
   archive) apt_install curl:curl ss:iproute2 >&2 || echo "this needs the package curl, and iproute2 for S3" >&2 ;;
   sites) apt_install curl:curl faketime:faketime >&2 || echo "this needs the package curl, and faketime for clocks" >&2 ;;
-  test | test-all | ci | mutants | doctor)
+  test | test-all | ci | swarm | scenarios | mutants | doctor)
     # With --hosts, the tools on the hosts matter.
     [[ " $* " == *" --hosts"* ]] || need_tools
     ;;
 esac
 
+# Kafka's clients are built with Go.
+PATH=$PATH:/usr/local/go/bin
 # The default of the program is relative to the current folder.
 export QUORATE_JEPSEN_STORE=${QUORATE_JEPSEN_STORE:-$ROOT/jepsen/store}
 exec "$BIN_DIR/jepsen" "$@"

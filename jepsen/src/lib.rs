@@ -18,7 +18,6 @@
 pub mod checks;
 pub mod direct;
 pub mod finding;
-pub mod installed;
 pub mod known;
 pub mod nemesis;
 pub mod operations;

@@ -18,7 +18,7 @@ use quorate_jepsen::{
         mutants::{self, Hunt},
         nightly::Long,
         options::{Backend, Options},
-        presets::{archive::Archive, installed::Installed, scale::Scale, sites::Sites},
+        presets::{self, archive::Archive, installed::Installed, scale::Scale, sites::Sites},
         scenarios::{self, Scenario},
         serve,
         summary::Summary,
@@ -57,8 +57,18 @@ enum Command {
         #[command(flatten)]
         long: Long,
     },
-    /// Run the six short CI tests, in about three minutes.
-    Ci(Ci),
+    /// Run the combined plan of continuous integration, in about three minutes.
+    #[command(after_help = "Examples:\n  jepsen/run.sh ci\n  jepsen/run.sh ci --basic --seed 7")]
+    Ci {
+        /// Do six short runs on one group without TLS instead.
+        #[arg(long)]
+        basic: bool,
+        #[command(flatten)]
+        runs: Ci,
+        /// The combined plan, once it was fitted to this machine.
+        #[arg(skip)]
+        plan: Option<Plan>,
+    },
     /// Run scenarios with fixed faults, one after the other, half a minute each.
     Scenarios {
         /// Their names, as `jepsen list` shows them [default: all].
@@ -166,7 +176,7 @@ fn main() -> ExitCode {
             runtime.block_on(long.run(&options))
         }
         Command::TestAll { options, .. } => runtime.block_on(test_all(&options)),
-        Command::Ci(options) => runtime.block_on(ci(&options)),
+        Command::Ci { runs, plan, .. } => runtime.block_on(ci(&runs, plan.as_ref())),
         Command::Scenarios { names, runs } => runtime.block_on(scenarios(&names, &runs)),
         Command::Installed(installed) => runtime.block_on(installed.run()),
         Command::Archive(archive) => runtime.block_on(archive.run()),
@@ -219,7 +229,11 @@ fn prepare(command: &mut Command) -> Result<()> {
                 options.plan(0)?.clients.sdk.map(Runner::find).transpose()?.map(Arc::new);
             backend::settle(options, &needs)
         }
-        Command::Ci(ci) => ci.settle(),
+        Command::Ci { basic: true, runs, .. } => runs.settle(&[Need::SlowLinks].into()),
+        Command::Ci { runs, plan, .. } => {
+            let seed = runs.seed.map_or_else(chosen_seed, Ok)?;
+            runs.settle(&plan.insert(presets::ci::plan(&runs.store, seed)?).needs())
+        }
         Command::Scenarios { names, runs } => {
             if names.is_empty() {
                 names.extend(scenarios::ALL.iter().map(|scenario| scenario.name.to_owned()));
@@ -227,7 +241,7 @@ fn prepare(command: &mut Command) -> Result<()> {
             for name in names.iter() {
                 check_possible(&Scenario::named(name)?.options(&runs.options()))?;
             }
-            runs.settle()
+            runs.settle(&[Need::SlowLinks].into())
         }
         _ => Ok(()),
     }
@@ -322,13 +336,13 @@ async fn test_all(options: &Options) -> Result<u8> {
 }
 
 impl Ci {
-    fn settle(&mut self) -> Result<()> {
+    fn settle(&mut self, needs: &BTreeSet<Need>) -> Result<()> {
         anyhow::ensure!(
             self.backend != Some(Backend::Ssh),
             "this command does not support ssh; use: test --scenario NAME --hosts ..."
         );
         let mut common = self.options();
-        backend::settle(&mut common, &[Need::SlowLinks].into())?;
+        backend::settle(&mut common, needs)?;
         (self.backend, self.lab) = (common.backend, common.lab);
         Ok(())
     }
@@ -351,33 +365,15 @@ async fn scenarios(names: &[String], runs: &Ci) -> Result<u8> {
     series(all.collect::<Result<_>>()?, runs.seed.map_or_else(chosen_seed, Ok)?).await
 }
 
-async fn ci(ci: &Ci) -> Result<u8> {
-    let common = ci.options();
-    let run = |workload, nemesis: &str, time_limit| Options {
-        nemesis: nemesis.to_owned(),
-        time_limit,
-        ..common.with_workload(workload)
+async fn ci(runs: &Ci, plan: Option<&Plan>) -> Result<u8> {
+    let Some(plan) = plan else {
+        let all = presets::ci::basic_runs(&runs.options())?;
+        return series(all, runs.seed.map_or_else(chosen_seed, Ok)?).await;
     };
-    let powerless = doctor::missing(&common.store, &[Need::Power].into())?;
-    let crash = match powerless.as_slice() {
-        [] => "power-all",
-        why => {
-            say(&format!(
-                "SKIPPED power-loss: not possible here, so all nodes are killed instead: {}\n",
-                why.join("; ")
-            ));
-            "kill-all"
-        }
-    };
-    let all = vec![
-        run(Workload::Append, "partition,kill,pause,reply-loss", 25),
-        run(Workload::FollowerRead, "delay,pause", 20),
-        Scenario::named("aside")?.options(&common),
-        run(Workload::Idempotent, crash, 16),
-        run(Workload::Mixed, "kill,pause", 15),
-        run(Workload::Table, "kill,pause", 15),
-    ];
-    series(all, ci.seed.map_or_else(chosen_seed, Ok)?).await
+    let options = Options { name: Some("ci".to_owned()), ..runs.options() };
+    let finished = drive::run_plan(&options, plan).await?;
+    say(&format!("\n{}{}\n", finished.results, finished.dir.display()));
+    Ok(code(finished.results.verdict()))
 }
 
 fn analyze(run: &std::path::Path) -> Result<u8> {

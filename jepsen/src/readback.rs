@@ -59,15 +59,6 @@ pub async fn collect(cluster: &Cluster, recorder: &Recorder, logs: &[String]) ->
     Ok(())
 }
 
-/// The same for these replicas, once they have applied a new entry.
-///
-/// # Errors
-/// They do not answer.
-pub async fn read_replicas(apis: &[NodeApi], recorder: &Recorder, logs: &[String]) -> Result<()> {
-    recorder.add(Event::Expect { replicas: apis.len() });
-    read_group(0, apis, recorder, logs).await
-}
-
 /// The same for the replicas of one group, and logs in it.
 ///
 /// # Errors

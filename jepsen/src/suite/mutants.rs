@@ -124,9 +124,6 @@ pub struct Mutant {
 /// The most seeds that are tried, as the timing of requests depends on chance.
 const TRIES: u64 = 5;
 
-/// The environment variable that selects the planted fault.
-pub const VARIABLE: &str = "QUORATE_PLANTED";
-
 /// The result for a planted fault.
 #[derive(Clone, Debug, Serialize)]
 pub struct Hunted {
@@ -191,14 +188,6 @@ pub fn known(name: &str) -> Result<&'static Mutant> {
         let names: Vec<_> = all().map(|mutant| mutant.name).collect();
         format!("there is no mutant {name:?}; the mutants are {}", names.join(", "))
     })
-}
-
-/// The path of the server with planted faults.
-///
-/// # Errors
-/// It was not built; the message says how to build it.
-pub fn program() -> Result<PathBuf> {
-    Program::Node.planted()
 }
 
 /// The mutant to which a run with these options belongs, with or without the planted fault.

@@ -57,10 +57,3 @@ pub fn try_killing() -> Result<String> {
     ensure!(was_killed(ended.status), "strace has ended with {}: {complaint}", ended.status);
     Ok("a command was killed at a system call".to_owned())
 }
-
-/// Whether this machine lets `strace` kill a command.
-pub async fn can_interrupt() -> bool {
-    let mut traced = Command::new("strace");
-    traced.args(["-o", "/dev/null", "true"]);
-    run(traced).await.is_ok()
-}

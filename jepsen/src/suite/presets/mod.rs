@@ -1,6 +1,7 @@
 //! Commands that stand for plans. Each also lists the planted faults that such plans must find.
 
 pub mod archive;
+pub mod ci;
 pub mod installed;
 pub mod scale;
 pub mod sites;
