@@ -235,3 +235,18 @@ fn a_promoted_incarnation_continues_the_old_one() {
     history.replicas = vec![log(PROMOTED, &[11, 12])];
     assert_finds(&history, &[Kind::LostAppend, Kind::PhantomRecord]);
 }
+
+#[test]
+fn the_number_of_an_incarnation_does_not_show_its_age() {
+    let history = |incarnations: &[Incarnation]| {
+        let mut script = Script::default();
+        for (op, answered) in (0..).zip(incarnations.iter().copied().map(Some)) {
+            let found = Answer::Created { created: false, next_offset: Offset(0), stamp: None };
+            script = script.call(Call::Create { log: LOG.into() }, |_| found);
+            script.history.identities.push(Identity { op: OpId(op), asked: None, answered });
+        }
+        script.end(&[])
+    };
+    assert_finds(&history(&[Incarnation(9), PROMOTED]), &[]);
+    assert_finds(&history(&[Incarnation(9), PROMOTED, Incarnation(9)]), &[Kind::DeletedLogAnswers]);
+}

@@ -184,6 +184,11 @@ impl Loads {
             Some(old) => Some(old.interrupt().await?),
             None => None,
         };
+        let mut archive = self.archive.lock().await;
+        let resume_archive = match archive.take() {
+            Some(old) => Some(old.interrupt().await?),
+            None => None,
+        };
         let sites = self.sites().await;
         let stragglers = sites.iter().flat_map(|load| load.processes()).collect();
         let loss = may_lose_since.map(|since| Loss { since, forks, stragglers });
@@ -195,6 +200,7 @@ impl Loads {
             mix.table_sdk = Some(site.client()?);
             *direct = Some(DirectLoad::start(site.endpoints(), recorder, &seed, &mix).await?);
         }
+        *archive = resume_archive.map(|resume| resume(world)).transpose()?;
         if let Some(mut sites) = sites.filter(|_| may_lose_since.is_some()) {
             sites.restart(world).await?;
         }

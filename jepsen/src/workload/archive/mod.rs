@@ -71,9 +71,22 @@ impl ArchiveLoad {
             Ok(())
         };
         until("the archiver holds the log with retention", TIMEOUT, is_held).await?;
+        Ok(Self::run(writer))
+    }
 
+    /// Ends the clients at once. Returns a function that starts new ones at the source.
+    pub(super) async fn interrupt(self) -> Result<impl FnOnce(&World) -> Result<Self>> {
+        let mut writer = self.writer.fork("next site");
+        self.abandon().await?;
+        Ok(|world: &World| {
+            writer.client = world.site(world.source()).client()?;
+            Ok(Self::run(writer))
+        })
+    }
+
+    fn run(writer: Writer) -> Self {
         let mut clients = JoinSet::new();
-        clients.spawn(writer.fork("plain").plain(client).write(&[MIXED]));
+        clients.spawn(writer.fork("plain").plain(writer.client.clone()).write(&[MIXED]));
         let producers: [&'static [&'static str]; 3] = [&[MIXED], &PAIR, &[RETAINED]];
         for logs in producers {
             clients.spawn(writer.fork(logs[0]).write(logs));
@@ -83,7 +96,7 @@ impl ArchiveLoad {
         clients.spawn(writer.fork(RESULTS).work(fed));
         clients.spawn(writer.fork(TRIMMED).write_and_trim());
         clients.spawn(writer.fork(RECREATED).recreate());
-        Ok(Self { writer, clients })
+        Self { writer, clients }
     }
 
     /// Sends one more plain append, through this client.

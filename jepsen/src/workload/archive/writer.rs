@@ -10,8 +10,8 @@ use std::{
 
 use anyhow::{Context as _, Result};
 use quorate_client::{
-    Acknowledgement, AppendOptions, AppendPart, Batch, ClaimOptions, Client, CursorMode,
-    CursorPlace, Effect, ErrorKind, LogOptions, ProducerId, Retention,
+    Acknowledgement, AppendOptions, AppendPart, Batch, ClaimOptions, Client, Consistency,
+    CursorMode, CursorPlace, Effect, ErrorKind, LogOptions, ProducerId, Retention,
 };
 use quorate_jepsen_core::{
     history::Event,
@@ -63,6 +63,8 @@ where
             Err(why) if why.is_retryable() || why.effect() != Effect::None => {
                 sleep(RETRY_EVERY).await;
             }
+            // The site was sealed, so the clients are about to be replaced.
+            Err(why) if why.kind() == ErrorKind::ReadOnly => sleep(RETRY_EVERY).await,
             ended => return ended,
         }
     }
@@ -216,12 +218,27 @@ impl Writer {
 
     /// Appends the worker's input, and tells the worker about each record.
     pub(super) async fn feed(mut self, worker: UnboundedSender<RecordId>) -> Result<()> {
-        let mut records = self.append(&[INPUT], BACKLOG, None).await?;
+        let mut records = self.unprocessed().await?;
+        if records.is_empty() {
+            records = self.append(&[INPUT], BACKLOG, None).await?;
+        }
         while !records.is_empty() {
             records.into_iter().try_for_each(|id| worker.send(id))?;
             records = self.append_some(&[INPUT], 1).await?;
         }
         Ok(())
+    }
+
+    /// The input that the worker of another site has left.
+    async fn unprocessed(&self) -> Result<Vec<RecordId>> {
+        let cursors = repeat(|| self.client.cursors(INPUT)).await?;
+        let from = cursors.iter().find(|cursor| cursor.name == CURSOR).map_or(0, |it| it.offset);
+        let read = || async {
+            let read = self.client.read(INPUT).consistency(Consistency::linearizable());
+            read.from_offset(from).open().await?.collect().await
+        };
+        let records = repeat(read).await?.into_iter();
+        records.map(|read| payload::decode(&read.record.value).context("damaged input")).collect()
     }
 
     pub(super) async fn work(mut self, mut fed: UnboundedReceiver<RecordId>) -> Result<()> {
@@ -231,7 +248,7 @@ impl Writer {
         let claimed = repeat(|| self.client.claim(INPUT, CURSOR, &options)).await?;
         let claim = claimed.claim.context("the only worker got no claim")?;
         let empty = Ack { log: INPUT.into(), cursor: CURSOR.into(), claim, ..Ack::default() };
-        let mut from = Offset(0);
+        let mut from = Offset(claimed.handed.first().map_or(0, |handed| handed.from_offset));
         while !(fed.is_closed() && fed.is_empty()) {
             sleep(self.pause).await;
             let most = match fed.is_closed() {
@@ -258,7 +275,8 @@ impl Writer {
 
     /// Some trims delete records that are not archived yet.
     pub(super) async fn write_and_trim(mut self) -> Result<()> {
-        let mut next = 0;
+        let level = Consistency::linearizable();
+        let mut next = repeat(|| self.client.describe_log(TRIMMED, &level)).await?.0.next_offset;
         while !self.is_stopped() {
             let batches = 20 + self.seed.below(60);
             next += self.append_some(&[TRIMMED], batches).await?.len() as u64;

@@ -23,6 +23,9 @@ use crate::wait::TIMEOUT;
 const RETRY_AFTER: Duration = Duration::from_millis(20);
 /// On a busy machine, a proof takes seconds to reach the end of a chain.
 const READ_TIMEOUT: Duration = Duration::from_secs(10);
+/// A busy machine may never meet the tighter bounds, so they wait only this long.
+const TIGHT_TIMEOUT: Duration = Duration::from_millis(500);
+const LOOSEST_MS: u64 = 2000;
 const LEASE: Duration = Duration::from_millis(500);
 
 /// One sequential client.
@@ -196,13 +199,16 @@ impl Caller {
     pub(super) async fn read(mut self, at: usize) -> Result<()> {
         self.at = at;
         let node = self.shared.nodes[at].node;
+        // After a refusal, the next bounded read is one that a healthy node can serve.
+        let mut was_refused = false;
         for level in LEVELS.into_iter().cycle() {
             sleep(2 * self.shared.pause).await;
             if !self.shared.nodes[at].is_member() {
                 continue;
             }
             let log = *self.seed.pick(&SHARED);
-            let bound_ms = (level == "bounded").then(|| *self.seed.pick(&[100, 500, 2000]));
+            let bounds = if was_refused { &[LOOSEST_MS][..] } else { &[100, 500, LOOSEST_MS] };
+            let bound_ms = (level == "bounded").then(|| *self.seed.pick(bounds));
             let bookmark = (level == "bookmark").then(|| self.bookmark(log));
             let consistency = match (bound_ms, bookmark) {
                 (Some(ms), _) => Consistency::bounded(Duration::from_millis(ms))
@@ -212,8 +218,13 @@ impl Caller {
             };
             let recorder = &self.shared.recorder;
             let invoked = recorder.moment();
-            let read = self.reading(log, consistency).last(5).timeout(READ_TIMEOUT);
-            let Ok(reader) = read.open().await else { continue };
+            let is_tight = bound_ms.is_some_and(|ms| ms < LOOSEST_MS);
+            let within = if is_tight { TIGHT_TIMEOUT } else { READ_TIMEOUT };
+            let opened = self.reading(log, consistency).last(5).timeout(within).open().await;
+            if bound_ms.is_some() {
+                was_refused = opened.is_err();
+            }
+            let Ok(reader) = opened else { continue };
             let age_ms = reader.header().age_ms;
             let end = reader.header().next_offset;
             let Ok(records) = reader.collect().await else { continue };

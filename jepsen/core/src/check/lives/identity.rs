@@ -64,7 +64,7 @@ pub(super) fn check(name: &str, ops: &[&Op], lives: &Lives<'_>, found: &mut Find
         life.answers.sort_by_key(|(index, op)| (*index, op.id));
     }
     let mut in_turn: Vec<_> = by_incarnation.iter().collect();
-    in_turn.sort_by_key(|(incarnation, life)| (life.answers[0].0, **incarnation));
+    in_turn.sort_by_key(|(_, life)| (life.answers[0].0, life.answers[life.answers.len() - 1].0));
     for (incarnation, life) in &in_turn {
         within_its_life(name, **incarnation, life, found);
         after_its_deletion(name, **incarnation, life, found);

@@ -33,6 +33,9 @@ struct Ranked {
     /// Its first answer that reflects the present. A read of an older state may show a log whose
     /// creation was committed but not yet acknowledged.
     first: Option<(Moment, OpId)>,
+    /// The range of the log indexes of its answers. One without a stamp counts as `u64::MAX`.
+    lowest_index: u64,
+    highest_index: u64,
 }
 
 /// Whether the answer must reflect everything that was answered before the call.
@@ -48,27 +51,30 @@ impl<'a> Lives<'a> {
         let about = history.ops.iter().filter(|op| of.contains_key(&op.id));
         let names = about.map(|op| op.call.log()).collect();
         let mut this = Self { of, names, ranks: BTreeMap::new() };
-        let mut seen: BTreeMap<&str, BTreeMap<Incarnation, (u64, Option<(Moment, OpId)>)>> =
-            BTreeMap::new();
+        let mut seen: BTreeMap<&str, BTreeMap<Incarnation, Ranked>> = BTreeMap::new();
         for op in &history.ops {
             let (Some(incarnation), Some(returned)) = (this.answered(op), op.returned) else {
                 continue;
             };
             let index = op.answer.stamp().map_or(u64::MAX, |stamp| stamp.log_index);
-            let lives = seen.entry(op.call.log()).or_default();
-            let life = lives.entry(incarnation).or_insert((index, None));
-            life.0 = life.0.min(index);
+            let new =
+                Ranked { incarnation, first: None, lowest_index: index, highest_index: index };
+            let life = seen.entry(op.call.log()).or_default().entry(incarnation).or_insert(new);
+            life.lowest_index = life.lowest_index.min(index);
+            life.highest_index = life.highest_index.max(index);
             if ordered(op) {
                 let this = (returned, op.id);
-                life.1 = Some(life.1.map_or(this, |first| first.min(this)));
+                life.first = Some(life.first.map_or(this, |first| first.min(this)));
             }
         }
         for (log, lives) in seen {
-            let mut lives: Vec<_> = lives.into_iter().map(|(is, at)| (at.0, is, at.1)).collect();
-            lives.sort_unstable();
-            let ranked =
-                lives.into_iter().map(|(_, incarnation, first)| Ranked { incarnation, first });
-            this.ranks.insert(log, ranked.collect());
+            let mut ranked: Vec<_> = lives.into_values().collect();
+            // After a handover, incarnations are random numbers. Without stamps, time gives the order.
+            ranked.sort_by_key(|life| {
+                let time = life.first.filter(|_| life.lowest_index == u64::MAX);
+                (life.lowest_index, life.highest_index, time)
+            });
+            this.ranks.insert(log, ranked);
         }
         this
     }
