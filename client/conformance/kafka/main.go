@@ -94,7 +94,7 @@ func main() {
 			said = read(client, c)
 		case "consume":
 			if members == nil {
-				members = startGroup("group", c.Log, nil)
+				members = startGroup(c.Group, c.Log, nil)
 			}
 			said = answer{"polled": members.take()}
 		case "report":

@@ -1,6 +1,6 @@
 //! After each healing, the copies catch up. At the end, all replicas of all sites are equal.
 
-use std::{sync::Arc, time::Duration};
+use std::{sync::Arc, time::Instant};
 
 use anyhow::{Context as _, Result, ensure};
 use futures::future::try_join_all;
@@ -14,38 +14,49 @@ use crate::{
     world::{World, cluster::Cluster, mirror},
 };
 
-/// On a busy machine, a proof takes seconds to reach the end of a chain.
-const PROOF: Duration = Duration::from_secs(10);
-
 /// Waits until every copy has proven that it has what the source had when this was called.
 pub async fn until_copied(world: &World) -> Result<()> {
     let sites = mirror::sites(world);
     let Some(source) = sites.get(world.source()) else { return Ok(()) };
-    let are_copied = async || {
-        let logs = mirror::logs(source).await?;
+    let copied = async {
+        let logs =
+            until_slowly("listing logs", TIMEOUT, async || mirror::logs(source).await).await?;
+        let listed = Instant::now();
         for (number, site) in sites.iter().enumerate().filter(|(n, _)| *n != world.source()) {
-            let client = site.client()?.with_timeout(PROOF);
-            let copied = try_join_all(logs.iter().map(|log| is_copied(world, &client, log))).await;
-            copied.with_context(|| format!("site {number}"))?;
+            let client = site.client()?;
+            let are_copied = async || {
+                try_join_all(logs.iter().map(|log| is_copied(world, &client, log, listed))).await
+            };
+            until_slowly(&format!("site {number} catches up"), TIMEOUT, are_copied).await?;
         }
-        Ok(())
+        anyhow::Ok(())
     };
-    let copied = until_slowly("the copies catch up", TIMEOUT, are_copied).await;
-    Ok(copied.map_err(|why| Finding { name: "copy-behind", what: format!("{why:#}") })?)
+    Ok(copied.await.map_err(|why| Finding { name: "copy-behind", what: format!("{why:#}") })?)
 }
 
-async fn is_copied(world: &World, site: &Client, log: &LogInfo) -> Result<()> {
-    let copy = match site.describe_log(&log.name, &Consistency::linearizable()).await {
-        // Clients may have deleted it since. The comparison at the end finds a missing log.
-        Err(why) if why.kind() == ErrorKind::LogNotFound => return Ok(()),
-        answer => answer?.0,
+/// This goes by the copy's age. Each attempt of a linearizable read would need a new proof, which may
+/// take longer than the attempt on a busy machine.
+async fn is_copied(world: &World, site: &Client, log: &LogInfo, listed: Instant) -> Result<()> {
+    let waited_ms = listed.elapsed().as_millis() as u64;
+    let (copy, header) = match site.describe_log(&log.name, &Consistency::eventual()).await {
+        Err(why) if why.kind() == ErrorKind::LogNotFound => {
+            // Clients may have deleted it since.
+            let current = mirror::logs(&world.site(world.source())).await?;
+            let is_same = |it: &LogInfo| it.name == log.name && it.incarnation == log.incarnation;
+            ensure!(!current.iter().any(is_same), "{} is missing", log.name);
+            return Ok(());
+        }
+        answer => answer.with_context(|| log.name.clone())?,
     };
+    let age_ms = header.age_ms.with_context(|| format!("{} has no proven age", log.name))?;
+    ensure!(age_ms + mirror::GRAIN_MS < waited_ms, "{} is {age_ms} ms old", log.name);
     if copy.incarnation == log.incarnation && copy.next_offset < log.next_offset {
         let what = format!(
-            "a copy of {} ends at {} in a linearizable read, after its source had reached {}",
+            "a copy of {} ends at {} with an age of {age_ms} ms, but its source had reached {} at \
+             least {waited_ms} ms before",
             log.name, copy.next_offset, log.next_offset
         );
-        world.recorder.found(&Finding { name: "stale-read", what });
+        world.recorder.found(&Finding { name: "stale-beyond-bound", what });
     }
     Ok(())
 }
@@ -91,8 +102,9 @@ pub async fn equal_replicas(sites: &[Arc<Cluster>], logs: &[String]) -> Result<V
         for (number, log) in logs.iter().enumerate() {
             let voters = view.voters(view.layout().group_of(log));
             ensure!(!voters.is_empty(), "no replica of {log} answers");
-            for node in voters {
-                let replica = site.api(node)?.read_all(log).await?;
+            let reads = voters.iter().map(async |node| site.api(*node)?.read_all(log).await);
+            for replica in try_join_all(reads).await? {
+                let node = replica.node;
                 match agreed.get(number) {
                     Some(first) => ensure!(
                         *first == ReplicaLog { node: first.node, ..replica },

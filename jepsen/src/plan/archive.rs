@@ -1,4 +1,4 @@
-//! What the workload `archive` and its final operations can't be combined with.
+//! What the final operations of the workload `archive` can't be combined with.
 
 use super::Plan;
 use crate::{
@@ -9,14 +9,14 @@ use crate::{
 pub(super) fn conflicts(plan: &Plan) -> Vec<String> {
     let mut reasons = Vec::new();
     let topology = &plan.topology;
-    if plan.clients.workload.contains(&Workload::Archive) && topology.sites > 1 {
-        reasons.push("the workload archive needs --sites 1".to_owned());
-    }
     for operation in plan.schedule.steps.iter().map(|step| step.operation) {
         if operation.course != Course::Final || operation.workload != Some(Workload::Archive) {
             continue;
         }
         let name = operation.name;
+        if topology.sites > 1 {
+            reasons.push(format!("{name} needs --sites 1"));
+        }
         if plan.clients.workload.len() > 1 || topology.nodes > 3 || plan.schedule.newcomers() > 0 {
             reasons.push(format!("{name} needs three nodes, and no other workload"));
         }

@@ -8,6 +8,7 @@ use std::{
 
 use anyhow::{Context as _, Result, bail, ensure};
 use quorate_jepsen_core::{
+    handover::Branches,
     ids::{Offset, Process, RecordId},
     op::{Answer, Call},
 };
@@ -50,7 +51,10 @@ impl Kafka {
     pub(super) fn start(client: Client, sdk: sdk::Client) -> Self {
         let mut kafka = Self { group: JoinSet::new() };
         let recorder = client.recorder.clone();
-        let mut group = Group { client, sdk, members: HashMap::new(), seen: BTreeSet::new() };
+        // After a handover, a new group reads everything again. The workload `application` checks
+        // that a group can continue.
+        let name = format!("group-{}", recorder.process());
+        let mut group = Group { name, client, sdk, members: HashMap::new(), seen: BTreeSet::new() };
         kafka.group.spawn(recorder.noting_failure(async move {
             while !group.client.stopped() {
                 group.poll().await?;
@@ -58,6 +62,15 @@ impl Kafka {
             Ok(group)
         }));
         kafka
+    }
+
+    /// Ends the group at once, and fails if it has.
+    pub(super) async fn interrupt(mut self) -> Result<()> {
+        if let Some(ended) = self.group.try_join_next() {
+            ended.context("a client panicked")??;
+        }
+        self.group.shutdown().await;
+        Ok(())
     }
 
     /// After the other clients have ended, waits until the group has every acknowledged record.
@@ -70,6 +83,7 @@ impl Kafka {
 /// The members run in one program, which compares the offset where each resumes with the commits of all.
 #[derive(Debug)]
 struct Group {
+    name: String,
     client: Client,
     sdk: sdk::Client,
     members: HashMap<u32, Process>,
@@ -82,7 +96,8 @@ impl Group {
         let recorder = &self.client.recorder;
         let asked = recorder.moment();
         tokio::time::sleep(Duration::from_millis(100)).await;
-        let said = self.sdk.ask(&json!({"do": "consume", "log": PARTITIONS[0]})).await?;
+        let consume = json!({"do": "consume", "log": PARTITIONS[0], "group": self.name});
+        let said = self.sdk.ask(&consume).await?;
         let Said::Polled(all) = said else { bail!("this is no answer of a group: {said:?}") };
         for polled in all {
             let process = *self.members.entry(polled.member).or_insert_with(|| recorder.process());
@@ -100,7 +115,7 @@ impl Group {
 
     async fn finish(mut self) -> Result<()> {
         let mut missing = Vec::new();
-        for op in self.client.recorder.history()?.ops {
+        for op in Branches::of(&self.client.recorder.history()?).surviving.into_owned().ops {
             if let (Call::Append(append), Answer::Appended { .. }) = (op.call, op.answer) {
                 missing.extend(append.records);
             }

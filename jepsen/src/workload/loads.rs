@@ -198,6 +198,7 @@ impl Loads {
             let site = world.site(to);
             let seed = world.seed.fork(&format!("clients after {}", recorder.process()));
             mix.table_sdk = Some(site.client()?);
+            mix.runner = mix.runner.map(|runner| Arc::new(runner.at(world, to)));
             *direct = Some(DirectLoad::start(site.endpoints(), recorder, &seed, &mix).await?);
         }
         *archive = resume_archive.map(|resume| resume(world)).transpose()?;

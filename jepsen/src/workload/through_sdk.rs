@@ -5,7 +5,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, bail, ensure};
 use futures::future::join_all;
 use quorate_jepsen_core::{
-    ids::{Node, Offset},
+    ids::Offset,
     op::{Answer, Append, Batch, Call},
     payload,
 };
@@ -44,7 +44,10 @@ impl ThroughSdk {
         mix: &Mix,
         client: impl Fn(usize) -> Client,
     ) -> Result<Self> {
-        let nodes = (1..).map(Node).zip(endpoints.urls()).filter(|(node, _)| endpoints.has(*node));
+        let nodes = (0..)
+            .map(|place| endpoints.node(place))
+            .zip(endpoints.urls())
+            .filter(|(node, _)| endpoints.has(*node));
         let nodes: Vec<_> = nodes.map(|(_, url)| url.trim_start_matches("http://")).collect();
         let recorder = client(0).recorder;
         let dir = recorder.path().parent().context("a history is in a folder")?;
@@ -52,11 +55,12 @@ impl ThroughSdk {
         let groups = usize::from(mix.is_kafka());
         let (mut sdks, http_gateway) = runner.start(count + groups, &nodes.join(","), dir).await?;
         let logs: &[&str] = if mix.is_kafka() { &PARTITIONS } else { &[SHARED] };
-        if mix.is_kafka() {
+        if mix.is_kafka() && !mix.continues {
             Kafka::create_topic(&mut sdks[0]).await?;
         }
         let read = json!({"do": "read", "log": logs[0]});
-        for answer in join_all(sdks.iter_mut().map(|sdk| sdk.ask(&read))).await {
+        let first_users = sdks.iter_mut().filter(|_| !mix.continues);
+        for answer in join_all(first_users.map(|sdk| sdk.ask(&read))).await {
             let answer = answer?;
             ensure!(answer == Said::Records(Vec::new()), "an empty log is read as {answer:?}");
         }
@@ -81,6 +85,9 @@ impl ThroughSdk {
             ended.context("a client panicked")??;
         }
         self.clients.shutdown().await;
+        if let Some(kafka) = self.kafka {
+            kafka.interrupt().await?;
+        }
         Ok(())
     }
 

@@ -41,6 +41,9 @@ const PATTERNS: &[&str] = &[
     "table",
 ];
 
+/// An age is counted in whole milliseconds at both of its ends.
+pub const GRAIN_MS: u64 = 2;
+
 /// The principal that may only replicate.
 const PRINCIPAL: &str = "mirror";
 

@@ -19,16 +19,13 @@ use crate::{
     world::{
         cluster::Cluster,
         commands,
-        mirror::{self, LINK, Route},
+        mirror::{self, GRAIN_MS, LINK, Route},
         network::Gate,
     },
 };
 
 /// The command waits until the source has been silent for this long.
 const SILENCE: Duration = Duration::from_secs(3);
-
-/// An age is counted in whole milliseconds at both of its ends.
-const GRAIN_MS: u64 = 2;
 
 const CUT: Route = Route::Cut(Gate::Reset);
 
