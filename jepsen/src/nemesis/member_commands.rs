@@ -92,7 +92,9 @@ pub(super) async fn change(
         site.discard(exchange.goes).await?;
     }
     if site.is_placed() {
-        exchange.insist("placement", async || site.run("placement --wait 1m").await).await?;
+        exchange
+            .insist("placement", async || exchange.command("placement --wait 1m").await)
+            .await?;
     }
     let members: Vec<_> = site.nodes().iter().map(|node| format!("n{node}")).collect();
     Ok(Effect { count: 1, what: format!("the members are {}", members.join(" ")) })
@@ -158,7 +160,7 @@ impl Exchange {
                 Change::Replace(_) => format!("member replace {} {new}", self.dismiss().await?),
                 _ => format!("member add {new}"),
             };
-            self.insist("adding a node", async || site.run(&line).await).await?;
+            self.insist("adding a node", async || self.command(&line).await).await?;
         }
         self.insist("waiting for the new node", async || site.until_ready(self.comes).await)
             .await?;
@@ -179,9 +181,19 @@ impl Exchange {
             serde_json::from_str(&self.site.run("member list --output json").await?)?;
         let members = listed["members"].as_array().context("no members are listed")?;
         if members.iter().any(|member| member["node"] == id) {
-            self.site.run(line).await?;
+            self.command(line).await?;
         }
         Ok(())
+    }
+
+    /// Runs `quorate`. If an operation has paused placement, this follows the hint of the refusal,
+    /// so that the next attempt can succeed.
+    async fn command(&self, line: &str) -> Result<()> {
+        let result = self.site.run(line).await;
+        if result.as_ref().is_err_and(|why| why.to_string().contains("placement resume")) {
+            self.site.run("placement resume").await?;
+        }
+        result.map(drop)
     }
 
     /// Does a step that must succeed. It is repeated only if something may have interrupted it.

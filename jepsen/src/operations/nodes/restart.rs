@@ -18,7 +18,7 @@ pub(super) async fn drain(operator: &Operator<'_>) -> Result<()> {
         commands::run(operator.cli(&["node", "drain", &id])?).await
     };
     let nodes = [operator.order[0], operator.order[1]];
-    let answers = futures::future::join_all(nodes.map(|node| drain(node))).await;
+    let answers = futures::future::join_all(nodes.map(drain)).await;
     let mut drained = Vec::new();
     let mut refusals = Vec::new();
     for (node, mut answer) in nodes.into_iter().zip(answers) {
