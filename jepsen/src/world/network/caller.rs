@@ -1,20 +1,50 @@
 //! Finds the process at the other end of a local connection.
 
-use std::{collections::BTreeMap, fs, io, net::SocketAddr};
+use std::{collections::BTreeMap, fs, io, net::SocketAddr, sync::Arc, time::Instant};
 
 use quorate_jepsen_core::ids::Node;
+use tokio::{sync::Mutex, task::spawn_blocking};
 
 use super::Caller;
 
-/// Finds the caller of a connection by the inode of its socket. `None` if the socket is closed already.
-pub(super) fn find(
-    from: SocketAddr,
-    to: SocketAddr,
-    pids: &BTreeMap<u32, Node>,
-) -> io::Result<Option<Caller>> {
-    let Some(inode) = inode(&fs::read_to_string("/proc/net/tcp")?, from, to) else {
-        return Ok(None);
-    };
+/// The kernel's table of sockets.
+///
+/// Reading it takes milliseconds, so connections that wait at the same time share one reading.
+/// With one for each, callers on a busy machine time out and reconnect faster than they are served.
+#[derive(Debug, Default)]
+pub(super) struct Sockets(Mutex<Option<Reading>>);
+
+#[derive(Debug)]
+struct Reading {
+    began: Instant,
+    table: Arc<str>,
+}
+
+impl Sockets {
+    /// A table with all sockets that exist when this is called.
+    async fn table(&self) -> io::Result<Arc<str>> {
+        let asked = Instant::now();
+        let mut last = self.0.lock().await;
+        if let Some(reading) = last.as_ref().filter(|reading| reading.began > asked) {
+            return Ok(reading.table.clone());
+        }
+        let began = Instant::now();
+        let table = spawn_blocking(|| fs::read_to_string("/proc/net/tcp")).await??.into();
+        Ok(last.insert(Reading { began, table }).table.clone())
+    }
+
+    /// Finds the caller of a connection by the inode of its socket. `None` if that is closed already.
+    pub(super) async fn caller(
+        &self,
+        from: SocketAddr,
+        to: SocketAddr,
+        pids: &BTreeMap<u32, Node>,
+    ) -> io::Result<Option<Caller>> {
+        Ok(inode(&self.table().await?, from, to).map(|inode| owner(inode, pids)))
+    }
+}
+
+fn owner(inode: u64, pids: &BTreeMap<u32, Node>) -> Caller {
     let wanted = format!("socket:[{inode}]");
     let holds = |pid: u32| {
         let Ok(files) = fs::read_dir(format!("/proc/{pid}/fd")) else { return false };
@@ -23,7 +53,7 @@ pub(super) fn find(
             .any(|file| fs::read_link(file.path()).is_ok_and(|to| to.as_os_str() == &*wanted))
     };
     let node = pids.iter().find(|(pid, _)| holds(**pid)).map(|(_, node)| Caller::Node(*node));
-    Ok(Some(node.unwrap_or(Caller::Clients)))
+    node.unwrap_or(Caller::Clients)
 }
 
 /// An address as in `/proc/net/tcp`: hexadecimal, and the IP in the byte order of the machine.
@@ -34,14 +64,9 @@ fn hex(address: SocketAddr) -> Option<String> {
 }
 
 fn inode(table: &str, from: SocketAddr, to: SocketAddr) -> Option<u64> {
-    let (from, to) = (hex(from)?, hex(to)?);
-    table.lines().find_map(|line| {
-        let mut fields = line.split_whitespace().skip(1);
-        let (local, remote) = (fields.next()?, fields.next()?);
-        // Then: st, tx_queue:rx_queue, tr:when, retrnsmt, uid, timeout, inode.
-        let inode = fields.nth(6)?;
-        (local == from && remote == to).then(|| inode.parse().ok())?
-    })
+    let (_, rest) = table.split_once(&format!(": {} {} ", hex(from)?, hex(to)?))?;
+    // Then: st, tx_queue:rx_queue, tr:when, retrnsmt, uid, timeout, inode.
+    rest.split_whitespace().nth(6)?.parse().ok()
 }
 
 #[cfg(test)]
@@ -53,16 +78,29 @@ mod tests {
 
     use super::*;
 
-    #[test]
-    fn this_process_is_found_by_its_connection() {
+    #[tokio::test]
+    async fn connections_that_wait_together_share_a_reading_but_never_get_an_earlier_one() {
+        let sockets = Sockets::default();
+        let earlier = sockets.table().await.unwrap();
+        let busy = sockets.0.lock().await;
+        let (first, second, ()) =
+            futures::join!(sockets.table(), sockets.table(), async { drop(busy) });
+        let first = first.unwrap();
+        assert!(Arc::ptr_eq(&first, &second.unwrap()));
+        assert!(!Arc::ptr_eq(&first, &earlier));
+    }
+
+    #[tokio::test]
+    async fn this_process_is_found_by_its_connection() {
+        let sockets = Sockets::default();
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let stream = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
         let (from, to) = (stream.local_addr().unwrap(), stream.peer_addr().unwrap());
         let here = BTreeMap::from([(1, Node(2)), (process::id(), Node(7))]);
-        assert_eq!(find(from, to, &here).unwrap(), Some(Caller::Node(Node(7))));
+        assert_eq!(sockets.caller(from, to, &here).await.unwrap(), Some(Caller::Node(Node(7))));
         let elsewhere = BTreeMap::from([(u32::MAX, Node(2))]);
-        assert_eq!(find(from, to, &elsewhere).unwrap(), Some(Caller::Clients));
+        assert_eq!(sockets.caller(from, to, &elsewhere).await.unwrap(), Some(Caller::Clients));
         let nobody = SocketAddr::from(([127, 0, 0, 1], 1));
-        assert_eq!(find(nobody, to, &here).unwrap(), None);
+        assert_eq!(sockets.caller(nobody, to, &here).await.unwrap(), None);
     }
 }

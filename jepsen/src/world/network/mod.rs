@@ -49,6 +49,7 @@ enum Kind {
 #[derive(Debug, Default)]
 struct Shared {
     links: Mutex<BTreeMap<(Caller, Node), Arc<Link>>>,
+    sockets: caller::Sockets,
     /// The machine of each process.
     pids: Mutex<BTreeMap<u32, Node>>,
 }

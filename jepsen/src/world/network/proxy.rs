@@ -18,7 +18,7 @@ use tokio::{
 };
 
 use super::{
-    Shared, caller,
+    Shared,
     link::{Condition, Gate, Link, Way},
 };
 
@@ -38,7 +38,9 @@ async fn connection(
     shared: &Shared,
 ) -> std::io::Result<()> {
     let local = stream.local_addr()?;
-    let Some(caller) = caller::find(from, local, &shared.pids())? else { return Ok(()) };
+    let Some(caller) = shared.sockets.caller(from, local, &shared.pids()).await? else {
+        return Ok(());
+    };
     let link = shared.link(caller, node);
     let mut condition = link.watch();
     // If packets are dropped, the handshake does not reach the other side.
