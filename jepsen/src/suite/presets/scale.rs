@@ -52,7 +52,8 @@ pub const MUTANTS: &[Mutant] = &[
         plan: |seed| {
             let fault = nemesis::fault::Fault::PowerAll;
             let meanwhile = Some(Meanwhile { cue: Cue::Critical, for_ms: 500, fault });
-            plan(Topology::default(), vec![Step { meanwhile, ..step("split") }; 3], seed)
+            let topology = Topology { groups: Some(2), ..Topology::default() };
+            plan(topology, vec![Step { meanwhile, ..step("split") }; 3], seed)
         },
         caught_as: &["split-broken"],
     },

@@ -28,6 +28,8 @@ impl Cluster {
                 view.leader(group)?;
                 let voters = view.voters(group);
                 ensure!(voters == self.nodes(), "group {group} has the voters {voters:?}");
+                let mut lists = view.replicas(group).filter_map(|(_, own)| own.members.as_ref());
+                ensure!(!lists.any(|list| list.changing), "the members of group {group} change");
             }
             Ok(())
         };
