@@ -92,9 +92,14 @@ pub(super) async fn change(
         site.discard(exchange.goes).await?;
     }
     if site.is_placed() {
-        exchange
-            .insist("placement", async || exchange.command("placement --wait 1m").await)
-            .await?;
+        let settle = async || {
+            // An operation that has paused placement resumes it only after this fault.
+            if site.placement().await?.map.is_some_and(|map| !map.paused) {
+                site.run("placement --wait 1m").await?;
+            }
+            Ok(())
+        };
+        exchange.insist("waiting for placement", settle).await?;
     }
     let members: Vec<_> = site.nodes().iter().map(|node| format!("n{node}")).collect();
     Ok(Effect { count: 1, what: format!("the members are {}", members.join(" ")) })

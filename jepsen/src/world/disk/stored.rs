@@ -60,7 +60,13 @@ pub fn state_segments(data_dir: &Path) -> Result<Vec<PathBuf>> {
 
 /// The segments in the state of a node's replica of this group.
 pub fn group_segments(data_dir: &Path, group: u32) -> Result<Vec<PathBuf>> {
-    let group = data_dir.join(format!("groups/{group}"));
+    // The folder of a replica that has moved here is named `GROUP-GENERATION`.
+    let number = group.to_string();
+    let folders = std::fs::read_dir(data_dir.join("groups"))?.collect::<Result<Vec<_>, _>>()?;
+    let own = folders
+        .iter()
+        .find(|folder| folder.file_name().to_string_lossy().split('-').next() == Some(&number));
+    let group = own.with_context(|| format!("{} lacks group {group}", data_dir.display()))?.path();
     let state = group.join(std::fs::read_to_string(group.join("CURRENT"))?.trim_end());
     let mut files = Vec::new();
     for entry in std::fs::read_dir(state)? {
