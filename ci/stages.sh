@@ -121,6 +121,7 @@ stage_build() {
   command -v go >/dev/null || return 0
   go -C client/go build -race ./...
   go -C services/kafka/clients/go build -race ./adapter ./franz
+  go -C client/conformance/kafka build -o /dev/null .
 }
 
 stage_rust() {
