@@ -3,7 +3,7 @@
 use std::{path::Path, process::Command, time::Duration};
 
 use anyhow::{Context as _, Result};
-use quorate_local::Process;
+use quorate_local::{Process, program};
 
 use super::stored::Stored;
 use crate::{
@@ -34,7 +34,8 @@ pub(super) async fn run(
     let dir = store.join(name);
     std::fs::create_dir_all(&dir).with_context(|| format!("creating {}", dir.display()))?;
     std::fs::write(dir.join(plan::FILE), serde_json::to_string_pretty(plan)?)?;
-    let mut command = Command::new(std::env::current_exe()?);
+    // This path stays valid if the program is rebuilt meanwhile.
+    let mut command = Command::new(program::sibling("jepsen", "jepsen/run.sh list")?);
     command.args(["test", "--name", name, "--plan"]).arg(dir.join(plan::FILE));
     command.arg("--store").arg(store);
     command.args(backend.into_iter().flat_map(|backend| ["--backend".to_owned(), backend.name()]));

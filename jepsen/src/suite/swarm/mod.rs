@@ -137,13 +137,13 @@ impl Swarm {
     /// Runs plans until the time is up. Returns the worst of their exit codes.
     async fn explore(&self, lacking: &BTreeMap<Kind, String>) -> Result<u8> {
         let began = Instant::now();
-        let build = programs::build()?;
         let mut seed = self.seed.map_or_else(chosen_seed, Ok)?;
         let mut attempts: BTreeMap<Pair, usize> = BTreeMap::new();
         let mut in_flight = BTreeSet::new();
         let mut running = FuturesUnordered::new();
         let mut worst = 0;
         loop {
+            let build = programs::build()?;
             let grid = self.grid(lacking)?;
             eprintln!("{:>5} s  {}", began.elapsed().as_secs(), grid.totals());
             while running.len() < self.parallel.into()
