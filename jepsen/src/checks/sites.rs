@@ -1,6 +1,6 @@
 //! After each healing, the copies catch up. At the end, all replicas of all sites are equal.
 
-use std::{sync::Arc, time::Instant};
+use std::{collections::BTreeSet, slice, sync::Arc, time::Instant};
 
 use anyhow::{Context as _, Result, ensure};
 use futures::future::try_join_all;
@@ -70,23 +70,26 @@ pub(super) async fn compare(world: &World) -> Result<()> {
         return Ok(());
     }
     until_copied(world).await?;
-    let are_equal = async || {
-        let mut names = Vec::new();
-        for site in &sites {
-            names.extend(mirror::logs(site).await?.into_iter().map(|log| log.name));
-        }
-        names.sort();
-        names.dedup();
-        equal_replicas(&sites, &names).await?;
-        for site in &sites {
-            equal_cursors(&sites[world.source()], site, &names).await?;
-        }
-        Ok(names.len())
-    };
     let compared = async {
-        let count = until_slowly("after the load", TIMEOUT, are_equal).await?;
+        let clients = sites.iter().map(|site| site.client()).collect::<Result<Vec<_>>>()?;
+        let mut names = BTreeSet::new();
+        for site in &sites {
+            let logs = until_slowly("listing logs", TIMEOUT, async || mirror::logs(site).await);
+            names.extend(logs.await?.into_iter().map(|log| log.name));
+        }
+        for log in &names {
+            let is_equal = async || {
+                let replicas = equal_replicas(&sites, slice::from_ref(log)).await?;
+                // The deletion of a log may have reached a copy since it was listed.
+                if replicas[0].incarnation.is_some() {
+                    equal_cursors(&clients, world.source(), log).await?;
+                }
+                Ok(())
+            };
+            until_slowly(&format!("comparing {log}"), TIMEOUT, is_equal).await?;
+        }
         try_join_all(sites.iter().map(|site| site.run("verify"))).await?;
-        anyhow::Ok(count)
+        anyhow::Ok(names.len())
     };
     let count =
         compared.await.map_err(|why| Finding { name: "sites-differ", what: format!("{why:#}") })?;
@@ -120,20 +123,17 @@ pub async fn equal_replicas(sites: &[Arc<Cluster>], logs: &[String]) -> Result<V
 }
 
 /// A copy may have cursors of its own in addition to those of its source.
-async fn equal_cursors(source: &Cluster, copy: &Cluster, logs: &[String]) -> Result<()> {
-    let source = &source.client()?;
-    let copy = &copy.client()?;
-    let comparisons = logs.iter().map(|log| async move {
-        for cursor in source.cursors(log).await? {
-            let copied = copy.cursor(log, &cursor.name).await?.offset;
+async fn equal_cursors(sites: &[Client], source: usize, log: &str) -> Result<()> {
+    for cursor in sites[source].cursors(log).await? {
+        for copy in try_join_all(sites.iter().map(|site| site.cursor(log, &cursor.name))).await? {
             ensure!(
-                copied == cursor.offset,
-                "cursor {} of {log} is at {}, and its copy at {copied}",
+                copy.offset == cursor.offset,
+                "cursor {} is at {}, and its copy at {}",
                 cursor.name,
-                cursor.offset
+                cursor.offset,
+                copy.offset
             );
         }
-        Ok(())
-    });
-    try_join_all(comparisons).await.map(drop)
+    }
+    Ok(())
 }
