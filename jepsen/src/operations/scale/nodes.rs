@@ -54,7 +54,9 @@ pub(super) async fn lose_zone(admin: &Admin<'_>) -> Result<()> {
 
 pub(super) async fn stay_down(admin: &Admin<'_>) -> Result<()> {
     let site = &admin.site;
-    let node = replaceable(admin, site.nodes())?;
+    let view = site.wait_converged().await?;
+    let voters = (1..view.groups()).flat_map(|group| view.voters(group));
+    let node = replaceable(admin, voters.collect())?;
     let id = site.id(node).await?;
     stop(admin, node).await?;
     let rebuilt = async || {
