@@ -38,7 +38,8 @@ pub(super) fn mix(rate: u64) -> Mix {
         plain: 1,
         session_logs: in_all_groups("session"),
         trimmers: 1,
-        jobs: vec![QUEUE, PIPE, SPREAD],
+        // A worker can lose its claim only to another one with the same job.
+        jobs: vec![QUEUE, QUEUE, PIPE, PIPE, SPREAD],
         feeders: 1,
         table_writers: 2,
         table_readers: 1,
