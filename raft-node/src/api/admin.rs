@@ -138,7 +138,17 @@ impl Admin {
             )));
         }
         group.transfer_leadership(to).await.map_err(|why| ApiError::write_lost(&why))?;
-        let leader = until(deadline, || group.leader().filter(|leader| leader.id != me)).await?;
+        let elected =
+            || group.leader().filter(|leader| leader.id != me || leader.term > vitals.term);
+        let leader = until(deadline, elected).await?;
+        // This is not retried, because each attempt leaves the group without a leader for a while.
+        if leader.id == me {
+            return Err(ApiError::invalid(format!(
+                "node {to} did not win its election, so node {me} leads group {} again. Check that \
+                 node {to} is up and has caught up, then repeat the request",
+                group.id
+            )));
+        }
         Ok(wire::TransferLeaderResponse { leader: Some(errors::hint(leader)) })
     }
 
