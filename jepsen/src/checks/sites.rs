@@ -124,7 +124,10 @@ pub async fn equal_replicas(sites: &[Arc<Cluster>], logs: &[String]) -> Result<V
 
 /// A copy may have cursors of its own in addition to those of its source.
 async fn equal_cursors(sites: &[Client], source: usize, log: &str) -> Result<()> {
-    for cursor in sites[source].cursors(log).await? {
+    let mut cursors = sites[source].cursors(log).await?;
+    // The hold of an archiver belongs to the archive of one site, so no link copies it.
+    cursors.retain(|cursor| !cursor.name.starts_with("_archive."));
+    for cursor in cursors {
         for copy in try_join_all(sites.iter().map(|site| site.cursor(log, &cursor.name))).await? {
             ensure!(
                 copy.offset == cursor.offset,

@@ -6,6 +6,7 @@ use anyhow::{Context as _, Result};
 use futures::future::join_all;
 use quorate_proto::v1::Role;
 use tokio::{
+    sync::watch,
     task::JoinSet,
     time::{Instant, sleep_until},
 };
@@ -17,10 +18,10 @@ use super::{
 };
 use crate::{
     verdict::timeline::{Mark, NodeSample, Timeline},
-    world::World,
+    world::{World, cluster::View},
 };
 
-/// Between two samples of a plain cluster. Larger ones get fewer, to leave the processors to them.
+/// Between two samples of a plain cluster. Larger ones reuse the statuses that were checked.
 const SAMPLE_EVERY: Duration = Duration::from_millis(200);
 
 const CHECK_EVERY: Duration = Duration::from_secs(1);
@@ -33,8 +34,9 @@ impl Watch {
     #[must_use]
     pub fn start(world: &Arc<World>, timeline: &Timeline) -> Self {
         let mut tasks = JoinSet::new();
-        tasks.spawn(sample(world.clone(), timeline.clone()));
-        tasks.spawn(check(world.clone()));
+        let views = watch::Sender::new(None);
+        tasks.spawn(sample(world.clone(), timeline.clone(), views.subscribe()));
+        tasks.spawn(check(world.clone(), views));
         Self(tasks)
     }
 
@@ -51,12 +53,21 @@ impl Watch {
 }
 
 /// Samples group 0 of the first site.
-async fn sample(world: Arc<World>, timeline: Timeline) -> Result<()> {
+async fn sample(
+    world: Arc<World>,
+    timeline: Timeline,
+    mut checked: watch::Receiver<Option<View>>,
+) -> Result<()> {
     let every = if world.topology.is_plain() { SAMPLE_EVERY } else { CHECK_EVERY };
     loop {
         let next = Instant::now() + every;
         let at = world.recorder.moment();
-        let view = world.site(0).view_within(every).await;
+        let is_shared = !world.topology.is_plain() && checked.has_changed().unwrap_or_default();
+        let shared = checked.borrow_and_update().clone().filter(|_| is_shared);
+        let view = match shared {
+            Some(view) => view,
+            None => world.site(0).view_within(every).await,
+        };
         let mut nodes = Vec::new();
         for (node, replica) in view.replicas(0) {
             nodes.push(NodeSample {
@@ -79,7 +90,7 @@ struct Site {
     silence: Silence,
 }
 
-async fn check(world: Arc<World>) -> Result<()> {
+async fn check(world: Arc<World>, first_site: watch::Sender<Option<View>>) -> Result<()> {
     let recorder = &world.recorder;
     let mut watched: BTreeMap<usize, Site> = BTreeMap::new();
     let mut readable = Readable::new(world.seed.fork("readable"));
@@ -92,6 +103,9 @@ async fn check(world: Arc<World>) -> Result<()> {
             (number, site, view, stuck)
         });
         for (number, site, view, stuck) in join_all(probes).await {
+            if number == 0 {
+                first_site.send_replace(Some(view.clone()));
+            }
             let own = watched.entry(number).or_default();
             let mut findings = own.progress.observe(&site, &view, &stuck);
             let mut refuses = false;

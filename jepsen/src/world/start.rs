@@ -5,9 +5,6 @@ use futures::future::try_join_all;
 
 use super::{World, cluster::Settings, needs::Need};
 
-/// The groups of the second and the third site. Mirrors must work between different numbers.
-const FURTHER_GROUPS: [u32; 2] = [3, 1];
-
 /// The manual's times for shared machines, and files that fit on small disks.
 const SHARED_MACHINE: [&str; 9] = [
     "raft.heartbeat_ms=100",
@@ -62,7 +59,9 @@ impl World {
             sections,
             ..common
         };
-        let further = FURTHER_GROUPS[..usize::from(topology.sites) - 1].iter();
+        // Mirrors must work between different numbers of groups.
+        let groups = [topology.first_groups() + 1, 1];
+        let further = groups[..usize::from(topology.sites) - 1].iter();
         let further = further.map(|groups| self.site_settings(*groups));
         let all = [first].into_iter().chain(further);
         try_join_all(all.map(|settings| self.add_site(settings))).await?;

@@ -24,10 +24,10 @@ use crate::{
 const TURNS: usize = 12;
 
 /// The best of this many random plans is taken.
-const CANDIDATES: usize = 24;
+const CANDIDATES: usize = 40;
 
 /// Operations a second. The load is light, because the nodes of several plans share the machine.
-const RATE: u64 = 50;
+pub(super) const RATE: u64 = 30;
 
 /// Where a fault is expected to strike. The grid counts where it really did.
 const EXPECTED: Struck = Struck { first_site: true, source: true };
@@ -66,16 +66,18 @@ fn worth(drawn: &Drawn) -> usize {
 fn empty_plan(number: u64, seed: &mut Seed) -> Plan {
     let services: Vec<_> = SERVICES.into_iter().filter(|_| seed.one_in(2)).collect();
     let placement = seed.one_in(2);
-    let topology = Topology {
+    let mut topology = Topology {
         install: *seed.pick(&[Install::Files, Install::Secured, Install::Secured]),
         nodes: if placement { *seed.pick(&[4, 4, 6]) } else { *seed.pick(&[3, 3, 5]) },
-        groups: Some(2),
+        // Placement and a second site add groups of their own.
+        groups: Some(if placement || services.contains(&Service::Mirror) { 1 } else { 2 }),
         placement,
         sites: 1 + u8::from(services.contains(&Service::Mirror)),
         services,
         set: CROWDED_MACHINE.map(String::from).into(),
         ..Topology::default()
     };
+    topology.archiving.every_ms = 1_000;
     let possible = WORKLOADS.into_iter().filter(|workload| are_met(workload.needs(), &topology));
     let mut workloads: Vec<_> = possible.filter(|_| seed.one_in(2)).collect();
     if workloads.is_empty() {

@@ -59,6 +59,9 @@ pub struct Swarm {
     /// How many plans run at a time.
     #[arg(long, default_value_t = 1, value_parser = value_parser!(u8).range(1..))]
     parallel: u8,
+    /// Operations a second, by all clients of a plan together.
+    #[arg(long, default_value_t = draw::RATE, value_parser = value_parser!(u64).range(1..))]
+    rate: u64,
     /// Seconds in which smaller versions of each failing plan are tried.
     #[arg(long, default_value_t = 600)]
     reduce_limit: u64,
@@ -157,7 +160,8 @@ impl Swarm {
                 if wanted.is_empty() {
                     break;
                 }
-                let drawn = draw::plan(seed, &wanted);
+                let mut drawn = draw::plan(seed, &wanted);
+                drawn.plan.clients.rate = self.rate;
                 seed = seed.wrapping_add(1);
                 drawn.pairs.iter().for_each(|pair| *attempts.entry(pair.clone()).or_default() += 1);
                 in_flight.extend(drawn.pairs.iter().cloned());

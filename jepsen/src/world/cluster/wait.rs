@@ -13,11 +13,11 @@ use crate::{
     world::{commands, rack::Port},
 };
 
-/// How often a condition is checked.
-const CHECK_EVERY: Duration = Duration::from_millis(50);
+/// How often a condition is checked in one group. A status costs a round of the quorum in each.
+const CHECK_EVERY: Duration = Duration::from_millis(80);
 
 /// Each check of readiness starts a program, which takes processor time from the nodes.
-const READY_EVERY: Duration = Duration::from_millis(150);
+const READY_EVERY: Duration = Duration::from_millis(300);
 
 impl Cluster {
     /// The id of a machine's node, as soon as it answers.
@@ -35,7 +35,7 @@ impl Cluster {
                 Err(reason) if deadline.has_passed() => bail!(Unhealthy(format!("{reason:#}"))),
                 Err(_) => self.check_processes()?,
             }
-            tokio::time::sleep(CHECK_EVERY).await;
+            tokio::time::sleep(CHECK_EVERY * self.known_groups().min(5)).await;
         }
     }
 

@@ -65,6 +65,8 @@ pub fn group_segments(data_dir: &Path, group: u32) -> Result<Vec<PathBuf>> {
     let folders = std::fs::read_dir(data_dir.join("groups"))?.collect::<Result<Vec<_>, _>>()?;
     let own = folders
         .iter()
+        // The folder of an initial group stays, empty, when its replica moves away.
+        .filter(|folder| folder.path().join("CURRENT").exists())
         .find(|folder| folder.file_name().to_string_lossy().split('-').next() == Some(&number));
     let group = own.with_context(|| format!("{} lacks group {group}", data_dir.display()))?.path();
     let state = group.join(std::fs::read_to_string(group.join("CURRENT"))?.trim_end());
