@@ -5,7 +5,7 @@
 //! - [`world`]: sites, services, their machines, and the network.
 //! - [`workload`]: the clients, which use [`direct`] requests or an [`sdk`].
 //! - [`record`]: the history that they write. [`readback`] adds the final state of all replicas.
-//! - [`nemesis`]: faults.
+//! - [`nemesis`]: faults, as data and as functions.
 //! - [`operations`]: what an operator does, while a fault may strike.
 //! - [`checks`]: promises that the history doesn't show. A broken one is a [`finding`], unless it
 //!   is [`known`].
