@@ -282,7 +282,15 @@ fn check_possible(options: &Options) -> Result<BTreeSet<Need>> {
             anyhow::bail!("this plan is impossible: the fault {kind} needs {unmet}");
         }
     }
-    plan.check()?;
+    match &options.plan {
+        Some(path) => plan.check().with_context(|| {
+            format!(
+                "change the topology or the clients in {}, whose keys are named like the options",
+                path.display()
+            )
+        })?,
+        None => plan.check()?,
+    }
     let topology = &requested.topology;
     let has_only_nodes =
         topology.is_plain() && topology.services.is_empty() && topology.set.is_empty();

@@ -6,8 +6,9 @@ pub mod schedule;
 
 use std::{collections::BTreeSet, fmt, path::Path};
 
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, bail};
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
 
 use self::schedule::Schedule;
 use crate::{
@@ -47,8 +48,18 @@ impl Plan {
         let text = std::fs::read_to_string(path);
         let text = text.with_context(|| format!("opening {}", path.display()))?;
         // Some editors begin a file with a byte order mark.
-        serde_json::from_str(text.trim_start_matches('\u{feff}'))
+        Self::parse(text.trim_start_matches('\u{feff}'))
             .with_context(|| format!("{} is not a plan", path.display()))
+    }
+
+    /// A misspelt key is refused, because the run would silently test less than its author wants.
+    fn parse(text: &str) -> Result<Self> {
+        let plan: Self = serde_json::from_str(text)?;
+        let given = serde_json::from_str(text)?;
+        match ignored_key(&given, &serde_json::to_value(&plan)?) {
+            Some(key) => bail!("the key {key:?} is unknown"),
+            None => Ok(plan),
+        }
     }
 
     /// Each part of the plan by its name, with what it needs.
@@ -138,5 +149,37 @@ impl fmt::Display for Plan {
         let turns: Vec<_> = self.schedule.turns().iter().map(ToString::to_string).collect();
         let turns = if turns.is_empty() { "no faults".to_owned() } else { turns.join(", ") };
         write!(f, "{}; {turns}", parts.join(", "))
+    }
+}
+
+/// A key of `given` that `understood` lacks. Empty values don't count, as they may not be written.
+fn ignored_key<'a>(given: &'a Value, understood: &Value) -> Option<&'a str> {
+    let is_empty = |value: &Value| {
+        value.is_null() || *value == 0 || value.as_array().is_some_and(Vec::is_empty)
+    };
+    match given {
+        Value::Object(fields) => fields.iter().find_map(|(key, value)| match understood.get(key) {
+            Some(own) => ignored_key(value, own),
+            None => (!is_empty(value)).then_some(key.as_str()),
+        }),
+        Value::Array(items) => {
+            items.iter().enumerate().find_map(|(at, item)| ignored_key(item, &understood[at]))
+        }
+        _ => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_misspelt_key_is_named() {
+        let text = include_str!("../../scenarios/ci.json");
+        Plan::parse(text).unwrap();
+        for (right, wrong) in [("meanwhile", "meanwile"), ("placement", "placment")] {
+            let refusal = Plan::parse(&text.replacen(right, wrong, 1)).unwrap_err();
+            assert_eq!(refusal.to_string(), format!("the key {wrong:?} is unknown"));
+        }
     }
 }

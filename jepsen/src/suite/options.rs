@@ -66,10 +66,6 @@ pub struct Options {
     #[arg(skip)]
     #[serde(skip)]
     pub lab: Option<Arc<Lab>>,
-    /// Hosts for the ssh backend.
-    #[command(flatten)]
-    #[serde(default)]
-    pub hosts: HostOptions,
     /// The hosts of the ssh backend, once they are connected.
     #[arg(skip)]
     #[serde(skip)]
@@ -109,6 +105,10 @@ pub struct Options {
     /// Keep the nodes' data even if the run is valid.
     #[arg(long)]
     pub keep_data: bool,
+    /// Hosts for the ssh backend.
+    #[command(flatten)]
+    #[serde(default)]
+    pub hosts: HostOptions,
 }
 
 /// A name that is safe as the name of a folder.

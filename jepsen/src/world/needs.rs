@@ -72,7 +72,7 @@ impl Need {
                 Some("S3, as in `archive --weed`".to_owned())
             }
             Self::AnyService if topology.running_services().is_empty() => {
-                Some("--services".to_owned())
+                Some("--services archiver or kafka, or --sites 2".to_owned())
             }
             _ => None,
         }

@@ -18,7 +18,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Context as _, Result};
 use clap::{Args, value_parser};
 use futures::{StreamExt as _, stream::FuturesUnordered};
 
@@ -90,14 +90,16 @@ impl Swarm {
             return Ok(BAD_ARGUMENTS);
         }
         if let Some(dir) = &self.reduce {
-            let run = Stored::read(dir)?
-                .with_context(|| format!("{} has no run with a plan and results", dir.display()))?;
-            ensure!(
-                !run.symptoms().is_empty(),
-                "this run has not failed, so there is nothing to reduce"
-            );
+            let Some(run) = Stored::read(dir)?.filter(|run| !run.symptoms().is_empty()) else {
+                eprintln!(
+                    "error: {} is not the folder of an invalid run; see `jepsen list`",
+                    dir.display()
+                );
+                return Ok(BAD_ARGUMENTS);
+            };
             return self.reduce(&run).await.map(|()| 0);
         }
+        eprintln!("Trying which faults this machine can inject");
         let lacking = self.lacking()?;
         let mut code = self.explore(&lacking).await?;
         let grid = self.grid(&lacking)?;
