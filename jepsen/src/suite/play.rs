@@ -101,6 +101,7 @@ impl Player<'_> {
         let (operated, ()) = tokio::try_join!(async { Ok(operation.await) }, fault)?;
         operated?;
         recorder.fault(format!("{name} is done"));
+        recorder.summarize(format!("done: {}", Turn::Operation(step)));
         Ok(())
     }
 

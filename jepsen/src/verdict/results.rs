@@ -192,7 +192,7 @@ impl fmt::Display for Results {
         let resumed = c.resumed_ms.iter().flatten().max();
         writeln!(
             f,
-            "{} leader changes, {} operations without an answer, {} fenced appends, {} reads refused as \
+            "{} leader changes in group 0, {} operations without an answer, {} fenced appends, {} reads refused as \
              too stale\nlongest time without an acknowledgement: {} ms; after a fault was healed: {} ms",
             c.leader_changes,
             c.open,

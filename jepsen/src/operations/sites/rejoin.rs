@@ -116,7 +116,7 @@ impl OldSite {
         }
         let what = format!("records of unknown logs were saved: {files:?}");
         ensure!(files.is_empty(), Finding { name: MISREPORTED, what });
-        context.note(format!("{lost} records were lost, as reported"));
+        context.world.recorder.summarize(format!("{lost} records were lost, as reported"));
         Ok(fs::remove_dir_all(dir)?)
     }
 }
