@@ -27,8 +27,7 @@ impl Silence {
     pub(super) fn observe(&mut self, view: &View, stuck: &[u32], refuses: bool) -> Option<Finding> {
         let alarms: Vec<_> = view.statuses.values().flat_map(|status| &status.alarms).collect();
         let unexplained = unexplained(&alarms, stuck, refuses);
-        // Without a node that answers, nothing can raise an alarm.
-        let is_silent = unexplained.is_some() && !view.statuses.is_empty();
+        let is_silent = unexplained.is_some() && !view.has_nothing_more_to_report();
         if !self.0.observe(is_silent, Instant::now()) {
             return None;
         }

@@ -69,7 +69,7 @@ pub(super) async fn lose_majority(strike: &mut Strike<'_>) -> Result<Effect> {
     take_down(strike, &machines).await?;
     let has_noticed = |view: &View| {
         let mut alarms = view.statuses.values().flat_map(|status| &status.alarms);
-        view.statuses.is_empty() || alarms.any(|alarm| alarm.name == "no_leader")
+        view.has_nothing_more_to_report() || alarms.any(|alarm| alarm.name == "no_leader")
     };
     strike.last_until(has_noticed).await;
     let is_leaderless = strike.site.view().await.leader(strike.group).is_err();

@@ -95,6 +95,16 @@ impl View {
         self.ids.iter().find(|(_, own)| **own == id).map(|(node, _)| *node)
     }
 
+    /// Whether no member answers, and any new node reports that. Such a node knows no group yet, so
+    /// it can't tell which ones have no leader.
+    #[must_use]
+    pub fn has_nothing_more_to_report(&self) -> bool {
+        self.statuses.values().all(|status| {
+            let is_new = status.groups.iter().all(|replica| replica.voters.is_empty());
+            is_new && status.alarms.iter().any(|alarm| alarm.name == "node_down")
+        })
+    }
+
     /// The number of groups.
     #[must_use]
     pub fn groups(&self) -> u32 {
