@@ -423,7 +423,7 @@ nodes = [{ id = 1, peer = "127.0.0.1:7201", client = "127.0.0.1:7101" }]
             (&["init"][..], "--address <HOST>"),
             (&["join", "quorate", "--address", "a"], "a join token begins with quorate-join.v1."),
             (&["--config", "x", "init", "--address", "a"], "cannot be used with"),
-            (&["init", "--address", "a", "--valid", "1w"], "a number with s, m, h or d"),
+            (&["init", "--address", "a", "--valid", "soon"], "expected a time with a unit"),
         ] {
             let exit = exit(args, &[]);
             assert_eq!(exit.code, ExitCode::Config, "{args:?}");
