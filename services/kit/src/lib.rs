@@ -10,12 +10,14 @@
 //! | [`output`] | tables, records, units, the progress bar |
 //! | [`views`] | logs, retention and cursors as JSON |
 //! | [`consistency`] | read levels as text |
+//! | [`confirm`] | the question before something is deleted |
 //! | [`local_config`] | configuration files for a cluster on this machine |
 //! | [`shell`], [`target`] | quoting and the cluster's options, for commands that users copy |
 //!
 //! A service is a crate next to this one. It exports its arguments and a `run` function, which
 //! `quorate` calls, and reaches the cluster only through the SDK.
 
+pub mod confirm;
 pub mod consistency;
 pub mod detail;
 pub mod endpoints;
