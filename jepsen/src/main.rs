@@ -3,30 +3,29 @@
 use std::{collections::BTreeSet, path::PathBuf, process::ExitCode, sync::Arc};
 
 use anyhow::{Context as _, Result};
-use clap::{Args, Parser, Subcommand, ValueEnum};
+use clap::{Args, Parser, Subcommand};
 use quorate_jepsen::{
-    nemesis::fault::Kind,
-    operations::{Course, Operation},
     plan::{Plan, schedule::Schedule},
     run::chosen_seed,
     say::say,
-    sdk::{Runner, Sdk},
+    sdk::Runner,
     suite::{
-        backend, doctor, drive,
+        backend, diagnosis, doctor, drive,
         exit::{BAD_ARGUMENTS, BROKEN, code, worse},
         hosts::HostOptions,
-        mutants::{self, Hunt},
+        listing,
+        mutants::Hunt,
         nightly::Long,
         options::{Backend, Options},
+        possible::{check_backend, check_possible, needs_of},
         presets::{self, archive::Archive, installed::Installed, scale::Scale, sites::Sites},
         scenarios::{self, Scenario},
         serve,
-        summary::Summary,
         swarm::Swarm,
     },
     verdict::results,
     workload::kinds::Workload,
-    world::{needs::Need, network::Lab, topology::Service},
+    world::{needs::Need, network::Lab},
 };
 
 /// Fault tests of Quorate on real processes.
@@ -186,8 +185,8 @@ fn main() -> ExitCode {
         Command::Mutants(hunt) => runtime.block_on(hunt.run()),
         Command::Analyze { run, store } => analyze(&run.unwrap_or_else(|| store.join("latest"))),
         Command::Serve { port, store } => runtime.block_on(serve::serve(&store, port)).map(|()| 0),
-        Command::Doctor { store, backend, hosts } => doctor(&store, backend, hosts),
-        Command::List { store } => list(&store),
+        Command::Doctor { store, backend, hosts } => diagnosis::print(&store, backend, hosts),
+        Command::List { store } => listing::print(&store).map(|()| 0),
     });
     match outcome {
         Ok(code) => ExitCode::from(code),
@@ -247,64 +246,6 @@ fn prepare(command: &mut Command) -> Result<()> {
     }
 }
 
-/// Refuses faults that the backend does not have.
-fn check_backend(options: &Options, schedule: &Schedule, kinds: &[Kind]) -> Result<()> {
-    let Some(backend) = backend::chosen(options)? else { return Ok(()) };
-    let refused = backend.refuses(schedule, kinds);
-    let has = || Kind::ALL.iter().filter(|kind| backend.lacks(**kind).is_none());
-    let has = || has().map(|kind| kind.name()).collect::<Vec<_>>().join(", ");
-    anyhow::ensure!(
-        refused.is_empty(),
-        "--backend {} does not support {}; it supports {}",
-        backend.name(),
-        refused.join(", "),
-        has()
-    );
-    Ok(())
-}
-
-fn needs_of(kinds: &[Kind]) -> BTreeSet<Need> {
-    kinds.iter().flat_map(|kind| kind.needs()).copied().collect()
-}
-
-/// Returns what the runs need. A requested fault that is impossible here is an error, never skipped.
-fn check_possible(options: &Options) -> Result<BTreeSet<Need>> {
-    let plan = options.plan(0)?;
-    if let Some(name) = &plan.mutant {
-        mutants::known(name)?.program.planted()?;
-    }
-    let asked = options.kinds().map_err(anyhow::Error::msg)?;
-    // Every backend has the gateways and the faults that `--sdk kafka` implies.
-    let requested = options.requested_plan(0)?;
-    check_backend(options, &requested.schedule, &asked)?;
-    for kind in &asked {
-        if let Some(unmet) = kind.needs().iter().find_map(|need| need.unmet_by(&plan.topology)) {
-            anyhow::bail!("this plan is impossible: the fault {kind} needs {unmet}");
-        }
-    }
-    match &options.plan {
-        Some(path) => plan.check().with_context(|| {
-            format!(
-                "change the topology or the clients in {}, whose keys are named like the options",
-                path.display()
-            )
-        })?,
-        None => plan.check()?,
-    }
-    let topology = &requested.topology;
-    let has_only_nodes =
-        topology.is_plain() && topology.services.is_empty() && topology.set.is_empty();
-    anyhow::ensure!(
-        backend::chosen(options)? != Some(Backend::Ssh)
-            || (has_only_nodes && plan.schedule.steps.is_empty()),
-        "--backend ssh runs one group without TLS, settings, services or operations"
-    );
-    let needs = &plan.needs() | &needs_of(&asked);
-    let missing = doctor::missing(&options.store, &needs)?;
-    anyhow::ensure!(missing.is_empty(), "not possible on this machine: {}", missing.join("; "));
-    Ok(needs)
-}
-
 async fn test(options: &Options) -> Result<u8> {
     let first = options.seed.map_or_else(chosen_seed, Ok)?;
     let mut worst = 0;
@@ -318,7 +259,8 @@ async fn test(options: &Options) -> Result<u8> {
 
 /// Does runs one after the other, then prints their verdicts as a table.
 async fn series(all: Vec<Options>, first: u64) -> Result<u8> {
-    let (mut table, mut worst) = (String::new(), 0);
+    let mut table = String::new();
+    let mut worst = 0;
     for options in all {
         for number in 0..options.test_count {
             let finished = drive::run(&options, first.wrapping_add(number)).await?;
@@ -388,88 +330,4 @@ fn analyze(run: &std::path::Path) -> Result<u8> {
     let (_, results) = drive::analyze(run)?;
     say(&results.to_string());
     Ok(code(results.verdict()))
-}
-
-fn doctor(store: &std::path::Path, backend: Option<Backend>, hosts: HostOptions) -> Result<u8> {
-    let options = Options { backend, hosts, store: store.to_owned(), ..Options::default() };
-    if backend::chosen(&options)? == Some(Backend::Ssh) {
-        return probe_hosts(options);
-    }
-    let mut all = true;
-    for probe in doctor::probe(store)? {
-        let is_among = |needs: &[Need]| probe.need.is_some_and(|need| needs.contains(&need));
-        let faults = Kind::ALL.iter().filter(|kind| is_among(kind.needs())).map(|kind| kind.name());
-        let operations = Operation::all().filter(|operation| is_among(operation.needs));
-        let faults: Vec<_> = faults.chain(operations.map(|operation| operation.name)).collect();
-        let needed = if faults.is_empty() { "every run".to_owned() } else { faults.join(", ") };
-        let backend = if probe.backend.is_some() { " (--backend netns)" } else { "" };
-        let (works, what) = match &probe.outcome {
-            Ok(what) => ("yes", what.clone()),
-            Err(why) => ("NO", format!("{why:#}")),
-        };
-        all &= probe.outcome.is_ok();
-        let name = probe.name;
-        say(&format!("{works:<4} {name:<24} {what}\n     needed for {needed}{backend}\n"));
-    }
-    Ok(if all { 0 } else { BAD_ARGUMENTS })
-}
-
-/// Tries hosts as a run uses them. Each step needs the previous one.
-fn probe_hosts(mut options: Options) -> Result<u8> {
-    let line = |works: &str, name: &str, what: &str| {
-        say(&format!("{works:<4} {name:<24} {what}\n"));
-    };
-    if let Err(why) = backend::settle(&mut options, &BTreeSet::new()) {
-        line("NO", "hosts", &format!("{why:#}"));
-        return Ok(BAD_ARGUMENTS);
-    }
-    let fleet = options.fleet.take().context("the hosts are connected")?;
-    for (host, what) in fleet.described() {
-        line("yes", &host, &what);
-    }
-    let (worked, outcome) = doctor::hosts(&options.store, &fleet);
-    for (name, what) in worked {
-        line("yes", name, &what);
-    }
-    match outcome {
-        Ok(()) => Ok(0),
-        Err(why) => {
-            line("NO", "faults on hosts", &format!("{why:#}"));
-            Ok(BAD_ARGUMENTS)
-        }
-    }
-}
-
-fn list(stored: &std::path::Path) -> Result<u8> {
-    let (workloads, sdks) = (values::<Workload>(), values::<Sdk>());
-    let mut text = format!("Workloads\n{workloads}\nSDKs\n{sdks}\nFaults\n");
-    for kind in Kind::ALL {
-        let ssh = if Backend::Ssh.lacks(*kind).is_none() { "" } else { " [not with ssh]" };
-        text += &format!("  {:<16} {}{ssh}\n", kind.name(), kind.what());
-    }
-    text += &format!("\nServices\n{}\nOperations\n", values::<Service>());
-    for operation in Operation::all() {
-        let scripted = if operation.course == Course::Open { "" } else { " [has its own faults]" };
-        text += &format!("  {:<18} {}{scripted}\n", operation.name, operation.what);
-    }
-    text += &format!("\nBackends\n{}\nScenarios\n", values::<Backend>());
-    for scenario in scenarios::ALL {
-        text += &format!("  {:<18} {}\n", scenario.name, scenario.what);
-    }
-    text += &format!("\nStored runs in {}\n", stored.display());
-    for run in Summary::all(stored)?.iter().rev() {
-        text += &format!("  {:<8} {}\n", run.verdict, run.dir.display());
-    }
-    say(&text);
-    Ok(0)
-}
-
-/// The values that an option takes, each with its help.
-fn values<T: ValueEnum>() -> String {
-    let values = T::value_variants().iter().filter_map(ValueEnum::to_possible_value);
-    let line = |value: clap::builder::PossibleValue| {
-        let help = value.get_help().map(ToString::to_string).unwrap_or_default();
-        format!("  {:<16} {help}\n", value.get_name())
-    };
-    values.map(line).collect()
 }

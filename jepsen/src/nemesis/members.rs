@@ -95,7 +95,8 @@ pub(super) fn draw(turn: usize, seed: &mut Seed) -> Fault {
         Change::Replace(Target::Follower(_)) => Change::Replace(Target::Follower(follower(seed))),
         other => other,
     };
-    let (meanwhile, after_ms) = (*seed.pick(&all), *seed.pick(&[0, 1, 3, 10, 30]));
+    let meanwhile = *seed.pick(&all);
+    let after_ms = *seed.pick(&[0, 1, 3, 10, 30]);
     Fault::Member { change, meanwhile, after_ms }
 }
 

@@ -74,7 +74,8 @@ mod tests {
         assert!(page(&of_mutant).contains("not compared with a run"));
         join(&of_mutant, &without).unwrap();
         for (of, with) in [(&of_mutant, &without), (&without, &of_mutant)] {
-            let (text, other) = (page(of), entry(with).run);
+            let text = page(of);
+            let other = entry(with).run;
             for part in [
                 format!("../../{other}/index.html\">unknown</a>"),
                 format!("jepsen/run.sh mutants --only {} --seed 5<", mutant.name),

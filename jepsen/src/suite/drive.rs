@@ -143,6 +143,11 @@ fn record(recorder: &Recorder, outcome: Result<()>) -> Result<()> {
 /// It can't be read.
 pub fn analyze(dir: &Path) -> Result<(History, Results)> {
     let path = dir.join("history.jsonl");
+    anyhow::ensure!(
+        path.exists(),
+        "{} has no history: it is not the folder of a run, or the run has not ended; see `jepsen list`",
+        dir.display()
+    );
     let file = std::fs::File::open(&path).with_context(|| format!("opening {}", path.display()))?;
     let history = History::read(std::io::BufReader::new(file))?;
     let options: Options = serde_json::from_slice(&std::fs::read(dir.join("options.json"))?)?;

@@ -2,15 +2,18 @@
 
 pub mod backend;
 pub mod counterpart;
+pub mod diagnosis;
 pub mod doctor;
 pub mod drive;
 pub mod exit;
 pub mod hosts;
+pub mod listing;
 pub mod mutant_table;
 pub mod mutants;
 pub mod nightly;
 pub mod options;
 mod play;
+pub mod possible;
 pub mod presets;
 pub mod repeat_command;
 pub mod scenarios;

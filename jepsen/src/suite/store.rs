@@ -59,7 +59,9 @@ pub fn runs(store: &Path) -> Result<Vec<PathBuf>> {
     }
     for name in fs::read_dir(store)? {
         let name = name?;
-        if !name.file_type()?.is_dir() {
+        // A doctor that was killed leaves its folder behind.
+        let is_probe = name.file_name().to_string_lossy().starts_with("doctor-");
+        if is_probe || !name.file_type()?.is_dir() {
             continue;
         }
         for run in fs::read_dir(name.path())? {

@@ -195,7 +195,8 @@ impl Workload {
             }
             Self::Mixed => {
                 let fenced = (writers / 5).max(2);
-                let (followers, sessions) = (1, (writers / 6).max(1));
+                let followers = 1;
+                let sessions = (writers / 6).max(1);
                 let rest = writers.saturating_sub(fenced + followers + sessions).max(2);
                 let producers = rest.div_ceil(2);
                 let plain = rest - producers;

@@ -45,7 +45,8 @@ fn notes(log: &LogInfo) -> Vec<String> {
     let table = tables::keys(log).map(|keys| format!("table of {keys}"));
     let incomplete = log.table.as_ref().filter(|table| table.incomplete).map(|_| "incomplete");
     let copy = copying(log).map(|_| "unfinished copy");
-    let (mirrored, partial) = (mirror(log).map(|_| "mirror"), log.partial.then_some("partial"));
+    let mirrored = mirror(log).map(|_| "mirror");
+    let partial = log.partial.then_some("partial");
     let archive = log.archive_reads.then_some("archive reads");
     let others = [incomplete, copy, mirrored, partial, archive].into_iter().flatten();
     table.into_iter().chain(others.map(str::to_owned)).collect()

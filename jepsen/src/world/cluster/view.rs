@@ -45,7 +45,11 @@ impl Cluster {
             if machine.is_running() {
                 asked.push(async move {
                     let mut api = self.api(node).ok()?;
-                    Some((node, tokio::time::timeout(time, api.status()).await.ok()?.ok()?))
+                    match tokio::time::timeout(time, api.status()).await {
+                        Ok(Ok(status)) => Some((node, status)),
+                        // A node that is down or too slow is not part of the view.
+                        Ok(Err(_)) | Err(_) => None,
+                    }
                 });
             }
         }

@@ -95,7 +95,8 @@ mod tests {
         let sockets = Sockets::default();
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let stream = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
-        let (from, to) = (stream.local_addr().unwrap(), stream.peer_addr().unwrap());
+        let from = stream.local_addr().unwrap();
+        let to = stream.peer_addr().unwrap();
         let here = BTreeMap::from([(1, Node(2)), (process::id(), Node(7))]);
         assert_eq!(sockets.caller(from, to, &here).await.unwrap(), Some(Caller::Node(Node(7))));
         let elsewhere = BTreeMap::from([(u32::MAX, Node(2))]);

@@ -51,7 +51,8 @@ impl Joining {
                 if let Err(why) = self.next_steps(&target, &joined.replaces).await {
                     let noted = logged.entry(*node).or_insert_with(runtime::now);
                     if noted.elapsed() >= REMIND {
-                        let (name, silent_s) = (&joined.name, silence.as_secs());
+                        let name = &joined.name;
+                        let silent_s = silence.as_secs();
                         tracing::warn!(
                             node,
                             name,
