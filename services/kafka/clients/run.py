@@ -29,17 +29,16 @@ CHECKS: dict[str, Callable[[Trial], None]] = {
 }
 
 
-def passes(name: str, server: Server) -> bool:
+def failures_of(name: str, server: Server) -> list[str]:
     print(f"\n== {name} against {server.name}")
     trial, began = Trial(name, server, server.folder / name), time.monotonic()
     trial.folder.mkdir()
     try:
         CHECKS[name](trial)
     except (Failure, LaunchError) as failure:
-        print(f"  ✗ {failure}")
-        return False
+        trial.fail(str(failure))
     print(f"    {time.monotonic() - began:.0f} s")
-    return trial.mismatches == 0
+    return [f"{name} against {server.name}: {what}" for what in trial.failures]
 
 
 def main() -> int:
@@ -55,9 +54,11 @@ def main() -> int:
         (work / name).mkdir()
         with ExitStack() as cleanup:
             server = SERVERS[name](work / name, cleanup)
-            failed += [f"{client} against {name}" for client in arguments.clients if not passes(client, server)]
+            for client in arguments.clients:
+                failed += failures_of(client, server)
     if failed:
-        print(f"\nFAILED: {', '.join(failed)}. The logs are in {work}")
+        # CI may keep only the end of the output.
+        print("\nFAILED:", *failed, f"The logs are in {work}", sep="\n")
         return 1
     shutil.rmtree(work)
     print(f"\nPassed against {' and '.join(arguments.against)}: {', '.join(arguments.clients)}")

@@ -5,13 +5,25 @@ from __future__ import annotations
 import json
 import subprocess
 
-from .processes import attempt
+from .processes import attempt, run, until
 from .servers import Quorate
 from .tap import CODECS
 from .trial import Trial
 
 
+def wait_for_brokers(trial: Trial) -> None:
+    """A gateway learns of a new one up to half a second after that has started."""
+    addresses = trial.server.address.split(",")
+
+    def knows_all(address: str) -> bool:
+        listing = json.loads(run("kcat", "-b", address, "-L", "-J"))
+        return len(listing["brokers"]) >= len(addresses)
+
+    until("the brokers to know each other", lambda: all(map(knows_all, addresses)))
+
+
 def check(trial: Trial) -> None:
+    wait_for_brokers(trial)
     values: list[str] = []
     for codec in CODECS:
         trial.server.batches.clear()

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import os
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 
 from .processes import attempt, run
@@ -27,7 +27,7 @@ class Trial:
     """The client's name, which its topics and groups begin with."""
     server: Server
     folder: Path
-    mismatches: int = 0
+    failures: list[str] = field(default_factory=list)
 
     def expect(self, what: str, observed: object, expected: object) -> None:
         """Prints an observation. A mismatch fails the trial, but later steps still run."""
@@ -35,8 +35,11 @@ class Trial:
             shown = repr(observed)
             print(f"    {what}: {shown if len(shown) <= 100 else shown[:100] + '…'}")
         else:
-            self.mismatches += 1
-            print(f"  ✗ {what}: {observed!r}\n    expected: {expected!r}")
+            self.fail(f"{what}: {observed!r}\n    expected: {expected!r}")
+
+    def fail(self, what: str) -> None:
+        self.failures.append(what)
+        print(f"  ✗ {what}")
 
     def kcat(self, *arguments: str, stdin: str = "") -> list[str]:
         return run("kcat", "-b", self.server.address, "-q", *arguments, stdin=stdin).splitlines()
