@@ -84,6 +84,16 @@ const CallRead_CALL_READ_FORWARD = pb.CallRead_CALL_READ_FORWARD
 var CallRead_name = pb.CallRead_name
 var CallRead_value = pb.CallRead_value
 
+type CleanupPolicy = pb.CleanupPolicy
+
+const CleanupPolicy_CLEANUP_POLICY_UNSPECIFIED = pb.CleanupPolicy_CLEANUP_POLICY_UNSPECIFIED
+const CleanupPolicy_CLEANUP_POLICY_COMPACT = pb.CleanupPolicy_CLEANUP_POLICY_COMPACT
+const CleanupPolicy_CLEANUP_POLICY_COMPACT_AND_DELETE = pb.CleanupPolicy_CLEANUP_POLICY_COMPACT_AND_DELETE
+const CleanupPolicy_CLEANUP_POLICY_DELETE = pb.CleanupPolicy_CLEANUP_POLICY_DELETE
+
+var CleanupPolicy_name = pb.CleanupPolicy_name
+var CleanupPolicy_value = pb.CleanupPolicy_value
+
 type Effect = pb.Effect
 
 const Effect_EFFECT_UNSPECIFIED = pb.Effect_EFFECT_UNSPECIFIED
@@ -231,6 +241,8 @@ type ReadResponse = pb.ReadResponse
 type StoredBatch = pb.StoredBatch
 type Row = pb.Row
 type TableLimits = pb.TableLimits
+type Cleanup = pb.Cleanup
+type CleanupChange = pb.CleanupChange
 type TableInfo = pb.TableInfo
 type KeyFilter = pb.KeyFilter
 type GetKeysRequest = pb.GetKeysRequest

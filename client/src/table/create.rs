@@ -30,7 +30,7 @@ impl TableLimits {
     fn to_wire(self) -> wire::TableLimits {
         let ms = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
         let keep_deletions_ms = self.keep_deletions.map(ms);
-        wire::TableLimits { max_bytes: self.max_bytes, keep_deletions_ms }
+        wire::TableLimits { max_bytes: self.max_bytes, keep_deletions_ms, ..Default::default() }
     }
 }
 
@@ -118,7 +118,12 @@ impl Client {
         incarnation: Option<u64>,
     ) -> Result<LogInfo> {
         let limits = Some(limits.to_wire());
-        let request = wire::SetTableLimitsRequest { name: name.to_owned(), limits, incarnation };
+        let request = wire::SetTableLimitsRequest {
+            name: name.to_owned(),
+            limits,
+            incarnation,
+            cleanup: None,
+        };
         let call = Call::write("SetTableLimits", name, Safety::Repeatable);
         let (answer, endpoint) = self.call(call, rpc!(set_table_limits, request)).await?;
         self.confirm(name, &endpoint, answer.stamp.as_ref());

@@ -34,7 +34,7 @@ pub(super) fn limits_of(wire: wire::TableLimits) -> Result<Limits, ApiError> {
 pub(super) fn info(table: &Table) -> wire::TableInfo {
     let Table { keys, bytes, incomplete, limits, .. } = *table;
     let (max_bytes, keep_deletions_ms) = (limits.max_bytes, Some(limits.keep_deletions_ms));
-    let limits = Some(wire::TableLimits { max_bytes, keep_deletions_ms });
+    let limits = Some(wire::TableLimits { max_bytes, keep_deletions_ms, ..Default::default() });
     wire::TableInfo { keys, bytes, limits, incomplete }
 }
 

@@ -497,6 +497,63 @@ func (CallRead) EnumDescriptor() ([]byte, []int) {
 	return file_quorate_v1_log_proto_rawDescGZIP(), []int{7}
 }
 
+// What a partition of a topic does with old records: Kafka's `cleanup.policy`. With a policy that deletes, rows
+// disappear without a record, so the table can be read only by offset.
+type CleanupPolicy int32
+
+const (
+	CleanupPolicy_CLEANUP_POLICY_UNSPECIFIED CleanupPolicy = 0
+	// Of the trimmed records, the latest of each key stays as a row.
+	CleanupPolicy_CLEANUP_POLICY_COMPACT CleanupPolicy = 1
+	// The same, until the row exceeds the limits in Cleanup. TrimLog also deletes rows.
+	CleanupPolicy_CLEANUP_POLICY_COMPACT_AND_DELETE CleanupPolicy = 2
+	// Records need no key, and get no rows. The log's retention also deletes the rows from earlier policies.
+	CleanupPolicy_CLEANUP_POLICY_DELETE CleanupPolicy = 3
+)
+
+// Enum value maps for CleanupPolicy.
+var (
+	CleanupPolicy_name = map[int32]string{
+		0: "CLEANUP_POLICY_UNSPECIFIED",
+		1: "CLEANUP_POLICY_COMPACT",
+		2: "CLEANUP_POLICY_COMPACT_AND_DELETE",
+		3: "CLEANUP_POLICY_DELETE",
+	}
+	CleanupPolicy_value = map[string]int32{
+		"CLEANUP_POLICY_UNSPECIFIED":        0,
+		"CLEANUP_POLICY_COMPACT":            1,
+		"CLEANUP_POLICY_COMPACT_AND_DELETE": 2,
+		"CLEANUP_POLICY_DELETE":             3,
+	}
+)
+
+func (x CleanupPolicy) Enum() *CleanupPolicy {
+	p := new(CleanupPolicy)
+	*p = x
+	return p
+}
+
+func (x CleanupPolicy) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (CleanupPolicy) Descriptor() protoreflect.EnumDescriptor {
+	return file_quorate_v1_log_proto_enumTypes[8].Descriptor()
+}
+
+func (CleanupPolicy) Type() protoreflect.EnumType {
+	return &file_quorate_v1_log_proto_enumTypes[8]
+}
+
+func (x CleanupPolicy) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use CleanupPolicy.Descriptor instead.
+func (CleanupPolicy) EnumDescriptor() ([]byte, []int) {
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{8}
+}
+
 // What a failed call has done.
 type Effect int32
 
@@ -537,11 +594,11 @@ func (x Effect) String() string {
 }
 
 func (Effect) Descriptor() protoreflect.EnumDescriptor {
-	return file_quorate_v1_log_proto_enumTypes[8].Descriptor()
+	return file_quorate_v1_log_proto_enumTypes[9].Descriptor()
 }
 
 func (Effect) Type() protoreflect.EnumType {
-	return &file_quorate_v1_log_proto_enumTypes[8]
+	return &file_quorate_v1_log_proto_enumTypes[9]
 }
 
 func (x Effect) Number() protoreflect.EnumNumber {
@@ -550,7 +607,7 @@ func (x Effect) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Effect.Descriptor instead.
 func (Effect) EnumDescriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{8}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{9}
 }
 
 // What went wrong. docs/reference/errors.md lists for each kind what to do, whether to retry, and the
@@ -742,11 +799,11 @@ func (x ErrorKind) String() string {
 }
 
 func (ErrorKind) Descriptor() protoreflect.EnumDescriptor {
-	return file_quorate_v1_log_proto_enumTypes[9].Descriptor()
+	return file_quorate_v1_log_proto_enumTypes[10].Descriptor()
 }
 
 func (ErrorKind) Type() protoreflect.EnumType {
-	return &file_quorate_v1_log_proto_enumTypes[9]
+	return &file_quorate_v1_log_proto_enumTypes[10]
 }
 
 func (x ErrorKind) Number() protoreflect.EnumNumber {
@@ -755,7 +812,7 @@ func (x ErrorKind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use ErrorKind.Descriptor instead.
 func (ErrorKind) EnumDescriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{9}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{10}
 }
 
 type Record struct {
@@ -5620,7 +5677,10 @@ type ReadHeader struct {
 	Drained bool `protobuf:"varint,19,opt,name=drained,proto3" json:"drained,omitempty"`
 	// Set if the node that was asked has no replica of the group, and relayed the read to `served_by`: the client
 	// addresses of the replicas. Asking one of them saves a hop. `zone` and `drained` are those of the relay.
-	Replicas      []string `protobuf:"bytes,20,rep,name=replicas,proto3" json:"replicas,omitempty"`
+	Replicas []string `protobuf:"bytes,20,rep,name=replicas,proto3" json:"replicas,omitempty"`
+	// Only for a table: a scan by offset has the compacted records from this offset to `start_offset`. It is
+	// Cleanup.first_offset, or 0. Nodes before 0.9.0 don't set it.
+	RowsFrom      *uint64 `protobuf:"varint,21,opt,name=rows_from,json=rowsFrom,proto3,oneof" json:"rows_from,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5793,6 +5853,13 @@ func (x *ReadHeader) GetReplicas() []string {
 		return x.Replicas
 	}
 	return nil
+}
+
+func (x *ReadHeader) GetRowsFrom() uint64 {
+	if x != nil && x.RowsFrom != nil {
+		return *x.RowsFrom
+	}
+	return 0
 }
 
 // Where to start reading.
@@ -6669,10 +6736,12 @@ type TableLimits struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// An append that would make TableInfo.bytes grow past this is refused with TABLE_FULL. Absent: no limit. Not 0.
 	MaxBytes *uint64 `protobuf:"varint,1,opt,name=max_bytes,json=maxBytes,proto3,oneof" json:"max_bytes,omitempty"`
-	// Deletions are remembered for at least this long, for ScanTableRequest.from_offset. Absent: one day.
+	// Deletions are remembered for this long after they were trimmed, for ScanTableRequest.from_offset. Absent: one day.
 	KeepDeletionsMs *uint64 `protobuf:"varint,2,opt,name=keep_deletions_ms,json=keepDeletionsMs,proto3,oneof" json:"keep_deletions_ms,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// Absent: CLEANUP_POLICY_COMPACT. Needs format level 14. SetTableLimits ignores it, and has a field of its own.
+	Cleanup       *Cleanup `protobuf:"bytes,4,opt,name=cleanup,proto3" json:"cleanup,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *TableLimits) Reset() {
@@ -6719,6 +6788,137 @@ func (x *TableLimits) GetKeepDeletionsMs() uint64 {
 	return 0
 }
 
+func (x *TableLimits) GetCleanup() *Cleanup {
+	if x != nil {
+		return x.Cleanup
+	}
+	return nil
+}
+
+type Cleanup struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Policy CleanupPolicy          `protobuf:"varint,1,opt,name=policy,proto3,enum=quorate.v1.CleanupPolicy" json:"policy,omitempty"`
+	// For CLEANUP_POLICY_COMPACT_AND_DELETE: the age of a row, and the size of the log together with the rows before it.
+	MaxAgeMs *uint64 `protobuf:"varint,2,opt,name=max_age_ms,json=maxAgeMs,proto3,oneof" json:"max_age_ms,omitempty"`
+	MaxBytes *uint64 `protobuf:"varint,3,opt,name=max_bytes,json=maxBytes,proto3,oneof" json:"max_bytes,omitempty"`
+	// The rows below this offset are deleted. In a request, it counts only for a copy.
+	FirstOffset   uint64 `protobuf:"varint,4,opt,name=first_offset,json=firstOffset,proto3" json:"first_offset,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Cleanup) Reset() {
+	*x = Cleanup{}
+	mi := &file_quorate_v1_log_proto_msgTypes[78]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Cleanup) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Cleanup) ProtoMessage() {}
+
+func (x *Cleanup) ProtoReflect() protoreflect.Message {
+	mi := &file_quorate_v1_log_proto_msgTypes[78]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Cleanup.ProtoReflect.Descriptor instead.
+func (*Cleanup) Descriptor() ([]byte, []int) {
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{78}
+}
+
+func (x *Cleanup) GetPolicy() CleanupPolicy {
+	if x != nil {
+		return x.Policy
+	}
+	return CleanupPolicy_CLEANUP_POLICY_UNSPECIFIED
+}
+
+func (x *Cleanup) GetMaxAgeMs() uint64 {
+	if x != nil && x.MaxAgeMs != nil {
+		return *x.MaxAgeMs
+	}
+	return 0
+}
+
+func (x *Cleanup) GetMaxBytes() uint64 {
+	if x != nil && x.MaxBytes != nil {
+		return *x.MaxBytes
+	}
+	return 0
+}
+
+func (x *Cleanup) GetFirstOffset() uint64 {
+	if x != nil {
+		return x.FirstOffset
+	}
+	return 0
+}
+
+// The policy decides whether retention compacts records or deletes them, so the two change together.
+type CleanupChange struct {
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Cleanup *Cleanup               `protobuf:"bytes,1,opt,name=cleanup,proto3" json:"cleanup,omitempty"`
+	// Absent: the log keeps all records.
+	Retention     *Retention `protobuf:"bytes,2,opt,name=retention,proto3" json:"retention,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CleanupChange) Reset() {
+	*x = CleanupChange{}
+	mi := &file_quorate_v1_log_proto_msgTypes[79]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CleanupChange) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CleanupChange) ProtoMessage() {}
+
+func (x *CleanupChange) ProtoReflect() protoreflect.Message {
+	mi := &file_quorate_v1_log_proto_msgTypes[79]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CleanupChange.ProtoReflect.Descriptor instead.
+func (*CleanupChange) Descriptor() ([]byte, []int) {
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{79}
+}
+
+func (x *CleanupChange) GetCleanup() *Cleanup {
+	if x != nil {
+		return x.Cleanup
+	}
+	return nil
+}
+
+func (x *CleanupChange) GetRetention() *Retention {
+	if x != nil {
+		return x.Retention
+	}
+	return nil
+}
+
 type TableInfo struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Number of rows; at most 10 million.
@@ -6735,7 +6935,7 @@ type TableInfo struct {
 
 func (x *TableInfo) Reset() {
 	*x = TableInfo{}
-	mi := &file_quorate_v1_log_proto_msgTypes[78]
+	mi := &file_quorate_v1_log_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6747,7 +6947,7 @@ func (x *TableInfo) String() string {
 func (*TableInfo) ProtoMessage() {}
 
 func (x *TableInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[78]
+	mi := &file_quorate_v1_log_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6760,7 +6960,7 @@ func (x *TableInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TableInfo.ProtoReflect.Descriptor instead.
 func (*TableInfo) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{78}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *TableInfo) GetKeys() uint64 {
@@ -6803,7 +7003,7 @@ type KeyFilter struct {
 
 func (x *KeyFilter) Reset() {
 	*x = KeyFilter{}
-	mi := &file_quorate_v1_log_proto_msgTypes[79]
+	mi := &file_quorate_v1_log_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6815,7 +7015,7 @@ func (x *KeyFilter) String() string {
 func (*KeyFilter) ProtoMessage() {}
 
 func (x *KeyFilter) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[79]
+	mi := &file_quorate_v1_log_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6828,7 +7028,7 @@ func (x *KeyFilter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeyFilter.ProtoReflect.Descriptor instead.
 func (*KeyFilter) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{79}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *KeyFilter) GetKeys() [][]byte {
@@ -6859,7 +7059,7 @@ type GetKeysRequest struct {
 
 func (x *GetKeysRequest) Reset() {
 	*x = GetKeysRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[80]
+	mi := &file_quorate_v1_log_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6871,7 +7071,7 @@ func (x *GetKeysRequest) String() string {
 func (*GetKeysRequest) ProtoMessage() {}
 
 func (x *GetKeysRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[80]
+	mi := &file_quorate_v1_log_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6884,7 +7084,7 @@ func (x *GetKeysRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetKeysRequest.ProtoReflect.Descriptor instead.
 func (*GetKeysRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{80}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *GetKeysRequest) GetLog() string {
@@ -6926,7 +7126,7 @@ type GetKeysResponse struct {
 
 func (x *GetKeysResponse) Reset() {
 	*x = GetKeysResponse{}
-	mi := &file_quorate_v1_log_proto_msgTypes[81]
+	mi := &file_quorate_v1_log_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6938,7 +7138,7 @@ func (x *GetKeysResponse) String() string {
 func (*GetKeysResponse) ProtoMessage() {}
 
 func (x *GetKeysResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[81]
+	mi := &file_quorate_v1_log_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6951,7 +7151,7 @@ func (x *GetKeysResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetKeysResponse.ProtoReflect.Descriptor instead.
 func (*GetKeysResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{81}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *GetKeysResponse) GetHeader() *ReadHeader {
@@ -6984,7 +7184,8 @@ type ScanTableRequest struct {
 	// Read the table only if this is its incarnation. Otherwise LOG_RECREATED.
 	Incarnation *uint64 `protobuf:"varint,7,opt,name=incarnation,proto3,oneof" json:"incarnation,omitempty"`
 	// Present: the rows from this offset on, sorted by offset, with the deletions that the table remembers. Not together
-	// with `prefix`, `from_key` or `to_key`.
+	// with `prefix`, `from_key` or `to_key`. A compacted topic also shows a replaced row that is below the log's start,
+	// until its successor is trimmed too.
 	FromOffset *uint64 `protobuf:"varint,8,opt,name=from_offset,json=fromOffset,proto3,oneof" json:"from_offset,omitempty"`
 	// Stop when the serialized records of the rows have reached this size. At least one row is sent. 0: no limit.
 	MaxBytes      uint64 `protobuf:"varint,9,opt,name=max_bytes,json=maxBytes,proto3" json:"max_bytes,omitempty"`
@@ -6994,7 +7195,7 @@ type ScanTableRequest struct {
 
 func (x *ScanTableRequest) Reset() {
 	*x = ScanTableRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[82]
+	mi := &file_quorate_v1_log_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7006,7 +7207,7 @@ func (x *ScanTableRequest) String() string {
 func (*ScanTableRequest) ProtoMessage() {}
 
 func (x *ScanTableRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[82]
+	mi := &file_quorate_v1_log_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7019,7 +7220,7 @@ func (x *ScanTableRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScanTableRequest.ProtoReflect.Descriptor instead.
 func (*ScanTableRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{82}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *ScanTableRequest) GetLog() string {
@@ -7096,7 +7297,7 @@ type ScanTableResponse struct {
 
 func (x *ScanTableResponse) Reset() {
 	*x = ScanTableResponse{}
-	mi := &file_quorate_v1_log_proto_msgTypes[83]
+	mi := &file_quorate_v1_log_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7108,7 +7309,7 @@ func (x *ScanTableResponse) String() string {
 func (*ScanTableResponse) ProtoMessage() {}
 
 func (x *ScanTableResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[83]
+	mi := &file_quorate_v1_log_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7121,7 +7322,7 @@ func (x *ScanTableResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScanTableResponse.ProtoReflect.Descriptor instead.
 func (*ScanTableResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{83}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *ScanTableResponse) GetHeader() *ReadHeader {
@@ -7143,14 +7344,17 @@ type SetTableLimitsRequest struct {
 	Name   string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	Limits *TableLimits           `protobuf:"bytes,2,opt,name=limits,proto3" json:"limits,omitempty"`
 	// Change the table only if this is its incarnation. Otherwise LOG_RECREATED.
-	Incarnation   *uint64 `protobuf:"varint,3,opt,name=incarnation,proto3,oneof" json:"incarnation,omitempty"`
+	Incarnation *uint64 `protobuf:"varint,3,opt,name=incarnation,proto3,oneof" json:"incarnation,omitempty"`
+	// Makes the log a table if it is none. Its records then get their rows in the background. Of `limits`, only
+	// `keep_deletions_ms` counts. Needs format level 14; nodes before 0.9.0 ignore it.
+	Cleanup       *CleanupChange `protobuf:"bytes,4,opt,name=cleanup,proto3" json:"cleanup,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *SetTableLimitsRequest) Reset() {
 	*x = SetTableLimitsRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[84]
+	mi := &file_quorate_v1_log_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7162,7 +7366,7 @@ func (x *SetTableLimitsRequest) String() string {
 func (*SetTableLimitsRequest) ProtoMessage() {}
 
 func (x *SetTableLimitsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[84]
+	mi := &file_quorate_v1_log_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7175,7 +7379,7 @@ func (x *SetTableLimitsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetTableLimitsRequest.ProtoReflect.Descriptor instead.
 func (*SetTableLimitsRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{84}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *SetTableLimitsRequest) GetName() string {
@@ -7199,6 +7403,13 @@ func (x *SetTableLimitsRequest) GetIncarnation() uint64 {
 	return 0
 }
 
+func (x *SetTableLimitsRequest) GetCleanup() *CleanupChange {
+	if x != nil {
+		return x.Cleanup
+	}
+	return nil
+}
+
 type SetTableLimitsResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Log   *LogInfo               `protobuf:"bytes,1,opt,name=log,proto3" json:"log,omitempty"`
@@ -7211,7 +7422,7 @@ type SetTableLimitsResponse struct {
 
 func (x *SetTableLimitsResponse) Reset() {
 	*x = SetTableLimitsResponse{}
-	mi := &file_quorate_v1_log_proto_msgTypes[85]
+	mi := &file_quorate_v1_log_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7223,7 +7434,7 @@ func (x *SetTableLimitsResponse) String() string {
 func (*SetTableLimitsResponse) ProtoMessage() {}
 
 func (x *SetTableLimitsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[85]
+	mi := &file_quorate_v1_log_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7236,7 +7447,7 @@ func (x *SetTableLimitsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetTableLimitsResponse.ProtoReflect.Descriptor instead.
 func (*SetTableLimitsResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{85}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *SetTableLimitsResponse) GetLog() *LogInfo {
@@ -7299,7 +7510,7 @@ type ErrorDetail struct {
 
 func (x *ErrorDetail) Reset() {
 	*x = ErrorDetail{}
-	mi := &file_quorate_v1_log_proto_msgTypes[86]
+	mi := &file_quorate_v1_log_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7311,7 +7522,7 @@ func (x *ErrorDetail) String() string {
 func (*ErrorDetail) ProtoMessage() {}
 
 func (x *ErrorDetail) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[86]
+	mi := &file_quorate_v1_log_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7324,7 +7535,7 @@ func (x *ErrorDetail) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ErrorDetail.ProtoReflect.Descriptor instead.
 func (*ErrorDetail) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{86}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *ErrorDetail) GetKind() ErrorKind {
@@ -7879,7 +8090,7 @@ const file_quorate_v1_log_proto_rawDesc = "" +
 	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12\x18\n" +
 	"\aaddress\x18\x02 \x01(\tR\aaddress\x12\x12\n" +
 	"\x04term\x18\x03 \x01(\x04R\x04term\x12\x1b\n" +
-	"\thost_port\x18\x04 \x01(\tR\bhostPort\"\xc4\x05\n" +
+	"\thost_port\x18\x04 \x01(\tR\bhostPort\"\xf4\x05\n" +
 	"\n" +
 	"ReadHeader\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\rR\x05group\x12\x1a\n" +
@@ -7903,8 +8114,11 @@ const file_quorate_v1_log_proto_rawDesc = "" +
 	"\tage_known\x18\x11 \x01(\bR\bageKnown\x12\x12\n" +
 	"\x04zone\x18\x12 \x01(\tR\x04zone\x12\x18\n" +
 	"\adrained\x18\x13 \x01(\bR\adrained\x12\x1a\n" +
-	"\breplicas\x18\x14 \x03(\tR\breplicasB\t\n" +
-	"\a_age_ms\"\x99\x01\n" +
+	"\breplicas\x18\x14 \x03(\tR\breplicas\x12 \n" +
+	"\trows_from\x18\x15 \x01(\x04H\x01R\browsFrom\x88\x01\x01B\t\n" +
+	"\a_age_msB\f\n" +
+	"\n" +
+	"_rows_from\"\x99\x01\n" +
 	"\bReadFrom\x12\x18\n" +
 	"\x06offset\x18\x01 \x01(\x04H\x00R\x06offset\x12#\n" +
 	"\ftimestamp_ms\x18\x02 \x01(\x04H\x00R\vtimestampMs\x12\x14\n" +
@@ -7976,13 +8190,26 @@ const file_quorate_v1_log_proto_rawDesc = "" +
 	"\x03Row\x12*\n" +
 	"\x06record\x18\x01 \x01(\v2\x12.quorate.v1.RecordR\x06record\x12\x16\n" +
 	"\x06offset\x18\x02 \x01(\x04R\x06offset\x12!\n" +
-	"\ftimestamp_ms\x18\x03 \x01(\x04R\vtimestampMs\"\x84\x01\n" +
+	"\ftimestamp_ms\x18\x03 \x01(\x04R\vtimestampMs\"\xb3\x01\n" +
 	"\vTableLimits\x12 \n" +
 	"\tmax_bytes\x18\x01 \x01(\x04H\x00R\bmaxBytes\x88\x01\x01\x12/\n" +
-	"\x11keep_deletions_ms\x18\x02 \x01(\x04H\x01R\x0fkeepDeletionsMs\x88\x01\x01B\f\n" +
+	"\x11keep_deletions_ms\x18\x02 \x01(\x04H\x01R\x0fkeepDeletionsMs\x88\x01\x01\x12-\n" +
+	"\acleanup\x18\x04 \x01(\v2\x13.quorate.v1.CleanupR\acleanupB\f\n" +
 	"\n" +
 	"_max_bytesB\x14\n" +
-	"\x12_keep_deletions_ms\"\x86\x01\n" +
+	"\x12_keep_deletions_ms\"\xc1\x01\n" +
+	"\aCleanup\x121\n" +
+	"\x06policy\x18\x01 \x01(\x0e2\x19.quorate.v1.CleanupPolicyR\x06policy\x12!\n" +
+	"\n" +
+	"max_age_ms\x18\x02 \x01(\x04H\x00R\bmaxAgeMs\x88\x01\x01\x12 \n" +
+	"\tmax_bytes\x18\x03 \x01(\x04H\x01R\bmaxBytes\x88\x01\x01\x12!\n" +
+	"\ffirst_offset\x18\x04 \x01(\x04R\vfirstOffsetB\r\n" +
+	"\v_max_age_msB\f\n" +
+	"\n" +
+	"_max_bytes\"s\n" +
+	"\rCleanupChange\x12-\n" +
+	"\acleanup\x18\x01 \x01(\v2\x13.quorate.v1.CleanupR\acleanup\x123\n" +
+	"\tretention\x18\x02 \x01(\v2\x15.quorate.v1.RetentionR\tretention\"\x86\x01\n" +
 	"\tTableInfo\x12\x12\n" +
 	"\x04keys\x18\x01 \x01(\x04R\x04keys\x12\x14\n" +
 	"\x05bytes\x18\x02 \x01(\x04R\x05bytes\x12/\n" +
@@ -8018,11 +8245,12 @@ const file_quorate_v1_log_proto_rawDesc = "" +
 	"\f_from_offset\"h\n" +
 	"\x11ScanTableResponse\x12.\n" +
 	"\x06header\x18\x01 \x01(\v2\x16.quorate.v1.ReadHeaderR\x06header\x12#\n" +
-	"\x04rows\x18\x02 \x03(\v2\x0f.quorate.v1.RowR\x04rows\"\x93\x01\n" +
+	"\x04rows\x18\x02 \x03(\v2\x0f.quorate.v1.RowR\x04rows\"\xc8\x01\n" +
 	"\x15SetTableLimitsRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12/\n" +
 	"\x06limits\x18\x02 \x01(\v2\x17.quorate.v1.TableLimitsR\x06limits\x12%\n" +
-	"\vincarnation\x18\x03 \x01(\x04H\x00R\vincarnation\x88\x01\x01B\x0e\n" +
+	"\vincarnation\x18\x03 \x01(\x04H\x00R\vincarnation\x88\x01\x01\x123\n" +
+	"\acleanup\x18\x04 \x01(\v2\x19.quorate.v1.CleanupChangeR\acleanupB\x0e\n" +
 	"\f_incarnation\"\x84\x01\n" +
 	"\x16SetTableLimitsResponse\x12%\n" +
 	"\x03log\x18\x01 \x01(\v2\x13.quorate.v1.LogInfoR\x03log\x12\x1a\n" +
@@ -8099,7 +8327,12 @@ const file_quorate_v1_log_proto_rawDesc = "" +
 	"\bCallRead\x12\x19\n" +
 	"\x15CALL_READ_UNSPECIFIED\x10\x00\x12\x13\n" +
 	"\x0fCALL_READ_LARGE\x10\x01\x12\x15\n" +
-	"\x11CALL_READ_FORWARD\x10\x02*Y\n" +
+	"\x11CALL_READ_FORWARD\x10\x02*\x8d\x01\n" +
+	"\rCleanupPolicy\x12\x1e\n" +
+	"\x1aCLEANUP_POLICY_UNSPECIFIED\x10\x00\x12\x1a\n" +
+	"\x16CLEANUP_POLICY_COMPACT\x10\x01\x12%\n" +
+	"!CLEANUP_POLICY_COMPACT_AND_DELETE\x10\x02\x12\x19\n" +
+	"\x15CLEANUP_POLICY_DELETE\x10\x03*Y\n" +
 	"\x06Effect\x12\x16\n" +
 	"\x12EFFECT_UNSPECIFIED\x10\x00\x12\x0f\n" +
 	"\vEFFECT_NONE\x10\x01\x12\x12\n" +
@@ -8187,8 +8420,8 @@ func file_quorate_v1_log_proto_rawDescGZIP() []byte {
 	return file_quorate_v1_log_proto_rawDescData
 }
 
-var file_quorate_v1_log_proto_enumTypes = make([]protoimpl.EnumInfo, 10)
-var file_quorate_v1_log_proto_msgTypes = make([]protoimpl.MessageInfo, 87)
+var file_quorate_v1_log_proto_enumTypes = make([]protoimpl.EnumInfo, 11)
+var file_quorate_v1_log_proto_msgTypes = make([]protoimpl.MessageInfo, 89)
 var file_quorate_v1_log_proto_goTypes = []any{
 	(Ack)(0),                        // 0: quorate.v1.Ack
 	(OnFull)(0),                     // 1: quorate.v1.OnFull
@@ -8198,268 +8431,276 @@ var file_quorate_v1_log_proto_goTypes = []any{
 	(Role)(0),                       // 5: quorate.v1.Role
 	(ReadMethod)(0),                 // 6: quorate.v1.ReadMethod
 	(CallRead)(0),                   // 7: quorate.v1.CallRead
-	(Effect)(0),                     // 8: quorate.v1.Effect
-	(ErrorKind)(0),                  // 9: quorate.v1.ErrorKind
-	(*Record)(nil),                  // 10: quorate.v1.Record
-	(*Header)(nil),                  // 11: quorate.v1.Header
-	(*RecordBatch)(nil),             // 12: quorate.v1.RecordBatch
-	(*Producer)(nil),                // 13: quorate.v1.Producer
-	(*RecordSequence)(nil),          // 14: quorate.v1.RecordSequence
-	(*AppendConditions)(nil),        // 15: quorate.v1.AppendConditions
-	(*KeyCondition)(nil),            // 16: quorate.v1.KeyCondition
-	(*AppendPart)(nil),              // 17: quorate.v1.AppendPart
-	(*AppendRequest)(nil),           // 18: quorate.v1.AppendRequest
-	(*AppendResponse)(nil),          // 19: quorate.v1.AppendResponse
-	(*AppendedPart)(nil),            // 20: quorate.v1.AppendedPart
-	(*AppendStreamRequest)(nil),     // 21: quorate.v1.AppendStreamRequest
-	(*AppendStreamResponse)(nil),    // 22: quorate.v1.AppendStreamResponse
-	(*AppendMultiRequest)(nil),      // 23: quorate.v1.AppendMultiRequest
-	(*AppendMultiResponse)(nil),     // 24: quorate.v1.AppendMultiResponse
-	(*Stamp)(nil),                   // 25: quorate.v1.Stamp
-	(*LogInfo)(nil),                 // 26: quorate.v1.LogInfo
-	(*Attributes)(nil),              // 27: quorate.v1.Attributes
-	(*Attribute)(nil),               // 28: quorate.v1.Attribute
-	(*Retention)(nil),               // 29: quorate.v1.Retention
-	(*ReadLevel)(nil),               // 30: quorate.v1.ReadLevel
-	(*CreateLogRequest)(nil),        // 31: quorate.v1.CreateLogRequest
-	(*CreateLogResponse)(nil),       // 32: quorate.v1.CreateLogResponse
-	(*DescribeLogRequest)(nil),      // 33: quorate.v1.DescribeLogRequest
-	(*DescribeLogResponse)(nil),     // 34: quorate.v1.DescribeLogResponse
-	(*ListLogsRequest)(nil),         // 35: quorate.v1.ListLogsRequest
-	(*ListLogsResponse)(nil),        // 36: quorate.v1.ListLogsResponse
-	(*TrimLogRequest)(nil),          // 37: quorate.v1.TrimLogRequest
-	(*TrimLogResponse)(nil),         // 38: quorate.v1.TrimLogResponse
-	(*DeleteLogRequest)(nil),        // 39: quorate.v1.DeleteLogRequest
-	(*DeleteLogResponse)(nil),       // 40: quorate.v1.DeleteLogResponse
-	(*FenceRequest)(nil),            // 41: quorate.v1.FenceRequest
-	(*FenceResponse)(nil),           // 42: quorate.v1.FenceResponse
-	(*EndProducerRequest)(nil),      // 43: quorate.v1.EndProducerRequest
-	(*EndProducerResponse)(nil),     // 44: quorate.v1.EndProducerResponse
-	(*SetReadLevelRequest)(nil),     // 45: quorate.v1.SetReadLevelRequest
-	(*SetReadLevelResponse)(nil),    // 46: quorate.v1.SetReadLevelResponse
-	(*SetAttributesRequest)(nil),    // 47: quorate.v1.SetAttributesRequest
-	(*SetAttributesResponse)(nil),   // 48: quorate.v1.SetAttributesResponse
-	(*SetRetentionRequest)(nil),     // 49: quorate.v1.SetRetentionRequest
-	(*SetRetentionResponse)(nil),    // 50: quorate.v1.SetRetentionResponse
-	(*CursorPlace)(nil),             // 51: quorate.v1.CursorPlace
-	(*NewCursor)(nil),               // 52: quorate.v1.NewCursor
-	(*ClaimRequest)(nil),            // 53: quorate.v1.ClaimRequest
-	(*ClaimResponse)(nil),           // 54: quorate.v1.ClaimResponse
-	(*HandedSpan)(nil),              // 55: quorate.v1.HandedSpan
-	(*MissedSpan)(nil),              // 56: quorate.v1.MissedSpan
-	(*OffsetSpan)(nil),              // 57: quorate.v1.OffsetSpan
-	(*Acknowledgement)(nil),         // 58: quorate.v1.Acknowledgement
-	(*AcknowledgeRequest)(nil),      // 59: quorate.v1.AcknowledgeRequest
-	(*AcknowledgeResponse)(nil),     // 60: quorate.v1.AcknowledgeResponse
-	(*DescribeCursorsRequest)(nil),  // 61: quorate.v1.DescribeCursorsRequest
-	(*DescribeCursorsResponse)(nil), // 62: quorate.v1.DescribeCursorsResponse
-	(*CursorInfo)(nil),              // 63: quorate.v1.CursorInfo
-	(*CursorCommit)(nil),            // 64: quorate.v1.CursorCommit
-	(*CommitCursorRequest)(nil),     // 65: quorate.v1.CommitCursorRequest
-	(*CommitCursorResponse)(nil),    // 66: quorate.v1.CommitCursorResponse
-	(*CursorClaim)(nil),             // 67: quorate.v1.CursorClaim
-	(*CursorHold)(nil),              // 68: quorate.v1.CursorHold
-	(*SetCursorRequest)(nil),        // 69: quorate.v1.SetCursorRequest
-	(*SetCursorResponse)(nil),       // 70: quorate.v1.SetCursorResponse
-	(*DeleteCursorRequest)(nil),     // 71: quorate.v1.DeleteCursorRequest
-	(*DeleteCursorResponse)(nil),    // 72: quorate.v1.DeleteCursorResponse
-	(*Consistency)(nil),             // 73: quorate.v1.Consistency
-	(*Bookmark)(nil),                // 74: quorate.v1.Bookmark
-	(*LeaderHint)(nil),              // 75: quorate.v1.LeaderHint
-	(*ReadHeader)(nil),              // 76: quorate.v1.ReadHeader
-	(*ReadFrom)(nil),                // 77: quorate.v1.ReadFrom
-	(*ReadRequest)(nil),             // 78: quorate.v1.ReadRequest
-	(*ReadManyRequest)(nil),         // 79: quorate.v1.ReadManyRequest
-	(*TaggedRead)(nil),              // 80: quorate.v1.TaggedRead
-	(*ReadManyResponse)(nil),        // 81: quorate.v1.ReadManyResponse
-	(*ReadAnswer)(nil),              // 82: quorate.v1.ReadAnswer
-	(*TailRequest)(nil),             // 83: quorate.v1.TailRequest
-	(*ReadResponse)(nil),            // 84: quorate.v1.ReadResponse
-	(*StoredBatch)(nil),             // 85: quorate.v1.StoredBatch
-	(*Row)(nil),                     // 86: quorate.v1.Row
-	(*TableLimits)(nil),             // 87: quorate.v1.TableLimits
-	(*TableInfo)(nil),               // 88: quorate.v1.TableInfo
-	(*KeyFilter)(nil),               // 89: quorate.v1.KeyFilter
-	(*GetKeysRequest)(nil),          // 90: quorate.v1.GetKeysRequest
-	(*GetKeysResponse)(nil),         // 91: quorate.v1.GetKeysResponse
-	(*ScanTableRequest)(nil),        // 92: quorate.v1.ScanTableRequest
-	(*ScanTableResponse)(nil),       // 93: quorate.v1.ScanTableResponse
-	(*SetTableLimitsRequest)(nil),   // 94: quorate.v1.SetTableLimitsRequest
-	(*SetTableLimitsResponse)(nil),  // 95: quorate.v1.SetTableLimitsResponse
-	(*ErrorDetail)(nil),             // 96: quorate.v1.ErrorDetail
+	(CleanupPolicy)(0),              // 8: quorate.v1.CleanupPolicy
+	(Effect)(0),                     // 9: quorate.v1.Effect
+	(ErrorKind)(0),                  // 10: quorate.v1.ErrorKind
+	(*Record)(nil),                  // 11: quorate.v1.Record
+	(*Header)(nil),                  // 12: quorate.v1.Header
+	(*RecordBatch)(nil),             // 13: quorate.v1.RecordBatch
+	(*Producer)(nil),                // 14: quorate.v1.Producer
+	(*RecordSequence)(nil),          // 15: quorate.v1.RecordSequence
+	(*AppendConditions)(nil),        // 16: quorate.v1.AppendConditions
+	(*KeyCondition)(nil),            // 17: quorate.v1.KeyCondition
+	(*AppendPart)(nil),              // 18: quorate.v1.AppendPart
+	(*AppendRequest)(nil),           // 19: quorate.v1.AppendRequest
+	(*AppendResponse)(nil),          // 20: quorate.v1.AppendResponse
+	(*AppendedPart)(nil),            // 21: quorate.v1.AppendedPart
+	(*AppendStreamRequest)(nil),     // 22: quorate.v1.AppendStreamRequest
+	(*AppendStreamResponse)(nil),    // 23: quorate.v1.AppendStreamResponse
+	(*AppendMultiRequest)(nil),      // 24: quorate.v1.AppendMultiRequest
+	(*AppendMultiResponse)(nil),     // 25: quorate.v1.AppendMultiResponse
+	(*Stamp)(nil),                   // 26: quorate.v1.Stamp
+	(*LogInfo)(nil),                 // 27: quorate.v1.LogInfo
+	(*Attributes)(nil),              // 28: quorate.v1.Attributes
+	(*Attribute)(nil),               // 29: quorate.v1.Attribute
+	(*Retention)(nil),               // 30: quorate.v1.Retention
+	(*ReadLevel)(nil),               // 31: quorate.v1.ReadLevel
+	(*CreateLogRequest)(nil),        // 32: quorate.v1.CreateLogRequest
+	(*CreateLogResponse)(nil),       // 33: quorate.v1.CreateLogResponse
+	(*DescribeLogRequest)(nil),      // 34: quorate.v1.DescribeLogRequest
+	(*DescribeLogResponse)(nil),     // 35: quorate.v1.DescribeLogResponse
+	(*ListLogsRequest)(nil),         // 36: quorate.v1.ListLogsRequest
+	(*ListLogsResponse)(nil),        // 37: quorate.v1.ListLogsResponse
+	(*TrimLogRequest)(nil),          // 38: quorate.v1.TrimLogRequest
+	(*TrimLogResponse)(nil),         // 39: quorate.v1.TrimLogResponse
+	(*DeleteLogRequest)(nil),        // 40: quorate.v1.DeleteLogRequest
+	(*DeleteLogResponse)(nil),       // 41: quorate.v1.DeleteLogResponse
+	(*FenceRequest)(nil),            // 42: quorate.v1.FenceRequest
+	(*FenceResponse)(nil),           // 43: quorate.v1.FenceResponse
+	(*EndProducerRequest)(nil),      // 44: quorate.v1.EndProducerRequest
+	(*EndProducerResponse)(nil),     // 45: quorate.v1.EndProducerResponse
+	(*SetReadLevelRequest)(nil),     // 46: quorate.v1.SetReadLevelRequest
+	(*SetReadLevelResponse)(nil),    // 47: quorate.v1.SetReadLevelResponse
+	(*SetAttributesRequest)(nil),    // 48: quorate.v1.SetAttributesRequest
+	(*SetAttributesResponse)(nil),   // 49: quorate.v1.SetAttributesResponse
+	(*SetRetentionRequest)(nil),     // 50: quorate.v1.SetRetentionRequest
+	(*SetRetentionResponse)(nil),    // 51: quorate.v1.SetRetentionResponse
+	(*CursorPlace)(nil),             // 52: quorate.v1.CursorPlace
+	(*NewCursor)(nil),               // 53: quorate.v1.NewCursor
+	(*ClaimRequest)(nil),            // 54: quorate.v1.ClaimRequest
+	(*ClaimResponse)(nil),           // 55: quorate.v1.ClaimResponse
+	(*HandedSpan)(nil),              // 56: quorate.v1.HandedSpan
+	(*MissedSpan)(nil),              // 57: quorate.v1.MissedSpan
+	(*OffsetSpan)(nil),              // 58: quorate.v1.OffsetSpan
+	(*Acknowledgement)(nil),         // 59: quorate.v1.Acknowledgement
+	(*AcknowledgeRequest)(nil),      // 60: quorate.v1.AcknowledgeRequest
+	(*AcknowledgeResponse)(nil),     // 61: quorate.v1.AcknowledgeResponse
+	(*DescribeCursorsRequest)(nil),  // 62: quorate.v1.DescribeCursorsRequest
+	(*DescribeCursorsResponse)(nil), // 63: quorate.v1.DescribeCursorsResponse
+	(*CursorInfo)(nil),              // 64: quorate.v1.CursorInfo
+	(*CursorCommit)(nil),            // 65: quorate.v1.CursorCommit
+	(*CommitCursorRequest)(nil),     // 66: quorate.v1.CommitCursorRequest
+	(*CommitCursorResponse)(nil),    // 67: quorate.v1.CommitCursorResponse
+	(*CursorClaim)(nil),             // 68: quorate.v1.CursorClaim
+	(*CursorHold)(nil),              // 69: quorate.v1.CursorHold
+	(*SetCursorRequest)(nil),        // 70: quorate.v1.SetCursorRequest
+	(*SetCursorResponse)(nil),       // 71: quorate.v1.SetCursorResponse
+	(*DeleteCursorRequest)(nil),     // 72: quorate.v1.DeleteCursorRequest
+	(*DeleteCursorResponse)(nil),    // 73: quorate.v1.DeleteCursorResponse
+	(*Consistency)(nil),             // 74: quorate.v1.Consistency
+	(*Bookmark)(nil),                // 75: quorate.v1.Bookmark
+	(*LeaderHint)(nil),              // 76: quorate.v1.LeaderHint
+	(*ReadHeader)(nil),              // 77: quorate.v1.ReadHeader
+	(*ReadFrom)(nil),                // 78: quorate.v1.ReadFrom
+	(*ReadRequest)(nil),             // 79: quorate.v1.ReadRequest
+	(*ReadManyRequest)(nil),         // 80: quorate.v1.ReadManyRequest
+	(*TaggedRead)(nil),              // 81: quorate.v1.TaggedRead
+	(*ReadManyResponse)(nil),        // 82: quorate.v1.ReadManyResponse
+	(*ReadAnswer)(nil),              // 83: quorate.v1.ReadAnswer
+	(*TailRequest)(nil),             // 84: quorate.v1.TailRequest
+	(*ReadResponse)(nil),            // 85: quorate.v1.ReadResponse
+	(*StoredBatch)(nil),             // 86: quorate.v1.StoredBatch
+	(*Row)(nil),                     // 87: quorate.v1.Row
+	(*TableLimits)(nil),             // 88: quorate.v1.TableLimits
+	(*Cleanup)(nil),                 // 89: quorate.v1.Cleanup
+	(*CleanupChange)(nil),           // 90: quorate.v1.CleanupChange
+	(*TableInfo)(nil),               // 91: quorate.v1.TableInfo
+	(*KeyFilter)(nil),               // 92: quorate.v1.KeyFilter
+	(*GetKeysRequest)(nil),          // 93: quorate.v1.GetKeysRequest
+	(*GetKeysResponse)(nil),         // 94: quorate.v1.GetKeysResponse
+	(*ScanTableRequest)(nil),        // 95: quorate.v1.ScanTableRequest
+	(*ScanTableResponse)(nil),       // 96: quorate.v1.ScanTableResponse
+	(*SetTableLimitsRequest)(nil),   // 97: quorate.v1.SetTableLimitsRequest
+	(*SetTableLimitsResponse)(nil),  // 98: quorate.v1.SetTableLimitsResponse
+	(*ErrorDetail)(nil),             // 99: quorate.v1.ErrorDetail
 }
 var file_quorate_v1_log_proto_depIdxs = []int32{
-	11,  // 0: quorate.v1.Record.headers:type_name -> quorate.v1.Header
-	10,  // 1: quorate.v1.RecordBatch.records:type_name -> quorate.v1.Record
-	14,  // 2: quorate.v1.Producer.counts_records:type_name -> quorate.v1.RecordSequence
-	13,  // 3: quorate.v1.AppendConditions.producer:type_name -> quorate.v1.Producer
-	16,  // 4: quorate.v1.AppendConditions.keys:type_name -> quorate.v1.KeyCondition
-	10,  // 5: quorate.v1.AppendPart.records:type_name -> quorate.v1.Record
-	15,  // 6: quorate.v1.AppendPart.conditions:type_name -> quorate.v1.AppendConditions
-	17,  // 7: quorate.v1.AppendRequest.part:type_name -> quorate.v1.AppendPart
+	12,  // 0: quorate.v1.Record.headers:type_name -> quorate.v1.Header
+	11,  // 1: quorate.v1.RecordBatch.records:type_name -> quorate.v1.Record
+	15,  // 2: quorate.v1.Producer.counts_records:type_name -> quorate.v1.RecordSequence
+	14,  // 3: quorate.v1.AppendConditions.producer:type_name -> quorate.v1.Producer
+	17,  // 4: quorate.v1.AppendConditions.keys:type_name -> quorate.v1.KeyCondition
+	11,  // 5: quorate.v1.AppendPart.records:type_name -> quorate.v1.Record
+	16,  // 6: quorate.v1.AppendPart.conditions:type_name -> quorate.v1.AppendConditions
+	18,  // 7: quorate.v1.AppendRequest.part:type_name -> quorate.v1.AppendPart
 	0,   // 8: quorate.v1.AppendRequest.ack:type_name -> quorate.v1.Ack
-	20,  // 9: quorate.v1.AppendResponse.part:type_name -> quorate.v1.AppendedPart
-	25,  // 10: quorate.v1.AppendResponse.stamp:type_name -> quorate.v1.Stamp
-	18,  // 11: quorate.v1.AppendStreamRequest.append:type_name -> quorate.v1.AppendRequest
-	19,  // 12: quorate.v1.AppendStreamResponse.ok:type_name -> quorate.v1.AppendResponse
-	96,  // 13: quorate.v1.AppendStreamResponse.error:type_name -> quorate.v1.ErrorDetail
-	17,  // 14: quorate.v1.AppendMultiRequest.parts:type_name -> quorate.v1.AppendPart
+	21,  // 9: quorate.v1.AppendResponse.part:type_name -> quorate.v1.AppendedPart
+	26,  // 10: quorate.v1.AppendResponse.stamp:type_name -> quorate.v1.Stamp
+	19,  // 11: quorate.v1.AppendStreamRequest.append:type_name -> quorate.v1.AppendRequest
+	20,  // 12: quorate.v1.AppendStreamResponse.ok:type_name -> quorate.v1.AppendResponse
+	99,  // 13: quorate.v1.AppendStreamResponse.error:type_name -> quorate.v1.ErrorDetail
+	18,  // 14: quorate.v1.AppendMultiRequest.parts:type_name -> quorate.v1.AppendPart
 	0,   // 15: quorate.v1.AppendMultiRequest.ack:type_name -> quorate.v1.Ack
-	58,  // 16: quorate.v1.AppendMultiRequest.acknowledgements:type_name -> quorate.v1.Acknowledgement
-	20,  // 17: quorate.v1.AppendMultiResponse.parts:type_name -> quorate.v1.AppendedPart
-	25,  // 18: quorate.v1.AppendMultiResponse.stamp:type_name -> quorate.v1.Stamp
-	30,  // 19: quorate.v1.LogInfo.read_level:type_name -> quorate.v1.ReadLevel
-	29,  // 20: quorate.v1.LogInfo.retention:type_name -> quorate.v1.Retention
-	88,  // 21: quorate.v1.LogInfo.table:type_name -> quorate.v1.TableInfo
-	27,  // 22: quorate.v1.LogInfo.attributes:type_name -> quorate.v1.Attributes
-	28,  // 23: quorate.v1.Attributes.entries:type_name -> quorate.v1.Attribute
+	59,  // 16: quorate.v1.AppendMultiRequest.acknowledgements:type_name -> quorate.v1.Acknowledgement
+	21,  // 17: quorate.v1.AppendMultiResponse.parts:type_name -> quorate.v1.AppendedPart
+	26,  // 18: quorate.v1.AppendMultiResponse.stamp:type_name -> quorate.v1.Stamp
+	31,  // 19: quorate.v1.LogInfo.read_level:type_name -> quorate.v1.ReadLevel
+	30,  // 20: quorate.v1.LogInfo.retention:type_name -> quorate.v1.Retention
+	91,  // 21: quorate.v1.LogInfo.table:type_name -> quorate.v1.TableInfo
+	28,  // 22: quorate.v1.LogInfo.attributes:type_name -> quorate.v1.Attributes
+	29,  // 23: quorate.v1.Attributes.entries:type_name -> quorate.v1.Attribute
 	1,   // 24: quorate.v1.Retention.on_full:type_name -> quorate.v1.OnFull
 	3,   // 25: quorate.v1.ReadLevel.level:type_name -> quorate.v1.Level
-	30,  // 26: quorate.v1.CreateLogRequest.read_level:type_name -> quorate.v1.ReadLevel
-	29,  // 27: quorate.v1.CreateLogRequest.retention:type_name -> quorate.v1.Retention
-	87,  // 28: quorate.v1.CreateLogRequest.table:type_name -> quorate.v1.TableLimits
-	27,  // 29: quorate.v1.CreateLogRequest.attributes:type_name -> quorate.v1.Attributes
-	26,  // 30: quorate.v1.CreateLogResponse.log:type_name -> quorate.v1.LogInfo
-	25,  // 31: quorate.v1.CreateLogResponse.stamp:type_name -> quorate.v1.Stamp
-	73,  // 32: quorate.v1.DescribeLogRequest.consistency:type_name -> quorate.v1.Consistency
-	26,  // 33: quorate.v1.DescribeLogResponse.log:type_name -> quorate.v1.LogInfo
-	76,  // 34: quorate.v1.DescribeLogResponse.header:type_name -> quorate.v1.ReadHeader
-	73,  // 35: quorate.v1.ListLogsRequest.consistency:type_name -> quorate.v1.Consistency
-	26,  // 36: quorate.v1.ListLogsResponse.logs:type_name -> quorate.v1.LogInfo
-	76,  // 37: quorate.v1.ListLogsResponse.headers:type_name -> quorate.v1.ReadHeader
-	25,  // 38: quorate.v1.TrimLogResponse.stamp:type_name -> quorate.v1.Stamp
-	25,  // 39: quorate.v1.DeleteLogResponse.stamp:type_name -> quorate.v1.Stamp
-	25,  // 40: quorate.v1.FenceResponse.stamp:type_name -> quorate.v1.Stamp
-	25,  // 41: quorate.v1.EndProducerResponse.stamp:type_name -> quorate.v1.Stamp
-	30,  // 42: quorate.v1.SetReadLevelRequest.read_level:type_name -> quorate.v1.ReadLevel
-	26,  // 43: quorate.v1.SetReadLevelResponse.log:type_name -> quorate.v1.LogInfo
-	25,  // 44: quorate.v1.SetReadLevelResponse.stamp:type_name -> quorate.v1.Stamp
-	27,  // 45: quorate.v1.SetAttributesRequest.attributes:type_name -> quorate.v1.Attributes
-	26,  // 46: quorate.v1.SetAttributesResponse.log:type_name -> quorate.v1.LogInfo
-	25,  // 47: quorate.v1.SetAttributesResponse.stamp:type_name -> quorate.v1.Stamp
-	29,  // 48: quorate.v1.SetRetentionRequest.retention:type_name -> quorate.v1.Retention
-	26,  // 49: quorate.v1.SetRetentionResponse.log:type_name -> quorate.v1.LogInfo
-	25,  // 50: quorate.v1.SetRetentionResponse.stamp:type_name -> quorate.v1.Stamp
+	31,  // 26: quorate.v1.CreateLogRequest.read_level:type_name -> quorate.v1.ReadLevel
+	30,  // 27: quorate.v1.CreateLogRequest.retention:type_name -> quorate.v1.Retention
+	88,  // 28: quorate.v1.CreateLogRequest.table:type_name -> quorate.v1.TableLimits
+	28,  // 29: quorate.v1.CreateLogRequest.attributes:type_name -> quorate.v1.Attributes
+	27,  // 30: quorate.v1.CreateLogResponse.log:type_name -> quorate.v1.LogInfo
+	26,  // 31: quorate.v1.CreateLogResponse.stamp:type_name -> quorate.v1.Stamp
+	74,  // 32: quorate.v1.DescribeLogRequest.consistency:type_name -> quorate.v1.Consistency
+	27,  // 33: quorate.v1.DescribeLogResponse.log:type_name -> quorate.v1.LogInfo
+	77,  // 34: quorate.v1.DescribeLogResponse.header:type_name -> quorate.v1.ReadHeader
+	74,  // 35: quorate.v1.ListLogsRequest.consistency:type_name -> quorate.v1.Consistency
+	27,  // 36: quorate.v1.ListLogsResponse.logs:type_name -> quorate.v1.LogInfo
+	77,  // 37: quorate.v1.ListLogsResponse.headers:type_name -> quorate.v1.ReadHeader
+	26,  // 38: quorate.v1.TrimLogResponse.stamp:type_name -> quorate.v1.Stamp
+	26,  // 39: quorate.v1.DeleteLogResponse.stamp:type_name -> quorate.v1.Stamp
+	26,  // 40: quorate.v1.FenceResponse.stamp:type_name -> quorate.v1.Stamp
+	26,  // 41: quorate.v1.EndProducerResponse.stamp:type_name -> quorate.v1.Stamp
+	31,  // 42: quorate.v1.SetReadLevelRequest.read_level:type_name -> quorate.v1.ReadLevel
+	27,  // 43: quorate.v1.SetReadLevelResponse.log:type_name -> quorate.v1.LogInfo
+	26,  // 44: quorate.v1.SetReadLevelResponse.stamp:type_name -> quorate.v1.Stamp
+	28,  // 45: quorate.v1.SetAttributesRequest.attributes:type_name -> quorate.v1.Attributes
+	27,  // 46: quorate.v1.SetAttributesResponse.log:type_name -> quorate.v1.LogInfo
+	26,  // 47: quorate.v1.SetAttributesResponse.stamp:type_name -> quorate.v1.Stamp
+	30,  // 48: quorate.v1.SetRetentionRequest.retention:type_name -> quorate.v1.Retention
+	27,  // 49: quorate.v1.SetRetentionResponse.log:type_name -> quorate.v1.LogInfo
+	26,  // 50: quorate.v1.SetRetentionResponse.stamp:type_name -> quorate.v1.Stamp
 	2,   // 51: quorate.v1.NewCursor.mode:type_name -> quorate.v1.CursorMode
-	51,  // 52: quorate.v1.NewCursor.start:type_name -> quorate.v1.CursorPlace
-	52,  // 53: quorate.v1.ClaimRequest.create:type_name -> quorate.v1.NewCursor
-	55,  // 54: quorate.v1.ClaimResponse.handed:type_name -> quorate.v1.HandedSpan
-	56,  // 55: quorate.v1.ClaimResponse.missed:type_name -> quorate.v1.MissedSpan
-	25,  // 56: quorate.v1.ClaimResponse.stamp:type_name -> quorate.v1.Stamp
-	57,  // 57: quorate.v1.Acknowledgement.done:type_name -> quorate.v1.OffsetSpan
-	57,  // 58: quorate.v1.Acknowledgement.back:type_name -> quorate.v1.OffsetSpan
-	58,  // 59: quorate.v1.AcknowledgeRequest.acknowledgement:type_name -> quorate.v1.Acknowledgement
-	25,  // 60: quorate.v1.AcknowledgeResponse.stamp:type_name -> quorate.v1.Stamp
-	73,  // 61: quorate.v1.DescribeCursorsRequest.consistency:type_name -> quorate.v1.Consistency
-	63,  // 62: quorate.v1.DescribeCursorsResponse.cursors:type_name -> quorate.v1.CursorInfo
-	76,  // 63: quorate.v1.DescribeCursorsResponse.header:type_name -> quorate.v1.ReadHeader
+	52,  // 52: quorate.v1.NewCursor.start:type_name -> quorate.v1.CursorPlace
+	53,  // 53: quorate.v1.ClaimRequest.create:type_name -> quorate.v1.NewCursor
+	56,  // 54: quorate.v1.ClaimResponse.handed:type_name -> quorate.v1.HandedSpan
+	57,  // 55: quorate.v1.ClaimResponse.missed:type_name -> quorate.v1.MissedSpan
+	26,  // 56: quorate.v1.ClaimResponse.stamp:type_name -> quorate.v1.Stamp
+	58,  // 57: quorate.v1.Acknowledgement.done:type_name -> quorate.v1.OffsetSpan
+	58,  // 58: quorate.v1.Acknowledgement.back:type_name -> quorate.v1.OffsetSpan
+	59,  // 59: quorate.v1.AcknowledgeRequest.acknowledgement:type_name -> quorate.v1.Acknowledgement
+	26,  // 60: quorate.v1.AcknowledgeResponse.stamp:type_name -> quorate.v1.Stamp
+	74,  // 61: quorate.v1.DescribeCursorsRequest.consistency:type_name -> quorate.v1.Consistency
+	64,  // 62: quorate.v1.DescribeCursorsResponse.cursors:type_name -> quorate.v1.CursorInfo
+	77,  // 63: quorate.v1.DescribeCursorsResponse.header:type_name -> quorate.v1.ReadHeader
 	2,   // 64: quorate.v1.CursorInfo.mode:type_name -> quorate.v1.CursorMode
-	67,  // 65: quorate.v1.CursorInfo.claims:type_name -> quorate.v1.CursorClaim
-	68,  // 66: quorate.v1.CursorInfo.hold:type_name -> quorate.v1.CursorHold
-	64,  // 67: quorate.v1.CursorInfo.commit:type_name -> quorate.v1.CursorCommit
-	64,  // 68: quorate.v1.CommitCursorRequest.commit:type_name -> quorate.v1.CursorCommit
-	25,  // 69: quorate.v1.CommitCursorResponse.stamp:type_name -> quorate.v1.Stamp
+	68,  // 65: quorate.v1.CursorInfo.claims:type_name -> quorate.v1.CursorClaim
+	69,  // 66: quorate.v1.CursorInfo.hold:type_name -> quorate.v1.CursorHold
+	65,  // 67: quorate.v1.CursorInfo.commit:type_name -> quorate.v1.CursorCommit
+	65,  // 68: quorate.v1.CommitCursorRequest.commit:type_name -> quorate.v1.CursorCommit
+	26,  // 69: quorate.v1.CommitCursorResponse.stamp:type_name -> quorate.v1.Stamp
 	2,   // 70: quorate.v1.SetCursorRequest.mode:type_name -> quorate.v1.CursorMode
-	51,  // 71: quorate.v1.SetCursorRequest.to:type_name -> quorate.v1.CursorPlace
-	68,  // 72: quorate.v1.SetCursorRequest.hold:type_name -> quorate.v1.CursorHold
-	63,  // 73: quorate.v1.SetCursorResponse.cursor:type_name -> quorate.v1.CursorInfo
-	25,  // 74: quorate.v1.SetCursorResponse.stamp:type_name -> quorate.v1.Stamp
-	25,  // 75: quorate.v1.DeleteCursorResponse.stamp:type_name -> quorate.v1.Stamp
+	52,  // 71: quorate.v1.SetCursorRequest.to:type_name -> quorate.v1.CursorPlace
+	69,  // 72: quorate.v1.SetCursorRequest.hold:type_name -> quorate.v1.CursorHold
+	64,  // 73: quorate.v1.SetCursorResponse.cursor:type_name -> quorate.v1.CursorInfo
+	26,  // 74: quorate.v1.SetCursorResponse.stamp:type_name -> quorate.v1.Stamp
+	26,  // 75: quorate.v1.DeleteCursorResponse.stamp:type_name -> quorate.v1.Stamp
 	3,   // 76: quorate.v1.Consistency.level:type_name -> quorate.v1.Level
 	4,   // 77: quorate.v1.Consistency.on_unmet:type_name -> quorate.v1.OnUnmet
-	74,  // 78: quorate.v1.Consistency.bookmark:type_name -> quorate.v1.Bookmark
+	75,  // 78: quorate.v1.Consistency.bookmark:type_name -> quorate.v1.Bookmark
 	6,   // 79: quorate.v1.ReadHeader.method:type_name -> quorate.v1.ReadMethod
 	5,   // 80: quorate.v1.ReadHeader.role:type_name -> quorate.v1.Role
-	75,  // 81: quorate.v1.ReadHeader.leader:type_name -> quorate.v1.LeaderHint
-	30,  // 82: quorate.v1.ReadHeader.given:type_name -> quorate.v1.ReadLevel
-	77,  // 83: quorate.v1.ReadRequest.from:type_name -> quorate.v1.ReadFrom
-	73,  // 84: quorate.v1.ReadRequest.consistency:type_name -> quorate.v1.Consistency
-	80,  // 85: quorate.v1.ReadManyRequest.reads:type_name -> quorate.v1.TaggedRead
-	78,  // 86: quorate.v1.TaggedRead.read:type_name -> quorate.v1.ReadRequest
-	90,  // 87: quorate.v1.TaggedRead.get:type_name -> quorate.v1.GetKeysRequest
-	82,  // 88: quorate.v1.ReadManyResponse.answers:type_name -> quorate.v1.ReadAnswer
-	84,  // 89: quorate.v1.ReadAnswer.ok:type_name -> quorate.v1.ReadResponse
-	96,  // 90: quorate.v1.ReadAnswer.error:type_name -> quorate.v1.ErrorDetail
+	76,  // 81: quorate.v1.ReadHeader.leader:type_name -> quorate.v1.LeaderHint
+	31,  // 82: quorate.v1.ReadHeader.given:type_name -> quorate.v1.ReadLevel
+	78,  // 83: quorate.v1.ReadRequest.from:type_name -> quorate.v1.ReadFrom
+	74,  // 84: quorate.v1.ReadRequest.consistency:type_name -> quorate.v1.Consistency
+	81,  // 85: quorate.v1.ReadManyRequest.reads:type_name -> quorate.v1.TaggedRead
+	79,  // 86: quorate.v1.TaggedRead.read:type_name -> quorate.v1.ReadRequest
+	93,  // 87: quorate.v1.TaggedRead.get:type_name -> quorate.v1.GetKeysRequest
+	83,  // 88: quorate.v1.ReadManyResponse.answers:type_name -> quorate.v1.ReadAnswer
+	85,  // 89: quorate.v1.ReadAnswer.ok:type_name -> quorate.v1.ReadResponse
+	99,  // 90: quorate.v1.ReadAnswer.error:type_name -> quorate.v1.ErrorDetail
 	7,   // 91: quorate.v1.ReadAnswer.call_read:type_name -> quorate.v1.CallRead
-	91,  // 92: quorate.v1.ReadAnswer.rows:type_name -> quorate.v1.GetKeysResponse
-	77,  // 93: quorate.v1.TailRequest.from:type_name -> quorate.v1.ReadFrom
-	73,  // 94: quorate.v1.TailRequest.consistency:type_name -> quorate.v1.Consistency
-	89,  // 95: quorate.v1.TailRequest.filter:type_name -> quorate.v1.KeyFilter
-	76,  // 96: quorate.v1.ReadResponse.header:type_name -> quorate.v1.ReadHeader
-	85,  // 97: quorate.v1.ReadResponse.batches:type_name -> quorate.v1.StoredBatch
-	86,  // 98: quorate.v1.ReadResponse.rows:type_name -> quorate.v1.Row
-	13,  // 99: quorate.v1.StoredBatch.producer:type_name -> quorate.v1.Producer
-	10,  // 100: quorate.v1.Row.record:type_name -> quorate.v1.Record
-	87,  // 101: quorate.v1.TableInfo.limits:type_name -> quorate.v1.TableLimits
-	73,  // 102: quorate.v1.GetKeysRequest.consistency:type_name -> quorate.v1.Consistency
-	76,  // 103: quorate.v1.GetKeysResponse.header:type_name -> quorate.v1.ReadHeader
-	86,  // 104: quorate.v1.GetKeysResponse.rows:type_name -> quorate.v1.Row
-	73,  // 105: quorate.v1.ScanTableRequest.consistency:type_name -> quorate.v1.Consistency
-	76,  // 106: quorate.v1.ScanTableResponse.header:type_name -> quorate.v1.ReadHeader
-	86,  // 107: quorate.v1.ScanTableResponse.rows:type_name -> quorate.v1.Row
-	87,  // 108: quorate.v1.SetTableLimitsRequest.limits:type_name -> quorate.v1.TableLimits
-	26,  // 109: quorate.v1.SetTableLimitsResponse.log:type_name -> quorate.v1.LogInfo
-	25,  // 110: quorate.v1.SetTableLimitsResponse.stamp:type_name -> quorate.v1.Stamp
-	9,   // 111: quorate.v1.ErrorDetail.kind:type_name -> quorate.v1.ErrorKind
-	8,   // 112: quorate.v1.ErrorDetail.effect:type_name -> quorate.v1.Effect
-	75,  // 113: quorate.v1.ErrorDetail.leader:type_name -> quorate.v1.LeaderHint
-	25,  // 114: quorate.v1.ErrorDetail.stamp:type_name -> quorate.v1.Stamp
-	76,  // 115: quorate.v1.ErrorDetail.header:type_name -> quorate.v1.ReadHeader
-	31,  // 116: quorate.v1.LogService.CreateLog:input_type -> quorate.v1.CreateLogRequest
-	33,  // 117: quorate.v1.LogService.DescribeLog:input_type -> quorate.v1.DescribeLogRequest
-	35,  // 118: quorate.v1.LogService.ListLogs:input_type -> quorate.v1.ListLogsRequest
-	37,  // 119: quorate.v1.LogService.TrimLog:input_type -> quorate.v1.TrimLogRequest
-	39,  // 120: quorate.v1.LogService.DeleteLog:input_type -> quorate.v1.DeleteLogRequest
-	41,  // 121: quorate.v1.LogService.Fence:input_type -> quorate.v1.FenceRequest
-	45,  // 122: quorate.v1.LogService.SetReadLevel:input_type -> quorate.v1.SetReadLevelRequest
-	49,  // 123: quorate.v1.LogService.SetRetention:input_type -> quorate.v1.SetRetentionRequest
-	47,  // 124: quorate.v1.LogService.SetAttributes:input_type -> quorate.v1.SetAttributesRequest
-	43,  // 125: quorate.v1.LogService.EndProducer:input_type -> quorate.v1.EndProducerRequest
-	18,  // 126: quorate.v1.LogService.Append:input_type -> quorate.v1.AppendRequest
-	21,  // 127: quorate.v1.LogService.AppendStream:input_type -> quorate.v1.AppendStreamRequest
-	23,  // 128: quorate.v1.LogService.AppendMulti:input_type -> quorate.v1.AppendMultiRequest
-	53,  // 129: quorate.v1.LogService.Claim:input_type -> quorate.v1.ClaimRequest
-	59,  // 130: quorate.v1.LogService.Acknowledge:input_type -> quorate.v1.AcknowledgeRequest
-	61,  // 131: quorate.v1.LogService.DescribeCursors:input_type -> quorate.v1.DescribeCursorsRequest
-	69,  // 132: quorate.v1.LogService.SetCursor:input_type -> quorate.v1.SetCursorRequest
-	65,  // 133: quorate.v1.LogService.CommitCursor:input_type -> quorate.v1.CommitCursorRequest
-	71,  // 134: quorate.v1.LogService.DeleteCursor:input_type -> quorate.v1.DeleteCursorRequest
-	78,  // 135: quorate.v1.LogService.Read:input_type -> quorate.v1.ReadRequest
-	79,  // 136: quorate.v1.LogService.ReadMany:input_type -> quorate.v1.ReadManyRequest
-	83,  // 137: quorate.v1.LogService.Tail:input_type -> quorate.v1.TailRequest
-	90,  // 138: quorate.v1.LogService.GetKeys:input_type -> quorate.v1.GetKeysRequest
-	92,  // 139: quorate.v1.LogService.ScanTable:input_type -> quorate.v1.ScanTableRequest
-	94,  // 140: quorate.v1.LogService.SetTableLimits:input_type -> quorate.v1.SetTableLimitsRequest
-	32,  // 141: quorate.v1.LogService.CreateLog:output_type -> quorate.v1.CreateLogResponse
-	34,  // 142: quorate.v1.LogService.DescribeLog:output_type -> quorate.v1.DescribeLogResponse
-	36,  // 143: quorate.v1.LogService.ListLogs:output_type -> quorate.v1.ListLogsResponse
-	38,  // 144: quorate.v1.LogService.TrimLog:output_type -> quorate.v1.TrimLogResponse
-	40,  // 145: quorate.v1.LogService.DeleteLog:output_type -> quorate.v1.DeleteLogResponse
-	42,  // 146: quorate.v1.LogService.Fence:output_type -> quorate.v1.FenceResponse
-	46,  // 147: quorate.v1.LogService.SetReadLevel:output_type -> quorate.v1.SetReadLevelResponse
-	50,  // 148: quorate.v1.LogService.SetRetention:output_type -> quorate.v1.SetRetentionResponse
-	48,  // 149: quorate.v1.LogService.SetAttributes:output_type -> quorate.v1.SetAttributesResponse
-	44,  // 150: quorate.v1.LogService.EndProducer:output_type -> quorate.v1.EndProducerResponse
-	19,  // 151: quorate.v1.LogService.Append:output_type -> quorate.v1.AppendResponse
-	22,  // 152: quorate.v1.LogService.AppendStream:output_type -> quorate.v1.AppendStreamResponse
-	24,  // 153: quorate.v1.LogService.AppendMulti:output_type -> quorate.v1.AppendMultiResponse
-	54,  // 154: quorate.v1.LogService.Claim:output_type -> quorate.v1.ClaimResponse
-	60,  // 155: quorate.v1.LogService.Acknowledge:output_type -> quorate.v1.AcknowledgeResponse
-	62,  // 156: quorate.v1.LogService.DescribeCursors:output_type -> quorate.v1.DescribeCursorsResponse
-	70,  // 157: quorate.v1.LogService.SetCursor:output_type -> quorate.v1.SetCursorResponse
-	66,  // 158: quorate.v1.LogService.CommitCursor:output_type -> quorate.v1.CommitCursorResponse
-	72,  // 159: quorate.v1.LogService.DeleteCursor:output_type -> quorate.v1.DeleteCursorResponse
-	84,  // 160: quorate.v1.LogService.Read:output_type -> quorate.v1.ReadResponse
-	81,  // 161: quorate.v1.LogService.ReadMany:output_type -> quorate.v1.ReadManyResponse
-	84,  // 162: quorate.v1.LogService.Tail:output_type -> quorate.v1.ReadResponse
-	91,  // 163: quorate.v1.LogService.GetKeys:output_type -> quorate.v1.GetKeysResponse
-	93,  // 164: quorate.v1.LogService.ScanTable:output_type -> quorate.v1.ScanTableResponse
-	95,  // 165: quorate.v1.LogService.SetTableLimits:output_type -> quorate.v1.SetTableLimitsResponse
-	141, // [141:166] is the sub-list for method output_type
-	116, // [116:141] is the sub-list for method input_type
-	116, // [116:116] is the sub-list for extension type_name
-	116, // [116:116] is the sub-list for extension extendee
-	0,   // [0:116] is the sub-list for field type_name
+	94,  // 92: quorate.v1.ReadAnswer.rows:type_name -> quorate.v1.GetKeysResponse
+	78,  // 93: quorate.v1.TailRequest.from:type_name -> quorate.v1.ReadFrom
+	74,  // 94: quorate.v1.TailRequest.consistency:type_name -> quorate.v1.Consistency
+	92,  // 95: quorate.v1.TailRequest.filter:type_name -> quorate.v1.KeyFilter
+	77,  // 96: quorate.v1.ReadResponse.header:type_name -> quorate.v1.ReadHeader
+	86,  // 97: quorate.v1.ReadResponse.batches:type_name -> quorate.v1.StoredBatch
+	87,  // 98: quorate.v1.ReadResponse.rows:type_name -> quorate.v1.Row
+	14,  // 99: quorate.v1.StoredBatch.producer:type_name -> quorate.v1.Producer
+	11,  // 100: quorate.v1.Row.record:type_name -> quorate.v1.Record
+	89,  // 101: quorate.v1.TableLimits.cleanup:type_name -> quorate.v1.Cleanup
+	8,   // 102: quorate.v1.Cleanup.policy:type_name -> quorate.v1.CleanupPolicy
+	89,  // 103: quorate.v1.CleanupChange.cleanup:type_name -> quorate.v1.Cleanup
+	30,  // 104: quorate.v1.CleanupChange.retention:type_name -> quorate.v1.Retention
+	88,  // 105: quorate.v1.TableInfo.limits:type_name -> quorate.v1.TableLimits
+	74,  // 106: quorate.v1.GetKeysRequest.consistency:type_name -> quorate.v1.Consistency
+	77,  // 107: quorate.v1.GetKeysResponse.header:type_name -> quorate.v1.ReadHeader
+	87,  // 108: quorate.v1.GetKeysResponse.rows:type_name -> quorate.v1.Row
+	74,  // 109: quorate.v1.ScanTableRequest.consistency:type_name -> quorate.v1.Consistency
+	77,  // 110: quorate.v1.ScanTableResponse.header:type_name -> quorate.v1.ReadHeader
+	87,  // 111: quorate.v1.ScanTableResponse.rows:type_name -> quorate.v1.Row
+	88,  // 112: quorate.v1.SetTableLimitsRequest.limits:type_name -> quorate.v1.TableLimits
+	90,  // 113: quorate.v1.SetTableLimitsRequest.cleanup:type_name -> quorate.v1.CleanupChange
+	27,  // 114: quorate.v1.SetTableLimitsResponse.log:type_name -> quorate.v1.LogInfo
+	26,  // 115: quorate.v1.SetTableLimitsResponse.stamp:type_name -> quorate.v1.Stamp
+	10,  // 116: quorate.v1.ErrorDetail.kind:type_name -> quorate.v1.ErrorKind
+	9,   // 117: quorate.v1.ErrorDetail.effect:type_name -> quorate.v1.Effect
+	76,  // 118: quorate.v1.ErrorDetail.leader:type_name -> quorate.v1.LeaderHint
+	26,  // 119: quorate.v1.ErrorDetail.stamp:type_name -> quorate.v1.Stamp
+	77,  // 120: quorate.v1.ErrorDetail.header:type_name -> quorate.v1.ReadHeader
+	32,  // 121: quorate.v1.LogService.CreateLog:input_type -> quorate.v1.CreateLogRequest
+	34,  // 122: quorate.v1.LogService.DescribeLog:input_type -> quorate.v1.DescribeLogRequest
+	36,  // 123: quorate.v1.LogService.ListLogs:input_type -> quorate.v1.ListLogsRequest
+	38,  // 124: quorate.v1.LogService.TrimLog:input_type -> quorate.v1.TrimLogRequest
+	40,  // 125: quorate.v1.LogService.DeleteLog:input_type -> quorate.v1.DeleteLogRequest
+	42,  // 126: quorate.v1.LogService.Fence:input_type -> quorate.v1.FenceRequest
+	46,  // 127: quorate.v1.LogService.SetReadLevel:input_type -> quorate.v1.SetReadLevelRequest
+	50,  // 128: quorate.v1.LogService.SetRetention:input_type -> quorate.v1.SetRetentionRequest
+	48,  // 129: quorate.v1.LogService.SetAttributes:input_type -> quorate.v1.SetAttributesRequest
+	44,  // 130: quorate.v1.LogService.EndProducer:input_type -> quorate.v1.EndProducerRequest
+	19,  // 131: quorate.v1.LogService.Append:input_type -> quorate.v1.AppendRequest
+	22,  // 132: quorate.v1.LogService.AppendStream:input_type -> quorate.v1.AppendStreamRequest
+	24,  // 133: quorate.v1.LogService.AppendMulti:input_type -> quorate.v1.AppendMultiRequest
+	54,  // 134: quorate.v1.LogService.Claim:input_type -> quorate.v1.ClaimRequest
+	60,  // 135: quorate.v1.LogService.Acknowledge:input_type -> quorate.v1.AcknowledgeRequest
+	62,  // 136: quorate.v1.LogService.DescribeCursors:input_type -> quorate.v1.DescribeCursorsRequest
+	70,  // 137: quorate.v1.LogService.SetCursor:input_type -> quorate.v1.SetCursorRequest
+	66,  // 138: quorate.v1.LogService.CommitCursor:input_type -> quorate.v1.CommitCursorRequest
+	72,  // 139: quorate.v1.LogService.DeleteCursor:input_type -> quorate.v1.DeleteCursorRequest
+	79,  // 140: quorate.v1.LogService.Read:input_type -> quorate.v1.ReadRequest
+	80,  // 141: quorate.v1.LogService.ReadMany:input_type -> quorate.v1.ReadManyRequest
+	84,  // 142: quorate.v1.LogService.Tail:input_type -> quorate.v1.TailRequest
+	93,  // 143: quorate.v1.LogService.GetKeys:input_type -> quorate.v1.GetKeysRequest
+	95,  // 144: quorate.v1.LogService.ScanTable:input_type -> quorate.v1.ScanTableRequest
+	97,  // 145: quorate.v1.LogService.SetTableLimits:input_type -> quorate.v1.SetTableLimitsRequest
+	33,  // 146: quorate.v1.LogService.CreateLog:output_type -> quorate.v1.CreateLogResponse
+	35,  // 147: quorate.v1.LogService.DescribeLog:output_type -> quorate.v1.DescribeLogResponse
+	37,  // 148: quorate.v1.LogService.ListLogs:output_type -> quorate.v1.ListLogsResponse
+	39,  // 149: quorate.v1.LogService.TrimLog:output_type -> quorate.v1.TrimLogResponse
+	41,  // 150: quorate.v1.LogService.DeleteLog:output_type -> quorate.v1.DeleteLogResponse
+	43,  // 151: quorate.v1.LogService.Fence:output_type -> quorate.v1.FenceResponse
+	47,  // 152: quorate.v1.LogService.SetReadLevel:output_type -> quorate.v1.SetReadLevelResponse
+	51,  // 153: quorate.v1.LogService.SetRetention:output_type -> quorate.v1.SetRetentionResponse
+	49,  // 154: quorate.v1.LogService.SetAttributes:output_type -> quorate.v1.SetAttributesResponse
+	45,  // 155: quorate.v1.LogService.EndProducer:output_type -> quorate.v1.EndProducerResponse
+	20,  // 156: quorate.v1.LogService.Append:output_type -> quorate.v1.AppendResponse
+	23,  // 157: quorate.v1.LogService.AppendStream:output_type -> quorate.v1.AppendStreamResponse
+	25,  // 158: quorate.v1.LogService.AppendMulti:output_type -> quorate.v1.AppendMultiResponse
+	55,  // 159: quorate.v1.LogService.Claim:output_type -> quorate.v1.ClaimResponse
+	61,  // 160: quorate.v1.LogService.Acknowledge:output_type -> quorate.v1.AcknowledgeResponse
+	63,  // 161: quorate.v1.LogService.DescribeCursors:output_type -> quorate.v1.DescribeCursorsResponse
+	71,  // 162: quorate.v1.LogService.SetCursor:output_type -> quorate.v1.SetCursorResponse
+	67,  // 163: quorate.v1.LogService.CommitCursor:output_type -> quorate.v1.CommitCursorResponse
+	73,  // 164: quorate.v1.LogService.DeleteCursor:output_type -> quorate.v1.DeleteCursorResponse
+	85,  // 165: quorate.v1.LogService.Read:output_type -> quorate.v1.ReadResponse
+	82,  // 166: quorate.v1.LogService.ReadMany:output_type -> quorate.v1.ReadManyResponse
+	85,  // 167: quorate.v1.LogService.Tail:output_type -> quorate.v1.ReadResponse
+	94,  // 168: quorate.v1.LogService.GetKeys:output_type -> quorate.v1.GetKeysResponse
+	96,  // 169: quorate.v1.LogService.ScanTable:output_type -> quorate.v1.ScanTableResponse
+	98,  // 170: quorate.v1.LogService.SetTableLimits:output_type -> quorate.v1.SetTableLimitsResponse
+	146, // [146:171] is the sub-list for method output_type
+	121, // [121:146] is the sub-list for method input_type
+	121, // [121:121] is the sub-list for extension type_name
+	121, // [121:121] is the sub-list for extension extendee
+	0,   // [0:121] is the sub-list for field type_name
 }
 
 func init() { file_quorate_v1_log_proto_init() }
@@ -8518,10 +8759,11 @@ func file_quorate_v1_log_proto_init() {
 	file_quorate_v1_log_proto_msgTypes[74].OneofWrappers = []any{}
 	file_quorate_v1_log_proto_msgTypes[75].OneofWrappers = []any{}
 	file_quorate_v1_log_proto_msgTypes[77].OneofWrappers = []any{}
-	file_quorate_v1_log_proto_msgTypes[80].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[78].OneofWrappers = []any{}
 	file_quorate_v1_log_proto_msgTypes[82].OneofWrappers = []any{}
 	file_quorate_v1_log_proto_msgTypes[84].OneofWrappers = []any{}
 	file_quorate_v1_log_proto_msgTypes[86].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[88].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		TypeRegistry: new(protoregistry.Types),
@@ -8529,8 +8771,8 @@ func file_quorate_v1_log_proto_init() {
 			FileRegistry:  new(protoregistry.Files),
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_quorate_v1_log_proto_rawDesc), len(file_quorate_v1_log_proto_rawDesc)),
-			NumEnums:      10,
-			NumMessages:   87,
+			NumEnums:      11,
+			NumMessages:   89,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -170,8 +170,11 @@ partial       catching up; its cursors may lag
 
     #[test]
     fn tables_are_shown() {
-        let limits =
-            wire::TableLimits { max_bytes: Some(10 << 30), keep_deletions_ms: Some(86_400_000) };
+        let limits = wire::TableLimits {
+            max_bytes: Some(10 << 30),
+            keep_deletions_ms: Some(86_400_000),
+            ..Default::default()
+        };
         let rows =
             wire::TableInfo { keys: 1200, bytes: 2048, limits: Some(limits), incomplete: true };
         let users = LogInfo { table: Some(rows), ..log() };

@@ -160,7 +160,11 @@ mod tests {
 
     #[test]
     fn a_table_of_another_program_is_compacted_and_keeps_its_retention() {
-        let limits = Some(wire::TableLimits { max_bytes: Some(8), keep_deletions_ms: Some(50) });
+        let limits = Some(wire::TableLimits {
+            max_bytes: Some(8),
+            keep_deletions_ms: Some(50),
+            ..Default::default()
+        });
         let table = Some(wire::TableInfo { limits, ..Default::default() });
         let topic = Topic::of(LogInfo { table, ..LogInfo::default() }).unwrap();
         let given: Vec<_> = topic.settings.iter().collect();
