@@ -1546,7 +1546,11 @@ type RecentResponse struct {
 	// Logs of the groups that this node leads: those that were appended to last, and others while they are few.
 	Logs []*LogActivity `protobuf:"bytes,4,rep,name=logs,proto3" json:"logs,omitempty"`
 	// One entry for each group that this node leads.
-	Cursors       []*GroupCursors `protobuf:"bytes,5,rep,name=cursors,proto3" json:"cursors,omitempty"`
+	Cursors []*GroupCursors `protobuf:"bytes,5,rep,name=cursors,proto3" json:"cursors,omitempty"`
+	// The partitions among `logs`, added up for each topic and group.
+	Topics []*TopicShare `protobuf:"bytes,6,rep,name=topics,proto3" json:"topics,omitempty"`
+	// Only from the leader of the group in which the gateways register.
+	KafkaGateways []*KafkaGateway `protobuf:"bytes,7,rep,name=kafka_gateways,json=kafkaGateways,proto3" json:"kafka_gateways,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1616,6 +1620,251 @@ func (x *RecentResponse) GetCursors() []*GroupCursors {
 	return nil
 }
 
+func (x *RecentResponse) GetTopics() []*TopicShare {
+	if x != nil {
+		return x.Topics
+	}
+	return nil
+}
+
+func (x *RecentResponse) GetKafkaGateways() []*KafkaGateway {
+	if x != nil {
+		return x.KafkaGateways
+	}
+	return nil
+}
+
+// The partitions of one topic in one group.
+type TopicShare struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	// Distinguishes this topic from earlier ones of the same name.
+	Id    string `protobuf:"bytes,2,opt,name=id,proto3" json:"id,omitempty"`
+	Group uint32 `protobuf:"varint,3,opt,name=group,proto3" json:"group,omitempty"`
+	// Of the whole topic. Only the group of the first partition knows it.
+	Partitions *uint32 `protobuf:"varint,4,opt,name=partitions,proto3,oneof" json:"partitions,omitempty"`
+	// Number of partitions that are added up here.
+	Logs    uint32 `protobuf:"varint,5,opt,name=logs,proto3" json:"logs,omitempty"`
+	Records uint64 `protobuf:"varint,6,opt,name=records,proto3" json:"records,omitempty"`
+	// Size of the records and the rows.
+	Bytes uint64 `protobuf:"varint,7,opt,name=bytes,proto3" json:"bytes,omitempty"`
+	// Sorted by name.
+	Consumers []*ConsumerShare `protobuf:"bytes,8,rep,name=consumers,proto3" json:"consumers,omitempty"`
+	// There were too many cursors, so `consumers` may be incomplete.
+	Truncated     bool `protobuf:"varint,9,opt,name=truncated,proto3" json:"truncated,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TopicShare) Reset() {
+	*x = TopicShare{}
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[18]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TopicShare) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TopicShare) ProtoMessage() {}
+
+func (x *TopicShare) ProtoReflect() protoreflect.Message {
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[18]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TopicShare.ProtoReflect.Descriptor instead.
+func (*TopicShare) Descriptor() ([]byte, []int) {
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{18}
+}
+
+func (x *TopicShare) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *TopicShare) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+func (x *TopicShare) GetGroup() uint32 {
+	if x != nil {
+		return x.Group
+	}
+	return 0
+}
+
+func (x *TopicShare) GetPartitions() uint32 {
+	if x != nil && x.Partitions != nil {
+		return *x.Partitions
+	}
+	return 0
+}
+
+func (x *TopicShare) GetLogs() uint32 {
+	if x != nil {
+		return x.Logs
+	}
+	return 0
+}
+
+func (x *TopicShare) GetRecords() uint64 {
+	if x != nil {
+		return x.Records
+	}
+	return 0
+}
+
+func (x *TopicShare) GetBytes() uint64 {
+	if x != nil {
+		return x.Bytes
+	}
+	return 0
+}
+
+func (x *TopicShare) GetConsumers() []*ConsumerShare {
+	if x != nil {
+		return x.Consumers
+	}
+	return nil
+}
+
+func (x *TopicShare) GetTruncated() bool {
+	if x != nil {
+		return x.Truncated
+	}
+	return false
+}
+
+type ConsumerShare struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Cursor string                 `protobuf:"bytes,1,opt,name=cursor,proto3" json:"cursor,omitempty"`
+	// How many of the share's `records` the cursors of this name have acknowledged.
+	DoneRecords   uint64 `protobuf:"varint,2,opt,name=done_records,json=doneRecords,proto3" json:"done_records,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ConsumerShare) Reset() {
+	*x = ConsumerShare{}
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[19]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ConsumerShare) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ConsumerShare) ProtoMessage() {}
+
+func (x *ConsumerShare) ProtoReflect() protoreflect.Message {
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[19]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ConsumerShare.ProtoReflect.Descriptor instead.
+func (*ConsumerShare) Descriptor() ([]byte, []int) {
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{19}
+}
+
+func (x *ConsumerShare) GetCursor() string {
+	if x != nil {
+		return x.Cursor
+	}
+	return ""
+}
+
+func (x *ConsumerShare) GetDoneRecords() uint64 {
+	if x != nil {
+		return x.DoneRecords
+	}
+	return 0
+}
+
+type KafkaGateway struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Its id as a broker.
+	Id int32 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
+	// Where Kafka's clients reach it.
+	Address string `protobuf:"bytes,2,opt,name=address,proto3" json:"address,omitempty"`
+	// Its lease has not expired.
+	Up            bool `protobuf:"varint,3,opt,name=up,proto3" json:"up,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *KafkaGateway) Reset() {
+	*x = KafkaGateway{}
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[20]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *KafkaGateway) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*KafkaGateway) ProtoMessage() {}
+
+func (x *KafkaGateway) ProtoReflect() protoreflect.Message {
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[20]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use KafkaGateway.ProtoReflect.Descriptor instead.
+func (*KafkaGateway) Descriptor() ([]byte, []int) {
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{20}
+}
+
+func (x *KafkaGateway) GetId() int32 {
+	if x != nil {
+		return x.Id
+	}
+	return 0
+}
+
+func (x *KafkaGateway) GetAddress() string {
+	if x != nil {
+		return x.Address
+	}
+	return ""
+}
+
+func (x *KafkaGateway) GetUp() bool {
+	if x != nil {
+		return x.Up
+	}
+	return false
+}
+
 type GroupCursors struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Group uint32                 `protobuf:"varint,1,opt,name=group,proto3" json:"group,omitempty"`
@@ -1631,7 +1880,7 @@ type GroupCursors struct {
 
 func (x *GroupCursors) Reset() {
 	*x = GroupCursors{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[18]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1643,7 +1892,7 @@ func (x *GroupCursors) String() string {
 func (*GroupCursors) ProtoMessage() {}
 
 func (x *GroupCursors) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[18]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1656,7 +1905,7 @@ func (x *GroupCursors) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupCursors.ProtoReflect.Descriptor instead.
 func (*GroupCursors) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{18}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *GroupCursors) GetGroup() uint32 {
@@ -1703,7 +1952,7 @@ type LaggingCursor struct {
 
 func (x *LaggingCursor) Reset() {
 	*x = LaggingCursor{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[19]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1715,7 +1964,7 @@ func (x *LaggingCursor) String() string {
 func (*LaggingCursor) ProtoMessage() {}
 
 func (x *LaggingCursor) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[19]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1728,7 +1977,7 @@ func (x *LaggingCursor) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LaggingCursor.ProtoReflect.Descriptor instead.
 func (*LaggingCursor) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{19}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *LaggingCursor) GetLog() string {
@@ -1786,7 +2035,7 @@ type Series struct {
 
 func (x *Series) Reset() {
 	*x = Series{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[20]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1798,7 +2047,7 @@ func (x *Series) String() string {
 func (*Series) ProtoMessage() {}
 
 func (x *Series) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[20]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1811,7 +2060,7 @@ func (x *Series) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Series.ProtoReflect.Descriptor instead.
 func (*Series) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{20}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *Series) GetName() string {
@@ -1848,7 +2097,7 @@ type LeaderChange struct {
 
 func (x *LeaderChange) Reset() {
 	*x = LeaderChange{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[21]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1860,7 +2109,7 @@ func (x *LeaderChange) String() string {
 func (*LeaderChange) ProtoMessage() {}
 
 func (x *LeaderChange) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[21]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1873,7 +2122,7 @@ func (x *LeaderChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaderChange.ProtoReflect.Descriptor instead.
 func (*LeaderChange) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{21}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *LeaderChange) GetAtMs() uint64 {
@@ -1937,7 +2186,7 @@ type LogActivity struct {
 
 func (x *LogActivity) Reset() {
 	*x = LogActivity{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[22]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1949,7 +2198,7 @@ func (x *LogActivity) String() string {
 func (*LogActivity) ProtoMessage() {}
 
 func (x *LogActivity) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[22]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1962,7 +2211,7 @@ func (x *LogActivity) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogActivity.ProtoReflect.Descriptor instead.
 func (*LogActivity) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{22}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *LogActivity) GetLog() *quoratev1.LogInfo {
@@ -1993,7 +2242,7 @@ type OpenPort struct {
 
 func (x *OpenPort) Reset() {
 	*x = OpenPort{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[23]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2005,7 +2254,7 @@ func (x *OpenPort) String() string {
 func (*OpenPort) ProtoMessage() {}
 
 func (x *OpenPort) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[23]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2018,7 +2267,7 @@ func (x *OpenPort) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenPort.ProtoReflect.Descriptor instead.
 func (*OpenPort) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{23}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *OpenPort) GetPort() string {
@@ -2057,7 +2306,7 @@ type ForwardStatus struct {
 
 func (x *ForwardStatus) Reset() {
 	*x = ForwardStatus{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[24]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2069,7 +2318,7 @@ func (x *ForwardStatus) String() string {
 func (*ForwardStatus) ProtoMessage() {}
 
 func (x *ForwardStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[24]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2082,7 +2331,7 @@ func (x *ForwardStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForwardStatus.ProtoReflect.Descriptor instead.
 func (*ForwardStatus) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{24}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *ForwardStatus) GetInFlight() uint64 {
@@ -2119,7 +2368,7 @@ type ReadCount struct {
 
 func (x *ReadCount) Reset() {
 	*x = ReadCount{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[25]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2131,7 +2380,7 @@ func (x *ReadCount) String() string {
 func (*ReadCount) ProtoMessage() {}
 
 func (x *ReadCount) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[25]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2144,7 +2393,7 @@ func (x *ReadCount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadCount.ProtoReflect.Descriptor instead.
 func (*ReadCount) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{25}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *ReadCount) GetLevel() string {
@@ -2217,7 +2466,7 @@ type GroupStatus struct {
 
 func (x *GroupStatus) Reset() {
 	*x = GroupStatus{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[26]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2229,7 +2478,7 @@ func (x *GroupStatus) String() string {
 func (*GroupStatus) ProtoMessage() {}
 
 func (x *GroupStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[26]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2242,7 +2491,7 @@ func (x *GroupStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupStatus.ProtoReflect.Descriptor instead.
 func (*GroupStatus) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{26}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *GroupStatus) GetGroup() uint32 {
@@ -2414,7 +2663,7 @@ type HeldBackBy struct {
 
 func (x *HeldBackBy) Reset() {
 	*x = HeldBackBy{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[27]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2426,7 +2675,7 @@ func (x *HeldBackBy) String() string {
 func (*HeldBackBy) ProtoMessage() {}
 
 func (x *HeldBackBy) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[27]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2439,7 +2688,7 @@ func (x *HeldBackBy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HeldBackBy.ProtoReflect.Descriptor instead.
 func (*HeldBackBy) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{27}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *HeldBackBy) GetNodeId() uint64 {
@@ -2487,7 +2736,7 @@ type Members struct {
 
 func (x *Members) Reset() {
 	*x = Members{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[28]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2499,7 +2748,7 @@ func (x *Members) String() string {
 func (*Members) ProtoMessage() {}
 
 func (x *Members) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[28]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2512,7 +2761,7 @@ func (x *Members) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Members.ProtoReflect.Descriptor instead.
 func (*Members) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{28}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *Members) GetLogIndex() uint64 {
@@ -2561,7 +2810,7 @@ type Member struct {
 
 func (x *Member) Reset() {
 	*x = Member{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[29]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2573,7 +2822,7 @@ func (x *Member) String() string {
 func (*Member) ProtoMessage() {}
 
 func (x *Member) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[29]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2586,7 +2835,7 @@ func (x *Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Member.ProtoReflect.Descriptor instead.
 func (*Member) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{29}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *Member) GetNodeId() uint64 {
@@ -2646,7 +2895,7 @@ type JoinRequest struct {
 
 func (x *JoinRequest) Reset() {
 	*x = JoinRequest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[30]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2658,7 +2907,7 @@ func (x *JoinRequest) String() string {
 func (*JoinRequest) ProtoMessage() {}
 
 func (x *JoinRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[30]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2671,7 +2920,7 @@ func (x *JoinRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinRequest.ProtoReflect.Descriptor instead.
 func (*JoinRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{30}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *JoinRequest) GetSecret() []byte {
@@ -2724,7 +2973,7 @@ type JoinResponse struct {
 
 func (x *JoinResponse) Reset() {
 	*x = JoinResponse{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[31]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2736,7 +2985,7 @@ func (x *JoinResponse) String() string {
 func (*JoinResponse) ProtoMessage() {}
 
 func (x *JoinResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[31]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2749,7 +2998,7 @@ func (x *JoinResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinResponse.ProtoReflect.Descriptor instead.
 func (*JoinResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{31}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *JoinResponse) GetClusterId() []byte {
@@ -2838,7 +3087,7 @@ type JoinByNameRequest struct {
 
 func (x *JoinByNameRequest) Reset() {
 	*x = JoinByNameRequest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[32]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2850,7 +3099,7 @@ func (x *JoinByNameRequest) String() string {
 func (*JoinByNameRequest) ProtoMessage() {}
 
 func (x *JoinByNameRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[32]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2863,7 +3112,7 @@ func (x *JoinByNameRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinByNameRequest.ProtoReflect.Descriptor instead.
 func (*JoinByNameRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{32}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *JoinByNameRequest) GetName() string {
@@ -2942,7 +3191,7 @@ type JoinByNameResponse struct {
 
 func (x *JoinByNameResponse) Reset() {
 	*x = JoinByNameResponse{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[33]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2954,7 +3203,7 @@ func (x *JoinByNameResponse) String() string {
 func (*JoinByNameResponse) ProtoMessage() {}
 
 func (x *JoinByNameResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[33]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2967,7 +3216,7 @@ func (x *JoinByNameResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinByNameResponse.ProtoReflect.Descriptor instead.
 func (*JoinByNameResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{33}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *JoinByNameResponse) GetAnswer() isJoinByNameResponse_Answer {
@@ -3025,7 +3274,7 @@ type WaitingNode struct {
 
 func (x *WaitingNode) Reset() {
 	*x = WaitingNode{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[34]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3037,7 +3286,7 @@ func (x *WaitingNode) String() string {
 func (*WaitingNode) ProtoMessage() {}
 
 func (x *WaitingNode) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[34]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3050,7 +3299,7 @@ func (x *WaitingNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WaitingNode.ProtoReflect.Descriptor instead.
 func (*WaitingNode) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{34}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *WaitingNode) GetName() string {
@@ -3100,7 +3349,7 @@ type NodePlace struct {
 
 func (x *NodePlace) Reset() {
 	*x = NodePlace{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[35]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3112,7 +3361,7 @@ func (x *NodePlace) String() string {
 func (*NodePlace) ProtoMessage() {}
 
 func (x *NodePlace) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[35]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3125,7 +3374,7 @@ func (x *NodePlace) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodePlace.ProtoReflect.Descriptor instead.
 func (*NodePlace) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{35}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *NodePlace) GetClusterId() []byte {
@@ -3191,7 +3440,7 @@ type DrainRequest struct {
 
 func (x *DrainRequest) Reset() {
 	*x = DrainRequest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[36]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3203,7 +3452,7 @@ func (x *DrainRequest) String() string {
 func (*DrainRequest) ProtoMessage() {}
 
 func (x *DrainRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[36]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3216,7 +3465,7 @@ func (x *DrainRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainRequest.ProtoReflect.Descriptor instead.
 func (*DrainRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{36}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *DrainRequest) GetForMs() uint64 {
@@ -3250,7 +3499,7 @@ type DrainResponse struct {
 
 func (x *DrainResponse) Reset() {
 	*x = DrainResponse{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[37]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3262,7 +3511,7 @@ func (x *DrainResponse) String() string {
 func (*DrainResponse) ProtoMessage() {}
 
 func (x *DrainResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[37]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3275,7 +3524,7 @@ func (x *DrainResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainResponse.ProtoReflect.Descriptor instead.
 func (*DrainResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{37}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *DrainResponse) GetUntilMs() uint64 {
@@ -3300,7 +3549,7 @@ type RecordDrainRequest struct {
 
 func (x *RecordDrainRequest) Reset() {
 	*x = RecordDrainRequest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[38]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3312,7 +3561,7 @@ func (x *RecordDrainRequest) String() string {
 func (*RecordDrainRequest) ProtoMessage() {}
 
 func (x *RecordDrainRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[38]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3325,7 +3574,7 @@ func (x *RecordDrainRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordDrainRequest.ProtoReflect.Descriptor instead.
 func (*RecordDrainRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{38}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *RecordDrainRequest) GetNodeId() uint64 {
@@ -3366,7 +3615,7 @@ type ReserveNodeIdRequest struct {
 
 func (x *ReserveNodeIdRequest) Reset() {
 	*x = ReserveNodeIdRequest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[39]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3378,7 +3627,7 @@ func (x *ReserveNodeIdRequest) String() string {
 func (*ReserveNodeIdRequest) ProtoMessage() {}
 
 func (x *ReserveNodeIdRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[39]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3391,7 +3640,7 @@ func (x *ReserveNodeIdRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReserveNodeIdRequest.ProtoReflect.Descriptor instead.
 func (*ReserveNodeIdRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{39}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *ReserveNodeIdRequest) GetAtLeast() uint64 {
@@ -3410,7 +3659,7 @@ type ReserveNodeIdResponse struct {
 
 func (x *ReserveNodeIdResponse) Reset() {
 	*x = ReserveNodeIdResponse{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[40]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3422,7 +3671,7 @@ func (x *ReserveNodeIdResponse) String() string {
 func (*ReserveNodeIdResponse) ProtoMessage() {}
 
 func (x *ReserveNodeIdResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[40]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3435,7 +3684,7 @@ func (x *ReserveNodeIdResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReserveNodeIdResponse.ProtoReflect.Descriptor instead.
 func (*ReserveNodeIdResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{40}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *ReserveNodeIdResponse) GetNodeId() uint64 {
@@ -3455,7 +3704,7 @@ type PreferLeadersRequest struct {
 
 func (x *PreferLeadersRequest) Reset() {
 	*x = PreferLeadersRequest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[41]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3467,7 +3716,7 @@ func (x *PreferLeadersRequest) String() string {
 func (*PreferLeadersRequest) ProtoMessage() {}
 
 func (x *PreferLeadersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[41]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3480,7 +3729,7 @@ func (x *PreferLeadersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PreferLeadersRequest.ProtoReflect.Descriptor instead.
 func (*PreferLeadersRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{41}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *PreferLeadersRequest) GetZones() []string {
@@ -3505,7 +3754,7 @@ type AddLearnerRequest struct {
 
 func (x *AddLearnerRequest) Reset() {
 	*x = AddLearnerRequest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[42]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3517,7 +3766,7 @@ func (x *AddLearnerRequest) String() string {
 func (*AddLearnerRequest) ProtoMessage() {}
 
 func (x *AddLearnerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[42]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3530,7 +3779,7 @@ func (x *AddLearnerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddLearnerRequest.ProtoReflect.Descriptor instead.
 func (*AddLearnerRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{42}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *AddLearnerRequest) GetGroup() uint32 {
@@ -3576,7 +3825,7 @@ type ChangeMembersRequest struct {
 
 func (x *ChangeMembersRequest) Reset() {
 	*x = ChangeMembersRequest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[43]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3588,7 +3837,7 @@ func (x *ChangeMembersRequest) String() string {
 func (*ChangeMembersRequest) ProtoMessage() {}
 
 func (x *ChangeMembersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[43]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3601,7 +3850,7 @@ func (x *ChangeMembersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeMembersRequest.ProtoReflect.Descriptor instead.
 func (*ChangeMembersRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{43}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *ChangeMembersRequest) GetGroup() uint32 {
@@ -3642,7 +3891,7 @@ type MembersResponse struct {
 
 func (x *MembersResponse) Reset() {
 	*x = MembersResponse{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[44]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3654,7 +3903,7 @@ func (x *MembersResponse) String() string {
 func (*MembersResponse) ProtoMessage() {}
 
 func (x *MembersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[44]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3667,7 +3916,7 @@ func (x *MembersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MembersResponse.ProtoReflect.Descriptor instead.
 func (*MembersResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{44}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *MembersResponse) GetMembers() *Members {
@@ -3686,7 +3935,7 @@ type RaiseLevelRequest struct {
 
 func (x *RaiseLevelRequest) Reset() {
 	*x = RaiseLevelRequest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[45]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3698,7 +3947,7 @@ func (x *RaiseLevelRequest) String() string {
 func (*RaiseLevelRequest) ProtoMessage() {}
 
 func (x *RaiseLevelRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[45]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3711,7 +3960,7 @@ func (x *RaiseLevelRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaiseLevelRequest.ProtoReflect.Descriptor instead.
 func (*RaiseLevelRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{45}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *RaiseLevelRequest) GetGroup() uint32 {
@@ -3731,7 +3980,7 @@ type RaiseLevelResponse struct {
 
 func (x *RaiseLevelResponse) Reset() {
 	*x = RaiseLevelResponse{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[46]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3743,7 +3992,7 @@ func (x *RaiseLevelResponse) String() string {
 func (*RaiseLevelResponse) ProtoMessage() {}
 
 func (x *RaiseLevelResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[46]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3756,7 +4005,7 @@ func (x *RaiseLevelResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaiseLevelResponse.ProtoReflect.Descriptor instead.
 func (*RaiseLevelResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{46}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *RaiseLevelResponse) GetLevel() uint32 {
@@ -3777,7 +4026,7 @@ type ReplicaProgress struct {
 
 func (x *ReplicaProgress) Reset() {
 	*x = ReplicaProgress{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[47]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3789,7 +4038,7 @@ func (x *ReplicaProgress) String() string {
 func (*ReplicaProgress) ProtoMessage() {}
 
 func (x *ReplicaProgress) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[47]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3802,7 +4051,7 @@ func (x *ReplicaProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaProgress.ProtoReflect.Descriptor instead.
 func (*ReplicaProgress) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{47}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *ReplicaProgress) GetNodeId() uint64 {
@@ -3832,7 +4081,7 @@ type ScrubStatus struct {
 
 func (x *ScrubStatus) Reset() {
 	*x = ScrubStatus{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[48]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3844,7 +4093,7 @@ func (x *ScrubStatus) String() string {
 func (*ScrubStatus) ProtoMessage() {}
 
 func (x *ScrubStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[48]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3857,7 +4106,7 @@ func (x *ScrubStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScrubStatus.ProtoReflect.Descriptor instead.
 func (*ScrubStatus) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{48}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *ScrubStatus) GetLastPassMs() uint64 {
@@ -3891,7 +4140,7 @@ type DamageReport struct {
 
 func (x *DamageReport) Reset() {
 	*x = DamageReport{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[49]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3903,7 +4152,7 @@ func (x *DamageReport) String() string {
 func (*DamageReport) ProtoMessage() {}
 
 func (x *DamageReport) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[49]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3916,7 +4165,7 @@ func (x *DamageReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DamageReport.ProtoReflect.Descriptor instead.
 func (*DamageReport) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{49}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *DamageReport) GetFoundMs() uint64 {
@@ -3972,7 +4221,7 @@ type DiskStatus struct {
 
 func (x *DiskStatus) Reset() {
 	*x = DiskStatus{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[50]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3984,7 +4233,7 @@ func (x *DiskStatus) String() string {
 func (*DiskStatus) ProtoMessage() {}
 
 func (x *DiskStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[50]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3997,7 +4246,7 @@ func (x *DiskStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiskStatus.ProtoReflect.Descriptor instead.
 func (*DiskStatus) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{50}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *DiskStatus) GetDataDir() string {
@@ -4053,7 +4302,7 @@ type TransferLeaderRequest struct {
 
 func (x *TransferLeaderRequest) Reset() {
 	*x = TransferLeaderRequest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[51]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4065,7 +4314,7 @@ func (x *TransferLeaderRequest) String() string {
 func (*TransferLeaderRequest) ProtoMessage() {}
 
 func (x *TransferLeaderRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[51]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4078,7 +4327,7 @@ func (x *TransferLeaderRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeaderRequest.ProtoReflect.Descriptor instead.
 func (*TransferLeaderRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{51}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *TransferLeaderRequest) GetGroup() uint32 {
@@ -4105,7 +4354,7 @@ type TransferLeaderResponse struct {
 
 func (x *TransferLeaderResponse) Reset() {
 	*x = TransferLeaderResponse{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[52]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4117,7 +4366,7 @@ func (x *TransferLeaderResponse) String() string {
 func (*TransferLeaderResponse) ProtoMessage() {}
 
 func (x *TransferLeaderResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[52]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4130,7 +4379,7 @@ func (x *TransferLeaderResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeaderResponse.ProtoReflect.Descriptor instead.
 func (*TransferLeaderResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{52}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *TransferLeaderResponse) GetLeader() *quoratev1.LeaderHint {
@@ -4149,7 +4398,7 @@ type TriggerSnapshotRequest struct {
 
 func (x *TriggerSnapshotRequest) Reset() {
 	*x = TriggerSnapshotRequest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[53]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4161,7 +4410,7 @@ func (x *TriggerSnapshotRequest) String() string {
 func (*TriggerSnapshotRequest) ProtoMessage() {}
 
 func (x *TriggerSnapshotRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[53]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4174,7 +4423,7 @@ func (x *TriggerSnapshotRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TriggerSnapshotRequest.ProtoReflect.Descriptor instead.
 func (*TriggerSnapshotRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{53}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *TriggerSnapshotRequest) GetGroup() uint32 {
@@ -4194,7 +4443,7 @@ type TriggerSnapshotResponse struct {
 
 func (x *TriggerSnapshotResponse) Reset() {
 	*x = TriggerSnapshotResponse{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[54]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4206,7 +4455,7 @@ func (x *TriggerSnapshotResponse) String() string {
 func (*TriggerSnapshotResponse) ProtoMessage() {}
 
 func (x *TriggerSnapshotResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[54]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4219,7 +4468,7 @@ func (x *TriggerSnapshotResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TriggerSnapshotResponse.ProtoReflect.Descriptor instead.
 func (*TriggerSnapshotResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{54}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *TriggerSnapshotResponse) GetSnapshotIndex() uint64 {
@@ -4238,7 +4487,7 @@ type MarkDigestRequest struct {
 
 func (x *MarkDigestRequest) Reset() {
 	*x = MarkDigestRequest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[55]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4250,7 +4499,7 @@ func (x *MarkDigestRequest) String() string {
 func (*MarkDigestRequest) ProtoMessage() {}
 
 func (x *MarkDigestRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[55]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4263,7 +4512,7 @@ func (x *MarkDigestRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MarkDigestRequest.ProtoReflect.Descriptor instead.
 func (*MarkDigestRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{55}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *MarkDigestRequest) GetGroup() uint32 {
@@ -4284,7 +4533,7 @@ type MarkDigestResponse struct {
 
 func (x *MarkDigestResponse) Reset() {
 	*x = MarkDigestResponse{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[56]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4296,7 +4545,7 @@ func (x *MarkDigestResponse) String() string {
 func (*MarkDigestResponse) ProtoMessage() {}
 
 func (x *MarkDigestResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[56]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4309,7 +4558,7 @@ func (x *MarkDigestResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MarkDigestResponse.ProtoReflect.Descriptor instead.
 func (*MarkDigestResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{56}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *MarkDigestResponse) GetLogIndex() uint64 {
@@ -4337,7 +4586,7 @@ type DigestAtRequest struct {
 
 func (x *DigestAtRequest) Reset() {
 	*x = DigestAtRequest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[57]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4349,7 +4598,7 @@ func (x *DigestAtRequest) String() string {
 func (*DigestAtRequest) ProtoMessage() {}
 
 func (x *DigestAtRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[57]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4362,7 +4611,7 @@ func (x *DigestAtRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DigestAtRequest.ProtoReflect.Descriptor instead.
 func (*DigestAtRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{57}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *DigestAtRequest) GetGroup() uint32 {
@@ -4395,7 +4644,7 @@ type DigestAtResponse struct {
 
 func (x *DigestAtResponse) Reset() {
 	*x = DigestAtResponse{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[58]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4407,7 +4656,7 @@ func (x *DigestAtResponse) String() string {
 func (*DigestAtResponse) ProtoMessage() {}
 
 func (x *DigestAtResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[58]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4420,7 +4669,7 @@ func (x *DigestAtResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DigestAtResponse.ProtoReflect.Descriptor instead.
 func (*DigestAtResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{58}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *DigestAtResponse) GetNodeId() uint64 {
@@ -4464,7 +4713,7 @@ type LogDigest struct {
 
 func (x *LogDigest) Reset() {
 	*x = LogDigest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[59]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4476,7 +4725,7 @@ func (x *LogDigest) String() string {
 func (*LogDigest) ProtoMessage() {}
 
 func (x *LogDigest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[59]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4489,7 +4738,7 @@ func (x *LogDigest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogDigest.ProtoReflect.Descriptor instead.
 func (*LogDigest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{59}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *LogDigest) GetName() string {
@@ -4541,7 +4790,7 @@ type BatchDigestsRequest struct {
 
 func (x *BatchDigestsRequest) Reset() {
 	*x = BatchDigestsRequest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[60]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4553,7 +4802,7 @@ func (x *BatchDigestsRequest) String() string {
 func (*BatchDigestsRequest) ProtoMessage() {}
 
 func (x *BatchDigestsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[60]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4566,7 +4815,7 @@ func (x *BatchDigestsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchDigestsRequest.ProtoReflect.Descriptor instead.
 func (*BatchDigestsRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{60}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *BatchDigestsRequest) GetGroup() uint32 {
@@ -4613,7 +4862,7 @@ type BatchDigestsResponse struct {
 
 func (x *BatchDigestsResponse) Reset() {
 	*x = BatchDigestsResponse{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[61]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4625,7 +4874,7 @@ func (x *BatchDigestsResponse) String() string {
 func (*BatchDigestsResponse) ProtoMessage() {}
 
 func (x *BatchDigestsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[61]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4638,7 +4887,7 @@ func (x *BatchDigestsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchDigestsResponse.ProtoReflect.Descriptor instead.
 func (*BatchDigestsResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{61}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *BatchDigestsResponse) GetBatches() []*BatchDigest {
@@ -4664,7 +4913,7 @@ type BatchDigest struct {
 
 func (x *BatchDigest) Reset() {
 	*x = BatchDigest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[62]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4676,7 +4925,7 @@ func (x *BatchDigest) String() string {
 func (*BatchDigest) ProtoMessage() {}
 
 func (x *BatchDigest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[62]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4689,7 +4938,7 @@ func (x *BatchDigest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchDigest.ProtoReflect.Descriptor instead.
 func (*BatchDigest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{62}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *BatchDigest) GetFirstOffset() uint64 {
@@ -4739,7 +4988,7 @@ type PlanSplitsRequest struct {
 
 func (x *PlanSplitsRequest) Reset() {
 	*x = PlanSplitsRequest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[63]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4751,7 +5000,7 @@ func (x *PlanSplitsRequest) String() string {
 func (*PlanSplitsRequest) ProtoMessage() {}
 
 func (x *PlanSplitsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[63]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4764,7 +5013,7 @@ func (x *PlanSplitsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlanSplitsRequest.ProtoReflect.Descriptor instead.
 func (*PlanSplitsRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{63}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *PlanSplitsRequest) GetGroups() uint32 {
@@ -4795,7 +5044,7 @@ type PlanSplitsResponse struct {
 
 func (x *PlanSplitsResponse) Reset() {
 	*x = PlanSplitsResponse{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[64]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4807,7 +5056,7 @@ func (x *PlanSplitsResponse) String() string {
 func (*PlanSplitsResponse) ProtoMessage() {}
 
 func (x *PlanSplitsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[64]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4820,7 +5069,7 @@ func (x *PlanSplitsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlanSplitsResponse.ProtoReflect.Descriptor instead.
 func (*PlanSplitsResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{64}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *PlanSplitsResponse) GetGroups() uint32 {
@@ -4860,7 +5109,7 @@ type PlannedSplit struct {
 
 func (x *PlannedSplit) Reset() {
 	*x = PlannedSplit{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[65]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4872,7 +5121,7 @@ func (x *PlannedSplit) String() string {
 func (*PlannedSplit) ProtoMessage() {}
 
 func (x *PlannedSplit) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[65]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4885,7 +5134,7 @@ func (x *PlannedSplit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlannedSplit.ProtoReflect.Descriptor instead.
 func (*PlannedSplit) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{65}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *PlannedSplit) GetGroup() uint32 {
@@ -4950,7 +5199,7 @@ type SplitGroupRequest struct {
 
 func (x *SplitGroupRequest) Reset() {
 	*x = SplitGroupRequest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[66]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4962,7 +5211,7 @@ func (x *SplitGroupRequest) String() string {
 func (*SplitGroupRequest) ProtoMessage() {}
 
 func (x *SplitGroupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[66]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4975,7 +5224,7 @@ func (x *SplitGroupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SplitGroupRequest.ProtoReflect.Descriptor instead.
 func (*SplitGroupRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{66}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *SplitGroupRequest) GetNewGroup() uint32 {
@@ -5000,7 +5249,7 @@ type SplitGroupResponse struct {
 
 func (x *SplitGroupResponse) Reset() {
 	*x = SplitGroupResponse{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[67]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5012,7 +5261,7 @@ func (x *SplitGroupResponse) String() string {
 func (*SplitGroupResponse) ProtoMessage() {}
 
 func (x *SplitGroupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[67]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5025,7 +5274,7 @@ func (x *SplitGroupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SplitGroupResponse.ProtoReflect.Descriptor instead.
 func (*SplitGroupResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{67}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{70}
 }
 
 // Which nodes hold each group. Group 0 stores this message, so a new field needs a format level.
@@ -5049,7 +5298,7 @@ type PlacementMap struct {
 
 func (x *PlacementMap) Reset() {
 	*x = PlacementMap{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[68]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5061,7 +5310,7 @@ func (x *PlacementMap) String() string {
 func (*PlacementMap) ProtoMessage() {}
 
 func (x *PlacementMap) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[68]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5074,7 +5323,7 @@ func (x *PlacementMap) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlacementMap.ProtoReflect.Descriptor instead.
 func (*PlacementMap) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{68}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *PlacementMap) GetRevision() uint64 {
@@ -5131,7 +5380,7 @@ type PlacedNode struct {
 
 func (x *PlacedNode) Reset() {
 	*x = PlacedNode{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[69]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5143,7 +5392,7 @@ func (x *PlacedNode) String() string {
 func (*PlacedNode) ProtoMessage() {}
 
 func (x *PlacedNode) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[69]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5156,7 +5405,7 @@ func (x *PlacedNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlacedNode.ProtoReflect.Descriptor instead.
 func (*PlacedNode) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{69}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *PlacedNode) GetNodeId() uint64 {
@@ -5192,7 +5441,7 @@ type PlacedGroup struct {
 
 func (x *PlacedGroup) Reset() {
 	*x = PlacedGroup{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[70]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5204,7 +5453,7 @@ func (x *PlacedGroup) String() string {
 func (*PlacedGroup) ProtoMessage() {}
 
 func (x *PlacedGroup) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[70]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5217,7 +5466,7 @@ func (x *PlacedGroup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlacedGroup.ProtoReflect.Descriptor instead.
 func (*PlacedGroup) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{70}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *PlacedGroup) GetGroup() uint32 {
@@ -5253,7 +5502,7 @@ type PlacedReplica struct {
 
 func (x *PlacedReplica) Reset() {
 	*x = PlacedReplica{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[71]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5265,7 +5514,7 @@ func (x *PlacedReplica) String() string {
 func (*PlacedReplica) ProtoMessage() {}
 
 func (x *PlacedReplica) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[71]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5278,7 +5527,7 @@ func (x *PlacedReplica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlacedReplica.ProtoReflect.Descriptor instead.
 func (*PlacedReplica) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{71}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *PlacedReplica) GetNodeId() uint64 {
@@ -5319,7 +5568,7 @@ type Move struct {
 
 func (x *Move) Reset() {
 	*x = Move{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[72]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5331,7 +5580,7 @@ func (x *Move) String() string {
 func (*Move) ProtoMessage() {}
 
 func (x *Move) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[72]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5344,7 +5593,7 @@ func (x *Move) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Move.ProtoReflect.Descriptor instead.
 func (*Move) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{72}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *Move) GetFrom() uint64 {
@@ -5390,7 +5639,7 @@ type GetPlacementRequest struct {
 
 func (x *GetPlacementRequest) Reset() {
 	*x = GetPlacementRequest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[73]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5402,7 +5651,7 @@ func (x *GetPlacementRequest) String() string {
 func (*GetPlacementRequest) ProtoMessage() {}
 
 func (x *GetPlacementRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[73]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5415,7 +5664,7 @@ func (x *GetPlacementRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetPlacementRequest.ProtoReflect.Descriptor instead.
 func (*GetPlacementRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{73}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{76}
 }
 
 type GetPlacementResponse struct {
@@ -5435,7 +5684,7 @@ type GetPlacementResponse struct {
 
 func (x *GetPlacementResponse) Reset() {
 	*x = GetPlacementResponse{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[74]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5447,7 +5696,7 @@ func (x *GetPlacementResponse) String() string {
 func (*GetPlacementResponse) ProtoMessage() {}
 
 func (x *GetPlacementResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[74]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5460,7 +5709,7 @@ func (x *GetPlacementResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetPlacementResponse.ProtoReflect.Descriptor instead.
 func (*GetPlacementResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{74}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *GetPlacementResponse) GetMap() *PlacementMap {
@@ -5512,7 +5761,7 @@ type NodeLoad struct {
 
 func (x *NodeLoad) Reset() {
 	*x = NodeLoad{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[75]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5524,7 +5773,7 @@ func (x *NodeLoad) String() string {
 func (*NodeLoad) ProtoMessage() {}
 
 func (x *NodeLoad) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[75]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5537,7 +5786,7 @@ func (x *NodeLoad) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeLoad.ProtoReflect.Descriptor instead.
 func (*NodeLoad) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{75}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *NodeLoad) GetNodeId() uint64 {
@@ -5589,7 +5838,7 @@ type GroupLoad struct {
 
 func (x *GroupLoad) Reset() {
 	*x = GroupLoad{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[76]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5601,7 +5850,7 @@ func (x *GroupLoad) String() string {
 func (*GroupLoad) ProtoMessage() {}
 
 func (x *GroupLoad) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[76]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5614,7 +5863,7 @@ func (x *GroupLoad) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupLoad.ProtoReflect.Descriptor instead.
 func (*GroupLoad) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{76}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *GroupLoad) GetGroup() uint32 {
@@ -5661,7 +5910,7 @@ type MoveStatus struct {
 
 func (x *MoveStatus) Reset() {
 	*x = MoveStatus{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[77]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5673,7 +5922,7 @@ func (x *MoveStatus) String() string {
 func (*MoveStatus) ProtoMessage() {}
 
 func (x *MoveStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[77]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5686,7 +5935,7 @@ func (x *MoveStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MoveStatus.ProtoReflect.Descriptor instead.
 func (*MoveStatus) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{77}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *MoveStatus) GetGroup() uint32 {
@@ -5747,7 +5996,7 @@ type ChangePlacementRequest struct {
 
 func (x *ChangePlacementRequest) Reset() {
 	*x = ChangePlacementRequest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[78]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5759,7 +6008,7 @@ func (x *ChangePlacementRequest) String() string {
 func (*ChangePlacementRequest) ProtoMessage() {}
 
 func (x *ChangePlacementRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[78]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5772,7 +6021,7 @@ func (x *ChangePlacementRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangePlacementRequest.ProtoReflect.Descriptor instead.
 func (*ChangePlacementRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{78}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *ChangePlacementRequest) GetChange() isChangePlacementRequest_Change {
@@ -5875,7 +6124,7 @@ type MoveReplica struct {
 
 func (x *MoveReplica) Reset() {
 	*x = MoveReplica{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[79]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5887,7 +6136,7 @@ func (x *MoveReplica) String() string {
 func (*MoveReplica) ProtoMessage() {}
 
 func (x *MoveReplica) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[79]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5900,7 +6149,7 @@ func (x *MoveReplica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MoveReplica.ProtoReflect.Descriptor instead.
 func (*MoveReplica) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{79}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *MoveReplica) GetGroup() uint32 {
@@ -5935,7 +6184,7 @@ type SetDuty struct {
 
 func (x *SetDuty) Reset() {
 	*x = SetDuty{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[80]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5947,7 +6196,7 @@ func (x *SetDuty) String() string {
 func (*SetDuty) ProtoMessage() {}
 
 func (x *SetDuty) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[80]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5960,7 +6209,7 @@ func (x *SetDuty) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetDuty.ProtoReflect.Descriptor instead.
 func (*SetDuty) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{80}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *SetDuty) GetNodeId() uint64 {
@@ -5986,7 +6235,7 @@ type ChangePlacementResponse struct {
 
 func (x *ChangePlacementResponse) Reset() {
 	*x = ChangePlacementResponse{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[81]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5998,7 +6247,7 @@ func (x *ChangePlacementResponse) String() string {
 func (*ChangePlacementResponse) ProtoMessage() {}
 
 func (x *ChangePlacementResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[81]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6011,7 +6260,7 @@ func (x *ChangePlacementResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangePlacementResponse.ProtoReflect.Descriptor instead.
 func (*ChangePlacementResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{81}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *ChangePlacementResponse) GetMap() *PlacementMap {
@@ -6143,13 +6392,36 @@ const file_quorate_admin_v1_admin_proto_rawDesc = "" +
 	"\x04text\x18\x06 \x01(\tR\x04text\x12\x16\n" +
 	"\x06action\x18\a \x01(\tR\x06actionB\b\n" +
 	"\x06_group\"\x0f\n" +
-	"\rRecentRequest\"\x91\x02\n" +
+	"\rRecentRequest\"\x8e\x03\n" +
 	"\x0eRecentResponse\x12\x19\n" +
 	"\buntil_ms\x18\x01 \x01(\x04R\auntilMs\x120\n" +
 	"\x06series\x18\x02 \x03(\v2\x18.quorate.admin.v1.SeriesR\x06series\x12E\n" +
 	"\x0eleader_changes\x18\x03 \x03(\v2\x1e.quorate.admin.v1.LeaderChangeR\rleaderChanges\x121\n" +
 	"\x04logs\x18\x04 \x03(\v2\x1d.quorate.admin.v1.LogActivityR\x04logs\x128\n" +
-	"\acursors\x18\x05 \x03(\v2\x1e.quorate.admin.v1.GroupCursorsR\acursors\"\x99\x01\n" +
+	"\acursors\x18\x05 \x03(\v2\x1e.quorate.admin.v1.GroupCursorsR\acursors\x124\n" +
+	"\x06topics\x18\x06 \x03(\v2\x1c.quorate.admin.v1.TopicShareR\x06topics\x12E\n" +
+	"\x0ekafka_gateways\x18\a \x03(\v2\x1e.quorate.admin.v1.KafkaGatewayR\rkafkaGateways\"\x9b\x02\n" +
+	"\n" +
+	"TopicShare\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
+	"\x02id\x18\x02 \x01(\tR\x02id\x12\x14\n" +
+	"\x05group\x18\x03 \x01(\rR\x05group\x12#\n" +
+	"\n" +
+	"partitions\x18\x04 \x01(\rH\x00R\n" +
+	"partitions\x88\x01\x01\x12\x12\n" +
+	"\x04logs\x18\x05 \x01(\rR\x04logs\x12\x18\n" +
+	"\arecords\x18\x06 \x01(\x04R\arecords\x12\x14\n" +
+	"\x05bytes\x18\a \x01(\x04R\x05bytes\x12=\n" +
+	"\tconsumers\x18\b \x03(\v2\x1f.quorate.admin.v1.ConsumerShareR\tconsumers\x12\x1c\n" +
+	"\ttruncated\x18\t \x01(\bR\ttruncatedB\r\n" +
+	"\v_partitions\"J\n" +
+	"\rConsumerShare\x12\x16\n" +
+	"\x06cursor\x18\x01 \x01(\tR\x06cursor\x12!\n" +
+	"\fdone_records\x18\x02 \x01(\x04R\vdoneRecords\"H\n" +
+	"\fKafkaGateway\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\x05R\x02id\x12\x18\n" +
+	"\aaddress\x18\x02 \x01(\tR\aaddress\x12\x0e\n" +
+	"\x02up\x18\x03 \x01(\bR\x02up\"\x99\x01\n" +
 	"\fGroupCursors\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\rR\x05group\x12\x1a\n" +
 	"\bmeasured\x18\x02 \x01(\x04R\bmeasured\x12\x1c\n" +
@@ -6558,7 +6830,7 @@ func file_quorate_admin_v1_admin_proto_rawDescGZIP() []byte {
 }
 
 var file_quorate_admin_v1_admin_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_quorate_admin_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 82)
+var file_quorate_admin_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 85)
 var file_quorate_admin_v1_admin_proto_goTypes = []any{
 	(LinkRole)(0),                   // 0: quorate.admin.v1.LinkRole
 	(NodeDuty)(0),                   // 1: quorate.admin.v1.NodeDuty
@@ -6581,73 +6853,76 @@ var file_quorate_admin_v1_admin_proto_goTypes = []any{
 	(*Alarm)(nil),                   // 18: quorate.admin.v1.Alarm
 	(*RecentRequest)(nil),           // 19: quorate.admin.v1.RecentRequest
 	(*RecentResponse)(nil),          // 20: quorate.admin.v1.RecentResponse
-	(*GroupCursors)(nil),            // 21: quorate.admin.v1.GroupCursors
-	(*LaggingCursor)(nil),           // 22: quorate.admin.v1.LaggingCursor
-	(*Series)(nil),                  // 23: quorate.admin.v1.Series
-	(*LeaderChange)(nil),            // 24: quorate.admin.v1.LeaderChange
-	(*LogActivity)(nil),             // 25: quorate.admin.v1.LogActivity
-	(*OpenPort)(nil),                // 26: quorate.admin.v1.OpenPort
-	(*ForwardStatus)(nil),           // 27: quorate.admin.v1.ForwardStatus
-	(*ReadCount)(nil),               // 28: quorate.admin.v1.ReadCount
-	(*GroupStatus)(nil),             // 29: quorate.admin.v1.GroupStatus
-	(*HeldBackBy)(nil),              // 30: quorate.admin.v1.HeldBackBy
-	(*Members)(nil),                 // 31: quorate.admin.v1.Members
-	(*Member)(nil),                  // 32: quorate.admin.v1.Member
-	(*JoinRequest)(nil),             // 33: quorate.admin.v1.JoinRequest
-	(*JoinResponse)(nil),            // 34: quorate.admin.v1.JoinResponse
-	(*JoinByNameRequest)(nil),       // 35: quorate.admin.v1.JoinByNameRequest
-	(*JoinByNameResponse)(nil),      // 36: quorate.admin.v1.JoinByNameResponse
-	(*WaitingNode)(nil),             // 37: quorate.admin.v1.WaitingNode
-	(*NodePlace)(nil),               // 38: quorate.admin.v1.NodePlace
-	(*DrainRequest)(nil),            // 39: quorate.admin.v1.DrainRequest
-	(*DrainResponse)(nil),           // 40: quorate.admin.v1.DrainResponse
-	(*RecordDrainRequest)(nil),      // 41: quorate.admin.v1.RecordDrainRequest
-	(*ReserveNodeIdRequest)(nil),    // 42: quorate.admin.v1.ReserveNodeIdRequest
-	(*ReserveNodeIdResponse)(nil),   // 43: quorate.admin.v1.ReserveNodeIdResponse
-	(*PreferLeadersRequest)(nil),    // 44: quorate.admin.v1.PreferLeadersRequest
-	(*AddLearnerRequest)(nil),       // 45: quorate.admin.v1.AddLearnerRequest
-	(*ChangeMembersRequest)(nil),    // 46: quorate.admin.v1.ChangeMembersRequest
-	(*MembersResponse)(nil),         // 47: quorate.admin.v1.MembersResponse
-	(*RaiseLevelRequest)(nil),       // 48: quorate.admin.v1.RaiseLevelRequest
-	(*RaiseLevelResponse)(nil),      // 49: quorate.admin.v1.RaiseLevelResponse
-	(*ReplicaProgress)(nil),         // 50: quorate.admin.v1.ReplicaProgress
-	(*ScrubStatus)(nil),             // 51: quorate.admin.v1.ScrubStatus
-	(*DamageReport)(nil),            // 52: quorate.admin.v1.DamageReport
-	(*DiskStatus)(nil),              // 53: quorate.admin.v1.DiskStatus
-	(*TransferLeaderRequest)(nil),   // 54: quorate.admin.v1.TransferLeaderRequest
-	(*TransferLeaderResponse)(nil),  // 55: quorate.admin.v1.TransferLeaderResponse
-	(*TriggerSnapshotRequest)(nil),  // 56: quorate.admin.v1.TriggerSnapshotRequest
-	(*TriggerSnapshotResponse)(nil), // 57: quorate.admin.v1.TriggerSnapshotResponse
-	(*MarkDigestRequest)(nil),       // 58: quorate.admin.v1.MarkDigestRequest
-	(*MarkDigestResponse)(nil),      // 59: quorate.admin.v1.MarkDigestResponse
-	(*DigestAtRequest)(nil),         // 60: quorate.admin.v1.DigestAtRequest
-	(*DigestAtResponse)(nil),        // 61: quorate.admin.v1.DigestAtResponse
-	(*LogDigest)(nil),               // 62: quorate.admin.v1.LogDigest
-	(*BatchDigestsRequest)(nil),     // 63: quorate.admin.v1.BatchDigestsRequest
-	(*BatchDigestsResponse)(nil),    // 64: quorate.admin.v1.BatchDigestsResponse
-	(*BatchDigest)(nil),             // 65: quorate.admin.v1.BatchDigest
-	(*PlanSplitsRequest)(nil),       // 66: quorate.admin.v1.PlanSplitsRequest
-	(*PlanSplitsResponse)(nil),      // 67: quorate.admin.v1.PlanSplitsResponse
-	(*PlannedSplit)(nil),            // 68: quorate.admin.v1.PlannedSplit
-	(*SplitGroupRequest)(nil),       // 69: quorate.admin.v1.SplitGroupRequest
-	(*SplitGroupResponse)(nil),      // 70: quorate.admin.v1.SplitGroupResponse
-	(*PlacementMap)(nil),            // 71: quorate.admin.v1.PlacementMap
-	(*PlacedNode)(nil),              // 72: quorate.admin.v1.PlacedNode
-	(*PlacedGroup)(nil),             // 73: quorate.admin.v1.PlacedGroup
-	(*PlacedReplica)(nil),           // 74: quorate.admin.v1.PlacedReplica
-	(*Move)(nil),                    // 75: quorate.admin.v1.Move
-	(*GetPlacementRequest)(nil),     // 76: quorate.admin.v1.GetPlacementRequest
-	(*GetPlacementResponse)(nil),    // 77: quorate.admin.v1.GetPlacementResponse
-	(*NodeLoad)(nil),                // 78: quorate.admin.v1.NodeLoad
-	(*GroupLoad)(nil),               // 79: quorate.admin.v1.GroupLoad
-	(*MoveStatus)(nil),              // 80: quorate.admin.v1.MoveStatus
-	(*ChangePlacementRequest)(nil),  // 81: quorate.admin.v1.ChangePlacementRequest
-	(*MoveReplica)(nil),             // 82: quorate.admin.v1.MoveReplica
-	(*SetDuty)(nil),                 // 83: quorate.admin.v1.SetDuty
-	(*ChangePlacementResponse)(nil), // 84: quorate.admin.v1.ChangePlacementResponse
-	(*quoratev1.LogInfo)(nil),       // 85: quorate.v1.LogInfo
-	(quoratev1.Role)(0),             // 86: quorate.v1.Role
-	(*quoratev1.LeaderHint)(nil),    // 87: quorate.v1.LeaderHint
+	(*TopicShare)(nil),              // 21: quorate.admin.v1.TopicShare
+	(*ConsumerShare)(nil),           // 22: quorate.admin.v1.ConsumerShare
+	(*KafkaGateway)(nil),            // 23: quorate.admin.v1.KafkaGateway
+	(*GroupCursors)(nil),            // 24: quorate.admin.v1.GroupCursors
+	(*LaggingCursor)(nil),           // 25: quorate.admin.v1.LaggingCursor
+	(*Series)(nil),                  // 26: quorate.admin.v1.Series
+	(*LeaderChange)(nil),            // 27: quorate.admin.v1.LeaderChange
+	(*LogActivity)(nil),             // 28: quorate.admin.v1.LogActivity
+	(*OpenPort)(nil),                // 29: quorate.admin.v1.OpenPort
+	(*ForwardStatus)(nil),           // 30: quorate.admin.v1.ForwardStatus
+	(*ReadCount)(nil),               // 31: quorate.admin.v1.ReadCount
+	(*GroupStatus)(nil),             // 32: quorate.admin.v1.GroupStatus
+	(*HeldBackBy)(nil),              // 33: quorate.admin.v1.HeldBackBy
+	(*Members)(nil),                 // 34: quorate.admin.v1.Members
+	(*Member)(nil),                  // 35: quorate.admin.v1.Member
+	(*JoinRequest)(nil),             // 36: quorate.admin.v1.JoinRequest
+	(*JoinResponse)(nil),            // 37: quorate.admin.v1.JoinResponse
+	(*JoinByNameRequest)(nil),       // 38: quorate.admin.v1.JoinByNameRequest
+	(*JoinByNameResponse)(nil),      // 39: quorate.admin.v1.JoinByNameResponse
+	(*WaitingNode)(nil),             // 40: quorate.admin.v1.WaitingNode
+	(*NodePlace)(nil),               // 41: quorate.admin.v1.NodePlace
+	(*DrainRequest)(nil),            // 42: quorate.admin.v1.DrainRequest
+	(*DrainResponse)(nil),           // 43: quorate.admin.v1.DrainResponse
+	(*RecordDrainRequest)(nil),      // 44: quorate.admin.v1.RecordDrainRequest
+	(*ReserveNodeIdRequest)(nil),    // 45: quorate.admin.v1.ReserveNodeIdRequest
+	(*ReserveNodeIdResponse)(nil),   // 46: quorate.admin.v1.ReserveNodeIdResponse
+	(*PreferLeadersRequest)(nil),    // 47: quorate.admin.v1.PreferLeadersRequest
+	(*AddLearnerRequest)(nil),       // 48: quorate.admin.v1.AddLearnerRequest
+	(*ChangeMembersRequest)(nil),    // 49: quorate.admin.v1.ChangeMembersRequest
+	(*MembersResponse)(nil),         // 50: quorate.admin.v1.MembersResponse
+	(*RaiseLevelRequest)(nil),       // 51: quorate.admin.v1.RaiseLevelRequest
+	(*RaiseLevelResponse)(nil),      // 52: quorate.admin.v1.RaiseLevelResponse
+	(*ReplicaProgress)(nil),         // 53: quorate.admin.v1.ReplicaProgress
+	(*ScrubStatus)(nil),             // 54: quorate.admin.v1.ScrubStatus
+	(*DamageReport)(nil),            // 55: quorate.admin.v1.DamageReport
+	(*DiskStatus)(nil),              // 56: quorate.admin.v1.DiskStatus
+	(*TransferLeaderRequest)(nil),   // 57: quorate.admin.v1.TransferLeaderRequest
+	(*TransferLeaderResponse)(nil),  // 58: quorate.admin.v1.TransferLeaderResponse
+	(*TriggerSnapshotRequest)(nil),  // 59: quorate.admin.v1.TriggerSnapshotRequest
+	(*TriggerSnapshotResponse)(nil), // 60: quorate.admin.v1.TriggerSnapshotResponse
+	(*MarkDigestRequest)(nil),       // 61: quorate.admin.v1.MarkDigestRequest
+	(*MarkDigestResponse)(nil),      // 62: quorate.admin.v1.MarkDigestResponse
+	(*DigestAtRequest)(nil),         // 63: quorate.admin.v1.DigestAtRequest
+	(*DigestAtResponse)(nil),        // 64: quorate.admin.v1.DigestAtResponse
+	(*LogDigest)(nil),               // 65: quorate.admin.v1.LogDigest
+	(*BatchDigestsRequest)(nil),     // 66: quorate.admin.v1.BatchDigestsRequest
+	(*BatchDigestsResponse)(nil),    // 67: quorate.admin.v1.BatchDigestsResponse
+	(*BatchDigest)(nil),             // 68: quorate.admin.v1.BatchDigest
+	(*PlanSplitsRequest)(nil),       // 69: quorate.admin.v1.PlanSplitsRequest
+	(*PlanSplitsResponse)(nil),      // 70: quorate.admin.v1.PlanSplitsResponse
+	(*PlannedSplit)(nil),            // 71: quorate.admin.v1.PlannedSplit
+	(*SplitGroupRequest)(nil),       // 72: quorate.admin.v1.SplitGroupRequest
+	(*SplitGroupResponse)(nil),      // 73: quorate.admin.v1.SplitGroupResponse
+	(*PlacementMap)(nil),            // 74: quorate.admin.v1.PlacementMap
+	(*PlacedNode)(nil),              // 75: quorate.admin.v1.PlacedNode
+	(*PlacedGroup)(nil),             // 76: quorate.admin.v1.PlacedGroup
+	(*PlacedReplica)(nil),           // 77: quorate.admin.v1.PlacedReplica
+	(*Move)(nil),                    // 78: quorate.admin.v1.Move
+	(*GetPlacementRequest)(nil),     // 79: quorate.admin.v1.GetPlacementRequest
+	(*GetPlacementResponse)(nil),    // 80: quorate.admin.v1.GetPlacementResponse
+	(*NodeLoad)(nil),                // 81: quorate.admin.v1.NodeLoad
+	(*GroupLoad)(nil),               // 82: quorate.admin.v1.GroupLoad
+	(*MoveStatus)(nil),              // 83: quorate.admin.v1.MoveStatus
+	(*ChangePlacementRequest)(nil),  // 84: quorate.admin.v1.ChangePlacementRequest
+	(*MoveReplica)(nil),             // 85: quorate.admin.v1.MoveReplica
+	(*SetDuty)(nil),                 // 86: quorate.admin.v1.SetDuty
+	(*ChangePlacementResponse)(nil), // 87: quorate.admin.v1.ChangePlacementResponse
+	(*quoratev1.LogInfo)(nil),       // 88: quorate.v1.LogInfo
+	(quoratev1.Role)(0),             // 89: quorate.v1.Role
+	(*quoratev1.LeaderHint)(nil),    // 90: quorate.v1.LeaderHint
 }
 var file_quorate_admin_v1_admin_proto_depIdxs = []int32{
 	3,  // 0: quorate.admin.v1.Principal.rules:type_name -> quorate.admin.v1.Rule
@@ -6655,107 +6930,110 @@ var file_quorate_admin_v1_admin_proto_depIdxs = []int32{
 	5,  // 2: quorate.admin.v1.GetAccessResponse.principals:type_name -> quorate.admin.v1.Principal
 	5,  // 3: quorate.admin.v1.ChangeAccessRequest.set:type_name -> quorate.admin.v1.Principal
 	3,  // 4: quorate.admin.v1.ExplainAccessResponse.rule:type_name -> quorate.admin.v1.Rule
-	29, // 5: quorate.admin.v1.StatusResponse.groups:type_name -> quorate.admin.v1.GroupStatus
-	53, // 6: quorate.admin.v1.StatusResponse.disk:type_name -> quorate.admin.v1.DiskStatus
-	27, // 7: quorate.admin.v1.StatusResponse.forward:type_name -> quorate.admin.v1.ForwardStatus
-	28, // 8: quorate.admin.v1.StatusResponse.reads:type_name -> quorate.admin.v1.ReadCount
-	26, // 9: quorate.admin.v1.StatusResponse.open_ports:type_name -> quorate.admin.v1.OpenPort
+	32, // 5: quorate.admin.v1.StatusResponse.groups:type_name -> quorate.admin.v1.GroupStatus
+	56, // 6: quorate.admin.v1.StatusResponse.disk:type_name -> quorate.admin.v1.DiskStatus
+	30, // 7: quorate.admin.v1.StatusResponse.forward:type_name -> quorate.admin.v1.ForwardStatus
+	31, // 8: quorate.admin.v1.StatusResponse.reads:type_name -> quorate.admin.v1.ReadCount
+	29, // 9: quorate.admin.v1.StatusResponse.open_ports:type_name -> quorate.admin.v1.OpenPort
 	18, // 10: quorate.admin.v1.StatusResponse.alarms:type_name -> quorate.admin.v1.Alarm
 	16, // 11: quorate.admin.v1.StatusResponse.links:type_name -> quorate.admin.v1.LinkStatus
-	71, // 12: quorate.admin.v1.StatusResponse.placement:type_name -> quorate.admin.v1.PlacementMap
-	51, // 13: quorate.admin.v1.StatusResponse.scrub:type_name -> quorate.admin.v1.ScrubStatus
+	74, // 12: quorate.admin.v1.StatusResponse.placement:type_name -> quorate.admin.v1.PlacementMap
+	54, // 13: quorate.admin.v1.StatusResponse.scrub:type_name -> quorate.admin.v1.ScrubStatus
 	0,  // 14: quorate.admin.v1.LinkStatus.role:type_name -> quorate.admin.v1.LinkRole
 	17, // 15: quorate.admin.v1.LinkStatus.runner:type_name -> quorate.admin.v1.RunnerStatus
-	23, // 16: quorate.admin.v1.RecentResponse.series:type_name -> quorate.admin.v1.Series
-	24, // 17: quorate.admin.v1.RecentResponse.leader_changes:type_name -> quorate.admin.v1.LeaderChange
-	25, // 18: quorate.admin.v1.RecentResponse.logs:type_name -> quorate.admin.v1.LogActivity
-	21, // 19: quorate.admin.v1.RecentResponse.cursors:type_name -> quorate.admin.v1.GroupCursors
-	22, // 20: quorate.admin.v1.GroupCursors.lagging:type_name -> quorate.admin.v1.LaggingCursor
-	85, // 21: quorate.admin.v1.LogActivity.log:type_name -> quorate.v1.LogInfo
-	86, // 22: quorate.admin.v1.GroupStatus.role:type_name -> quorate.v1.Role
-	87, // 23: quorate.admin.v1.GroupStatus.leader:type_name -> quorate.v1.LeaderHint
-	50, // 24: quorate.admin.v1.GroupStatus.progress:type_name -> quorate.admin.v1.ReplicaProgress
-	31, // 25: quorate.admin.v1.GroupStatus.members:type_name -> quorate.admin.v1.Members
-	30, // 26: quorate.admin.v1.GroupStatus.held_back_by:type_name -> quorate.admin.v1.HeldBackBy
-	32, // 27: quorate.admin.v1.Members.nodes:type_name -> quorate.admin.v1.Member
-	32, // 28: quorate.admin.v1.JoinResponse.nodes:type_name -> quorate.admin.v1.Member
-	37, // 29: quorate.admin.v1.JoinByNameResponse.waiting:type_name -> quorate.admin.v1.WaitingNode
-	38, // 30: quorate.admin.v1.JoinByNameResponse.place:type_name -> quorate.admin.v1.NodePlace
-	32, // 31: quorate.admin.v1.NodePlace.nodes:type_name -> quorate.admin.v1.Member
-	31, // 32: quorate.admin.v1.MembersResponse.members:type_name -> quorate.admin.v1.Members
-	52, // 33: quorate.admin.v1.ScrubStatus.damage:type_name -> quorate.admin.v1.DamageReport
-	87, // 34: quorate.admin.v1.TransferLeaderResponse.leader:type_name -> quorate.v1.LeaderHint
-	62, // 35: quorate.admin.v1.DigestAtResponse.logs:type_name -> quorate.admin.v1.LogDigest
-	65, // 36: quorate.admin.v1.BatchDigestsResponse.batches:type_name -> quorate.admin.v1.BatchDigest
-	68, // 37: quorate.admin.v1.PlanSplitsResponse.splits:type_name -> quorate.admin.v1.PlannedSplit
-	72, // 38: quorate.admin.v1.PlacementMap.nodes:type_name -> quorate.admin.v1.PlacedNode
-	73, // 39: quorate.admin.v1.PlacementMap.groups:type_name -> quorate.admin.v1.PlacedGroup
-	1,  // 40: quorate.admin.v1.PlacedNode.duty:type_name -> quorate.admin.v1.NodeDuty
-	74, // 41: quorate.admin.v1.PlacedGroup.replicas:type_name -> quorate.admin.v1.PlacedReplica
-	75, // 42: quorate.admin.v1.PlacedGroup.moving:type_name -> quorate.admin.v1.Move
-	2,  // 43: quorate.admin.v1.Move.reason:type_name -> quorate.admin.v1.MoveReason
-	71, // 44: quorate.admin.v1.GetPlacementResponse.map:type_name -> quorate.admin.v1.PlacementMap
-	78, // 45: quorate.admin.v1.GetPlacementResponse.nodes:type_name -> quorate.admin.v1.NodeLoad
-	79, // 46: quorate.admin.v1.GetPlacementResponse.groups:type_name -> quorate.admin.v1.GroupLoad
-	80, // 47: quorate.admin.v1.GetPlacementResponse.moves:type_name -> quorate.admin.v1.MoveStatus
-	75, // 48: quorate.admin.v1.MoveStatus.moving:type_name -> quorate.admin.v1.Move
-	82, // 49: quorate.admin.v1.ChangePlacementRequest.move_replica:type_name -> quorate.admin.v1.MoveReplica
-	83, // 50: quorate.admin.v1.ChangePlacementRequest.duty:type_name -> quorate.admin.v1.SetDuty
-	1,  // 51: quorate.admin.v1.SetDuty.duty:type_name -> quorate.admin.v1.NodeDuty
-	71, // 52: quorate.admin.v1.ChangePlacementResponse.map:type_name -> quorate.admin.v1.PlacementMap
-	14, // 53: quorate.admin.v1.AdminService.Status:input_type -> quorate.admin.v1.StatusRequest
-	19, // 54: quorate.admin.v1.AdminService.Recent:input_type -> quorate.admin.v1.RecentRequest
-	54, // 55: quorate.admin.v1.AdminService.TransferLeader:input_type -> quorate.admin.v1.TransferLeaderRequest
-	39, // 56: quorate.admin.v1.AdminService.Drain:input_type -> quorate.admin.v1.DrainRequest
-	41, // 57: quorate.admin.v1.AdminService.RecordDrain:input_type -> quorate.admin.v1.RecordDrainRequest
-	42, // 58: quorate.admin.v1.AdminService.ReserveNodeId:input_type -> quorate.admin.v1.ReserveNodeIdRequest
-	44, // 59: quorate.admin.v1.AdminService.PreferLeaders:input_type -> quorate.admin.v1.PreferLeadersRequest
-	45, // 60: quorate.admin.v1.AdminService.AddLearner:input_type -> quorate.admin.v1.AddLearnerRequest
-	46, // 61: quorate.admin.v1.AdminService.ChangeMembers:input_type -> quorate.admin.v1.ChangeMembersRequest
-	48, // 62: quorate.admin.v1.AdminService.RaiseLevel:input_type -> quorate.admin.v1.RaiseLevelRequest
-	66, // 63: quorate.admin.v1.AdminService.PlanSplits:input_type -> quorate.admin.v1.PlanSplitsRequest
-	69, // 64: quorate.admin.v1.AdminService.SplitGroup:input_type -> quorate.admin.v1.SplitGroupRequest
-	76, // 65: quorate.admin.v1.AdminService.GetPlacement:input_type -> quorate.admin.v1.GetPlacementRequest
-	81, // 66: quorate.admin.v1.AdminService.ChangePlacement:input_type -> quorate.admin.v1.ChangePlacementRequest
-	56, // 67: quorate.admin.v1.AdminService.TriggerSnapshot:input_type -> quorate.admin.v1.TriggerSnapshotRequest
-	58, // 68: quorate.admin.v1.AdminService.MarkDigest:input_type -> quorate.admin.v1.MarkDigestRequest
-	60, // 69: quorate.admin.v1.AdminService.DigestAt:input_type -> quorate.admin.v1.DigestAtRequest
-	6,  // 70: quorate.admin.v1.AdminService.GetAccess:input_type -> quorate.admin.v1.GetAccessRequest
-	8,  // 71: quorate.admin.v1.AdminService.ChangeAccess:input_type -> quorate.admin.v1.ChangeAccessRequest
-	10, // 72: quorate.admin.v1.AdminService.ExplainAccess:input_type -> quorate.admin.v1.ExplainAccessRequest
-	12, // 73: quorate.admin.v1.AdminService.WhoAmI:input_type -> quorate.admin.v1.WhoAmIRequest
-	33, // 74: quorate.admin.v1.AdminService.Join:input_type -> quorate.admin.v1.JoinRequest
-	63, // 75: quorate.admin.v1.AdminService.BatchDigests:input_type -> quorate.admin.v1.BatchDigestsRequest
-	35, // 76: quorate.admin.v1.JoinService.JoinByName:input_type -> quorate.admin.v1.JoinByNameRequest
-	15, // 77: quorate.admin.v1.AdminService.Status:output_type -> quorate.admin.v1.StatusResponse
-	20, // 78: quorate.admin.v1.AdminService.Recent:output_type -> quorate.admin.v1.RecentResponse
-	55, // 79: quorate.admin.v1.AdminService.TransferLeader:output_type -> quorate.admin.v1.TransferLeaderResponse
-	40, // 80: quorate.admin.v1.AdminService.Drain:output_type -> quorate.admin.v1.DrainResponse
-	47, // 81: quorate.admin.v1.AdminService.RecordDrain:output_type -> quorate.admin.v1.MembersResponse
-	43, // 82: quorate.admin.v1.AdminService.ReserveNodeId:output_type -> quorate.admin.v1.ReserveNodeIdResponse
-	47, // 83: quorate.admin.v1.AdminService.PreferLeaders:output_type -> quorate.admin.v1.MembersResponse
-	47, // 84: quorate.admin.v1.AdminService.AddLearner:output_type -> quorate.admin.v1.MembersResponse
-	47, // 85: quorate.admin.v1.AdminService.ChangeMembers:output_type -> quorate.admin.v1.MembersResponse
-	49, // 86: quorate.admin.v1.AdminService.RaiseLevel:output_type -> quorate.admin.v1.RaiseLevelResponse
-	67, // 87: quorate.admin.v1.AdminService.PlanSplits:output_type -> quorate.admin.v1.PlanSplitsResponse
-	70, // 88: quorate.admin.v1.AdminService.SplitGroup:output_type -> quorate.admin.v1.SplitGroupResponse
-	77, // 89: quorate.admin.v1.AdminService.GetPlacement:output_type -> quorate.admin.v1.GetPlacementResponse
-	84, // 90: quorate.admin.v1.AdminService.ChangePlacement:output_type -> quorate.admin.v1.ChangePlacementResponse
-	57, // 91: quorate.admin.v1.AdminService.TriggerSnapshot:output_type -> quorate.admin.v1.TriggerSnapshotResponse
-	59, // 92: quorate.admin.v1.AdminService.MarkDigest:output_type -> quorate.admin.v1.MarkDigestResponse
-	61, // 93: quorate.admin.v1.AdminService.DigestAt:output_type -> quorate.admin.v1.DigestAtResponse
-	7,  // 94: quorate.admin.v1.AdminService.GetAccess:output_type -> quorate.admin.v1.GetAccessResponse
-	9,  // 95: quorate.admin.v1.AdminService.ChangeAccess:output_type -> quorate.admin.v1.ChangeAccessResponse
-	11, // 96: quorate.admin.v1.AdminService.ExplainAccess:output_type -> quorate.admin.v1.ExplainAccessResponse
-	13, // 97: quorate.admin.v1.AdminService.WhoAmI:output_type -> quorate.admin.v1.WhoAmIResponse
-	34, // 98: quorate.admin.v1.AdminService.Join:output_type -> quorate.admin.v1.JoinResponse
-	64, // 99: quorate.admin.v1.AdminService.BatchDigests:output_type -> quorate.admin.v1.BatchDigestsResponse
-	36, // 100: quorate.admin.v1.JoinService.JoinByName:output_type -> quorate.admin.v1.JoinByNameResponse
-	77, // [77:101] is the sub-list for method output_type
-	53, // [53:77] is the sub-list for method input_type
-	53, // [53:53] is the sub-list for extension type_name
-	53, // [53:53] is the sub-list for extension extendee
-	0,  // [0:53] is the sub-list for field type_name
+	26, // 16: quorate.admin.v1.RecentResponse.series:type_name -> quorate.admin.v1.Series
+	27, // 17: quorate.admin.v1.RecentResponse.leader_changes:type_name -> quorate.admin.v1.LeaderChange
+	28, // 18: quorate.admin.v1.RecentResponse.logs:type_name -> quorate.admin.v1.LogActivity
+	24, // 19: quorate.admin.v1.RecentResponse.cursors:type_name -> quorate.admin.v1.GroupCursors
+	21, // 20: quorate.admin.v1.RecentResponse.topics:type_name -> quorate.admin.v1.TopicShare
+	23, // 21: quorate.admin.v1.RecentResponse.kafka_gateways:type_name -> quorate.admin.v1.KafkaGateway
+	22, // 22: quorate.admin.v1.TopicShare.consumers:type_name -> quorate.admin.v1.ConsumerShare
+	25, // 23: quorate.admin.v1.GroupCursors.lagging:type_name -> quorate.admin.v1.LaggingCursor
+	88, // 24: quorate.admin.v1.LogActivity.log:type_name -> quorate.v1.LogInfo
+	89, // 25: quorate.admin.v1.GroupStatus.role:type_name -> quorate.v1.Role
+	90, // 26: quorate.admin.v1.GroupStatus.leader:type_name -> quorate.v1.LeaderHint
+	53, // 27: quorate.admin.v1.GroupStatus.progress:type_name -> quorate.admin.v1.ReplicaProgress
+	34, // 28: quorate.admin.v1.GroupStatus.members:type_name -> quorate.admin.v1.Members
+	33, // 29: quorate.admin.v1.GroupStatus.held_back_by:type_name -> quorate.admin.v1.HeldBackBy
+	35, // 30: quorate.admin.v1.Members.nodes:type_name -> quorate.admin.v1.Member
+	35, // 31: quorate.admin.v1.JoinResponse.nodes:type_name -> quorate.admin.v1.Member
+	40, // 32: quorate.admin.v1.JoinByNameResponse.waiting:type_name -> quorate.admin.v1.WaitingNode
+	41, // 33: quorate.admin.v1.JoinByNameResponse.place:type_name -> quorate.admin.v1.NodePlace
+	35, // 34: quorate.admin.v1.NodePlace.nodes:type_name -> quorate.admin.v1.Member
+	34, // 35: quorate.admin.v1.MembersResponse.members:type_name -> quorate.admin.v1.Members
+	55, // 36: quorate.admin.v1.ScrubStatus.damage:type_name -> quorate.admin.v1.DamageReport
+	90, // 37: quorate.admin.v1.TransferLeaderResponse.leader:type_name -> quorate.v1.LeaderHint
+	65, // 38: quorate.admin.v1.DigestAtResponse.logs:type_name -> quorate.admin.v1.LogDigest
+	68, // 39: quorate.admin.v1.BatchDigestsResponse.batches:type_name -> quorate.admin.v1.BatchDigest
+	71, // 40: quorate.admin.v1.PlanSplitsResponse.splits:type_name -> quorate.admin.v1.PlannedSplit
+	75, // 41: quorate.admin.v1.PlacementMap.nodes:type_name -> quorate.admin.v1.PlacedNode
+	76, // 42: quorate.admin.v1.PlacementMap.groups:type_name -> quorate.admin.v1.PlacedGroup
+	1,  // 43: quorate.admin.v1.PlacedNode.duty:type_name -> quorate.admin.v1.NodeDuty
+	77, // 44: quorate.admin.v1.PlacedGroup.replicas:type_name -> quorate.admin.v1.PlacedReplica
+	78, // 45: quorate.admin.v1.PlacedGroup.moving:type_name -> quorate.admin.v1.Move
+	2,  // 46: quorate.admin.v1.Move.reason:type_name -> quorate.admin.v1.MoveReason
+	74, // 47: quorate.admin.v1.GetPlacementResponse.map:type_name -> quorate.admin.v1.PlacementMap
+	81, // 48: quorate.admin.v1.GetPlacementResponse.nodes:type_name -> quorate.admin.v1.NodeLoad
+	82, // 49: quorate.admin.v1.GetPlacementResponse.groups:type_name -> quorate.admin.v1.GroupLoad
+	83, // 50: quorate.admin.v1.GetPlacementResponse.moves:type_name -> quorate.admin.v1.MoveStatus
+	78, // 51: quorate.admin.v1.MoveStatus.moving:type_name -> quorate.admin.v1.Move
+	85, // 52: quorate.admin.v1.ChangePlacementRequest.move_replica:type_name -> quorate.admin.v1.MoveReplica
+	86, // 53: quorate.admin.v1.ChangePlacementRequest.duty:type_name -> quorate.admin.v1.SetDuty
+	1,  // 54: quorate.admin.v1.SetDuty.duty:type_name -> quorate.admin.v1.NodeDuty
+	74, // 55: quorate.admin.v1.ChangePlacementResponse.map:type_name -> quorate.admin.v1.PlacementMap
+	14, // 56: quorate.admin.v1.AdminService.Status:input_type -> quorate.admin.v1.StatusRequest
+	19, // 57: quorate.admin.v1.AdminService.Recent:input_type -> quorate.admin.v1.RecentRequest
+	57, // 58: quorate.admin.v1.AdminService.TransferLeader:input_type -> quorate.admin.v1.TransferLeaderRequest
+	42, // 59: quorate.admin.v1.AdminService.Drain:input_type -> quorate.admin.v1.DrainRequest
+	44, // 60: quorate.admin.v1.AdminService.RecordDrain:input_type -> quorate.admin.v1.RecordDrainRequest
+	45, // 61: quorate.admin.v1.AdminService.ReserveNodeId:input_type -> quorate.admin.v1.ReserveNodeIdRequest
+	47, // 62: quorate.admin.v1.AdminService.PreferLeaders:input_type -> quorate.admin.v1.PreferLeadersRequest
+	48, // 63: quorate.admin.v1.AdminService.AddLearner:input_type -> quorate.admin.v1.AddLearnerRequest
+	49, // 64: quorate.admin.v1.AdminService.ChangeMembers:input_type -> quorate.admin.v1.ChangeMembersRequest
+	51, // 65: quorate.admin.v1.AdminService.RaiseLevel:input_type -> quorate.admin.v1.RaiseLevelRequest
+	69, // 66: quorate.admin.v1.AdminService.PlanSplits:input_type -> quorate.admin.v1.PlanSplitsRequest
+	72, // 67: quorate.admin.v1.AdminService.SplitGroup:input_type -> quorate.admin.v1.SplitGroupRequest
+	79, // 68: quorate.admin.v1.AdminService.GetPlacement:input_type -> quorate.admin.v1.GetPlacementRequest
+	84, // 69: quorate.admin.v1.AdminService.ChangePlacement:input_type -> quorate.admin.v1.ChangePlacementRequest
+	59, // 70: quorate.admin.v1.AdminService.TriggerSnapshot:input_type -> quorate.admin.v1.TriggerSnapshotRequest
+	61, // 71: quorate.admin.v1.AdminService.MarkDigest:input_type -> quorate.admin.v1.MarkDigestRequest
+	63, // 72: quorate.admin.v1.AdminService.DigestAt:input_type -> quorate.admin.v1.DigestAtRequest
+	6,  // 73: quorate.admin.v1.AdminService.GetAccess:input_type -> quorate.admin.v1.GetAccessRequest
+	8,  // 74: quorate.admin.v1.AdminService.ChangeAccess:input_type -> quorate.admin.v1.ChangeAccessRequest
+	10, // 75: quorate.admin.v1.AdminService.ExplainAccess:input_type -> quorate.admin.v1.ExplainAccessRequest
+	12, // 76: quorate.admin.v1.AdminService.WhoAmI:input_type -> quorate.admin.v1.WhoAmIRequest
+	36, // 77: quorate.admin.v1.AdminService.Join:input_type -> quorate.admin.v1.JoinRequest
+	66, // 78: quorate.admin.v1.AdminService.BatchDigests:input_type -> quorate.admin.v1.BatchDigestsRequest
+	38, // 79: quorate.admin.v1.JoinService.JoinByName:input_type -> quorate.admin.v1.JoinByNameRequest
+	15, // 80: quorate.admin.v1.AdminService.Status:output_type -> quorate.admin.v1.StatusResponse
+	20, // 81: quorate.admin.v1.AdminService.Recent:output_type -> quorate.admin.v1.RecentResponse
+	58, // 82: quorate.admin.v1.AdminService.TransferLeader:output_type -> quorate.admin.v1.TransferLeaderResponse
+	43, // 83: quorate.admin.v1.AdminService.Drain:output_type -> quorate.admin.v1.DrainResponse
+	50, // 84: quorate.admin.v1.AdminService.RecordDrain:output_type -> quorate.admin.v1.MembersResponse
+	46, // 85: quorate.admin.v1.AdminService.ReserveNodeId:output_type -> quorate.admin.v1.ReserveNodeIdResponse
+	50, // 86: quorate.admin.v1.AdminService.PreferLeaders:output_type -> quorate.admin.v1.MembersResponse
+	50, // 87: quorate.admin.v1.AdminService.AddLearner:output_type -> quorate.admin.v1.MembersResponse
+	50, // 88: quorate.admin.v1.AdminService.ChangeMembers:output_type -> quorate.admin.v1.MembersResponse
+	52, // 89: quorate.admin.v1.AdminService.RaiseLevel:output_type -> quorate.admin.v1.RaiseLevelResponse
+	70, // 90: quorate.admin.v1.AdminService.PlanSplits:output_type -> quorate.admin.v1.PlanSplitsResponse
+	73, // 91: quorate.admin.v1.AdminService.SplitGroup:output_type -> quorate.admin.v1.SplitGroupResponse
+	80, // 92: quorate.admin.v1.AdminService.GetPlacement:output_type -> quorate.admin.v1.GetPlacementResponse
+	87, // 93: quorate.admin.v1.AdminService.ChangePlacement:output_type -> quorate.admin.v1.ChangePlacementResponse
+	60, // 94: quorate.admin.v1.AdminService.TriggerSnapshot:output_type -> quorate.admin.v1.TriggerSnapshotResponse
+	62, // 95: quorate.admin.v1.AdminService.MarkDigest:output_type -> quorate.admin.v1.MarkDigestResponse
+	64, // 96: quorate.admin.v1.AdminService.DigestAt:output_type -> quorate.admin.v1.DigestAtResponse
+	7,  // 97: quorate.admin.v1.AdminService.GetAccess:output_type -> quorate.admin.v1.GetAccessResponse
+	9,  // 98: quorate.admin.v1.AdminService.ChangeAccess:output_type -> quorate.admin.v1.ChangeAccessResponse
+	11, // 99: quorate.admin.v1.AdminService.ExplainAccess:output_type -> quorate.admin.v1.ExplainAccessResponse
+	13, // 100: quorate.admin.v1.AdminService.WhoAmI:output_type -> quorate.admin.v1.WhoAmIResponse
+	37, // 101: quorate.admin.v1.AdminService.Join:output_type -> quorate.admin.v1.JoinResponse
+	67, // 102: quorate.admin.v1.AdminService.BatchDigests:output_type -> quorate.admin.v1.BatchDigestsResponse
+	39, // 103: quorate.admin.v1.JoinService.JoinByName:output_type -> quorate.admin.v1.JoinByNameResponse
+	80, // [80:104] is the sub-list for method output_type
+	56, // [56:80] is the sub-list for method input_type
+	56, // [56:56] is the sub-list for extension type_name
+	56, // [56:56] is the sub-list for extension extendee
+	0,  // [0:56] is the sub-list for field type_name
 }
 
 func init() { file_quorate_admin_v1_admin_proto_init() }
@@ -6769,19 +7047,20 @@ func file_quorate_admin_v1_admin_proto_init() {
 	file_quorate_admin_v1_admin_proto_msgTypes[13].OneofWrappers = []any{}
 	file_quorate_admin_v1_admin_proto_msgTypes[14].OneofWrappers = []any{}
 	file_quorate_admin_v1_admin_proto_msgTypes[15].OneofWrappers = []any{}
-	file_quorate_admin_v1_admin_proto_msgTypes[19].OneofWrappers = []any{}
-	file_quorate_admin_v1_admin_proto_msgTypes[21].OneofWrappers = []any{}
-	file_quorate_admin_v1_admin_proto_msgTypes[26].OneofWrappers = []any{}
-	file_quorate_admin_v1_admin_proto_msgTypes[33].OneofWrappers = []any{
+	file_quorate_admin_v1_admin_proto_msgTypes[18].OneofWrappers = []any{}
+	file_quorate_admin_v1_admin_proto_msgTypes[22].OneofWrappers = []any{}
+	file_quorate_admin_v1_admin_proto_msgTypes[24].OneofWrappers = []any{}
+	file_quorate_admin_v1_admin_proto_msgTypes[29].OneofWrappers = []any{}
+	file_quorate_admin_v1_admin_proto_msgTypes[36].OneofWrappers = []any{
 		(*JoinByNameResponse_Waiting)(nil),
 		(*JoinByNameResponse_Place)(nil),
 	}
-	file_quorate_admin_v1_admin_proto_msgTypes[38].OneofWrappers = []any{}
-	file_quorate_admin_v1_admin_proto_msgTypes[43].OneofWrappers = []any{}
-	file_quorate_admin_v1_admin_proto_msgTypes[48].OneofWrappers = []any{}
-	file_quorate_admin_v1_admin_proto_msgTypes[49].OneofWrappers = []any{}
-	file_quorate_admin_v1_admin_proto_msgTypes[75].OneofWrappers = []any{}
-	file_quorate_admin_v1_admin_proto_msgTypes[78].OneofWrappers = []any{
+	file_quorate_admin_v1_admin_proto_msgTypes[41].OneofWrappers = []any{}
+	file_quorate_admin_v1_admin_proto_msgTypes[46].OneofWrappers = []any{}
+	file_quorate_admin_v1_admin_proto_msgTypes[51].OneofWrappers = []any{}
+	file_quorate_admin_v1_admin_proto_msgTypes[52].OneofWrappers = []any{}
+	file_quorate_admin_v1_admin_proto_msgTypes[78].OneofWrappers = []any{}
+	file_quorate_admin_v1_admin_proto_msgTypes[81].OneofWrappers = []any{
 		(*ChangePlacementRequest_Replicas)(nil),
 		(*ChangePlacementRequest_Paused)(nil),
 		(*ChangePlacementRequest_MoveReplica)(nil),
@@ -6796,7 +7075,7 @@ func file_quorate_admin_v1_admin_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_quorate_admin_v1_admin_proto_rawDesc), len(file_quorate_admin_v1_admin_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   82,
+			NumMessages:   85,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

@@ -122,6 +122,7 @@ impl Admin {
             leader_changes: monitor.leader_changes().into_iter().map(leader_change).collect(),
             logs: activity,
             cursors,
+            ..RecentResponse::default()
         })
     }
 

@@ -70,7 +70,8 @@ pub struct CursorName(Arc<str>);
 checked_name!(CursorName, check_cursor_name);
 
 /// Whether a cursor belongs to workers, and not to an archiver or a writer.
-pub(crate) fn is_consumer(cursor: &str) -> bool {
+#[must_use]
+pub fn is_consumer(cursor: &str) -> bool {
     !cursor.starts_with(crate::archive::CURSOR_PREFIX) && !cursor.starts_with(PROGRESS_PREFIX)
 }
 
