@@ -23,14 +23,19 @@ use quorate_kit::{
 
 use crate::{
     args::{Cli, Command},
-    commands::dev::cleaner,
+    commands::{dev::cleaner, lock::guard},
 };
 
 /// Parses the command line, runs the command, and returns the exit code.
 pub fn run(args: impl IntoIterator<Item = OsString>) -> Exit {
     let args: Vec<OsString> = args.into_iter().collect();
-    if args.first().is_some_and(|name| name == cleaner::NAME) {
-        let Err(failure) = cleaner::run(&args[1..]) else { return Exit::Ok };
+    let as_subprocess = match args.first().and_then(|name| name.to_str()) {
+        Some(cleaner::NAME) => Some(cleaner::run(&args[1..])),
+        Some(guard::NAME) => Some(guard::run(&args[1..])),
+        _ => None,
+    };
+    if let Some(ended) = as_subprocess {
+        let Err(failure) = ended else { return Exit::Ok };
         Output::new(Format::Table, Color::Never).fail(&failure);
         return failure.exit;
     }

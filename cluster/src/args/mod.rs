@@ -12,6 +12,7 @@ mod dev;
 mod gateway;
 mod group;
 mod leaders;
+mod lock;
 mod log;
 mod member;
 mod operate;
@@ -40,6 +41,7 @@ pub use self::{
     gateway::GatewayArgs,
     group::{GroupArgs, GroupCommand, MoveArgs, SplitArgs},
     leaders::{LeadersArgs, LeadersCommand, PreferArgs, ShowLeadersArgs},
+    lock::LockArgs,
     log::{
         LogArgs, LogCommand, RetentionArgs, SetRetentionArgs, SetTableLimitsArgs, Switch,
         TableLimit, TableLimitsArgs,
@@ -73,6 +75,8 @@ Exit codes:
   4    verify found replicas that differ, or an archive is damaged
   5    append --outbox has staged records that are not delivered yet
   6    get found no row for a key
+  75   lock was not free within --wait
+  76   lock was lost, and its command was stopped
   130  interrupted
 
 With --output json, a command that fails writes one line to stderr, {\"error\": {...}}, with kind, \
@@ -121,6 +125,8 @@ pub enum Command {
     Redrive(RedriveArgs),
     /// Show and change the cursors of a log
     Cursor(CursorArgs),
+    /// Run a command while holding a lock, or as the elected leader
+    Lock(LockArgs),
     /// Lock out earlier writers of a log
     Fence(FenceArgs),
     /// Show the state of every node and replica

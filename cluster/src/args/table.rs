@@ -19,7 +19,7 @@ const PUT_HELP: &str = "\
 Examples:
   quorate put users ada '{\"mail\":\"ada@example.org\"}'
   quorate put users ada '{\"mail\":\"ada@example.net\"}' --if-offset 41
-  quorate put locks nightly host-7 --if-absent --header reason=backup
+  quorate put owners printer ada --if-absent --header reason=repair
   quorate put photos ada < ada.jpg
 
 The log must be a table (quorate log create --table). The offset of a row is its version: put prints \
@@ -30,7 +30,7 @@ permission read in addition to append. To write many rows, use quorate append.";
 const DELETE_KEY_HELP: &str = "\
 Examples:
   quorate delete-key users ada
-  quorate delete-key locks nightly --if-offset 41
+  quorate delete-key owners printer --if-offset 41
 
 It appends a record that removes the key's row, and succeeds even if there is none. The key's \
 earlier records stay in the log until they are trimmed. Conditions work as for quorate put.";

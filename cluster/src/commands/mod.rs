@@ -10,6 +10,7 @@ pub mod fence;
 mod gateway;
 pub mod group;
 pub mod leaders;
+pub mod lock;
 mod logs;
 pub mod member;
 mod nodes;
@@ -106,6 +107,7 @@ fn online(
         command,
         Command::Append(_)
             | Command::Consume(_)
+            | Command::Lock(_)
             | Command::Redrive(_)
             | Command::Gateway(_)
             | Command::Restore(_)
@@ -154,6 +156,7 @@ async fn route(command: Command, global: &Global, output: Output) -> Result<Exit
         Command::Consume(args) => consume::run(&args, global, output).await?,
         Command::Redrive(args) => redrive::run(&args, global, output).await?,
         Command::Cursor(args) => cursors::run(&args.command, global, output).await?,
+        Command::Lock(args) => lock::run(&args, global, output).await?,
         Command::Fence(args) => fence::run(&args, global, output).await?,
         Command::Gateway(args) => gateway::run(&args, global, output).await?,
         Command::Archive(args) => return quorate_archiver::run(&args, global, output).await,

@@ -10,7 +10,7 @@ use std::{
 use crate::cluster::{Cluster, Guard};
 
 /// A terminal: the user's end and the program's end.
-fn terminal() -> (File, OwnedFd) {
+pub fn terminal() -> (File, OwnedFd) {
     let (mut person, mut program) = (0, 0);
     let size = libc::winsize { ws_row: 24, ws_col: 120, ws_xpixel: 0, ws_ypixel: 0 };
     let (null, no_termios) = (std::ptr::null_mut(), std::ptr::null_mut());

@@ -115,7 +115,7 @@ async fn bad_requests_are_refused_without_effect() {
         plain.scan().open().await.err(),
         table.put(vec![b'k'; 4097], "v").await.err(),
         table.write().if_absent("k").commit().await.err(),
-        table.get_many(Vec::<String>::new(), &newest).await.err(),
+        table.get_many(vec!["k"; 1001], &newest).await.err(),
         client.append("t", ["no key"]).await.err(),
     ];
     for (n, error) in refusals.into_iter().enumerate() {

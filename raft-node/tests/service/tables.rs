@@ -135,10 +135,9 @@ async fn requests_past_a_limit_are_refused_by_name() {
     assert_eq!(limit(refused(logs.append(many).await, ErrorKind::Invalid)), "key_conditions");
     let long = put([("k".repeat(4097), vec![])], vec![]);
     assert_eq!(limit(refused(logs.append(long).await, ErrorKind::Invalid)), "table_key_bytes");
-    for count in [0, 1001] {
-        let keys = get((0..count).map(|n| n.to_string()));
-        assert_eq!(limit(refused(logs.get_keys(keys).await, ErrorKind::Invalid)), "keys");
-    }
+    let keys = |count: u32| get((0..count).map(|n| n.to_string()));
+    assert_eq!(limit(refused(logs.get_keys(keys(1001)).await, ErrorKind::Invalid)), "keys");
+    logs.get_keys(keys(0)).await.expect("an empty list is allowed");
     // The longest key, of bytes that are escaped in a message, must fit into the trailer.
     let longest = "\u{1}".repeat(4096);
     let mismatch = logs.append(put(one(), vec![condition(longest.clone())])).await;

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `row`, `etag` | one key: `/v1/logs/NAME/row`, and its conditions |
 //! | `rows` | many keys, and scans |
+//! | `snapshot` | a scan of any size from one state, as events |
 //! | `changes` | all rows and then each change, as events |
 //!
 //! Keys are in the query and not in the path. A segment can't be empty, clients resolve `.` and `..` however
@@ -13,6 +14,7 @@ pub mod changes;
 mod etag;
 pub mod row;
 pub mod rows;
+mod snapshot;
 
 use quorate_client::{Bookmark, Client, Consistency, Error, table::Table};
 

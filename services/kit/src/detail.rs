@@ -13,7 +13,7 @@ use crate::{
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct Detail {
     /// The node's error kind (`LOG_NOT_FOUND`), or the command's own: `USAGE`, `FAILED`, `DIFFERS`,
-    /// `STAGED`, `KEY_NOT_FOUND`, `INTERRUPTED`.
+    /// `STAGED`, `KEY_NOT_FOUND`, `LOCK_BUSY`, `LOCK_LOST`, `INTERRUPTED`.
     kind: &'static str,
     /// What the request has done: `NONE`, `APPLIED` or `UNKNOWN`.
     effect: &'static str,
@@ -97,9 +97,11 @@ impl Detail {
             Exit::Differs => ("DIFFERS", "NONE"),
             Exit::Staged => ("STAGED", "UNKNOWN"),
             Exit::KeyNotFound => ("KEY_NOT_FOUND", "NONE"),
+            Exit::LockBusy => ("LOCK_BUSY", "NONE"),
+            Exit::LockLost => ("LOCK_LOST", "UNKNOWN"),
             Exit::Interrupted => ("INTERRUPTED", "UNKNOWN"),
         };
-        Self { kind, effect, retryable: false, added: Box::default() }
+        Self { kind, effect, retryable: exit == Exit::LockBusy, added: Box::default() }
     }
 
     /// As `from`, but a key that is not UTF-8 is in `key_base64` instead of `key_hex`, as in the gateway's

@@ -22,6 +22,10 @@ pub enum Exit {
     Staged = 5,
     /// `quorate get` has its answer, in which a key has no row. Scripts must not take a failure for that.
     KeyNotFound = 6,
+    /// `quorate lock` has given up waiting. The code is high, because low ones are its command's.
+    LockBusy = 75,
+    /// `quorate lock` has lost its lock, and stopped its command.
+    LockLost = 76,
     /// Ctrl-C or SIGTERM (128 + SIGINT, as in shells).
     Interrupted = 130,
 }
@@ -74,6 +78,16 @@ impl Failure {
     /// A table has no row for a key.
     pub fn key_not_found(what: impl Into<String>) -> Self {
         Self::new(what, Exit::KeyNotFound)
+    }
+
+    /// Another process holds a lock.
+    pub fn lock_busy(what: impl Into<String>) -> Self {
+        Self::new(what, Exit::LockBusy)
+    }
+
+    /// A command was stopped, because its lock was lost.
+    pub fn lock_lost(what: impl Into<String>) -> Self {
+        Self::new(what, Exit::LockLost)
     }
 
     /// Ctrl-C or SIGTERM. There is no message: the user knows.

@@ -29,12 +29,12 @@ const INHERITED: [&str; 2] = ["QUORATE_NODE_BIN", "QUORATE_BIN_DIR"];
 const EXIT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The exit codes that shells use.
-const NOT_EXECUTABLE: i32 = 126;
-const NOT_FOUND: i32 = 127;
-const SIGNALLED: i32 = 128;
+pub const NOT_EXECUTABLE: i32 = 126;
+pub const NOT_FOUND: i32 = 127;
+pub const SIGNALLED: i32 = 128;
 
 /// Builds the command, with an environment that leads only to this cluster.
-pub fn prepare(words: &[OsString], summary: &Summary, run_id: Uuid) -> Command {
+pub(super) fn prepare(words: &[OsString], summary: &Summary, run_id: Uuid) -> Command {
     let mut command = Command::new(&words[0]);
     command.args(&words[1..]);
     for (name, _) in env::vars_os() {
@@ -52,7 +52,7 @@ pub fn prepare(words: &[OsString], summary: &Summary, run_id: Uuid) -> Command {
 }
 
 /// Runs the command, and returns its exit code. The cluster stays up while the command handles a signal.
-pub async fn run(
+pub(super) async fn run(
     command: Command,
     servers: &Servers<'_>,
     signals: &mut Signals,

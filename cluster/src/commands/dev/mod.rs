@@ -12,12 +12,12 @@
 //! | [`cleaner`] | the process that cleans up, even after `kill -9` |
 
 mod addresses;
-mod application;
+pub(super) mod application;
 pub mod cleaner;
 mod folder;
 mod readiness;
 mod servers;
-mod signals;
+pub(super) mod signals;
 mod summary;
 
 use std::time::Duration;

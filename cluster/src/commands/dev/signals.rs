@@ -43,7 +43,7 @@ impl Signals {
 }
 
 /// Some sandboxes don't report the ignored signals. There, none counts as ignored.
-fn is_ignored(signal: Signal) -> io::Result<bool> {
+pub fn is_ignored(signal: Signal) -> io::Result<bool> {
     let status = fs::read_to_string("/proc/self/status")?;
     let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:")).unwrap_or("0");
     let mask = u128::from_str_radix(mask.trim(), 16).map_err(io::Error::other)?;

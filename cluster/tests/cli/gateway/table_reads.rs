@@ -35,9 +35,8 @@ fn a_lookup_has_the_order_of_its_keys() {
     let found = look_up(json!(["b", "missing", { "key_base64": "/w==" }, "a"])).with(200);
     assert_eq!(keys(&found), ["b", "/w==", "a"]);
     assert_eq!(found["rows"][0], gateway.get(&format!("{TABLE}/records?from=2")).with(200)[0]);
-    for count in [0, 1001] {
-        look_up((0..count).map(|key: u32| key.to_string()).collect()).with(400);
-    }
+    assert_eq!(look_up(json!([])).with(200)["rows"], json!([]));
+    look_up((0..1001).map(|key: u32| key.to_string()).collect()).with(400);
 }
 
 #[test]
@@ -118,6 +117,21 @@ fn changes_follow_the_rows_and_resume_after_any_event() {
     gateway.send("PUT", TABLE, &[], br#"{"table": {}}"#).with(201);
     for id in [in_scan, synced] {
         assert_eq!(follow(Some(&id)).status, 412, "{id}");
+    }
+}
+
+#[test]
+fn a_state_follows_a_write_and_never_splits_it() {
+    let (_cluster, gateway) = with_table();
+    let follow = |id: Option<&str>| gateway.tail(&format!("{TABLE}/changes"), id);
+    let mut events = follow(None);
+    expect(&mut events, &["reset", "synced"]);
+    let write = json!([{ "key": "a", "value": "v" }, { "key": "b", "value": "v" }]);
+    gateway.post("t%2Fu", "application/json", write.to_string()).with(200);
+    let within = expect(&mut events, &["+a"]);
+    for mut events in [events, follow(Some(&within))] {
+        let names: Vec<_> = events.in_time().take(2).map(|event| event.name).collect();
+        assert_eq!(names, ["", "state"]);
     }
 }
 

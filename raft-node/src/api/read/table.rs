@@ -76,7 +76,10 @@ pub(in crate::api) async fn get(
     deadline: Deadline,
 ) -> Result<GetKeysResponse, ApiError> {
     let (name, group) = context.locate(&request.log)?;
-    limits::check_keys(request.keys.iter().map(AsRef::as_ref))?;
+    // Programs compute their lists of keys, so an empty one is no mistake.
+    if !request.keys.is_empty() {
+        limits::check_keys(request.keys.iter().map(AsRef::as_ref))?;
+    }
     let (consistency, incarnation) = (request.consistency.clone(), request.incarnation);
     let query = LogQuery { group, name, consistency, incarnation };
     let (view, log) = view_of_table(context, query, deadline).await?;

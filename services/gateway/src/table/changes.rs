@@ -3,6 +3,9 @@
 //! The stream is a scan between the events `reset` and `synced`, and then a tail. If the tail's next records
 //! were trimmed, another scan follows. Finding the differences is left to the caller, because the gateway
 //! would have to remember every key for every stream.
+//!
+//! A `state` follows the last row of a write, and never comes between two rows of one. So a caller
+//! that applies rows at each `state` shows only whole writes.
 
 use std::{convert::Infallible, fmt, str::FromStr, time::Duration};
 
@@ -12,10 +15,13 @@ use axum::{
 };
 use futures::{StreamExt as _, stream};
 use quorate_client::{
-    Bookmark, Client, Consistency, Error, ErrorKind, TailEvent, Tailer,
+    Bookmark, Client, Consistency, Error, ErrorKind, ReadHeader, TailEvent, Tailer,
     table::{KeyFilter, Row, Scanner, Table},
 };
-use quorate_kit::output::{json_text, units};
+use quorate_kit::{
+    output::{json_text, units},
+    views,
+};
 use serde_json::json;
 
 use crate::{
@@ -73,7 +79,8 @@ enum Phase {
     Scanning(Box<Scanner>),
     /// Open a tail from here.
     Tail(Bookmark),
-    Tailing(Box<Tailer>),
+    /// The tail, and the offset at which it was opened.
+    Tailing(Box<Tailer>, u64),
 }
 
 fn state_interval(text: &str) -> Result<Duration, String> {
@@ -135,22 +142,35 @@ impl Wanted {
             }
             Phase::Scanning(mut scanner) => Ok(match scanner.next_rows().await? {
                 Some(rows) => (row_events(&rows, None), Phase::Scanning(scanner)),
-                None => (synced(scanner.bookmark()), Phase::Tail(scanner.bookmark())),
+                None => {
+                    let at = scanner.bookmark();
+                    (synced(at, self.lowest_level(at).await?), Phase::Tail(at))
+                }
             }),
             Phase::Tail(from) => match self.tail(from).await {
-                Ok(tailer) => Ok((String::new(), Phase::Tailing(Box::new(tailer)))),
+                Ok(tailer) => {
+                    Ok((String::new(), Phase::Tailing(Box::new(tailer), from.next_offset)))
+                }
                 Err(error) => scan_again(error, from),
             },
-            Phase::Tailing(mut tailer) => {
+            Phase::Tailing(mut tailer, start) => {
                 let text = match tailer.next().await {
                     Ok(TailEvent::Rows(rows)) => {
-                        row_events(&rows, Some(tailer.header().incarnation))
+                        let next_offset = tailer.bookmark().next_offset;
+                        let header = ReadHeader { next_offset, ..tailer.header().clone() };
+                        row_events(&rows, Some(header.incarnation)) + &tail::state(&tailer, header)
+                    }
+                    // The caller may have resumed within a write, whose other rows come next.
+                    Ok(TailEvent::Header(header))
+                        if tailer.next_offset() == Some(start) && header.next_offset > start =>
+                    {
+                        String::new()
                     }
                     Ok(TailEvent::Header(header)) => tail::state(&tailer, header),
                     Ok(_) => String::new(),
                     Err(error) => return scan_again(error, tailer.bookmark()),
                 };
-                Ok((text, Phase::Tailing(tailer)))
+                Ok((text, Phase::Tailing(tailer, start)))
             }
         }
     }
@@ -161,6 +181,13 @@ impl Wanted {
             self.table.scan().prefix(self.prefix.clone()).consistency(consistency).open()
         };
         super::read(consistency, at_least, open).await
+    }
+
+    /// The lowest level that the operator allows, which also binds the caller's cache.
+    async fn lowest_level(&self, at: Bookmark) -> Result<Option<String>, Error> {
+        let eventual = Consistency::eventual().bookmark(at);
+        let (_, header) = self.client.describe_log(self.table.name(), &eventual).await?;
+        Ok(header.given.as_ref().map(views::log::level))
     }
 
     async fn tail(&self, from: Bookmark) -> Result<Tailer, Error> {
@@ -183,8 +210,11 @@ fn row_events(rows: &[Row], incarnation: Option<u64>) -> String {
     rows.iter().map(one).collect()
 }
 
-fn synced(at: Bookmark) -> String {
-    let data = json!({ "next_offset": at.next_offset, "bookmark": at.to_string() });
+pub(super) fn synced(at: Bookmark, lowest_level: Option<String>) -> String {
+    let mut data = json!({ "next_offset": at.next_offset, "bookmark": at.to_string() });
+    if let Some(level) = lowest_level {
+        data["lowest_level"] = level.into();
+    }
     event("synced", Some(at.into()), &json_text(&data, false))
 }
 

@@ -113,8 +113,10 @@ impl FromStr for Page {
 ///
 /// # Errors
 /// The request is malformed, or the cluster refuses it.
-async fn scan(Input { client, call, .. }: Input<'_>) -> Result<Response, Problem> {
-    let limit = call.query("limit", positive)?.unwrap_or(DEFAULT_LIMIT);
+async fn scan(Input { client, call, headers, .. }: Input<'_>) -> Result<Response, Problem> {
+    let is_snapshot = super::snapshot::is_wanted(headers);
+    let default_limit = if is_snapshot { u64::MAX } else { DEFAULT_LIMIT };
+    let limit = call.query("limit", positive)?.unwrap_or(default_limit);
     let (prefix, to_key) = (call.bytes("prefix")?.unwrap_or_default(), call.bytes("to_key")?);
     let (mut from_key, mut bookmark) =
         (call.bytes("from_key")?.unwrap_or_default(), call.bookmark()?);
@@ -136,6 +138,9 @@ async fn scan(Input { client, call, .. }: Input<'_>) -> Result<Response, Problem
         to_key.clone().into_iter().fold(scan, Scan::to_key).open()
     };
     let mut scanner = super::read(consistency, bookmark, open).await?;
+    if is_snapshot {
+        return Ok(super::snapshot::answer(scanner, limit, json::row));
+    }
     let (mut rows, mut bytes, mut next_page) = (Vec::new(), 0, None);
     while let Some(row) = scanner.next().await? {
         if rows.len() as u64 == limit || bytes >= MAX_BYTES {

@@ -1,0 +1,126 @@
+//! The guard is the command's parent. It knows when the lease ends, and stops the command before
+//! that, even if `quorate lock` was killed or suspended. If the guard dies, `quorate lock` does it.
+//!
+//! The guard is this program under another name, because the container image has no shell. The two
+//! exchange lines of JSON over a socket. This file is the side of `quorate lock`, and `process` is
+//! the guard's.
+
+mod process;
+
+use std::{
+    ffi::OsString,
+    io,
+    os::{fd::AsRawFd as _, unix::net},
+    time::Duration,
+};
+
+use quorate_kit::output::json_text;
+use rustix::{
+    io::{FdFlags, fcntl_setfd},
+    process::{Pid, Signal},
+};
+use serde::{Deserialize, Serialize, de::DeserializeOwned};
+use tokio::{
+    io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader, Lines},
+    net::UnixStream,
+    process::{Child, Command},
+};
+
+pub use self::process::run;
+use super::{descendants, lease::Lease};
+
+/// The `argv[0]` that makes this program the guard.
+pub const NAME: &str = "quorate-lock-guard";
+
+/// SIGKILL is repeated at this interval, because a process may have started another one meanwhile.
+const KILL_INTERVAL: Duration = Duration::from_millis(10);
+
+#[derive(Deserialize, Serialize)]
+pub(super) enum Order {
+    Extend(Lease),
+    /// Pass this signal on to the command.
+    Signal(i32),
+    /// The lock is lost.
+    Stop,
+}
+
+/// The guard's only message. It follows the exit of the command's last process.
+#[derive(Deserialize, Serialize)]
+pub(super) enum Ending {
+    /// The exit code, as a shell would report it.
+    Exited(i32),
+    NotStarted {
+        code: i32,
+        why: String,
+    },
+    /// The guard has stopped the command, because the lock was lost or about to be.
+    Stopped,
+}
+
+/// One end of the socket.
+struct Channel(Lines<BufReader<UnixStream>>);
+
+impl Channel {
+    fn new(socket: net::UnixStream) -> io::Result<Self> {
+        socket.set_nonblocking(true)?;
+        Ok(Self(BufReader::new(UnixStream::from_std(socket)?).lines()))
+    }
+
+    async fn send(&mut self, message: &impl Serialize) {
+        let line = json_text(message, false) + "\n";
+        // This fails only if the other process has exited, which each side finds out by waiting.
+        let _ = self.0.get_mut().write_all(line.as_bytes()).await;
+    }
+
+    /// Returns `None` if the other process has exited. Cancel safe.
+    async fn receive<T: DeserializeOwned>(&mut self) -> Option<T> {
+        serde_json::from_str(&self.0.next_line().await.ok()??).ok()
+    }
+}
+
+/// The running guard.
+pub(super) struct Guard {
+    process: Child,
+    channel: Channel,
+    /// The children that this process has inherited through a shell's `exec`.
+    unrelated: Vec<Pid>,
+}
+
+impl Guard {
+    /// Starts the guard, which starts the command.
+    pub fn start(lock: &str, token: u64, lease: Lease, words: &[OsString]) -> io::Result<Self> {
+        descendants::adopt_orphans()?;
+        let unrelated = descendants::list(&[])?;
+        let (ours, theirs) = net::UnixStream::pair()?;
+        let channel = Channel::new(ours)?;
+        // The standard streams belong to the command, so the guard inherits another descriptor.
+        fcntl_setfd(&theirs, FdFlags::empty())?;
+        // This path still works if an upgrade has replaced the program during the wait.
+        let mut command = Command::new("/proc/self/exe");
+        command.arg0(NAME).arg(theirs.as_raw_fd().to_string()).arg(json_text(&lease, false));
+        command.env("QUORATE_LOCK_NAME", lock).env("QUORATE_LOCK_TOKEN", token.to_string());
+        Ok(Self { process: command.args(words).spawn()?, channel, unrelated })
+    }
+
+    pub async fn send(&mut self, order: &Order) {
+        self.channel.send(order).await;
+    }
+
+    /// Waits until no process of the command is left. Cancel safe.
+    pub async fn ended(&mut self) -> io::Result<Ending> {
+        let status = self.process.wait().await?;
+        if let Some(ending) = self.channel.receive().await {
+            return Ok(ending);
+        }
+        loop {
+            let orphans = descendants::list(&self.unrelated)?;
+            if orphans.is_empty() {
+                return Err(io::Error::other(format!(
+                    "{NAME} ended with {status}, so the command was killed"
+                )));
+            }
+            descendants::signal(&orphans, Signal::KILL)?;
+            tokio::time::sleep(KILL_INTERVAL).await;
+        }
+    }
+}

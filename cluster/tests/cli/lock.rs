@@ -1,0 +1,204 @@
+//! `quorate lock`: one command at a time, rising tokens, exit codes, signals and lost leases.
+
+use std::{fs, io::Write as _, os::unix::process::CommandExt as _, process::Stdio};
+
+use rustix::process::{Pid, Signal, kill_process};
+
+use crate::{
+    cluster::{Cluster, Guard, text},
+    terminal::terminal,
+};
+
+/// Runs until the file `began` is deleted.
+const HOLD: &str = "echo $PPID >began; while [ -e began ]; do sleep .05; done";
+
+/// The same, but it ignores SIGTERM, and has an orphan in another session. Both lock `busy`.
+const STUBBORN: &str = "trap '' TERM; exec 9>busy; flock 9; \
+    (env -i setsid sh -c 'while [ -e busy ]; do sleep .05; done' &); \
+    echo $PPID >began; while [ -e began ]; do sleep .05; done";
+
+/// Starts a script in the cluster's folder, and waits until it has written to `began`.
+fn holder(cluster: &Cluster, lease: &str, script: &str) -> Guard {
+    fs::write(cluster.path("began"), "").unwrap();
+    let words = ["lock", "job", "--lease", lease, "--worker", "ada", "--", "sh", "-c", script];
+    let mut command = cluster.command(&words);
+    command.current_dir(cluster.path("")).stderr(Stdio::inherit());
+    let holder = Guard(command.spawn().unwrap());
+    cluster.wait("the command", |c| !read(c, "began").is_empty());
+    holder
+}
+
+fn read(cluster: &Cluster, file: &str) -> String {
+    fs::read_to_string(cluster.path(file)).unwrap_or_default()
+}
+
+fn signal(holder: &Guard, signal: Signal) {
+    kill_process(Pid::from_child(&holder.0), signal).unwrap();
+}
+
+fn exit_code(cluster: &Cluster, holder: &mut Guard) -> Option<i32> {
+    cluster.wait("the holder's exit", |_| holder.0.try_wait().unwrap().is_some());
+    holder.0.wait().unwrap().code()
+}
+
+/// Takes the lock, and fails if a process of [`STUBBORN`] is alive at that moment.
+#[track_caller]
+fn take_over(cluster: &Cluster) {
+    let busy = cluster.path("busy");
+    let busy = busy.to_str().unwrap();
+    cluster.ok(&["lock", "job", "--wait", "60s", "--", "flock", "--nonblock", busy, "true"]);
+}
+
+fn token(cluster: &Cluster) -> u64 {
+    let words = ["lock", "job", "--wait", "0", "--", "printenv", "QUORATE_LOCK_TOKEN"];
+    cluster.ok(&words).trim().parse().unwrap()
+}
+
+#[test]
+fn commands_take_turns_with_rising_tokens() {
+    let cluster = Cluster::of(1);
+    let script = "mkdir inside && echo $QUORATE_LOCK_TOKEN >>tokens && sleep .1 && rmdir inside";
+    let mut command = cluster.command(&["lock", "job", "--", "sh", "-c", script]);
+    command.current_dir(cluster.path(""));
+    let contenders: Vec<_> = (0..5).map(|_| Guard(command.spawn().unwrap())).collect();
+    for mut contender in contenders {
+        assert_eq!(exit_code(&cluster, &mut contender), Some(0));
+    }
+    let tokens: Vec<u64> = read(&cluster, "tokens").lines().map(|t| t.parse().unwrap()).collect();
+    assert!(tokens.len() == 5 && tokens.is_sorted_by(|a, b| a < b), "{tokens:?}");
+}
+
+#[test]
+fn tokens_rise_through_restores_and_deletions() {
+    let cluster = Cluster::of(1);
+    let archive = cluster.path("archive");
+    let archive = archive.to_str().unwrap();
+    let mut tokens = vec![token(&cluster)];
+    cluster.ok(&["archive", "run", "--to", archive, "--once"]);
+    tokens.push(token(&cluster));
+    // This cluster has never heard of the lock.
+    tokens.push(token(&Cluster::another(1)));
+    for is_last in [false, true] {
+        let restored = Cluster::another(2);
+        restored.ok(&["restore", "--from", archive, "--yes"]);
+        tokens.extend([token(&restored), token(&restored)]);
+        if is_last {
+            restored.ok(&["log", "delete", "_locks/job", "--yes"]);
+            tokens.push(token(&restored));
+        }
+    }
+    assert!(tokens.is_sorted_by(|a, b| a < b), "{tokens:?}");
+}
+
+#[test]
+fn the_command_has_the_streams_and_sets_the_exit_code() {
+    let cluster = Cluster::of(1);
+    let echoed = cluster.quorate_with(&["lock", "job", "--", "cat"], b"input");
+    assert_eq!([text(&echoed.stdout), text(&echoed.stderr)], ["input", ""]);
+    for (command, code) in [
+        (&["sh", "-c", "exit 42"][..], 42),
+        (&["sh", "-c", "kill -9 $$"], 137),
+        (&["/no/such/program"], 127),
+        (&["/dev/null"], 126),
+    ] {
+        cluster.fails(&[&["lock", "job", "--wait", "0", "--"], command].concat(), code);
+    }
+    cluster.fails(&["lock", "job"], 2);
+    cluster.fails(&["lock", "job", "--lease", "5ms", "--", "true"], 2);
+}
+
+#[test]
+fn signals_reach_the_command_which_keeps_the_lock() {
+    let cluster = Cluster::of(1);
+    let traps = "for s in INT TERM QUIT USR1; do trap \"echo $s >>got\" $s; done";
+    let mut holder = holder(&cluster, "1m", &format!("{traps}; {HOLD}; exit 9"));
+    for (count, sent) in (1..).zip([Signal::INT, Signal::TERM, Signal::QUIT, Signal::USR1]) {
+        signal(&holder, sent);
+        cluster.wait("the signal", |c| read(c, "got").lines().count() == count);
+    }
+    assert_eq!(read(&cluster, "got"), "INT\nTERM\nQUIT\nUSR1\n");
+    let busy = cluster.fails(&["lock", "job", "--wait", "0", "--output", "json", "--", "true"], 75);
+    assert!(busy.contains("LOCK_BUSY") && busy.contains("ada"), "{busy}");
+    fs::remove_file(cluster.path("began")).unwrap();
+    assert_eq!(exit_code(&cluster, &mut holder), Some(9));
+}
+
+#[test]
+fn the_command_reads_the_terminal_and_gets_ctrl_c_once() {
+    let cluster = Cluster::of(1);
+    let (mut person, program) = terminal();
+    let script = format!("read l; trap 'echo $l >>got' INT; trap 'rm began' USR1; {HOLD}; true");
+    let mut command = cluster.command(&["lock", "job", "--", "sh", "-c", &script]);
+    command.current_dir(cluster.path("")).stdin(program.try_clone().unwrap());
+    // SAFETY: both are system calls, which are allowed between fork and exec.
+    unsafe {
+        command.pre_exec(move || {
+            rustix::process::setsid()?;
+            Ok(rustix::process::ioctl_tiocsctty(&program)?)
+        });
+    }
+    let mut holder = Guard(command.spawn().unwrap());
+    person.write_all(b"typed\n").unwrap();
+    cluster.wait("the command", |c| !read(c, "began").is_empty());
+    person.write_all(b"\x03").unwrap();
+    cluster.wait("the signal", |c| !read(c, "got").is_empty());
+    signal(&holder, Signal::USR1);
+    assert_eq!(exit_code(&cluster, &mut holder), Some(0));
+    assert_eq!(read(&cluster, "got"), "typed\n");
+}
+
+#[test]
+fn a_holder_keeps_its_lock_for_longer_than_the_lease() {
+    let cluster = Cluster::of(1);
+    let mut holder = holder(&cluster, "8s", STUBBORN);
+    cluster.fails(&["lock", "job", "--wait", "9s", "--", "true"], 75);
+    fs::remove_file(cluster.path("began")).unwrap();
+    take_over(&cluster);
+    assert_eq!(exit_code(&cluster, &mut holder), Some(0));
+}
+
+#[test]
+fn no_process_outlives_the_lock_of_a_killed_holder() {
+    let cluster = Cluster::of(1);
+    let holder = holder(&cluster, "6s", STUBBORN);
+    signal(&holder, Signal::KILL);
+    take_over(&cluster);
+}
+
+#[test]
+fn no_process_outlives_the_lock_of_a_suspended_holder() {
+    let cluster = Cluster::of(1);
+    let mut holder = holder(&cluster, "10s", STUBBORN);
+    signal(&holder, Signal::STOP);
+    take_over(&cluster);
+    signal(&holder, Signal::CONT);
+    assert_eq!(exit_code(&cluster, &mut holder), Some(76));
+}
+
+#[test]
+fn no_process_outlives_a_killed_guard() {
+    let cluster = Cluster::of(1);
+    let mut holder = holder(&cluster, "30s", STUBBORN);
+    let guard = Pid::from_raw(read(&cluster, "began").trim().parse().unwrap()).unwrap();
+    kill_process(guard, Signal::KILL).unwrap();
+    take_over(&cluster);
+    assert_eq!(exit_code(&cluster, &mut holder), Some(3));
+}
+
+/// A restore and a failover drop claims in the same way.
+#[test]
+fn the_next_holder_waits_for_one_whose_claim_was_dropped() {
+    let cluster = Cluster::of(1);
+    let mut holder = holder(&cluster, "6s", STUBBORN);
+    cluster.ok(&["cursor", "move", "_locks/job", "lock", "--to", "oldest"]);
+    take_over(&cluster);
+    assert_eq!(exit_code(&cluster, &mut holder), Some(76));
+}
+
+#[test]
+fn the_command_is_stopped_when_the_cluster_is_silent() {
+    let cluster = Cluster::of(1);
+    let mut holder = holder(&cluster, "6s", HOLD);
+    cluster.pause_node(1);
+    assert_eq!(exit_code(&cluster, &mut holder), Some(76));
+}
