@@ -13,6 +13,7 @@ pub mod groups;
 mod placement;
 pub mod refusals;
 pub mod route;
+pub mod topics;
 mod unary;
 pub mod zones;
 
