@@ -97,6 +97,7 @@
 //! | `reader`, `tailer` | reading to the end; following |
 //! | `cursors`, `consumer` | offsets that the cluster stores; working on records |
 //! | [`table`] | the latest record of each key |
+//! | [`topic`] | streams with several partitions |
 //! | [`copy`] | cuts of a group, and copies of logs |
 //! | [`merged`] | one key-value view of logs that are written at several sites |
 //! | `session` | positions that a user has seen, and their text form |
@@ -144,6 +145,7 @@ mod session;
 mod stored;
 pub mod table;
 mod tailer;
+pub mod topic;
 mod transport;
 mod waiting;
 

@@ -1,7 +1,7 @@
 //! Kafka's error codes for the cluster's refusals.
 
 use kafka_protocol::{ResponseError, protocol::StrBytes};
-use quorate_client::{Effect, Error, ErrorKind};
+use quorate_client::{Effect, Error, ErrorKind, topic::TopicError};
 
 /// Kafka's older message formats give a string a 16-bit length, and messages quote what clients sent.
 const MAX_MESSAGE_BYTES: usize = 2048;
@@ -59,5 +59,24 @@ impl From<Error> for Refusal {
             _ => Kafka::UnknownServerError,
         };
         Self::new(code, error.message())
+    }
+}
+
+impl From<TopicError> for Refusal {
+    fn from(error: TopicError) -> Self {
+        let code = match error {
+            TopicError::Cluster(error) => return error.into(),
+            TopicError::Unknown(_) => ResponseError::UnknownTopicOrPartition,
+            // Clients retry after this code, so they continue once the partition is restored.
+            TopicError::Lost { .. } => ResponseError::KafkaStorageError,
+            TopicError::NotReady(_) => ResponseError::NotLeaderOrFollower,
+            TopicError::Exists(_) => ResponseError::TopicAlreadyExists,
+            TopicError::InvalidName(_) => ResponseError::InvalidTopicException,
+            TopicError::InvalidCount(_) => ResponseError::InvalidPartitions,
+            TopicError::InvalidSetting(_) => ResponseError::InvalidConfig,
+            TopicError::Blocked(_) => ResponseError::PolicyViolation,
+            _ => ResponseError::UnknownServerError,
+        };
+        Self::new(code, error.to_string())
     }
 }

@@ -99,7 +99,11 @@ async fn find(call: &Call, topic: &str, wanted: &Wanted) -> Answer<(Partition, i
         return Err(Error::OffsetMetadataTooLarge);
     }
     let (topics, index) = (&call.gateway.topics, wanted.partition_index);
-    let partition = topics.partition(call, topic, index).await.map_err(partitions::error)?;
+    let partition = match topics.partition(call, topic, index).await {
+        // A lost partition must not make the consumer give up its coordinator.
+        Err(lost) if lost.error == Error::KafkaStorageError => Err(Error::UnknownTopicOrPartition),
+        found => found.map_err(partitions::error),
+    }?;
     let count = topics.count(call, topic).await.map_err(partitions::error)?;
     Ok((partition, count.max(index.saturating_add(1))))
 }

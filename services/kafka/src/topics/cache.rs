@@ -4,15 +4,14 @@ use std::{collections::HashMap, mem, sync::Arc, time::Duration};
 
 use kafka_protocol::ResponseError;
 use parking_lot::Mutex;
+use quorate_client::topic::{
+    Topic, TopicError, check_index, check_name, log_name,
+    settings::{MAX_MESSAGE_BYTES, TIMESTAMP_TYPE},
+};
 use tokio::{sync::OnceCell, time::Instant};
 use uuid::Uuid;
 
-use super::{
-    each::before,
-    logs,
-    settings::{MAX_MESSAGE_BYTES, TIMESTAMP_TYPE},
-    topic::{Topic, check_index, check_name, log_name, partition_of},
-};
+use super::{each::before, find, topics_of};
 use crate::{call::Call, refusal::Refusal};
 
 /// Settings that were changed through another gateway take effect here within this time.
@@ -53,7 +52,7 @@ impl Summary {
             max_message_bytes: usize::try_from(settings.number(MAX_MESSAGE_BYTES)).unwrap_or(0),
             log_append_time: settings.value(TIMESTAMP_TYPE) == "LogAppendTime",
         };
-        Self { id: topic.id, partitions: topic.partitions, first }
+        Self { id: topic.id, partitions: topic.partitions.cast_signed(), first }
     }
 }
 
@@ -77,7 +76,7 @@ struct State {
     /// From the last lookup that the cluster answered.
     known: Option<Summary>,
     /// By the incarnation of the first log, and the index.
-    logs: HashMap<(u64, i32), Arc<OnceCell<Log>>>,
+    logs: HashMap<(u64, u32), Arc<OnceCell<Log>>>,
 }
 
 /// One topic, as one caller sees it.
@@ -178,16 +177,13 @@ impl Topics {
         index: i32,
     ) -> Result<Partition, Refusal> {
         let view = self.view(call, topic)?;
-        let client = &call.caller.client;
         let Summary { id, partitions, first } = match view.recent() {
             Some(recent) if index < recent.partitions => recent,
             // Boxed, so that a lookup that is answered from the cache is a small future.
-            _ => Box::pin(view.refresh_or_recall(index, logs::find(client, topic))).await?,
+            _ => Box::pin(view.refresh_or_recall(index, find(call, topic))).await?,
         };
-        check_index(topic, partitions, index)?;
-        if index == 0 {
-            return Ok(first);
-        }
+        let index = check_index(topic, partitions.cast_unsigned(), index.into())?;
+        let Some(id) = id.filter(|_| index > 0) else { return Ok(first) };
         let cell = view.state.lock().logs.get(&(first.incarnation, index)).cloned();
         let cell = cell.unwrap_or_else(|| {
             self.0.lock().size += 1;
@@ -221,7 +217,7 @@ impl Topics {
 
     /// The number of partitions as it is now, or during an outage as it was last known.
     pub(super) async fn current_count(&self, call: &Call, topic: &str) -> Result<i32, Refusal> {
-        let find = logs::find(&call.caller.client, topic);
+        let find = find(call, topic);
         Ok(self.view(call, topic)?.refresh_or_recall(0, find).await?.partitions)
     }
 
@@ -238,23 +234,29 @@ impl Topics {
     }
 }
 
-async fn find_log(call: &Call, topic: &str, id: Option<Uuid>, index: i32) -> Result<Log, Refusal> {
-    let (client, name) = (&call.caller.client, log_name(topic, index));
-    let log = match logs::describe(client, &name).await? {
-        Some(log) if id.is_some() && partition_of(topic, &log) == id => log,
+async fn find_log(call: &Call, topic: &str, id: Uuid, index: u32) -> Result<Log, Refusal> {
+    let topics = topics_of(call);
+    let name = log_name(topic, index);
+    let error = match topics.later_partition(topic, id, index).await {
+        Ok(log) => return Ok((name.into(), log.incarnation, log.table.is_some())),
+        Err(error) if error.is_outage() => return Err(error.into()),
+        Err(error) => error,
+    };
+    let refusal = match error {
+        TopicError::Unknown(_) => return Err(error.into()),
+        TopicError::Lost { .. } | TopicError::Blocked(_) => {
+            Refusal::new(ResponseError::KafkaStorageError, error.to_string())
+        }
         _ => {
-            logs::repair(client, topic, id, index).await.map_err(|refusal| match refusal.error {
-                ResponseError::UnknownTopicOrPartition | ResponseError::RequestTimedOut => refusal,
-                // Somebody else may still create the log, so the client has to retry.
-                _ => {
-                    let message = format!("the log {name:?} is not ready: {}", refusal.message);
-                    call.gateway.report(&message);
-                    Refusal::new(ResponseError::NotLeaderOrFollower, message)
-                }
-            })?
+            // A caller that may not see the log is refused. One that only can't create it has to
+            // retry, because somebody else still may.
+            topics.lookup(&name).await?;
+            let message = format!("the log {name:?} is not ready: {error}");
+            Refusal::new(ResponseError::NotLeaderOrFollower, message)
         }
     };
-    Ok((name.into(), log.incarnation, log.table.is_some()))
+    call.gateway.report(&refusal.message);
+    Err(refusal)
 }
 
 #[cfg(test)]

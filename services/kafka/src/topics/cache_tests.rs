@@ -1,14 +1,15 @@
 use std::cell::Cell;
 
 use futures::future::join_all;
+use quorate_client::topic::Settings;
 use tokio::time::{advance, sleep};
 
 use super::*;
-use crate::topics::{settings::Settings, topic::unknown};
+use crate::topics::unknown;
 
 const ROUND_TRIP: Duration = Duration::from_millis(10);
 
-async fn topic_with(partitions: i32) -> Result<Topic, Refusal> {
+async fn topic_with(partitions: u32) -> Result<Topic, Refusal> {
     sleep(ROUND_TRIP).await;
     Ok(Topic::new("t", partitions, Settings::default()))
 }

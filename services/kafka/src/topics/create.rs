@@ -11,16 +11,12 @@ use kafka_protocol::{
         create_topics_response::{CreatableTopicConfigs, CreatableTopicResult},
     },
 };
-use uuid::Uuid;
+use quorate_client::topic::{Settings, Topic, TopicError, check_count, check_name};
 
 use super::{
-    cache::is_outage,
-    describe,
+    changed, describe,
     each::{each_once, error_of, malformed},
-    logs,
-    permission::{self, Action},
-    settings::{self, Settings},
-    topic::{MAX_PARTITIONS, Topic, check_name},
+    topics_of,
 };
 use crate::{call::Call, refusal::Refusal};
 
@@ -31,8 +27,9 @@ pub(crate) async fn create_topics(
     let validate_only = request.validate_only;
     let create = |asked| async move {
         let topic = plan(asked)?;
-        create(call, &topic, validate_only).await?;
-        Ok((topic.partitions, topic.settings))
+        let topics = topics_of(call).dry_run(validate_only);
+        changed(call, topic.name(), topics.create(&topic).await)?;
+        Ok((topic.partitions.cast_signed(), topic.settings))
     };
     let results = each_once(&request.topics, |asked| &asked.name, create).await;
     let topics = request.topics.iter().zip(results).map(|(asked, result)| {
@@ -53,14 +50,6 @@ pub(crate) async fn create_topics(
             .with_configs(Some(configs.collect()))
     });
     CreateTopicsResponse::default().with_topics(topics.collect())
-}
-
-fn check_count(count: i32) -> Result<(), Refusal> {
-    if (1..=MAX_PARTITIONS).contains(&count) {
-        return Ok(());
-    }
-    let message = format!("a topic has 1 to {MAX_PARTITIONS} partitions, not {count}");
-    Err(Refusal::new(ResponseError::InvalidPartitions, message))
 }
 
 /// The topic that was asked for. The brokers of an assignment are ignored: every gateway serves every partition.
@@ -87,66 +76,14 @@ fn plan(asked: &CreatableTopic) -> Result<Topic, Refusal> {
             ));
         }
     };
-    check_count(partitions)?;
+    let partitions = check_count(partitions.into())?;
     let mut given = Settings::default();
     for config in &asked.configs {
-        let null = || settings::invalid(format!("{:.100} needs a value", config.name.as_str()));
+        let null =
+            || TopicError::InvalidSetting(format!("{:.100} needs a value", config.name.as_str()));
         given.set(&config.name, config.value.as_ref().ok_or_else(null)?)?;
     }
-    given.check()?;
     Ok(Topic::new(&asked.name, partitions, given))
-}
-
-async fn create(call: &Call, topic: &Topic, validate_only: bool) -> Result<(), Refusal> {
-    let (client, name) = (&call.caller.client, topic.name());
-    loop {
-        if let Some(log) = logs::peek(client, name).await? {
-            make_way(call, Topic::of(log)?, validate_only).await?;
-        }
-        match logs::check_free(client, name, 1..topic.partitions).await {
-            // The log may be a partition of the topic, which a concurrent request has created.
-            Err(_) if logs::peek(client, name).await?.is_some() => {}
-            free => break free?,
-        }
-    }
-    permission::check(&call.caller, Action::Create, name, topic.partitions - 1).await?;
-    if validate_only {
-        return permission::check(&call.caller, Action::Create, name, 0).await;
-    }
-    let created = loop {
-        let found = Topic::of(logs::create(client, topic, name, &topic.attributes()).await?)?;
-        if found.id == topic.id {
-            break found;
-        }
-        make_way(call, found, false).await?;
-    };
-    call.gateway.topics.forget(name);
-    let created = &created;
-    let create =
-        |index| async move { logs::create_partition(client, created, index).await.map(drop) };
-    logs::for_partitions(1..topic.partitions, create).await
-}
-
-/// Finishes the deletion or the creation of a topic that has the name. Succeeds if the name is free afterwards.
-async fn make_way(call: &Call, found: Topic, validate_only: bool) -> Result<(), Refusal> {
-    let (client, name) = (&call.caller.client, found.name());
-    let finished = if validate_only || found.is_copy() {
-        Ok(())
-    } else if found.deleting {
-        match logs::remove(client, &found).await {
-            Ok(()) => return Ok(()),
-            failed => failed,
-        }
-    } else {
-        logs::complete(client, &found).await
-    };
-    let state = match finished {
-        Err(refusal) if is_outage(&refusal) => return Err(refusal),
-        _ if found.deleting => "is marked for deletion; delete it again to finish that".to_owned(),
-        Ok(()) => "already exists".to_owned(),
-        Err(refusal) => format!("already exists, but may lack partitions: {}", refusal.message),
-    };
-    Err(Refusal::new(ResponseError::TopicAlreadyExists, format!("the topic {name:?} {state}")))
 }
 
 pub(crate) async fn create_partitions(
@@ -168,46 +105,30 @@ async fn grow(
     asked: &CreatePartitionsTopic,
     validate_only: bool,
 ) -> Result<(), Refusal> {
-    let (client, name, count) = (&call.caller.client, asked.name.as_str(), asked.count);
-    loop {
-        let topic = logs::find(client, name).await?;
-        check_count(count)?;
-        if count <= topic.partitions {
-            if count == topic.partitions && !validate_only && !topic.is_copy() {
-                logs::complete(client, &topic).await?;
-            }
-            let message = format!(
-                "{name:?} already has {} partitions, and can only get more",
-                topic.partitions
-            );
-            return Err(Refusal::new(ResponseError::InvalidPartitions, message));
-        }
-        let new = topic.partitions..count;
-        // Some clients send an empty list instead of null.
-        let assigned = asked.assignments.as_ref().map_or(0, Vec::len);
-        if assigned != 0 && assigned != new.len() {
-            let message =
-                format!("{} partitions are added, but {assigned} are assigned", new.len());
+    let name = asked.name.as_str();
+    let count = check_count(asked.count.into())?;
+    // Some clients send an empty list instead of null.
+    let assigned = asked.assignments.as_ref().map_or(0, Vec::len);
+    if assigned != 0 {
+        let added = topics_of(call).dry_run(true).grow(name, count).await?.created as usize;
+        if added != 0 && added != assigned {
+            let message = format!("{added} partitions are added, but {assigned} are assigned");
             return Err(Refusal::new(ResponseError::InvalidReplicaAssignment, message));
         }
-        permission::check(&call.caller, Action::Configure, name, 0).await?;
-        permission::check(&call.caller, Action::Create, name, count - 1).await?;
-        if let Err(refusal) = logs::check_free(client, name, new).await {
-            // The log may be a partition that a concurrent request has added.
-            if logs::find(client, name).await?.partitions != topic.partitions {
-                continue;
-            }
-            return Err(refusal);
-        }
-        if validate_only {
-            return Ok(());
-        }
-        let id = topic.id.or_else(|| Some(Uuid::new_v4()));
-        if let Some(grown) = logs::store(client, &Topic { id, partitions: count, ..topic }).await? {
-            call.gateway.topics.forget(name);
-            return logs::complete(client, &grown).await;
-        }
     }
+    let topics = topics_of(call).dry_run(validate_only);
+    let remark = match topics.grow(name, count).await {
+        Ok(grown) if grown.from == count && grown.created == 0 => {
+            "and can only get more".to_owned()
+        }
+        Ok(grown) if grown.from == count => {
+            format!("but lacked {} of them, which this request created empty", grown.created)
+        }
+        Err(lost @ TopicError::Lost { .. }) => format!("but {lost}"),
+        grown => return changed(call, name, grown).map(drop),
+    };
+    let message = format!("{name:?} already has {count} partitions, {remark}");
+    Err(Refusal::new(ResponseError::InvalidPartitions, message))
 }
 
 #[cfg(test)]
@@ -221,8 +142,8 @@ mod tests {
         use ResponseError::*;
         let cases: [(i32, i16, &[i32], _); 11] = [
             (-1, -1, &[], Ok(1)),
-            (MAX_PARTITIONS, 99, &[], Ok(MAX_PARTITIONS)),
-            (MAX_PARTITIONS + 1, 1, &[], Err(InvalidPartitions)),
+            (10_000, 99, &[], Ok(10_000)),
+            (10_001, 1, &[], Err(InvalidPartitions)),
             (0, 1, &[], Err(InvalidPartitions)),
             (-2, 1, &[], Err(InvalidPartitions)),
             (1, 0, &[], Err(InvalidReplicationFactor)),

@@ -11,17 +11,19 @@ use kafka_protocol::{
         delete_topics_response::DeletableTopicResult,
     },
 };
+use quorate_client::topic::{Topic, check_index, check_name};
 
 use super::{
+    changed,
     each::{each, each_once, error_of},
-    log_name, logs,
-    permission::{self, Action},
-    topic::{Topic, unknown},
+    find, topics_of,
 };
 use crate::{call::Call, refusal::Refusal};
 
 /// As the offset of DeleteRecords: the end of the log.
 const HIGH_WATERMARK: i64 = -1;
+/// Trims in flight for one topic. They share the cluster's syncs.
+const CONCURRENCY: usize = 32;
 
 pub(crate) async fn delete_topics(
     call: &Call,
@@ -37,34 +39,8 @@ pub(crate) async fn delete_topics(
 }
 
 async fn delete(call: &Call, name: &TopicName) -> Result<(), Refusal> {
-    let client = &call.caller.client;
-    let marked = mark(call, name).await?;
-    if let Some(topic) = &marked {
-        let removed = logs::remove(client, topic).await;
-        call.gateway.topics.forget(name);
-        removed?;
-    }
-    let had_leftovers = logs::remove_leftovers(client, name).await?;
-    if marked.is_some() || had_leftovers { Ok(()) } else { Err(unknown(name)) }
-}
-
-/// Makes the topic unknown to clients before it loses a partition. One log alone is deleted in a single step.
-async fn mark(call: &Call, name: &str) -> Result<Option<Topic>, Refusal> {
-    let client = &call.caller.client;
-    while let Some(topic) = logs::find_any(client, name).await? {
-        if topic.deleting || topic.partitions == 1 {
-            return Ok(Some(topic));
-        }
-        for index in [0, topic.partitions - 1] {
-            permission::check(&call.caller, Action::Delete, name, index).await?;
-        }
-        // Each log is described before it is deleted.
-        logs::describe(client, &log_name(name, topic.partitions - 1)).await?;
-        if let Some(marked) = logs::store(client, &Topic { deleting: true, ..topic }).await? {
-            return Ok(Some(marked));
-        }
-    }
-    Ok(None)
+    check_name(name)?;
+    changed(call, name, topics_of(call).delete(name).await)
 }
 
 pub(crate) async fn delete_records(
@@ -95,22 +71,19 @@ async fn trim_topic(
     call: &Call,
     asked: &DeleteRecordsTopic,
 ) -> Result<Vec<Result<i64, Refusal>>, Refusal> {
-    let topic = logs::find(&call.caller.client, &asked.name).await?;
+    let topic = find(call, &asked.name).await?;
     if topic.settings.compacts() && !topic.settings.deletes() {
         let message = "records of a compacted topic can't be deleted by offset";
         return Err(Refusal::new(ResponseError::PolicyViolation, message));
     }
     let trim = |position: usize| trim(call, &topic, &asked.partitions[position]);
-    Ok(stream::iter(0..asked.partitions.len())
-        .map(trim)
-        .buffered(logs::CONCURRENCY)
-        .collect()
-        .await)
+    Ok(stream::iter(0..asked.partitions.len()).map(trim).buffered(CONCURRENCY).collect().await)
 }
 
 async fn trim(call: &Call, topic: &Topic, asked: &DeleteRecordsPartition) -> Result<i64, Refusal> {
     let client = &call.caller.client;
-    let log = logs::partition(client, topic, asked.partition_index).await?;
+    let index = check_index(topic.name(), topic.partitions, asked.partition_index.into())?;
+    let log = topics_of(call).partition(topic, index).await?;
     let before = match asked.offset {
         HIGH_WATERMARK => log.next_offset,
         offset => u64::try_from(offset)

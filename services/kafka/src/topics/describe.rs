@@ -10,11 +10,11 @@ use kafka_protocol::{
     },
     protocol::StrBytes,
 };
+use quorate_client::topic::settings::{self, DEFINITIONS, Kind, Settings};
 
 use super::{
     each::{each, error_of, malformed},
-    limits, logs,
-    settings::{self, DEFINITIONS, Kind, Settings},
+    find,
 };
 use crate::{call::Call, refusal::Refusal};
 
@@ -76,8 +76,8 @@ async fn describe(call: &Call, resource: &DescribeConfigsResource) -> Result<Vec
     let name = resource.resource_name.as_str();
     match resource.resource_type {
         TOPIC => {
-            let topic = logs::find(&call.caller.client, name).await?;
-            Ok(entries(&limits::in_effect(&topic)).collect())
+            let topic = find(call, name).await?;
+            Ok(entries(&topic.settings_in_effect()).collect())
         }
         // The settings that were changed for all brokers.
         BROKER if name.is_empty() => Ok(Vec::new()),

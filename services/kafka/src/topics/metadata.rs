@@ -16,16 +16,11 @@ use kafka_protocol::{
     },
     protocol::StrBytes,
 };
-use quorate_client::{Client, Consistency};
-use quorate_proto::groups::name_groups;
+use quorate_client::{Client, Consistency, topic::Topic};
+use quorate_proto::{groups::name_groups, topics::is_topic_name};
 use tokio::time::Instant;
 
-use super::{
-    cache::is_outage,
-    each::before,
-    log_name, logs,
-    topic::{Topic, is_topic_name, unknown},
-};
+use super::{cache::is_outage, each::before, log_name, topics_of, unknown};
 use crate::{
     brokers::{self, Broker},
     call::Call,
@@ -121,9 +116,9 @@ async fn add_topics(
         for log in page.logs.into_iter().filter(|log| wanted(log.group) && is_topic_name(&log.name))
         {
             let name = TopicName(StrBytes::from_string(log.name.clone()));
-            match Topic::of(log) {
+            match Topic::of(log).map_err(Refusal::from) {
                 Ok(topic) if topic.deleting => {}
-                topic => _ = topics.insert(name, topic.map(|topic| topic.partitions)),
+                topic => _ = topics.insert(name, topic.map(|topic| topic.partitions.cast_signed())),
             }
         }
         token = page.next_page;
@@ -157,9 +152,11 @@ async fn count(call: &Call, name: &str, create: bool) -> Result<i32, Refusal> {
 
 async fn create_missing(call: &Call, name: &str) -> Result<(), Refusal> {
     let client = &call.caller.client;
+    let topics = topics_of(call);
+    topics.check_not_lost(name).await?;
     let topic = Topic::of(client.create_log(name, true).await?.log)?;
     if topic.deleting {
-        logs::remove(client, &topic).await?;
+        topics.remove(&topic).await?;
         client.create_log(name, true).await?;
     }
     Ok(())

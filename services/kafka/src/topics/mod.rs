@@ -1,15 +1,10 @@
-//! Topics as logs. Partition 0 of topic `T` is the log `T`, and partition n is `T/n`.
+//! Kafka's requests about topics. [`quorate_client::topic`] defines what a topic is.
 //!
 //! | module | holds |
 //! |---|---|
-//! | `topic` | names, and what the attributes of a topic's logs mean |
-//! | `settings`, `limits` | Kafka's settings; the retention that they give a log |
-//! | `logs`, `permission` | finding, creating and removing a topic's logs; asking what the caller may do |
 //! | `cache` | the lookup for all other requests |
 //! | `metadata`, `create`, `delete`, `describe`, `alter` | the requests |
 //! | `each` | the bounds on a request that names many topics |
-//!
-//! Every change is decided by one conditional write to `T`. The other logs follow in steps that anybody may repeat.
 
 mod alter;
 mod cache;
@@ -17,12 +12,9 @@ mod create;
 mod delete;
 mod describe;
 mod each;
-mod limits;
-mod logs;
 mod metadata;
-mod permission;
-mod settings;
-mod topic;
+
+use quorate_client::topic::{self, Topic, TopicError};
 
 pub(crate) use self::{
     alter::{alter_configs, incremental_alter_configs},
@@ -31,5 +23,34 @@ pub(crate) use self::{
     delete::{delete_records, delete_topics},
     describe::describe_configs,
     metadata::metadata,
-    topic::log_name,
 };
+use crate::{call::Call, refusal::Refusal};
+
+/// The log of a partition. A negative index results in a name that no partition has.
+pub(crate) fn log_name(topic: &str, index: i32) -> String {
+    topic::log_name(topic, index.cast_unsigned())
+}
+
+/// The cluster's topics, with the caller's permissions.
+fn topics_of(call: &Call) -> topic::Topics {
+    call.caller.client.topics().administrator(call.caller.administrator)
+}
+
+/// A topic whose name Kafka allows. That hides single partitions and internal logs.
+async fn find(call: &Call, name: &str) -> Result<Topic, Refusal> {
+    topic::check_name(name)?;
+    Ok(topics_of(call).find(name).await?)
+}
+
+/// Passes on the result of a change, and drops what it has outdated in the cache.
+fn changed<T>(call: &Call, name: &str, result: Result<T, TopicError>) -> Result<T, Refusal> {
+    // During an outage, the last known state keeps the other partitions working.
+    if result.is_ok() {
+        call.gateway.topics.forget(name);
+    }
+    Ok(result?)
+}
+
+fn unknown(name: &str) -> Refusal {
+    TopicError::unknown(name).into()
+}

@@ -1,74 +1,54 @@
 //! Names of topics, and what the attributes of their logs mean.
 
-use kafka_protocol::ResponseError;
-use quorate_client::{Attributes, LogInfo, attributes_of};
+use quorate_proto::topics::{
+    APPLYING, COMPACTS, CREATED, CREATING, DELETING, ID, MAX_NAME_BYTES, MAX_PARTITIONS, Mark,
+    PARTITION_OF, PARTITIONS, SETTING, is_topic_name, log_name, partition_count,
+};
 use uuid::Uuid;
 
-use super::{limits, settings::Settings};
-use crate::refusal::Refusal;
+use super::{Settings, TopicError, limits, partition_for};
+use crate::{Attributes, LogInfo, attributes_of};
 
-/// With the longest name, the last partition's log just has a valid name.
-pub(super) const MAX_PARTITIONS: i32 = 10_000;
-const MAX_NAME_BYTES: usize = 249;
-
-/// Of `T`: a random id. The incarnation can't serve, because a restore or a forced promotion changes it.
-const ID: &str = "kafka.id";
-/// Of `T`. Absent: 1.
-const PARTITIONS: &str = "kafka.partitions";
-/// Of `T`: its deletion has begun.
-const DELETING: &str = "kafka.deleting";
-/// Of `T`: some of the logs may not have the limits that the settings ask for yet.
-const APPLYING: &str = "kafka.applying";
-/// Of `T`: the topic was created as a compacted one, so the settings decide how its tables' logs are trimmed.
-const COMPACTS: &str = "kafka.compacts";
-/// Of `T`, followed by a setting's name.
-const SETTING: &str = "kafka.config.";
-/// Of `T/n`: the id of its topic.
-const PARTITION_OF: &str = "kafka.partition_of";
-
-/// The log of a partition.
-pub(crate) fn log_name(topic: &str, index: i32) -> String {
-    match index {
-        0 => topic.to_owned(),
-        _ => format!("{topic}/{index}"),
-    }
-}
-
-/// Kafka's rule. It excludes `/`, and so hides partitions and the logs below `_kafka/` and `_quorate/`.
-pub(super) fn is_topic_name(name: &str) -> bool {
-    let allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
-    !matches!(name, "" | "." | "..") && name.len() <= MAX_NAME_BYTES && name.bytes().all(allowed)
-}
-
-pub(super) fn check_name(name: &str) -> Result<(), Refusal> {
+/// Checks that a topic of this name can be created, and used by Kafka's clients.
+///
+/// # Errors
+/// [`TopicError::InvalidName`]
+pub fn check_name(name: &str) -> Result<(), TopicError> {
     if is_topic_name(name) {
         return Ok(());
     }
-    let rule = format!(
+    Err(TopicError::InvalidName(format!(
         "a topic's name is 1 to {MAX_NAME_BYTES} of A-Z a-z 0-9 . _ -, and neither \".\" nor \"..\""
-    );
-    Err(Refusal::new(ResponseError::InvalidTopicException, rule))
+    )))
 }
 
-pub(super) fn check_index(name: &str, partitions: i32, index: i32) -> Result<(), Refusal> {
-    if (0..partitions).contains(&index) {
-        return Ok(());
-    }
-    let message = format!("{name:?} has the partitions 0 to {}, but not {index}", partitions - 1);
-    Err(Refusal::new(ResponseError::UnknownTopicOrPartition, message))
+/// Returns `count` if a topic can have so many partitions.
+///
+/// # Errors
+/// [`TopicError::InvalidCount`]
+pub fn check_count(count: i64) -> Result<u32, TopicError> {
+    u32::try_from(count).ok().filter(|count| (1..=MAX_PARTITIONS).contains(count)).ok_or_else(
+        || {
+            let message = format!("a topic has 1 to {MAX_PARTITIONS} partitions, not {count}");
+            TopicError::InvalidCount(message)
+        },
+    )
 }
 
-pub(super) fn unknown(name: &str) -> Refusal {
-    Refusal::new(ResponseError::UnknownTopicOrPartition, format!("there is no topic {name:?}"))
+/// Returns `index` if a topic with so many partitions has it.
+///
+/// # Errors
+/// [`TopicError::Unknown`]
+pub fn check_index(name: &str, partitions: u32, index: i64) -> Result<u32, TopicError> {
+    u32::try_from(index).ok().filter(|index| *index < partitions).ok_or_else(|| {
+        let last = partitions.saturating_sub(1);
+        TopicError::Unknown(format!("{name:?} has the partitions 0 to {last}, but not {index}"))
+    })
 }
 
-/// The id of the topic for which `log` was created, if it is marked as a partition of a topic named `topic`.
+/// The id of the topic for which `log` was created, if that topic had the name `topic`.
 pub(super) fn partition_of(topic: &str, log: &LogInfo) -> Option<Uuid> {
-    let index: i32 = log.name.strip_prefix(topic)?.strip_prefix('/')?.parse().ok()?;
-    if index < 1 || log.name != log_name(topic, index) {
-        return None;
-    }
-    attributes_of(log).0.get(PARTITION_OF)?.parse().ok()
+    Mark::of(log).filter(|mark| mark.topic == topic)?.id.parse().ok()
 }
 
 /// The attributes of a partition of the topic with this id.
@@ -90,45 +70,70 @@ pub(super) fn stored_settings(log: &LogInfo) -> Settings {
 
 /// A topic, as its first log describes it.
 #[derive(Clone, Debug, PartialEq)]
-pub(super) struct Topic {
+pub struct Topic {
+    /// The log of partition 0.
     pub log: LogInfo,
-    /// A log that was not created by `CreateTopics` gets one with its second partition.
+    /// A plain log gets one with its second partition.
     pub id: Option<Uuid>,
-    pub partitions: i32,
+    /// The number of partitions.
+    pub partitions: u32,
+    /// The partitions below this index are known to have been created.
+    pub(super) created: u32,
+    /// Its creation or growth is under way, or was interrupted.
+    pub creating: bool,
+    /// Its deletion has begun.
     pub deleting: bool,
+    /// Some partitions may not have the limits that the settings ask for yet.
     pub applying: bool,
-    pub compacts: bool,
+    /// The settings decide how the logs of its tables are trimmed.
+    pub(super) compacts: bool,
     /// What the topic is meant to have. Unless a change is being applied, that is the log's own retention.
     pub settings: Settings,
 }
 
 impl Topic {
     /// A topic that is about to be created.
-    pub fn new(name: &str, partitions: i32, settings: Settings) -> Self {
+    pub fn new(name: &str, partitions: u32, settings: Settings) -> Self {
         let compacts = settings.compacts() && !settings.deletes();
         let table = compacts.then(Default::default);
         let log = LogInfo { name: name.to_owned(), table, ..LogInfo::default() };
         let id = Some(Uuid::new_v4());
-        Self { log, id, partitions, deleting: false, applying: false, compacts, settings }
+        Self {
+            log,
+            id,
+            partitions,
+            created: 1,
+            creating: false,
+            deleting: false,
+            applying: false,
+            compacts,
+            settings,
+        }
     }
 
-    pub fn of(log: LogInfo) -> Result<Self, Refusal> {
+    /// The topic that begins with this log.
+    ///
+    /// # Errors
+    /// [`TopicError::Damaged`]
+    pub fn of(log: LogInfo) -> Result<Self, TopicError> {
         let (attributes, _) = attributes_of(&log);
         let id = attributes.get(ID).and_then(|id| id.parse().ok());
-        let most = if id.is_some() { MAX_PARTITIONS } else { 1 };
-        let partitions = attributes.get(PARTITIONS).map_or(Some(1), |count| count.parse().ok());
-        let partitions = partitions.filter(|count| (1..=most).contains(count)).ok_or_else(|| {
-            let message = format!(
+        let partitions = partition_count(&log).filter(|count| *count == 1 || id.is_some());
+        let partitions = partitions.ok_or_else(|| {
+            TopicError::Damaged(format!(
                 "the attributes {ID} and {PARTITIONS} of the log {:?} are invalid; correct them",
                 log.name
-            );
-            Refusal::new(ResponseError::UnknownServerError, message)
+            ))
         })?;
+        let created =
+            attributes.get(CREATED).map_or(1, |count| count.parse().unwrap_or(partitions));
         let settings = stored_settings(&log);
         let mut topic = Self {
             log,
             id,
             partitions,
+            created: created.clamp(1, partitions),
+            creating: attributes.contains_key(CREATING),
             deleting: attributes.contains_key(DELETING),
             applying: attributes.contains_key(APPLYING),
             compacts: attributes.contains_key(COMPACTS),
@@ -140,10 +145,27 @@ impl Topic {
         Ok(topic)
     }
 
+    /// The topic's name, which is also that of its first log.
     pub fn name(&self) -> &str {
         &self.log.name
     }
 
+    /// The name of a partition's log.
+    pub fn log_name(&self, index: u32) -> String {
+        log_name(self.name(), index)
+    }
+
+    /// The partition to which Java's client sends this key.
+    pub fn partition_for(&self, key: &[u8]) -> u32 {
+        partition_for(key, self.partitions)
+    }
+
+    /// The settings as the first log has them, also while a change is being applied.
+    pub fn settings_in_effect(&self) -> Settings {
+        limits::in_effect(self)
+    }
+
+    /// Whether the partitions are tables.
     pub fn is_table(&self) -> bool {
         self.log.table.is_some()
     }
@@ -159,13 +181,15 @@ impl Topic {
     }
 
     /// The attributes that the first log needs in order to describe this topic. Those of other programs stay.
-    pub fn attributes(&self) -> Attributes {
+    pub(super) fn attributes(&self) -> Attributes {
         let (mut attributes, _) = attributes_of(&self.log);
         attributes.retain(|name, _| !name.starts_with(SETTING));
         let flag = |is_set: bool| is_set.then(|| "true".to_owned());
         for (name, value) in [
             (ID, self.id.map(|id| id.to_string())),
             (PARTITIONS, Some(self.partitions.to_string())),
+            (CREATED, (self.created > 1).then(|| self.created.to_string())),
+            (CREATING, flag(self.creating)),
             (DELETING, flag(self.deleting)),
             (APPLYING, flag(self.applying)),
             (COMPACTS, flag(self.compacts)),
@@ -197,12 +221,12 @@ pub(super) mod tests {
     fn only_names_that_kafka_allows_are_topics() {
         let longest = "x".repeat(MAX_NAME_BYTES);
         for name in ["a", "A.b_c-9", "...", "_schemas", &longest] {
-            assert_eq!(check_name(name), Ok(()), "{name}");
+            assert!(check_name(name).is_ok(), "{name}");
         }
         let too_long = format!("{longest}x");
         for name in ["", ".", "..", "a/1", "_kafka/brokers", "{a}", "a:b", "a b", "é", &too_long] {
             let refused = check_name(name).unwrap_err();
-            assert_eq!(refused.error, ResponseError::InvalidTopicException, "{name}");
+            assert!(matches!(refused, TopicError::InvalidName(_)), "{name}");
         }
         assert!(log_name(&longest, MAX_PARTITIONS - 1).len() <= 255);
     }

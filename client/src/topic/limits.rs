@@ -2,14 +2,14 @@
 
 use std::time::Duration;
 
-use quorate_client::{LogInfo, Retention, RetentionPolicy, table::TableLimits};
+use crate::{LogInfo, Retention, RetentionPolicy, table::TableLimits};
 
 use super::{
+    Topic,
     settings::{
         DELETE_RETENTION_MS, MAX_COMPACTION_LAG_MS, MIN_COMPACTION_LAG_MS, POLICY, RETENTION_BYTES,
         RETENTION_MS, SEGMENT_BYTES, SEGMENT_MS, Settings,
     },
-    topic::Topic,
 };
 
 /// What a log keeps.
@@ -107,7 +107,7 @@ mod tests {
     use quorate_proto::v1 as wire;
 
     use super::*;
-    use crate::topics::topic::tests::log_with;
+    use crate::topic::definition::tests::log_with;
 
     const WEEK_MS: u64 = 7 * 86_400_000;
 

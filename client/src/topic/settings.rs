@@ -1,21 +1,29 @@
-//! Kafka's topic settings: their names, values and defaults.
+//! A topic's settings, which are Kafka's: their names, values and defaults.
 
 use std::collections::BTreeMap;
 
-use kafka_protocol::ResponseError;
+use super::TopicError;
 
-use crate::refusal::Refusal;
-
-pub(super) const POLICY: &str = "cleanup.policy";
-pub(super) const DELETE_RETENTION_MS: &str = "delete.retention.ms";
-pub(super) const MAX_COMPACTION_LAG_MS: &str = "max.compaction.lag.ms";
-pub(super) const MAX_MESSAGE_BYTES: &str = "max.message.bytes";
-pub(super) const MIN_COMPACTION_LAG_MS: &str = "min.compaction.lag.ms";
-pub(super) const RETENTION_BYTES: &str = "retention.bytes";
-pub(super) const RETENTION_MS: &str = "retention.ms";
-pub(super) const SEGMENT_BYTES: &str = "segment.bytes";
-pub(super) const SEGMENT_MS: &str = "segment.ms";
-pub(super) const TIMESTAMP_TYPE: &str = "message.timestamp.type";
+/// Whether old records are compacted, deleted, or both.
+pub const POLICY: &str = "cleanup.policy";
+/// How long a compacted topic keeps tombstones.
+pub const DELETE_RETENTION_MS: &str = "delete.retention.ms";
+/// The longest time for which a record stays uncompacted.
+pub const MAX_COMPACTION_LAG_MS: &str = "max.compaction.lag.ms";
+/// The largest batch that Kafka's producers may send.
+pub const MAX_MESSAGE_BYTES: &str = "max.message.bytes";
+/// The shortest time for which a record stays uncompacted.
+pub const MIN_COMPACTION_LAG_MS: &str = "min.compaction.lag.ms";
+/// The size up to which each partition keeps records.
+pub const RETENTION_BYTES: &str = "retention.bytes";
+/// The age up to which records are kept.
+pub const RETENTION_MS: &str = "retention.ms";
+/// The size of a partition's uncompacted part.
+pub const SEGMENT_BYTES: &str = "segment.bytes";
+/// The age of a partition's uncompacted part.
+pub const SEGMENT_MS: &str = "segment.ms";
+/// Whether Kafka's consumers get the producer's time or the leader's.
+pub const TIMESTAMP_TYPE: &str = "message.timestamp.type";
 
 /// All settings together have to fit into a log's attributes.
 const MAX_VALUE_BYTES: usize = 1024;
@@ -24,8 +32,10 @@ const UNLIMITED: &str = "9223372036854775807";
 
 /// The values that a setting takes.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Kind {
+pub enum Kind {
+    /// `true` or `false`.
     Boolean,
+    /// One of these words.
     OneOf(&'static [&'static str]),
     /// The least and the greatest.
     Int(i64, i64),
@@ -38,11 +48,11 @@ pub(super) enum Kind {
 }
 
 /// A setting's name, kind and default.
-pub(super) type Definition = (&'static str, Kind, &'static str);
+pub type Definition = (&'static str, Kind, &'static str);
 
 /// Those of Apache Kafka 4.4. Two defaults differ, because they describe what happens here: records don't expire, and
 /// timestamps may be in the future.
-pub(super) const DEFINITIONS: &[Definition] = &[
+pub const DEFINITIONS: &[Definition] = &[
     (POLICY, Kind::List(&["compact", "delete"]), "delete"),
     ("compression.gzip.level", Kind::Int(-1, 9), "-1"),
     ("compression.lz4.level", Kind::Int(1, 17), "9"),
@@ -86,11 +96,11 @@ pub(super) const DEFINITIONS: &[Definition] = &[
     ("unclean.leader.election.enable", Kind::Boolean, "false"),
 ];
 
-pub(super) fn invalid(message: impl Into<String>) -> Refusal {
-    Refusal::new(ResponseError::InvalidConfig, message)
+pub(super) fn invalid(message: impl Into<String>) -> TopicError {
+    TopicError::InvalidSetting(message.into())
 }
 
-fn define(name: &str) -> Result<&'static Definition, Refusal> {
+fn define(name: &str) -> Result<&'static Definition, TopicError> {
     let found = DEFINITIONS.iter().find(|(known, ..)| *known == name);
     found.ok_or_else(|| invalid(format!("topics have no setting {name:.100}")))
 }
@@ -135,11 +145,11 @@ impl Kind {
 
 /// The settings that were given a value. Each value is valid.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Settings(BTreeMap<&'static str, String>);
+pub struct Settings(BTreeMap<&'static str, String>);
 
 impl Settings {
     /// Leaves out what this release can't have stored, so that the topic stays usable.
-    pub fn stored<'a, 'b>(stored: impl Iterator<Item = (&'a str, &'b str)>) -> Self {
+    pub(super) fn stored<'a, 'b>(stored: impl Iterator<Item = (&'a str, &'b str)>) -> Self {
         let valid = stored.filter_map(|(name, value)| {
             let (name, kind, _) = define(name).ok()?;
             Some((*name, kind.parse(value).ok()?))
@@ -147,6 +157,7 @@ impl Settings {
         Self(valid.collect())
     }
 
+    /// The names and values, sorted by name.
     pub fn iter(&self) -> impl Iterator<Item = (&'static str, &str)> {
         self.0.iter().map(|(name, value)| (*name, value.as_str()))
     }
@@ -166,15 +177,18 @@ impl Settings {
         self.value(name).parse().expect("values are checked when they are set")
     }
 
+    /// Whether the policy includes `compact`.
     pub fn compacts(&self) -> bool {
         items(self.value(POLICY)).any(|item| item == "compact")
     }
 
+    /// Whether the policy includes `delete`.
     pub fn deletes(&self) -> bool {
         items(self.value(POLICY)).any(|item| item == "delete")
     }
 
-    pub fn set(&mut self, name: &str, value: &str) -> Result<(), Refusal> {
+    /// Sets a value, or fails if the name or the value is invalid.
+    pub fn set(&mut self, name: &str, value: &str) -> Result<(), TopicError> {
         let (name, kind, _) = define(name)?;
         let value = kind.parse(value.trim()).map_err(|expected| {
             invalid(format!("{name} must be {expected}, but is \"{value:.100}\""))
@@ -184,28 +198,31 @@ impl Settings {
     }
 
     /// Sets a limit that a log has. `None`: it has none.
-    pub fn set_limit(&mut self, name: &'static str, limit: Option<u64>) {
+    pub(super) fn set_limit(&mut self, name: &'static str, limit: Option<u64>) {
         match limit {
             Some(limit) => self.0.insert(name, limit.min(i64::MAX.unsigned_abs()).to_string()),
             None => self.0.remove(name),
         };
     }
 
-    pub fn set_compact(&mut self) {
+    pub(super) fn set_compact(&mut self) {
         self.0.insert(POLICY, "compact".to_owned());
     }
 
-    pub fn reset(&mut self, name: &str) -> Result<(), Refusal> {
+    /// Gives a setting its default.
+    pub fn reset(&mut self, name: &str) -> Result<(), TopicError> {
         self.0.remove(define(name)?.0);
         Ok(())
     }
 
-    pub fn append(&mut self, name: &str, more: &str) -> Result<(), Refusal> {
+    /// Adds items to a list.
+    pub fn append(&mut self, name: &str, more: &str) -> Result<(), TopicError> {
         let list = format!("{},{more}", self.list(name)?);
         self.set(name, &list)
     }
 
-    pub fn subtract(&mut self, name: &str, less: &str) -> Result<(), Refusal> {
+    /// Removes items from a list.
+    pub fn subtract(&mut self, name: &str, less: &str) -> Result<(), TopicError> {
         let list = self.list(name)?;
         let less = Kind::List(&[])
             .parse(less)
@@ -215,7 +232,7 @@ impl Settings {
         self.set(name, &kept.join(","))
     }
 
-    fn list(&self, name: &str) -> Result<&str, Refusal> {
+    fn list(&self, name: &str) -> Result<&str, TopicError> {
         match define(name)? {
             (_, Kind::List(_), _) => Ok(self.value(name)),
             _ => Err(invalid(format!("{name} is not a list, so it can only be set or deleted"))),
@@ -223,7 +240,7 @@ impl Settings {
     }
 
     /// Checks what concerns several settings.
-    pub fn check(&self) -> Result<(), Refusal> {
+    pub fn check(&self) -> Result<(), TopicError> {
         if self.number(MIN_COMPACTION_LAG_MS) > self.number(MAX_COMPACTION_LAG_MS) {
             let message =
                 format!("{MIN_COMPACTION_LAG_MS} must not exceed {MAX_COMPACTION_LAG_MS}");
@@ -263,9 +280,9 @@ mod tests {
             ("retention.days", "1", None),
         ] {
             let mut settings = Settings::default();
-            let refused = settings.set(name, value).err().map(|refusal| refusal.error);
+            let refused = matches!(settings.set(name, value), Err(TopicError::InvalidSetting(_)));
             assert_eq!(settings.given(name), expected, "{name}={value}");
-            assert_eq!(refused, expected.is_none().then_some(ResponseError::InvalidConfig));
+            assert_eq!(refused, expected.is_none());
         }
     }
 

@@ -1,0 +1,93 @@
+//! Why a call about a topic failed.
+
+use crate::{Effect, Error, ErrorKind};
+
+/// Why a call about a topic failed. It converts to and from [`Error`].
+#[derive(Clone, Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum TopicError {
+    /// One step failed. Its effect is that of the step: earlier steps of a change stay in effect,
+    /// and repeating the call finishes the change.
+    #[error(transparent)]
+    Cluster(#[from] Error),
+    /// There is no such topic, or it has fewer partitions.
+    #[error("{0}")]
+    Unknown(String),
+    /// A partition's log is missing, and may have had records. The other partitions still work.
+    #[error(
+        "partition {partition} of the topic {topic:?} is lost: its log does not exist. Restore it \
+         with `quorate restore --from ARCHIVE --logs {topic}`, or recreate it empty with \
+         `quorate topic recreate {topic} --partition {partition}`"
+    )]
+    Lost {
+        /// The topic's name.
+        topic: String,
+        /// The partition's index.
+        partition: u32,
+    },
+    /// A partition has not been created or copied yet. Try again later.
+    #[error("{0}")]
+    NotReady(String),
+    /// The topic or the partition exists already.
+    #[error("{0}")]
+    Exists(String),
+    /// No topic can be created with this name.
+    #[error("{0}")]
+    InvalidName(String),
+    /// The topic can't get this number of partitions.
+    #[error("{0}")]
+    InvalidCount(String),
+    /// There is no such setting, or it can't have this value.
+    #[error("{0}")]
+    InvalidSetting(String),
+    /// Other data is in the way, such as a log that has a partition's name.
+    #[error("{0}")]
+    Blocked(String),
+    /// The attributes of the topic's first log are invalid.
+    #[error("{0}")]
+    Damaged(String),
+}
+
+impl TopicError {
+    /// There is no topic of this name.
+    #[must_use]
+    pub fn unknown(name: &str) -> Self {
+        Self::Unknown(format!("there is no topic {name:?}"))
+    }
+
+    /// Whether the cluster did not answer, which says nothing about the topic.
+    #[must_use]
+    pub fn is_outage(&self) -> bool {
+        matches!(self, Self::Cluster(error) if error.is_retryable() || error.effect() != Effect::None)
+    }
+
+    pub(super) fn is_not_allowed(&self) -> bool {
+        matches!(self, Self::Cluster(error) if error.kind() == ErrorKind::NotAllowed)
+    }
+}
+
+impl From<TopicError> for Error {
+    fn from(error: TopicError) -> Self {
+        let kind = match error {
+            TopicError::Cluster(error) => return error,
+            TopicError::Unknown(_) | TopicError::Lost { .. } => ErrorKind::LogNotFound,
+            TopicError::NotReady(_) => ErrorKind::Unavailable,
+            TopicError::Exists(_) => ErrorKind::LogExists,
+            TopicError::InvalidName(_)
+            | TopicError::InvalidCount(_)
+            | TopicError::InvalidSetting(_)
+            | TopicError::Blocked(_)
+            | TopicError::Damaged(_) => ErrorKind::Invalid,
+        };
+        Self::of(kind, error.to_string()).with_effect(Effect::None)
+    }
+}
+
+/// A partition that an answer leaves out.
+#[derive(Clone, Debug)]
+pub struct Unanswered {
+    /// The partition.
+    pub index: u32,
+    /// Why it is left out.
+    pub error: TopicError,
+}

@@ -1,0 +1,220 @@
+//! Where the rows of a key are, in a topic whose partitions are tables.
+//!
+//! Kafka's clients use different partitioners, and growth moves keys. So a key can be in any
+//! partition, or in several, and only the answers of all partitions prove that it has no row.
+
+use std::cmp::Reverse;
+
+use bytes::Bytes;
+
+use super::{Pending, Topic, TopicError, Topics, Unanswered, logs};
+use crate::{
+    Consistency, Effect, Error, ErrorKind, ReadHeader,
+    table::{Expect, Row},
+};
+
+/// One partition's answer in a [`Search`].
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Searched {
+    /// The partition.
+    pub index: u32,
+    /// Its rows for the keys.
+    pub rows: Vec<Row>,
+    /// Which state of the partition they show.
+    pub header: ReadHeader,
+}
+
+/// The result of [`Topics::search`]. The partitions are read at different moments.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Search {
+    /// The partitions that have answered, in order. There is at least one.
+    pub answers: Vec<Searched>,
+    /// The others. They may have further rows, also newer ones.
+    pub unanswered: Vec<Unanswered>,
+}
+
+/// A row, and the partition that has it.
+#[derive(Clone, Copy, Debug)]
+pub struct Held<'a> {
+    /// The row.
+    pub row: &'a Row,
+    /// The partition's answer.
+    pub partition: &'a Searched,
+}
+
+/// A write of one key, for [`Topics::route`].
+#[derive(Clone, Debug, Default)]
+pub struct KeyChange {
+    /// The key.
+    pub key: Bytes,
+    /// The write deletes the key.
+    pub deletes: bool,
+    /// Its condition on the row.
+    pub expect: Option<Expect>,
+    /// The incarnation that it requires of the partition.
+    pub incarnation: Option<u64>,
+}
+
+impl Search {
+    /// The rows of a key, the one that was written last first.
+    #[must_use]
+    pub fn rows_of(&self, key: &[u8]) -> Vec<Held<'_>> {
+        let held = self.answers.iter().filter_map(|partition| {
+            Some(Held { row: partition.rows.iter().find(|row| row.key == key)?, partition })
+        });
+        let mut held: Vec<_> = held.collect();
+        held.sort_by_key(|held| Reverse(held.row.timestamp_ms));
+        held
+    }
+
+    /// Checks that all partitions have answered, which is the proof that other rows don't exist.
+    ///
+    /// # Errors
+    /// The error of the first partition that has not. It is never
+    /// [`LogNotFound`](ErrorKind::LogNotFound), which a caller could take for that proof.
+    pub fn check_complete(&self) -> Result<(), Error> {
+        let Some(Unanswered { index, error }) = self.unanswered.first() else { return Ok(()) };
+        let error = Error::from(error.clone());
+        let message =
+            format!("a key may be in partition {index}, which can't be read: {}", error.message());
+        Err(if logs::is_gone(&error) {
+            Error::new(ErrorKind::Unavailable, false, Effect::None, message)
+        } else {
+            error.with_message(message)
+        })
+    }
+
+    /// Checks that one of the partitions has this incarnation.
+    ///
+    /// # Errors
+    /// [`LogRecreated`](ErrorKind::LogRecreated), or those of [`Self::check_complete`].
+    pub fn check_incarnation(&self, incarnation: u64) -> Result<(), Error> {
+        if self.answers.iter().any(|answer| answer.header.incarnation == incarnation) {
+            return Ok(());
+        }
+        self.check_complete()?;
+        let message = format!("no partition of the topic has the incarnation {incarnation}");
+        Err(Error::of(ErrorKind::LogRecreated, message))
+    }
+}
+
+impl Topics {
+    /// Returns the topic if `name` is a table with several partitions, and `None` for another log.
+    ///
+    /// # Errors
+    /// Those of [`Client::describe_log`](crate::Client::describe_log), and [`TopicError::Unknown`]
+    /// if the topic is being deleted.
+    pub fn partitioned_table<'a>(
+        &'a self,
+        name: &'a str,
+        consistency: &'a Consistency,
+    ) -> Pending<'a, Option<Topic>> {
+        Box::pin(async move {
+            let any_log = consistency.clone().without_bookmark();
+            let topic = Topic::of(self.client.describe_log(name, &any_log).await?.0)?;
+            if topic.deleting {
+                return Err(TopicError::unknown(name));
+            }
+            Ok((topic.is_table() && topic.partitions > 1).then_some(topic))
+        })
+    }
+
+    /// Asks every partition for the keys, for at most half of the client's timeout. A bookmark in
+    /// `consistency` applies to the partition that it is from.
+    ///
+    /// # Errors
+    /// No partition has answered, or that of the bookmark has not.
+    pub fn search<'a>(
+        &'a self,
+        topic: &'a Topic,
+        keys: &'a [Bytes],
+        consistency: &'a Consistency,
+    ) -> Pending<'a, Search> {
+        Box::pin(async move {
+            let quick = &self.client.with_timeout(self.client.timeout() / 2).topics();
+            let ask = |index| quick.search_partition(topic, index, keys, consistency);
+            let answers = logs::read_each(topic.partitions, ask).await;
+            let mut search = Search { answers: Vec::new(), unanswered: Vec::new() };
+            for (index, answer) in (0..).zip(answers) {
+                match answer {
+                    Ok(answer) => search.answers.push(answer),
+                    Err(error) => search.unanswered.push(Unanswered { index, error }),
+                }
+            }
+            if search.answers.is_empty() {
+                return Err(search.unanswered.swap_remove(0).error);
+            }
+            if let Some(bookmark) = consistency.required_bookmark() {
+                search.check_incarnation(bookmark.incarnation)?;
+            }
+            Ok(search)
+        })
+    }
+
+    async fn search_partition(
+        &self,
+        topic: &Topic,
+        index: u32,
+        keys: &[Bytes],
+        consistency: &Consistency,
+    ) -> Result<Searched, TopicError> {
+        let name = topic.log_name(index);
+        let any_log = consistency.clone().without_bookmark();
+        let incarnation = match index {
+            0 => topic.log.incarnation,
+            _ => match self.client.describe_log(&name, &any_log).await {
+                Ok((log, _)) if topic.owns(&log) => log.incarnation,
+                Err(error) if !logs::is_gone(&error) => return Err(error.into()),
+                _ => self.inspect(topic, index).await?.incarnation,
+            },
+        };
+        let required = match consistency.required_bookmark() {
+            Some(bookmark) if bookmark.incarnation == incarnation => consistency,
+            _ => &any_log,
+        };
+        let table = self.client.table(&name).incarnation(incarnation);
+        let found = table.get_many(keys.to_vec(), required).await?;
+        Ok(Searched { index, rows: found.rows, header: found.header })
+    }
+
+    /// Returns the partitions to which a change must be written, in that order: all that have a row
+    /// of the key, or else the one of [`Topic::partition_for`]. The newest row comes last, so that
+    /// an interrupted deletion uncovers no older value.
+    ///
+    /// # Errors
+    /// A deletion or a condition needs the answers of all partitions. A condition is
+    /// [`TopicError::Blocked`] if the key is in several, because no write is atomic across them.
+    pub fn route<'a>(&'a self, topic: &'a Topic, change: &'a KeyChange) -> Pending<'a, Vec<u32>> {
+        Box::pin(async move {
+            let is_conditional = change.expect.is_some() || change.incarnation.is_some();
+            // A plain put becomes the key's newest row wherever it goes.
+            let needs_proof = change.deletes || is_conditional;
+            let keys = std::slice::from_ref(&change.key);
+            let usual = topic.partition_for(&change.key);
+            let search = match self.search(topic, keys, &Consistency::linearizable()).await {
+                Err(error) if error.is_not_allowed() && !needs_proof => {
+                    return self.partition(topic, usual).await.map(|_| vec![usual]);
+                }
+                search => search?,
+            };
+            if needs_proof {
+                search.check_complete()?;
+            }
+            let holders: Vec<u32> =
+                search.rows_of(&change.key).iter().rev().map(|held| held.partition.index).collect();
+            match holders[..] {
+                [] => self.partition(topic, usual).await.map(|_| vec![usual]),
+                // This partition refuses the write.
+                [.., newest] if change.expect == Some(Expect::Absent) => Ok(vec![newest]),
+                [_, _, ..] if is_conditional => Err(TopicError::Blocked(format!(
+                    "the key has rows in the partitions {holders:?} of {:?}, and a condition holds \
+                     for only one; nothing was written. Name the partition, or omit the condition",
+                    topic.name()
+                ))),
+                _ => Ok(holders),
+            }
+        })
+    }
+}

@@ -1,0 +1,87 @@
+//! Listing topics.
+
+use std::collections::BTreeMap;
+
+use quorate_proto::topics::{Mark, is_internal};
+
+use super::{Pending, Topic, Topics};
+use crate::{AvailableLogs, Consistency, LogInfo};
+
+/// A topic in a [`Listing`].
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Listed {
+    /// The topic. Its deletion may have begun.
+    pub topic: Topic,
+    /// The logs of those partitions that were listed, in their order, including the first.
+    pub logs: Vec<LogInfo>,
+}
+
+/// Logs, grouped into topics. Internal logs are left out.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Listing {
+    /// The topics, including plain logs, sorted by name.
+    pub topics: Vec<Listed>,
+    /// Partitions whose topic was not listed, and logs with invalid attributes.
+    pub strays: Vec<LogInfo>,
+    /// The groups that did not answer. Their logs are left out.
+    pub missing_groups: Vec<u32>,
+}
+
+impl Listing {
+    /// Groups these logs into topics.
+    #[must_use]
+    pub fn of(mut logs: Vec<LogInfo>, missing_groups: Vec<u32>) -> Self {
+        logs.retain(|log| !is_internal(&log.name));
+        logs.sort_by_cached_key(|log| Mark::of(log).map_or(0, |mark| mark.index));
+        let mut topics = BTreeMap::<String, Listed>::new();
+        let mut strays = Vec::new();
+        for log in logs {
+            if let Some(Mark { topic, index, .. }) = Mark::of(&log) {
+                match topics.get_mut(topic) {
+                    Some(listed) if listed.topic.owns(&log) && index < listed.topic.partitions => {
+                        listed.logs.push(log);
+                    }
+                    _ => strays.push(log),
+                }
+            } else if let Ok(topic) = Topic::of(log.clone()) {
+                topics.insert(log.name.clone(), Listed { topic, logs: vec![log] });
+            } else {
+                strays.push(log);
+            }
+        }
+        Self { topics: topics.into_values().collect(), strays, missing_groups }
+    }
+}
+
+impl Topics {
+    /// Lists the topics whose names begin with `prefix`, and which the caller may read.
+    ///
+    /// # Errors
+    /// The same as [`Client::list_available_logs`](crate::Client::list_available_logs).
+    pub fn list<'a>(&'a self, prefix: &'a str) -> Pending<'a, Listing> {
+        Box::pin(async move {
+            let listed = self.logs_below(prefix).await?;
+            Ok(Listing::of(listed.logs, listed.missing_groups))
+        })
+    }
+
+    /// All pages of the logs with this prefix, as one.
+    pub(super) fn logs_below<'a>(&'a self, prefix: &'a str) -> Pending<'a, AvailableLogs> {
+        Box::pin(async move {
+            let current = Consistency::linearizable();
+            let mut logs = Vec::new();
+            let mut token = None;
+            loop {
+                let mut page =
+                    self.client.list_available_logs(prefix, 0, token.as_deref(), &current).await?;
+                logs.append(&mut page.logs);
+                token = page.next_page.take();
+                if token.is_none() {
+                    return Ok(AvailableLogs { logs, ..page });
+                }
+            }
+        })
+    }
+}

@@ -1,0 +1,96 @@
+//! Topics: streams whose records are divided among partitions.
+//!
+//! Partition 0 of the topic `T` is the log `T`, and partition n is the log `T/n`. A plain log is a
+//! topic of one partition. Kafka's clients see the same topics.
+//!
+//! ```no_run
+//! use quorate_client::topic::{Settings, Topic, TopicError};
+//!
+//! # async fn tour(client: quorate_client::Client) -> Result<(), TopicError> {
+//! let topics = client.topics();
+//! topics.create(&Topic::new("orders", 12, Settings::default())).await?;
+//! let orders = topics.find("orders").await?;
+//! for group in topics.lag(&topics.partitions(&orders).await).await.groups {
+//!     println!("{} is {} records behind", group.name(), group.records());
+//! }
+//! # Ok(())
+//! # }
+//! ```
+//!
+//! Every change is decided by one conditional write to `T`. The other logs follow in steps that
+//! anybody may repeat.
+//!
+//! | module | holds |
+//! |---|---|
+//! | `definition`, `error` | what the attributes of a topic's logs mean; why a call fails |
+//! | [`settings`], `limits` | the settings; the retention that they give a log |
+//! | `logs`, `permission` | the steps on single logs; asking what the caller may do |
+//! | `find`, `list`, `lag` | reading topics, their partitions and their consumer groups |
+//! | `create`, `configure`, `delete` | changing topics |
+//! | `missing` | whether a missing partition is lost, or has yet to be created |
+//! | `partitioner`, `keys` | where a key is sent; where its rows are |
+
+mod configure;
+mod create;
+mod definition;
+mod delete;
+mod error;
+mod find;
+mod keys;
+mod lag;
+mod limits;
+mod list;
+mod logs;
+mod missing;
+mod partitioner;
+mod permission;
+pub mod settings;
+
+pub use configure::{Change, Edit, Operation};
+pub use create::Grown;
+pub use definition::{Topic, check_count, check_index, check_name};
+pub use error::{TopicError, Unanswered};
+pub use find::Partition;
+use futures::future::BoxFuture;
+pub use keys::{Held, KeyChange, Search, Searched};
+pub use lag::{GroupLag, Lag, PartitionLag};
+pub use list::{Listed, Listing};
+pub use partitioner::partition_for;
+pub use quorate_proto::topics::{MAX_PARTITIONS, log_name};
+pub use settings::Settings;
+
+use crate::Client;
+
+/// The future of a call. It is boxed, so that it is compiled once and not for each caller.
+type Pending<'a, T> = BoxFuture<'a, Result<T, TopicError>>;
+
+/// Finds and changes the topics of a cluster; from [`Client::topics`].
+#[derive(Clone, Debug)]
+pub struct Topics {
+    client: Client,
+    dry_run: bool,
+    administrator: bool,
+}
+
+impl Client {
+    /// Returns a handle for the cluster's topics. It makes no call.
+    #[must_use]
+    pub fn topics(&self) -> Topics {
+        Topics { client: self.clone(), dry_run: false, administrator: false }
+    }
+}
+
+impl Topics {
+    /// With `true`, changes are checked but not made.
+    #[must_use]
+    pub fn dry_run(self, dry_run: bool) -> Self {
+        Self { dry_run, ..self }
+    }
+
+    /// With `true`, a change does not begin by asking whether the caller may take all its steps.
+    /// The cluster still authorizes each step.
+    #[must_use]
+    pub fn administrator(self, administrator: bool) -> Self {
+        Self { administrator, ..self }
+    }
+}
