@@ -19,6 +19,7 @@ mod operate;
 mod placement;
 mod read;
 mod table;
+mod topic;
 mod upgrade;
 
 use clap::{Parser, Subcommand};
@@ -53,6 +54,7 @@ pub use self::{
     placement::{PlacementArgs, PlacementCommand},
     read::{ReadArgs, Start, TailArgs},
     table::{ChangeArgs, DeleteKeyArgs, GetArgs, KeyForm, PutArgs, RowSource, ScanArgs},
+    topic::{TopicArgs, TopicCommand, TopicSettingsArgs},
     upgrade::{UpgradeArgs, UpgradeCommand},
 };
 
@@ -105,6 +107,8 @@ pub enum Command {
     Dev(DevArgs),
     /// Create, list, describe, trim and delete logs
     Log(LogArgs),
+    /// Manage and use topics with several partitions, and show their consumers' lag
+    Topic(TopicArgs),
     /// Append records to a log: each line of a file or of stdin
     Append(AppendArgs),
     /// Print the records of a log

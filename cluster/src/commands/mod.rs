@@ -19,6 +19,7 @@ pub mod read;
 pub mod redrive;
 pub mod status;
 pub mod table;
+pub mod topic;
 pub mod upgrade;
 pub mod verify;
 
@@ -128,7 +129,9 @@ fn online(
             Some(members) => members.complete(&global, about_members).await,
             None => global,
         };
-        let mut work = std::pin::pin!(route(command, &global, output));
+        let subject = topic::notice::Subject::of(&command);
+        let command = Box::pin(route(command, &global, output));
+        let mut work = std::pin::pin!(topic::notice::around(subject, command, &global, output));
         tokio::select! {
             // If the command ends at the same moment, its result counts.
             biased;
@@ -146,6 +149,7 @@ fn online(
 async fn route(command: Command, global: &Global, output: Output) -> Result<Exit, Failure> {
     match command {
         Command::Log(args) => logs::run(&args.command, global, output).await?,
+        Command::Topic(args) => topic::run(&args.command, global, output).await?,
         Command::Append(args) => append::run(&args, global, output).await?,
         Command::Read(args) => read::read(&args, global, output).await?,
         Command::Tail(args) => read::tail(&args, global, output).await?,

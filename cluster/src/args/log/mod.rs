@@ -98,6 +98,9 @@ pub enum LogCommand {
         /// Ask this node only
         #[arg(long, value_name = "ADDRESS")]
         node: Option<String>,
+        /// Also list the internal logs below _kafka/ and _quorate/. A prefix or JSON includes them too
+        #[arg(long)]
+        all: bool,
     },
     /// Show the details of a log
     #[command(after_help = "Examples:\n  \

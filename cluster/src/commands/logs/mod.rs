@@ -15,6 +15,7 @@ use quorate_kit::{
     sdk,
     views::log::{LogView, level},
 };
+use quorate_proto::topics::is_internal;
 
 use self::render::{table, text};
 use super::read::required;
@@ -48,12 +49,14 @@ pub async fn run(command: &LogCommand, global: &Global, output: Output) -> Resul
         LogCommand::ArchiveReads { name, state } => {
             set_archive_reads(&client, name, *state == Switch::On, output).await
         }
-        LogCommand::List { prefix, consistency, node } => {
+        LogCommand::List { prefix, consistency, node, all } => {
             let consistency = Consistency::new((*consistency).into());
-            let Some(node) = node else { return list(&client, prefix, &consistency, output).await };
+            let Some(node) = node else {
+                return list(&client, prefix, *all, &consistency, output).await;
+            };
             let only = node.parse().map_err(|why| Failure::usage(format!("--node: {why}")))?;
             let client = sdk::client(&Global { given_endpoints: Some(only), ..global.clone() })?;
-            list(&client, prefix, &consistency, output).await
+            list(&client, prefix, *all, &consistency, output).await
         }
         LogCommand::Describe { name, consistency, bookmark } => {
             let (log, _) = client.describe_log(name, &required(*consistency, *bookmark)).await?;
@@ -90,10 +93,21 @@ async fn set_archive_reads(
 async fn list(
     client: &Client,
     prefix: &str,
+    all: bool,
     consistency: &Consistency,
     output: Output,
 ) -> Result<(), Failure> {
-    let Listing { logs, missing_groups } = Listing::of(client, prefix, consistency).await?;
+    let Listing { mut logs, missing_groups } = Listing::of(client, prefix, consistency).await?;
+    let listed = logs.len();
+    if !all && prefix.is_empty() && !output.is_json() {
+        logs.retain(|log| !is_internal(&log.name));
+    }
+    if logs.len() < listed {
+        output.note(&format!(
+            "internal logs are left out ({}); --all lists them",
+            listed - logs.len()
+        ));
+    }
     let views: Vec<_> = logs.iter().map(LogView::of).collect();
     if !missing_groups.is_empty() {
         let document = serde_json::json!({ "logs": views, "missing_groups": missing_groups });

@@ -5,6 +5,7 @@ use quorate_kit::{
     output::{Align, Cell, Style, Table, records::escaped, units},
     views::log::{copying, level, mirror, records},
 };
+use quorate_proto::topics::{Mark, partition_count};
 
 use super::{retention, tables};
 
@@ -49,7 +50,10 @@ fn notes(log: &LogInfo) -> Vec<String> {
     let partial = log.partial.then_some("partial");
     let archive = log.archive_reads.then_some("archive reads");
     let others = [incomplete, copy, mirrored, partial, archive].into_iter().flatten();
-    table.into_iter().chain(others.map(str::to_owned)).collect()
+    let index = Mark::of(log).map(|mark| format!("partition {}", mark.index));
+    let count = partition_count(log).filter(|count| *count > 1);
+    let partition = index.or(count.map(|count| format!("partition 0 of {count}")));
+    partition.into_iter().chain(table).chain(others.map(str::to_owned)).collect()
 }
 
 /// One line for each detail.

@@ -1,6 +1,6 @@
 //! The SDK's errors as messages for people, with advice on what to do.
 
-use quorate_client::{Effect, Error, ErrorKind};
+use quorate_client::{Effect, Error, ErrorKind, topic::TopicError};
 
 use super::{plain, short};
 use crate::{
@@ -29,6 +29,18 @@ impl From<Error> for Failure {
             Effect::None | Effect::Applied => advice(&error),
         };
         Self { what, advice, exit, detail: Detail::from(&error) }
+    }
+}
+
+impl From<TopicError> for Failure {
+    fn from(error: TopicError) -> Self {
+        // The advice for a log would be wrong for a topic, and most messages include their own.
+        let advice = match error {
+            TopicError::Cluster(error) => return error.into(),
+            TopicError::Unknown(_) => Some("quorate topic list shows the existing topics".into()),
+            _ => None,
+        };
+        Self { advice, ..Error::from(error).into() }
     }
 }
 

@@ -3,3 +3,4 @@
 pub mod cursor;
 pub mod log;
 pub mod retention;
+pub mod topic;

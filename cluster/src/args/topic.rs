@@ -1,0 +1,181 @@
+//! The arguments of `quorate topic`.
+
+use std::time::Duration;
+
+use clap::{Args, Subcommand, value_parser};
+use quorate_client::topic::{
+    Edit, MAX_PARTITIONS, Operation,
+    settings::{POLICY, RETENTION_BYTES, RETENTION_MS},
+};
+use quorate_kit::output::units;
+
+/// Manage topics, and show how far their consumers are behind.
+#[derive(Debug, Args)]
+#[command(after_help = "Examples:\n  \
+    quorate topic create orders --partitions 12\n  \
+    quorate topic describe orders\n  \
+    quorate topic lag orders\n\n\
+    A topic has one log for each partition: orders, orders/1, orders/2 and so on. A plain log is a \
+    topic of one partition. Kafka's clients see the same topics.")]
+pub struct TopicArgs {
+    #[command(subcommand)]
+    pub command: TopicCommand,
+}
+
+/// `quorate topic ...`.
+#[derive(Debug, Subcommand)]
+pub enum TopicCommand {
+    /// Create a topic
+    #[command(after_help = "Examples:\n  \
+        quorate topic create orders --partitions 12 --max-age 7d\n  \
+        quorate topic create users --partitions 4 --table --if-absent\n\n\
+        If it is interrupted, repeat it with --if-absent.")]
+    Create {
+        /// Its name: 1 to 249 of the characters A-Z a-z 0-9 . _ -
+        name: String,
+        /// The number of partitions. It can grow, but not shrink
+        #[arg(long, value_name = "N", default_value_t = 1)]
+        #[arg(value_parser = value_parser!(u32).range(1..=i64::from(MAX_PARTITIONS)))]
+        partitions: u32,
+        /// Succeed even if the topic exists
+        #[arg(long)]
+        if_absent: bool,
+        #[command(flatten)]
+        settings: TopicSettingsArgs,
+    },
+    /// List topics
+    #[command(
+        after_help = "Examples:\n  quorate topic list\n  quorate topic list shop. --output json\n\n\
+        While a group is unavailable, it lists what the other groups have, and exits with 1."
+    )]
+    List {
+        /// List only topics whose names start with this
+        #[arg(default_value = "")]
+        prefix: String,
+    },
+    /// Show a topic's settings, partitions and consumer groups
+    #[command(after_help = "Example:\n  quorate topic describe orders\n\n\
+        If a partition is lost or unavailable, it shows the others, and exits with 1.")]
+    Describe {
+        /// The topic's name
+        name: String,
+    },
+    /// Show how far each consumer group is behind in each partition
+    #[command(after_help = "Examples:\n  quorate topic lag orders\n  \
+        quorate topic lag orders --cursor billing --output json\n\n\
+        The lag is the number of unacknowledged records. Where a group has no cursor yet, all \
+        records count. If a partition is lost or unavailable, it counts the others, and exits with 1.")]
+    Lag {
+        /// The topic's name
+        name: String,
+        /// Show only this cursor, or this consumer group of Kafka
+        #[arg(long, value_name = "NAME")]
+        cursor: Option<String>,
+    },
+    /// Add partitions to a topic
+    #[command(after_help = "Example:\n  quorate topic grow orders --partitions 24\n\n\
+        Most keys go to another partition afterwards, so a key's new records can be processed \
+        before its older ones. To keep their order, stop the producers and let the lag reach 0 first.")]
+    Grow {
+        /// The topic's name
+        name: String,
+        /// The new total
+        #[arg(long, value_name = "N")]
+        #[arg(value_parser = value_parser!(u32).range(1..=i64::from(MAX_PARTITIONS)))]
+        partitions: u32,
+    },
+    /// Show or change the settings of all partitions
+    #[command(after_help = "Examples:\n  \
+        quorate topic configure orders\n  \
+        quorate topic configure orders --max-age 30d --set max.message.bytes=65536\n  \
+        quorate topic configure orders --unset retention.ms\n\n\
+        The settings are those of Kafka's topics. Those that you don't name stay as they are.")]
+    Configure {
+        /// The topic's name
+        name: String,
+        #[command(flatten)]
+        settings: TopicSettingsArgs,
+        /// Give this setting its default; can be repeated
+        #[arg(long, alias = "reset", value_name = "NAME", value_parser = parse_unset)]
+        unset: Vec<Edit>,
+    },
+    /// Delete a topic with all its partitions and cursors
+    #[command(after_help = "Example:\n  quorate topic delete orders --yes\n\n\
+        If it is interrupted, repeat it.")]
+    Delete {
+        /// The topic's name
+        name: String,
+        /// Don't ask for confirmation; required in scripts
+        #[arg(long, short)]
+        yes: bool,
+    },
+    /// Replace lost partitions with empty ones
+    #[command(after_help = "Example:\n  quorate topic recreate orders --partition 3\n\n\
+        If an archive has the partition, use quorate restore instead: it can't restore a partition \
+        that was recreated. A partition that exists is never changed.")]
+    Recreate {
+        /// The topic's name
+        name: String,
+        /// The lost partition; can be repeated
+        #[arg(long, value_name = "N", value_delimiter = ',', required_unless_present = "all")]
+        partition: Vec<u32>,
+        /// All lost partitions
+        #[arg(long, conflicts_with = "partition")]
+        all: bool,
+    },
+}
+
+/// Settings of a topic.
+#[derive(Debug, Args)]
+pub struct TopicSettingsArgs {
+    /// Trim records older than this, for example 7d; sets retention.ms
+    #[arg(long, value_name = "TIME", value_parser = units::parse_duration)]
+    max_age: Option<Duration>,
+    /// Trim each partition to this size, for example 50GiB; sets retention.bytes
+    #[arg(long, value_name = "SIZE", value_parser = units::parse_bytes)]
+    max_bytes: Option<u64>,
+    /// Keep the latest record of each key, for quorate get; sets cleanup.policy=compact
+    #[arg(long)]
+    table: bool,
+    /// Set one of Kafka's topic settings, such as segment.ms=1h; can be repeated
+    #[arg(long, value_name = "NAME=VALUE", value_parser = parse_set)]
+    set: Vec<Edit>,
+}
+
+impl TopicSettingsArgs {
+    /// The settings that were given.
+    #[must_use]
+    pub fn edits(&self) -> Vec<Edit> {
+        let named = [
+            self.max_age.map(|age| set(RETENTION_MS, age.as_millis())),
+            self.max_bytes.map(|bytes| set(RETENTION_BYTES, bytes)),
+            self.table.then(|| set(POLICY, "compact")),
+        ];
+        named.into_iter().flatten().chain(self.set.iter().cloned()).collect()
+    }
+}
+
+fn set(name: &str, value: impl ToString) -> Edit {
+    Edit { name: name.to_owned(), operation: Operation::Set(value.to_string()) }
+}
+
+/// A bare number has the unit in the setting's name, as in Kafka.
+fn parse_set(text: &str) -> Result<Edit, String> {
+    let (name, value) = text.split_once('=').ok_or("write NAME=VALUE, such as retention.ms=7d")?;
+    let has_unit = value.contains(char::is_alphabetic);
+    Ok(match name.rsplit('.').next() {
+        Some("ms") if has_unit => set(name, units::parse_duration_or_zero(value)?.as_millis()),
+        Some("bytes") if has_unit => set(name, units::parse_bytes(value)?),
+        _ => set(name, value),
+    })
+}
+
+fn parse_unset(text: &str) -> Result<Edit, String> {
+    let name = match text {
+        "max-age" => RETENTION_MS,
+        "max-bytes" => RETENTION_BYTES,
+        _ if text.contains('=') => return Err("write only the name, such as retention.ms".into()),
+        name => name,
+    };
+    Ok(Edit { name: name.to_owned(), operation: Operation::Reset })
+}

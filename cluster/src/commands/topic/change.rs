@@ -1,0 +1,252 @@
+//! `quorate topic create`, `grow`, `configure`, `delete` and `recreate`.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use quorate_client::{
+    Client,
+    topic::{
+        Change, Edit, Operation, Settings, Topic, TopicError, check_name,
+        settings::{RETENTION_BYTES, RETENTION_MS},
+    },
+};
+use quorate_kit::{
+    confirm,
+    exit::Failure,
+    output::{Output, units},
+    views::topic::{Description, Summary},
+};
+use serde_json::json;
+
+use super::{
+    render::{self, counted},
+    show::{described, existing},
+};
+
+pub(super) async fn create(
+    client: &Client,
+    name: &str,
+    partitions: u32,
+    edits: &[Edit],
+    if_absent: bool,
+    output: Output,
+) -> Result<(), Failure> {
+    check_name(name)?;
+    check_distinct(edits)?;
+    let mut settings = Settings::default();
+    for Edit { name, operation } in edits {
+        let Operation::Set(value) = operation else { unreachable!("create has no --unset") };
+        settings.set(name, value)?;
+    }
+    let topics = client.topics();
+    topics.check_not_lost(name).await?;
+    let asked = Topic::new(name, partitions, settings);
+    let (created, outcome) = match topics.create(&asked).await {
+        Ok(()) => {
+            (true, format!("topic {name} created with {}", counted(partitions.into(), "partition")))
+        }
+        Err(TopicError::Exists(message)) if if_absent => (false, message),
+        Err(error) => return Err(unfinished(error, "repeat the command with --if-absent")),
+    };
+    let found = afterwards(client, name, output).await;
+    if let Some(Description { topic, partitions, .. }) = found.as_ref().filter(|_| !created) {
+        if topic.deleting
+            || partitions.iter().any(|partition| {
+                matches!(partition.log, Err(TopicError::Lost { .. } | TopicError::Blocked(_)))
+            })
+        {
+            return Err(Failure::refused(outcome));
+        }
+        let differs = |(name, value)| topic.settings.value(name) != value;
+        if topic.partitions != asked.partitions || asked.settings.iter().any(differs) {
+            let count = counted(topic.partitions.into(), "partition");
+            output.note(&format!("the existing topic keeps its {count} and its own settings"));
+        }
+    }
+    note_unused_retention(&asked.settings, output);
+    let summary = found.as_ref().map(Description::summary);
+    let document = json!({ "created": created, "topic": summary });
+    output.answer(&document, || with_spread(&outcome, summary.as_ref()))
+}
+
+pub(super) async fn grow(
+    client: &Client,
+    name: &str,
+    count: u32,
+    output: Output,
+) -> Result<(), Failure> {
+    existing(client, name).await?;
+    let grown = client.topics().grow(name, count).await;
+    let grown = grown.map_err(|error| unfinished(error, "repeat the command"))?;
+    let total = counted(count.into(), "partition");
+    let outcome = if grown.from < count {
+        output.note(
+            "most keys go to another partition from now on, so a key's new records can be processed \
+             before older ones that are still waiting",
+        );
+        format!("topic {name} grew from {} to {total}", grown.from)
+    } else if grown.created > 0 {
+        format!(
+            "topic {name} lacked {} of its {total}, which this command created empty",
+            grown.created
+        )
+    } else {
+        format!("topic {name} already has {total}")
+    };
+    let found = afterwards(client, name, output).await;
+    let summary = found.as_ref().map(Description::summary);
+    let document = json!({ "added": grown.created, "topic": summary });
+    output.answer(&document, || with_spread(&outcome, summary.as_ref()))
+}
+
+pub(super) async fn configure(
+    client: &Client,
+    name: &str,
+    edits: Vec<Edit>,
+    output: Output,
+) -> Result<(), Failure> {
+    check_distinct(&edits)?;
+    let mut topic = existing(client, name).await?;
+    if !edits.is_empty() {
+        let changed = client.topics().configure(name, &Change { replaces: false, edits }).await;
+        changed.map_err(|error| unfinished(error, "repeat the command"))?;
+        topic = existing(client, name)
+            .await
+            .map_err(|error| unfinished(error, "repeat the command"))?;
+    }
+    if topic.applying {
+        output.note(
+            "the last change has not reached every partition; repeat it when quorate topic describe \
+             shows all of them",
+        );
+    }
+    let settings = topic.settings_in_effect();
+    note_unused_retention(&settings, output);
+    let given: BTreeMap<_, _> = settings.iter().collect();
+    let document = json!({ "name": name, "settings": given, "complete": !topic.applying });
+    output.answer_verbatim(&document, || render::settings(&settings).join("\n") + "\n")
+}
+
+pub(super) async fn delete(
+    client: &Client,
+    name: &str,
+    yes: bool,
+    output: Output,
+) -> Result<(), Failure> {
+    let found = match described(client, name).await {
+        Err(TopicError::Lost { .. }) => None,
+        found => Some(found?),
+    };
+    // A deletion that can't finish would leave the topic unusable, and its name taken.
+    let partitions = found.iter().flat_map(|found| &found.partitions);
+    for partition in partitions {
+        if let Err(error @ TopicError::Cluster(_)) = &partition.log {
+            let context = format!("nothing was deleted, because of partition {}", partition.index);
+            return Err(Failure::from(error.clone()).at(context));
+        }
+    }
+    let summary = found.as_ref().map(Description::summary);
+    let contents = summary.as_ref().map_or("its remaining partitions".to_owned(), contents);
+    if !yes {
+        confirm::ask(&format!("Delete the topic {name} with {contents}?"), "not deleted")?;
+    }
+    let topics = client.topics();
+    let deleted = match &found {
+        Some(found) => topics.remove(&found.topic).await,
+        None if topics.lookup(name).await?.is_none() => topics.delete(name).await,
+        None => return Err(Failure::refused(format!("{name} has changed meanwhile; not deleted"))),
+    };
+    deleted.map_err(|error| unfinished(error, "repeat the command"))?;
+    let document = json!({ "name": name, "deleted": summary });
+    output.answer(&document, || format!("topic {name} deleted, with {contents}\n"))
+}
+
+/// Without `named`, recreates all lost partitions.
+pub(super) async fn recreate(
+    client: &Client,
+    name: &str,
+    named: Option<&[u32]>,
+    output: Output,
+) -> Result<(), Failure> {
+    let topics = client.topics();
+    let mut done = Vec::new();
+    // The other partitions need the definition in partition 0.
+    if named.is_none_or(|named| named.contains(&0)) && topics.lookup(name).await?.is_none() {
+        topics.recreate(name, 0).await?;
+        output.note(
+            "partition 0 had the topic's definition; check the number of partitions and the settings \
+             with quorate topic describe",
+        );
+        done.push(0);
+    }
+    let topic = existing(client, name).await?;
+    let mut wanted: BTreeSet<u32> = named.unwrap_or_default().iter().copied().collect();
+    wanted.retain(|index| !done.contains(index));
+    if named.is_none() {
+        let partitions = topics.partitions(&topic).await.into_iter();
+        wanted.extend(
+            partitions.filter_map(|partition| partition.log.is_err().then_some(partition.index)),
+        );
+    }
+    for index in wanted {
+        match topics.recreate(name, index).await.map_err(Failure::from) {
+            Ok(()) => done.push(index),
+            Err(failure) if done.is_empty() => return Err(failure),
+            Err(failure) => {
+                return Err(failure.at(format!("after recreating {}", render::numbered(&done))));
+            }
+        }
+    }
+    output.answer(&json!({ "name": name, "recreated": done }), || match done[..] {
+        [] => format!("{name} has no lost partitions\n"),
+        _ => {
+            format!("recreated {} of {name}, without records or cursors\n", render::numbered(&done))
+        }
+    })
+}
+
+fn check_distinct(edits: &[Edit]) -> Result<(), Failure> {
+    let mut seen = BTreeSet::new();
+    match edits.iter().find(|edit| !seen.insert(edit.name.clone())) {
+        Some(edit) => Err(Failure::usage(format!("the setting {:?} is given twice", edit.name))),
+        None => Ok(()),
+    }
+}
+
+fn note_unused_retention(settings: &Settings, output: Output) {
+    if !settings.deletes()
+        && [RETENTION_MS, RETENTION_BYTES].iter().any(|name| settings.number(name) >= 0)
+    {
+        output
+            .note("retention.ms and retention.bytes apply only if cleanup.policy includes delete");
+    }
+}
+
+/// The failure of a change. An outage may have stopped it between two of its steps.
+fn unfinished(error: TopicError, remedy: &str) -> Failure {
+    if !error.is_outage() {
+        return error.into();
+    }
+    Failure::unknown(Failure::from(error).what)
+        .advise(format!("the change may have reached some partitions; to finish it, {remedy}"))
+}
+
+/// The topic after a change, which has succeeded even if the caller may not describe the topic.
+async fn afterwards(client: &Client, name: &str, output: Output) -> Option<Description> {
+    let found = described(client, name).await;
+    found.inspect_err(|error| output.note(&format!("can't show the partitions: {error}"))).ok()
+}
+
+fn with_spread(outcome: &str, summary: Option<&Summary<'_>>) -> String {
+    match summary {
+        Some(summary) => format!("{outcome} ({})\n", render::spread(summary)),
+        None => format!("{outcome}\n"),
+    }
+}
+
+fn contents(summary: &Summary<'_>) -> String {
+    let records = counted(summary.records, "record");
+    let rows =
+        summary.rows.map_or_else(String::new, |rows| format!(" and {}", counted(rows, "row")));
+    let partitions = counted(summary.partition_count.into(), "partition");
+    format!("{records}{rows} in {partitions} ({})", units::bytes(summary.bytes))
+}

@@ -1,0 +1,39 @@
+//! `quorate topic ...`, and the notice that a command on one log gives about its topic.
+
+mod change;
+pub mod notice;
+pub mod render;
+mod show;
+
+use quorate_kit::{exit::Failure, options::Global, output::Output, sdk};
+
+use crate::args::TopicCommand;
+
+/// Runs `quorate topic ...`.
+///
+/// # Errors
+/// The cluster refuses it, or the answer lacks partitions.
+pub async fn run(command: &TopicCommand, global: &Global, output: Output) -> Result<(), Failure> {
+    let client = &sdk::client(global)?;
+    match command {
+        TopicCommand::Create { name, partitions, if_absent, settings } => {
+            change::create(client, name, *partitions, &settings.edits(), *if_absent, output).await
+        }
+        TopicCommand::List { prefix } => show::list(client, prefix, output).await,
+        TopicCommand::Describe { name } => show::describe(client, name, output).await,
+        TopicCommand::Lag { name, cursor } => {
+            show::lag(client, name, cursor.as_deref(), output).await
+        }
+        TopicCommand::Grow { name, partitions } => {
+            change::grow(client, name, *partitions, output).await
+        }
+        TopicCommand::Configure { name, settings, unset } => {
+            change::configure(client, name, [settings.edits(), unset.clone()].concat(), output)
+                .await
+        }
+        TopicCommand::Delete { name, yes } => change::delete(client, name, *yes, output).await,
+        TopicCommand::Recreate { name, partition, all } => {
+            change::recreate(client, name, (!all).then_some(&partition[..]), output).await
+        }
+    }
+}

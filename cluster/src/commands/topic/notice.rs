@@ -1,0 +1,168 @@
+//! The notice that a command's log is one partition of several.
+//!
+//! The lookup runs next to the command. If it fails, there is no notice, and the command is
+//! unaffected: it may need neither a majority nor the permission to describe the log.
+
+use std::{pin::pin, time::Duration};
+
+use futures::future::LocalBoxFuture;
+use quorate_client::{Client, Consistency, Error, ErrorKind, LogInfo, topic::TopicError};
+use quorate_kit::{
+    exit::{Exit, Failure},
+    options::Global,
+    output::Output,
+    sdk, shell,
+};
+use quorate_proto::topics::{
+    ID, Mark, attribute, is_topic_name, log_name, partition_count, split_name,
+};
+
+use crate::args::{Command, CursorCommand, LogCommand};
+
+/// How long a command that has succeeded waits for its notice.
+const WAIT_AFTER_SUCCESS: Duration = Duration::from_secs(2);
+/// The same after a failure, which may be an outage.
+const WAIT_AFTER_FAILURE: Duration = Duration::from_millis(300);
+
+/// The one log that a command uses.
+pub struct Subject {
+    log: String,
+    /// The subcommand of `quorate topic` that covers all partitions.
+    instead: &'static str,
+    /// The command may create the log.
+    creates: bool,
+    /// The command deletes the log, so the notice has to come first.
+    deletes: bool,
+}
+
+impl Subject {
+    /// `None` if the command has no such log, or gives its own notice.
+    pub fn of(command: &Command) -> Option<Self> {
+        let on = |log: &str, instead| Self {
+            log: log.to_owned(),
+            instead,
+            creates: false,
+            deletes: false,
+        };
+        Some(match command {
+            Command::Append(args) => Self { creates: args.create, ..on(&args.log, "produce") },
+            Command::Read(args) => on(&args.log, "describe"),
+            Command::Tail(args) => on(&args.log, "describe"),
+            Command::Scan(args) => on(&args.log, "describe"),
+            Command::Fence(args) => on(&args.log, "describe"),
+            Command::Redrive(args) => on(&args.log, "describe"),
+            Command::Get(args) if split_name(&args.log).is_some() => on(&args.log, "describe"),
+            Command::Cursor(args) => match &args.command {
+                CursorCommand::List { log, .. }
+                | CursorCommand::Show { log, .. }
+                | CursorCommand::Move { log, .. }
+                | CursorCommand::Hold { log, .. }
+                | CursorCommand::Delete { log, .. } => on(log, "lag"),
+            },
+            Command::Log(args) => match &args.command {
+                LogCommand::List { .. } => return None,
+                LogCommand::Create { name, .. } => Self { creates: true, ..on(name, "describe") },
+                LogCommand::Delete { name, .. } => Self { deletes: true, ..on(name, "delete") },
+                LogCommand::Retention(args) => on(&args.name, "configure"),
+                LogCommand::TableLimits(args) => on(&args.name, "describe"),
+                LogCommand::ReadLevel { name, .. }
+                | LogCommand::ArchiveReads { name, .. }
+                | LogCommand::Describe { name, .. }
+                | LogCommand::Trim { name, .. } => on(name, "describe"),
+            },
+            _ => return None,
+        })
+    }
+
+    async fn notice(&self, client: &Client) -> Result<Option<String>, Error> {
+        let name = &self.log;
+        let log = describe(client, name).await?;
+        if let Some(Mark { topic, index, .. }) = log.as_ref().and_then(Mark::of) {
+            return Ok(Some(self.one_of(topic, &format!("partition {index}"))));
+        }
+        if let Some(count @ 2..) = log.as_ref().and_then(partition_count) {
+            return Ok(Some(self.one_of(name, &format!("partition 0 of the {count} partitions"))));
+        }
+        if log.as_ref().is_some_and(|log| !self.creates || attribute(log, ID).is_some()) {
+            return Ok(None);
+        }
+        let (topic, partition) = split_name(name).unwrap_or((name, 0));
+        if !is_topic_name(topic) || !is_lost(client, topic, partition).await? {
+            return Ok(None);
+        }
+        let lost = TopicError::Lost { topic: topic.to_owned(), partition };
+        let caution =
+            if self.creates { ". A new log of its name is in the way of both" } else { "" };
+        Ok(Some(format!("{lost}{caution}")))
+    }
+
+    fn one_of(&self, topic: &str, partition: &str) -> String {
+        let effect =
+            if self.deletes { "the topic loses it" } else { "this command covers only that one" };
+        format!(
+            "{} is {partition} of the topic {topic}, and {effect}; for the whole topic, see `quorate topic {} {}`",
+            self.log,
+            self.instead,
+            shell::operand(topic)
+        )
+    }
+}
+
+/// Whether the rest of a topic shows that it has this partition, whose log is missing.
+async fn is_lost(client: &Client, topic: &str, index: u32) -> Result<bool, Error> {
+    let other = log_name(topic, u32::from(index == 0));
+    let (other, _) = client.describe_log(&other, &Consistency::eventual()).await?;
+    let is_copy = !other.mirror.is_empty() || !other.copying.is_empty();
+    Ok(!is_copy
+        && match index {
+            0 => Mark::of(&other).is_some(),
+            _ => partition_count(&other).is_some_and(|count| index < count),
+        })
+}
+
+/// Any replica may describe the log, but only a current one may report it as missing.
+async fn describe(client: &Client, name: &str) -> Result<Option<LogInfo>, Error> {
+    for consistency in [Consistency::eventual(), Consistency::linearizable()] {
+        match client.describe_log(name, &consistency).await {
+            Err(error) if error.kind() == ErrorKind::LogNotFound => {}
+            described => return Ok(Some(described?.0)),
+        }
+    }
+    Ok(None)
+}
+
+/// Runs a command, and prints the notice about its log if there is one.
+///
+/// # Errors
+/// Those of the command.
+pub async fn around(
+    subject: Option<Subject>,
+    mut command: LocalBoxFuture<'_, Result<Exit, Failure>>,
+    global: &Global,
+    output: Output,
+) -> Result<Exit, Failure> {
+    let Some(subject) = subject else { return command.await };
+    let mut lookup = pin!(async {
+        let client = sdk::listening_client(global, |_| {}).ok()?;
+        let notice = subject.notice(&client).await.ok()??;
+        output.note(&notice);
+        Some(notice)
+    });
+    let within = tokio::time::timeout;
+    let (notice, ended) = if subject.deletes {
+        (within(WAIT_AFTER_SUCCESS, lookup).await.ok().flatten(), command.await)
+    } else {
+        tokio::select! {
+            notice = &mut lookup => (notice, command.await),
+            ended = &mut command => {
+                let wait = if ended.is_ok() { WAIT_AFTER_SUCCESS } else { WAIT_AFTER_FAILURE };
+                (within(wait, lookup).await.ok().flatten(), ended)
+            }
+        }
+    };
+    // With JSON, the error of a failed command is its only line on stderr.
+    if let Some(notice) = notice.filter(|_| output.is_json() && ended.is_ok()) {
+        output.remark(&serde_json::json!({ "notice": notice }).to_string());
+    }
+    ended
+}

@@ -1,0 +1,202 @@
+//! How `quorate topic` shows topics to people.
+
+use std::time::Duration;
+
+use quorate_client::topic::{Listing, PartitionLag, Settings};
+use quorate_kit::{
+    output::{
+        Align::{Left, Right},
+        Cell, Style, Table,
+        records::escaped,
+        units,
+    },
+    views::{
+        log::records,
+        topic::{self as view, Description, Summary},
+    },
+};
+
+/// The most items that a message names.
+const NAMED_ITEMS: usize = 12;
+
+/// "1 record", or "1,200 records".
+pub(super) fn counted(count: u64, noun: &str) -> String {
+    format!("{} {noun}{}", units::grouped(count), if count == 1 { "" } else { "s" })
+}
+
+/// The first items, and the number of the others.
+pub(super) fn some_of(items: impl ExactSizeIterator<Item = impl ToString>) -> String {
+    let more = items.len().saturating_sub(NAMED_ITEMS);
+    let mut named: Vec<_> = items.take(NAMED_ITEMS).map(|item| item.to_string()).collect();
+    named.extend((more > 0).then(|| format!("and {more} more")));
+    named.join(", ")
+}
+
+/// "partition 3", or "partitions 3, 5".
+pub fn numbered(indexes: &[u32]) -> String {
+    format!("partition{} {}", if indexes.len() == 1 { "" } else { "s" }, some_of(indexes.iter()))
+}
+
+/// "5 in group 0, 4 in group 2".
+pub(super) fn spread(summary: &Summary<'_>) -> String {
+    let shares =
+        summary.spread.iter().map(|share| format!("{} in group {}", share.partitions, share.group));
+    shares.collect::<Vec<_>>().join(", ")
+}
+
+/// One line for each setting that was given a value.
+pub(super) fn settings(settings: &Settings) -> Vec<String> {
+    let lines = settings.iter().map(|(name, value)| {
+        let meaning = match (name.rsplit('.').next(), value.parse()) {
+            (Some("ms"), Ok(ms)) => format!(" ({})", units::duration(Duration::from_millis(ms))),
+            (Some("bytes"), Ok(bytes)) => format!(" ({})", units::bytes(bytes)),
+            _ => String::new(),
+        };
+        format!("{name}={}{meaning}", escaped(value.as_bytes()))
+    });
+    let lines: Vec<_> = lines.collect();
+    if lines.is_empty() { vec!["all settings have their defaults".to_owned()] } else { lines }
+}
+
+/// What is unusual about a topic.
+fn notes(summary: &Summary<'_>) -> Vec<String> {
+    let missing = u64::from(summary.missing_partitions);
+    let notes = [
+        summary.rows.map(|rows| format!("table of {}", counted(rows, "row"))),
+        summary.copy.then(|| "read-only copy".to_owned()),
+        (summary.state != "ready").then(|| format!("{} has not finished", summary.state)),
+        (missing > 0).then(|| format!("{} missing", counted(missing, "partition"))),
+    ];
+    notes.into_iter().flatten().collect()
+}
+
+/// One row for each topic.
+pub(super) fn list(listing: &Listing) -> Table {
+    let mut table = Table::new(&[
+        ("NAME", Left),
+        ("PARTITIONS", Right),
+        ("SPREAD", Left),
+        ("RECORDS", Right),
+        ("SIZE", Right),
+        ("NOTES", Left),
+    ]);
+    for summary in listing.topics.iter().map(Summary::of) {
+        let shares: Vec<_> =
+            summary.spread.iter().map(|share| share.partitions.to_string()).collect();
+        let spread = match shares.len() {
+            ..=NAMED_ITEMS => shares.join("/"),
+            groups => format!("{groups} groups"),
+        };
+        table.row(vec![
+            Cell::styled(summary.name, Style::Bold),
+            summary.partition_count.into(),
+            spread.into(),
+            summary.records.into(),
+            units::bytes(summary.bytes).into(),
+            notes(&summary).join(", ").into(),
+        ]);
+    }
+    table
+}
+
+/// The topic's details, its partitions, and each consumer group's total.
+pub(super) fn description(described: &Description, color: bool) -> String {
+    let summary = described.summary();
+    let mut facts = vec![
+        ("name", summary.name.to_owned()),
+        ("partitions", summary.partition_count.to_string()),
+        ("spread", spread(&summary)),
+        ("records", units::grouped(summary.records)),
+        ("size", units::bytes(summary.bytes)),
+    ];
+    facts.extend(
+        settings(&described.topic.settings_in_effect()).into_iter().map(|line| ("setting", line)),
+    );
+    facts.extend(notes(&summary).into_iter().map(|note| ("note", note)));
+    let facts = facts.iter().map(|(name, value)| format!("{name:<12}{value}\n")).collect();
+    let mut sections: Vec<String> = vec![facts, partitions(described).render(color)];
+    if !described.lag.groups.is_empty() {
+        sections.push(totals(described).render(color));
+    }
+    sections.join("\n")
+}
+
+fn partitions(described: &Description) -> Table {
+    let mut table = Table::new(&[
+        ("PARTITION", Right),
+        ("LOG", Left),
+        ("GROUP", Right),
+        ("FIRST", Right),
+        ("NEXT", Right),
+        ("RECORDS", Right),
+        ("SIZE", Right),
+    ]);
+    for partition in &described.partitions {
+        let mut row: Vec<Cell> =
+            vec![partition.index.into(), described.topic.log_name(partition.index).into()];
+        let Ok(log) = &partition.log else {
+            table.spanning(row, Cell::styled(view::state(partition), Style::Bad));
+            continue;
+        };
+        row.extend(
+            [log.group.into(), log.start_offset, log.next_offset, records(log)].map(Cell::from),
+        );
+        row.push(units::bytes(view::size(log)).into());
+        table.row(row);
+    }
+    table
+}
+
+fn totals(described: &Description) -> Table {
+    let mut table =
+        Table::new(&[("CONSUMER GROUP", Left), ("KIND", Left), ("LAG", Right), ("OLDEST", Right)]);
+    let bound = if described.lag.unknown.is_empty() { "" } else { "at least " };
+    for group in &described.lag.groups {
+        table.row(vec![
+            Cell::styled(group.name(), Style::Bold),
+            view::kind(group).into(),
+            format!("{bound}{}", group.records()).into(),
+            age(group.partitions.iter().filter_map(oldest_ms).min()),
+        ]);
+    }
+    table
+}
+
+/// Each consumer group's lag by partition, and then the totals.
+pub(super) fn lag(described: &Description, color: bool) -> String {
+    let mut table = Table::new(&[
+        ("CURSOR", Left),
+        ("PARTITION", Right),
+        ("OFFSET", Right),
+        ("LAG", Right),
+        ("OLDEST", Right),
+        ("WORKER", Left),
+    ]);
+    for group in &described.lag.groups {
+        for partition in &group.partitions {
+            let cursor = partition.cursor.as_ref();
+            let claims = cursor.map_or(&[][..], |cursor| &cursor.claims);
+            table.row(vec![
+                Cell::from(&group.cursor),
+                partition.index.into(),
+                cursor.map_or("-".into(), |cursor| cursor.offset.into()),
+                partition.records.into(),
+                age(oldest_ms(partition)),
+                some_of(claims.iter().map(|claim| escaped(claim.worker.as_bytes()))).into(),
+            ]);
+        }
+    }
+    if table.is_empty() {
+        return String::new();
+    }
+    [table, totals(described)].map(|table| table.render(color)).join("\n")
+}
+
+fn oldest_ms(partition: &PartitionLag) -> Option<u64> {
+    partition.cursor.as_ref()?.oldest_ms
+}
+
+fn age(since_ms: Option<u64>) -> Cell {
+    let age = since_ms.map(|ms| Duration::from_millis(units::now_ms().saturating_sub(ms)));
+    age.map_or("-".into(), |age| units::duration(age).into())
+}
