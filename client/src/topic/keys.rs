@@ -6,11 +6,12 @@
 use std::cmp::Reverse;
 
 use bytes::Bytes;
+use futures::future::{BoxFuture, Either, select};
 
 use super::{Pending, Topic, TopicError, Topics, Unanswered, logs};
 use crate::{
-    Consistency, Effect, Error, ErrorKind, ReadHeader,
-    table::{Expect, Row},
+    Consistency, Effect, Error, ErrorKind, Level, ReadHeader,
+    table::{Expect, FoundMany, Row},
 };
 
 /// One partition's answer in a [`Search`].
@@ -35,6 +36,15 @@ pub struct Search {
     pub unanswered: Vec<Unanswered>,
 }
 
+/// The result of [`Topics::get_or_search`].
+#[derive(Clone, Debug)]
+pub enum Lookup {
+    /// The answer of a table with one partition.
+    Plain(Box<FoundMany>),
+    /// The answers of several partitions.
+    Searched(Search),
+}
+
 /// A row, and the partition that has it.
 #[derive(Clone, Copy, Debug)]
 pub struct Held<'a> {
@@ -44,7 +54,7 @@ pub struct Held<'a> {
     pub partition: &'a Searched,
 }
 
-/// A write of one key, for [`Topics::route`].
+/// A write of one key, for [`Topics::logs_for`].
 #[derive(Clone, Debug, Default)]
 pub struct KeyChange {
     /// The key.
@@ -55,6 +65,19 @@ pub struct KeyChange {
     pub expect: Option<Expect>,
     /// The incarnation that it requires of the partition.
     pub incarnation: Option<u64>,
+    /// It depends on one log's writer epoch, end or producer sequence.
+    pub needs_one_log: bool,
+}
+
+impl KeyChange {
+    fn is_conditional(&self) -> bool {
+        self.expect.is_some() || self.incarnation.is_some()
+    }
+
+    /// Whether all rows of the key must be known. A plain put becomes the newest wherever it goes.
+    fn needs_proof(&self) -> bool {
+        self.deletes || self.is_conditional()
+    }
 }
 
 impl Search {
@@ -113,11 +136,57 @@ impl Topics {
     ) -> Pending<'a, Option<Topic>> {
         Box::pin(async move {
             let any_log = consistency.clone().without_bookmark();
-            let topic = Topic::of(self.client.describe_log(name, &any_log).await?.0)?;
+            self.described_table(name, &any_log).await
+        })
+    }
+
+    fn described_table<'a>(
+        &'a self,
+        name: &'a str,
+        consistency: &'a Consistency,
+    ) -> Pending<'a, Option<Topic>> {
+        Box::pin(async move {
+            let topic = Topic::of(self.client.describe_log(name, consistency).await?.0)?;
             if topic.deleting {
                 return Err(TopicError::unknown(name));
             }
             Ok((topic.is_table() && topic.partitions > 1).then_some(topic))
+        })
+    }
+
+    /// Searches all partitions if `name` has several, and otherwise returns the result of `plain`,
+    /// which reads the keys from the table `name`. That read starts at once, so that a plain table
+    /// answers in one round trip.
+    ///
+    /// # Errors
+    /// Those of `plain`, [`Self::partitioned_table`] and [`Self::search`].
+    pub fn get_or_search<'a>(
+        &'a self,
+        name: &'a str,
+        keys: &'a [Bytes],
+        consistency: &'a Consistency,
+        plain: BoxFuture<'a, Result<FoundMany, Error>>,
+    ) -> Pending<'a, Lookup> {
+        Box::pin(async move {
+            let (mut topic, found) =
+                match select(self.partitioned_table(name, consistency), plain).await {
+                    Either::Left((Ok(Some(topic)), _)) => {
+                        return self.search(&topic, keys, consistency).await.map(Lookup::Searched);
+                    }
+                    Either::Left((topic, plain)) => (topic, plain.await),
+                    Either::Right((found, topic)) => (topic.await, found),
+                };
+            // Unlike the description, the read has waited for its bookmark.
+            if topic.is_err() && found.is_ok() {
+                topic = self.described_table(name, consistency).await;
+            }
+            match topic {
+                Ok(Some(topic)) => {
+                    self.search(&topic, keys, consistency).await.map(Lookup::Searched)
+                }
+                Ok(None) => Ok(Lookup::Plain(Box::new(found?))),
+                Err(error) => Err(found.err().map_or(error, TopicError::Cluster)),
+            }
         })
     }
 
@@ -179,18 +248,53 @@ impl Topics {
         Ok(Searched { index, rows: found.rows, header: found.header })
     }
 
-    /// Returns the partitions to which a change must be written, in that order: all that have a row
+    /// Returns the logs to which a change must be written, in order: all partitions that have a row
     /// of the key, or else the one of [`Topic::partition_for`]. The newest row comes last, so that
     /// an interrupted deletion uncovers no older value.
     ///
     /// # Errors
     /// A deletion or a condition needs the answers of all partitions. A condition is
     /// [`TopicError::Blocked`] if the key is in several, because no write is atomic across them.
-    pub fn route<'a>(&'a self, topic: &'a Topic, change: &'a KeyChange) -> Pending<'a, Vec<u32>> {
+    pub fn logs_for<'a>(
+        &'a self,
+        name: &'a str,
+        change: &'a KeyChange,
+    ) -> Pending<'a, Vec<String>> {
         Box::pin(async move {
-            let is_conditional = change.expect.is_some() || change.incarnation.is_some();
-            // A plain put becomes the key's newest row wherever it goes.
-            let needs_proof = change.deletes || is_conditional;
+            let levels = [Consistency::eventual(), Consistency::linearizable()];
+            for level in &levels[usize::from(change.needs_proof())..] {
+                match self.partitioned_table(name, level).await {
+                    Ok(None) => break,
+                    // The write is refused too, and its error names the permission that it needs.
+                    Err(error) if error.is_not_allowed() => break,
+                    Err(error) if error.is_outage() => return Err(error),
+                    // Only a plain table is taken from a replica that may lag.
+                    _ if level.level() == Level::Eventual => {}
+                    Err(error) => return Err(error),
+                    Ok(Some(topic)) => {
+                        let indexes = self.route(&topic, change).await?;
+                        return Ok(indexes
+                            .into_iter()
+                            .map(|index| topic.log_name(index))
+                            .collect());
+                    }
+                }
+            }
+            Ok(vec![name.to_owned()])
+        })
+    }
+
+    fn route<'a>(&'a self, topic: &'a Topic, change: &'a KeyChange) -> Pending<'a, Vec<u32>> {
+        Box::pin(async move {
+            if change.needs_one_log {
+                return Err(TopicError::Blocked(format!(
+                    "{:?} has {} partitions, each with its own writer epoch, offsets and producer \
+                     sequences; nothing was written. Name the partition",
+                    topic.name(),
+                    topic.partitions
+                )));
+            }
+            let needs_proof = change.needs_proof();
             let keys = std::slice::from_ref(&change.key);
             let usual = topic.partition_for(&change.key);
             let search = match self.search(topic, keys, &Consistency::linearizable()).await {
@@ -208,7 +312,7 @@ impl Topics {
                 [] => self.partition(topic, usual).await.map(|_| vec![usual]),
                 // This partition refuses the write.
                 [.., newest] if change.expect == Some(Expect::Absent) => Ok(vec![newest]),
-                [_, _, ..] if is_conditional => Err(TopicError::Blocked(format!(
+                [_, _, ..] if change.is_conditional() => Err(TopicError::Blocked(format!(
                     "the key has rows in the partitions {holders:?} of {:?}, and a condition holds \
                      for only one; nothing was written. Name the partition, or omit the condition",
                     topic.name()

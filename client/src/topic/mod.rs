@@ -52,7 +52,7 @@ pub use definition::{Topic, check_count, check_index, check_name};
 pub use error::{TopicError, Unanswered};
 pub use find::Partition;
 use futures::future::BoxFuture;
-pub use keys::{Held, KeyChange, Search, Searched};
+pub use keys::{Held, KeyChange, Lookup, Search, Searched};
 pub use lag::{GroupLag, Lag, PartitionLag};
 pub use list::{Listed, Listing};
 pub use partitioner::partition_for;

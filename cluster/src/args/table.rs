@@ -33,7 +33,8 @@ Examples:
   quorate delete-key owners printer --if-offset 41
 
 It appends a record that removes the key's row, and succeeds even if there is none. The key's \
-earlier records stay in the log until they are trimmed. Conditions work as for quorate put.";
+earlier records stay in the log until they are trimmed. Conditions work as for quorate put. In a \
+topic, it deletes the key from every partition that has it.";
 
 const GET_HELP: &str = "\
 Examples:
@@ -45,7 +46,10 @@ Examples:
 
 All rows come from one state of the table, and are printed in the order of the keys. If a key has \
 no row, the other rows are still printed, and the exit code is 6. On a terminal, a value with \
-control characters is escaped unless you choose a --format.";
+control characters is escaped unless you choose a --format.
+
+In a topic, every partition is searched, each at its own moment. If several have the key, the row \
+that was written last is printed.";
 
 const SCAN_HELP: &str = "\
 Examples:
@@ -113,6 +117,9 @@ pub struct ChangeArgs {
     /// Write with this writer epoch, which quorate fence printed
     #[arg(long, value_name = "EPOCH")]
     pub writer_epoch: Option<u64>,
+    /// Use only this partition of a topic, instead of searching all for the key
+    #[arg(long, value_name = "N")]
+    pub partition: Option<u32>,
 }
 
 /// Print the values of keys in a table.
@@ -124,6 +131,9 @@ pub struct GetArgs {
     /// The keys: at most 1000
     #[arg(value_name = "KEY", required = true)]
     pub keys: Vec<OsString>,
+    /// Use only this partition of a topic, instead of searching all for the key
+    #[arg(long, value_name = "N")]
+    pub partition: Option<u32>,
     /// How the keys are written.
     #[command(flatten)]
     pub key_form: KeyForm,

@@ -37,5 +37,6 @@ mod stored;
 mod tables;
 mod terminal;
 mod text_in_out;
+mod topics;
 mod trouble;
 mod workers;

@@ -34,9 +34,11 @@ pub const START_OFFSET: &str = "quorate-start-offset";
 pub const NEXT_OFFSET: &str = "quorate-next-offset";
 /// The offset that the next record of the log will get.
 pub const END_OFFSET: &str = "quorate-end-offset";
+/// The number of partitions that could not be searched for a key, and may have a newer row.
+pub const UNANSWERED: &str = "quorate-unanswered-partitions";
 
 /// What web pages of allowed origins may see of an answer.
-pub const OF_ANSWERS: [&str; 9] = [
+pub const OF_ANSWERS: [&str; 10] = [
     POSITION,
     INCARNATION,
     BOOKMARK,
@@ -44,6 +46,7 @@ pub const OF_ANSWERS: [&str; 9] = [
     START_OFFSET,
     NEXT_OFFSET,
     END_OFFSET,
+    UNANSWERED,
     "retry-after",
     "etag",
 ];

@@ -5,6 +5,7 @@
 //! | `row`, `etag` | one key: `/v1/logs/NAME/row`, and its conditions |
 //! | `rows` | many keys, and scans |
 //! | `snapshot` | a scan of any size from one state, as events |
+//! | `partitions` | finding a key in a topic with several partitions |
 //! | `changes` | all rows and then each change, as events |
 //!
 //! Keys are in the query and not in the path. A segment can't be empty, clients resolve `.` and `..` however
@@ -12,6 +13,7 @@
 
 pub mod changes;
 mod etag;
+mod partitions;
 pub mod row;
 pub mod rows;
 mod snapshot;

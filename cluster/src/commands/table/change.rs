@@ -3,7 +3,9 @@
 use std::{ffi::OsStr, io::Read as _, os::unix::ffi::OsStrExt, path::Path};
 
 use bytes::Bytes;
-use quorate_client::{AppendOptions, Effect, Error, MAX_RECORD_BYTES, Record};
+use quorate_client::{
+    AppendOptions, Client, Effect, Error, MAX_RECORD_BYTES, Record, table::Write,
+};
 use quorate_kit::{
     exit::Failure,
     input::source,
@@ -12,7 +14,7 @@ use quorate_kit::{
     sdk,
 };
 
-use super::quoted;
+use super::{partitions, quoted};
 use crate::args::{ChangeArgs, DeleteKeyArgs, PutArgs};
 
 /// Runs `quorate put`.
@@ -67,34 +69,61 @@ async fn commit(
     output: Output,
 ) -> Result<(), Failure> {
     let client = sdk::client(global)?.with_acknowledgement(args.ack.into());
-    let (writer_epoch, incarnation) = (args.writer_epoch, args.if_incarnation);
-    let options = AppendOptions { writer_epoch, incarnation, ..AppendOptions::default() };
-    let mut write = client.table(&args.log).write().options(options);
-    if let Some(offset) = args.if_offset {
-        write = write.if_offset(key.clone(), offset);
-    }
-    if args.if_absent {
-        write = write.if_absent(key.clone());
-    }
-    let (log, shown, headers) = (&args.log, quoted(&key), args.headers.clone());
-    let (write, done) = match value {
-        Some(value) => (
-            write.put_record(Record { key: Some(key), value, headers }),
-            format!("put {shown} into {log}"),
-        ),
-        None => (write.delete_with_headers(key, headers), format!("deleted {shown} from {log}")),
+    let logs = partitions::logs(&client, args, &key, value.is_none()).await?;
+    let (log, earlier) = logs.split_last().expect("a change has at least one log");
+    let commit_to = |position: usize| {
+        let write = write_to(&client, &logs[position], args, key.clone(), value.clone());
+        let done = &logs[..position];
+        async move { write.commit().await.map_err(|error| partitions::after(done, failure(error))) }
     };
-    let committed = write.commit().await;
+    for position in 0..earlier.len() {
+        commit_to(position).await?;
+    }
+    let committed = commit_to(earlier.len()).await;
     client.close().await;
-    let appended = committed.map_err(failure)?;
-    let document = serde_json::json!({
+    let appended = committed?;
+    let done = match value {
+        Some(_) => format!("put {} into {}", quoted(&key), logs.join(", and into ")),
+        None => format!("deleted {} from {}", quoted(&key), logs.join(", and from ")),
+    };
+    let mut document = serde_json::json!({
         "log": log,
         "offset": appended.first_offset,
         "timestamp_ms": appended.timestamp_ms,
         "incarnation": appended.incarnation,
         "bookmark": appended.bookmark().to_string(),
     });
+    if !earlier.is_empty() {
+        document["other_logs"] = serde_json::json!(earlier);
+    }
     output.answer_verbatim(&document, || format!("{done} at offset {}\n", appended.first_offset))
+}
+
+/// The change with its conditions, for one log.
+fn write_to(
+    client: &Client,
+    log: &str,
+    args: &ChangeArgs,
+    key: Bytes,
+    value: Option<Bytes>,
+) -> Write {
+    let options = AppendOptions {
+        writer_epoch: args.writer_epoch,
+        incarnation: args.if_incarnation,
+        ..AppendOptions::default()
+    };
+    let mut write = client.table(log).write().options(options);
+    if let Some(offset) = args.if_offset {
+        write = write.if_offset(key.clone(), offset);
+    }
+    if args.if_absent {
+        write = write.if_absent(key.clone());
+    }
+    let headers = args.headers.clone();
+    match value {
+        Some(value) => write.put_record(Record { key: Some(key), value, headers }),
+        None => write.delete_with_headers(key, headers),
+    }
 }
 
 fn failure(error: Error) -> Failure {

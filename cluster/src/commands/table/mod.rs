@@ -1,6 +1,7 @@
 //! The commands for the rows of a table: [`change`] has `put` and `delete-key`, [`read`] has `get` and `scan`.
 
 pub mod change;
+mod partitions;
 pub mod read;
 
 use quorate_kit::output::records::escaped;

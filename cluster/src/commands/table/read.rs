@@ -11,8 +11,8 @@ use std::{
 use bytes::Bytes;
 use futures::FutureExt as _;
 use quorate_client::{
-    Consistency,
-    table::{FollowEvent, Follower, Scanner, Table},
+    Client, Consistency,
+    table::{FollowEvent, Follower, Scanner},
 };
 use quorate_kit::{
     exit::Failure,
@@ -25,7 +25,7 @@ use quorate_kit::{
     sdk,
 };
 
-use super::quoted;
+use super::{partitions, quoted};
 use crate::{
     args::{GetArgs, RowSource, ScanArgs},
     commands::read::{remark_header, required, show},
@@ -41,11 +41,8 @@ const NAMED_KEYS: usize = 10;
 pub async fn get(args: &GetArgs, global: &Global, output: Output) -> Result<(), Failure> {
     let keys = args.keys.iter().map(|key| args.key_form.bytes(key));
     let keys = keys.collect::<Result<Vec<_>, _>>()?;
-    let (table, consistency) = open(&args.log, &args.source, global)?;
-    let found = table.get_many(keys.clone(), &consistency).await?;
-    if args.source.header {
-        remark_header(&found.header, None, output);
-    }
+    let (client, consistency) = open(&args.source, global)?;
+    let found = partitions::rows(&client, args, &keys, &consistency, output).await?;
     let present: BTreeSet<Bytes> = found.rows.iter().map(|row| row.key.clone()).collect();
     let for_terminal = args.format.is_none() && !output.is_json() && io::stdout().is_terminal();
     let mut writer = RecordWriter::stdout(show(args.format, output))?;
@@ -60,11 +57,13 @@ pub async fn get(args: &GetArgs, global: &Global, output: Output) -> Result<(), 
     if missing.is_empty() {
         return Ok(());
     }
+    found.complete?;
     let mut named: Vec<String> = missing.iter().take(NAMED_KEYS).map(|key| quoted(key)).collect();
     if missing.len() > NAMED_KEYS {
         named.push(format!("and {} more", missing.len() - NAMED_KEYS));
     }
-    Err(Failure::key_not_found(format!("{} has no row for {}", args.log, named.join(", "))))
+    let part = args.partition.map_or_else(String::new, |index| format!("partition {index} of "));
+    Err(Failure::key_not_found(format!("{part}{} has no row for {}", args.log, named.join(", "))))
 }
 
 /// Whether a terminal shows the value, and takes none of it for a command.
@@ -81,7 +80,8 @@ pub async fn scan(args: &ScanArgs, global: &Global, output: Output) -> Result<()
     let key = |key: &Option<OsString>| key.as_ref().map(|key| args.key_form.bytes(key)).transpose();
     let (prefix, from, to) = (key(&args.prefix)?, key(&args.from)?, key(&args.to)?);
     let (prefix, from) = (prefix.unwrap_or_default(), from.unwrap_or_default());
-    let (table, consistency) = open(&args.log, &args.source, global)?;
+    let (client, consistency) = open(&args.source, global)?;
+    let table = client.table(&args.log);
     let default = if output.is_json() { Show::Json } else { Show::Full };
     let mut writer = RecordWriter::stdout(args.format.unwrap_or(default))?;
     let end = if args.follow {
@@ -109,13 +109,13 @@ pub async fn scan(args: &ScanArgs, global: &Global, output: Output) -> Result<()
     end
 }
 
-/// The table, and what its answers must include.
-fn open(log: &str, source: &RowSource, global: &Global) -> Result<(Table, Consistency), Failure> {
+/// The client, and what its answers must include.
+fn open(source: &RowSource, global: &Global) -> Result<(Client, Consistency), Failure> {
     let mut client = sdk::client(global)?;
     if let Some(node) = &source.node {
         client = client.pinned_to(&sdk::endpoint(&client, node)?);
     }
-    Ok((client.table(log), required(source.consistency, source.bookmark)))
+    Ok((client, required(source.consistency, source.bookmark)))
 }
 
 async fn print_rows(mut scanner: Scanner, writer: &mut RecordWriter<File>) -> Result<(), Failure> {

@@ -1,6 +1,7 @@
 //! Topics are logs, and every gateway agrees on them, also after races and interruptions.
 
 mod admin;
+mod lost;
 
 use kafka_protocol::{ResponseError::*, messages::*};
 use quorate_client::attributes_of;
@@ -115,6 +116,7 @@ fn one_of_two_racing_requests_creates_the_topic(Site { a, b, logs, .. }: &mut Si
 
 fn repeating_an_interrupted_request_finishes_it(Site { a, b, logs, .. }: &mut Site) {
     assert_eq!(a.create("half", 3, &[(RETENTION, "70000")]), Ok(()));
+    logs.begin("half", &[("kafka.creating", "true"), ("kafka.created", "1")]);
     logs.delete("half/1");
     logs.delete("half/2");
     assert_eq!((b.count("half", false), b.produce("half", 2)), (Ok(3), Ok(0)));

@@ -6,6 +6,7 @@ mod first_group;
 mod kafka;
 mod mirror;
 mod permissions;
+mod topics;
 
 use crate::{
     cluster::Cluster,

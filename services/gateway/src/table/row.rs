@@ -7,12 +7,15 @@ use axum::{
     http::{HeaderValue, StatusCode, header},
     response::Response,
 };
-use quorate_client::{AppendOptions, BatchBuilder, Client, Consistency, Record};
+use quorate_client::{AppendOptions, BatchBuilder, Client, Record, topic::KeyChange};
 use quorate_proto::{refusals::Refusal, v1 as wire};
 
-use super::etag::{self, Conditions, ETag};
+use super::{
+    etag::{self, Conditions, ETag},
+    partitions,
+};
 use crate::{
-    answers, append,
+    append,
     call::{Call, number},
     content::{ONE_RECORD, refused},
     names::{
@@ -24,7 +27,7 @@ use crate::{
 };
 
 const ROW: &str = "/v1/logs/{name}/row";
-const WRITE_QUERY: &[&str] = &["key", "ack", "receipt"];
+const WRITE_QUERY: &[&str] = &["key", "partition", "ack", "receipt"];
 const WRITE_HEADERS: &[&str] = &[
     IF_MATCH,
     IF_NONE_MATCH,
@@ -38,7 +41,7 @@ const WRITE_HEADERS: &[&str] = &[
 
 pub const OPERATIONS: &[Operation] = &[
     Operation::new("GET", ROW, |i| Box::pin(get(i)))
-        .query(&["key", "max_staleness", "bookmark"])
+        .query(&["key", "partition", "max_staleness", "bookmark"])
         .headers(&[IF_MATCH, IF_NONE_MATCH, POSITION, INCARNATION]),
     Operation::new("PUT", ROW, |i| Box::pin(put(i))).query(WRITE_QUERY).headers(WRITE_HEADERS),
     Operation::new("DELETE", ROW, |i| Box::pin(delete(i)))
@@ -58,11 +61,10 @@ fn key(call: &Call) -> Result<Bytes, Problem> {
 /// # Errors
 /// The request is malformed, or the cluster refuses it.
 async fn get(Input { client, call, .. }: Input<'_>) -> Result<Response, Problem> {
-    let (table, key, conditions) = (super::named(client, call)?, key(call)?, Conditions::of(call)?);
-    let (consistency, table, key) = (call.consistency(Consistency::of_log())?, &table, &key);
-    let get = |consistency| async move { table.get(key.clone(), &consistency).await };
-    let found = super::read(consistency, call.bookmark()?, get).await?;
-    let mut answer = match found.row {
+    let keys = [key(call)?];
+    let conditions = Conditions::of(call)?;
+    let mut found = partitions::rows(client, call, &keys).await?;
+    let mut answer = match found.rows.pop() {
         None => Problem::no_row(&call.log).answer(),
         Some(row) => {
             let tag = ETag { incarnation: found.header.incarnation, offset: row.offset };
@@ -73,7 +75,7 @@ async fn get(Input { client, call, .. }: Input<'_>) -> Result<Response, Problem>
         }
     };
     // That a key has no row is an answer too, with an age and a position.
-    answers::state(&mut answer, &found.header, found.header.age_ms);
+    found.describe(&mut answer);
     Ok(answer)
 }
 
@@ -138,17 +140,36 @@ async fn write(
         None => batch.push_deletion(key.clone()),
     };
     let batch = pushed.and_then(|()| batch.build()).map_err(|error| refused(&error, ""))?;
-    let write = client.table(&call.log).write().batch(batch).options(options);
-    let write = match expected {
-        Some(expected) => write.expect(key, expected),
-        None => write,
+    let change = KeyChange {
+        key: key.clone(),
+        deletes: !has_row,
+        expect: expected,
+        incarnation,
+        needs_one_log: options.expected_offset.is_some()
+            || options.writer_epoch.is_some()
+            || call.header(SEQUENCE, number::<u64>)?.is_some(),
     };
+    let logs = partitions::logs(&client, call, &change).await?;
+    let (last, earlier) = logs.split_last().expect("a change has at least one log");
+    let write_to = |log: &str| {
+        let write = client.table(log).write().batch(batch.clone()).options(options.clone());
+        match expected {
+            Some(expected) => write.expect(key.clone(), expected),
+            None => write,
+        }
+    };
+    let failed =
+        |done: &[String], error| Problem::of_append(partitions::after(done, error), repeatable);
+    for (position, log) in earlier.iter().enumerate() {
+        write_to(log).commit().await.map_err(|error| failed(&logs[..position], error))?;
+    }
+    let write = write_to(last);
     let written = match wants_receipt {
         true => (client.write_and_acknowledge_with_receipt(vec![write], &[]).await)
             .map(|(mut parts, receipt)| (parts.remove(0), Some(receipt.durable_on))),
         false => write.commit().await.map(|appended| (appended, None)),
     };
-    let (appended, durable_on) = written.map_err(|error| Problem::of_append(error, repeatable))?;
+    let (appended, durable_on) = written.map_err(|error| failed(earlier, error))?;
     let mut answer = append::answer(&appended, durable_on);
     if has_row {
         let tag = ETag { incarnation: appended.incarnation, offset: appended.first_offset };

@@ -22,7 +22,7 @@ use crate::{
 
 pub const OPERATIONS: &[Operation] = &[
     Operation::new("POST", "/v1/logs/{name}/lookups", |i| Box::pin(look_up(i)))
-        .query(&["max_staleness", "bookmark"])
+        .query(&["partition", "max_staleness", "bookmark"])
         .headers(&[POSITION, INCARNATION]),
     Operation::new("GET", "/v1/logs/{name}/rows", |i| Box::pin(scan(i)))
         .query(&["prefix", "from_key", "to_key", "limit", "page", "max_staleness", "bookmark"])
@@ -57,23 +57,21 @@ fn keys(body: &[u8]) -> Result<Vec<Bytes>, Problem> {
     (1..).zip(keys).map(bytes).collect()
 }
 
-/// Sends the rows of the keys in the body, all from one state.
+/// Sends the rows of the keys in the body, from one state of each partition.
 ///
 /// # Errors
 /// The request is malformed, or the cluster refuses it.
 async fn look_up(Input { client, call, upload, .. }: Input<'_>) -> Result<Response, Problem> {
-    let (table, consistency) =
-        (super::named(client, call)?, call.consistency(Consistency::of_log())?);
     let body = upload.read(JSON_BODY).await?;
     let keys = match body.len() <= crate::append::INLINE_BYTES {
         true => keys(&body)?,
         false => blocking(move || keys(&body)).await?,
     };
-    let (table, keys) = (&table, &keys);
-    let get = |consistency| async move { table.get_many(keys.clone(), &consistency).await };
-    let found = super::read(consistency, call.bookmark()?, get).await?;
+    let found = super::partitions::rows(client, call, &keys).await?;
     let rows: Vec<String> = found.rows.iter().map(json::row).collect();
-    Ok(answer(&rows, "", &found.header))
+    let mut answer = answer(&rows, "", &found.header);
+    found.describe(&mut answer);
+    Ok(answer)
 }
 
 /// `more` is further fields, each after a comma.

@@ -1,0 +1,117 @@
+//! `quorate topic`, and what commands on one log say about their topic.
+
+mod keys;
+
+use serde_json::{Value, json};
+
+use crate::{
+    cluster::{Cluster, text},
+    kafka::harness::Gateway,
+};
+
+fn words(line: &str) -> Vec<&str> {
+    line.split(' ').collect()
+}
+
+/// Four groups, and the compacted topic `t` with four partitions, which Kafka's protocol created.
+fn with_topic() -> Cluster {
+    let cluster = Cluster::another(4);
+    let gateway = Gateway::start(&cluster, &[]);
+    gateway.connect().create_topic("t", 4, &[("cleanup.policy", "compact")]);
+    cluster
+}
+
+/// One field of each item.
+fn column(items: &Value, pointer: &str) -> Value {
+    let items = items.as_array().expect("a list").iter();
+    items.map(|item| item.pointer(pointer).cloned().unwrap_or_default()).collect()
+}
+
+#[test]
+fn a_topic_is_managed_as_a_whole() {
+    let cluster = with_topic();
+    let ok = |line: &str| cluster.ok(&words(line));
+    let json = |line: &str| cluster.json(&words(line));
+    assert!(ok("topic create orders --partitions 2 --max-age 1h").contains(" in group "));
+    assert_eq!(json("topic create orders --if-absent")["created"], false);
+    assert_eq!(json("topic grow orders --partitions 3")["added"], 1);
+    assert_eq!(json("topic grow orders --partitions 3")["added"], 0);
+    for (line, message) in [
+        ("topic create orders", "already exists"),
+        ("topic create a/b", "a topic's name"),
+        ("topic grow orders --partitions 2", "can only get more"),
+        ("topic configure orders --set retention.days=1", "no setting"),
+        ("topic describe typo", "no topic"),
+        ("topic lag orders --cursor typo", "no cursor"),
+        ("topic delete orders", "--yes"),
+        ("topic delete orders/1 --yes", "partition 1"),
+    ] {
+        assert!(cluster.fails(&words(line), 1).contains(message), "{line}");
+    }
+    ok("topic configure orders --set retention.bytes=1MiB --unset retention.ms");
+    for log in ["orders", "orders/2"] {
+        assert!(cluster.quorate_with(&["append", log], b"a\nb\nc\n").status.success());
+    }
+    ok("cursor move orders billing --to 1");
+    ok("cursor move orders/2 kafka:audit --to end");
+
+    let topic = json("topic describe orders");
+    assert_eq!(topic["settings"], json!({ "retention.bytes": "1048576" }));
+    assert_eq!(column(&topic["partitions"], "/log/retention/max_bytes"), json!(vec![1 << 20; 3]));
+    assert_eq!(column(&topic["consumer_groups"], "/name"), json!(["billing", "audit"]));
+    assert_eq!(column(&topic["consumer_groups"], "/lag"), json!([5, 3]));
+    let billing = json("topic lag orders --cursor billing");
+    assert_eq!(column(&billing["consumer_groups"][0]["partitions"], "/lag"), json!([2, 0, 3]));
+
+    ok("log create plain");
+    let listed = json("topic list");
+    assert_eq!(column(&listed["topics"], "/name"), json!(["orders", "plain", "t"]));
+    assert_eq!(column(&listed["topics"], "/records"), json!([6, 0, 0]));
+    assert!(ok("topic delete orders --yes").contains("6 records in 3 partitions"));
+    assert_eq!(json("log list orders")["logs"], json!([]));
+}
+
+#[test]
+fn a_lost_partition_is_named_and_recreated_only_on_request() {
+    let cluster = with_topic();
+    let states = || column(&cluster.json(&words("topic describe t"))["partitions"], "/state");
+    cluster.ok(&words("put t/3 kept value"));
+    cluster.ok(&words("log delete t/2 --yes"));
+    for line in ["topic describe t", "topic create t --if-absent", "topic grow t --partitions 4"] {
+        assert!(cluster.fails(&words(line), 1).contains("t --partition 2"), "{line}");
+    }
+    assert_eq!(states(), json!(["ready", "ready", "lost", "ready"]));
+    assert!(cluster.fails(&words("topic recreate t --partition 3"), 1).contains("not lost"));
+
+    cluster.ok(&words("log delete t --yes"));
+    assert!(cluster.fails(&words("topic create t"), 1).contains("t --partition 0"));
+    assert_eq!(cluster.json(&words("topic recreate t --all"))["recreated"], json!([0, 2]));
+    assert_eq!(states(), json!(vec!["ready"; 4]));
+    assert_eq!(cluster.ok(&words("get t kept")), "value\n");
+}
+
+#[test]
+fn commands_on_one_log_say_that_it_is_a_partition() {
+    let cluster = with_topic();
+    for command in ["read", "scan", "fence", "cursor list", "log describe", "log trim --before 0"] {
+        for (log, notice) in [("t", "partition 0 of the 4"), ("t/3", "partition 3 of the topic t")]
+        {
+            // A command does not wait long for its notice.
+            cluster.wait(&format!("the notice of {command} {log}"), |cluster| {
+                let output = cluster.quorate(&words(&format!("{command} {log}")));
+                output.status.success() && text(&output.stderr).contains(notice)
+            });
+        }
+    }
+    cluster.ok(&words("log create t/9"));
+    assert!(!text(&cluster.quorate(&words("read t/9")).stderr).contains("partition"));
+}
+
+#[test]
+fn people_see_internal_logs_only_on_request() {
+    let cluster = with_topic();
+    assert!(!cluster.ok(&words("log list")).contains("_kafka/"));
+    for line in ["log list --all", "log list _kafka/", "log list --output json"] {
+        assert!(cluster.ok(&words(line)).contains("_kafka/brokers"), "{line}");
+    }
+}
